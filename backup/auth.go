@@ -101,16 +101,20 @@ func ImportAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error)
 	for i, name := range validNames(in.Users, &renamed) {
 		u := in.Users[i]
 		user := &placementpb.AuthUser{Id: nextID(), Name: name, Password: u.Password, NoPassword: u.GetOptions().GetNoPassword()}
+		readOnly := false
 		for _, name := range u.Roles {
 			if role := roles[name]; role != nil {
 				user.Roles = append(user.Roles, role)
 			} else if id := tenants[name]; id != 0 && !slices.Contains(u.Roles, rootRole) &&
 				slices.ContainsFunc(all.Tenants, func(t *placementpb.Tenant) bool { return t.Id == id }) { // etcd's users can delete a role
-				user.Tenant, user.ReadOnly = id, readers[name]
+				user.Tenant, readOnly = id, readers[name]
 			}
 		}
 		slices.SortFunc(user.Roles, func(a, b *placementpb.AuthHeldRole) int { return strings.Compare(a.Name, b.Name) })
 		user.Roles = slices.Compact(user.Roles)
+		if readOnly {
+			user.ReadOnlyTenant, user.ReadOnlyRoles, user.Tenant, user.Roles = user.Tenant, user.Roles, 0, nil
+		}
 		all.Users = append(all.Users, user)
 	}
 	all.Header = &placementpb.AuthHeader{Enabled: in.Enabled, Revision: max(in.Revision, last), RootId: roles[rootRole].Id, LastTenant: lastTenant}

@@ -5,12 +5,17 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // DefaultUnknownLeaseTTL is the default of RestoreOptions.UnknownLeaseTTL. It leaves time to start
@@ -19,11 +24,11 @@ const DefaultUnknownLeaseTTL = 600
 
 // addEndedLeases adds the leases that have keys at the point, but had ended when its last file was
 // written. Their TTLs depend on other files than the point's, so they enter the fingerprint.
-func (r *Restore) addEndedLeases(ctx context.Context, p *archive.Point, known map[int64]int64) error {
-	ended := make(map[int64]bool)
+func (r *Restore) addEndedLeases(ctx context.Context, p *archive.Point, state archive.State) error {
+	ended := leaseowner.Uses{}
 	err := r.eachLive(p.Revision, func(int) error { return ctx.Err() }, func(v *mvcc.Version) error {
-		if v.Lease != 0 && known[v.Lease] == 0 {
-			ended[v.Lease] = true
+		if v.Lease != 0 && state.Leases[v.Lease] == 0 {
+			ended.Add(v.Lease, v.Key)
 		}
 		return nil
 	})
@@ -35,13 +40,18 @@ func (r *Restore) addEndedLeases(ctx context.Context, p *archive.Point, known ma
 	if err != nil {
 		return err
 	}
+	var users placementpb.AuthSnapshot // the restore of a prefix has none in r.Meta
+	if err := proto.Unmarshal(state.Auth, &users); err != nil {
+		return fmt.Errorf("%w: its users: %w", archive.ErrDamaged, err)
+	}
+	tenants := placementpb.NewTenantSet(users.Tenants)
 	content := slices.Clone(r.Fingerprint[:])
 	for _, id := range ids {
 		if ttls[id] == 0 {
 			r.UnknownLeases = append(r.UnknownLeases, id)
 		}
 		ttl := min(cmp.Or(ttls[id], r.opts.UnknownLeaseTTL, DefaultUnknownLeaseTTL), maxLeaseTTL)
-		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: id, TTL: ttl})
+		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: id, TTL: ttl, Tenant: leaseowner.Presumed(tenants, id, ended[id])})
 		content = binary.AppendVarint(binary.AppendVarint(content, id), ttl)
 	}
 	r.Fingerprint = sha256.Sum256(content)

@@ -47,7 +47,7 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte
 	}
 	var leases []etcdfile.Lease
 	for _, id := range slices.Sorted(maps.Keys(state.Leases)) {
-		leases = append(leases, etcdfile.Lease{ID: id, TTL: state.Leases[id]})
+		leases = append(leases, etcdfile.Lease{ID: id, TTL: state.Leases[id], Tenant: state.LeaseTenants[id]})
 	}
 	if err := r.adopt(p.Revision, min(max(p.File().Compacted, p.Files[0].Compacted), p.Revision), leases); err != nil {
 		return err
@@ -60,28 +60,28 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte
 		r.Warnings = append(r.Warnings, fmt.Sprintf("Tenants that were created after revision %d were left out: %s", p.Revision, strings.Join(later, ", ")))
 	}
 	r.adoptFloors(p)
-	if err := r.sortPoint(ctx, p, prefix, state.Leases); err != nil {
+	if err := r.sortPoint(ctx, p, prefix, state); err != nil {
 		return err
 	}
 	return r.checkAccess(ctx, p)
 }
 
 // sortPoint sorts the versions that have a prefix, and completes the leases of the point's state.
-func (r *Restore) sortPoint(ctx context.Context, p *archive.Point, prefix []byte, leases map[int64]int64) error {
+func (r *Restore) sortPoint(ctx context.Context, p *archive.Point, prefix []byte, state archive.State) error {
 	step, namesEndedLease := r.stage(ctx, Reading, p.Size()), false
 	err := r.sortVersions(func(visit func(*mvcc.Version) error) error {
 		return p.Versions(step, func(v *mvcc.Version) error {
 			if !bytes.HasPrefix(v.Key, prefix) {
 				return nil
 			}
-			namesEndedLease = namesEndedLease || v.Lease != 0 && leases[v.Lease] == 0
+			namesEndedLease = namesEndedLease || v.Lease != 0 && state.Leases[v.Lease] == 0
 			return visit(v)
 		})
 	})
 	if err != nil || !namesEndedLease {
 		return err
 	}
-	return r.addEndedLeases(ctx, p, leases)
+	return r.addEndedLeases(ctx, p, state)
 }
 
 // eachLive visits the sorted keys that exist at a revision. step is told the size of every row.

@@ -53,8 +53,8 @@ func newPointAccess(p *archive.Point, users *auth.State) (pointAccess, error) {
 
 // date settles the grants without a date, in place. One that the previous file has too precedes the point,
 // and one that it lacks counts as made at the end. Those of which it says nothing stay undated.
-func (a pointAccess) date(grants []auth.Grant) []auth.Grant {
-	earlier := map[string][]auth.Grant{}
+func (a pointAccess) date(grants []exposure.Grant) []exposure.Grant {
+	earlier := map[string][]exposure.Grant{}
 	for _, g := range a.before.Grants() {
 		earlier[g.User] = append(earlier[g.User], g)
 	}
@@ -78,7 +78,9 @@ func (a pointAccess) date(grants []auth.Grant) []auth.Grant {
 // It warns of all users who may have got their access after the point.
 func (r *Restore) checkAccess(ctx context.Context, p *archive.Point) error {
 	grants := r.Meta.Auth.Grants()
-	if !slices.ContainsFunc(grants, func(g auth.Grant) bool { return g.Since > p.Revision || g.Undated && p.Revision < p.File().Revision }) {
+	if !slices.ContainsFunc(grants, func(g exposure.Grant) bool {
+		return g.Since > p.Revision || g.Undated && p.Revision < p.File().Revision
+	}) {
 		return nil
 	}
 	saved, err := usersOf(p)
@@ -122,7 +124,7 @@ func (r *Restore) warnOfLaterAccess(p *archive.Point, users exposure.Report) {
 // CheckReaders fails if one of a running cluster's grants covers a key of a prefix restore that its user
 // could not read in the cluster of the backup. It calls current only if that had authentication on.
 // It adds a warning for users whose access of that time has no date.
-func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current func() ([]auth.Grant, error)) error {
+func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current func() ([]exposure.Grant, error)) error {
 	saved, err := usersOf(p)
 	if err != nil || !saved.Enabled() {
 		return err
@@ -135,9 +137,9 @@ func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current fu
 	if err != nil {
 		return err
 	}
-	possible := slices.DeleteFunc(a.date(saved.Grants()), func(g auth.Grant) bool { return g.Since > a.readableThrough })
-	proven := slices.DeleteFunc(slices.Clone(possible), func(g auth.Grant) bool { return g.Undated })
-	grants = slices.DeleteFunc(grants, func(g auth.Grant) bool { return saved.Admin(g.User) == nil })
+	possible := slices.DeleteFunc(a.date(saved.Grants()), func(g exposure.Grant) bool { return g.Since > a.readableThrough })
+	proven := slices.DeleteFunc(slices.Clone(possible), func(g exposure.Grant) bool { return g.Undated })
+	grants = slices.DeleteFunc(grants, func(g exposure.Grant) bool { return saved.Admin(g.User) == nil })
 	now, perhaps, surely := exposure.NewReaders(grants, 0), exposure.NewReaders(possible, 0), exposure.NewReaders(proven, 0)
 	exposed, undated := exposure.Report{}, exposure.Report{}
 	if err := r.eachKey(ctx, p, func(key []byte) {

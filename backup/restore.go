@@ -169,7 +169,7 @@ func (r *Restore) adopt(revision, compacted int64, leases []etcdfile.Lease) erro
 	}
 	for _, l := range leases {
 		ttl := min(max(l.TTL, 1), maxLeaseTTL)
-		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: l.ID, TTL: ttl, Remaining: min(max(l.Remaining, 0), ttl)})
+		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: l.ID, TTL: ttl, Remaining: min(max(l.Remaining, 0), ttl), Tenant: l.Tenant})
 	}
 	return nil
 }
@@ -195,6 +195,9 @@ func (r *Restore) fingerprint(versionsSum uint32) error {
 	add(r.Meta.Revision, r.Meta.Compacted, r.opts.RangeBytes, r.versionBytes, int64(versionsSum))
 	for _, l := range r.Meta.Leases {
 		add(l.ID, l.TTL, l.Remaining)
+		if l.Tenant != 0 {
+			add(int64(l.Tenant))
+		}
 	}
 	for _, f := range r.Meta.Floors.List() {
 		add(int64(f.Tenant), f.Revision)

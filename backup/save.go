@@ -23,6 +23,8 @@ type Source struct {
 	// after the versions were pinned.
 	Leases map[int64]int64
 	Auth   *auth.State
+	// LeaseTenants has the tenants that leases record (R15).
+	LeaseTenants map[int64]uint64
 	// Translate, unless nil, changes a version or leaves it out. It may add to Leases.
 	Translate func(*mvcc.Version) (keep bool, err error)
 }
@@ -102,7 +104,7 @@ func sortByRevision(source *Source, sorter *scratch.Sorter, pace *pacer) error {
 func (s *Source) state() *etcdfile.State {
 	state := &etcdfile.State{Revision: s.Revision, Compacted: s.Compacted, Auth: exportAuth(s.Auth)}
 	for _, id := range slices.Sorted(maps.Keys(s.Leases)) {
-		state.Leases = append(state.Leases, etcdfile.Lease{ID: id, TTL: s.Leases[id]})
+		state.Leases = append(state.Leases, etcdfile.Lease{ID: id, TTL: s.Leases[id], Tenant: s.LeaseTenants[id]})
 	}
 	return state
 }

@@ -1,15 +1,20 @@
 package backup
 
-import "github.com/hawser-kv/hawser/mvcc"
+import (
+	"github.com/hawser-kv/hawser/internal/leaseowner"
+	"github.com/hawser-kv/hawser/mvcc"
+)
 
 // Source returns the state as the source of a snapshot. Its revision is marked as compacted.
 // Closing the source's versions calls release.
 func (s *State) Source(release func() error) *Source {
 	leases := make(map[int64]int64, len(s.Leases))
+	var records leaseowner.Records
 	for _, l := range s.Leases {
 		leases[l.ID] = l.TTL
+		records.Set(l.ID, l.Tenant)
 	}
-	return &Source{Revision: s.Revision, Compacted: s.Revision, Versions: stateVersions{s, release}, Leases: leases, Auth: s.Auth}
+	return &Source{Revision: s.Revision, Compacted: s.Revision, Versions: stateVersions{s, release}, Leases: leases, LeaseTenants: records, Auth: s.Auth}
 }
 
 // stateVersions implements mvcc.PinnedVersions.

@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/internal/exposure"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -47,7 +47,7 @@ func (a *Admin) force(t *background.Task, bump int64, allowExposed bool) (*admin
 					return err
 				}
 			}
-			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision, auth.LastGranted(a.cfg.users().Grants()))
+			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision, exposure.LastGranted(a.cfg.users().Grants()))
 			p.CompleteUnixMs = report.CompleteUnixMs
 		}
 		d.bump = bump + max(p.SourceRevision-d.revision, 0)

@@ -6,6 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/leaseid"
 )
 
 // evaluateTxn evaluates a transaction as etcd does: all compares first, also
@@ -264,7 +266,7 @@ func compareHead(h head, c *pb.Compare) bool {
 	case pb.Compare_VERSION:
 		order = cmp.Compare(h.version, c.GetVersion())
 	case pb.Compare_LEASE:
-		order = cmp.Compare(h.lease, c.GetLease())
+		order = cmp.Compare(leaseid.Compared(c, h.lease), c.GetLease())
 	}
 	return compares(order, c.GetResult())
 }

@@ -3,15 +3,24 @@ package placement
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // LeaseIDs returns the leases, by ID, as far as this node has applied the meta log.
-func (s *Service) LeaseIDs() []int64 {
+func (s *Service) LeaseIDs() []int64 { return s.ListLeases().Leases }
+
+// ListLeases is LeaseIDs with the tenants that the leases record.
+func (s *Service) ListLeases() *placementpb.LeaseListed {
+	var records leaseowner.Records
 	s.mu.Lock()
 	ids := make([]int64, 0, s.mu.state.Leases())
-	s.mu.state.EachLease(func(id int64, _ *meta.Lease) { ids = append(ids, id) })
+	s.mu.state.EachLease(func(id int64, l *meta.Lease) {
+		ids = append(ids, id)
+		records.Set(id, l.Tenant)
+	})
 	s.mu.Unlock()
 	slices.Sort(ids)
-	return ids
+	return &placementpb.LeaseListed{Leases: ids, Tenants: records.Column(ids)}
 }

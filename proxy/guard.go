@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -258,24 +259,26 @@ func (c *caller) mayAll(keys [][]byte, write bool) error {
 // mayLease says whether the caller may read, or write, all keys of a lease: who may not
 // end it may not use it either (etcd/L5, etcd/L8). It asks for them again, as the caller
 // is, when authentication changes meanwhile. A lease that does not live is nobody's.
-// The id is a stored one. A tenant's lease is for its users alone, whatever its keys (R15).
+// The id is a stored one. A tenant's lease is for its users alone, whatever its keys, and they get
+// mvcc.ErrLeaseNotFound for any other that lives (R15).
 func (g *Guard) mayLease(ctx context.Context, leases router.Leasing, c *caller, id int64, write bool) error {
 	for {
 		if !c.view.Enabled() || c.view.Admin(c.User) == nil {
 			return nil
 		}
-		if owner, err := c.leaseOwner(id); owner != nil || err != nil {
-			if err == nil && write {
-				err = c.mayChangeTenant()
-			}
+		err := c.mayName(id)
+		if err == nil && write {
+			err = c.mayChangeTenant()
+		}
+		if err != nil || c.inOwnBlock(id) {
 			return g.count(err)
 		}
-		l, err := leases.Get(ctx, g.permit(c, true), id, true)
+		l, err := leases.Get(ctx, g.permit(c, true), id, c.space.ID() == 0)
 		switch {
 		case errors.Is(err, mvcc.ErrLeaseNotFound):
 			return nil
 		case err == nil:
-			return g.count(c.mayAll(l.Keys, write))
+			return g.count(cmp.Or(c.mayUse(id, l), c.mayAll(l.Keys, write)))
 		case !g.again(ctx, c, err):
 			return err
 		}

@@ -221,7 +221,7 @@ func TestARefusalRestsOnTheNewestState(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, share, err := kv.run(ctx, c, 0, req)
+		_, share, err := kv.run(ctx, c, c.space, req)
 		if share != nil {
 			share.Release()
 		}

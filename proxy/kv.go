@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/traffic"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
@@ -180,12 +181,12 @@ func (s *kvServer) outdated(ctx context.Context, c *caller) bool {
 	return s.guard.again(ctx, c, err)
 }
 
-// run runs a stored request, which has passed mvcc.CheckRequest, if the caller may. tenant is the id
-// of the one for which it was translated.
-func (s *kvServer) run(ctx context.Context, c caller, tenant uint64, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
+// run runs a stored request, which has passed mvcc.CheckRequest, if the caller may. space is the
+// one for which it was translated.
+func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
 	reads := req.IsReadOnly()
 	for {
-		if c.space.ID() != tenant {
+		if !sameSpace(c.space, space) {
 			return nil, nil, errTenantChanged
 		}
 		if err := s.guard.allow(&c, req, reads); err != nil {
@@ -201,7 +202,7 @@ func (s *kvServer) run(ctx context.Context, c caller, tenant uint64, req *mvcc.R
 		if view := c.view; view.Enabled() {
 			leases = router.NamedLeases(req)
 			for _, id := range leases {
-				if err := s.guard.mayLease(ctx, s.router.Leasing(), &c, id, true); err != nil && c.space.ID() == tenant {
+				if err := s.guard.mayLease(ctx, s.router.Leasing(), &c, id, true); err != nil && sameSpace(c.space, space) {
 					return nil, nil, err
 				}
 			}
@@ -225,7 +226,7 @@ func (s *kvServer) run(ctx context.Context, c caller, tenant uint64, req *mvcc.R
 			share.Release()
 			return nil, nil, errGrantAhead
 		}
-		if !s.guard.again(ctx, &c, err) {
+		if !s.guard.again(ctx, &c, err) && !s.guard.missedLease(&c, err) {
 			sampling{s.sampler, ctx, c.User}.request(req, res)
 			return res, share, err
 		}
@@ -394,7 +395,7 @@ func (s *kvServer) attempt(ctx context.Context, c caller, asked *mvcc.Request, s
 		sampling{s.sampler, ctx, c.User}.request(req, res)
 		return res, share, err
 	}
-	res, share, err = s.run(ctx, c, space.ID(), req)
+	res, share, err = s.run(ctx, c, space, req)
 	if err != nil {
 		ambiguous = isFailedProposal(err) || ctx.Err() != nil
 		return nil, nil, err

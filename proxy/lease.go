@@ -5,11 +5,12 @@ import (
 	"context"
 	"errors"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -62,10 +63,17 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		id, chosen := r.ID, r.ID == 0
 		if chosen {
 			id = c.newLeaseID()
-		} else if c.space.ID() != 0 && !tenant.IsLeaseID(id) {
-			return nil, errTenantLeaseID
+		} else if t := c.space.Tenant(); t != nil && !tenant.IsLeaseID(id) && len(t.LeaseSecret) == 0 {
+			if err := s.guard.addLeaseSecret(ctx, s.forward.router, &c); err != nil {
+				return nil, toGRPC(err)
+			}
+			continue
 		}
-		ttl, revision, err := s.leases.GrantAt(ctx, c.User, c.space.StoredLease(id), r.TTL)
+		stored, record := c.space.StoredLease(id), leaseowner.In(r) // root names the tenant in a restore
+		if t := c.space.Tenant(); t != nil {
+			record = leaseowner.ToRecord(t, stored)
+		}
+		ttl, revision, err := s.leases.GrantFor(ctx, c.User, record, stored, r.TTL)
 		switch foreign := errors.Is(err, router.ErrForeignLease); {
 		case chosen && errors.Is(err, router.ErrLeaseExists), foreign && s.guard.auth.View() != c.view:
 			continue
@@ -115,15 +123,14 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 				return err
 			}
 			id := c.space.StoredLease(r.ID)
-			owner, err := c.leaseOwner(id)
-			if err = cmp.Or(err, c.mayChangeTenant()); err != nil {
-				return s.guard.count(err)
-			}
 			var check func(keys [][]byte) error // without one, another node can run the revoke
-			if owner == nil && c.view.Enabled() && c.view.Admin(c.User) != nil {
+			if !c.inOwnBlock(id) && c.view.Enabled() && c.view.Admin(c.User) != nil {
 				check = func(keys [][]byte) error { return s.guard.count(c.mayAll(keys, true)) }
 			}
-			if revision, err = s.leases.RevokeAt(ctx, s.guard.permit(&c, true), id, check); !s.guard.again(ctx, &c, err) {
+			if err = s.guard.mayRevoke(ctx, s.leases, &c, id); err == nil {
+				revision, err = s.leases.RevokeAt(ctx, s.guard.permit(&c, true), id, check)
+			}
+			if !s.guard.again(ctx, &c, err) && !s.guard.missedLease(&c, err) {
 				return err
 			}
 		}
@@ -137,7 +144,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	return resp, nil
 }
 
-// LeaseTimeToLive says how long a lease lives (etcd/L6).
+// LeaseTimeToLive says how long a lease lives (etcd/L6). Root also learns the tenant that it records.
 func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
 	var l router.Lease
 	err := s.runLease(ctx, admission.Read, func(ctx context.Context) error {
@@ -147,16 +154,18 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 				return err
 			}
 			id := c.space.StoredLease(r.ID)
-			if _, err := c.leaseOwner(id); err != nil {
+			if err := c.mayName(id); err != nil {
 				return s.guard.count(err)
 			}
 			if l, err = s.leases.Get(ctx, s.guard.permit(&c, true), id, r.Keys); err == nil {
-				err = s.guard.count(c.mayAll(l.Keys, false))
+				err = s.guard.count(cmp.Or(c.mayUse(id, l), c.mayAll(l.Keys, false)))
 			}
-			if s.guard.again(ctx, &c, err) || s.guard.moved(&c) {
+			if s.guard.again(ctx, &c, err) || s.guard.moved(&c) || s.guard.missedLease(&c, err) {
 				continue
 			}
-			l.Keys = c.space.Keys(l.Keys)
+			if l.Keys = c.space.Keys(l.Keys); c.view.Admin(c.User) != nil {
+				l.Tenant = 0
+			}
 			if errors.Is(err, mvcc.ErrLeaseNotFound) {
 				l, err = router.Lease{Remaining: -1}, nil
 			}
@@ -168,23 +177,22 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	}
 	resp := &pb.LeaseTimeToLiveResponse{Header: &pb.ResponseHeader{}, ID: r.ID, TTL: l.Remaining, GrantedTTL: l.Granted, Keys: l.Keys}
 	s.hdr.fill(resp.Header)
-	return resp, nil
+	return leaseowner.With(resp, l.Tenant), nil
 }
 
 // listFor returns the leases as the caller sees them, without those of other tenants. A caller who is
-// not root must be allowed to read the keys of all the rest.
-func (s *leaseServer) listFor(ctx context.Context, stored []int64) ([]int64, error) {
+// neither root nor a tenant's user must be allowed to read the keys of all the rest.
+func (s *leaseServer) listFor(ctx context.Context, listed *placementpb.LeaseListed) ([]int64, error) {
 	c, err := s.guard.authenticated(ctx)
 	if err != nil {
 		return nil, err
 	}
-	ids, space := c.visibleLeases(stored), c.space
+	ids, space := leaseowner.Select(listed, c.sees), c.space
 	for i, id := range ids {
-		if err := s.guard.mayLease(ctx, s.leases, &c, id, false); err != nil {
-			return nil, err
-		}
-		if space.ID() != 0 { // ids is a copy then
+		if space.ID() != 0 {
 			ids[i] = space.Lease(id)
+		} else if err := s.guard.mayLease(ctx, s.leases, &c, id, false); err != nil {
+			return nil, err
 		}
 	}
 	return ids, nil
@@ -207,16 +215,16 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	}
 	var ids []int64
 	err := s.runLease(ctx, admission.Read, func(ctx context.Context) (err error) {
-		ids, err = askOrLocal(ctx, s.fallback, s.leases.List, func(ctx context.Context) ([]int64, error) {
-			if ids, ok := s.fallback.Leases(); ok {
-				return ids, nil
+		listed, err := askOrLocal(ctx, s.fallback, s.leases.Listed, func(ctx context.Context) (*placementpb.LeaseListed, error) {
+			if listed := s.fallback.listLeases(); listed != nil {
+				return listed, nil
 			}
-			return s.leases.List(ctx)
+			return s.leases.Listed(ctx)
 		})
 		if err != nil {
 			return err
 		}
-		ids, err = s.listFor(ctx, ids)
+		ids, err = s.listFor(ctx, listed)
 		return err
 	})
 	if err != nil {
@@ -277,10 +285,12 @@ func (s *leaseServer) renew(ctx context.Context, id int64) (_ *pb.LeaseKeepAlive
 		return nil, err
 	}
 	stored := c.space.StoredLease(id)
-	if err := s.guard.mayLease(ctx, s.leases, &c, stored, true); err != nil {
-		return nil, err
+	if err = s.guard.mayLease(ctx, s.leases, &c, stored, true); err == nil {
+		resp.TTL, err = s.leases.KeepAlive(ctx, stored)
 	}
-	resp.TTL, err = s.leases.KeepAlive(ctx, stored)
+	if s.guard.missedLease(&c, err) {
+		return s.renew(ctx, id)
+	}
 	if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
 		return nil, err
 	}

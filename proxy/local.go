@@ -1,6 +1,10 @@
 package proxy
 
-import "context"
+import (
+	"context"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
 
 // Fallback is for requests that etcd answers from a member's own state. They go to the
 // sequencer, and are answered locally when it cannot be reached. The zero value never does so.
@@ -9,6 +13,18 @@ type Fallback struct {
 	Lost func() context.Context
 	// Leases returns the leases that the node knows; !ok if it keeps none.
 	Leases func() (ids []int64, ok bool)
+	// Listed, unless nil, replaces Leases, and adds their tenants. It returns nil if the node keeps none.
+	Listed func() *placementpb.LeaseListed
+}
+
+func (f Fallback) listLeases() *placementpb.LeaseListed {
+	if f.Listed != nil {
+		return f.Listed()
+	}
+	if ids, ok := f.Leases(); ok {
+		return &placementpb.LeaseListed{Leases: ids}
+	}
+	return nil
 }
 
 // askOrLocal returns the result of ask, or of local if contact is lost before ask has one.

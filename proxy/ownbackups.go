@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -70,5 +71,5 @@ func (o ownReads) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequ
 	if errors.Is(err, mvcc.ErrLeaseNotFound) {
 		err = nil
 	}
-	return &pb.LeaseTimeToLiveResponse{ID: r.ID, GrantedTTL: lease.Granted}, toGRPC(err)
+	return leaseowner.With(&pb.LeaseTimeToLiveResponse{ID: r.ID, GrantedTTL: lease.Granted}, lease.Tenant), toGRPC(err)
 }

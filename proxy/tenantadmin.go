@@ -67,6 +67,10 @@ func (a adminTenants) Leases(ctx context.Context) ([]int64, error) {
 	return a.router.Leasing().List(ctx)
 }
 
+func (a adminTenants) Listed(ctx context.Context) (*placementpb.LeaseListed, error) {
+	return a.router.Leasing().Listed(ctx)
+}
+
 func (a adminTenants) Revoke(ctx context.Context, permit uint64, lease int64) error {
 	if err := a.router.Leasing().Revoke(ctx, permit, lease, nil); !errors.Is(err, mvcc.ErrLeaseNotFound) {
 		return err

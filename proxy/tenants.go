@@ -3,8 +3,6 @@ package proxy
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -41,12 +39,11 @@ type Floors interface {
 
 var (
 	errPermissionDenied = authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_DENIED)
-	// errTenantChanged makes a request start over, because it was translated for another tenant.
+	// errTenantChanged makes a request start over, because it was translated for another tenant, or without its lease secret.
 	errTenantChanged = errors.New("proxy: the caller's tenant has changed")
 	// errLeftTenant ends a stream. clientv3 does not resume after its code.
-	errLeftTenant    = status.Error(codes.PermissionDenied, "hawser: the user has joined or left a tenant: etcdserver: permission denied")
-	errTenantBehind  = status.Error(codes.Unavailable, "hawser: this server has not caught up with the creation of the tenant")
-	errTenantLeaseID = status.Errorf(codes.InvalidArgument, "hawser: a tenant's lease id is between 1 and %d; give 0 to have one chosen", placementpb.TenantLeaseIDs-1)
+	errLeftTenant   = status.Error(codes.PermissionDenied, "hawser: the user has joined or left a tenant: etcdserver: permission denied")
+	errTenantBehind = status.Error(codes.Unavailable, "hawser: this server has not caught up with the creation of the tenant")
 )
 
 func tenantsOf(v AuthView) *placementpb.TenantSet {
@@ -86,51 +83,6 @@ func (c *caller) mayChangeTenant() error {
 		return c.mayWrite(t.Prefix, nil)
 	}
 	return nil
-}
-
-// leaseOwner returns the tenant of a stored lease id, or nil. It rejects a caller who is neither root
-// nor one of that tenant's users, whether or not the lease exists.
-func (c *caller) leaseOwner(id int64) (*placementpb.Tenant, error) {
-	owner := tenantsOf(c.view).OfLease(id)
-	if id != 0 && owner.GetId() != c.space.ID() && c.view.Admin(c.User) != nil {
-		return nil, errPermissionDenied
-	}
-	return owner, nil
-}
-
-// mayAttach keeps a tenant's leases to its own keys, whoever asks. So its users need no check per key.
-func (c *caller) mayAttach(r *pb.PutRequest) error {
-	if r.Lease == 0 {
-		return nil
-	}
-	owner, err := c.leaseOwner(r.Lease)
-	if owner != nil && !owner.Covers(r.Key, nil) {
-		return errPermissionDenied
-	}
-	return err
-}
-
-// newLeaseID draws an id for a lease, as the caller sees it.
-func (c *caller) newLeaseID() int64 {
-	if c.space.ID() != 0 {
-		return 1 + rand.Int64N(placementpb.TenantLeaseIDs-1)
-	}
-	for {
-		if id := rand.Int64(); id != 0 && tenantsOf(c.view).OfLease(id) == nil {
-			return id
-		}
-	}
-}
-
-// visibleLeases returns those of the stored ids that the caller may know of.
-func (c *caller) visibleLeases(ids []int64) []int64 {
-	if tenantsOf(c.view) == nil {
-		return ids
-	}
-	return slices.DeleteFunc(slices.Clone(ids), func(id int64) bool {
-		_, err := c.leaseOwner(id)
-		return err != nil
-	})
 }
 
 // moved reports whether the caller's tenant has changed since the check. It is for answers that carry

@@ -64,7 +64,7 @@ func (s *boundStream) Send(r *pb.WatchResponse) error {
 				return err
 			}
 		}
-		if err := owner.space.Events(r); err != nil {
+		if err := s.guard.newestSpace(owner).Events(r); err != nil {
 			return err
 		}
 	}
@@ -94,7 +94,7 @@ func (s *boundStream) SendMsg(m any) (err error) {
 	if owner != nil && owner.space.ID() != 0 {
 		events := m.(*packedResponse).events
 		for i := range events {
-			if events[i], err = owner.space.EncodedEvents(events[i]); err != nil {
+			if events[i], err = s.guard.newestSpace(owner).EncodedEvents(events[i]); err != nil {
 				return err
 			}
 		}

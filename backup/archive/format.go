@@ -160,6 +160,8 @@ func (all Witnesses) offer(w Witness) Witnesses {
 type State struct {
 	// Leases maps lease IDs to their TTLs in seconds.
 	Leases map[int64]int64
+	// LeaseTenants has the tenants that some of them record (R15).
+	LeaseTenants map[int64]uint64
 	// Auth is an encoded placementpb.AuthSnapshot.
 	Auth []byte
 
@@ -184,10 +186,11 @@ func (s State) digest() []byte {
 
 // Equal reports whether two states are the same.
 func (s State) Equal(other State) bool {
-	return s.sameAuth(other) && maps.Equal(s.Leases, other.Leases)
+	return s.sameAuth(other) && maps.Equal(s.Leases, other.Leases) && maps.Equal(s.LeaseTenants, other.LeaseTenants)
 }
 
-// appendChanges encodes how s differs from old. A TTL of 0 ends a lease.
+// appendChanges encodes how s differs from old. A TTL of 0 ends a lease. A lease's tenant precedes its
+// TTL and looks like one, so a release that knows no such record overwrites it.
 func (s State) appendChanges(dst []byte, old State) []byte {
 	if s.sameAuth(old) {
 		dst = appendBytes(dst, nil)
@@ -196,7 +199,7 @@ func (s State) appendChanges(dst []byte, old State) []byte {
 	}
 	var changed []int64
 	for id, ttl := range s.Leases {
-		if ttl != old.Leases[id] {
+		if ttl != old.Leases[id] || s.LeaseTenants[id] != old.LeaseTenants[id] {
 			changed = append(changed, id)
 		}
 	}
@@ -207,6 +210,9 @@ func (s State) appendChanges(dst []byte, old State) []byte {
 	}
 	slices.Sort(changed) // The same state gives the same bytes.
 	for _, id := range changed {
+		if tenant := s.LeaseTenants[id]; tenant != 0 {
+			dst = appendNumbers(dst, id, int64(tenant))
+		}
 		dst = appendNumbers(dst, id, s.Leases[id])
 	}
 	return dst
@@ -222,8 +228,15 @@ func (s *State) apply(changes []byte) (ended map[int64]int64, ok bool) {
 		s.Leases = make(map[int64]int64)
 	}
 	ended = make(map[int64]int64)
-	for len(d.rest) > 0 {
-		switch id, ttl := d.number(), d.number(); {
+	for previous := int64(0); len(d.rest) > 0; {
+		id, ttl := d.number(), d.number()
+		if delete(s.LeaseTenants, id); id == previous && ttl > 0 && s.Leases[id] > 0 {
+			if s.LeaseTenants == nil {
+				s.LeaseTenants = make(map[int64]uint64)
+			}
+			s.LeaseTenants[id] = uint64(s.Leases[id])
+		}
+		switch previous = id; {
 		case id == 0 || ttl < 0:
 			return nil, false
 		case ttl == 0:

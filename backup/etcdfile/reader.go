@@ -183,12 +183,15 @@ func (r *Reader) revisions() (current, compacted int64, err error) {
 func (r *Reader) leases() (leases []Lease, err error) {
 	err = r.each(leaseBucket, func(key, value []byte) error {
 		var fields [4]int64
+		var tenant uint64
 		ok := eachField(value, func(field protowire.Number, number uint64, _ []byte) {
 			if int(field) < len(fields) {
 				fields[field] = int64(number)
+			} else if field == leaseTenantField {
+				tenant = number
 			}
 		})
-		l := Lease{ID: fields[1], TTL: fields[2], Remaining: fields[3]}
+		l := Lease{ID: fields[1], TTL: fields[2], Remaining: fields[3], Tenant: tenant}
 		if !ok || l.ID == 0 || !bytes.Equal(key, binary.BigEndian.AppendUint64(nil, uint64(l.ID))) {
 			return damaged("lease %.8x is invalid", key)
 		}

@@ -70,7 +70,14 @@ type State struct {
 }
 
 // Lease is a client lease. Times are in seconds. Remaining is 0 unless it was checkpointed.
-type Lease struct{ ID, TTL, Remaining int64 }
+type Lease struct {
+	ID, TTL, Remaining int64
+	// Tenant is the id of the tenant that it records, or 0 (R15).
+	Tenant uint64
+}
+
+// leaseTenantField holds Lease.Tenant. etcd ignores it.
+const leaseTenantField protowire.Number = 7004
 
 // Auth is the state of authentication.
 type Auth struct {
@@ -140,6 +147,9 @@ func appendLease(dst []byte, l Lease) []byte {
 		if n != 0 {
 			dst = protowire.AppendVarint(protowire.AppendTag(dst, protowire.Number(i+1), protowire.VarintType), uint64(n))
 		}
+	}
+	if l.Tenant != 0 {
+		dst = protowire.AppendVarint(protowire.AppendTag(dst, leaseTenantField, protowire.VarintType), l.Tenant)
 	}
 	return dst
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -77,16 +78,41 @@ const leaseReaders = 64
 // Leases reads the cluster's leases.
 type Leases struct {
 	List func(context.Context) ([]int64, error)
+	// Listed, unless nil, replaces List, and adds the tenants that the leases record.
+	Listed func(context.Context) (*placementpb.LeaseListed, error)
 	// TTL returns the granted TTL of a lease, or mvcc.ErrLeaseNotFound.
 	TTL func(ctx context.Context, id int64) (int64, error)
 }
 
-// ttls returns the granted TTL of every lease.
-func (l Leases) ttls(ctx context.Context) (map[int64]int64, error) {
+func (l Leases) list(ctx context.Context) (*placementpb.LeaseListed, error) {
+	if l.Listed != nil {
+		return l.Listed(ctx)
+	}
 	ids, err := l.List(ctx)
+	return &placementpb.LeaseListed{Leases: ids}, err
+}
+
+// all returns the granted TTL of every lease, and the tenants that they record.
+func (l Leases) all(ctx context.Context) (map[int64]int64, leaseowner.Records, error) {
+	listed, err := l.list(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	ttls, err := l.ttls(ctx, listed.Leases)
+	return ttls, leaseowner.FromColumn(listed.Leases, listed.Tenants), err
+}
+
+// of returns the granted TTLs of a tenant's leases.
+func (l Leases) of(ctx context.Context, tenant uint64) (map[int64]int64, error) {
+	listed, err := l.list(ctx)
 	if err != nil {
 		return nil, err
 	}
+	return l.ttls(ctx, leaseowner.Select(listed, func(owner uint64) bool { return owner == tenant }))
+}
+
+// ttls returns the granted TTLs of those leases that still exist.
+func (l Leases) ttls(ctx context.Context, ids []int64) (map[int64]int64, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	ttls := make([]int64, len(ids))

@@ -90,7 +90,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 			clear(later)
 		}
 		if len(later) == 0 {
-			if source.Leases, err = s.cfg.Leases.ttls(ctx); err != nil {
+			if source.Leases, source.LeaseTenants, err = s.cfg.Leases.all(ctx); err != nil {
 				return nil, errors.Join(err, source.Versions.Close())
 			}
 			return source, nil

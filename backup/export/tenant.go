@@ -1,9 +1,9 @@
 package export
 
 import (
+	"bytes"
 	"context"
 	"errors"
-	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -51,13 +51,9 @@ func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, erro
 	if source.Revision, source.Compacted, source.Versions, err = of.Pin(ctx, t); err != nil {
 		return nil, err
 	}
-	own := Leases{TTL: s.cfg.Leases.TTL, List: func(ctx context.Context) ([]int64, error) {
-		ids, err := s.cfg.Leases.List(ctx)
-		return slices.DeleteFunc(slices.Clone(ids), func(id int64) bool { return placementpb.LeaseBlock(id) != t.Id }), err
-	}}
-	ttls, err := own.ttls(ctx)
+	ttls, err := s.cfg.Leases.of(ctx, t.Id)
 	if err == nil {
-		_, err = lookUp() // otherwise the pinned keys may be a successor's
+		t, err = lookUp() // otherwise the pinned keys may be a successor's, or need a new lease secret
 	}
 	if err != nil {
 		return nil, errors.Join(err, source.Versions.Close())
@@ -66,14 +62,17 @@ func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, erro
 	for id, ttl := range ttls {
 		source.Leases[of.Lease(t, id)] = ttl
 	}
-	// A key may have a lease from root or from before the tenant. The file needs that too.
-	foreign := map[int64]bool{0: true}
+	// A key may have a lease from root or from before the tenant. The file needs that too. Only the newest version
+	// of a key counts, since the others may name any number of ended leases.
+	asked := map[int64]bool{0: true}
+	var lastKey []byte
 	source.Translate = func(v *mvcc.Version) (keep bool, _ error) {
-		stored := v.Lease
-		if keep = of.Version(t, v); !keep || foreign[stored] || placementpb.LeaseBlock(stored) == t.Id {
+		stored, newest := v.Lease, !bytes.Equal(v.Key, lastKey)
+		lastKey = append(lastKey[:0], v.Key...)
+		if keep = of.Version(t, v); !keep || !newest || asked[stored] || ttls[stored] > 0 || placementpb.LeaseBlock(stored) == t.Id {
 			return keep, nil
 		}
-		foreign[stored] = true
+		asked[stored] = true
 		ttl, err := s.cfg.Leases.TTL(ctx, stored)
 		if err == nil {
 			source.Leases[v.Lease] = ttl

@@ -19,7 +19,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -91,30 +93,32 @@ func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.Ba
 	return err
 }
 
-// leases returns the TTL of every lease. It asks only for those for which known returns 0.
-func (c Cluster) leases(ctx context.Context, known func(id int64) int64) (map[int64]int64, error) {
+// leases returns the TTL of every lease, and the tenants that they record. It takes both from an earlier state,
+// unless a lease was attached since.
+func (c Cluster) leases(ctx context.Context, earlier archive.State, attached map[int64]bool) (_ map[int64]int64, records leaseowner.Records, _ error) {
 	ctx, client := ownCopy(ctx), pb.NewLeaseClient(c.Conn)
 	list, err := call(ctx, c, client.LeaseLeases, &pb.LeaseLeasesRequest{})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	ttls := make([]int64, len(list.Leases))
+	ttls, tenants := make([]int64, len(list.Leases)), make([]uint64, len(list.Leases))
 	var next atomic.Int64
 	var readers sync.WaitGroup
 	for range min(leaseReaders, len(ttls)) {
 		readers.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(ttls)) && ctx.Err() == nil; i = next.Add(1) - 1 {
 				id := list.Leases[i].GetID()
-				if ttls[i] = known(id); ttls[i] > 0 {
+				// A follower learns the TTL of a lease after its keys.
+				if ttls[i], tenants[i] = earlier.Leases[id], earlier.LeaseTenants[id]; ttls[i] > 0 && ttls[i] != placementpb.UnknownLeaseTTL && !attached[id] {
 					continue
 				}
 				lease, err := call(ctx, c, client.LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: id})
 				if err != nil {
 					fail(err)
 				}
-				ttls[i] = lease.GetGrantedTTL() // It is 0 if the lease has ended.
+				ttls[i], tenants[i] = lease.GetGrantedTTL(), leaseowner.In(lease) // The TTL is 0 if the lease has ended.
 			}
 		})
 	}
@@ -123,9 +127,10 @@ func (c Cluster) leases(ctx context.Context, known func(id int64) int64) (map[in
 	for i, ttl := range ttls {
 		if ttl > 0 {
 			leases[list.Leases[i].GetID()] = ttl
+			records.Set(list.Leases[i].GetID(), tenants[i])
 		}
 	}
-	return leases, context.Cause(ctx)
+	return leases, records, context.Cause(ctx)
 }
 
 // Reason says why a full backup was started.

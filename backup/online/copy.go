@@ -8,7 +8,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // draft is a file that is not committed yet.
@@ -62,17 +61,11 @@ func (in *increment) fetch(ctx context.Context, c Cluster, progress func(*archiv
 
 // commit returns parent if nothing has changed.
 func (in *increment) commit(ctx context.Context, c Cluster, parent *archive.Head) (*archive.Head, error) {
-	leases, err := c.leases(ctx, func(id int64) int64 {
-		// A follower learns the TTL of a lease after its keys.
-		if in.attached[id] || parent.State.Leases[id] == placementpb.UnknownLeaseTTL {
-			return 0
-		}
-		return parent.State.Leases[id]
-	})
+	leases, records, err := c.leases(ctx, parent.State, in.attached)
 	if err != nil {
 		return nil, err
 	}
-	state := archive.State{Leases: leases, Auth: in.header.Auth}
+	state := archive.State{Leases: leases, LeaseTenants: records, Auth: in.header.Auth}
 	if in.header.Revision == parent.File.Revision && state.Equal(parent.State) && maps.Equal(in.header.Floors, parent.File.Floors) {
 		c.hold(ctx, parent.File.Revision)
 		return parent, nil

@@ -242,7 +242,7 @@ func (j *job) addFull(ctx context.Context, reason Reason) error {
 	err = j.cluster.stream(ctx, 0, func(h *adminpb.BackupHeader) (err error) {
 		full.header, state.Auth = h, h.Auth
 		later = startCatchUp(ctx, j.cluster, newIncrement(next, h.ClusterId, h.Revision), j.Interval)
-		state.Leases, err = j.cluster.leases(ctx, func(int64) int64 { return 0 })
+		state.Leases, state.LeaseTenants, err = j.cluster.leases(ctx, archive.State{}, nil)
 		return err
 	}, func(v *adminpb.BackupVersion) error {
 		j.progress(full.Writer)

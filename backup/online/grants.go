@@ -11,13 +11,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/exposure"
-	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // grants is auth.State.Grants, without dates, for a running Hawser or etcd.
-func (c Cluster) grants(ctx context.Context) (all []auth.Grant, err error) {
+func (c Cluster) grants(ctx context.Context) (all []exposure.Grant, err error) {
 	defer func() {
 		if status.Code(err) == codes.PermissionDenied {
 			err = fmt.Errorf("only root can list who reads the prefix, so %w; run the command as root, or give --%s", exposure.ErrNeedsConsent, exposure.Flag)
@@ -36,7 +35,7 @@ func (c Cluster) grants(ctx context.Context) (all []auth.Grant, err error) {
 	for _, t := range tenants.GetTenants() {
 		for _, user := range t.Users {
 			inTenant[user] = true
-			all = append(all, auth.Grant{User: user, Tenant: t.Name, Start: t.Prefix, End: (&placementpb.Tenant{Prefix: t.Prefix}).End()})
+			all = append(all, exposure.Grant{User: user, Tenant: t.Name, Start: t.Prefix, End: (&placementpb.Tenant{Prefix: t.Prefix}).End()})
 		}
 	}
 	users, err := call(ctx, c, client.UserList, &pb.AuthUserListRequest{})
@@ -64,9 +63,9 @@ func (c Cluster) grants(ctx context.Context) (all []auth.Grant, err error) {
 	return all, nil
 }
 
-func readGrants(user string, permissions []*authpb.Permission) (all []auth.Grant) {
+func readGrants(user string, permissions []*authpb.Permission) (all []exposure.Grant) {
 	for _, p := range permissions {
-		g := auth.Grant{User: user, Start: p.Key, End: p.RangeEnd}
+		g := exposure.Grant{User: user, Start: p.Key, End: p.RangeEnd}
 		switch string(p.RangeEnd) {
 		case "":
 			g.End = append(slices.Clip(p.Key), 0)

@@ -8,22 +8,35 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/leaseid"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// leaseIDs chooses the ids under which a prefix restore stores leases. A stored id names its tenant (R15),
-// and the cluster's tenants may have other ids than the backup's.
+// leaseIDs chooses the ids under which a prefix restore stores leases. A stored id depends on its tenant (R15),
+// and the cluster's tenants may have other ids and secrets than the backup's.
 type leaseIDs struct {
+	cluster        Cluster
 	saved, current *placementpb.TenantSet
+	// records are those of the backup's leases.
+	records leaseowner.Records
 	// original has the backup's id for each one that was chosen.
 	original map[int64]int64
 }
 
+// lease is what a restore grants.
+type lease struct {
+	id, ttl int64
+	// record is the tenant that it records, or 0.
+	record uint64
+}
+
 // newLeaseIDs reads the tenants of a point and of a cluster. A cluster that does not tell them has none
 // in whose blocks the caller could grant a lease.
-func newLeaseIDs(ctx context.Context, c Cluster, p *archive.Point) (*leaseIDs, error) {
+func newLeaseIDs(ctx context.Context, c Cluster, p *archive.Point, r *backup.Restore) (*leaseIDs, error) {
 	state, _, err := p.State()
 	if err != nil {
 		return nil, err
@@ -38,33 +51,49 @@ func newLeaseIDs(ctx context.Context, c Cluster, p *archive.Point) (*leaseIDs, e
 	}
 	var current []*placementpb.Tenant
 	for _, t := range listed.GetTenants() {
-		current = append(current, &placementpb.Tenant{Id: t.Id, Prefix: t.Prefix})
+		current = append(current, &placementpb.Tenant{Id: t.Id, Name: t.Name, Prefix: t.Prefix})
 	}
-	return &leaseIDs{placementpb.NewTenantSet(users.Tenants), placementpb.NewTenantSet(current), map[int64]int64{}}, nil
+	l := &leaseIDs{cluster: c, saved: placementpb.NewTenantSet(users.Tenants), current: placementpb.NewTenantSet(current), original: map[int64]int64{}}
+	for _, one := range r.Meta.Leases {
+		l.records.Set(one.ID, one.Tenant)
+	}
+	return l, nil
 }
 
-// of returns the id for a key's lease, which is the same in every run. A tenant's lease moves to the block of
-// the tenant that has the key now, whose users then see its old id. No lease stays in a neighbour's block.
-func (l *leaseIDs) of(key []byte, saved int64) int64 {
+// of returns a key's lease, which is the same in every run. A tenant's lease goes to the tenant that has the
+// key now, whose users then see its old id. No other lease stays in a neighbour's block.
+func (l *leaseIDs) of(ctx context.Context, key []byte, saved, ttl int64) (lease, error) {
 	if saved == 0 {
-		return 0
+		return lease{}, nil
 	}
-	var owner *placementpb.Tenant
-	if from := l.current.Overlapping(key, nil); len(from) > 0 && from[0].Covers(key, nil) {
-		owner = from[0]
-	}
-	id, former := saved, l.saved.OfLease(saved)
+	former, owner := l.saved.ByID(leaseowner.Of(saved, l.records[saved])), leaseowner.TenantAt(l.current, key)
+	chosen := lease{id: saved, ttl: ttl}
 	switch holder := l.current.OfLease(saved); {
 	case former != nil && owner != nil:
-		id = owner.LeaseBase() + (saved - former.LeaseBase())
+		seen := leaseowner.Mapping(former).Seen(saved)
+		if leaseid.Wide(seen) && len(owner.LeaseSecret) == 0 {
+			if err := l.fetchSecret(ctx, owner); err != nil {
+				return lease{}, err
+			}
+		}
+		chosen.id = leaseowner.Mapping(owner).Stored(seen)
+		chosen.record = leaseowner.ToRecord(owner, chosen.id)
 	case holder != nil && holder != owner:
-		id = saved - (&placementpb.Tenant{}).LeaseBase() // below all blocks
+		chosen.id -= (&placementpb.Tenant{}).LeaseBase() // below all blocks
 	}
 	// Two tenants of the backup may have used one id, and be one tenant now.
-	for other := l.original[id]; other != 0 && other != saved; other = l.original[id] {
-		block := id &^ (placementpb.TenantLeaseIDs - 1)
-		id = block + max((id+1)&(placementpb.TenantLeaseIDs-1), 1)
+	for other := l.original[chosen.id]; other != 0 && other != saved; other = l.original[chosen.id] {
+		block := chosen.id &^ (placementpb.TenantLeaseIDs - 1)
+		chosen.id = block + max((chosen.id+1)&(placementpb.TenantLeaseIDs-1), 1)
 	}
-	l.original[id] = saved
-	return id
+	l.original[chosen.id] = saved
+	return chosen, nil
+}
+
+func (l *leaseIDs) fetchSecret(ctx context.Context, t *placementpb.Tenant) error {
+	resp, err := call(ctx, l.cluster, adminpb.NewTenantsClient(l.cluster.Conn).SetTenant, &adminpb.SetTenantRequest{Name: t.Name, NeedLeaseSecret: true})
+	if t.LeaseSecret = resp.GetLeaseSecret(); err == nil && len(t.LeaseSecret) == 0 {
+		return status.Errorf(codes.FailedPrecondition, "the lease IDs of tenant %q need cluster version 5; upgrade the cluster", t.Name)
+	}
+	return err
 }

@@ -16,8 +16,9 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/exposure"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/placement/auth"
 )
 
 const (
@@ -90,7 +91,7 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	defer sorted.Close()
 	if !opts.AllowExposedKeys {
 		earlier := len(sorted.Warnings)
-		if err := sorted.CheckReaders(ctx, p, func() ([]auth.Grant, error) { return c.grants(ctx) }); err != nil {
+		if err := sorted.CheckReaders(ctx, p, func() ([]exposure.Grant, error) { return c.grants(ctx) }); err != nil {
 			return PrefixResult{}, err
 		}
 		for _, text := range sorted.Warnings[earlier:] {
@@ -99,7 +100,13 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 			}
 		}
 	}
-	ids, err := newLeaseIDs(ctx, c, p)
+	ids, err := newLeaseIDs(ctx, c, p, sorted)
+	if err == nil && len(ids.records) > 0 { // a cluster that cannot store these leases gets no key
+		err = sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
+			_, err := ids.of(ctx, v.Key, v.Lease, ttl)
+			return err
+		})
+	}
 	if err != nil {
 		return PrefixResult{}, err
 	}
@@ -112,7 +119,11 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 		if err := w.deleteUpTo(ctx, v.Key); err != nil {
 			return err
 		}
-		return w.add(ctx, change{key: bytes.Clone(v.Key), value: bytes.Clone(v.Value), lease: ids.of(v.Key, v.Lease), ttl: ttl})
+		l, err := ids.of(ctx, v.Key, v.Lease, ttl)
+		if err != nil {
+			return err
+		}
+		return w.add(ctx, change{key: bytes.Clone(v.Key), value: bytes.Clone(v.Value), lease: l})
 	})
 	if err == nil {
 		err = w.deleteUpTo(ctx, nil)
@@ -139,12 +150,12 @@ func prefixSpan(prefix []byte) (key, end []byte) {
 // change is a put or a delete of one key.
 type change struct {
 	key, value []byte
-	lease, ttl int64
+	lease      lease
 	delete     bool
 }
 
 func (c change) put() *pb.PutRequest {
-	return &pb.PutRequest{Key: c.key, Value: c.value, Lease: c.lease}
+	return &pb.PutRequest{Key: c.key, Value: c.value, Lease: c.lease.id}
 }
 
 type prefixWriter struct {
@@ -239,7 +250,7 @@ func (w *prefixWriter) withLeases(ctx context.Context, changes []change, send fu
 	w.result.Begun = true
 	for try := 1; ; try++ {
 		for _, c := range changes {
-			if err := w.ensureLease(ctx, c.lease, c.ttl); err != nil {
+			if err := w.ensureLease(ctx, c.lease); err != nil {
 				return err
 			}
 		}
@@ -305,11 +316,12 @@ func (w *prefixWriter) operation(c change) *pb.RequestOp {
 }
 
 // ensureLease grants a lease unless the cluster has one with that ID.
-func (w *prefixWriter) ensureLease(ctx context.Context, id, ttl int64) error {
+func (w *prefixWriter) ensureLease(ctx context.Context, l lease) error {
+	id := l.id
 	if id == 0 || w.leases[id] {
 		return nil
 	}
-	_, err := call(ctx, w.cluster, pb.NewLeaseClient(w.cluster.Conn).LeaseGrant, &pb.LeaseGrantRequest{ID: id, TTL: ttl})
+	_, err := call(ctx, w.cluster, pb.NewLeaseClient(w.cluster.Conn).LeaseGrant, leaseowner.With(&pb.LeaseGrantRequest{ID: id, TTL: l.ttl}, l.record))
 	if err == nil {
 		w.result.LeasesGranted++
 		w.granted(id)

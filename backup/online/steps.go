@@ -57,7 +57,7 @@ func (c Cluster) AddIncrement(ctx context.Context, dir *archive.Dir, parent *arc
 	}
 	head, err := in.commit(ctx, c, parent)
 	if head == parent {
-		return in.append(ctx, c, parent, archive.State{Leases: parent.State.Leases, Auth: in.header.Auth})
+		return in.append(ctx, c, parent, archive.State{Leases: parent.State.Leases, LeaseTenants: parent.State.LeaseTenants, Auth: in.header.Auth})
 	}
 	return head, err
 }

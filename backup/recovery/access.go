@@ -42,7 +42,7 @@ func newAccessAudit(p *Plan) *accessAudit {
 	grants := users.Grants()
 	from, through, overtaken := p.evidence.usersPeriod()
 	if overtaken && !users.Enabled() {
-		grants = []auth.Grant{{}}
+		grants = []exposure.Grant{{}}
 	}
 	if follow.ReadOnly() && follow.Mode != placementpb.FollowMode_FOLLOW_MODE_FENCED {
 		// A follower's users can be ahead of all its keys.
@@ -67,7 +67,7 @@ func (e *evidence) usersPeriod() (from, through int64, overtaken bool) {
 	}
 	if g.state.Follow().ReadOnly() {
 		through = max(through, g.state.Bound)
-	} else if last := auth.LastGranted(users.Grants()); last <= g.state.Bound { // A restore by a release up to 0.5.0 can leave higher dates.
+	} else if last := exposure.LastGranted(users.Grants()); last <= g.state.Bound { // A restore by a release up to 0.5.0 can leave higher dates.
 		through = max(through, last)
 	}
 	for _, s := range e.survivors {

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/exposure"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -60,6 +61,8 @@ type Plan struct {
 	Keys, Bytes int64
 	// Leases counts the leases, and UnknownLeases those of them that get UnknownLeaseTTL.
 	Leases, UnknownLeases int
+	// ExposedUsers might read keys that they never had access to. The empty name stands for all clients.
+	ExposedUsers []string
 	// MetaDir is the source of users, roles and leases. MetaCurrent is true if it has all changes.
 	MetaDir     string
 	MetaCurrent bool
@@ -72,8 +75,8 @@ type Plan struct {
 	evidence *evidence
 	// exposed users need consent, and assumed ones get a warning.
 	exposed, assumed exposure.Report
-	// leases maps IDs to TTLs.
-	leases map[int64]int64
+	// leases are by ID.
+	leases map[int64]etcdfile.Lease
 }
 
 // Span is a part of the keyspace and its source.
@@ -186,8 +189,9 @@ func (p *Plan) chooseRevision() (err error) {
 
 // measure reads the state once, and finds who may read it. After an error it returns the piece that it was reading.
 func (p *Plan) measure(ctx context.Context) (*piece, error) {
-	p.leases = make(map[int64]int64)
-	p.evidence.meta.state.EachLease(func(id int64, l *meta.Lease) { p.leases[id] = l.TTL })
+	p.leases = make(map[int64]etcdfile.Lease)
+	p.evidence.meta.state.EachLease(func(id int64, l *meta.Lease) { p.leases[id] = etcdfile.Lease{ID: id, TTL: l.TTL, Tenant: l.Tenant} })
+	unknown := leaseowner.Uses{}
 	audit := newAccessAudit(p)
 	for _, piece := range p.evidence.pieces {
 		audit.beginPiece(piece)
@@ -196,8 +200,7 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 			p.Keys++
 			p.Bytes += int64(len(v.Key) + len(v.Value))
 			if _, known := p.leases[v.Lease]; !known && v.Lease != 0 {
-				p.leases[v.Lease] = UnknownLeaseTTL
-				p.UnknownLeases++
+				unknown.Add(v.Lease, v.Key)
 			}
 			return nil
 		})
@@ -207,7 +210,13 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 		audit.endPiece(dropped)
 		p.Dropped += dropped
 	}
+	// In any order: they go into a map.
+	for id, prefix := range unknown {
+		p.leases[id] = etcdfile.Lease{ID: id, TTL: UnknownLeaseTTL, Tenant: leaseowner.Presumed(p.evidence.meta.state.Auth().Tenants(), id, prefix)}
+	}
+	p.UnknownLeases = len(unknown)
 	p.Leases, p.exposed, p.assumed = len(p.leases), audit.exposed, audit.assumed
+	p.ExposedUsers = p.exposed.Users()
 	return nil, nil
 }
 
@@ -226,10 +235,6 @@ func (p *Plan) scan(ctx context.Context, piece *piece, visit func(*mvcc.Version)
 func (p *Plan) Lost() []Span {
 	return slices.DeleteFunc(slices.Clone(p.Spans), func(s Span) bool { return s.Dir != "" })
 }
-
-// ExposedUsers returns the users who might read keys that they never had access to. The empty name
-// stands for all clients.
-func (p *Plan) ExposedUsers() []string { return p.exposed.Users() }
 
 // ErrNeedsConsent means that the recovery has a loss which the options do not accept.
 var ErrNeedsConsent = errors.New("the recovery needs more data or your consent")
@@ -286,7 +291,7 @@ func (p *Plan) State(ctx context.Context) (backup.State, error) {
 		s.Revision = max(s.Revision, survivor.cut)
 	}
 	for _, id := range slices.Sorted(maps.Keys(p.leases)) {
-		s.Leases = append(s.Leases, etcdfile.Lease{ID: id, TTL: p.leases[id]})
+		s.Leases = append(s.Leases, p.leases[id])
 	}
 	s.Each = func(visit func(*mvcc.Version) error) error {
 		for _, piece := range e.pieces {

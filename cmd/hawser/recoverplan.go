@@ -59,7 +59,7 @@ func recoveryOf(p *recovery.Plan) recoveryJSON {
 		ClusterID: p.ClusterID, Ready: p.Check() == nil, Revision: p.Revision, ProvenRevision: p.Proven,
 		ConsistentRevision: p.Consistent, NewestRevision: p.Newest, CompactedRevision: p.Compacted, DroppedChanges: p.Dropped,
 		Keys: p.Keys, Bytes: p.Bytes, Leases: p.Leases, UnknownLeases: p.UnknownLeases, MetaDir: p.MetaDir, MetaCurrent: p.MetaCurrent,
-		AbsentMembers: []absentMemberJSON{}, Warnings: append([]string{}, p.Warnings...), ExposedUsers: append([]string{}, p.ExposedUsers()...),
+		AbsentMembers: []absentMemberJSON{}, Warnings: append([]string{}, p.Warnings...), ExposedUsers: append([]string{}, p.ExposedUsers...),
 	}
 	for _, m := range p.Absent {
 		out.AbsentMembers = append(out.AbsentMembers, absentMemberJSON{m.NodeId, m.Name})

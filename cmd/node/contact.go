@@ -37,9 +37,9 @@ func (c *Frontend) currentOrLocal(ctx context.Context, permit uint64) (revision,
 
 // localLeases returns the leases in this node's replica of the meta group, if it has one that is
 // initialized.
-func (c *Core) localLeases() (ids []int64, ok bool) {
+func (c *Core) localLeases() *placementpb.LeaseListed {
 	if c.Meta.SecondHand() {
-		return nil, false
+		return nil
 	}
-	return c.Placement.LeaseIDs(), true
+	return c.Placement.ListLeases()
 }

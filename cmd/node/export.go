@@ -35,7 +35,7 @@ func newSaver(c *Core) *export.Saver {
 			return at.Revision, at.Compacted, pinned, err
 		},
 		Auth: export.Auth{Copy: c.Auth, Change: c.Router.ChangeAuth},
-		Leases: export.Leases{List: leasing.List, TTL: func(ctx context.Context, id int64) (int64, error) {
+		Leases: export.Leases{Listed: leasing.Listed, TTL: func(ctx context.Context, id int64) (int64, error) {
 			lease, err := leasing.Get(ctx, 0, id, false)
 			return lease.Granted, err
 		}},

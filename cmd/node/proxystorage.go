@@ -25,7 +25,7 @@ func (p *Proxy) services() ownServices {
 		Meta: proxyMeta{&p.front.Meta, p}, Storage: proxyStorage{p}, Replicas: noReplicas{}, Stats: p.front.watchStats,
 		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(nil),
 		LocalRead: func() error { return nil }, // a restart would not bring the cluster back
-		Leases:    func() ([]int64, bool) { return nil, false },
+		Leases:    func() *placementpb.LeaseListed { return nil },
 	}
 }
 

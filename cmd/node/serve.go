@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/version"
 	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/remote"
@@ -29,7 +30,7 @@ type ownServices struct {
 	BusiestRanges func() []uint64
 	LocalRead     func() error
 	AwaitFloors   func(context.Context, gc.Thresholds) error
-	Leases        func() (ids []int64, ok bool)
+	Leases        func() *placementpb.LeaseListed
 }
 
 // services returns what a member's data adds to etcd's services.
@@ -84,7 +85,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		NoGateway: n.cfg.NoGRPCGateway, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist, Debug: debug,
 		NoConsole: n.cfg.NoConsole, Diagnose: n.diagnose,
 		Stalled:  c.ownStall,
-		Fallback: proxy.Fallback{Lost: c.Meta.contact.WhenLost, Leases: own.Leases},
+		Fallback: proxy.Fallback{Lost: c.Meta.contact.WhenLost, Listed: own.Leases},
 		Logger:   n.log,
 	}
 	if err := configureObservers(&sc, &n.cfg.Config); err != nil {

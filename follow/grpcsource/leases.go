@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 )
 
 // Leases reads first, because etcd lists the leases of one member, which may lag.
@@ -41,7 +42,7 @@ func (s *source) TTLs(t *background.Task, ids []int64) ([]ingest.Lease, error) {
 		resp, err := call(t, s.member, 2*callTimeout, func(ctx context.Context) (*pb.LeaseTimeToLiveResponse, error) {
 			return client.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: ids[i]})
 		})
-		leases[i] = ingest.Lease{ID: ids[i], TTL: resp.GetGrantedTTL()}
+		leases[i] = ingest.Lease{ID: ids[i], TTL: resp.GetGrantedTTL(), Tenant: leaseowner.In(resp)}
 		return err
 	}); err != nil {
 		return nil, err

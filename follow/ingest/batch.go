@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -172,7 +174,7 @@ func (b *batch) commit(t *background.Task, through int64) error {
 	for retry := newRetry(t); ; {
 		participants, err := b.participants(t)
 		if err == nil {
-			err = w.send(t, &placementpb.Ingest{After: w.Revision(), Through: through, Participants: participants, Frees: frees})
+			err = w.send(t, &placementpb.Ingest{After: w.Revision(), Through: through, Participants: participants, Frees: frees, LeaseUses: leaseUses(b.effects)})
 		}
 		if err == nil {
 			w.revision.Store(through)
@@ -184,6 +186,20 @@ func (b *batch) commit(t *background.Task, through int64) error {
 			return err
 		}
 	}
+}
+
+// leaseUses returns where the puts use each lease.
+func leaseUses(effects []mvcc.Effect) (all []*placementpb.LeaseUse) {
+	uses := leaseowner.Uses{}
+	for i := range effects {
+		if e := &effects[i]; e.Lease != 0 {
+			uses.Add(e.Lease, e.Key)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(uses)) {
+		all = append(all, &placementpb.LeaseUse{Lease: id, Prefix: uses[id]})
+	}
+	return all
 }
 
 // participants divides the effects among the ranges as they are now.

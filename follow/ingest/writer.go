@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -198,7 +199,11 @@ func (w *Writer) SetAuth(t *background.Task, snapshot *placementpb.AuthSnapshot)
 }
 
 // Lease is a lease and its granted TTL in seconds.
-type Lease struct{ ID, TTL int64 }
+type Lease struct {
+	ID, TTL int64
+	// Tenant is the id of the tenant that it records, or 0 (R15).
+	Tenant uint64
+}
 
 // Leases returns the cluster's leases by ID, and the revision to pass to DropLeases.
 func (w *Writer) Leases(t *background.Task) (all []Lease, asOf int64, err error) {
@@ -209,19 +214,20 @@ func (w *Writer) Leases(t *background.Task) (all []Lease, asOf int64, err error)
 	if res.State.GetWriter() != w.token {
 		return nil, 0, ErrDeposed
 	}
+	records := leaseowner.FromColumn(res.LeaseIds, res.LeaseTenants)
 	all = make([]Lease, min(len(res.LeaseIds), len(res.LeaseTtls)))
 	for i := range all {
-		all[i] = Lease{res.LeaseIds[i], res.LeaseTtls[i]}
+		all[i] = Lease{res.LeaseIds[i], res.LeaseTtls[i], records[res.LeaseIds[i]]}
 	}
 	return all, res.Revision, nil
 }
 
-// SetLeases adds leases, or changes their TTL.
+// SetLeases adds leases, or changes their TTL and tenant.
 func (w *Writer) SetLeases(t *background.Task, leases []Lease) error {
 	for part := range slices.Chunk(leases, batchLeases) {
 		in := &placementpb.Ingest{Leases: make([]*placementpb.MetaLease, len(part))}
 		for i, l := range part {
-			in.Leases[i] = &placementpb.MetaLease{Lease: l.ID, Ttl: l.TTL}
+			in.Leases[i] = &placementpb.MetaLease{Lease: l.ID, Ttl: l.TTL, Tenant: l.Tenant}
 		}
 		if err := w.send(t, in); err != nil {
 			return err

@@ -131,7 +131,7 @@ func open(ctx context.Context, file *os.File, size int64, opts Options) (_ *Snap
 		Auth: Auth{State: users.Snapshot(), Revision: state.Auth.Revision, At: state.Revision, Warnings: warnings},
 	}
 	for _, l := range state.Leases {
-		s.Leases = append(s.Leases, ingest.Lease{ID: l.ID, TTL: max(l.TTL, 1)})
+		s.Leases = append(s.Leases, ingest.Lease{ID: l.ID, TTL: max(l.TTL, 1), Tenant: l.Tenant})
 	}
 	return s, nil
 }

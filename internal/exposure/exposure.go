@@ -8,8 +8,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/hawser-kv/hawser/placement/auth"
 )
 
 // Flag gives the operator's consent, in every command.
@@ -19,7 +17,7 @@ const Flag = "allow-exposed-keys"
 var ErrNeedsConsent = errors.New("users might read keys that they never had access to")
 
 // Report has one grant of each affected user, by name. The empty name stands for all clients.
-type Report map[string]auth.Grant
+type Report map[string]Grant
 
 // Users returns the names in order.
 func (r Report) Users() []string { return slices.Sorted(maps.Keys(r)) }

@@ -3,12 +3,10 @@ package exposure
 import (
 	"fmt"
 	"testing"
-
-	"github.com/hawser-kv/hawser/placement/auth"
 )
 
 func TestReadersHaveTheirOldestGrant(t *testing.T) {
-	readers := NewReaders([]auth.Grant{
+	readers := NewReaders([]Grant{
 		{User: "v", Start: []byte("d"), Since: 1, Undated: true},
 		{User: "u", Start: []byte("b"), End: []byte("f"), Since: 9},
 		{User: "u", Start: []byte("c"), End: []byte("e"), Since: 2},

@@ -5,41 +5,31 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/exposure"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // This file relates the state to the keyspace's revisions (R16). A date is the newest revision at the
 // time of a change. It is 0 in rows that etcd or an earlier release has written.
 
-// Grant is one reason for which a user may read a span.
-type Grant struct {
-	// Tenant is empty if the reason is a role.
-	User, Tenant string
-	// End is nil at the end of the keyspace.
-	Start, End []byte
-	// Since is the revision from which the grant holds. If Undated is set, it is only a lower bound.
-	Since   int64
-	Undated bool
-}
-
 // Grants returns the grants of the users who lack the role root, or none if authentication is off.
-func (s *State) Grants() (all []Grant) {
+func (s *State) Grants() (all []exposure.Grant) {
 	s.Users(func(u *User) { all = append(all, s.grantsOf(u)...) })
 	return all
 }
 
 // grantsOf accepts a nil user.
-func (s *State) grantsOf(u *User) (all []Grant) {
+func (s *State) grantsOf(u *User) (all []exposure.Grant) {
 	if u == nil || !s.enabled || s.IsRoot(u) {
 		return nil
 	}
 	if t := s.tenants.ByID(u.Tenant); t != nil {
-		return []Grant{{User: u.Name, Tenant: t.Name, Start: t.Prefix, End: t.End(), Since: max(u.since, t.Created), Undated: u.since == 0}}
+		return []exposure.Grant{{User: u.Name, Tenant: t.Name, Start: t.Prefix, End: t.End(), Since: max(u.since, t.Created), Undated: u.since == 0}}
 	}
 	for _, name := range s.RolesOf(u) {
 		for _, p := range s.Role(name).permissions {
 			if keys := spanOf(p.Interval.Key, p.Interval.RangeEnd); allowsReads(p) {
-				all = append(all, Grant{User: u.Name, Start: keys.start, End: keys.end, Since: max(u.since, p.Since), Undated: u.since == 0 || p.Since == 0})
+				all = append(all, exposure.Grant{User: u.Name, Start: keys.start, End: keys.end, Since: max(u.since, p.Since), Undated: u.since == 0 || p.Since == 0})
 			}
 		}
 	}
@@ -50,24 +40,8 @@ func allowsReads(p *placementpb.AuthPermission) bool {
 	return p.Access == placementpb.AuthAccess_AUTH_ACCESS_READ || p.Access == placementpb.AuthAccess_AUTH_ACCESS_READ_WRITE
 }
 
-// RangeEnd returns End as etcd's requests name it.
-func (g Grant) RangeEnd() []byte {
-	if g.End == nil {
-		return []byte{0}
-	}
-	return g.End
-}
-
-// LastGranted returns the highest Since of some grants, or 0.
-func LastGranted(grants []Grant) (revision int64) {
-	for _, g := range grants {
-		revision = max(revision, g.Since)
-	}
-	return revision
-}
-
 // Coverage returns a function that reports whether the grants together cover an interval, as etcd names it.
-func Coverage(grants []Grant) func(key, rangeEnd []byte) bool {
+func Coverage(grants []exposure.Grant) func(key, rangeEnd []byte) bool {
 	all := make([]span, len(grants))
 	for i, g := range grants {
 		all[i] = span{g.Start, g.End}
@@ -75,8 +49,8 @@ func Coverage(grants []Grant) func(key, rangeEnd []byte) bool {
 	return merge(all).cover
 }
 
-func anyUndated(grants []Grant) bool {
-	return slices.ContainsFunc(grants, func(g Grant) bool { return g.Undated })
+func anyUndated(grants []exposure.Grant) bool {
+	return slices.ContainsFunc(grants, func(g exposure.Grant) bool { return g.Undated })
 }
 
 // DatedAfter supplies the missing dates of a state that was current at a revision. A user who may read
@@ -87,12 +61,12 @@ func (s *State) DatedAfter(earlier *State, revision int64) *State {
 		switch had := Coverage(before); {
 		case !anyUndated(now):
 			return u.since
-		case slices.ContainsFunc(now, func(g Grant) bool { return !had(g.Start, g.RangeEnd()) }):
+		case slices.ContainsFunc(now, func(g exposure.Grant) bool { return !had(g.Start, g.RangeEnd()) }):
 			return max(u.since, revision)
 		case anyUndated(before):
 			return u.since
 		}
-		return max(u.since, LastGranted(before))
+		return max(u.since, exposure.LastGranted(before))
 	}, func(since int64) int64 { return max(since, 1) }) // The dates of a permission's users stand for its own.
 }
 

@@ -19,9 +19,12 @@ func (s *State) Snapshot() *placementpb.AuthSnapshot {
 
 // row returns the durable row of a user.
 func (u *User) row() *placementpb.AuthUser {
-	row := &placementpb.AuthUser{Id: u.ID, Name: u.Name, Password: u.Password, NoPassword: u.NoPassword, Tenant: u.Tenant, Since: u.since, Changed: u.changed, ReadOnly: u.ReadOnly}
+	row := &placementpb.AuthUser{Id: u.ID, Name: u.Name, Password: u.Password, NoPassword: u.NoPassword, Tenant: u.Tenant, Since: u.since, Changed: u.changed}
 	for _, h := range u.held {
 		row.Roles = append(row.Roles, &placementpb.AuthHeldRole{Name: h.name, Id: h.id})
+	}
+	if u.ReadOnly {
+		row.ReadOnlyTenant, row.ReadOnlyRoles, row.Tenant, row.Roles = row.Tenant, row.Roles, 0, nil
 	}
 	return row
 }
@@ -78,9 +81,13 @@ func (l *Loader) Permission(p *placementpb.AuthPermission) error {
 // User takes a user.
 func (l *Loader) User(row *placementpb.AuthUser) error {
 	l.rows++
-	u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword, Tenant: row.Tenant, since: row.Since, changed: row.Changed, ReadOnly: row.ReadOnly}
-	for i, h := range row.Roles {
-		if i > 0 && row.Roles[i-1].Name >= h.Name {
+	u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword, Tenant: row.Tenant, since: row.Since, changed: row.Changed}
+	roles := row.Roles
+	if row.ReadOnlyTenant != 0 {
+		u.ReadOnly, u.Tenant, roles = true, row.ReadOnlyTenant, row.ReadOnlyRoles
+	}
+	for i, h := range roles {
+		if i > 0 && roles[i-1].Name >= h.Name {
 			return fmt.Errorf("user %q with roles that do not ascend", row.Name)
 		}
 		u.held = append(u.held, heldRole{h.Name, h.Id})

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -22,8 +23,8 @@ func (s *State) Tenants() *placementpb.TenantSet { return s.tenants }
 // LastTenant returns the highest id that a tenant has had.
 func (s *State) LastTenant() uint64 { return s.lastTenant }
 
-// MayGrant reports whether a user may grant a lease with an id. A tenant's block of ids is for its
-// users, who have no others and must not be read-only, and for root, who restores it.
+// MayGrant reports whether a user may grant a lease that records no tenant. A tenant's block of ids is for its
+// users, who have no other such leases and must not be read-only, and for root, who restores it.
 func (s *State) MayGrant(user string, lease int64) bool {
 	if s.tenants == nil {
 		return true
@@ -104,6 +105,12 @@ func (s *State) tenantAfter(old *placementpb.Tenant, c *placementpb.TenantChange
 		}
 		proto.Merge(t, &placementpb.Tenant{Limit: asked.Limit, History: asked.History})
 		return t, checkTenant(t)
+	case placementpb.TenantChange_ACTION_ADD_LEASE_SECRET:
+		if len(old.LeaseSecret) > 0 {
+			return old, nil
+		}
+		t.LeaseSecret = asked.LeaseSecret
+		return t, checkTenant(t)
 	case placementpb.TenantChange_ACTION_BEGIN_REMOVAL:
 		if old.Removing {
 			return old, nil
@@ -132,6 +139,8 @@ func checkTenant(t *placementpb.Tenant) error {
 		return invalid("a tenant's prefix has 1 to %d bytes, not %d", placementpb.MaxTenantPrefixBytes, len(t.Prefix))
 	case t.RetentionSeconds < 1 || t.RetentionSeconds > placementpb.MaxRetentionSeconds:
 		return invalid("a tenant's retention is between a second and 366 days")
+	case len(t.LeaseSecret) != 0 && len(t.LeaseSecret) != leaseid.SecretBytes:
+		return invalid("a tenant's lease secret has %d bytes, not %d", leaseid.SecretBytes, len(t.LeaseSecret))
 	case t.Id == 0 || t.Id > placementpb.MaxTenantID || t.Created < 1:
 		return invalid("a tenant cannot have id %d at revision %d; a cluster creates at most %d in its life", t.Id, t.Created, placementpb.MaxTenantID)
 	}

@@ -10,9 +10,14 @@ func (c *Client) GrantLease(lease, ttl int64, done func(*placementpb.LeaseAnswer
 
 // GrantUserLease is GrantLease for a lease that counts against a user's limit.
 func (c *Client) GrantUserLease(user string, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
+	return c.GrantTenantLease(user, 0, lease, ttl, done)
+}
+
+// GrantTenantLease is GrantUserLease for a lease that records a tenant, unless that is 0 (R15).
+func (c *Client) GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
 	return c.call(false, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseGrant{
-			LeaseGrant: &placementpb.LeaseGrant{Id: id, Lease: lease, Ttl: ttl, User: user}}}
+			LeaseGrant: &placementpb.LeaseGrant{Id: id, Lease: lease, Ttl: ttl, User: user, Tenant: tenant}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLease(), err) })
 }
 

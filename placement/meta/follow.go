@@ -67,7 +67,7 @@ func (f *following) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, er
 		if s.leases.all[l.Lease] == nil {
 			s.leases.all[l.Lease] = &Lease{}
 		}
-		s.leases.all[l.Lease].TTL = l.Ttl
+		s.leases.all[l.Lease].TTL, s.leases.all[l.Lease].Tenant = l.Ttl, l.Tenant
 		e.setLease(l.Lease, s.leases.all[l.Lease])
 	}
 	if c.Transaction != nil {

@@ -30,6 +30,8 @@ type Lease struct {
 	TTL, Remaining int64
 	// Owner is the id of the user who asked for it, or 0.
 	Owner uint64
+	// Tenant is the id of the tenant that has it outside its block, or 0 (R15).
+	Tenant uint64
 	// Pairs are in the order in which they were recorded, or loaded.
 	Pairs []LeasePair
 }
@@ -81,7 +83,7 @@ func (ls *leases) grant(e *entry, g *placementpb.GrantLeases) error {
 		}
 	}
 	for _, l := range g.Leases {
-		ls.all[l.Lease] = &Lease{TTL: l.Ttl, Owner: l.Owner}
+		ls.all[l.Lease] = &Lease{TTL: l.Ttl, Owner: l.Owner, Tenant: l.Tenant}
 		e.setLease(l.Lease, ls.all[l.Lease])
 	}
 	return nil
@@ -156,7 +158,7 @@ func (ls *leases) revoke(e *entry, id int64) {
 
 // setLease stages the row of a lease as it is now.
 func (e *entry) setLease(id int64, l *Lease) {
-	e.set(rowKey(leaseRow, uint64(id)), &placementpb.MetaLease{Lease: id, Ttl: l.TTL, Remaining: l.Remaining, Owner: l.Owner})
+	e.set(rowKey(leaseRow, uint64(id)), &placementpb.MetaLease{Lease: id, Ttl: l.TTL, Remaining: l.Remaining, Owner: l.Owner, Tenant: l.Tenant})
 }
 
 // rows: leases are loaded before their pairs, for 'l' sorts before 'n'.
@@ -172,7 +174,7 @@ func (ls *leases) loadLease(r *row) error {
 	if m.Lease != int64(r.ids[0]) || m.Lease == 0 || m.Ttl <= 0 || m.Remaining < 0 || m.Remaining > m.Ttl {
 		return r.corrupt("lease %x with %d s of %d", uint64(m.Lease), m.Remaining, m.Ttl)
 	}
-	ls.all[m.Lease] = &Lease{TTL: m.Ttl, Remaining: m.Remaining, Owner: m.Owner}
+	ls.all[m.Lease] = &Lease{TTL: m.Ttl, Remaining: m.Remaining, Owner: m.Owner, Tenant: m.Tenant}
 	return nil
 }
 

@@ -23,6 +23,8 @@ type Restored struct {
 // RestoredLease is a lease and the ranges that hold its keys.
 type RestoredLease struct {
 	ID, TTL, Remaining int64
+	// Tenant is as in Lease.
+	Tenant uint64
 	// Ranges are positions in key order.
 	Ranges []int
 }
@@ -56,7 +58,7 @@ func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restore
 	}
 	for _, l := range r.Leases {
 		e := &entry{}
-		e.setLease(l.ID, &Lease{TTL: l.TTL, Remaining: l.Remaining})
+		e.setLease(l.ID, &Lease{TTL: l.TTL, Remaining: l.Remaining, Tenant: l.Tenant})
 		for _, i := range l.Ranges {
 			d := ranges[i].Desc
 			e.set(rowKey(leasePairRow, uint64(l.ID), d.RangeId), &placementpb.MetaLeasePair{Lease: l.ID, RangeId: d.RangeId, Epoch: d.Epoch})

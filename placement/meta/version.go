@@ -2,6 +2,7 @@ package meta
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -47,7 +48,11 @@ func needsVersion4(cmd *placementpb.MetaCommand) bool {
 func needsVersion5(cmd *placementpb.MetaCommand) bool {
 	return cmd.GetHolds() != nil || len(cmd.GetFollow().GetFormerFloors()) > 0 || cmd.GetClusterVersion().Number() >= placementpb.Version5 ||
 		cmd.GetAuth().GetTenant().GetFloor() != nil || cmd.GetAuth().GetTenant().GetTenant().GetHistory() != nil || cmd.GetTimeline() != nil ||
-		cmd.GetAuth().GetPersonal()
+		cmd.GetAuth().GetPersonal() || recordTenants(cmd.GetGrantLeases().GetLeases()) || recordTenants(cmd.GetFollow().GetLeases())
+}
+
+func recordTenants(leases []*placementpb.MetaLease) bool {
+	return slices.ContainsFunc(leases, func(l *placementpb.MetaLease) bool { return l.Tenant != 0 })
 }
 
 // checkGate rejects a command that the cluster version does not allow yet. The command that

@@ -61,6 +61,13 @@ func (a *authentication) record(change *placementpb.AuthChange, next *auth.State
 	for _, u := range rows.Users {
 		a.history.UserChanged(u.Name, revision)
 	}
+	if addsLeaseSecret(change.GetTenant()) { // their requests were translated without it
+		next.Users(func(u *auth.User) {
+			if u.Tenant == rows.Tenants[0].Id {
+				a.history.UserChanged(u.Name, revision)
+			}
+		})
+	}
 	if deleted := change.GetDeleteUser(); deleted != nil {
 		a.history.UserChanged(deleted.Name, revision)
 	}
@@ -128,6 +135,9 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 	}
 	next := a.proposed
 	err := a.proposed.Admin(r.User)
+	if c := r.Change.GetTenant(); addsLeaseSecret(c) && grantsFor(a.proposed, r.User, a.proposed.Tenants().ByID(c.Tenant.Id)) {
+		err = nil
+	}
 	if err == nil && r.Change.GetTenant() != nil {
 		r.Change, err = s.completeTenantChange(r.Change.GetTenant())
 	}

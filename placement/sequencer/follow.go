@@ -128,6 +128,7 @@ func (f *following) listLeases(n *node, id uint64) {
 	for _, id := range r.LeaseIds {
 		r.LeaseTtls = append(r.LeaseTtls, table.Get(id).TTL())
 	}
+	r.LeaseTenants = f.s.leasing.owners.records.Column(r.LeaseIds)
 	f.answer(n, r, f.s.proposals.newest)
 }
 

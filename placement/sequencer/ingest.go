@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -21,6 +22,9 @@ const maxUnreported = 2
 func versionForUsers(users *auth.State) (lowest placementpb.Version) {
 	if users.Tenants().Len() == 0 {
 		return 0
+	}
+	if slices.ContainsFunc(users.Tenants().All(), func(t *placementpb.Tenant) bool { return len(t.LeaseSecret) > 0 }) {
+		return placementpb.Version5
 	}
 	lowest = placementpb.Version4
 	users.Users(func(u *auth.User) {
@@ -127,6 +131,8 @@ func (f *following) judgeIngest(in *placementpb.Ingest) placementpb.RefusalReaso
 	case in.Through != 0 && in.After != f.revision, in.Through > math.MaxInt64/2, slices.ContainsFunc(in.Leases, badLease),
 		in.IncompleteUntil != 0 && f.committed.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING:
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	case s.version.proposed.Number() < placementpb.Version5 && slices.ContainsFunc(in.Leases, func(l *placementpb.MetaLease) bool { return l.Tenant != 0 }):
+		return placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
 	case in.Compact > max(f.revision, in.Through):
 		return placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION
 	case s.alarms.noSpace && len(in.Participants) > 0 && !in.Frees:
@@ -173,22 +179,31 @@ func (x *ledger) backlog() (n int) {
 }
 
 // takeLeases applies an ingest to the lease table, and adds what changes to the command. A lease that
-// only a put names is created.
+// only a put names is created, for the tenant that presumably has it.
 func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCommand) {
 	g := &f.s.leasing
-	adopt := func(id, ttl int64) {
+	adopt := func(id, ttl int64, tenant uint64) {
+		user := g.owners.owner[id]
+		g.owners.remove(id)
+		g.owners.add(id, user, tenant)
 		g.table.Adopt(id, ttl)
-		cmd.Leases = append(cmd.Leases, &placementpb.MetaLease{Lease: id, Ttl: ttl})
+		cmd.Leases = append(cmd.Leases, &placementpb.MetaLease{Lease: id, Ttl: ttl, Tenant: tenant})
 	}
 	for _, l := range in.Leases {
-		if old := g.table.Get(l.Lease); old == nil || old.TTL() != l.Ttl {
-			adopt(l.Lease, l.Ttl)
+		if old := g.table.Get(l.Lease); old == nil || old.TTL() != l.Ttl || g.owners.records[l.Lease] != l.Tenant {
+			adopt(l.Lease, l.Ttl, l.Tenant)
+		}
+	}
+	var presumed leaseowner.Records
+	if f.s.version.proposed.Number() >= placementpb.Version5 {
+		for _, u := range in.LeaseUses {
+			presumed.Set(u.Lease, leaseowner.Presumed(f.s.authentication.proposed.Tenants(), u.Lease, u.Prefix))
 		}
 	}
 	for _, p := range in.Participants {
 		for _, id := range p.Leases {
 			if g.table.Get(id) == nil {
-				adopt(id, placementpb.UnknownLeaseTTL)
+				adopt(id, placementpb.UnknownLeaseTTL, presumed[id])
 			}
 			if l := g.table.Get(id); !g.directory.get(p.RangeId).recorded(l) {
 				l.Record(p.RangeId, p.Epoch)

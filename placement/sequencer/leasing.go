@@ -62,7 +62,7 @@ func (g *leasing) init(s *Sequencer) {
 		closed: map[int64]closing{}, renewals: map[int64][]*leaseAsker{}, gone: map[int64]uint64{},
 		former: map[uint64]formerRange{}, down: func(nodeID uint64) bool { return s.control.Down(nodeID) },
 		proxies: proxyCloses{version: &s.version, silenceMillis: int64(s.cfg.ElectionTicks) * s.cfg.TickMillis},
-		owners:  leaseOwners{policy: &s.policy, users: &s.authentication, owner: map[int64]uint64{}, count: map[uint64]int64{}, inBlock: map[uint64]int64{}},
+		owners:  leaseOwners{policy: &s.policy, users: &s.authentication, version: &s.version, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}},
 	}
 }
 
@@ -82,7 +82,7 @@ func (g *leasing) load(st *meta.State) {
 			}
 		}
 		g.table.Restore(id, l.TTL, l.Remaining, pairs)
-		g.owners.add(id, l.Owner)
+		g.owners.add(id, l.Owner, l.Tenant)
 	})
 	g.table.Restored()
 }
@@ -139,8 +139,8 @@ func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE, 0)
 		return
 	}
-	if users := g.owners.users; !users.proposed.MayGrant(q.User, q.Lease) {
-		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE, users.barrier)
+	if reason := g.owners.judge(q); reason != 0 {
+		g.refuse(n, q.Id, reason, g.owners.users.barrier)
 		return
 	}
 	if l := g.table.Get(q.Lease); l != nil {
@@ -156,11 +156,11 @@ func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_TOO_MANY_LEASES, 0)
 		return
 	}
-	g.owners.add(q.Lease, owner)
+	g.owners.add(q.Lease, owner, q.Tenant)
 	l := g.table.Grant(q.Lease, q.Ttl)
 	l.Pending = true
 	answer := g.speech.leaseAnswer(n, &placementpb.LeaseAnswer{Id: q.Id, Granted: l.TTL(), Revision: g.bound.revision()})
-	row := &placementpb.MetaLease{Lease: l.ID(), Ttl: l.TTL(), Owner: owner}
+	row := &placementpb.MetaLease{Lease: l.ID(), Ttl: l.TTL(), Owner: owner, Tenant: q.Tenant}
 	if last := g.proposals.open(); last != nil {
 		// Grants of one Ready share an entry.
 		if c, ok := last.command.Command.(*placementpb.MetaCommand_GrantLeases); ok {
@@ -240,14 +240,14 @@ func (g *leasing) query(n *node, q *placementpb.LeaseQuery) {
 		barrier = g.proposals.newest
 	}
 	m := g.speech.leaseAnswer(n, &placementpb.LeaseAnswer{
-		Id: q.Id, Granted: l.TTL(), Remaining: g.table.Remaining(l), Spans: g.spans(l.Pairs())})
+		Id: q.Id, Granted: l.TTL(), Remaining: g.table.Remaining(l), Spans: g.spans(l.Pairs()), Tenant: g.owners.records[q.Lease]})
 	g.speech.reply(n, m, g.speech.confirmation(n, m), barrier)
 }
 
 // list names all leases (etcd/L7).
 func (g *leasing) list(n *node, q *placementpb.LeaseList) {
-	m := g.speech.to(n)
-	m.Body = &placementpb.FromSequencer_Leases{Leases: &placementpb.LeaseListed{Id: q.Id, Leases: g.table.IDs()}}
+	m, ids := g.speech.to(n), g.table.IDs()
+	m.Body = &placementpb.FromSequencer_Leases{Leases: &placementpb.LeaseListed{Id: q.Id, Leases: ids, Tenants: g.owners.records.Column(ids)}}
 	g.speech.reply(n, m, g.speech.confirmation(n, m), g.proposals.newest)
 }
 

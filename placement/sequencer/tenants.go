@@ -7,13 +7,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
+	"github.com/hawser-kv/hawser/internal/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // This file has the rules for tenants (R15).
 
 // completeTenantChange returns the change to propose. A new tenant gets the newest revision, and the
-// next id in whose block no lease lives. A dropped one leaves its keys compacted at the newest revision.
+// next id to which no lease belongs. A dropped one leaves its keys compacted at the newest revision.
 func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placementpb.AuthChange, error) {
 	if s.version.proposed.Number() < placementpb.Version4 {
 		return nil, &placementpb.AuthError{
@@ -32,6 +33,15 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 	}
 	c = proto.CloneOf(c)
 	c.Floor = nil
+	if c.Tenant != nil {
+		c.Tenant.LeaseSecret = nil
+	}
+	if addsLeaseSecret(c) {
+		if s.version.proposed.Number() < placementpb.Version5 {
+			return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "such lease ids need cluster version 5"}
+		}
+		c.Tenant.LeaseSecret = s.cfg.NewSecret()[:leaseid.SecretBytes]
+	}
 	if t := s.authentication.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil &&
 		c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL && s.version.proposed.Number() >= placementpb.Version5 {
 		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: s.bound.revision()}
@@ -40,7 +50,7 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 		used := map[uint64]bool{}
 		c.Tenant.Id, c.Tenant.Created = s.authentication.proposed.LastTenant()+1, s.bound.revision()
 		s.leasing.table.EachID(func(lease int64) {
-			if id := placementpb.LeaseBlock(lease); id >= c.Tenant.Id {
+			if id := s.leasing.owners.tenantOf(lease); id >= c.Tenant.Id {
 				used[id] = true
 			}
 		})
@@ -49,6 +59,10 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 		}
 	}
 	return &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: c}}, nil
+}
+
+func addsLeaseSecret(c *placementpb.TenantChange) bool {
+	return c.GetAction() == placementpb.TenantChange_ACTION_ADD_LEASE_SECRET && c.Tenant != nil
 }
 
 // floors are the compacted revisions of the tenants and of the keys outside them. Requests are

@@ -509,10 +509,12 @@ type SetTenantRequest struct {
 	// retention_seconds is 0 for no change.
 	RetentionSeconds int64 `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
 	// limit and history_quota change the fields that are present.
-	Limit         *Limit        `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
-	HistoryQuota  *HistoryQuota `protobuf:"bytes,60,opt,name=history_quota,json=historyQuota,proto3" json:"history_quota,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Limit        *Limit        `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	HistoryQuota *HistoryQuota `protobuf:"bytes,60,opt,name=history_quota,json=historyQuota,proto3" json:"history_quota,omitempty"`
+	// need_lease_secret asks for what a restore needs to store the tenant's leases, in place of any change above.
+	NeedLeaseSecret bool `protobuf:"varint,90,opt,name=need_lease_secret,json=needLeaseSecret,proto3" json:"need_lease_secret,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SetTenantRequest) Reset() {
@@ -601,8 +603,17 @@ func (x *SetTenantRequest) GetHistoryQuota() *HistoryQuota {
 	return nil
 }
 
+func (x *SetTenantRequest) GetNeedLeaseSecret() bool {
+	if x != nil {
+		return x.NeedLeaseSecret
+	}
+	return false
+}
+
 type SetTenantResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// lease_secret is empty unless it was asked for.
+	LeaseSecret   []byte `protobuf:"bytes,90,opt,name=lease_secret,json=leaseSecret,proto3" json:"lease_secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -635,6 +646,13 @@ func (x *SetTenantResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use SetTenantResponse.ProtoReflect.Descriptor instead.
 func (*SetTenantResponse) Descriptor() ([]byte, []int) {
 	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SetTenantResponse) GetLeaseSecret() []byte {
+	if x != nil {
+		return x.LeaseSecret
+	}
+	return nil
 }
 
 type RemoveTenantRequest struct {
@@ -900,7 +918,7 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12+\n" +
 	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
 	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\"\x16\n" +
-	"\x14CreateTenantResponse\"\xc2\x02\n" +
+	"\x14CreateTenantResponse\"\xee\x02\n" +
 	"\x10SetTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1b\n" +
@@ -909,8 +927,10 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\rset_read_only\x18Q \x01(\bR\vsetReadOnly\x12+\n" +
 	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12+\n" +
 	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
-	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\"\x13\n" +
-	"\x11SetTenantResponse\"Z\n" +
+	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\x12*\n" +
+	"\x11need_lease_secret\x18Z \x01(\bR\x0fneedLeaseSecret\"6\n" +
+	"\x11SetTenantResponse\x12!\n" +
+	"\flease_secret\x18Z \x01(\fR\vleaseSecret\"Z\n" +
 	"\x13RemoveTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vdelete_keys\x18\x02 \x01(\bR\n" +

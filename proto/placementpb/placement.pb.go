@@ -5763,10 +5763,12 @@ type AuthUser struct {
 	Since int64 `protobuf:"varint,7,opt,name=since,proto3" json:"since,omitempty"`
 	// changed is the auth revision of its last personal change, or 0.
 	Changed uint64 `protobuf:"varint,80,opt,name=changed,proto3" json:"changed,omitempty"`
-	// read_only: it may change nothing of its tenant. That needs cluster version 5.
-	ReadOnly      bool `protobuf:"varint,81,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// A user who may change nothing of its tenant has these in place of tenant and roles, so that a release
+	// which does not know them gives it no access. They need cluster version 5.
+	ReadOnlyTenant uint64          `protobuf:"varint,82,opt,name=read_only_tenant,json=readOnlyTenant,proto3" json:"read_only_tenant,omitempty"`
+	ReadOnlyRoles  []*AuthHeldRole `protobuf:"bytes,83,rep,name=read_only_roles,json=readOnlyRoles,proto3" json:"read_only_roles,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *AuthUser) Reset() {
@@ -5855,11 +5857,18 @@ func (x *AuthUser) GetChanged() uint64 {
 	return 0
 }
 
-func (x *AuthUser) GetReadOnly() bool {
+func (x *AuthUser) GetReadOnlyTenant() uint64 {
 	if x != nil {
-		return x.ReadOnly
+		return x.ReadOnlyTenant
 	}
-	return false
+	return 0
+}
+
+func (x *AuthUser) GetReadOnlyRoles() []*AuthHeldRole {
+	if x != nil {
+		return x.ReadOnlyRoles
+	}
+	return nil
 }
 
 type AuthHeldRole struct {
@@ -7453,7 +7462,9 @@ type LeaseGrant struct {
 	Lease int64 `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
 	Ttl   int64 `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// user is who asks, or empty. The lease counts against that user's limit.
-	User          string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	User string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
+	// tenant is as in MetaLease.
+	Tenant        uint64 `protobuf:"varint,90,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7514,6 +7525,13 @@ func (x *LeaseGrant) GetUser() string {
 		return x.User
 	}
 	return ""
+}
+
+func (x *LeaseGrant) GetTenant() uint64 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
 }
 
 // LeaseKeepAlive asks to renew a lease.
@@ -7809,7 +7827,9 @@ type LeaseAnswer struct {
 	// somebody else revokes them. A close of one is refused instead.
 	Closed []int64 `protobuf:"varint,7,rep,packed,name=closed,proto3" json:"closed,omitempty"`
 	// revision is the newest one at a grant. Older sequencers leave it 0.
-	Revision      int64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision int64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
+	// tenant answers a query, and is as in MetaLease.
+	Tenant        uint64 `protobuf:"varint,90,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7900,6 +7920,13 @@ func (x *LeaseAnswer) GetRevision() int64 {
 	return 0
 }
 
+func (x *LeaseAnswer) GetTenant() uint64 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
 // LeaseSpan is [start, end), end empty for the end of the keyspace.
 type LeaseSpan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7955,11 +7982,13 @@ func (x *LeaseSpan) GetEnd() []byte {
 
 // LeaseListed answers LeaseList: those that expire first come first.
 type LeaseListed struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Leases        []int64                `protobuf:"varint,2,rep,packed,name=leases,proto3" json:"leases,omitempty"`
-	Refused       bool                   `protobuf:"varint,3,opt,name=refused,proto3" json:"refused,omitempty"`
-	Reason        RefusalReason          `protobuf:"varint,4,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Leases []int64                `protobuf:"varint,2,rep,packed,name=leases,proto3" json:"leases,omitempty"`
+	// tenants has MetaLease.tenant of each lease, or is empty if all are 0.
+	Tenants       []uint64      `protobuf:"varint,90,rep,packed,name=tenants,proto3" json:"tenants,omitempty"`
+	Refused       bool          `protobuf:"varint,3,opt,name=refused,proto3" json:"refused,omitempty"`
+	Reason        RefusalReason `protobuf:"varint,4,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8004,6 +8033,13 @@ func (x *LeaseListed) GetId() uint64 {
 func (x *LeaseListed) GetLeases() []int64 {
 	if x != nil {
 		return x.Leases
+	}
+	return nil
+}
+
+func (x *LeaseListed) GetTenants() []uint64 {
+	if x != nil {
+		return x.Tenants
 	}
 	return nil
 }
@@ -8159,8 +8195,10 @@ type Ingest struct {
 	// compact and incomplete_until only rise.
 	Compact         int64 `protobuf:"varint,10,opt,name=compact,proto3" json:"compact,omitempty"`
 	IncompleteUntil int64 `protobuf:"varint,11,opt,name=incomplete_until,json=incompleteUntil,proto3" json:"incomplete_until,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// lease_uses has one for each lease that the steps name.
+	LeaseUses     []*LeaseUse `protobuf:"bytes,90,rep,name=lease_uses,json=leaseUses,proto3" json:"lease_uses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Ingest) Reset() {
@@ -8270,6 +8308,67 @@ func (x *Ingest) GetIncompleteUntil() int64 {
 	return 0
 }
 
+func (x *Ingest) GetLeaseUses() []*LeaseUse {
+	if x != nil {
+		return x.LeaseUses
+	}
+	return nil
+}
+
+// LeaseUse tells whose a lease presumably is, until the source does.
+type LeaseUse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lease int64                  `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	// prefix is common to the keys that are put with the lease.
+	Prefix        []byte `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LeaseUse) Reset() {
+	*x = LeaseUse{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LeaseUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LeaseUse) ProtoMessage() {}
+
+func (x *LeaseUse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LeaseUse.ProtoReflect.Descriptor instead.
+func (*LeaseUse) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *LeaseUse) GetLease() int64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *LeaseUse) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
 // FollowResult answers FollowRequest when what it proposed is committed.
 type FollowResult struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -8283,15 +8382,17 @@ type FollowResult struct {
 	Revision  int64        `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	Compacted int64        `protobuf:"varint,7,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	// lease_ids ascend, and lease_ttls has the TTL of each.
-	LeaseIds      []int64 `protobuf:"varint,8,rep,packed,name=lease_ids,json=leaseIds,proto3" json:"lease_ids,omitempty"`
-	LeaseTtls     []int64 `protobuf:"varint,9,rep,packed,name=lease_ttls,json=leaseTtls,proto3" json:"lease_ttls,omitempty"`
+	LeaseIds  []int64 `protobuf:"varint,8,rep,packed,name=lease_ids,json=leaseIds,proto3" json:"lease_ids,omitempty"`
+	LeaseTtls []int64 `protobuf:"varint,9,rep,packed,name=lease_ttls,json=leaseTtls,proto3" json:"lease_ttls,omitempty"`
+	// lease_tenants is as LeaseListed.tenants.
+	LeaseTenants  []uint64 `protobuf:"varint,90,rep,packed,name=lease_tenants,json=leaseTenants,proto3" json:"lease_tenants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FollowResult) Reset() {
 	*x = FollowResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8303,7 +8404,7 @@ func (x *FollowResult) String() string {
 func (*FollowResult) ProtoMessage() {}
 
 func (x *FollowResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8316,7 +8417,7 @@ func (x *FollowResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResult.ProtoReflect.Descriptor instead.
 func (*FollowResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FollowResult) GetId() uint64 {
@@ -8382,6 +8483,13 @@ func (x *FollowResult) GetLeaseTtls() []int64 {
 	return nil
 }
 
+func (x *FollowResult) GetLeaseTenants() []uint64 {
+	if x != nil {
+		return x.LeaseTenants
+	}
+	return nil
+}
+
 // FollowCommand is a change of the follow state, or an ingest. All parts are optional, and are
 // applied together.
 type FollowCommand struct {
@@ -8403,7 +8511,7 @@ type FollowCommand struct {
 
 func (x *FollowCommand) Reset() {
 	*x = FollowCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8415,7 +8523,7 @@ func (x *FollowCommand) String() string {
 func (*FollowCommand) ProtoMessage() {}
 
 func (x *FollowCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8428,7 +8536,7 @@ func (x *FollowCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommand.ProtoReflect.Descriptor instead.
 func (*FollowCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *FollowCommand) GetState() *FollowState {
@@ -8531,7 +8639,7 @@ type MetaCommand struct {
 
 func (x *MetaCommand) Reset() {
 	*x = MetaCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8543,7 +8651,7 @@ func (x *MetaCommand) String() string {
 func (*MetaCommand) ProtoMessage() {}
 
 func (x *MetaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8556,7 +8664,7 @@ func (x *MetaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaCommand.ProtoReflect.Descriptor instead.
 func (*MetaCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *MetaCommand) GetFormat() uint32 {
@@ -9008,7 +9116,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9020,7 +9128,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9033,7 +9141,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Bootstrap) GetClusterId() uint64 {
@@ -9067,7 +9175,7 @@ type RaiseBound struct {
 
 func (x *RaiseBound) Reset() {
 	*x = RaiseBound{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9079,7 +9187,7 @@ func (x *RaiseBound) String() string {
 func (*RaiseBound) ProtoMessage() {}
 
 func (x *RaiseBound) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9092,7 +9200,7 @@ func (x *RaiseBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseBound.ProtoReflect.Descriptor instead.
 func (*RaiseBound) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RaiseBound) GetBound() int64 {
@@ -9112,7 +9220,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9124,7 +9232,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9137,7 +9245,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *HandOver) GetLast() int64 {
@@ -9157,7 +9265,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9169,7 +9277,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9182,7 +9290,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Activate) GetRangeIds() []uint64 {
@@ -9203,7 +9311,7 @@ type DeactivateRange struct {
 
 func (x *DeactivateRange) Reset() {
 	*x = DeactivateRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9215,7 +9323,7 @@ func (x *DeactivateRange) String() string {
 func (*DeactivateRange) ProtoMessage() {}
 
 func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9228,7 +9336,7 @@ func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeactivateRange.ProtoReflect.Descriptor instead.
 func (*DeactivateRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DeactivateRange) GetRangeId() uint64 {
@@ -9262,7 +9370,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9274,7 +9382,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9287,7 +9395,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Transaction) GetOwner() *TxnID {
@@ -9331,7 +9439,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9343,7 +9451,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9356,7 +9464,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Split) GetLeft() *rangepb.RangeDescriptor {
@@ -9391,7 +9499,7 @@ type Reported struct {
 
 func (x *Reported) Reset() {
 	*x = Reported{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9403,7 +9511,7 @@ func (x *Reported) String() string {
 func (*Reported) ProtoMessage() {}
 
 func (x *Reported) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9416,7 +9524,7 @@ func (x *Reported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reported.ProtoReflect.Descriptor instead.
 func (*Reported) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Reported) GetRangeId() uint64 {
@@ -9443,7 +9551,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9455,7 +9563,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9468,7 +9576,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Compact) GetRevision() int64 {
@@ -9488,7 +9596,7 @@ type GrantLeases struct {
 
 func (x *GrantLeases) Reset() {
 	*x = GrantLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9500,7 +9608,7 @@ func (x *GrantLeases) String() string {
 func (*GrantLeases) ProtoMessage() {}
 
 func (x *GrantLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9513,7 +9621,7 @@ func (x *GrantLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeases.ProtoReflect.Descriptor instead.
 func (*GrantLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GrantLeases) GetLeases() []*MetaLease {
@@ -9533,7 +9641,7 @@ type RecordLeases struct {
 
 func (x *RecordLeases) Reset() {
 	*x = RecordLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9545,7 +9653,7 @@ func (x *RecordLeases) String() string {
 func (*RecordLeases) ProtoMessage() {}
 
 func (x *RecordLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9558,7 +9666,7 @@ func (x *RecordLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLeases.ProtoReflect.Descriptor instead.
 func (*RecordLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RecordLeases) GetPairs() []*MetaLeasePair {
@@ -9578,7 +9686,7 @@ type CheckpointLeases struct {
 
 func (x *CheckpointLeases) Reset() {
 	*x = CheckpointLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9590,7 +9698,7 @@ func (x *CheckpointLeases) String() string {
 func (*CheckpointLeases) ProtoMessage() {}
 
 func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9603,7 +9711,7 @@ func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeases.ProtoReflect.Descriptor instead.
 func (*CheckpointLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *CheckpointLeases) GetLeases() []*LeaseCheckpoint {
@@ -9624,7 +9732,7 @@ type LeaseCheckpoint struct {
 
 func (x *LeaseCheckpoint) Reset() {
 	*x = LeaseCheckpoint{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9636,7 +9744,7 @@ func (x *LeaseCheckpoint) String() string {
 func (*LeaseCheckpoint) ProtoMessage() {}
 
 func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9649,7 +9757,7 @@ func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoint.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *LeaseCheckpoint) GetLease() int64 {
@@ -9674,14 +9782,16 @@ type MetaLease struct {
 	Ttl       int64 `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	Remaining int64 `protobuf:"varint,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
 	// owner is the id of the user who asked for it, or 0.
-	Owner         uint64 `protobuf:"varint,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner uint64 `protobuf:"varint,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	// tenant is the id of the tenant that has the lease outside its block, or 0. It needs cluster version 5 (R15).
+	Tenant        uint64 `protobuf:"varint,90,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MetaLease) Reset() {
 	*x = MetaLease{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9693,7 +9803,7 @@ func (x *MetaLease) String() string {
 func (*MetaLease) ProtoMessage() {}
 
 func (x *MetaLease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9706,7 +9816,7 @@ func (x *MetaLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLease.ProtoReflect.Descriptor instead.
 func (*MetaLease) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *MetaLease) GetLease() int64 {
@@ -9737,6 +9847,13 @@ func (x *MetaLease) GetOwner() uint64 {
 	return 0
 }
 
+func (x *MetaLease) GetTenant() uint64 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
 // MetaLeasePair is the durable row that says: keys of the span that the range had at
 // the epoch may be attached to the lease.
 type MetaLeasePair struct {
@@ -9750,7 +9867,7 @@ type MetaLeasePair struct {
 
 func (x *MetaLeasePair) Reset() {
 	*x = MetaLeasePair{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9762,7 +9879,7 @@ func (x *MetaLeasePair) String() string {
 func (*MetaLeasePair) ProtoMessage() {}
 
 func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9775,7 +9892,7 @@ func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLeasePair.ProtoReflect.Descriptor instead.
 func (*MetaLeasePair) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *MetaLeasePair) GetLease() int64 {
@@ -9812,7 +9929,7 @@ type MetaFormerEnd struct {
 
 func (x *MetaFormerEnd) Reset() {
 	*x = MetaFormerEnd{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9824,7 +9941,7 @@ func (x *MetaFormerEnd) String() string {
 func (*MetaFormerEnd) ProtoMessage() {}
 
 func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9837,7 +9954,7 @@ func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaFormerEnd.ProtoReflect.Descriptor instead.
 func (*MetaFormerEnd) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{106}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *MetaFormerEnd) GetRangeId() uint64 {
@@ -9877,7 +9994,7 @@ type MetaRange struct {
 
 func (x *MetaRange) Reset() {
 	*x = MetaRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9889,7 +10006,7 @@ func (x *MetaRange) String() string {
 func (*MetaRange) ProtoMessage() {}
 
 func (x *MetaRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9902,7 +10019,7 @@ func (x *MetaRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaRange.ProtoReflect.Descriptor instead.
 func (*MetaRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{107}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *MetaRange) GetDesc() *rangepb.RangeDescriptor {
@@ -9954,7 +10071,7 @@ type MetaHeader struct {
 
 func (x *MetaHeader) Reset() {
 	*x = MetaHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9966,7 +10083,7 @@ func (x *MetaHeader) String() string {
 func (*MetaHeader) ProtoMessage() {}
 
 func (x *MetaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9979,7 +10096,7 @@ func (x *MetaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaHeader.ProtoReflect.Descriptor instead.
 func (*MetaHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{108}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *MetaHeader) GetFormat() uint32 {
@@ -10036,7 +10153,7 @@ type Founding struct {
 
 func (x *Founding) Reset() {
 	*x = Founding{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10048,7 +10165,7 @@ func (x *Founding) String() string {
 func (*Founding) ProtoMessage() {}
 
 func (x *Founding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10061,7 +10178,7 @@ func (x *Founding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founding.ProtoReflect.Descriptor instead.
 func (*Founding) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{109}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Founding) GetMembers() []*FoundingMember {
@@ -10105,7 +10222,7 @@ type FoundingAgreement struct {
 
 func (x *FoundingAgreement) Reset() {
 	*x = FoundingAgreement{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10117,7 +10234,7 @@ func (x *FoundingAgreement) String() string {
 func (*FoundingAgreement) ProtoMessage() {}
 
 func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10130,7 +10247,7 @@ func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingAgreement.ProtoReflect.Descriptor instead.
 func (*FoundingAgreement) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{110}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *FoundingAgreement) GetClusterId() uint64 {
@@ -10159,7 +10276,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[111]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10171,7 +10288,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[111]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10184,7 +10301,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{111}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -10594,7 +10711,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\aroot_id\x18\x03 \x01(\x04R\x06rootId\x12\x1f\n" +
 	"\vlast_tenant\x18\x04 \x01(\x04R\n" +
 	"lastTenant\x12%\n" +
-	"\x0epersonal_since\x18P \x01(\x04R\rpersonalSince\"\x88\x02\n" +
+	"\x0epersonal_since\x18P \x01(\x04R\rpersonalSince\"\xe5\x02\n" +
 	"\bAuthUser\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -10604,8 +10721,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05roles\x18\x05 \x03(\v2 .hawser.placementpb.AuthHeldRoleR\x05roles\x12\x16\n" +
 	"\x06tenant\x18\x06 \x01(\x04R\x06tenant\x12\x14\n" +
 	"\x05since\x18\a \x01(\x03R\x05since\x12\x18\n" +
-	"\achanged\x18P \x01(\x04R\achanged\x12\x1b\n" +
-	"\tread_only\x18Q \x01(\bR\breadOnly\"2\n" +
+	"\achanged\x18P \x01(\x04R\achanged\x12(\n" +
+	"\x10read_only_tenant\x18R \x01(\x04R\x0ereadOnlyTenant\x12H\n" +
+	"\x0fread_only_roles\x18S \x03(\v2 .hawser.placementpb.AuthHeldRoleR\rreadOnlyRolesJ\x04\bQ\x10R\"2\n" +
 	"\fAuthHeldRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\".\n" +
@@ -10736,13 +10854,14 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x122\n" +
-	"\x05nodes\x18\x04 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\"X\n" +
+	"\x05nodes\x18\x04 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\"p\n" +
 	"\n" +
 	"LeaseGrant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12\x10\n" +
 	"\x03ttl\x18\x03 \x01(\x03R\x03ttl\x12\x12\n" +
-	"\x04user\x18\x04 \x01(\tR\x04user\"6\n" +
+	"\x04user\x18\x04 \x01(\tR\x04user\x12\x16\n" +
+	"\x06tenant\x18Z \x01(\x04R\x06tenant\"6\n" +
 	"\x0eLeaseKeepAlive\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x03R\x05lease\"2\n" +
@@ -10760,7 +10879,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\aexpired\x18\x04 \x01(\bR\aexpired\"X\n" +
 	"\tLeaseOpen\x12\x1a\n" +
 	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\x12/\n" +
-	"\x05owner\x18\x02 \x01(\v2\x19.hawser.placementpb.TxnIDR\x05owner\"\x93\x02\n" +
+	"\x05owner\x18\x02 \x01(\v2\x19.hawser.placementpb.TxnIDR\x05owner\"\xab\x02\n" +
 	"\vLeaseAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
@@ -10769,13 +10888,15 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\tremaining\x18\x05 \x01(\x03R\tremaining\x123\n" +
 	"\x05spans\x18\x06 \x03(\v2\x1d.hawser.placementpb.LeaseSpanR\x05spans\x12\x16\n" +
 	"\x06closed\x18\a \x03(\x03R\x06closed\x12\x1a\n" +
-	"\brevision\x18\b \x01(\x03R\brevision\"3\n" +
+	"\brevision\x18\b \x01(\x03R\brevision\x12\x16\n" +
+	"\x06tenant\x18Z \x01(\x04R\x06tenant\"3\n" +
 	"\tLeaseSpan\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\x8a\x01\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\xa4\x01\n" +
 	"\vLeaseListed\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06leases\x18\x02 \x03(\x03R\x06leases\x12\x18\n" +
+	"\atenants\x18Z \x03(\x04R\atenants\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
@@ -10785,7 +10906,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06change\x18\x02 \x01(\v2 .hawser.placementpb.FollowChangeR\x06change\x122\n" +
 	"\x06ingest\x18\x03 \x01(\v2\x1a.hawser.placementpb.IngestR\x06ingest\x12\x1f\n" +
 	"\vlist_leases\x18\x04 \x01(\bR\n" +
-	"listLeases\"\x9c\x03\n" +
+	"listLeases\"\xd9\x03\n" +
 	"\x06Ingest\x12\x16\n" +
 	"\x06writer\x18\x01 \x01(\x04R\x06writer\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x03R\x05after\x12\x18\n" +
@@ -10800,7 +10921,12 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x04auth\x18\t \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
 	"\acompact\x18\n" +
 	" \x01(\x03R\acompact\x12)\n" +
-	"\x10incomplete_until\x18\v \x01(\x03R\x0fincompleteUntil\"\xe0\x02\n" +
+	"\x10incomplete_until\x18\v \x01(\x03R\x0fincompleteUntil\x12;\n" +
+	"\n" +
+	"lease_uses\x18Z \x03(\v2\x1c.hawser.placementpb.LeaseUseR\tleaseUses\"8\n" +
+	"\bLeaseUse\x12\x14\n" +
+	"\x05lease\x18\x01 \x01(\x03R\x05lease\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\fR\x06prefix\"\x85\x03\n" +
 	"\fFollowResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
@@ -10811,7 +10937,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\tcompacted\x18\a \x01(\x03R\tcompacted\x12\x1b\n" +
 	"\tlease_ids\x18\b \x03(\x03R\bleaseIds\x12\x1d\n" +
 	"\n" +
-	"lease_ttls\x18\t \x03(\x03R\tleaseTtls\"\x8d\x03\n" +
+	"lease_ttls\x18\t \x03(\x03R\tleaseTtls\x12#\n" +
+	"\rlease_tenants\x18Z \x03(\x04R\fleaseTenants\"\x8d\x03\n" +
 	"\rFollowCommand\x125\n" +
 	"\x05state\x18\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x05state\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12A\n" +
@@ -10896,12 +11023,13 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06leases\x18\x01 \x03(\v2#.hawser.placementpb.LeaseCheckpointR\x06leases\"E\n" +
 	"\x0fLeaseCheckpoint\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x03R\x05lease\x12\x1c\n" +
-	"\tremaining\x18\x02 \x01(\x03R\tremaining\"g\n" +
+	"\tremaining\x18\x02 \x01(\x03R\tremaining\"\x7f\n" +
 	"\tMetaLease\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x03R\x05lease\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\x12\x1c\n" +
 	"\tremaining\x18\x03 \x01(\x03R\tremaining\x12\x14\n" +
-	"\x05owner\x18\x04 \x01(\x04R\x05owner\"V\n" +
+	"\x05owner\x18\x04 \x01(\x04R\x05owner\x12\x16\n" +
+	"\x06tenant\x18Z \x01(\x04R\x06tenant\"V\n" +
 	"\rMetaLeasePair\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x03R\x05lease\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12\x14\n" +
@@ -11032,7 +11160,7 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 113)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
@@ -11130,68 +11258,69 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*LeaseExpired)(nil),            // 93: hawser.placementpb.LeaseExpired
 	(*FollowRequest)(nil),           // 94: hawser.placementpb.FollowRequest
 	(*Ingest)(nil),                  // 95: hawser.placementpb.Ingest
-	(*FollowResult)(nil),            // 96: hawser.placementpb.FollowResult
-	(*FollowCommand)(nil),           // 97: hawser.placementpb.FollowCommand
-	(*MetaCommand)(nil),             // 98: hawser.placementpb.MetaCommand
-	(*Bootstrap)(nil),               // 99: hawser.placementpb.Bootstrap
-	(*RaiseBound)(nil),              // 100: hawser.placementpb.RaiseBound
-	(*HandOver)(nil),                // 101: hawser.placementpb.HandOver
-	(*Activate)(nil),                // 102: hawser.placementpb.Activate
-	(*DeactivateRange)(nil),         // 103: hawser.placementpb.DeactivateRange
-	(*Transaction)(nil),             // 104: hawser.placementpb.Transaction
-	(*Split)(nil),                   // 105: hawser.placementpb.Split
-	(*Reported)(nil),                // 106: hawser.placementpb.Reported
-	(*Compact)(nil),                 // 107: hawser.placementpb.Compact
-	(*GrantLeases)(nil),             // 108: hawser.placementpb.GrantLeases
-	(*RecordLeases)(nil),            // 109: hawser.placementpb.RecordLeases
-	(*CheckpointLeases)(nil),        // 110: hawser.placementpb.CheckpointLeases
-	(*LeaseCheckpoint)(nil),         // 111: hawser.placementpb.LeaseCheckpoint
-	(*MetaLease)(nil),               // 112: hawser.placementpb.MetaLease
-	(*MetaLeasePair)(nil),           // 113: hawser.placementpb.MetaLeasePair
-	(*MetaFormerEnd)(nil),           // 114: hawser.placementpb.MetaFormerEnd
-	(*MetaRange)(nil),               // 115: hawser.placementpb.MetaRange
-	(*MetaHeader)(nil),              // 116: hawser.placementpb.MetaHeader
-	(*Founding)(nil),                // 117: hawser.placementpb.Founding
-	(*FoundingAgreement)(nil),       // 118: hawser.placementpb.FoundingAgreement
-	(*FoundingMember)(nil),          // 119: hawser.placementpb.FoundingMember
-	(*VersionReport)(nil),           // 120: hawser.placementpb.VersionReport
-	(*PlacementRequest)(nil),        // 121: hawser.placementpb.PlacementRequest
-	(*StoreReport)(nil),             // 122: hawser.placementpb.StoreReport
-	(*HeartbeatAck)(nil),            // 123: hawser.placementpb.HeartbeatAck
-	(*ReplicaPosition)(nil),         // 124: hawser.placementpb.ReplicaPosition
-	(*Probe)(nil),                   // 125: hawser.placementpb.Probe
-	(*RangeTerm)(nil),               // 126: hawser.placementpb.RangeTerm
-	(*BackupReport)(nil),            // 127: hawser.placementpb.BackupReport
-	(*HoldRequest)(nil),             // 128: hawser.placementpb.HoldRequest
-	(*Timeline)(nil),                // 129: hawser.placementpb.Timeline
-	(*Quorum)(nil),                  // 130: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 131: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 132: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 133: hawser.placementpb.Confirmed
-	(*Heartbeat)(nil),               // 134: hawser.placementpb.Heartbeat
-	(*rangepb.RangeDescriptor)(nil), // 135: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 136: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 137: hawser.placementpb.UpgradeStep
-	(*BackupState)(nil),             // 138: hawser.placementpb.BackupState
-	(*Holds)(nil),                   // 139: hawser.placementpb.Holds
-	(*Policy)(nil),                  // 140: hawser.placementpb.Policy
-	(*Floor)(nil),                   // 141: hawser.placementpb.Floor
-	(*FollowState)(nil),             // 142: hawser.placementpb.FollowState
-	(*Merge)(nil),                   // 143: hawser.placementpb.Merge
-	(*RaiseFloors)(nil),             // 144: hawser.placementpb.RaiseFloors
-	(*UpgradeBlocker)(nil),          // 145: hawser.placementpb.UpgradeBlocker
-	(*TenantChange)(nil),            // 146: hawser.placementpb.TenantChange
-	(*Tenant)(nil),                  // 147: hawser.placementpb.Tenant
-	(*Settings)(nil),                // 148: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 149: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 150: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 151: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 152: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 153: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 154: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 155: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 156: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 157: hawser.placementpb.PolicyChange
+	(*LeaseUse)(nil),                // 96: hawser.placementpb.LeaseUse
+	(*FollowResult)(nil),            // 97: hawser.placementpb.FollowResult
+	(*FollowCommand)(nil),           // 98: hawser.placementpb.FollowCommand
+	(*MetaCommand)(nil),             // 99: hawser.placementpb.MetaCommand
+	(*Bootstrap)(nil),               // 100: hawser.placementpb.Bootstrap
+	(*RaiseBound)(nil),              // 101: hawser.placementpb.RaiseBound
+	(*HandOver)(nil),                // 102: hawser.placementpb.HandOver
+	(*Activate)(nil),                // 103: hawser.placementpb.Activate
+	(*DeactivateRange)(nil),         // 104: hawser.placementpb.DeactivateRange
+	(*Transaction)(nil),             // 105: hawser.placementpb.Transaction
+	(*Split)(nil),                   // 106: hawser.placementpb.Split
+	(*Reported)(nil),                // 107: hawser.placementpb.Reported
+	(*Compact)(nil),                 // 108: hawser.placementpb.Compact
+	(*GrantLeases)(nil),             // 109: hawser.placementpb.GrantLeases
+	(*RecordLeases)(nil),            // 110: hawser.placementpb.RecordLeases
+	(*CheckpointLeases)(nil),        // 111: hawser.placementpb.CheckpointLeases
+	(*LeaseCheckpoint)(nil),         // 112: hawser.placementpb.LeaseCheckpoint
+	(*MetaLease)(nil),               // 113: hawser.placementpb.MetaLease
+	(*MetaLeasePair)(nil),           // 114: hawser.placementpb.MetaLeasePair
+	(*MetaFormerEnd)(nil),           // 115: hawser.placementpb.MetaFormerEnd
+	(*MetaRange)(nil),               // 116: hawser.placementpb.MetaRange
+	(*MetaHeader)(nil),              // 117: hawser.placementpb.MetaHeader
+	(*Founding)(nil),                // 118: hawser.placementpb.Founding
+	(*FoundingAgreement)(nil),       // 119: hawser.placementpb.FoundingAgreement
+	(*FoundingMember)(nil),          // 120: hawser.placementpb.FoundingMember
+	(*VersionReport)(nil),           // 121: hawser.placementpb.VersionReport
+	(*PlacementRequest)(nil),        // 122: hawser.placementpb.PlacementRequest
+	(*StoreReport)(nil),             // 123: hawser.placementpb.StoreReport
+	(*HeartbeatAck)(nil),            // 124: hawser.placementpb.HeartbeatAck
+	(*ReplicaPosition)(nil),         // 125: hawser.placementpb.ReplicaPosition
+	(*Probe)(nil),                   // 126: hawser.placementpb.Probe
+	(*RangeTerm)(nil),               // 127: hawser.placementpb.RangeTerm
+	(*BackupReport)(nil),            // 128: hawser.placementpb.BackupReport
+	(*HoldRequest)(nil),             // 129: hawser.placementpb.HoldRequest
+	(*Timeline)(nil),                // 130: hawser.placementpb.Timeline
+	(*Quorum)(nil),                  // 131: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 132: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 133: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 134: hawser.placementpb.Confirmed
+	(*Heartbeat)(nil),               // 135: hawser.placementpb.Heartbeat
+	(*rangepb.RangeDescriptor)(nil), // 136: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 137: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 138: hawser.placementpb.UpgradeStep
+	(*BackupState)(nil),             // 139: hawser.placementpb.BackupState
+	(*Holds)(nil),                   // 140: hawser.placementpb.Holds
+	(*Policy)(nil),                  // 141: hawser.placementpb.Policy
+	(*Floor)(nil),                   // 142: hawser.placementpb.Floor
+	(*FollowState)(nil),             // 143: hawser.placementpb.FollowState
+	(*Merge)(nil),                   // 144: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 145: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 146: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 147: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 148: hawser.placementpb.Tenant
+	(*Settings)(nil),                // 149: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 150: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 151: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 152: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 153: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 154: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 155: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 156: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 157: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 158: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	13,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -11206,7 +11335,7 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	40,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
 	44,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
 	42,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	120, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	121, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
 	67,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
 	84,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
 	85,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
@@ -11217,20 +11346,20 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	82,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
 	75,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
 	80,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
-	121, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
-	122, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
+	122, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
+	123, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
 	11,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
-	123, // 26: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
+	124, // 26: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
 	12,  // 27: hawser.placementpb.ToSequencer.cut_scope:type_name -> hawser.placementpb.CutScope
-	124, // 28: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	125, // 29: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
-	126, // 30: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
-	127, // 31: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
-	128, // 32: hawser.placementpb.ToSequencer.hold:type_name -> hawser.placementpb.HoldRequest
-	129, // 33: hawser.placementpb.ToSequencer.timeline:type_name -> hawser.placementpb.Timeline
+	125, // 28: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	126, // 29: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
+	127, // 30: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
+	128, // 31: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
+	129, // 32: hawser.placementpb.ToSequencer.hold:type_name -> hawser.placementpb.HoldRequest
+	130, // 33: hawser.placementpb.ToSequencer.timeline:type_name -> hawser.placementpb.Timeline
 	94,  // 34: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
 	9,   // 35: hawser.placementpb.ToSequencer.deferral:type_name -> hawser.placementpb.Deferral
-	130, // 36: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	131, // 36: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
 	14,  // 37: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
 	18,  // 38: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
 	20,  // 39: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
@@ -11252,35 +11381,35 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	76,  // 55: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
 	79,  // 56: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
 	74,  // 57: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	131, // 58: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	124, // 59: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	132, // 60: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	133, // 61: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	134, // 62: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
-	126, // 63: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
-	96,  // 64: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
+	132, // 58: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	125, // 59: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	133, // 60: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	134, // 61: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	135, // 62: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
+	127, // 63: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	97,  // 64: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
 	15,  // 65: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	135, // 66: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 66: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	12,  // 67: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
 	59,  // 68: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
 	46,  // 69: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	136, // 70: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	137, // 71: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	137, // 70: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	138, // 71: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
 	66,  // 72: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
 	71,  // 73: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	129, // 74: hawser.placementpb.Cut.timeline:type_name -> hawser.placementpb.Timeline
-	138, // 75: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
-	139, // 76: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
-	140, // 77: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	141, // 78: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
-	142, // 79: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
+	130, // 74: hawser.placementpb.Cut.timeline:type_name -> hawser.placementpb.Timeline
+	139, // 75: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
+	140, // 76: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
+	141, // 77: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	142, // 78: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
+	143, // 79: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
 	30,  // 80: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
 	0,   // 81: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
 	21,  // 82: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
 	0,   // 83: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
 	16,  // 84: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
 	0,   // 85: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	135, // 86: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 86: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	25,  // 87: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
 	26,  // 88: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
 	24,  // 89: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
@@ -11289,19 +11418,19 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	0,   // 92: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
 	31,  // 93: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
 	32,  // 94: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	143, // 95: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	144, // 95: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
 	26,  // 96: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
 	25,  // 97: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	135, // 98: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	135, // 99: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 98: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 99: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
 	26,  // 100: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
 	0,   // 101: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	135, // 102: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	135, // 103: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	144, // 104: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	136, // 102: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 103: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	145, // 104: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
 	0,   // 105: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
 	0,   // 106: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	145, // 107: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	146, // 107: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
 	46,  // 108: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
 	0,   // 109: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
 	1,   // 110: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
@@ -11316,7 +11445,7 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	55,  // 119: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
 	56,  // 120: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
 	57,  // 121: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	146, // 122: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	147, // 122: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
 	58,  // 123: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
 	2,   // 124: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
 	58,  // 125: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
@@ -11324,108 +11453,110 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	63,  // 127: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
 	64,  // 128: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
 	61,  // 129: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	147, // 130: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	148, // 130: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
 	73,  // 131: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
 	62,  // 132: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	58,  // 133: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 134: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	65,  // 135: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 136: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	65,  // 137: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 138: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	66,  // 139: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	65,  // 140: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 141: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	70,  // 142: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	72,  // 143: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	148, // 144: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	148, // 145: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	140, // 146: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 147: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	145, // 148: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	149, // 149: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	150, // 150: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	150, // 151: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	151, // 152: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 153: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 154: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	71,  // 155: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	77,  // 156: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	145, // 157: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 158: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	152, // 159: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	78,  // 160: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	135, // 161: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	153, // 162: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	135, // 163: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	78,  // 164: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	70,  // 165: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 166: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	71,  // 167: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	26,  // 168: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 169: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 170: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	91,  // 171: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 172: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	154, // 173: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	95,  // 174: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	24,  // 175: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	112, // 176: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	59,  // 177: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	0,   // 178: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	145, // 179: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	142, // 180: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	142, // 181: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	104, // 182: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	112, // 183: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	59,  // 184: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	141, // 185: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	99,  // 186: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	100, // 187: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	101, // 188: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	102, // 189: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	103, // 190: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	104, // 191: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	105, // 192: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	106, // 193: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	107, // 194: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	46,  // 195: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	136, // 196: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	69,  // 197: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	108, // 198: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	109, // 199: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	110, // 200: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	70,  // 201: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	71,  // 202: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	81,  // 203: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	143, // 204: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	155, // 205: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	156, // 206: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	129, // 207: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	138, // 208: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	139, // 209: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	157, // 210: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	97,  // 211: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	144, // 212: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	135, // 213: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	70,  // 214: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	26,  // 215: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 216: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	135, // 217: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	135, // 218: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	112, // 219: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	113, // 220: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	111, // 221: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	135, // 222: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	78,  // 223: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	119, // 224: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	71,  // 225: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	118, // 226: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	227, // [227:227] is the sub-list for method output_type
-	227, // [227:227] is the sub-list for method input_type
-	227, // [227:227] is the sub-list for extension type_name
-	227, // [227:227] is the sub-list for extension extendee
-	0,   // [0:227] is the sub-list for field type_name
+	62,  // 133: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
+	58,  // 134: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 135: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	65,  // 136: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 137: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	65,  // 138: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 139: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	66,  // 140: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	65,  // 141: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 142: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	70,  // 143: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	72,  // 144: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	149, // 145: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	149, // 146: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	141, // 147: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 148: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 149: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	150, // 150: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	151, // 151: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	151, // 152: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	152, // 153: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 154: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 155: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	71,  // 156: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	77,  // 157: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	146, // 158: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 159: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	153, // 160: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	78,  // 161: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	136, // 162: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	154, // 163: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	136, // 164: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	78,  // 165: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	70,  // 166: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 167: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	71,  // 168: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	26,  // 169: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 170: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 171: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	91,  // 172: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 173: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	155, // 174: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	95,  // 175: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	24,  // 176: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	113, // 177: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	59,  // 178: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	96,  // 179: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 180: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 181: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	143, // 182: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	143, // 183: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	105, // 184: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	113, // 185: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	59,  // 186: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	142, // 187: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	100, // 188: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	101, // 189: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	102, // 190: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	103, // 191: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	104, // 192: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	105, // 193: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	106, // 194: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	107, // 195: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	108, // 196: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	46,  // 197: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	137, // 198: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	69,  // 199: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	109, // 200: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	110, // 201: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	111, // 202: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	70,  // 203: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	71,  // 204: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	81,  // 205: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	144, // 206: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	156, // 207: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	157, // 208: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	130, // 209: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	139, // 210: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	140, // 211: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	158, // 212: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	98,  // 213: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	145, // 214: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	136, // 215: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	70,  // 216: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	26,  // 217: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 218: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	136, // 219: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 220: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	113, // 221: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	114, // 222: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	112, // 223: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	136, // 224: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	78,  // 225: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	120, // 226: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	71,  // 227: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	119, // 228: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	229, // [229:229] is the sub-list for method output_type
+	229, // [229:229] is the sub-list for method input_type
+	229, // [229:229] is the sub-list for extension type_name
+	229, // [229:229] is the sub-list for extension extendee
+	0,   // [0:229] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -11531,7 +11662,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_RevokePermission)(nil),
 		(*AuthChange_Tenant)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[90].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[91].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
 		(*MetaCommand_RaiseBound)(nil),
 		(*MetaCommand_HandOver)(nil),
@@ -11566,7 +11697,7 @@ func file_proto_placementpb_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   112,
+			NumMessages:   113,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -35,6 +35,8 @@ const (
 	TenantChange_ACTION_BEGIN_REMOVAL TenantChange_Action = 3
 	// Drops a tenant that is marked. The id must match.
 	TenantChange_ACTION_FINISH_REMOVAL TenantChange_Action = 4
+	// Gives the tenant a lease secret, unless it has one. The sequencer draws it. The tenant's users may ask too.
+	TenantChange_ACTION_ADD_LEASE_SECRET TenantChange_Action = 5
 )
 
 // Enum value maps for TenantChange_Action.
@@ -45,13 +47,15 @@ var (
 		2: "ACTION_SET",
 		3: "ACTION_BEGIN_REMOVAL",
 		4: "ACTION_FINISH_REMOVAL",
+		5: "ACTION_ADD_LEASE_SECRET",
 	}
 	TenantChange_Action_value = map[string]int32{
-		"ACTION_UNSPECIFIED":    0,
-		"ACTION_CREATE":         1,
-		"ACTION_SET":            2,
-		"ACTION_BEGIN_REMOVAL":  3,
-		"ACTION_FINISH_REMOVAL": 4,
+		"ACTION_UNSPECIFIED":      0,
+		"ACTION_CREATE":           1,
+		"ACTION_SET":              2,
+		"ACTION_BEGIN_REMOVAL":    3,
+		"ACTION_FINISH_REMOVAL":   4,
+		"ACTION_ADD_LEASE_SECRET": 5,
 	}
 )
 
@@ -100,7 +104,10 @@ type Tenant struct {
 	// limit bounds the load of all its users together. It names no user.
 	Limit *UserLimit `protobuf:"bytes,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	// history needs cluster version 5.
-	History       *HistoryQuota `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
+	History *HistoryQuota `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
+	// lease_secret selects the stored ids of its leases outside the block. It is empty until one is needed, and
+	// then never changes. It needs cluster version 5, and no user of a tenant may learn it.
+	LeaseSecret   []byte `protobuf:"bytes,90,opt,name=lease_secret,json=leaseSecret,proto3" json:"lease_secret,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -187,6 +194,13 @@ func (x *Tenant) GetLimit() *UserLimit {
 func (x *Tenant) GetHistory() *HistoryQuota {
 	if x != nil {
 		return x.History
+	}
+	return nil
+}
+
+func (x *Tenant) GetLeaseSecret() []byte {
+	if x != nil {
+		return x.LeaseSecret
 	}
 	return nil
 }
@@ -463,7 +477,7 @@ var File_proto_placementpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\x98\x02\n" +
+	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\xbb\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -472,12 +486,13 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\x11retention_seconds\x18\x05 \x01(\x03R\x10retentionSeconds\x12\x1a\n" +
 	"\bremoving\x18\x06 \x01(\bR\bremoving\x123\n" +
 	"\x05limit\x18\a \x01(\v2\x1d.hawser.placementpb.UserLimitR\x05limit\x12:\n" +
-	"\ahistory\x18< \x01(\v2 .hawser.placementpb.HistoryQuotaR\ahistory\"[\n" +
+	"\ahistory\x18< \x01(\v2 .hawser.placementpb.HistoryQuotaR\ahistory\x12!\n" +
+	"\flease_secret\x18Z \x01(\fR\vleaseSecret\"[\n" +
 	"\fHistoryQuota\x12\x19\n" +
 	"\x05bytes\x18\x01 \x01(\x03H\x00R\x05bytes\x88\x01\x01\x12\x1b\n" +
 	"\x06refuse\x18\x02 \x01(\bH\x01R\x06refuse\x88\x01\x01B\b\n" +
 	"\x06_bytesB\t\n" +
-	"\a_refuse\"\xad\x03\n" +
+	"\a_refuse\"\xcb\x03\n" +
 	"\fTenantChange\x12?\n" +
 	"\x06action\x18\x01 \x01(\x0e2'.hawser.placementpb.TenantChange.ActionR\x06action\x122\n" +
 	"\x06tenant\x18\x02 \x01(\v2\x1a.hawser.placementpb.TenantR\x06tenant\x12\x14\n" +
@@ -485,14 +500,15 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\tset_users\x18\x04 \x01(\bR\bsetUsers\x12/\n" +
 	"\x05floor\x18( \x01(\v2\x19.hawser.placementpb.FloorR\x05floor\x12&\n" +
 	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12\"\n" +
-	"\rset_read_only\x18Q \x01(\bR\vsetReadOnly\"x\n" +
+	"\rset_read_only\x18Q \x01(\bR\vsetReadOnly\"\x95\x01\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x0e\n" +
 	"\n" +
 	"ACTION_SET\x10\x02\x12\x18\n" +
 	"\x14ACTION_BEGIN_REMOVAL\x10\x03\x12\x19\n" +
-	"\x15ACTION_FINISH_REMOVAL\x10\x04\"S\n" +
+	"\x15ACTION_FINISH_REMOVAL\x10\x04\x12\x1b\n" +
+	"\x17ACTION_ADD_LEASE_SECRET\x10\x05\"S\n" +
 	"\x05Floor\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\x04R\x06tenant\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x16\n" +

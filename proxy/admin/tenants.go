@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -95,12 +96,27 @@ func (s *tenantService) CreateTenant(ctx context.Context, r *adminpb.CreateTenan
 	return &adminpb.CreateTenantResponse{}, s.setDefaultQuota(ctx, r.Name, quota)
 }
 
-// SetTenant changes a tenant's users, retention, limits or history quota.
+// SetTenant changes a tenant's users, retention, limits or history quota, or returns its lease secret.
 func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*adminpb.SetTenantResponse, error) {
+	if r.NeedLeaseSecret {
+		return s.leaseSecret(ctx, r.Name)
+	}
 	return &adminpb.SetTenantResponse{}, s.changeTenant(ctx, &placementpb.TenantChange{
 		Action: placementpb.TenantChange_ACTION_SET, Users: r.Users, SetUsers: r.SetUsers, ReadOnlyUsers: r.ReadOnlyUsers, SetReadOnly: r.SetReadOnly,
 		Tenant: &placementpb.Tenant{Name: r.Name, RetentionSeconds: r.RetentionSeconds, Limit: tenantLimit(r.Limit), History: historyQuota(r.HistoryQuota)},
 	})
+}
+
+// leaseSecret gives a tenant a secret, unless it has one, and returns it.
+func (s *tenantService) leaseSecret(ctx context.Context, name string) (*adminpb.SetTenantResponse, error) {
+	if err := cmp.Or(s.mayManageTenants(ctx), s.c.needVersion5("lease ids outside a tenant's block")); err != nil {
+		return nil, err
+	}
+	if err := s.changeTenant(ctx, leaseowner.AddSecret(&placementpb.Tenant{Name: name})); err != nil {
+		return nil, err
+	}
+	tenants, _ := s.tenants.Current()
+	return &adminpb.SetTenantResponse{LeaseSecret: tenants.ByName(name).GetLeaseSecret()}, nil
 }
 
 // ListTenants returns the tenants with their sizes. With a quorum, it shows every acknowledged change.
@@ -155,17 +171,27 @@ func (s *tenantService) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenan
 	return resp, s.c.access.Status(err)
 }
 
+// leaseLister is a Tenants that knows which tenants the leases record.
+type leaseLister interface {
+	Listed(context.Context) (*placementpb.LeaseListed, error)
+}
+
+func (s *tenantService) listLeases(ctx context.Context) (*placementpb.LeaseListed, error) {
+	if lister, ok := s.tenants.(leaseLister); ok {
+		return lister.Listed(ctx)
+	}
+	ids, err := s.tenants.Leases(ctx)
+	return &placementpb.LeaseListed{Leases: ids}, err
+}
+
 // empty ends some leases of a tenant and, after the last, deletes its keys. It adds both to resp.
 func (s *tenantService) empty(ctx context.Context, t *placementpb.Tenant, permit uint64, keys bool, resp *adminpb.RemoveTenantResponse) (done bool, _ error) {
-	leases, err := s.tenants.Leases(ctx)
+	leases, err := s.listLeases(ctx)
 	if err != nil {
 		return false, err
 	}
 	began := time.Now()
-	for _, id := range leases {
-		if placementpb.LeaseBlock(id) != t.Id {
-			continue
-		}
+	for _, id := range leaseowner.Select(leases, func(tenant uint64) bool { return tenant == t.Id }) {
 		if err := s.tenants.Revoke(ctx, permit, id); err != nil {
 			return false, err
 		}

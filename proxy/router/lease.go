@@ -31,6 +31,8 @@ type Lease struct {
 	Granted, Remaining int64
 	// Keys are attached to it, ascending, if they were asked for.
 	Keys [][]byte
+	// Tenant is the id of the tenant that it records, or 0 (R15).
+	Tenant uint64
 }
 
 // Leasing is the router's requests about client leases.
@@ -52,7 +54,7 @@ func (l Leasing) Grant(ctx context.Context, id, ttl int64) (int64, error) {
 
 // userLeases is a way to the sequencer that can say whose lease it asks for.
 type userLeases interface {
-	GrantUserLease(user string, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
+	GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 }
 
 // GrantTo is Grant for a lease that counts against a user's limit. ErrTooManyLeases.
@@ -63,9 +65,14 @@ func (l Leasing) GrantTo(ctx context.Context, user string, id, ttl int64) (int64
 
 // GrantAt is GrantTo that also returns the newest revision at the grant, or 0 if that is unknown.
 func (l Leasing) GrantAt(ctx context.Context, user string, id, ttl int64) (granted, revision int64, _ error) {
+	return l.GrantFor(ctx, user, 0, id, ttl)
+}
+
+// GrantFor is GrantAt for a lease that records a tenant, unless that is 0 (R15). ErrForeignLease.
+func (l Leasing) GrantFor(ctx context.Context, user string, tenant uint64, id, ttl int64) (granted, revision int64, _ error) {
 	a, err := l.ask(ctx, true, func(done func(*placementpb.LeaseAnswer, error)) func() {
 		if leases, ok := l.r.cfg.Leases.(userLeases); ok && user != "" {
-			return leases.GrantUserLease(user, id, ttl, done)
+			return leases.GrantTenantLease(user, tenant, id, ttl, done)
 		}
 		return l.r.cfg.Leases.GrantLease(id, ttl, done)
 	})
@@ -105,7 +112,7 @@ func (l Leasing) Get(ctx context.Context, permit uint64, id int64, keys bool) (L
 	if err != nil {
 		return Lease{}, err
 	}
-	got := Lease{Granted: a.Granted, Remaining: a.Remaining}
+	got := Lease{Granted: a.Granted, Remaining: a.Remaining, Tenant: a.Tenant}
 	if keys && len(a.Spans) > 0 {
 		err = l.r.readAt(ctx, readPlan{spans: leaseAccesses(a.Spans), permit: permit, noView: true,
 			eval: func(_ Point, _ mvcc.OpenView, pieces []rangepb.Piece) (err error) {
@@ -118,16 +125,21 @@ func (l Leasing) Get(ctx context.Context, permit uint64, id int64, keys bool) (L
 
 // List returns the ids of all leases: those that expire first come first (etcd/L7).
 func (l Leasing) List(ctx context.Context) ([]int64, error) {
+	listed, err := l.Listed(ctx)
+	return listed.GetLeases(), err
+}
+
+// Listed is List with the tenants that the leases record (R15).
+func (l Leasing) Listed(ctx context.Context) (*placementpb.LeaseListed, error) {
 	if l.r.cfg.Leases == nil {
 		return nil, ErrNoLeases
 	}
-	res, err := waitForSequencer(ctx, l.r, false, func(_ Exec, done func(*placementpb.LeaseListed, error)) func() {
+	return waitForSequencer(ctx, l.r, false, func(_ Exec, done func(*placementpb.LeaseListed, error)) func() {
 		o := &ask[*placementpb.LeaseListed]{r: l.r, done: done, idempotent: true,
 			send: func(_ int, f func(*placementpb.LeaseListed, error)) func() { return l.r.cfg.Leases.ListLeases(f) }}
 		o.start()
 		return o.cancel
 	})
-	return res.GetLeases(), err
 }
 
 // ask asks S about a lease and waits for its word.

@@ -4,6 +4,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -63,13 +64,15 @@ func (s Space) txn(r *pb.TxnRequest) *pb.TxnRequest {
 func (s Space) compare(c *pb.Compare) *pb.Compare {
 	key, end := s.storedInterval(c.GetKey(), c.GetRangeEnd())
 	stored := &pb.Compare{Key: key, RangeEnd: end, Result: c.GetResult(), Target: c.GetTarget(), TargetUnion: c.GetTargetUnion()}
-	if id := c.GetLease(); id > 0 {
-		if ordered := c.Result == pb.Compare_GREATER || c.Result == pb.Compare_LESS; ordered && !IsLeaseID(id) {
-			id = max(id, s.t.LeaseBase()+(placementpb.TenantLeaseIDs-1)) // not below any lease of the tenant
-		} else {
-			id = s.Lease(id)
-		}
-		stored.TargetUnion = &pb.Compare_Lease{Lease: id}
+	ids, ordered := leaseowner.Mapping(s.t), c.GetResult() == pb.Compare_GREATER || c.GetResult() == pb.Compare_LESS
+	switch id := c.GetLease(); {
+	case id == 0: // the mapping keeps the sign
+	case ordered && len(ids.Secret) > 0:
+		ids.Annotate(stored)
+	case ordered && id >= placementpb.TenantLeaseIDs: // not below any lease of the tenant
+		stored.TargetUnion = &pb.Compare_Lease{Lease: max(id, ids.Base+(placementpb.TenantLeaseIDs-1))}
+	default:
+		stored.TargetUnion = &pb.Compare_Lease{Lease: ids.Stored(id)}
 	}
 	return stored
 }

@@ -1,6 +1,6 @@
 // Package tenant translates between what a tenant's user sees and what the cluster stores (R15): keys
-// gain and lose the tenant's prefix, and lease ids move into and out of its block. It is the only place
-// that does so. It decides no permission: the guard checks each translated request again.
+// gain and lose the tenant's prefix, and lease ids pass through its mapping.
+// It decides no permission: the guard checks each translated request again.
 package tenant
 
 import (
@@ -8,6 +8,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/leaseid"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -68,37 +70,31 @@ func (s Space) Keys(stored [][]byte) (keys [][]byte) {
 	return keys
 }
 
-// IsLeaseID reports whether a tenant's lease can have the id.
+// IsLeaseID reports whether a tenant can use the id without a lease secret.
 func IsLeaseID(id int64) bool { return id > 0 && id < placementpb.TenantLeaseIDs }
 
-// StoredLease returns the stored id for one that a request names. 0 stays 0. An id that no lease of
-// the tenant can have becomes one that no lease has.
+// StoredLease returns the stored id for one that a request names. 0 stays 0. A tenant without a secret has no
+// lease with a wide id, so that becomes one that no lease has.
 func (s Space) StoredLease(id int64) int64 {
 	switch {
-	case s.t == nil || id == 0:
-		return id
-	case IsLeaseID(id):
-		return s.t.LeaseBase() + id
-	}
-	return s.t.LeaseBase()
-}
-
-// Lease returns a stored lease id as the tenant sees it, and is its own inverse. A key can have a
-// foreign lease, from root or from before the tenant. Such an id must not look like one of the tenant's,
-// so the lowest ids and the tenant's block swap places.
-func (s Space) Lease(stored int64) int64 {
-	switch {
 	case s.t == nil:
-		return stored
-	case IsLeaseID(stored):
-		return stored + s.t.LeaseBase()
-	case s.OwnsLease(stored):
-		return stored - s.t.LeaseBase()
+		return id
+	case leaseid.Wide(id) && len(s.t.LeaseSecret) == 0:
+		return s.t.LeaseBase()
 	}
-	return stored
+	return leaseowner.Mapping(s.t).Stored(id)
 }
 
-// OwnsLease reports whether a stored id is that of a lease of the tenant.
+// Lease returns a stored lease id as the tenant sees it. A key can have a foreign lease, from root or from before
+// the tenant. That shows as an id which none of the tenant's leases has.
+func (s Space) Lease(stored int64) int64 {
+	if s.t == nil {
+		return stored
+	}
+	return leaseowner.Mapping(s.t).Seen(stored)
+}
+
+// OwnsLease reports whether a stored id is that of a lease in the tenant's block.
 func (s Space) OwnsLease(stored int64) bool {
 	return s.t != nil && stored > s.t.LeaseBase() && IsLeaseID(stored-s.t.LeaseBase())
 }

@@ -104,8 +104,8 @@ func wantExposed(t *testing.T, want []string, survivors ...*testcluster.Node) {
 	}
 	plan := must(datadir.PlanRecovery(t.Context(), dirs, recovery.Options{}))(t)
 	defer plan.Close()
-	if _, err := plan.State(t.Context()); !slices.Equal(plan.ExposedUsers(), want) || errors.Is(err, recovery.ErrNeedsConsent) != (want != nil) {
-		t.Errorf("the recovery exposes keys to %q, want %q: %v", plan.ExposedUsers(), want, err)
+	if _, err := plan.State(t.Context()); !slices.Equal(plan.ExposedUsers, want) || errors.Is(err, recovery.ErrNeedsConsent) != (want != nil) {
+		t.Errorf("the recovery exposes keys to %q, want %q: %v", plan.ExposedUsers, want, err)
 	}
 }
 

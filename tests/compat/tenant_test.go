@@ -26,7 +26,7 @@ import (
 
 // TestTenantEqualsEtcd is the same promise for a tenant whose neighbour writes and compacts after each
 // of its writes. So etcd's revision r is the tenant's 2r - 2, and the client converts. The run leaves
-// out what docs/reference/tenants.md lists: hashes, changes of alarms, and lease IDs outside a tenant's bounds.
+// out what docs/reference/tenants.md lists: hashes and changes of alarms.
 func TestTenantEqualsEtcd(t *testing.T) {
 	t.Parallel()
 	settings := ReadSettings(t)
@@ -43,9 +43,6 @@ func TestTenantEqualsEtcd(t *testing.T) {
 		for needsRoot(op) {
 			op = generator.Next(&r.State, r.Watchers())
 		}
-		if op.Request != nil {
-			rewriteNumbers(op.Request, tenantLeaseID, "lease", "ID")
-		}
 		made++
 		return op, made <= c.Steps
 	})
@@ -57,13 +54,6 @@ func TestTenantEqualsEtcd(t *testing.T) {
 func needsRoot(op Op) bool {
 	alarm, _ := op.Request.(*pb.AlarmRequest)
 	return op.Kind == HashKV || alarm.GetAction() != pb.AlarmRequest_GET
-}
-
-func tenantLeaseID(id int64) int64 {
-	if id < 0 || id >= placementpb.TenantLeaseIDs {
-		return placementpb.TenantLeaseIDs - 1 - id&3
-	}
-	return id
 }
 
 // rewriteNumbers changes the int64 fields of some names, at any depth.

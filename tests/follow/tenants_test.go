@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -17,7 +18,7 @@ func TestStandbyKeepsTenants(t *testing.T) {
 	s := newServing(t)
 	start := func() string {
 		n := testcluster.StartCluster(s, 1, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}).Nodes[0].Inside()
-		s.await("cluster version 4", func() bool { return n.Core().Version.Current() >= placementpb.Version4 })
+		s.await("cluster version 5", func() bool { return n.Core().Version.Current() >= placementpb.Version5 })
 		return n.ClientAddr()
 	}
 	as := func(user, address string) *clientv3.Client {
@@ -36,6 +37,12 @@ func TestStandbyKeepsTenants(t *testing.T) {
 	}
 	create("a")
 	s.must(as("a", source).Put(s.ctx, "first", "v"))
+	// These leases have no keys. The first comes with the load, and the second with a poll.
+	const loaded, polled = 1 << 50, -3
+	grant := func(c *clientv3.Client, id int64) {
+		s.must(pb.NewLeaseClient(c.ActiveConnection()).LeaseGrant(s.ctx, &pb.LeaseGrantRequest{ID: id, TTL: 600}))
+	}
+	grant(as("a", source), loaded)
 	admin := adminpb.NewFollowClient(s.dial(standby).ActiveConnection())
 	s.must(admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{
 		Source: &adminpb.FollowSource{Endpoints: []string{source}, Login: "root", Password: "secret"}, Forward: true,
@@ -62,7 +69,9 @@ func TestStandbyKeepsTenants(t *testing.T) {
 	s.must(a.KeepAliveOnce(s.ctx, lease.ID))
 	s.must(a.Compact(s.ctx, put.Header.Revision))
 	create("b")
-	s.must(as("b", source).Put(s.ctx, "second", "v"))
+	grant(a, polled)
+	grant(as("b", source), loaded)
+	s.must(as("b", source).Put(s.ctx, "second", "v", clientv3.WithLease(loaded)))
 
 	s.promote(standbyRoot, false)
 	a, b = as("a", standby), as("b", standby)
@@ -74,5 +83,8 @@ func TestStandbyKeepsTenants(t *testing.T) {
 	if _, err := b.Revoke(s.ctx, lease.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		s.Errorf("a revoke of another tenant's lease: %v", err)
 	}
-	s.must(a.Revoke(s.ctx, lease.ID))
+	for _, id := range []clientv3.LeaseID{lease.ID, loaded, polled} {
+		s.must(a.Revoke(s.ctx, id))
+	}
+	s.must(b.Revoke(s.ctx, loaded))
 }

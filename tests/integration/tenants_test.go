@@ -181,7 +181,6 @@ func TestTenantAdministersNothing(t *testing.T) {
 	o.of(u.Put(t.Context(), "/a/k", "v", clientv3.WithLease(id))).is(rpctypes.ErrPermissionDenied)
 	o.of(pb.NewLeaseClient(u.ActiveConnection()).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: int64(id) ^ 1, TTL: 9})).is(rpctypes.ErrPermissionDenied)
 	o.of(n.root.Put(t.Context(), "outside", "v", clientv3.WithLease(id))).is(rpctypes.ErrPermissionDenied)
-	o.of(pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: 9})).is(errors.New("a tenant's lease id is between"))
 }
 
 func TestTenantOverExistingKeysAndItsRemoval(t *testing.T) {
@@ -319,7 +318,10 @@ func TestTenantsOnAStandaloneProxy(t *testing.T) {
 
 	// Both hold a lock and lead an election of the same name, by the library and by the services.
 	for user, c := range clients {
-		session, err := concurrency.NewSession(c)
+		must(t)(grantWithID(ctx, c, timestampID))
+		useLease(t, c, timestampID, c.Watch(ctx, "k", clientv3.WithPrevKV(), clientv3.WithRev(revisionOfPut(t, n.root, "outside"))))
+		must(t)(grantWithID(ctx, c, timestampID))
+		session, err := concurrency.NewSession(c, concurrency.WithLease(timestampID))
 		must(t)(session, err)
 		lease := int64(session.Lease())
 		must(t)(nil, concurrency.NewMutex(session, "mutex").TryLock(ctx))
@@ -380,12 +382,15 @@ func TestTenantsOnAStandaloneProxy(t *testing.T) {
 
 	login, err := b.Authenticate(ctx, "b", "pw b")
 	must(t)(login, err)
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+p.ClientAddr()+"/v3/kv/put", strings.NewReader(`{"key": "anNvbg=="}`))
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+p.ClientAddr()+"/v3/kv/put", strings.NewReader(`{"key": "anNvbg==", "lease": "1800000000000"}`))
 	must(t)(request, err)
 	request.Header.Set("Authorization", login.Token)
 	response, err := http.DefaultClient.Do(request)
 	must(t)(response, err)
 	response.Body.Close()
+	if got, err := b.Get(ctx, "json"); err != nil || got.Count != 1 || got.Kvs[0].Lease != timestampID {
+		t.Errorf("a put over the JSON gateway: the tenant finds %v, %v", got, err)
+	}
 	if got, err := n.root.Get(ctx, "/b/json"); err != nil || got.Count != 1 {
 		t.Errorf("a put over the JSON gateway: %s; root finds %v, %v", response.Status, got, err)
 	}

@@ -75,6 +75,10 @@ availability           loglimit proto/adminpb proto/placementpb proto/rangepb  !
 internal/gc            mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/floors        proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 
+# the lease ids of tenants, for any package; and whose a lease is, for any that may import proto/placementpb
+internal/leaseid                                                           !time !net !os !google.golang.org/grpc
+internal/leaseowner    proto/placementpb                                   !time !net !os !google.golang.org/grpc
+
 # data at revisions: no Raft, no network, no clock, no ranges and their messages
 mvcc/spans                                                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 mvcc/counts            durable mvcc/keys                                   !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -105,9 +109,9 @@ range/compactor        range/shortage                                      !net 
 range/materialiser     mvcc range/shortage                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # placement
-placement/auth         proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/auth         internal/exposure proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/auth/authtext placement/auth proto/placementpb                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-internal/exposure      placement/auth                                      !time !net !os !google.golang.org/grpc
+internal/exposure                                                          !time !net !os !google.golang.org/grpc
 internal/hold          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/retained      proto/placementpb proto/rangepb                     !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/lease        -                                                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -253,6 +257,12 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 	}
 	if ours == "stages" || ours == "internal/invariants" || ours == "internal/gc" || ours == "background" && !slices.Contains(r.forbidden, "time") {
 		return "", false
+	}
+	if ours == "internal/leaseid" {
+		return "", false
+	}
+	if ours == "internal/leaseowner" {
+		ours = "proto/placementpb"
 	}
 	for _, a := range r.allowed {
 		if matches(a, ours) {

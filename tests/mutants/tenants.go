@@ -33,7 +33,22 @@ var tenantMutants = []mutant{
 	{
 		name: "lease-block-is-open", rule: "R15",
 		change: "Anybody is granted a lease with a tenant's id.",
-		edits:  []edit{{"placement/sequencer/leasing.go", "!users.proposed.MayGrant(q.User, q.Lease)", "false"}},
+		edits:  []edit{{"placement/sequencer/leaseowners.go", "!users.MayGrant(q.User, q.Lease)", "false"}},
+	},
+	{
+		name: "wide-leases-are-open", rule: "R15",
+		change: "Anybody is granted a lease that records a tenant.",
+		edits:  []edit{{"placement/sequencer/leaseowners.go", " || !grantsFor(users, q.User, t)", ""}},
+	},
+	{
+		name: "failover-forgets-lease-tenants", rule: "R15",
+		change: "A new sequencer does not load the tenants that leases record.",
+		edits:  []edit{{"placement/sequencer/leasing.go", "(id, l.Owner, l.Tenant)", "(id, l.Owner, 0)"}},
+	},
+	{
+		name: "lease-secret-is-replaced", rule: "R15",
+		change: "A second request for a tenant's lease secret draws another.",
+		edits:  []edit{{"placement/auth/tenants.go", "if len(old.LeaseSecret) > 0 {", "if false {"}},
 	},
 	{
 		name: "personal-permit-outlives-its-user", rule: "R9",

@@ -210,7 +210,7 @@ func (r *recovered) build(fs vfs.FS, dirs []string) error {
 	ctx := context.Background()
 	plan, err := datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{})
 	if err == nil && errors.Is(plan.Check(), exposure.ErrNeedsConsent) {
-		r.exposed = plan.ExposedUsers()
+		r.exposed = plan.ExposedUsers
 		if err = plan.Close(); err == nil {
 			plan, err = datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{AllowExposedKeys: true})
 		}

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	translation "github.com/hawser-kv/hawser/proxy/tenant"
@@ -32,10 +33,13 @@ type landlord struct {
 	created map[uint64]int64
 	// reads numbers the readers, which are clients of one request each.
 	reads int
+	// wide has the tenant for which each stored id outside a block was asked, and secrets each tenant's lease secret.
+	wide    leaseowner.Records
+	secrets map[uint64][]byte
 }
 
 func newLandlord(w *world) *landlord {
-	l := &landlord{w: w, asked: map[uint64]int64{}, acknowledged: map[uint64]int64{}, created: map[uint64]int64{}}
+	l := &landlord{w: w, asked: map[uint64]int64{}, acknowledged: map[uint64]int64{}, created: map[uint64]int64{}, secrets: map[uint64][]byte{}}
 	w.repeat(60*time.Millisecond, l.act)
 	return l
 }
@@ -67,6 +71,8 @@ func (l *landlord) act() {
 		l.intrude(n, t)
 	case draw < 10 && wanted == simTenants[0]:
 		l.overlap(n, t)
+	case draw >= 32:
+		l.useWideLease(n, t)
 	default:
 		l.read(n, t)
 	}

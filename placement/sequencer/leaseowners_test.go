@@ -1,0 +1,33 @@
+package sequencer
+
+import (
+	"testing"
+
+	"github.com/hawser-kv/hawser/internal/leaseid"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
+	"github.com/hawser-kv/hawser/internal/permit"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/auth/authtext"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+func TestLeaseSecretMakesItsUsersPermitsStale(t *testing.T) {
+	a := newAuthentication(auth.New())
+	for _, line := range []string{"add-user root", "grant-role root root", "add-user u p000", "enable"} {
+		a.commit(authtext.MustParse(line), 0)
+	}
+	change := func(c *placementpb.TenantChange) {
+		a.commit(&placementpb.AuthChange{Personal: true, Change: &placementpb.AuthChange_Tenant{Tenant: c}}, 0)
+	}
+	tenant := &placementpb.Tenant{Id: 1, Name: "t", Prefix: []byte("t"), Created: 1, RetentionSeconds: 1}
+	change(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_CREATE, Users: []string{"u"}, Tenant: tenant})
+	before, add := a.committed.Permit(), leaseowner.AddSecret(tenant)
+	add.Tenant.LeaseSecret = make([]byte, leaseid.SecretBytes)
+	change(add)
+	if user, root := a.permits(permit.Personal(before, "u", false)), a.permits(permit.Personal(before, "root", true)); user || !root {
+		t.Errorf("the permit of the tenant's user holds: %v, and root's: %v", user, root)
+	}
+	if got := versionForUsers(a.committed); got != placementpb.Version5 {
+		t.Errorf("a follower needs cluster version %d", got)
+	}
+}
