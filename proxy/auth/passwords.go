@@ -51,9 +51,13 @@ const (
 
 // NewPasswords returns a hasher with bcrypt's cost, from MinCost to MaxCost.
 func NewPasswords(cost int) (*Passwords, error) {
-	nobody, err := bcrypt.GenerateFromPassword([]byte("nobody has this password"), cost)
-	if err != nil {
-		return nil, fmt.Errorf("auth: bcrypt cost %d: %w", cost, err)
+	if cost < bcrypt.MinCost {
+		cost = bcrypt.DefaultCost // as bcrypt does
+	}
+	// Any salt and digest take as long to compare. Computing a real hash would dominate a server's start.
+	nobody := fmt.Appendf(nil, "$2a$%02d$%053d", cost, 0)
+	if cost > bcrypt.MaxCost {
+		return nil, fmt.Errorf("auth: bcrypt cost %d: %w", cost, bcrypt.InvalidCostError(cost))
 	}
 	return &Passwords{cost: cost, nobody: nobody, turns: newTurns(max(runtime.GOMAXPROCS(0)/4, 1), maxWaiting, maxWaitingForUser)}, nil
 }
