@@ -10,6 +10,7 @@
 package electionpb
 
 import (
+	mirrored "github.com/hawser-kv/hawser/internal/mirrored"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -750,7 +751,9 @@ func file_proto_electionpb_election_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: mirrored.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  mirrored.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_electionpb_election_proto_rawDesc), len(file_proto_electionpb_election_proto_rawDesc)),
 			NumEnums:      0,

@@ -11,6 +11,7 @@
 package lockpb
 
 import (
+	mirrored "github.com/hawser-kv/hawser/internal/mirrored"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -353,7 +354,9 @@ func file_proto_lockpb_lock_proto_init() {
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
+		TypeRegistry: mirrored.Types,
 		File: protoimpl.DescBuilder{
+			FileRegistry:  mirrored.Files,
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_lockpb_lock_proto_rawDesc), len(file_proto_lockpb_lock_proto_rawDesc)),
 			NumEnums:      0,

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/hawser-kv/hawser/internal/mirrored"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -126,13 +127,16 @@ func fill(m protoreflect.Message, text string, repeat, depth int) {
 func TestNoCallRecordsASecretOrALongLine(t *testing.T) {
 	text := strings.Repeat("\xff\x1b\n", 400)
 	methods := 0
-	protoregistry.GlobalFiles.RangeFiles(func(file protoreflect.FileDescriptor) bool {
+	check := func(file protoreflect.FileDescriptor) bool {
 		for s := range file.Services().Len() {
 			service := file.Services().Get(s)
 			for i := range service.Methods().Len() {
 				method := service.Methods().Get(i)
 				filled := func(d protoreflect.MessageDescriptor, repeat int) proto.Message {
 					kind, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
+					if err != nil {
+						kind, err = mirrored.Types.FindMessageByName(d.FullName())
+					}
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -152,7 +156,9 @@ func TestNoCallRecordsASecretOrALongLine(t *testing.T) {
 			}
 		}
 		return true
-	})
+	}
+	protoregistry.GlobalFiles.RangeFiles(check)
+	mirrored.Files.RangeFiles(check)
 	if methods < 70 {
 		t.Errorf("only %d methods were found", methods)
 	}

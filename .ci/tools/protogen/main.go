@@ -86,7 +86,7 @@ func generate(root, pluginDir string) (map[string]string, error) {
 			generated[f.GetName()] = f.GetContent()
 		}
 	}
-	return generated, nil
+	return generated, unregisterMirrors(generated)
 }
 
 func write(root string, generated map[string]string) error {
