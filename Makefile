@@ -250,6 +250,10 @@ kube-follow: build ## two kube-apiservers move from three etcd members to three 
 s3: build ## backups in a real object store, SeaweedFS on loopback (HAWSER_WEED names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/s3 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: embed
+embed: ## the committed package embed in modules outside the checkout: without cgo, and beside Kubernetes and etcd's server
+	.ci/embed test -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: helm
 helm: build ## the Helm chart on Kubernetes' control plane, with its pods as processes (needs user namespaces and iproute2)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/helm -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
@@ -343,6 +347,11 @@ bench-leases: build ## 100,000 leases that expire at once, and a failover with a
 bench-tenants: build bin/releases/e0529a7/hawser ## 1,000 tenants beside ten etcd clusters, the removal of a large one, and the cost of puts and history (BENCHFLAGS=-h)
 	go run ./tests/bench/tenants $(BENCHFLAGS)
 
+.PHONY: bench-embed
+bench-embed: ## start, idle memory, latency and size of the committed package embed and of etcd's (BENCHFLAGS=-h)
+	.ci/embed build $(CURDIR)/bin/embed
+	bin/embed/bench $(BENCHFLAGS)
+
 .PHONY: bench-overload
 bench-overload: build ## one node under more writes than it can take (BENCHFLAGS=-h)
 	go run ./tests/bench/overload -duration 4m -interval 1m $(BENCHFLAGS)
@@ -413,7 +422,7 @@ api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's
 	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
 RELEASE_SUITES ?= ci test-alerts test-ui api sim mutants compat crash limits upgrade many-members fuzz kube kube-churn kube-lists kube-quota \
-	kube-tenants kube-migration kube-follow follow follow-old-etcd s3 helm dist-test
+	kube-tenants kube-migration kube-follow follow follow-old-etcd s3 helm embed dist-test
 
 .PHONY: release-check
 release-check: ## each of RELEASE_SUITES once for this commit, then a table; resumes if interrupted; RETRY=1 repeats failures

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/internal/history"
+	"github.com/hawser-kv/hawser/internal/inprocess"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -262,6 +263,8 @@ type Config struct {
 	Diagnose func(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
 	// Debug serves /debug/ on the HTTP endpoints; nil for nothing there.
 	Debug http.Handler
+	// Embedded, unless nil, is served for the program that embeds the server.
+	Embedded *inprocess.Endpoint
 	// Logger may be nil.
 	Logger *zap.Logger
 }

@@ -123,13 +123,19 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		return c.User
 	}
 	limits, fresh := userRates{cfg.Limiter, cfg.Guard}, freshTokens{cfg.Guard, cfg.Router}
+	codec, lastConnection := newCountingCodec(s.metrics, cfg.Router.Responses()), new(atomic.Uint64)
+	// A fresh token is awaited first, so that the audit log can name its user.
+	unary := chainUnary(fresh.unary(s.observers.unary(around.unaryInterceptor)), cfg.Guard.confineUnary(limits.unary))
+	workers := uint32(streamWorkers)
+	if cfg.Embedded != nil {
+		workers = embeddedStreamWorkers
+	}
 	calls := []grpc.ServerOption{
-		grpc.ForceServerCodecV2(newCountingCodec(s.metrics, cfg.Router.Responses())),
+		grpc.ForceServerCodecV2(codec),
 		s.observers.serverOption(),
-		// A fresh token is awaited first, so that the audit log can name its user.
-		grpc.UnaryInterceptor(fresh.unary(s.observers.unary(around.unaryInterceptor))),
+		grpc.UnaryInterceptor(unary),
 		grpc.StreamInterceptor(fresh.stream(s.observers.stream(around.streamInterceptor))),
-		grpc.ChainUnaryInterceptor(cfg.Guard.confineUnary(limits.unary)), grpc.ChainStreamInterceptor(cfg.Guard.confineStream(limits.stream)),
+		grpc.ChainStreamInterceptor(cfg.Guard.confineStream(limits.stream)),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
@@ -137,11 +143,11 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		grpc.WaitForHandlers(true),
 	}
 	s.grpc = grpc.NewServer(append(slices.Clip(calls),
-		grpc.Creds(heldUntilReady{numbered{newSecured(), new(atomic.Uint64)}, s}),
+		grpc.Creds(heldUntilReady{numbered{newSecured(), lastConnection}, s}),
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
 		grpc.ConnectionTimeout(cfg.HeaderTimeout),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.KeepaliveMinTime, PermitWithoutStream: false}),
-		grpc.NumStreamWorkers(streamWorkers),
+		grpc.NumStreamWorkers(workers),
 		grpc.InitialWindowSize(streamWindow), grpc.InitialConnWindowSize(connWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout}),
 	)...)
@@ -162,6 +168,9 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	around.bindMethods(s.metrics, s.grpc, cfg.ExtensiveMetrics)
 
 	s.http, s.metricsHTTP = s.newHTTPServer(s.newHandler()), s.newHTTPServer(s.newMetricsHandler())
+	if cfg.Embedded != nil {
+		s.serveEmbedded(services.kv, codec, unary, lastConnection.Add(1))
+	}
 	s.running.Add(1)
 	go func() {
 		defer s.running.Done()
@@ -170,6 +179,13 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		around.watchLeader(t.C, s.stop)
 	}()
 	return s, nil
+}
+
+// chainUnary returns an interceptor that runs inner inside outer.
+func chainUnary(outer, inner grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
+	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		return outer(ctx, req, info, func(ctx context.Context, req any) (any, error) { return inner(ctx, req, info, handler) })
+	}
 }
 
 // register registers all services for clients, and returns those of etcd's API.
@@ -301,6 +317,7 @@ func (s *Server) Drain(ctx context.Context) error {
 	done := make(chan struct{})
 	go func() {
 		s.grpc.GracefulStop()
+		s.cfg.Embedded.Drain()
 		close(done)
 	}()
 	err := s.shutdownHTTP(ctx)
@@ -309,6 +326,7 @@ func (s *Server) Drain(ctx context.Context) error {
 	case <-ctx.Done():
 		err = errors.Join(err, ctx.Err())
 		s.grpc.Stop()
+		s.cfg.Embedded.Stop()
 		<-done
 	}
 	return err
@@ -331,6 +349,7 @@ func (s *Server) Stop() {
 		close(s.stop)
 	}
 	s.grpc.Stop()
+	s.cfg.Embedded.Stop()
 	if s.gateway != nil {
 		s.gateway.stop()
 	}

@@ -22,6 +22,11 @@ type Source struct {
 	// HasData reports whether a data directory is initialized, so that the --initial-* flags
 	// no longer matter. If it is nil, none is.
 	HasData func(dir string) bool
+	// Base has the settings that flags, variables or a file override.
+	Base Config
+	// Partial makes Load return only what is set, as the Base of a later Load: it fills in no
+	// defaults and checks each setting only by itself.
+	Partial bool
 
 	fs *pflag.FlagSet
 	// text is what each flag was given on the command line.
@@ -82,11 +87,14 @@ func (s *Source) Load(environ []string) (Config, []string, error) {
 	if path == "" {
 		path = env[variableOf("config-file")]
 	}
-	l := &loader{}
+	l := &loader{config: s.Base}
 	if path != "" {
 		s.loadFile(l, path, env)
 	} else {
 		s.loadFlagsAndEnvironment(l, env)
+	}
+	if s.Partial {
+		return l.config, l.warnings, errors.Join(append(l.problems, l.bootstrapProblems...)...)
 	}
 	defaultDir := l.config.DataDir == ""
 	l.config.EnsureDefaults()
@@ -123,10 +131,11 @@ func (s *Source) loadFlagsAndEnvironment(l *loader, env map[string]string) {
 		}
 		return setting{"--" + name, "=", *s.text[name]}, true
 	})
-	if c := &l.config; len(c.Join) > 0 && !s.fs.Changed("join") && c.InitialCluster != "" {
+	joinsByVariable := len(l.config.Join) > 0 && !s.fs.Changed("join") && len(s.Base.Join) == 0
+	if c := &l.config; joinsByVariable && c.InitialCluster != "" {
 		c.Join = nil // It is meant for a proxy that shares the environment.
 		l.warnf("%s is ignored because --initial-cluster is set", variableOf("join"))
-	} else if len(c.Join) > 0 && !s.fs.Changed("join") && c.AcceptProxies && !c.AcceptJoins && (c.InitialClusterToken == "" || c.InitialClusterToken == DefaultClusterToken) {
+	} else if joinsByVariable && c.AcceptProxies && !c.AcceptJoins && (c.InitialClusterToken == "" || c.InitialClusterToken == DefaultClusterToken) {
 		c.Join = nil // The same for a single member.
 		l.warnf("%s is ignored because --accept-proxies is set and --initial-cluster-token is not", variableOf("join"))
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	_ "net/http/pprof" // for --enable-pprof; nothing serves http.DefaultServeMux itself
 	"os"
 
 	"go.uber.org/zap"

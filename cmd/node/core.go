@@ -60,6 +60,8 @@ type CoreConfig struct {
 	threadClock scrub.ThreadClock
 	// allowExposedKeys is the operator's consent for snapshots (R16).
 	allowExposedKeys bool
+	// embedded is Config.Embedded.
+	embedded bool
 
 	Engine    engine.Config // Logger is filled in
 	MVCC      mvcc.Options

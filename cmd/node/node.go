@@ -45,6 +45,9 @@ type Config struct {
 	Memory reclaim.Process
 	// Abort is engine.Config.Abort. May be nil.
 	Abort func(error)
+	// Embedded is set for a node in another program's process. It never runs the garbage collector,
+	// and an empty list of URLs to listen on means no listener instead of the default one.
+	Embedded bool
 }
 
 // Node is a running node.

@@ -61,7 +61,11 @@ type process struct {
 
 // newProcess returns a process of which nothing runs yet.
 func newProcess(cfg Config) (_ *process, err error) {
+	given := cfg.Config
 	cfg.EnsureDefaults()
+	if cfg.Embedded {
+		cfg.ListenClientURLs, cfg.AdvertiseClientURLs, cfg.ListenPeerURLs = given.ListenClientURLs, given.AdvertiseClientURLs, given.ListenPeerURLs
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
@@ -106,8 +110,11 @@ func (n *process) fail(err error) {
 }
 
 // ClientAddr is the address of the first client listener, as a client dials it:
-// host and port, or unix:PATH.
+// host and port, or unix:PATH. It is empty if there is none.
 func (n *process) ClientAddr() string {
+	if len(n.listeners) == 0 {
+		return ""
+	}
 	addr := n.listeners[0].Addr()
 	if addr.Network() == "unix" {
 		return "unix:" + addr.String()

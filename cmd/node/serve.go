@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"net/http/pprof"
 	"net/url"
 	"time"
 
@@ -51,7 +50,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 	keepaliveInterval, keepaliveTimeout := n.cfg.ServerKeepalive()
 	var debug http.Handler
 	if n.cfg.EnablePprof {
-		debug = profiles()
+		debug = http.HandlerFunc(serveProfile)
 	}
 	sc := proxy.Config{
 		Guard: n.guard, Passwords: n.passwords,
@@ -127,15 +126,4 @@ func urlStrings(us []url.URL) []string {
 		out[i] = u.String()
 	}
 	return out
-}
-
-// profiles serves /debug/pprof.
-func profiles() http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return mux
 }

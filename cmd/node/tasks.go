@@ -49,7 +49,9 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 		g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })
 	}
 	c.reclaimer.Start(g)
-	reclaim.StartMemory(g, c.Router.Responses().Held)
+	if !c.cfg.embedded {
+		reclaim.StartMemory(g, c.Router.Responses().Held)
+	}
 	c.cfg.Ceiling.Start(g)
 	if c.cfg.Heap != nil {
 		reclaim.Idle{

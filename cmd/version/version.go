@@ -46,11 +46,16 @@ var pseudoVersion = regexp.MustCompile(`\d{14}-([0-9a-f]{12})`)
 
 // fill replaces an unknown commit with what the go command recorded.
 func (i *Info) fill(build *debug.BuildInfo) {
-	commit := unknown
-	if m := pseudoVersion.FindStringSubmatch(build.Main.Version); m != nil {
+	commit, version, settings := unknown, build.Main.Version, build.Settings
+	for _, dep := range build.Deps {
+		if dep.Path == "github.com/hawser-kv/hawser" { // The main module is the program that embeds Hawser.
+			version, settings = dep.Version, nil
+		}
+	}
+	if m := pseudoVersion.FindStringSubmatch(version); m != nil {
 		commit = m[1]
 	}
-	for _, s := range build.Settings {
+	for _, s := range settings {
 		if s.Key == "vcs.revision" {
 			commit = s.Value[:min(len(s.Value), 12)]
 		}

@@ -22,15 +22,14 @@ import (
 )
 
 // leaseSides starts a real etcd and the target with a few ranges.
-func leaseSides(t *testing.T) [2]*side {
-	settings := ReadSettings(t)
-	servers := [2]Server{Etcd{}.Start(t), settings.Target.Start(t)}
+func leaseSides(t *testing.T, target Target) [2]*side {
+	servers := [2]Server{Etcd{}.Start(t), target.Start(t)}
 	if err := servers[1].Split(deadline.Context(t), [][]byte{[]byte("e"), []byte("l/m"), []byte("x")}); err != nil {
 		t.Fatal(err)
 	}
 	var sides [2]*side
 	for i, server := range servers {
-		s, err := newSide([2]string{"etcd", settings.Target.Name()}[i], server, answerWithin)
+		s, err := newSide([2]string{"etcd", target.Name()}[i], server, answerWithin)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,13 +58,15 @@ func compareSides(t *testing.T, reports [2][]string) {
 // TestLeasesExpireInEtcdsOrder: leases of different TTLs expire in the same order, each with
 // its keys in one revision, and one that is renewed after the others. Times are not
 // compared: a lease lives for its TTL at least, that is all.
-func TestLeasesExpireInEtcdsOrder(t *testing.T) {
+func TestLeasesExpireInEtcdsOrder(t *testing.T) { compareLeaseExpiry(t, ReadSettings(t).Target) }
+
+func compareLeaseExpiry(t *testing.T, target Target) {
 	if testing.Short() {
 		t.Skip("make test-long runs it")
 	}
 	t.Parallel()
 	var reports [2][]string
-	sides := leaseSides(t)
+	sides := leaseSides(t, target)
 	t.Run("side by side", func(t *testing.T) {
 		for i, s := range sides {
 			t.Run(s.name, func(t *testing.T) {
@@ -168,10 +169,12 @@ func (s *side) renewUntil(ctx context.Context, lease int64) (stop func()) {
 }
 
 // TestLocksAndElectionsAreEtcds asks both the same of the Lock and Election services.
-func TestLocksAndElectionsAreEtcds(t *testing.T) {
+func TestLocksAndElectionsAreEtcds(t *testing.T) { compareLocksAndElections(t, ReadSettings(t).Target) }
+
+func compareLocksAndElections(t *testing.T, target Target) {
 	t.Parallel()
 	var reports [2][]string
-	for i, s := range leaseSides(t) {
+	for i, s := range leaseSides(t, target) {
 		ctx, cancel := context.WithTimeout(t.Context(), answerWithin)
 		defer cancel()
 		locks, elections := lpb.NewLockClient(s.conn), epb.NewElectionClient(s.conn)

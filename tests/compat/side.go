@@ -36,12 +36,20 @@ type side struct {
 	streams map[int]*watchStream
 }
 
-func newSide(name string, server Server, patience time.Duration, options ...grpc.DialOption) (*side, error) {
+// connect returns a connection for the caller to close. That of an embedded server takes no options.
+func connect(server Server, options []grpc.DialOption) (*grpc.ClientConn, error) {
+	if s, ok := server.(embeddedServer); ok {
+		return s.Client().ActiveConnection(), nil
+	}
 	target, spread := inTurn(endpointsOf(server))
 	options = append(append(spread, options...),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
-	conn, err := grpc.NewClient(target, options...)
+	return grpc.NewClient(target, options...)
+}
+
+func newSide(name string, server Server, patience time.Duration, options ...grpc.DialOption) (*side, error) {
+	conn, err := connect(server, options)
 	if err != nil {
 		return nil, err
 	}

@@ -126,7 +126,7 @@ func TestRangeFolderHasNoGoFilesOfItsOwn(t *testing.T) {
 
 func TestProductDoesNotImportTesting(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if f.isTest || strings.HasPrefix(f.name, "tests/") {
+		if f.isTest || strings.HasPrefix(f.name, "tests/") || path.Dir(f.name) == "embed/embedtest" {
 			continue
 		}
 		for _, spec := range f.syntax.Imports {

@@ -161,7 +161,7 @@ proxy/standby          proto/placementpb                                   !net 
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            internal/retained internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy                  internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  internal/inprocess internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
 backup/scratch                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -190,8 +190,15 @@ cmd/config             logfile internal/durations                          !go.e
 cmd/node               internal/retained internal/history internal/hold availability internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser             internal/exposure internal/fatal internal/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
+# the node as a library
+internal/inprocess
+internal/mirrored
+embed/internal/disk
+embed                  embed/internal/disk internal/fatal internal/inprocess backup/archive backup/datadir backup/s3 cmd/config cmd/node proxy
+embed/embedtest        embed/...
+
 # tests may import everything
-tests/...              internal/permit internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              embed/... internal/permit internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.

@@ -1,0 +1,104 @@
+// Package inprocess connects gRPC clients to a server in their own process: by connections in
+// memory, and for the unary methods of one service by direct calls.
+package inprocess
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/test/bufconn"
+)
+
+const (
+	// bufferBytes is what a connection buffers in each direction.
+	bufferBytes = 256 << 10
+	// domain ends the address of every Endpoint. DNS never resolves it (RFC 2606).
+	domain = ".embedded.invalid:0"
+)
+
+var lastEndpoint atomic.Uint64
+
+// Endpoint is a net.Listener without a socket.
+type Endpoint struct {
+	pipes   *bufconn.Listener
+	address string
+	direct
+}
+
+// NewEndpoint returns an endpoint whose address is unique in the process.
+func NewEndpoint() *Endpoint {
+	return &Endpoint{pipes: bufconn.Listen(bufferBytes), address: fmt.Sprint("server", lastEndpoint.Add(1), domain)}
+}
+
+// URL is the endpoint as an etcd client takes it. Its scheme turns the client's TLS off.
+func (e *Endpoint) URL() string { return "http://" + e.address }
+
+// Dial is a gRPC dialer. It connects to e for its own address and for an empty one, and otherwise
+// over the network, because maintenance calls name other members.
+func (e *Endpoint) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if address == e.address || address == "" {
+		return wrap(e.pipes.DialContext(ctx))
+	}
+	if strings.HasSuffix(address, domain) {
+		return nil, fmt.Errorf("%s is another embedded server: use its own client", address)
+	}
+	if path, ok := strings.CutPrefix(address, "unix:"); ok {
+		return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(path, "//"))
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
+
+// Accept implements net.Listener.
+func (e *Endpoint) Accept() (net.Conn, error) { return wrap(e.pipes.Accept()) }
+
+// Close rejects further connections and direct calls.
+func (e *Endpoint) Close() error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.mu.closed = true
+	return e.pipes.Close()
+}
+
+// Addr implements net.Listener. It is also the address of all clients.
+func (e *Endpoint) Addr() net.Addr { return addr{} }
+
+// Drain closes e, which may be nil, and waits for its direct calls.
+func (e *Endpoint) Drain() {
+	if e != nil {
+		_ = e.Close() // It never fails.
+		e.calls.Wait()
+	}
+}
+
+// Stop is Drain, but cancels the calls.
+func (e *Endpoint) Stop() {
+	if e != nil && e.service.Cancel != nil {
+		e.service.Cancel()
+	}
+	e.Drain()
+}
+
+// addr replaces bufconn's address, by which the server recognizes its own JSON gateway.
+type addr struct{}
+
+func (addr) Network() string { return "embedded" }
+func (addr) String() string  { return "embedded" }
+
+type conn struct{ net.Conn }
+
+func wrap(c net.Conn, err error) (net.Conn, error) {
+	if err != nil {
+		return nil, err
+	}
+	return conn{c}, nil
+}
+
+func (conn) RemoteAddr() net.Addr { return addr{} }
+
+// Close also stops the timers of deadlines, which would keep the buffers alive.
+func (c conn) Close() error { return errors.Join(c.Conn.Close(), c.SetDeadline(time.Time{})) }
