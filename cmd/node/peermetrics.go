@@ -14,6 +14,8 @@ var (
 		"Bytes of Raft messages and snapshots sent to a peer.", []string{"To"}, nil)
 	descPeerReceived = prometheus.NewDesc("etcd_network_peer_received_bytes_total",
 		"Bytes of Raft messages and snapshots received from a peer.", []string{"From"}, nil)
+	descPeerMessages = prometheus.NewDesc("hawser_peer_sent_raft_messages_total",
+		"Raft messages of all groups sent to a peer.", []string{"peer"}, nil)
 )
 
 // peerCollector exports the state and the traffic of a node's Raft connections.
@@ -26,6 +28,7 @@ func (peerCollector) Describe(descs chan<- *prometheus.Desc) {
 	descs <- descActivePeers
 	descs <- descPeerSent
 	descs <- descPeerReceived
+	descs <- descPeerMessages
 }
 
 func (c peerCollector) Collect(metrics chan<- prometheus.Metric) {
@@ -41,5 +44,6 @@ func (c peerCollector) Collect(metrics chan<- prometheus.Metric) {
 		metrics <- prometheus.MustNewConstMetric(descActivePeers, prometheus.GaugeValue, active, placementpb.NodeID(c.self).String(), peer)
 		metrics <- prometheus.MustNewConstMetric(descPeerSent, prometheus.CounterValue, float64(stats.Bytes+stats.SnapshotBytes), peer)
 		metrics <- prometheus.MustNewConstMetric(descPeerReceived, prometheus.CounterValue, float64(stats.ReceivedBytes), peer)
+		metrics <- prometheus.MustNewConstMetric(descPeerMessages, prometheus.CounterValue, float64(stats.Messages), peer)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -117,5 +118,22 @@ func TestLoadsEnd(t *testing.T) {
 	})
 	if err != nil {
 		t.Error(err)
+	}
+}
+
+func TestCountsAreSummedOverLinesAndDividedByOperations(t *testing.T) {
+	c := counts{}
+	err := errors.Join(c.add(`# HELP go_memstats_mallocs_total Objects.
+go_memstats_mallocs_total 1.5e+03
+
+hawser_peer_sent_raft_messages_total{peer="a"} 30
+hawser_peer_sent_raft_messages_total{peer="b"} 40
+`, countedMetrics), c.add("voluntary_ctxt_switches:\t20\nnonvoluntary_ctxt_switches:\t9\n", countedStatus))
+	got, want := c.per(counts{"allocations": 500}, 10), counts{"allocations": 100, "Raft messages": 7, "wake-ups": 2}
+	if err != nil || !maps.Equal(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+	if err := c.add("syscr: many", countedIO); err == nil {
+		t.Error("a word is accepted as a count")
 	}
 }

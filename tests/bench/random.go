@@ -114,11 +114,11 @@ func (b *bench) settle(ctx context.Context, all []*server) error {
 
 // alternate adds one result per target. Its CPU time includes what it does between its turns.
 func (b *bench) alternate(ctx context.Context, all []*server, clients int) error {
-	sums, before := make([]measured, len(all)), make([]harness.Usages, len(all))
+	sums, before := make([]measured, len(all)), make([]reading, len(all))
 	own := make([]time.Duration, len(all))
 	for i, c := range all {
 		var err error
-		if before[i], err = c.Usages(); err != nil {
+		if before[i], err = c.read(); err != nil {
 			return err
 		}
 	}
@@ -135,7 +135,7 @@ func (b *bench) alternate(ctx context.Context, all []*server, clients int) error
 		}
 	}
 	for i, c := range all {
-		after, err := c.Usages()
+		after, err := c.read()
 		if err != nil {
 			return err
 		}

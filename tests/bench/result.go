@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -31,6 +33,8 @@ type result struct {
 	PeakMiB float64
 	// WrittenBytes is what the server wrote to the disk for each operation.
 	WrittenBytes float64
+	// Counts is the work of all members for each operation.
+	Counts counts
 	// Extra are figures of one work alone.
 	Extra map[string]float64 `json:",omitempty"`
 }
@@ -44,6 +48,7 @@ func (r *result) scale(n float64) {
 	r.BusiestMicros /= n
 	r.ClientMicros /= n
 	r.WrittenBytes /= n
+	r.Counts = r.Counts.per(nil, n)
 }
 
 // measure runs a load and takes what the server and this process used meanwhile.
@@ -53,7 +58,7 @@ func (b *bench) measure(s *server, load func() (*measured, error)) (*result, err
 			return nil, err
 		}
 	}
-	before, err := s.Usages()
+	before, err := s.read()
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +69,7 @@ func (b *bench) measure(s *server, load func() (*measured, error)) (*result, err
 		return nil, err
 	}
 	own = harness.OwnCPU() - own
-	after, err := s.Usages()
+	after, err := s.read()
 	if err != nil {
 		return nil, err
 	}
@@ -75,12 +80,12 @@ func (b *bench) measure(s *server, load func() (*measured, error)) (*result, err
 }
 
 // resultOf describes the current work. own is the CPU time of this process.
-func (b *bench) resultOf(m *measured, eachBefore, eachAfter harness.Usages, own time.Duration) *result {
+func (b *bench) resultOf(m *measured, first, last reading, own time.Duration) *result {
 	var busiest time.Duration
-	for i := range eachAfter {
-		busiest = max(busiest, eachAfter[i].CPU-eachBefore[i].CPU)
+	for i := range last.usages {
+		busiest = max(busiest, last.usages[i].CPU-first.usages[i].CPU)
 	}
-	before, after := eachBefore.Sum(), eachAfter.Sum()
+	before, after := first.usages.Sum(), last.usages.Sum()
 	n := float64(len(m.latencies))
 	return &result{
 		Work: b.current.work, Target: b.current.target, Round: b.current.round,
@@ -89,32 +94,34 @@ func (b *bench) resultOf(m *measured, eachBefore, eachAfter harness.Usages, own 
 		ServerMicros: (after.CPU - before.CPU).Seconds() * 1e6 / n, BusiestMicros: busiest.Seconds() * 1e6 / n,
 		ClientMicros: own.Seconds() * 1e6 / n,
 		PeakMiB:      float64(after.PeakBytes) / (1 << 20), WrittenBytes: float64(after.WrittenBytes-before.WrittenBytes) / n,
+		Counts: last.counts.per(first.counts, n),
 	}
 }
 
-// profile begins CPU profiles of the server's processes, if profiles are wanted, and returns what waits for their end.
+// profile begins CPU profiles of the server's processes, if profiles are wanted. wait awaits their end, and
+// then saves the heap profiles, whose allocations count from the server's start.
 func (b *bench) profile(s *server) (wait func() error) {
 	if b.Profiles == "" {
 		return func() error { return nil }
 	}
 	done, current := make(chan error, 1), b.current
-	go func() {
-		done <- harness.Together(context.Background(), len(s.Members), func(ctx context.Context, i int) error {
+	fetch := func(path, prefix string) error {
+		return harness.Together(context.Background(), len(s.Members), func(ctx context.Context, i int) error {
 			name := fmt.Sprintf("%s-%s-%d.pb.gz", current.work, current.target, current.round)
 			if len(s.Members) > 1 {
 				name = fmt.Sprintf("n%d-%s", i+1, name)
 			}
-			return b.fetchProfile(ctx, s.Members[i].Client, name)
+			return b.fetchProfile(ctx, "http://"+s.Members[i].Client+"/debug/pprof/"+path, prefix+name)
 		})
-	}()
-	return func() error { return <-done }
+	}
+	go func() { done <- fetch(fmt.Sprint("profile?seconds=", max(int(b.ProfileTime.Seconds()), 1)), "") }()
+	return func() error { return errors.Join(<-done, fetch("heap?gc=1", "heap-")) }
 }
 
-func (b *bench) fetchProfile(ctx context.Context, address, name string) error {
-	seconds := max(int(b.ProfileTime.Seconds()), 1)
+// fetchProfile saves a profile under a file name.
+func (b *bench) fetchProfile(ctx context.Context, url, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, b.ProfileTime+30*time.Second)
 	defer cancel()
-	url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", address, seconds)
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
@@ -201,7 +208,37 @@ func (b *bench) report(w io.Writer) {
 		}
 	}
 	t.Flush()
+	b.reportCounts(w)
 	b.reportExtras(w)
+}
+
+// reportCounts prints the work per operation, with a dash where a server does not count it.
+func (b *bench) reportCounts(w io.Writer) {
+	all := counts{}
+	for _, r := range b.results {
+		maps.Copy(all, r.Counts)
+	}
+	names := sortedKeys(all)
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', tabwriter.AlignRight)
+	fmt.Fprintf(t, "\nper operation\tserver\t%s\t\n", strings.Join(names, "\t"))
+	for _, work := range b.Works {
+		for _, target := range b.targets {
+			rs := b.of(work, target.name)
+			if len(rs) == 0 {
+				continue
+			}
+			fmt.Fprintf(t, "%s\t%s\t", work, target.name)
+			for _, name := range names {
+				if _, counted := rs[0].Counts[name]; counted {
+					fmt.Fprintf(t, "%.2f\t", harness.Median(rs, func(r *result) float64 { return r.Counts[name] }))
+				} else {
+					fmt.Fprint(t, "-\t")
+				}
+			}
+			fmt.Fprintln(t)
+		}
+	}
+	t.Flush()
 }
 
 // baseOf returns the results that those of the i-th target are compared with; none for the first.

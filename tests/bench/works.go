@@ -35,6 +35,9 @@ var works = []work{
 	{"ycsb-a", "YCSB a: half reads, half updates", mixWork(50, getPicked, putPicked)},
 	{"ycsb-b", "YCSB b: 95% reads, 5% updates", mixWork(95, getPicked, putPicked)},
 	{"ycsb-e", "YCSB e: 95% ranges of one row, 5% inserts", mixWork(95, rangeFromPicked, insert)},
+	{"txn2", "transaction of two puts, half the keyspace apart", distantPutsWork},
+	{"grant", "lease grant", leaseWork(false)},
+	{"grant-put", "lease grant, then a put with it", leaseWork(true)},
 }
 
 func putWork(ctx context.Context, b *bench, s *server, p pool) (*result, error) {
@@ -108,4 +111,32 @@ func casWork(ctx context.Context, b *bench, s *server, p pool) (*result, error) 
 		r.Extra = map[string]float64{"lost races": float64(failed.Load())}
 	}
 	return r, err
+}
+
+// distantPutsWork saturates a server with transactions that cross ranges, if it has several.
+func distantPutsWork(ctx context.Context, b *bench, s *server, p pool) (*result, error) {
+	return b.measure(s, func() (*measured, error) {
+		return closedLoop(ctx, p, b.Clients, b.Ops/2, b.WorkLimit, func(ctx context.Context, kv pb.KVClient, i int) error {
+			key := rand.IntN(b.Keys)
+			_, err := kv.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{
+				harness.PutOp(keyOf(key), b.values.of(i)), harness.PutOp(keyOf(key+namespaces/2), b.values.of(i+1)),
+			}})
+			return err
+		})
+	})
+}
+
+// leaseWork saturates a server with grants of leases that outlive the run.
+func leaseWork(withPut bool) func(context.Context, *bench, *server, pool) (*result, error) {
+	return func(ctx context.Context, b *bench, s *server, p pool) (*result, error) {
+		return b.measure(s, func() (*measured, error) {
+			return closedLoop(ctx, p, b.Clients, b.Ops/2, b.WorkLimit, func(ctx context.Context, kv pb.KVClient, i int) error {
+				lease, err := pb.NewLeaseClient(p[i%len(p)]).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: int64(b.TotalLimit.Seconds())})
+				if err == nil && withPut {
+					_, err = kv.Put(ctx, &pb.PutRequest{Key: keyOf(rand.IntN(b.Keys)), Value: b.values.of(i), Lease: lease.ID})
+				}
+				return err
+			})
+		})
+	}
 }

@@ -162,11 +162,12 @@ var sections = []section{
 	},
 	{
 		id: "round-trips", title: "Latency with 10 ms between members", program: "roundtrips", limit: 4 * time.Minute, base: "etcd, 3", subject: "3x8",
-		args: "-layouts 3x8 -rows put,get,event,txn-8,busy-put -span 3s", quick: "-span 200ms -settle 200ms",
+		args: "-layouts 3x8 -rows put,get,event,progress,txn-8,busy-put -span 3s", quick: "-span 200ms -settle 200ms",
 		rows: []row{
 			{work: "put", label: "put", columns: latency.to(1.15)},
 			{work: "get", label: "get", columns: latency.to(1.15)},
 			{work: "event", label: "put to event", columns: latency.to(1.15)},
+			{work: "progress", label: "put to progress notification", columns: latency.to(1.15)},
 			{work: "txn-8", label: "transaction over 8 ranges", columns: latency.to(1.3)},
 			{work: "busy-put", label: "put beside 24 writers", columns: latency.to(1.15)},
 		},
