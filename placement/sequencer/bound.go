@@ -15,6 +15,8 @@ type bound struct {
 	// step by which the bound is raised; granted counts since the last tick.
 	step    int64
 	granted int64
+	// demand counts the revisions that were assigned or had to wait while a raise was in flight.
+	demand int64
 	// sinceLeaseTick counts the same revisions between two ticks of the lease clock.
 	sinceLeaseTick int64
 
@@ -44,6 +46,9 @@ func (b *bound) assign(count int64) (first, raise int64) {
 	b.next += count
 	b.granted += count
 	b.sinceLeaseTick += count
+	if b.proposed > b.committed {
+		b.demand += count
+	}
 	if b.next-1 > b.committed {
 		panic("sequencer: assigned beyond the bound")
 	}
@@ -62,6 +67,8 @@ func (b *bound) assign(count int64) (first, raise int64) {
 func (b *bound) exhausted(count int64) (raise int64) {
 	if b.proposed == b.committed {
 		b.step = min(b.step*4, b.maxStep)
+	} else {
+		b.demand += count
 	}
 	if b.proposed < b.next-1+count {
 		return b.raise(count)
@@ -82,8 +89,13 @@ func (b *bound) handOver() int64 {
 	return b.proposed
 }
 
-// commit says that the meta state has a bound that was proposed.
-func (b *bound) commit(bound int64) { b.committed = bound }
+// commit says that the meta state has a bound that was proposed. The next raise begins with half a
+// step left, which must outlast twice this one's demand. The rate alone cannot size the step: while
+// requests wait for the bound, the step determines the rate.
+func (b *bound) commit(bound int64) {
+	b.committed = bound
+	b.step, b.demand = min(max(b.step, 4*b.demand), b.maxStep), 0
+}
 
 // tick lets the step follow the rate: half a tick's worth of revisions, falling
 // slowly.

@@ -160,9 +160,9 @@ func checkGaps(t *testing.T, run *history.Run, lives []life, clients int) (large
 		if len(missing) > clients {
 			t.Errorf("revisions %d are missing in a life from %d to %d (history/K2)", missing, begin, last)
 		}
-		// The step follows the rate: it is at most three times what the life
-		// granted, and four least steps when nothing much was.
-		step := max(4*config.MinBoundStep, 3*(last-begin))
+		// The step follows the rate: it is at most four times what the life
+		// was asked for, and four least steps when nothing much was.
+		step := max(4*config.MinBoundStep, 4*(last-begin+int64(clients)))
 		limit := (step+config.MinBoundStep*int64(lives[i].starts))*3/2 + int64(clients)
 		gap := end - last
 		largest = max(largest, gap)
