@@ -28,6 +28,9 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 	here := history{host: c.Ranges, ranges: c.Ranges.History, missed: x.missed, lost: x.loseHistory}
 	x.history.Here, x.history.HereEvents, x.history.HerePrevious = here, here.events, here.previous
 	c.cfg.Router.Slack = c.cfg.slack.left
+	c.cfg.Router.ReadLatest = func(pieces []rangepb.Piece, read func(mvcc.View) error) error {
+		return c.Ranges.Readers.Steady(pieces, func() error { return read(c.MVCC.Latest()) }, nil)
+	}
 	err = c.openKeyspace(proxy.KeyspaceConfig{
 		Ranges: remote.Config{
 			Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,

@@ -1,8 +1,12 @@
 package router
 
 import (
+	"bytes"
+	"cmp"
 	"slices"
+	"sort"
 
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -28,11 +32,21 @@ func (k *leaseLookup) fetch(ranges Ranges, limit int) error {
 	return err
 }
 
-// eachKeys calls f with the keys of each lease in each piece, ordered by lease and then by key.
+// eachKeys calls f with the keys of each lease in the pieces, ordered by lease and then by key.
 // Lookups in remote ranges overlap, so that they do not cost a round trip each.
 func (l Leasing) eachKeys(leases []int64, pieces []rangepb.Piece, f func(lease int64, keys [][]byte) error) error {
 	cfg := &l.r.cfg
 	remote := cfg.Peers != nil && slices.ContainsFunc(pieces, func(p rangepb.Piece) bool { return cfg.Peers.Reader(p.RangeID) != 0 })
+	if !remote {
+		if found, ok := l.localKeys(leases, pieces); ok {
+			for i, keys := range found {
+				if err := f(leases[i], keys); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+	}
 	all := len(leases) * len(pieces)
 	for from := 0; from < all; from += leaseLookupsAtOnce {
 		lookups := make([]leaseLookup, min(leaseLookupsAtOnce, all-from))
@@ -57,6 +71,35 @@ func (l Leasing) eachKeys(leases []int64, pieces []rangepb.Piece, f func(lease i
 		}
 	}
 	return nil
+}
+
+// localKeys finds the keys of each lease in several pieces with one lookup. A lease whose range has
+// split counts as used in every part, so lookups by range would mostly find nothing. ok is false for
+// a large lease and after any error: those lookups then go on in pages, or blame the right range.
+func (l Leasing) localKeys(leases []int64, pieces []rangepb.Piece) (found [][][]byte, ok bool) {
+	if len(pieces) < 2 || l.r.cfg.ReadLatest == nil {
+		return nil, false
+	}
+	outside := func(key []byte) bool {
+		after := sort.Search(len(pieces), func(i int) bool { return bytes.Compare(pieces[i].Start, key) > 0 })
+		return !pieces[after-1].Span().Contains(key)
+	}
+	found = make([][][]byte, len(leases))
+	err := l.r.cfg.ReadLatest(pieces, func(v mvcc.View) error {
+		size := 0
+		for i, lease := range leases {
+			keys, next, err := mvcc.LeaseKeys(v, lease, pieces[0].Start, pieces[len(pieces)-1].End, firstLeaseKeys)
+			for _, key := range keys {
+				size += len(key)
+			}
+			if err != nil || next != nil || size > maxTogetherBytes {
+				return cmp.Or(err, ErrManyKeys)
+			}
+			found[i] = slices.DeleteFunc(keys, outside)
+		}
+		return nil
+	})
+	return found, err == nil
 }
 
 // keys returns the keys of the pieces that are attached to a lease.

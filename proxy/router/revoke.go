@@ -26,7 +26,7 @@ import (
 //
 // Several leases end in one transaction, each at a revision of its own (etcd/L3). What goes
 // wrong with one holds up all of them, so they are left to be revoked one by one if they
-// take long.
+// take long, or if one of their ranges is unavailable.
 type revoke struct {
 	// leases of which S has closed none, or all since the first attempt; guarded by
 	// write.mu, as owner.
@@ -53,8 +53,6 @@ const (
 	leaseKeysAtOnce = 4096
 	// maxTogetherBytes bounds the keys of leases that are revoked together.
 	maxTogetherBytes = 1 << 20
-	// fewRanges may have the keys of leases that are revoked together, however few leases.
-	fewRanges = 4
 	// togetherFor is how long leases are tried together.
 	togetherFor = 10 * time.Second
 )
@@ -78,6 +76,9 @@ func (l Leasing) StartExpired(leases []int64, exec Exec, done func(error)) (canc
 	stop := func() {}
 	o, cancel := l.newRevoke(&revoke{leases: leases, expired: true}, placementpb.Unchecked, exec, func(err error) {
 		stop()
+		if outageOf(err) != nil {
+			err = ErrApart
+		}
 		done(err)
 	})
 	if len(leases) > 1 {
@@ -230,11 +231,8 @@ func (o *write) findKeys(spans []*placementpb.LeaseSpan) {
 		}
 		o.dir = o.r.dir.Load()
 		o.spans = o.dir.keyAccesses(allKeys(ends), o.r.cfg.SpanKeys)
-		if n := len(o.dir.cut(o.spans)); len(ends) > 1 && n > fewRanges && 4*n > len(ends) {
-			// One slow range would hold up all of them: side by side the leases end sooner.
-			o.openLeases()
-			o.finish(nil, ErrApart)
-			return
+		if len(ends) > 1 && len(o.dir.cut(o.spans)) > 1 {
+			o.gated = true // Some of the leases may not need a range that turns out to be unavailable.
 		}
 		o.coordinate()
 	}

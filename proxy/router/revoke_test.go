@@ -3,6 +3,7 @@ package router
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // closingLeases closes every lease, and says that it is used in the whole keyspace.
@@ -211,5 +213,74 @@ func TestWideDeleteStaysWithinItsLatchesAndRanges(t *testing.T) {
 	res := w.must(&mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}})
 	if res.DeleteRange.Deleted != 40 || s.spans != 2 {
 		t.Errorf("%d keys deleted in %d spans", res.DeleteRange.Deleted, s.spans)
+	}
+}
+
+// watchedRanges counts the lookups of a lease in a range. The range lost never gives a latch.
+type watchedRanges struct {
+	Ranges
+	lookups int
+	lost    uint64
+}
+
+func (r *watchedRanges) LeaseKeys(lease int64, p rangepb.Piece, limit int) ([][]byte, []byte, error) {
+	r.lookups++
+	return r.Ranges.LeaseKeys(lease, p, limit)
+}
+
+func (r *watchedRanges) Latch(id, epoch uint64, owner *placementpb.TxnID, spans []mvcc.Access, done func(rangepb.LatchAnswer)) {
+	if id == r.lost {
+		done(rangepb.LatchAnswer{Err: &rangepb.Error{Kind: rangepb.NotLeader, RangeID: id}})
+		return
+	}
+	r.Ranges.Latch(id, epoch, owner, spans, done)
+}
+
+// splitWorld has 32 leases with so many keys each, whose range has split into 32.
+func splitWorld(t *testing.T, each int) (w *world, s *checkedSequencer, ranges *watchedRanges, leases []int64) {
+	var boundaries []string
+	for i := range 32 {
+		leases, boundaries = append(leases, int64(i+1)), append(boundaries, fmt.Sprintf("k%04d", i*each))
+	}
+	slices.Sort(boundaries)
+	w, s = leasedWorld(t, 4096, boundaries[1:], []string{"k"}, each*len(leases), leases...)
+	ranges = &watchedRanges{Ranges: w.router.cfg.Ranges}
+	w.router.cfg.Ranges = ranges
+	w.router.cfg.ReadLatest = func(_ []rangepb.Piece, read func(mvcc.View) error) error { return read(w.store.Latest()) }
+	return w, s, ranges, leases
+}
+
+func TestLeasesExpireTogetherAfterTheirRangeHasSplit(t *testing.T) {
+	w, s, ranges, leases := splitWorld(t, 1)
+	commits := 0
+	s.committing = func() { commits++ }
+	if err := w.expire(leases...); err != nil || commits != 1 || s.points != len(leases) || ranges.lookups > 0 {
+		t.Errorf("%d keys deleted in %d commits, after %d lookups in single ranges: %v", s.points, commits, ranges.lookups, err)
+	}
+}
+
+func TestLeasesPartWhenOneOfTheirRangesIsUnavailable(t *testing.T) {
+	w, _, ranges, leases := splitWorld(t, 1)
+	ranges.lost = w.router.dir.Load().Lookup([]byte("k0020")).RangeId
+	if err := w.expire(leases...); !errors.Is(err, ErrApart) || w.now > 2*w.router.cfg.ElectionTimeout {
+		t.Fatalf("after %v: %v", w.now, err)
+	}
+	if err := w.expire(leases[0]); err != nil {
+		t.Errorf("a lease of a healthy range: %v", err)
+	}
+}
+
+func TestOneLookupFindsWhatThoseOfEachRangeFind(t *testing.T) {
+	for _, each := range []int{40, 2 * firstLeaseKeys} {
+		w, _, ranges, leases := splitWorld(t, each)
+		pieces := slices.Delete(w.router.dir.Load().Pieces([]mvcc.Access{{Start: []byte("k0003")}}), 4, 9)
+		got, err := w.router.Leasing().ends(leases[:3], pieces)
+		if fellBack := ranges.lookups > 0; err != nil || fellBack != (each > firstLeaseKeys) {
+			t.Errorf("%d keys each: %d lookups in single ranges: %v", each, ranges.lookups, err)
+		}
+		w.router.cfg.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return errors.New("not resolved here") }
+		if want, err := w.router.Leasing().ends(leases[:3], pieces); err != nil || len(want) != 3 || !reflect.DeepEqual(got, want) {
+			t.Errorf("%d keys each: the keys differ: %v", each, err)
+		}
 	}
 }

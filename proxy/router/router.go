@@ -37,6 +37,9 @@ type Config struct {
 	Frontier Frontier
 	// Leases is S's word on client leases. nil: there are none.
 	Leases Leases
+	// ReadLatest calls read, perhaps again, with a view that is the newest state of all pieces. It fails
+	// unless this node has resolved them. May be nil.
+	ReadLatest func(pieces []rangepb.Piece, read func(mvcc.View) error) error
 	// Peers takes requests that another node can run in fewer round trips, from cluster version 3
 	// on. Version returns that version. With either nil, every request runs here.
 	Peers   Peers
