@@ -53,7 +53,7 @@ func (g *Group) applyHeld(b *pebble.Batch, w *Work) (again bool, err error) {
 		if n < len(entries) {
 			continue
 		}
-		g.held, g.heldDone = g.held[1:], 0
+		g.held, g.heldDone = slices.Delete(g.held, 0, 1), 0
 		again = again || entries[n-1].GetIndex() < g.committed
 	}
 	return again, nil

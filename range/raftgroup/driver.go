@@ -139,7 +139,7 @@ func (d *Driver) Begin(r Round) error {
 	if err := d.group.Failed(); err != nil {
 		return err
 	}
-	r.Send(d.promises)
+	r.Send(coalesce(d.promises))
 	d.promises = nil
 	return nil
 }
@@ -156,12 +156,17 @@ func (d *Driver) Advance(b *pebble.Batch, r Round) (Work, error) {
 	if err != nil {
 		return Work{}, err
 	}
+	w.Send = coalesce(w.Send)
 	r.Send(w.Send)
 	if w.NeedsSync {
 		r.NeedSync()
 	}
 	if w.NeedsSync || len(w.WhenDurable) > 0 {
-		r.OnDurable(func() { d.durable(w) })
+		// A closure over w would move every Work to the heap.
+		sync, answers, applied, written := w.NeedsSync, w.WhenDurable, w.appliedIndex, w.written
+		r.OnDurable(func() {
+			d.durable(Work{NeedsSync: sync, WhenDurable: answers, appliedIndex: applied, written: written})
+		})
 	}
 	for _, m := range w.Snapshots {
 		r.OnCommitted(func() { d.carrier.Send(d.group.ID(), m) })
@@ -172,11 +177,11 @@ func (d *Driver) Advance(b *pebble.Batch, r Round) (Work, error) {
 		}
 	}
 	d.judge()
-	if w.Install != nil {
+	if install := w.Install; install != nil {
 		// Later than OnCommitted, where what was applied before it is made known.
 		r.OnDurable(func() {
 			d.received = nil
-			d.carrier.Install(d.group.ID(), w.Install)
+			d.carrier.Install(d.group.ID(), install)
 		})
 	}
 	return w, nil
@@ -194,6 +199,6 @@ func (d *Driver) judge() {
 // the next Begin reports it.
 func (d *Driver) durable(w Work) {
 	if send, err := d.group.Durable(w); err == nil {
-		d.promises = append(d.promises, send...)
+		d.promises = adopt(d.promises, send)
 	}
 }

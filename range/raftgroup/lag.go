@@ -12,14 +12,14 @@ import (
 
 // eachOtherVoter visits the voters but this replica, if it leads. needsSnapshot says that the log
 // cannot bring the voter up to date.
-func (g *Group) eachOtherVoter(visit func(id uint64, p *tracker.Progress, needsSnapshot bool)) {
+func (g *Group) eachOtherVoter(visit func(id uint64, p tracker.Progress, needsSnapshot bool)) {
 	if g.failed != nil || g.state != raft.StateLeader {
 		return
 	}
 	first, _ := g.log.FirstIndex()
 	g.rn.WithProgress(func(id uint64, typ raft.ProgressType, p tracker.Progress) {
 		if id != g.replica && typ == raft.ProgressTypePeer {
-			visit(id, &p, p.State == tracker.StateSnapshot || p.Next < first)
+			visit(id, p, p.State == tracker.StateSnapshot || p.Next < first)
 		}
 	})
 }
@@ -27,7 +27,7 @@ func (g *Group) eachOtherVoter(visit func(id uint64, p *tracker.Progress, needsS
 // FollowersBehind reports whether some majority of the voters could not commit at once without this
 // leader: a voter is silent, has acknowledged nothing, or lacks more than is normally in flight.
 func (g *Group) FollowersBehind() (behind bool) {
-	g.eachOtherVoter(func(id uint64, p *tracker.Progress, needsSnapshot bool) {
+	g.eachOtherVoter(func(id uint64, p tracker.Progress, needsSnapshot bool) {
 		behind = behind || needsSnapshot || !g.Sleep.Hears(id) || p.Match == 0 || p.Match+nearEntries < g.committed ||
 			g.log.Bytes() > maxInflightBytes && g.log.BytesTo(g.committed) > g.log.BytesTo(p.Match)+maxInflightBytes
 	})
@@ -40,7 +40,7 @@ func (g *Group) AwaitsSnapshot() bool { return len(g.awaited()) > 0 }
 // awaited returns the live voters that need a snapshot, unless the others are a quorum.
 func (g *Group) awaited() (voters []uint64) {
 	able := 1
-	g.eachOtherVoter(func(id uint64, _ *tracker.Progress, needsSnapshot bool) {
+	g.eachOtherVoter(func(id uint64, _ tracker.Progress, needsSnapshot bool) {
 		switch {
 		case !g.Sleep.Hears(id):
 		case needsSnapshot:

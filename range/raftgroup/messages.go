@@ -73,6 +73,9 @@ func (g *Group) checkMessage(m *raftpb.Message) error {
 // the group.
 var unanswered = []byte{0}
 
+// heartbeatType is shared by the messages of commitNews.
+var heartbeatType = raftpb.MsgHeartbeat.Enum()
+
 // commitNews returns a heartbeat in the place of an append that brings a follower nothing
 // but a higher commit index, or nil if that is not what it is. A leader sends such an
 // append to each follower for each entry, and raft would answer it with what the leader
@@ -87,8 +90,11 @@ func (s *raftState) commitNews(log *raftlog.Log, m *raftpb.Message) *raftpb.Mess
 	if term, err := log.Term(m.GetIndex()); err != nil || term != m.GetLogTerm() {
 		return nil // it is not known that the log is the leader's up to there
 	}
-	commit := min(m.GetCommit(), m.GetIndex())
-	return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: m.From, To: m.To, Term: m.Term, Commit: &commit, Context: unanswered}
+	commit := m.Commit
+	if m.GetIndex() < *commit {
+		commit = m.Index
+	}
+	return &raftpb.Message{Type: heartbeatType, From: m.From, To: m.To, Term: m.Term, Commit: commit, Context: unanswered}
 }
 
 // isUnanswered says that a message of this replica is the answer to commitNews.

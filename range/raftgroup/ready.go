@@ -3,11 +3,13 @@ package raftgroup
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -126,6 +128,14 @@ func (g *Group) hear(b *pebble.Batch, w *Work) (again bool, err error) {
 	rd := g.rn.Ready()
 	g.follow(rd.SoftState, rd.HardState)
 	w.ReadStates = append(w.ReadStates, rd.ReadStates...)
+	if len(w.Send) == 0 {
+		// raft has given up the array. Send reuses the part before its storage messages, behind the loop.
+		n := slices.IndexFunc(rd.Messages, func(m *raftpb.Message) bool { return raft.IsLocalMsgTarget(m.GetTo()) })
+		if n < 0 {
+			n = len(rd.Messages)
+		}
+		w.Send = rd.Messages[:0:n]
+	}
 	for _, m := range rd.Messages {
 		switch m.GetTo() {
 		case raft.LocalAppendThread:
@@ -227,8 +237,16 @@ func (g *Group) append(b *pebble.Batch, m *raftpb.Message, w *Work) (stepped boo
 		return stepped, nil
 	}
 	w.NeedsSync = w.NeedsSync || needsSync
-	w.WhenDurable = append(w.WhenDurable, m.GetResponses()...)
+	w.WhenDurable = adopt(w.WhenDurable, m.GetResponses())
 	return false, nil
+}
+
+// adopt appends messages whose array nobody else uses any more.
+func adopt(to, msgs []*raftpb.Message) []*raftpb.Message {
+	if len(to) == 0 {
+		return msgs
+	}
+	return append(to, msgs...)
 }
 
 // Durable is called when a Work is durable, in the order of the Works, and for
@@ -254,12 +272,24 @@ func (g *Group) Durable(w Work) (send []*raftpb.Message, err error) {
 	}
 	for _, m := range w.WhenDurable {
 		if m.GetTo() == g.replica {
+			quiet := !g.dirty && g.changesNothing(m)
 			g.mustStep(m)
+			g.dirty = !quiet
+			if invariants.Enabled && quiet && g.rn.HasReady() {
+				invariants.Failf("ready: group %d has work after %v", g.id, m)
+			}
 		} else {
 			send = append(send, m)
 		}
 	}
 	return send, nil
+}
+
+// changesNothing reports whether one of raft's own answers needs no Ready. Entries that have become
+// durable give raft work only if they are committed already.
+func (g *Group) changesNothing(m *raftpb.Message) bool {
+	applied, _ := g.log.Applied()
+	return m.GetType() == raftpb.MsgStorageAppendResp && m.GetSnapshot() == nil && g.restoring == nil && applied >= g.committed
 }
 
 // mustStep gives raft one of its own answers. raft refuses one only when this
