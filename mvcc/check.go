@@ -36,11 +36,15 @@ func CheckRequest(r *Request, limits Limits) error {
 		if err := checkTxn(r.Txn, limits.MaxTxnOps); err != nil {
 			return err
 		}
-		if _, err := checkOverlaps(r.Txn.GetSuccess()); err != nil {
-			return err
+		for _, ops := range [2][]*pb.RequestOp{r.Txn.GetSuccess(), r.Txn.GetFailure()} {
+			if len(ops) == 0 || len(ops) == 1 && ops[0].GetRequestTxn() == nil {
+				continue // nothing can overlap
+			}
+			if _, err := checkOverlaps(ops); err != nil {
+				return err
+			}
 		}
-		_, err := checkOverlaps(r.Txn.GetFailure())
-		return err
+		return nil
 	}
 	return errors.New("mvcc: request without content")
 }

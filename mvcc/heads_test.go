@@ -184,3 +184,35 @@ func TestHeadRowsBeginWithTheFirstSeparatedValue(t *testing.T) {
 	must(t, err)
 	check(storeFormatHeads, 2)
 }
+
+func TestPrefetchedAbsenceEndsWithTheFirstVersion(t *testing.T) {
+	h, _ := coldHistory(t)
+	create := func(key string) *Request { return &Request{Put: &pb.PutRequest{Key: []byte(key)}} }
+	// The steps are Prefetch, Stage, Evict and Commit.
+	for _, steps := range []string{"PSC", "SPC", "SEPC", "PSEC"} {
+		key, b := []byte(steps), h.s.db.NewBatch()
+		cold := h.s.ColdReads(create(steps))
+		for _, step := range steps {
+			switch step {
+			case 'P':
+				h.s.Prefetch(cold, h.rev)
+			case 'S':
+				must(t, h.s.Apply(b, h.rev+1, []Effect{{Key: key, Version: 1}}))
+			case 'E':
+				h.s.ReleaseMemory()
+			case 'C':
+				must(t, b.Commit(nil))
+			}
+		}
+		h.rev++
+		if got, err := h.s.Latest().head(key); err != nil || got.version != 1 {
+			t.Errorf("%s: %+v, %v", steps, got, err)
+		}
+	}
+	h.s.Prefetch(h.s.ColdReads(create("new")), h.rev)
+	db := h.s.reader.db
+	h.s.reader.db = nil // any read of the engine would panic
+	_, err := Evaluate(h.s.Latest(), create("new"), h.env)
+	h.s.reader.db = db
+	must(t, err)
+}

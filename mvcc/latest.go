@@ -39,9 +39,13 @@ func (l *Latest) Get(key []byte) (*mvccpb.KeyValue, error) {
 	return kv, l.s.reader.releaseAfter(c, err)
 }
 
+// head reads the engine only if the recent versions have neither the key nor its absence.
 func (l *Latest) head(key []byte) (head, error) {
 	if h, ok := l.s.reader.recentHead(key, l.rev); ok {
 		return h, l.s.reader.checkKey(l.rev, key)
+	}
+	if l.rev == latestRevision && l.s.recent.isAbsent(key) {
+		return head{}, nil
 	}
 	c, err := l.s.reader.openKeyAt(l.rev, key)
 	if err != nil {

@@ -72,7 +72,7 @@ func (c *coldReads) add(key, rangeEnd []byte, value bool) {
 	c.reads = append(c.reads, ColdRead{key, need})
 }
 
-// Prefetch brings keys into memory. All their versions at or below resolved must be applied and
+// Prefetch brings keys, or their absence, into memory. All their versions at or below resolved must be applied and
 // committed. It reports no error: the evaluation meets it again.
 func (s *Store) Prefetch(reads []ColdRead, resolved int64) {
 	cleared := s.recent.cleared.Load()
@@ -85,7 +85,9 @@ func (s *Store) Prefetch(reads []ColdRead, resolved int64) {
 		if err != nil {
 			break
 		}
-		if found && c.row != nil && rev <= resolved {
+		if !found {
+			s.recent.offerAbsent(r.Key, resolved, cleared)
+		} else if c.row != nil && rev <= resolved {
 			s.recent.offer(r.Key, rev, c, resolved, cleared)
 		}
 	}

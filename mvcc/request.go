@@ -67,7 +67,7 @@ func (r *Request) Spans() []Access {
 	case r.Range != nil:
 		return appendAccess(make([]Access, 0, 1), r.Range.Key, r.Range.RangeEnd, false)
 	case r.Txn != nil:
-		return appendTxnAccess(make([]Access, 0, 4), r.Txn)
+		return appendTxnAccess(make([]Access, 0, len(r.Txn.Compare)+len(r.Txn.Success)+len(r.Txn.Failure)), r.Txn)
 	}
 	return nil
 }
@@ -93,7 +93,13 @@ func appendTxnAccess(spans []Access, txn *pb.TxnRequest) []Access {
 	return spans
 }
 
+// appendAccess adds the span of an operation. Successive ones of the same key share their bounds.
 func appendAccess(spans []Access, key, rangeEnd []byte, write bool) []Access {
+	if n := len(key); len(spans) > 0 && len(rangeEnd) == 0 {
+		if end := spans[len(spans)-1].End; len(end) == n+1 && end[n] == 0 && bytes.Equal(end[:n], key) {
+			return append(spans, Access{end[:n:n], end, write})
+		}
+	}
 	start, end := interval(key, rangeEnd)
 	if emptyInterval(start, end) {
 		start, end = interval(key, nil)

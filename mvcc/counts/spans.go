@@ -20,10 +20,12 @@ type dyingPart struct {
 // applySpans applies the deaths of spans among the changes: the runs that lie in a span lose
 // what they have, and of a run at an edge the keys in the span are counted. Its cost is that
 // of the runs. After an error nothing has changed.
-func (x *Index) applySpans(rev int64, changes []Change) error {
-	if !slices.ContainsFunc(changes, func(c Change) bool { return c.Live != nil }) {
+func (x *Index) applySpans(rev int64, all []Change) error {
+	if !slices.ContainsFunc(all, func(c Change) bool { return c.Live != nil }) {
 		return nil
 	}
+	// Edges point into the changes. With a copy, those of ordinary writes stay on the stack.
+	changes := append([]Change(nil), all...)
 	for {
 		edges := x.spanEdges(changes, rev)
 		for i := range edges {

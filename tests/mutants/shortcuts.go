@@ -87,6 +87,18 @@ var shortcutMutants = []mutant{
 		edits:  []edit{{"mvcc/materialise.go", "s.recent.supersede(k.key, m.p.rev, k.sub)", "_ = k"}},
 	},
 	{
+		name: "absence-hides-staged-version", rule: shortcutRule,
+		change: "A key is cached as absent although its staged version was evicted.",
+		edits:  []edit{{"mvcc/recent_absent.go", "&noVersion, readRev,", "&noVersion, latestRevision,"}},
+		test:   &unitTest{"./mvcc", "TestPrefetchedAbsenceEndsWithTheFirstVersion"},
+	},
+	{
+		name: "lease-lookup-ends-early", rule: shortcutRule,
+		change: "The lookup of a lease over several ranges takes its first keys for all.",
+		edits:  []edit{{"proxy/router/leasekeys.go", "next != nil || size", "next != nil && false || size"}},
+		test:   &unitTest{"./proxy/router", "TestOneLookupFindsWhatThoseOfEachRangeFind"},
+	},
+	{
 		name: "link-skips-a-version", rule: shortcutRule,
 		change: "A cached version links to the one before its prior.",
 		edits:  []edit{{"mvcc/recent_prior.go", "\ts.put(h, key, rev, sub, row, false, link)", "\tif e, ok := s.find(h, key); ok && e.prior.serial != 0 { link = e.prior }; s.put(h, key, rev, sub, row, false, link)"}},
