@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/txncodec"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -86,7 +87,13 @@ func (releasing) Get(length int) *[]byte { b := make([]byte, length); return &b 
 
 func (r releasing) Put(*[]byte) { r.share.Release() }
 
+// Unmarshal counts and decodes a request. The request keeps no reference to data.
 func (c *countingCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	c.received.Add(float64(data.Len()))
+	if txn, ok := v.(*pb.TxnRequest); ok {
+		buf := data.MaterializeToBuffer(mem.DefaultBufferPool())
+		defer buf.Free()
+		return txncodec.Unmarshal(buf.ReadOnlyData(), txn)
+	}
 	return c.CodecV2.Unmarshal(data, v)
 }

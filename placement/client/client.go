@@ -270,7 +270,8 @@ func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer,
 	id := c.mu.lastID
 	k := &call{id: id, again: again, done: done, message: func() *placementpb.ToSequencer { return body(id) }}
 	c.mu.calls[id] = k
-	if txn := k.message().GetTxnCommit(); txn != nil {
+	m := k.message()
+	if txn := m.GetTxnCommit(); txn != nil {
 		c.mu.txns[owner{txn.Owner.GetSession(), txn.Owner.GetNumber()}] = id
 	}
 	withdraw = func() { c.withdraw(k) }
@@ -278,7 +279,7 @@ func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer,
 		c.mu.Unlock()
 		return withdraw
 	}
-	m := c.sendLocked(k)
+	c.markSentLocked(k, m)
 	c.mu.Unlock()
 	c.transmit(k, m)
 	return withdraw
@@ -286,10 +287,15 @@ func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer,
 
 // sendLocked marks the call sent and returns what to send.
 func (c *Client) sendLocked(k *call) *placementpb.ToSequencer {
-	k.sent = true
 	m := k.message()
-	m.ClusterId, m.NodeId, m.Session = c.cfg.ClusterID, c.cfg.NodeID, c.mu.session
+	c.markSentLocked(k, m)
 	return m
+}
+
+// markSentLocked addresses a call's message to the current session.
+func (c *Client) markSentLocked(k *call, m *placementpb.ToSequencer) {
+	k.sent = true
+	m.ClusterId, m.NodeId, m.Session = c.cfg.ClusterID, c.cfg.NodeID, c.mu.session
 }
 
 // unlockAndSubscribe begins a new session: what was asked in the old one gets

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/txncodec"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -66,7 +67,7 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 		err = proto.Unmarshal(b.DeleteRange, r.DeleteRange)
 	case *rangepb.WriteRequest_Txn:
 		r.Txn = &pb.TxnRequest{}
-		err = proto.Unmarshal(b.Txn, r.Txn)
+		err = txncodec.Unmarshal(b.Txn, r.Txn)
 	default:
 		return nil, fmt.Errorf("%w: write without content", ErrMalformed)
 	}

@@ -93,11 +93,12 @@ func (w *waiter) take() (f func()) {
 // leaving is told: etcd passes the context's own error through for a read (etcd/E2)
 // and gives ErrCanceled or ErrTimeout for a write.
 func wait[T any](ctx context.Context, r *Router, isWrite bool, start func(exec Exec, done func(T, error)) (cancel func())) (T, error) {
-	var (
+	var zero T
+	var answer struct { // one allocation
 		out      T
 		err      error
 		finished bool
-	)
+	}
 	r.pending.Add(1)
 	defer r.pending.Add(-1)
 	if isWrite {
@@ -108,14 +109,14 @@ func wait[T any](ctx context.Context, r *Router, isWrite bool, start func(exec E
 	select {
 	case <-w.stopped:
 		r.waiters.put(w)
-		return out, ErrStopped
+		return zero, ErrStopped
 	default:
 	}
 	exec := w.exec()
 	cancel := start(exec, func(v T, e error) {
-		exec(func() { out, err, finished = v, e, true })
+		exec(func() { answer.out, answer.err, answer.finished = v, e, true })
 	})
-	for mayExtend := isWrite; !finished; {
+	for mayExtend := isWrite; !answer.finished; {
 		if f := w.take(); f != nil {
 			f()
 			continue
@@ -124,7 +125,7 @@ func wait[T any](ctx context.Context, r *Router, isWrite bool, start func(exec E
 		case <-w.ready:
 		case <-ctx.Done():
 			cancel()
-			return out, leftError(ctx.Err(), isWrite)
+			return zero, leftError(ctx.Err(), isWrite)
 		case <-w.timer.C:
 			if slack := r.cfg.Slack(); mayExtend && slack > 0 {
 				mayExtend = false
@@ -132,14 +133,14 @@ func wait[T any](ctx context.Context, r *Router, isWrite bool, start func(exec E
 				continue
 			}
 			cancel()
-			return out, ErrTimeout
+			return zero, ErrTimeout
 		case <-w.stopped:
 			cancel()
-			return out, ErrStopped
+			return zero, ErrStopped
 		}
 	}
 	r.waiters.put(w)
-	return out, err
+	return answer.out, answer.err
 }
 
 func leftError(err error, isWrite bool) error {

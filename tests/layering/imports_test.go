@@ -49,6 +49,9 @@ internal/ratelimit                                                         !net 
 # the permits that requests carry
 internal/permit                                                            !time !net !os
 
+# direct decoding of transactions
+internal/txncodec                                                          !time !net !os
+
 # the syntax of durations in flags and settings
 internal/durations                                                         !net !os
 
@@ -85,7 +88,7 @@ mvcc/counts            durable mvcc/keys                                   !time
 mvcc                   durable mvcc/...                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # values of mvcc in messages of rangepb, for ranges on another node
-proto/rangewire        mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proto/rangewire        internal/txncodec mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
 # ranges
 range/shortage                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -161,7 +164,7 @@ proxy/standby          proto/placementpb                                   !net 
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            internal/retained internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy                  internal/inprocess internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  internal/txncodec internal/inprocess internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
 backup/scratch                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
