@@ -117,7 +117,7 @@ func compare(ctx context.Context, l *load, r *result) error {
 				return err
 			}
 		}
-		r.HighestRate, err = search(o.Common, sustained, try)
+		r.HighestRate, err = search(o.Common, sustained, recovering(o.Common, sustained, try))
 	}
 	steps := append(slices.Clone(r.Steps), fixed)
 	if i := slices.IndexFunc(steps, func(s step) bool { return s.Rate == r.HighestRate }); i >= 0 {

@@ -34,6 +34,30 @@ func search(rate int, sustained bool, try func(rate int) (bool, error)) (int, er
 	}
 }
 
+// recoverySteps bounds the wait for a system that an overload has left behind.
+const recoverySteps = 3
+
+// recovering wraps try for search. After a failed rate it repeats half of the highest sustained one
+// until that holds again. Otherwise the deferred work of one overload could fail every step of the
+// bisection, and the result would be a step of the doubling.
+func recovering(rate int, sustained bool, try func(rate int) (bool, error)) func(int) (bool, error) {
+	good := 0
+	if sustained {
+		good = rate
+	}
+	return func(rate int) (_ bool, err error) {
+		for i := 0; i < recoverySteps && !sustained && good > 1; i++ {
+			if sustained, err = try(good / 2); err != nil {
+				return false, err
+			}
+		}
+		if sustained, err = try(rate); sustained {
+			good = rate
+		}
+		return sustained, err
+	}
+}
+
 // climb tries ascending rates, and returns the last one before the first failure, or 0.
 func climb(rates []int, try func(rate int) (bool, error)) (highest int, err error) {
 	for _, rate := range rates {

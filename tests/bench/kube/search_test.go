@@ -38,3 +38,15 @@ func TestClimbStopsAtTheFirstFailure(t *testing.T) {
 		t.Errorf("got %d, %v; want 2", got, err)
 	}
 }
+
+func TestSearchOutlastsTheBacklogOfAnOverload(t *testing.T) {
+	const capacity = 2600
+	backlog := 0
+	try := func(rate int) (bool, error) {
+		backlog = max(0, backlog+rate-capacity)
+		return backlog == 0, nil
+	}
+	if got, err := search(500, true, recovering(500, true, try)); err != nil || got > capacity || precision*float64(got) < capacity {
+		t.Errorf("got %d, %v for a capacity of %d", got, err, capacity)
+	}
+}

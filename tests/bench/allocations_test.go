@@ -1,0 +1,54 @@
+package main
+
+import (
+	"math"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
+	"github.com/hawser-kv/hawser/tests/testcluster"
+)
+
+// TestAllocationBudget bounds the allocations of a lone request to one node, with those of its client.
+// Background work only adds to them, so the lowest of many short runs does not depend on the machine's load.
+func TestAllocationBudget(t *testing.T) {
+	if testcluster.RaceDetector || invariants.Enabled {
+		t.Skip("this build allocates for its checks")
+	}
+	kv := pb.NewKVClient(testcluster.Start(t, testcluster.Options{}).Client().ActiveConnection())
+	ctx, key, value := t.Context(), keyOf(0), make([]byte, 256)
+	var revision int64
+	for _, tc := range []struct {
+		name    string
+		budget  float64
+		request func() error
+	}{
+		{"put", 284, func() error {
+			resp, err := kv.Put(ctx, &pb.PutRequest{Key: key, Value: value})
+			revision = resp.GetHeader().GetRevision()
+			return err
+		}},
+		{"guarded put", 314, func() error {
+			resp, err := kv.Txn(ctx, harness.GuardedPut(key, value, revision))
+			if revision = resp.GetHeader().GetRevision(); err == nil && !resp.Succeeded {
+				t.Fatal("the compare failed")
+			}
+			return err
+		}},
+		{"get", 224, func() error { return getKey(ctx, kv, key, false) }},
+	} {
+		lowest := math.Inf(1)
+		for range 40 {
+			lowest = min(lowest, testing.AllocsPerRun(4, func() {
+				if err := tc.request(); err != nil {
+					t.Fatal(err)
+				}
+			}))
+		}
+		if lowest > tc.budget {
+			t.Errorf("a %s makes %v allocations, and its budget is %v", tc.name, lowest, tc.budget)
+		}
+	}
+}
