@@ -14,19 +14,30 @@ import (
 )
 
 func main() {
-	runs := flag.Int("runs", 7, "runs of each program; flags after -- are theirs")
+	runs := flag.Int("runs", 11, "runs of each program; flags after -- are theirs")
+	stored := flag.Int("stored", 0, "restart on a directory with so many keys, instead of starting on an empty one")
 	flag.Parse()
 	if *runs < 1 {
 		log.Fatal("-runs must be at least 1")
 	}
 	dir := filepath.Dir(probe.Must(os.Executable()))
 	values := map[string]map[string][]float64{"etcd": {}, "hawser": {}}
+	data := probe.Must(os.MkdirTemp("", "embed"))
+	defer os.RemoveAll(data)
+	run := func(program string, args ...string) []byte {
+		cmd := exec.Command(filepath.Join(dir, program), append([]string{"-dir", filepath.Join(data, program)}, args...)...)
+		cmd.Stderr = os.Stderr
+		return probe.Must(cmd.Output())
+	}
 	var figures []probe.Figure
-	for range *runs {
+	for i := range *runs {
 		for _, program := range []string{"etcd", "hawser"} {
-			cmd := exec.Command(filepath.Join(dir, program), flag.Args()...)
-			cmd.Stderr = os.Stderr
-			probe.Must(0, json.Unmarshal(probe.Must(cmd.Output()), &figures))
+			if *stored == 0 {
+				probe.Must(0, os.RemoveAll(filepath.Join(data, program)))
+			} else if i == 0 {
+				run(program, "-fill", fmt.Sprint(*stored))
+			}
+			probe.Must(0, json.Unmarshal(run(program, flag.Args()...), &figures))
 			for _, f := range figures {
 				values[program][f.Name] = append(values[program][f.Name], f.Value)
 			}

@@ -3,6 +3,7 @@ package probe
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -14,6 +15,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
+
+const valueBytes = 256
 
 // Figure is one measurement.
 type Figure struct {
@@ -37,20 +40,24 @@ func Median(values []float64) float64 {
 
 // Main measures the server that start returns, and prints its figures as JSON.
 func Main(start func(dir string) (_ *clientv3.Client, stop func())) {
-	idle := flag.Duration("idle", 2*time.Second, "pause before memory is measured")
+	idle := flag.Duration("idle", time.Second, "pause before memory is measured")
 	keys := flag.Int("keys", 500, "keys to put once and to get twenty times")
+	dir := flag.String("dir", "", "data directory")
+	fill := flag.Int("fill", 0, "only store so many keys")
 	flag.Parse()
-	dir := Must(os.MkdirTemp("", "embed"))
-	defer os.RemoveAll(dir)
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 
 	began := time.Now()
-	client, stop := start(dir)
+	client, stop := start(*dir)
 	defer stop()
-	value := strings.Repeat("v", 256)
+	value := strings.Repeat("v", valueBytes)
 	Must(client.Put(ctx, "first", value))
 	startMillis := time.Since(began).Seconds() * 1e3
+	if *fill > 0 {
+		store(ctx, client, *fill)
+		return
+	}
 	<-time.After(*idle)
 	var size, resident, mapped float64
 	Must(fmt.Sscan(string(Must(os.ReadFile("/proc/self/statm"))), &size, &resident, &mapped))
@@ -81,4 +88,17 @@ func Main(start func(dir string) (_ *clientv3.Client, stop func())) {
 		{"Get, µs", get()},
 		{"Serializable get, µs", get(clientv3.WithSerializable())},
 	}))
+}
+
+// store writes keys with random values, in transactions of the largest default size.
+func store(ctx context.Context, client *clientv3.Client, keys int) {
+	var ops []clientv3.Op
+	value := make([]byte, valueBytes)
+	for i := range keys {
+		Must(rand.Read(value))
+		if ops = append(ops, clientv3.OpPut(fmt.Sprintf("stored/%09d", i), string(value))); len(ops) == 128 || i == keys-1 {
+			Must(client.Txn(ctx).Then(ops...).Commit())
+			ops = nil
+		}
+	}
 }
