@@ -297,3 +297,29 @@ func TestAFatalDiskErrorRunsTheHookAndEndsTheProcess(t *testing.T) {
 		t.Errorf("%v: %s", err, out)
 	}
 }
+
+// Programs keep certificates and other files of their own in the data directory.
+func TestTheProgramsFilesInTheDirectoryStay(t *testing.T) {
+	cfg := onDisk(t)
+	path := filepath.Join(cfg.Dir, "secrets", "key.pem")
+	must(0, errors.Join(os.Mkdir(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)))
+	for range 2 {
+		must(0, must(embed.Start(deadline.Context(t), cfg)).Close())
+		must(os.Stat(path))
+	}
+}
+
+func TestAnotherMembersDirectoryIsRefusedWithoutALeak(t *testing.T) {
+	a, b := onDisk(t), onDisk(t)
+	a.InitialCluster = "default=" + withPeer(t, a) + ",b=" + withPeer(t, b)
+	b.Name, b.InitialCluster = "b", a.InitialCluster
+	defer noLeaks(t)()
+	ctx, started := deadline.Context(t), make(chan *embed.Server)
+	go func() { started <- must(embed.Start(ctx, a)) }()
+	second := must(embed.Start(ctx, b))
+	must(0, errors.Join(deadline.Receive(t, started).Close(), second.Close()))
+	b.Dir = a.Dir
+	if _, err := embed.Start(ctx, b); err == nil || !strings.Contains(err.Error(), a.Dir) {
+		t.Errorf("got %v", err)
+	}
+}

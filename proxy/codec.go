@@ -6,7 +6,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/encoding"
-	encproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
@@ -24,14 +23,14 @@ type countingCodec struct {
 
 func newCountingCodec(m *Metrics, responses *router.Responses) encoding.CodecV2 {
 	return &countingCodec{
-		CodecV2: encoding.GetCodecV2(encproto.Name), sent: m.sentBytes, received: m.receivedBytes, responses: responses,
+		CodecV2: baseCodec(), sent: m.sentBytes, received: m.receivedBytes, responses: responses,
 	}
 }
 
 // uncountedCodec is the codec for calls that are no client's.
 func uncountedCodec(responses *router.Responses) encoding.CodecV2 {
 	none := prometheus.NewCounter(prometheus.CounterOpts{Name: "none"}) // registered nowhere
-	return &countingCodec{CodecV2: encoding.GetCodecV2(encproto.Name), sent: none, received: none, responses: responses}
+	return &countingCodec{CodecV2: baseCodec(), sent: none, received: none, responses: responses}
 }
 
 func (c *countingCodec) Marshal(v any) (mem.BufferSlice, error) {

@@ -38,3 +38,14 @@ func TestTheChartHasTheVersionOfTheBinary(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEmbeddedServerReportsItsOwnCommit(t *testing.T) {
+	info := Info{Commit: unknown}
+	info.fill(&debug.BuildInfo{
+		Settings: []debug.BuildSetting{{Key: "vcs.revision", Value: "ffffffffffff"}},
+		Deps:     []*debug.Module{{Path: "github.com/hawser-kv/hawser", Version: "v0.0.0-20260101000000-0123456789ab"}},
+	})
+	if info.Commit != "0123456789ab" {
+		t.Errorf("commit %s", info.Commit)
+	}
+}

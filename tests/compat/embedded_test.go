@@ -3,6 +3,8 @@ package compat
 import (
 	"fmt"
 	"net/url"
+	"os"
+	"path/filepath"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -65,7 +67,14 @@ func TestEmbeddedSharesDataDirectories(t *testing.T) {
 	}
 	flags := []string{"--data-dir", dir, "--initial-advertise-peer-urls", peer.String(), "--initial-cluster", "default=" + peer.String()}
 	process(etcdServer{etcdtools.StartEtcd(t, flags...)})
+	own := filepath.Join(dir, "config") // a file of the embedding program
+	if err := os.WriteFile(own, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	embedded()
+	if _, err := os.Stat(own); err != nil {
+		t.Error(err)
+	}
 	process(Hawser{Flags: flags}.Start(t))
 	embedded()
 }

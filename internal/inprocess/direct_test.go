@@ -1,0 +1,56 @@
+package inprocess
+
+import (
+	"context"
+	"errors"
+	"math"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+)
+
+func TestDrainWaitsForDirectCallsAndStopCancelsThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, errConnection := NewEndpoint(), errors.New("left to the connection")
+		served, stop := context.WithCancel(t.Context())
+		e.ServeDirect(Service{Context: served, Cancel: stop, Desc: &grpc.ServiceDesc{ServiceName: "s", Methods: []grpc.MethodDesc{{
+			MethodName: "Wait",
+			Handler: func(_ any, ctx context.Context, _ func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			},
+		}}}})
+		call := func(ctx context.Context) error {
+			connection := func(context.Context, string, any, any, *grpc.ClientConn, ...grpc.CallOption) error {
+				return errConnection
+			}
+			return e.Invoke(ctx, "/s/Wait", new(emptypb.Empty), new(emptypb.Empty), nil, connection, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+		}
+		limited, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := call(limited); status.Code(err) != codes.DeadlineExceeded {
+			t.Errorf("with a deadline: %v", err)
+		}
+
+		result, drained := make(chan error, 1), make(chan bool, 1)
+		go func() { result <- call(t.Context()) }()
+		synctest.Wait()
+		go func() { e.Drain(); drained <- true }()
+		synctest.Wait()
+		if len(result)+len(drained) > 0 {
+			t.Error("Drain did not wait for the call")
+		}
+		if err := call(t.Context()); !errors.Is(err, errConnection) {
+			t.Errorf("during Drain: %v", err)
+		}
+		e.Stop()
+		if err := <-result; status.Code(err) != codes.Unavailable {
+			t.Errorf("after Stop: %v", err)
+		}
+	})
+}
