@@ -61,29 +61,39 @@ func usableCount(n int64, sub uint32) int64 {
 // recountEmpty counts the keys of those adjacent span deletions whose Count is 0, from the versions.
 // Such a deletion is left out, which is a decision. Neighbours share one scan.
 func recountEmpty(v View, parts []Effect) error {
-	for len(parts) > 0 {
-		n := slices.IndexFunc(parts, func(e Effect) bool { return e.Count != 0 })
-		if n == 0 {
-			parts = parts[1:]
-			continue
+	var spans []Access
+	for i, e := range parts {
+		switch {
+		case e.Count != 0:
+		case i > 0 && parts[i-1].Count == 0:
+			spans[len(spans)-1].End = e.End
+		default:
+			spans = append(spans, Access{Start: e.Key, End: e.End})
 		}
-		if n < 0 {
-			n = len(parts)
+	}
+	i, opt := 0, ScanOptions{KeysOnly: true, Plain: true}
+	count := func(kv *mvccpb.KeyValue) (bool, error) {
+		for emptyInterval(kv.Key, parts[i].End) {
+			i++
 		}
-		i := 0
-		err := v.Scan(parts[0].Key, parts[n-1].End, ScanOptions{KeysOnly: true, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
-			for emptyInterval(kv.Key, parts[i].End) {
-				i++
-			}
-			parts[i].Count++
-			return true, nil
-		})
-		if err != nil {
+		parts[i].Count++
+		return true, nil
+	}
+	if s, ok := v.(spansScanner); ok {
+		return s.ScanSpans(spans, opt, count)
+	}
+	for _, s := range spans {
+		if err := v.Scan(s.Start, s.End, opt, count); err != nil {
 			return err
 		}
-		parts = parts[n:]
 	}
 	return nil
+}
+
+// spansScanner is a View for which a Scan of each span would cost a round trip.
+type spansScanner interface {
+	// ScanSpans is one Scan over disjoint spans, which are in key order and not empty.
+	ScanSpans(spans []Access, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error
 }
 
 // CutSpans cuts deletions of spans at the keys cuts, which ascend, and returns the effects in the

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,46 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
+
+// A delete holds its latches while it confirms that the ranges without counted keys are empty.
+func TestRoundTripsOfASparseDelete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ranges = 1000
+		var requests []*mvcc.Request
+		starts := []string{""}
+		for i := 1; i < ranges; i++ {
+			if starts = append(starts, fmt.Sprintf("k%04d", i)); i%2 == 1 {
+				requests = append(requests, putOf(starts[i], "v"))
+			}
+		}
+		store, last := storeAfter(t, requests...)
+		l := newLayout(starts, []uint64{2})
+		var pieces []rangepb.Piece
+		var cuts [][]byte
+		for _, d := range l.ranges {
+			pieces = append(pieces, rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.Span().End, Resolve: last})
+			cuts = append(cuts, d.Start)
+		}
+		r := newRanges(t, l.config(wire{2: {t: t, store: store}}))
+		new(slowLink).install(r)
+		v, err := r.View(last, pieces)
+		must(t, err)
+		// The put has its range scanned too.
+		effects := []mvcc.Effect{{Key: []byte("k"), Tombstone: true, Count: ranges / 2}, {Key: cuts[501], Sub: ranges / 2, Version: 1}}
+		want, err := mvcc.CutSpans(store.Latest(), effects, cuts)
+		must(t, err)
+		trips := roundTrips(func() {
+			_, err = v.Count([]byte("k"), nil)
+			must(t, err)
+			effects, err = mvcc.CutSpans(v, effects, cuts)
+		})
+		t.Logf("%d round trips", trips)
+		if err != nil || len(want) != ranges/2+1 || !reflect.DeepEqual(effects, want) || trips > 20 {
+			t.Errorf("%d effects of %d (%v) in %d round trips", len(effects), len(want), err, trips)
+		}
+		must(t, v.Close())
+	})
+}
 
 // No read waits for a round trip per range or per key.
 func TestRoundTripsOfReads(t *testing.T) {

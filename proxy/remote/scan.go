@@ -20,6 +20,26 @@ func (v *view) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 	if span.IsEmpty() {
 		return nil
 	}
+	return v.scanParts(v.over(span), span, opt, fn)
+}
+
+// ScanSpans is one Scan over disjoint spans, which are in key order and not empty. It reads ahead
+// across them.
+func (v *view) ScanSpans(spans []mvcc.Access, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
+	var parts []part
+	for _, s := range spans {
+		span := rangepb.Span{Start: s.Start, End: s.End}
+		for _, p := range v.over(span) {
+			clip := p.piece.Span().Clip(span)
+			p.piece.Start, p.piece.End = clip.Start, clip.End
+			parts = append(parts, p)
+		}
+	}
+	return v.scanParts(parts, rangepb.Span{}, opt, fn)
+}
+
+// scanParts visits the rows that the parts have in a span.
+func (v *view) scanParts(parts []part, span rangepb.Span, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	ctx, cancel := context.WithCancel(v.ctx)
 	s := &scan{v: v, ctx: ctx, span: span, keysOnly: opt.KeysOnly, plain: opt.Plain, left: opt.Limit, bounded: opt.Limit > 0}
 	s.pacer, _ = opt.Pacer.(fetchPacer)
@@ -28,7 +48,7 @@ func (v *view) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 	if s.width = aheadParts; s.bounded {
 		s.width = 1 // most often the first part has enough
 	}
-	s.parts = v.over(span)
+	s.parts = parts
 	s.first = make([]*fetch, len(s.parts))
 	for i := range s.parts {
 		more, err := s.visit(i, opt, fn)
