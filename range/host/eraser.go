@@ -148,6 +148,7 @@ func (e *Eraser) Tick() {
 	e.mu.Unlock()
 	e.eraseNext()
 	e.sweeper.tick()
+	e.h.overtaking.tick()
 }
 
 // Idle reports that no replica waits to be erased, and that none has left index rows.

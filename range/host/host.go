@@ -110,6 +110,7 @@ type Host struct {
 	roster      *roster
 	prefetch    prefetchQueue
 	merges      *merges
+	overtaking  *overtaking
 	// leaving: Leaders.Leave was called.
 	leaving atomic.Bool
 	// fencePolls counts those that any replica was sent.
@@ -138,6 +139,7 @@ func New(cfg Config) *Host {
 	h.merges = &merges{h: h, stopping: map[uint64]bool{}}
 	h.Readers.Failing, h.Readers.Failed = h.Damaged.add, h.failed
 	h.mu.gone = slices.Clone(cfg.Others)
+	h.overtaking = newOvertaking(h)
 	h.Eraser = newEraser(h)
 	h.Snapshots = newSnapshots(h, cfg.Snapshots)
 	return h

@@ -3,6 +3,7 @@ package host
 import (
 	"errors"
 	"fmt"
+	"math"
 
 	"go.uber.org/zap"
 
@@ -29,13 +30,17 @@ type IncomingSnapshot struct {
 	urgent bool
 	// reserved: its range has no other snapshot here.
 	reserved bool
+	// overtakes, unless nil, has the keys that stale replicas may lose to it. It reserves its span only then.
+	overtakes *rangepb.Span
 	// checked: the tombstones were checked with the snapshot's epoch.
 	checked bool
 	done    func(error)
 }
 
-// reservation is what other goroutines may know of an IncomingSnapshot that has reserved its span.
+// reservation is what other goroutines may know of an IncomingSnapshot that was accepted.
 type reservation struct {
+	of         *IncomingSnapshot // only to compare
+	span       *rangepb.Span     // nil until it is reserved
 	term       uint64
 	superseded func()
 }
@@ -58,7 +63,7 @@ func (s *Snapshots) Take() (*IncomingSnapshot, error) {
 		return nil, err
 	}
 	i := &IncomingSnapshot{s: s, in: in, breaks: s.cfg.Engine.Breaks()}
-	in.Rest = i.rest
+	in.Rest, in.ClipAt = i.rest, s.h.overtaking.clipAt
 	return i, nil
 }
 
@@ -97,7 +102,7 @@ func (i *IncomingSnapshot) Take(chunk []byte) error {
 		return nil
 	}
 	if !i.reserved {
-		if err := i.reserve(h); err != nil || !i.reserved {
+		if err := i.accept(h); err != nil || !i.reserved && i.overtakes == nil {
 			return err
 		}
 	}
@@ -136,6 +141,45 @@ func (s *Snapshots) supersede(group, term uint64) {
 	}
 }
 
+// supersedeWider ends the transfer of another range that has reserved the first key of a snapshot.
+// That one predates the split, and its next attempt is clipped.
+func (s *Snapshots) supersedeWider(h *snapshot.Header) {
+	var wider uint64
+	s.mu.Lock()
+	for group, r := range s.mu.receiving { // in any order: reservations are disjoint
+		if group != h.Group && r.span != nil && r.span.Contains(h.Span.Start) {
+			wider = group
+		}
+	}
+	s.mu.Unlock()
+	s.supersede(wider, math.MaxUint64)
+}
+
+// accept lets the snapshot overtake the stale replicas in its span, or else reserves it. It does
+// neither while it needs the snapshot's epoch.
+func (i *IncomingSnapshot) accept(h *snapshot.Header) error {
+	o := i.s.h.overtaking
+	stale := o.lastStale(h)
+	switch {
+	case stale != nil && h.Epoch == 0:
+		return nil
+	case stale == nil || !o.admits(h, stale, i.urgent):
+		return i.reserve(h)
+	}
+	i.overtakes = &rangepb.Span{End: stale.End}
+	i.s.h.Nudge(stale.RangeId) // it may yet catch up
+	i.s.supersede(h.Group, h.Message.GetTerm())
+	i.register(h, nil)
+	return nil
+}
+
+// register lets other goroutines supersede the snapshot. reserved may be nil.
+func (i *IncomingSnapshot) register(h *snapshot.Header, reserved *rangepb.Span) {
+	i.s.mu.Lock()
+	defer i.s.mu.Unlock()
+	i.s.mu.receiving[h.Group] = reservation{i, reserved, h.Message.GetTerm(), i.Superseded}
+}
+
 // reserve keeps the snapshot's span. One that is wider than its replica waits for its
 // descriptor, whose epoch tells a merge from an old split. One that finds an earlier leader's
 // in its way ends that, and is rejected this time.
@@ -170,9 +214,7 @@ func (i *IncomingSnapshot) reserve(h *snapshot.Header) error {
 		return err
 	}
 	i.reserved = true
-	i.s.mu.Lock()
-	i.s.mu.receiving[h.Group] = reservation{h.Message.GetTerm(), i.Superseded}
-	i.s.mu.Unlock()
+	i.register(h, new(h.Span))
 	return merges.admit(h.Group)
 }
 
@@ -185,9 +227,23 @@ func (i *IncomingSnapshot) Received(done func(error)) {
 		i.end(fmt.Errorf("%w: it ends too early", snapshot.ErrStream))
 		return
 	}
+	if i.overtakes != nil {
+		i.s.h.overtaking.proceed(i, 0)
+		return
+	}
+	i.deliver()
+}
+
+// deliver gives the snapshot to raft, unless its replica is being stopped.
+func (i *IncomingSnapshot) deliver() {
 	h := i.in.Header()
 	s := i.s
 	s.mu.Lock()
+	if s.mu.replacing[h.Group] {
+		s.mu.Unlock()
+		i.end(errReplacing)
+		return
+	}
 	s.mu.last++
 	m := h.Message
 	m.Snapshot.Data = fmt.Appendf(nil, "received %d", s.mu.last)
@@ -201,10 +257,12 @@ func (i *IncomingSnapshot) Received(done func(error)) {
 
 // Abort gives it up.
 func (i *IncomingSnapshot) Abort() {
+	i.s.mu.Lock()
+	if h := i.in.Header(); h != nil && i.s.mu.receiving[h.Group].of == i {
+		delete(i.s.mu.receiving, h.Group)
+	}
+	i.s.mu.Unlock()
 	if i.reserved {
-		i.s.mu.Lock()
-		delete(i.s.mu.receiving, i.in.Header().Group)
-		i.s.mu.Unlock()
 		i.s.spans.Release(i.in.Header().Group)
 		i.reserved = false
 	}

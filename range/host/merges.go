@@ -75,6 +75,20 @@ func (m *merges) admit(id uint64) error {
 	return nil
 }
 
+// leftOf returns the local left neighbour of a range that is being merged away, or 0.
+func (m *merges) leftOf(right uint64) uint64 {
+	if m.admit(right) == nil {
+		return 0
+	}
+	spans := m.h.Readers.Spans()
+	for id, span := range spans { // in any order: at most one matches
+		if span.Meets(spans[right]) {
+			return id
+		}
+	}
+	return 0
+}
+
 // wider reports whether a snapshot has keys beyond those of its local replica.
 func (m *merges) wider(h *snapshot.Header) bool {
 	local := m.h.Readers.Descriptor(h.Group)

@@ -55,7 +55,10 @@ func (s *Snapshots) RemoveReplica(rangeID, replicaID uint64, start []byte, epoch
 		r.end(err)
 		return
 	}
-	s.hold(rangeID)
+	if !s.tryHold(rangeID) {
+		r.end(errReplacing)
+		return
+	}
 	h.Store.Post(rangeID, replica.Stop{Heard: r.stopping})
 }
 

@@ -54,7 +54,7 @@ type Snapshots struct {
 		last int
 		// received are those that raft judges, by the Data of their messages.
 		received map[string]*IncomingSnapshot
-		// receiving are those that have reserved a span, by group.
+		// receiving are those that have reserved a span or may overtake, by group.
 		receiving map[uint64]reservation
 		// sending are those on their way to other nodes, by group.
 		sending map[uint64][]*OutgoingSnapshot
@@ -141,6 +141,9 @@ func (s *Snapshots) take(data []byte) *IncomingSnapshot {
 
 // Install implements raftgroup.Carrier.
 func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
+	if group != keys.MetaGroupID {
+		s.hold(group) // before take, so that tryHold sees one of the two
+	}
 	i := s.take(in.Snapshot.GetData())
 	if i == nil {
 		panic(fmt.Sprintf("host: group %d: snapshot %q is not here", group, in.Snapshot.GetData()))
@@ -149,7 +152,6 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 		s.installMeta(i, in)
 		return
 	}
-	s.hold(group)
 	s.cfg.Background(func() {
 		if s.cfg.Installing != nil {
 			defer s.cfg.Installing(group)()
@@ -179,6 +181,26 @@ func (s *Snapshots) hold(group uint64) {
 	s.mu.replacing[group] = true
 	s.mu.Unlock()
 	s.abandonSending(group)
+}
+
+// tryHold is hold, unless the range is held already or raft judges one of its snapshots.
+func (s *Snapshots) tryHold(group uint64) bool {
+	if s.replaces(group) {
+		return false
+	}
+	s.mu.Lock()
+	_, busy := s.mu.replacing[group]
+	for _, i := range s.mu.received { // in any order
+		busy = busy || i.in.Header().Group == group
+	}
+	if !busy {
+		s.mu.replacing[group] = true
+	}
+	s.mu.Unlock()
+	if !busy {
+		s.abandonSending(group)
+	}
+	return !busy
 }
 
 // abandonSending gives up the snapshots that a range sends.

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/clip"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -39,7 +40,7 @@ type applier struct {
 // newApplier returns the applier of a range whose rows say saved; term is that of
 // the last entry applied.
 func newApplier(cfg *Config, log *zap.Logger, saved Saved, term uint64) *applier {
-	state := appliedState{desc: saved.Descriptor, resolved: saved.Resolved, term: term}
+	state := appliedState{desc: saved.Descriptor, resolved: saved.Resolved, clipped: saved.Clipped, term: term}
 	return &applier{
 		nodeID: cfg.NodeID, db: cfg.DB, mvcc: cfg.MVCC, merges: cfg.Merges,
 		wantsEvents: cfg.Events != nil, log: log, staged: state, visible: state,
@@ -189,14 +190,19 @@ func reads(kind commandKind, effects []mvcc.Effect) bool {
 	return kind == commandSplit || kind == commandMerge || slices.ContainsFunc(effects, func(e mvcc.Effect) bool { return e.IsSpan() })
 }
 
-// applyCommand applies one command, or says why it refuses it, as every replica does. After a
-// shortage nothing has changed.
+// applyCommand applies one command, or says why it refuses it, as every replica does. A clipped
+// replica skips the keys that it has given up. After a shortage nothing has changed.
 func (a *applier) applyCommand(b *pebble.Batch, c *decodedCommand) (refused string, err error) {
 	writes := c.kind == commandWrite || c.kind == commandTxn
 	if c.revision < a.staged.resolved || writes && c.revision == a.staged.resolved {
 		return fmt.Sprintf("%s at %d, resolved is %d (I1)", c.kind, c.revision, a.staged.resolved), nil
 	}
 	span := a.staged.desc.Span()
+	if a.staged.clipped {
+		if c.decoded, err = clip.Effects(a.mvcc.Latest(), c.decoded, span.End); err != nil {
+			return "", err
+		}
+	}
 	for i := range c.decoded {
 		if c.decoded[i].CreateRevision > c.revision {
 			return "", fmt.Errorf("%s at %d: key %q was created at %d", c.kind, c.revision, c.decoded[i].Key, c.decoded[i].CreateRevision)

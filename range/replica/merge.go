@@ -7,7 +7,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/clip"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -47,38 +49,65 @@ func (l *leader) widening() bool {
 }
 
 // applyMerge widens the range and replaces the rows of the right replica with its tombstone, in
-// one synced batch. The versions stay where they are.
+// one synced batch. The versions stay where they are. If the node has given up keys of either side,
+// the result is clipped before the first of them.
 func (a *applier) applyMerge(b *pebble.Batch, m *placementpb.Merge) error {
-	left, id := a.staged.desc, m.Right.RangeId
-	if !m.Extends(left) {
+	left := a.staged.desc
+	logged := left
+	if a.staged.clipped {
+		logged = proto.CloneOf(left)
+		logged.End = m.Right.GetStart()
+	}
+	if !m.Extends(logged) {
 		return fmt.Errorf("merge %v applied to %v", m, left)
 	}
-	if a.merges != nil && !a.merges.Stop(left.RangeId, id) {
-		return raftgroup.ErrBlocked
+	applied, end := appliedSplit{before: left.Span(), revision: m.Revision}, left.End
+	if !a.staged.clipped { // otherwise the right replica is no neighbour, and the node erases it
+		var err error
+		if end, err = a.absorb(b, m); err != nil {
+			return err
+		}
+		applied.merge = proto.CloneOf(m)
+		applied.merge.Right.End = end
+	}
+	merged, clipped := clip.Descriptor(m.Merged, end)
+	if err := stageHeld(b, merged, clipped); err != nil {
+		return err
+	}
+	a.outcome.splits = append(a.outcome.splits, applied)
+	a.staged.desc, a.staged.clipped = merged, clipped
+	a.outcome.needSync = true
+	return nil
+}
+
+// absorb stages the end of the right replica of a merge, and returns where its keys end.
+func (a *applier) absorb(b *pebble.Batch, m *placementpb.Merge) (end []byte, err error) {
+	id := m.Right.RangeId
+	if a.merges != nil && !a.merges.Stop(m.Merged.RangeId, id) {
+		return nil, raftgroup.ErrBlocked
 	}
 	right, err := load(a.db, id)
+	if errors.Is(err, ErrNoReplica) {
+		// A range that was split off after the merge may have taken all its keys.
+		if t, err := ReadTombstone(a.db, id); err != nil || t.IsMergedAway() && t.Epoch > m.Merged.Epoch {
+			return m.Right.Start, err
+		}
+	}
 	if err == nil {
 		err = CheckCorruptMark(a.db, right.Descriptor, a.nodeID) // the mark goes with the rows
 	}
 	if err != nil {
-		return fmt.Errorf("merge lacks the data of range %d: %w", id, err)
+		return nil, fmt.Errorf("merge lacks the data of range %d: %w", id, err)
 	}
 	if right.Descriptor.Epoch != m.Right.Epoch || right.Resolved < m.RightMark {
-		return fmt.Errorf("merge lacks the data of range %d: it needs epoch %d and revision %d, the replica has %d and %d",
+		return nil, fmt.Errorf("merge lacks the data of range %d: it needs epoch %d and revision %d, the replica has %d and %d",
 			id, m.Right.Epoch, m.RightMark, right.Descriptor.Epoch, right.Resolved)
 	}
 	tombstone := MergedAway(m.Right).Row()
-	if err := errors.Join(
+	return right.Descriptor.End, errors.Join(
 		b.DeleteRange(keys.Group(id, 0), keys.Group(id+1, 0), nil),
 		b.Set(tombstone.Key, tombstone.Value, nil),
-		stageDescriptor(b, m.Merged),
-	); err != nil {
-		return err
-	}
-	a.outcome.splits = append(a.outcome.splits, appliedSplit{before: left.Span(), revision: m.Revision, merge: m})
-	a.staged.desc = m.Merged
-	a.outcome.needSync = true
-	return nil
+	)
 }
 
 // merged returns the ranges that the outcome's merges have ended.

@@ -29,6 +29,8 @@ type outcome struct {
 type appliedState struct {
 	desc     *rangepb.RangeDescriptor
 	resolved int64
+	// clipped is that of Saved.
+	clipped bool
 	// term of the last entry.
 	term uint64
 }
@@ -37,7 +39,7 @@ type appliedState struct {
 type appliedSplit struct {
 	before   rangepb.Span
 	revision int64
-	merge    *placementpb.Merge // nil for a split
+	merge    *placementpb.Merge // nil for a split; its Right has only the keys that the replica gained
 }
 
 // tell gives the sink the events of the outcome, as chunks of which each names the span
@@ -52,7 +54,7 @@ func (o *outcome) tell(sink EventSink, before appliedState) {
 		}
 		c.Span, c.UpTo = s.before, s.revision
 		sink.Applied(c, events[:n:n])
-		if m := s.merge; m != nil {
+		if m := s.merge; m != nil && !m.Right.Span().IsEmpty() {
 			// The right range's feed ended at its mark, and its keys had no event since.
 			sink.Applied(rangepb.FeedChunk{RangeID: c.RangeID, Span: m.Right.Span(), After: m.RightMark, UpTo: s.revision, Merged: true}, nil)
 		}

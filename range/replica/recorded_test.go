@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/clip"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 )
@@ -37,7 +38,7 @@ func TestRecordedDescriptor(t *testing.T) {
 	if got := hex.EncodeToString(row); got != want {
 		t.Errorf("this release writes %s, want %s", got, want)
 	}
-	newer := durable.Rows{Format: descriptorFormat + 1, BigEndian: true}
+	newer := durable.Rows{Format: clip.Rows.Format + 1, BigEndian: true}
 	if _, err := decodeDescriptor(key, newer.Seal(newer.Begin(nil), 0, key)); !durable.IsNewer(err) {
 		t.Errorf("a descriptor of a newer release: %v", err)
 	}

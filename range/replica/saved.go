@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/clip"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -28,6 +29,8 @@ var (
 type Saved struct {
 	Descriptor *rangepb.RangeDescriptor
 	Resolved   int64
+	// Clipped says that Descriptor ends before the span that the log speaks of (R11).
+	Clipped bool
 }
 
 // Stage stages the rows with which a replica begins, as the first of a cluster
@@ -81,6 +84,7 @@ func load(r pebble.Reader, rangeID uint64) (Saved, error) {
 		return Saved{}, fmt.Errorf("replica: range %d: read descriptor: %w", rangeID, err)
 	}
 	desc, err := decodeDescriptor(key, row)
+	clipped := clip.IsRow(row)
 	// A row in an unreadable blob file comes back empty, and only Close says why.
 	if err = cmp.Or(closer.Close(), err); err != nil {
 		return Saved{}, err
@@ -96,10 +100,10 @@ func load(r pebble.Reader, rangeID uint64) (Saved, error) {
 	if err != nil {
 		return Saved{}, fmt.Errorf("range %d: %w", rangeID, err)
 	}
-	return Saved{Descriptor: desc, Resolved: resolved}, nil
+	return Saved{Descriptor: desc, Resolved: resolved, Clipped: clipped}, nil
 }
 
-// descriptorFormat is the version of the row of a descriptor.
+// descriptorFormat is the version of the row of a descriptor. clip.Rows has the next one.
 const descriptorFormat = 1
 
 // descriptorRows says how it is sealed. The payload is the RangeDescriptor.
@@ -114,13 +118,29 @@ func stageDescriptor(b *pebble.Batch, desc *rangepb.RangeDescriptor) error {
 	return b.Set(key, descriptorRows.Seal(row, 0, key), nil)
 }
 
+// stageHeld stages the descriptor of a replica that may be clipped.
+func stageHeld(b *pebble.Batch, desc *rangepb.RangeDescriptor, clipped bool) error {
+	if !clipped {
+		return stageDescriptor(b, desc)
+	}
+	key, row, err := clip.Row(desc)
+	if err != nil {
+		return err
+	}
+	return b.Set(key, row, nil)
+}
+
 // DecodeDescriptor decodes the row of a replica's descriptor, as a snapshot brings it.
 func DecodeDescriptor(key, row []byte) (*rangepb.RangeDescriptor, error) {
 	return decodeDescriptor(key, row)
 }
 
 func decodeDescriptor(key, row []byte) (*rangepb.RangeDescriptor, error) {
-	payload, err := descriptorRows.Open("descriptor row", key, row)
+	rows := descriptorRows
+	if clip.IsRow(row) {
+		rows = clip.Rows
+	}
+	payload, err := rows.Open("descriptor row", key, row)
 	var damaged *durable.DamagedError
 	if errors.As(err, &damaged) {
 		return nil, fmt.Errorf("%w: descriptor row %x: %s", ErrCorrupt, key, damaged.Reason)

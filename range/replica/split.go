@@ -7,47 +7,70 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/clip"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // applySplit makes the range end at the key of the split and begins the right range on
-// this node, in one batch, which is synced (R11). The data stays where it is.
+// this node, in one batch, which is synced (R11). The data stays where it is. A clip passes to the
+// half that has its key, and ends if that is the key of the split.
 func (a *applier) applySplit(b *pebble.Batch, c *command) error {
-	s := c.split
-	if err := checkSplit(a.staged.desc, s); err != nil {
+	s, held := c.split, a.staged.desc.Span()
+	if err := checkSplit(a.staged, s); err != nil {
 		return err
 	}
+	if held.Contains(s.Key) {
+		right, clipped := clip.Descriptor(s.Right, held.End)
+		if err := a.beginRight(b, Saved{Descriptor: right, Resolved: c.revision, Clipped: clipped}); err != nil {
+			return err
+		}
+	}
+	left, clipped := clip.Descriptor(s.Left, held.End)
+	if err := stageHeld(b, left, clipped); err != nil {
+		return err
+	}
+	a.outcome.splits = append(a.outcome.splits, appliedSplit{before: held, revision: c.revision})
+	a.staged.desc, a.staged.clipped = left, clipped
+	a.outcome.needSync = true
+	return nil
+}
+
+// beginRight stages the right replica of a split, if its descriptor lists this node.
+func (a *applier) beginRight(b *pebble.Batch, right Saved) error {
 	// Nobody knows in which half a marked replica's data is wrong.
 	err := CheckCorruptMark(a.db, a.staged.desc, a.nodeID)
 	marked := errors.Is(err, ErrCorrupt)
 	if err != nil && !marked {
 		return err
 	}
-	began, err := Stage(a.db, b, a.nodeID, s.Right, c.revision)
-	if err == nil && began && marked {
-		err = StageCorruptMark(b, s.Right.RangeId, s.Right.ReplicaOn(a.nodeID).GetReplicaId())
-	}
-	if err != nil {
+	d := right.Descriptor
+	began, err := Stage(a.db, b, a.nodeID, d, right.Resolved)
+	if err != nil || !began {
 		return err
 	}
-	if err := stageDescriptor(b, s.Left); err != nil {
-		return err
+	if right.Clipped {
+		err = stageHeld(b, d, true)
 	}
-	a.outcome.splits = append(a.outcome.splits, appliedSplit{before: a.staged.desc.Span(), revision: c.revision})
-	a.staged.desc = s.Left
-	a.outcome.needSync = true
-	if began {
-		a.outcome.began = append(a.outcome.began, Saved{Descriptor: s.Right, Resolved: c.revision})
+	if err == nil && marked {
+		err = StageCorruptMark(b, d.RangeId, d.ReplicaOn(a.nodeID).GetReplicaId())
 	}
-	return nil
+	if err == nil {
+		a.outcome.began = append(a.outcome.began, right)
+	}
+	return err
 }
 
-// checkSplit checks that a split cuts the range as it is.
-func checkSplit(old *rangepb.RangeDescriptor, s *placementpb.DecidedSplit) error {
-	left, right := s.Left, s.Right
+// checkSplit checks that a split cuts the range as it is. A clipped replica knows only that the
+// range ends beyond its keys.
+func checkSplit(state appliedState, s *placementpb.DecidedSplit) error {
+	old, left, right := state.desc, s.Left, s.Right
+	span := old.Span()
+	if state.clipped {
+		span.End = right.End
+	}
 	if left.RangeId != old.RangeId || right.RangeId == old.RangeId || left.Epoch <= old.Epoch ||
-		!bytes.Equal(right.Start, s.Key) || !old.Span().Tiles(left.Span(), right.Span()) {
+		!bytes.Equal(right.Start, s.Key) || !span.Covers(old.Span()) || !span.Tiles(left.Span(), right.Span()) {
 		return fmt.Errorf("split of %v at %q into %v and %v", old, s.Key, left, right)
 	}
 	return nil

@@ -26,7 +26,8 @@ type Tombstone struct {
 	MinReplicaID uint64
 	// Start is the first key of the range, and Epoch one that the range has had. Another range
 	// that has this key at a lower epoch has not applied the split that begins the removed
-	// replica. One that has it at a higher epoch got it by a merge.
+	// replica. One that has it at a higher epoch got it by a merge. If a later range has taken the
+	// key from the replica, Epoch is that range's.
 	Start []byte
 	Epoch uint64
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -42,6 +43,12 @@ type Incoming struct {
 	// may then leave the replica without its versions, so the caller has marked it as corrupt. The
 	// caller has also checked the excise.
 	ExciseGroup bool
+	// Clips, if it is set, is the descriptor of a replica that Remove keeps. It loses only the span,
+	// which has its upper keys, and gets no tombstone.
+	Clips *rangepb.RangeDescriptor
+	// ClipAt, if it is set, is given the stream's descriptor. If it returns a key of that span, the
+	// replica is installed clipped there (R11), and the header's span ends there from then on.
+	ClipAt func(*rangepb.RangeDescriptor) (end []byte, err error)
 
 	fs   vfs.FS
 	dir  string
@@ -58,6 +65,7 @@ type Incoming struct {
 	groupBytes   int
 	last         []byte // key
 	lower, upper []byte // of the versions
+	keptUpper    []byte // of those that are installed
 	descriptor   bool
 
 	// onStep is told of each step of an install; for tests.
@@ -116,7 +124,7 @@ func (in *Incoming) begin(body []byte) error {
 		return fmt.Errorf("%w: versions of group %d", ErrStream, h.Group)
 	}
 	in.lower, in.upper = mvcc.VersionSpan(h.Span.Start, endOf(h.Span))
-	in.header = h
+	in.header, in.keptUpper = h, in.upper
 	return nil
 }
 
@@ -134,7 +142,9 @@ func (in *Incoming) takeRows(body []byte) error {
 		var err error
 		switch {
 		case in.header.HasData && bytes.Compare(in.lower, key) <= 0 && bytes.Compare(key, in.upper) < 0:
-			err = in.addVersion(key, value)
+			if bytes.Compare(key, in.keptUpper) < 0 {
+				err = in.addVersion(key, value)
+			}
 		case len(key) >= 10 && bytes.Equal(key[:9], keys.Group(in.header.Group, 0)[:9]):
 			err = in.addGroupRow(key, value)
 		default:
@@ -167,6 +177,9 @@ func (in *Incoming) addGroupRow(key, value []byte) error {
 			return fmt.Errorf("%w: descriptor %v, announced was %v", ErrStream, desc, in.header.Span)
 		}
 		in.descriptor, in.header.Epoch = true, desc.Epoch
+		if value, err = in.clipStream(desc, value); err != nil {
+			return err
+		}
 	case keys.KindConfState, keys.KindState:
 	default:
 		return fmt.Errorf("%w: row of kind %q", ErrStream, kind)

@@ -77,7 +77,10 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 			return err
 		}
 	}
-	groups := []uint64{in.header.Group}
+	var groups []uint64
+	if in.Clips == nil {
+		groups = append(groups, in.header.Group)
+	}
 	if absorbed != nil {
 		groups, rows = append(groups, absorbed.RangeId), append(rows, replica.MergedAway(absorbed).Row())
 	}

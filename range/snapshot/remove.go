@@ -15,13 +15,16 @@ import (
 // Remove installs nothing but a tombstone in the place of what the node has of a range: one
 // ingest writes it and deletes the group's rows and the versions of span, unless that is nil.
 // It does nothing if the range's tombstone is as high already. in has taken no chunk. The
-// caller's duties and the errors are those of Install.
+// caller's duties and the errors are those of Install. With Clips it removes only a part of the replica.
 //
 // A crash after the ingest leaves nothing for Recover: there are no versions to derive rows
 // from, and mvcc makes invalid counts again when it is opened.
 func (in *Incoming) Remove(db *pebble.DB, store *mvcc.Store, t replica.Tombstone, span *rangepb.Span) error {
 	if in.header != nil {
 		panic("snapshot: removal by what has taken a stream")
+	}
+	if in.Clips != nil {
+		return in.removeFrom(db, store, span.Start)
 	}
 	if old, err := replica.ReadTombstone(db, t.RangeID); err != nil || old.MinReplicaID >= t.MinReplicaID {
 		return err

@@ -95,16 +95,17 @@ range/shortage                                                             !time
 range/cgroup                                                               !time !net !os
 range/raftlog          durable range/keys range/shortage                   !time !net !google.golang.org/grpc
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
-range/replica          internal/permit durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
+internal/clip          durable mvcc proto/rangepb range/keys               !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/replica          internal/clip internal/permit durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
 range/engine           internal/fatal loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/host             durable range/store range/engine range/replica range/raftgroup range/snapshot range/keys range/shortage mvcc proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
+range/host             durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/metagroup        range/raftgroup range/replica range/shortage range/store  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/remote           mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/peernet          loglimit range/peernet/route                                 !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/transport        loglimit range/peernet/...                                   !os !github.com/cockroachdb/pebble/v2 !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/snapshot         durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
+range/snapshot         internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 internal/scrub         durable range/keys proto/rangepb                    !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/integrity        internal/scrub loglimit range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
 range/stats            internal/history range/cgroup mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2

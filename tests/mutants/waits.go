@@ -57,6 +57,42 @@ var waitMutants = []mutant{
 		test:   &unitTest{"./tests/simulation", "TestDeferralHoldsBackSplitsAndMergesForAWhile"},
 	},
 	{
+		name: "empty-ranges-scanned-in-turn", rule: "promise 1",
+		change: "A wide delete waits a round trip for each stretch of empty ranges, and loses its latches.",
+		edits:  []edit{{"mvcc/span_count.go", "v.(spansScanner); ok {", "v.(spansScanner); ok && len(spans) < 2 {"}},
+		test:   &unitTest{"./proxy/remote", "TestRoundTripsOfASparseDelete"},
+	},
+	{
+		name: "right-half-awaits-left", rule: "promise 1",
+		change: "A replica that has missed a split keeps the right half's keys until it has caught up.",
+		edits:  []edit{{"range/host/incoming.go", "!o.admits(h, stale, i.urgent)", "true"}},
+		test:   &unitTest{"./tests/simulation", "TestRightHalfServesWithoutTheLeft"},
+	},
+	{
+		name: "clipped-delete-stays-whole", rule: "R11",
+		change: "A clipped replica does not cut a span deletion at its end.",
+		edits:  []edit{{"internal/clip/clip.go", "e.End, e.Count = end, 0", "e.Count = 0"}},
+		test:   &unitTest{"./tests/simulation", "TestRightHalfServesWithoutTheLeft"},
+	},
+	{
+		name: "clip-drops-last-copy", rule: "R11",
+		change: "A clip drops acknowledged writes that no other live node has.",
+		edits:  []edit{{"range/host/overtaking.go", "!o.mayHaveAcknowledgedSplit(stale.RangeId)", "true"}},
+		test:   &unitTest{"./range/host", "TestLastCopyOfAcknowledgedWritesIsKept"},
+	},
+	{
+		name: "compaction-overtakes-reads", rule: "promise 1",
+		change: "A GC threshold follows its compaction at once, so reads in flight begin again.",
+		edits:  []edit{{"range/compactor/schedule.go", "return int64(c.cfg.DelayTicks)", "return 0"}},
+		test:   &unitTest{"./range/compactor", "TestAThresholdStaysADelayBehindItsCompaction"},
+	},
+	{
+		name: "any-user-restarts-requests", rule: "promise 1",
+		change: "A change of one user makes the permits of all others stale.",
+		edits:  []edit{{"internal/permit/permit.go", "len(h.changed) >= maxChanged", "true"}},
+		test:   &unitTest{"./placement/sequencer", "TestWhichChangesMakeAPersonalPermitStale"},
+	},
+	{
 		name: "proxy-never-relayed", rule: "promise 1",
 		change: "A standalone proxy uses only its direct link to a member.",
 		edits:  []edit{{"range/transport/direct.go", "return routes.Dial(ctx, node)", ""}},

@@ -117,11 +117,11 @@ func (l *liveness) available(d *rangepb.RangeDescriptor) bool {
 	return current >= quorum
 }
 
-// catchesUp reports whether a voter gets an urgent snapshot of a range. One that has missed a split
-// first needs the left half, whose snapshot need not be urgent, and which may be lost.
+// catchesUp reports whether a voter gets an urgent snapshot of a range. Below cluster version 5, one that
+// has missed a split first needs the left half, whose snapshot need not be urgent, and which may be lost.
 func (l *liveness) catchesUp(n *simNode, d *rangepb.RangeDescriptor, needed bool) bool {
-	w, left := l.o.w, n.leftHalves(d)
-	if needed && len(left) > 0 {
+	w, left := l.o.w, n.awaitedLeftHalves(d)
+	if needed && len(n.leftHalves(d)) > 0 {
 		w.stats.Sightings[survivorMissedSplit]++
 	}
 	for _, from := range w.nodes {
@@ -148,6 +148,14 @@ func (n *simNode) leftHalves(d *rangepb.RangeDescriptor) []uint64 {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(spans)), func(id uint64) bool {
 		return id == d.RangeId || !spans[id].Overlaps(d.Span())
 	})
+}
+
+// awaitedLeftHalves returns the leftHalves that keep d from the node: none from cluster version 5.
+func (n *simNode) awaitedLeftHalves(d *rangepb.RangeDescriptor) []uint64 {
+	if n.core.Version.Current() >= placementpb.Version5 {
+		return nil
+	}
+	return n.leftHalves(d)
 }
 
 // anyLost reports whether one of the ranges has no quorum.

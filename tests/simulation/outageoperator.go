@@ -45,7 +45,7 @@ func (o *outage) promote() error {
 	if _, lost := o.divideKeys(); len(lost) == 0 || op == nil || op.doing != "" || w.pods != nil || len(w.remaining()) >= maxMembers {
 		return nil
 	}
-	if slices.ContainsFunc(o.directory(), o.awaitsLostLeftHalf) { // an exception in docs/reference/availability.md
+	if slices.ContainsFunc(o.directory(), o.awaitsLostLeftHalf) { // only below cluster version 5
 		return nil
 	}
 	w.stats.Sightings[promotionInOutage]++
@@ -64,7 +64,7 @@ func (o *outage) promote() error {
 // awaitsLostLeftHalf reports whether a range's quorum needs a voter that has missed the split from a lost range.
 func (o *outage) awaitsLostLeftHalf(d *rangepb.RangeDescriptor) bool {
 	live, quorum := o.liveVoters(d)
-	return len(live) >= quorum && len(slices.DeleteFunc(live, func(n *simNode) bool { return o.anyLost(n.leftHalves(d)) })) < quorum
+	return len(live) >= quorum && len(slices.DeleteFunc(live, func(n *simNode) bool { return o.anyLost(n.awaitedLeftHalves(d)) })) < quorum
 }
 
 func (o *outage) checkReports() error {

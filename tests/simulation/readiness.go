@@ -74,12 +74,9 @@ func (n *simNode) checkReadiness() error {
 	return nil
 }
 
-// missedSplitOf reports whether the node has a range's keys in the replica of an unavailable range.
+// missedSplitOf reports whether a range waits for the node's replica of an unavailable range.
 func (n *simNode) missedSplitOf(d *rangepb.RangeDescriptor) bool {
-	for id, span := range n.core.Ranges.Readers.Spans() { // in any order
-		if id != d.RangeId && span.Overlaps(d.Span()) && n.w.outage.live.waitsRightly(span) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(n.awaitedLeftHalves(d), func(id uint64) bool {
+		return n.w.outage.live.waitsRightly(n.core.Ranges.Readers.Known(id).Span())
+	})
 }

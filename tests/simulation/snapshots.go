@@ -206,6 +206,9 @@ func (t *transfer) take(chunk []byte) (err error) {
 			})
 		}
 	}
+	if t.out.IsUrgent() {
+		t.in.Expedite()
+	}
 	return t.in.Take(chunk)
 }
 
