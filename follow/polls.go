@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/doubling"
 )
 
 const (
@@ -71,7 +72,7 @@ func (s *session) poll(t *background.Task, j job, step func(*background.Task) (t
 			if failing.Begins(err) {
 				s.Logger.Warn("cannot copy the source's leases, users or compactions; retrying", zap.Error(err))
 			}
-			if pause = min(max(2*pause, statePoll), maxBackoff); err == nil {
+			if pause = doubling.Next(pause, statePoll, maxBackoff); err == nil {
 				pause = statePoll
 			}
 			if s.progress.setError(j, err); !s.pause(t, pause+extra) {

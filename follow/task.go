@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/doubling"
 )
 
 const (
@@ -95,7 +96,7 @@ func (f *follower) runSession(t *background.Task) {
 
 // backOff ends early when an operator has changed the settings, which deposes the writer.
 func (f *follower) backOff(t *background.Task) {
-	f.pause = min(max(2*f.pause, firstRetryPause), maxRetryPause)
+	f.pause = doubling.Next(f.pause, firstRetryPause, maxRetryPause)
 	left := t.Countdown(f.pause)
 	t.Sleep(firstRetryPause)
 	for left() > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/doubling"
 )
 
 const (
@@ -29,7 +30,7 @@ const (
 // file, and is one of those of package archive if one fits.
 func (s *store) retry(operation, name string, request func(context.Context) error) error {
 	var giveUp time.Time
-	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, min(2*pause, maxPause) {
+	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, doubling.Next(pause, firstPause, maxPause) {
 		err := request(s.ctx)
 		if err == nil {
 			return nil

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -252,7 +253,7 @@ func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) 
 				return
 			}
 			m.report.Error = errorText(err)
-			m.pause = min(max(2*m.pause, minPause), policy.Interval)
+			m.pause = doubling.Next(m.pause, minPause, policy.Interval)
 			if m.retry = now.Add(m.pause); m.report.Error != previous {
 				s.cfg.Logger.Warn("scheduled backup failed; retrying", zap.String("url", policy.URL), zap.Error(err))
 			}

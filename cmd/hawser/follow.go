@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -192,7 +193,7 @@ func (f *follower) wait(ctx context.Context, job jobCall) error {
 	meter := newJobMeter(f.app.stderr)
 	defer meter.erase()
 	answered := time.Now()
-	for pause := firstPoll; ; pause = min(2*pause, slowestPoll) {
+	for pause := firstPoll; ; pause = doubling.Next(pause, firstPoll, slowestPoll) {
 		switch {
 		case err == nil && progress.State == adminpb.JobProgress_STATE_DONE:
 			f.result.State = "done"

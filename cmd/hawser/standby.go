@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -195,7 +196,7 @@ func (s *standbySession) await(ctx context.Context, what string, done func(*admi
 	defer s.meter.erase()
 	goesOn := fmt.Sprintf(`%s goes on without this command; check with "hawser follow status"`, what)
 	answered := time.Now()
-	for pause := firstPoll; !done(s.status); pause = min(2*pause, slowestPoll) {
+	for pause := firstPoll; !done(s.status); pause = doubling.Next(pause, firstPoll, slowestPoll) {
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

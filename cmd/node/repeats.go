@@ -4,6 +4,8 @@ import (
 	"maps"
 	"sync"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/doubling"
 )
 
 const (
@@ -43,7 +45,7 @@ func (r *repeats) pause(to replicaOf, now time.Time) time.Duration {
 	if s.times < freeRepeats || now.Sub(s.last) >= repeatsForgotten {
 		return 0
 	}
-	return min(firstRepeatPause<<min(s.times-freeRepeats, 16), maxRepeatPause)
+	return doubling.Times(s.times-freeRepeats, firstRepeatPause, maxRepeatPause)
 }
 
 // ended notes that one has ended, and reports whether there are many by now: once.

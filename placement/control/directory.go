@@ -3,6 +3,7 @@ package control
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -78,7 +79,7 @@ func (d *Directory) Merged(merged Range, rightID uint64) {
 // Thawed says that an attempt to merge a range with its right neighbour was given up.
 func (d *Directory) Thawed(id uint64) {
 	b := &d.table.edit(d.table.get(id)).mergeBackoff
-	b.pause = min(max(2*b.pause, firstMergePause), maxMergePause)
+	b.pause = doubling.Next(b.pause, firstMergePause, maxMergePause)
 	b.until = d.view.now + b.pause
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -243,7 +244,7 @@ func (l *Link) keep(ctx context.Context, node uint64) {
 			return
 		case <-time.After(pause):
 		}
-		pause = min(2*pause, l.cfg.MaxBackoff)
+		pause = doubling.Next(pause, l.cfg.MinBackoff, l.cfg.MaxBackoff)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -83,5 +84,5 @@ const (
 )
 
 func feedBackoff(attempt int) time.Duration {
-	return min(minFeedBackoff<<min(attempt, 10), maxFeedBackoff)
+	return doubling.Times(attempt, minFeedBackoff, maxFeedBackoff)
 }

@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/doubling"
 )
 
 const (
@@ -90,7 +92,7 @@ func fromServer(s *status.Status) bool {
 // call during an election. A client that requires a leader is told at once.
 func (p pool) untilServed(ctx context.Context, round func(members []int) error) error {
 	impatient := slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader)
-	for pause := firstMemberPause; ; pause = min(2*pause, maxMemberPause) {
+	for pause := firstMemberPause; ; pause = doubling.Next(pause, firstMemberPause, maxMemberPause) {
 		err := errConnecting
 		if members := p.candidates(); len(members) > 0 {
 			if err = round(members); !leaderless(err) || impatient {

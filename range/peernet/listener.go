@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/loglimit"
 )
 
@@ -76,7 +77,7 @@ func (l *listener) acceptAll() {
 		case <-time.After(pause):
 		case <-l.ctx.Done():
 		}
-		pause = min(2*pause, maxAcceptPause)
+		pause = doubling.Next(pause, minAcceptPause, maxAcceptPause)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
@@ -107,7 +108,7 @@ func (n *Network) keepProbing(ctx context.Context, p *peer) {
 
 // longer returns the next pause between failing attempts.
 func (n *Network) longer(pause time.Duration) time.Duration {
-	return min(max(2*pause, n.tick), route.TicksPerElection*n.tick)
+	return doubling.Next(pause, n.tick, route.TicksPerElection*n.tick)
 }
 
 func (n *Network) dialProbes(ctx context.Context, p *peer) (net.Conn, error) {

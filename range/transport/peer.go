@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/internal/doubling"
 )
 
 // peer is the way to one node: a queue, and a goroutine that sends what is in it as
@@ -174,7 +176,7 @@ func (p *peer) run() {
 		}
 		// What came meanwhile would be old when the node is there again.
 		p.dropQueued()
-		pause = min(2*pause, p.t.cfg.MaxBackoff)
+		pause = doubling.Next(pause, p.t.cfg.MinBackoff, p.t.cfg.MaxBackoff)
 	}
 }
 

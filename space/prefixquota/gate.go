@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -99,7 +100,7 @@ func (g *Gate) refresh(t *background.Task, a *account) {
 			return
 		}
 		a.mu.Lock()
-		if backoff = min(2*backoff, maxPause); len(a.waiting) == 0 || a.waiting[0].after+2 > a.begun {
+		if backoff = doubling.Next(backoff, minPause, maxPause); len(a.waiting) == 0 || a.waiting[0].after+2 > a.begun {
 			backoff = minPause // the queue moves
 		}
 		again = a.wantsRefresh()
