@@ -29,7 +29,7 @@ const (
 	// The responses that a watch stream has ready are a heavy call if they are so many, with so many events.
 	burstResponses, burstEvents = 16, 512
 	// A heavy call is followed by a rest of restFactor times its duration.
-	restFactor = 3
+	restFactor = 7
 	// longestTurn bounds a call's turn and its rest together. The call may be waiting for an unavailable range.
 	longestTurn = 250 * time.Millisecond
 	// sharedFor is how long a server counts as shared after two tenants have used it.
