@@ -250,6 +250,7 @@ func compareRounds(ctx context.Context, o options, names [2]string, start [2]fun
 			if err != nil {
 				return fmt.Errorf("%s: %w", names[i], err)
 			}
+			fmt.Printf("round %d %s: %v for %d written, %v for %d removed\n", number, names[i], w.cpu, w.count, r.cpu, r.count)
 			if number >= 2 {
 				writing[i].add(w)
 				removing[i].add(r)
