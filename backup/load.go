@@ -122,7 +122,8 @@ func (l *loader) checkFollows(older *mvcc.Version) error {
 	case v.Tombstone:
 		ok = wasLive
 	case wasLive:
-		ok = v.Number == older.Number+1 && v.CreateRevision == older.CreateRevision
+		imported := v.Revision == v.CreateRevision && v.Number > older.Number // R18
+		ok = (v.Number == older.Number+1 || imported) && v.CreateRevision == older.CreateRevision
 	default:
 		ok = v.Number == 1
 	}

@@ -279,6 +279,8 @@ type evaluator struct {
 	own       *overlayView // the effects so far over base; nil until needed
 	ownSynced int          // effects that own has
 
+	imported []int64 // the versions for the next puts of an import (R18)
+
 	lastKey  []byte // last key read by baseHead, nil if none
 	lastHead head
 }

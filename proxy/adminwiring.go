@@ -16,7 +16,13 @@ type (
 	RangeChecker = admin.RangeChecker
 )
 
-func (s *Server) newAdmin() *admin.Service { return admin.New(s.adminConfig()) }
+func (s *Server) newAdmin() *admin.Service {
+	cfg := s.adminConfig()
+	if all, ok := cfg.Backups.(backups); ok {
+		cfg.TenantBackups = (&tenantBackups{backups: all, guard: s.cfg.Guard, clusterID: cfg.ClusterID}).forCaller
+	}
+	return admin.New(cfg)
+}
 
 func (s *Server) adminConfig() admin.Config {
 	c := &s.cfg

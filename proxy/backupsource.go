@@ -78,7 +78,7 @@ func (b backups) Floors(at router.Point) retained.Floors {
 
 func (b backups) Changes(ctx context.Context, after int64, begin func(router.Point) error, visit func(*mvcc.Event) error) error {
 	keyspace := b.storage.BackupSource().Keyspace
-	at, pieces, err := keyspace.resolveAll(ctx)
+	at, pieces, err := keyspace.resolve(ctx, rangepb.Span{})
 	switch {
 	case err != nil:
 		return err
@@ -91,7 +91,7 @@ func (b backups) Changes(ctx context.Context, after int64, begin func(router.Poi
 	if err := begin(at); err != nil {
 		return err
 	}
-	return keyspace.changes(ctx, pieces, after, at.Revision, visit)
+	return keyspace.changes(ctx, rangepb.Span{}, pieces, after, at.Revision, visit)
 }
 
 func (b backups) Auth(ctx context.Context) (*placementpb.AuthSnapshot, error) {

@@ -61,18 +61,18 @@ func (k *Keyspace) pin(ctx context.Context, local remote.LocalPin, start, end []
 	}
 }
 
-// resolveAll returns the current revision, and the ranges as a read at that revision needs them.
-func (k *Keyspace) resolveAll(ctx context.Context) (at router.Point, all []rangepb.Piece, err error) {
-	err = k.Router.OpenKeyspace(ctx, func(p router.Point, pieces []rangepb.Piece) error {
+// resolve returns the current revision, and the ranges of a span as a read at that revision needs them.
+func (k *Keyspace) resolve(ctx context.Context, span rangepb.Span) (at router.Point, all []rangepb.Piece, err error) {
+	err = k.Router.OpenSpan(ctx, append([]byte{}, span.Start...), span.End, func(p router.Point, pieces []rangepb.Piece) error {
 		at, all = p, pieces
 		return k.checkLoaded(p)
 	})
 	return at, all, err
 }
 
-// changes visits the events with after < revision <= upTo, starting with the pieces of resolveAll.
+// changes visits the events of a span with after < revision <= upTo, starting with the pieces of resolve.
 // When ranges split, merge or move, it continues after the last event with the new ones.
-func (k *Keyspace) changes(ctx context.Context, pieces []rangepb.Piece, after, upTo int64, visit func(*mvcc.Event) error) error {
+func (k *Keyspace) changes(ctx context.Context, span rangepb.Span, pieces []rangepb.Piece, after, upTo int64, visit func(*mvcc.Event) error) error {
 	next, progressed := mvcc.Place{Revision: after + 1}, time.Now()
 	for {
 		from := next
@@ -95,7 +95,7 @@ func (k *Keyspace) changes(ctx context.Context, pieces []rangepb.Piece, after, u
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if _, pieces, err = k.resolveAll(ctx); err != nil {
+		if _, pieces, err = k.resolve(ctx, span); err != nil {
 			return err
 		}
 		for i := range pieces {

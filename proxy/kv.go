@@ -294,7 +294,8 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 	if err != nil {
 		return nil, nil, toGRPC(err)
 	}
-	if large {
+	// An import adds its prefix and a compare to a put that its source has accepted.
+	if large && !(isImport(req.Txn) && c.mayImport(req.Txn) == nil) {
 		e := pb.InternalRaftRequest{Header: &pb.RequestHeader{ID: s.logID}}
 		entry(&e)
 		if proto.Size(&e) > s.maxRequestBytes {

@@ -210,6 +210,7 @@ func (s *Server) register() (*etcdServices, error) {
 	adminpb.RegisterQuotasServer(s.grpc, s.admin)
 	adminpb.RegisterTenantsServer(s.grpc, s.admin)
 	adminpb.RegisterTenantHistoryServer(s.grpc, s.admin)
+	adminpb.RegisterTenantImportsServer(s.grpc, s.admin)
 	adminpb.RegisterFollowServer(s.grpc, s.admin)
 	adminpb.RegisterPreflightServer(s.grpc, s.admin)
 	adminpb.RegisterHoldsServer(s.grpc, holdsServer{access: adminAccess{c.Guard}, storage: c.Storage})

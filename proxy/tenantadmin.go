@@ -34,13 +34,13 @@ func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 	for _, name := range v.Users() {
 		c := caller{view: v, Identity: auth.Identity{User: name, Revision: v.Revision()}, space: spaceOf(v, name)}
 		id := c.space.ID()
-		if users[id] = append(users[id], name); c.mayChangeTenant() != nil {
+		if users[id] = append(users[id], name); errors.Is(c.mayChangeTenant(), errPermissionDenied) {
 			readOnly[id] = append(readOnly[id], name)
 		}
 	}
 	for _, t := range tenants.Overlapping(prefix, adminpb.EntryEnd(prefix, false)) {
 		d := &adminpb.Tenant{Id: t.Id, Name: t.Name, Prefix: t.Prefix, Users: users[t.Id], RetentionSeconds: t.RetentionSeconds, Removing: t.Removing}
-		d.ReadOnlyUsers = readOnly[t.Id]
+		d.ReadOnlyUsers, d.Importing = readOnly[t.Id], t.Import != nil
 		if l := t.Limit; l != nil {
 			d.Limit = &adminpb.Limit{RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
 		}

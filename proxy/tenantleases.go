@@ -104,7 +104,7 @@ func (g *Guard) addLeaseSecret(ctx context.Context, r *router.Router, c *caller)
 
 // sameSpace reports whether two spaces translate alike.
 func sameSpace(a, b tenant.Space) bool {
-	return a.ID() == b.ID() && bytes.Equal(a.Tenant().GetLeaseSecret(), b.Tenant().GetLeaseSecret())
+	return a.ID() == b.ID() && a.Tenant().GetCreated() == b.Tenant().GetCreated() && bytes.Equal(a.Tenant().GetLeaseSecret(), b.Tenant().GetLeaseSecret())
 }
 
 // newestSpace returns the space of the caller's tenant with any secret that it has got since the check.

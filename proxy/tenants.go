@@ -85,12 +85,16 @@ func (c *caller) mayChangeTenant() error {
 	return nil
 }
 
-// moved reports whether the caller's tenant has changed since the check. It is for answers that carry
+// moved reports whether the caller's tenant has changed since the check, or been replaced by an import. It is for answers that carry
 // no permit: the cut with a change reaches a server before the answer to any later request.
 // A caller from before authentication was turned on has moved once there is any tenant.
 func (g *Guard) moved(c *caller) bool {
 	v := g.auth.View()
-	return v != c.view && (spaceOf(v, c.User).ID() != c.space.ID() || !c.view.Enabled() && tenantsOf(v) != nil)
+	if v == c.view {
+		return false
+	}
+	now, was := spaceOf(v, c.User).Tenant(), c.space.Tenant()
+	return now.GetId() != was.GetId() || now.GetImport() != nil || now.GetCreated() != was.GetCreated() || !c.view.Enabled() && tenantsOf(v) != nil
 }
 
 // hasFloors reports whether some keys may be compacted further than the cluster.
@@ -189,6 +193,7 @@ var tenantMethods = map[string]bool{
 	epb.Election_Leader_FullMethodName: true, epb.Election_Observe_FullMethodName: true,
 
 	pb.Cluster_MemberList_FullMethodName: true, pb.Maintenance_Status_FullMethodName: true, pb.Maintenance_Snapshot_FullMethodName: true,
+	adminpb.Admin_ServerInfo_FullMethodName: true, adminpb.Admin_Backup_FullMethodName: true,
 	// Only root may change alarms. The list is in the status too, and `etcdctl endpoint health` reads it.
 	pb.Maintenance_Alarm_FullMethodName: true,
 

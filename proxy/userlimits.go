@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
@@ -43,6 +44,7 @@ func rateLimited(method string) bool {
 var limitedForTenants = map[string]bool{
 	pb.KV_Compact_FullMethodName: true, pb.Cluster_MemberList_FullMethodName: true, pb.Auth_AuthStatus_FullMethodName: true,
 	pb.Maintenance_Status_FullMethodName: true, pb.Maintenance_Snapshot_FullMethodName: true, pb.Maintenance_Alarm_FullMethodName: true,
+	adminpb.Admin_ServerInfo_FullMethodName: true, adminpb.Admin_Backup_FullMethodName: true,
 }
 
 // rates are the rate limits of a user and of its tenant, as far as they have any.
@@ -163,7 +165,7 @@ func (u userRates) unary(ctx context.Context, req any, info *grpc.UnaryServerInf
 	return resp, err
 }
 
-// stream limits a streaming call. A snapshot is paced, because its debt would lock the tenant out for long.
+// stream limits a streaming call. A snapshot or a backup is paced, because its debt would lock the tenant out for long.
 func (u userRates) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	rate := u.of(ss.Context(), info.FullMethod)
 	if rate == nil {
@@ -173,7 +175,7 @@ func (u userRates) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServer
 		return toGRPC(errUserRate)
 	}
 	charged := &chargedStream{ServerStream: ss, rate: rate, limiter: u.limiter}
-	if info.FullMethod == pb.Maintenance_Snapshot_FullMethodName {
+	if info.FullMethod == pb.Maintenance_Snapshot_FullMethodName || info.FullMethod == adminpb.Admin_Backup_FullMethodName {
 		c, _ := u.guard.who(ss.Context())
 		charged.paced = &c
 	}

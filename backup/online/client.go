@@ -30,6 +30,8 @@ const (
 	minSilence = 15 * time.Second
 	// leaseReaders is the number of lease queries in flight.
 	leaseReaders = 16
+	// limitPatience is how long a request is repeated while it meets a tenant's limit.
+	limitPatience = time.Minute
 )
 
 // Cluster is a connection to one server.
@@ -39,20 +41,32 @@ type Cluster struct {
 	Timeout time.Duration
 	// Holder, unless empty, owns the hold that keeps the history of the next increment (R17).
 	Holder string
+	// OfTenant means that the caller is a tenant's user, who sees that tenant as the cluster, and takes no hold.
+	OfTenant bool
 }
 
 // hold keeps the history from a revision on, or with 0 from now on. Without the hold the next backup may
 // have to be a full one, which is no reason to fail this one.
 func (c Cluster) hold(ctx context.Context, revision int64) {
-	if c.Holder != "" {
+	if c.Holder != "" && !c.OfTenant {
 		_, _ = call(ctx, c, adminpb.NewHoldsClient(c.Conn).Hold, &adminpb.HoldRequest{Owner: c.Holder, Revision: revision})
 	}
 }
 
+// call makes one request. A tenant's waits for its rate limit, which a backup's own requests can reach.
 func call[Req, Resp any](ctx context.Context, c Cluster, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
-	defer cancel()
-	return rpc(ctx, req)
+	for began := time.Now(); ; {
+		attempt, cancel := context.WithTimeout(ctx, c.Timeout)
+		resp, err := rpc(attempt, req)
+		if cancel(); !c.OfTenant || rpctypes.Error(err) != rpctypes.ErrTooManyRequests || time.Since(began) > limitPatience {
+			return resp, err
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return resp, err
+		}
+	}
 }
 
 // ownCopy has a follower or a fenced cluster answer reads from the data that is being backed up.
@@ -63,6 +77,9 @@ func ownCopy(ctx context.Context) context.Context {
 // stream receives the versions above a revision, or all of them if after is 0. It calls begin
 // before the first one.
 func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.BackupHeader) error, visit func(*adminpb.BackupVersion) error) error {
+	if c.OfTenant && after == 0 {
+		return c.streamSnapshot(ctx, begin, visit)
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	patience := max(c.Timeout, minSilence)
@@ -183,7 +200,8 @@ func (c Cluster) continues(ctx context.Context, last *archive.File) error {
 	if err := sameCluster(info.ClusterId, last.ClusterID); err != nil {
 		return err
 	}
-	if len(last.LastChange) > 0 {
+	// A tenant gets no events of its first revision, which is compacted.
+	if len(last.LastChange) > 0 && !(c.OfTenant && last.Compacted == last.Revision) {
 		return c.hasLastChange(ctx, last)
 	}
 	for _, w := range last.Witnesses {

@@ -21,6 +21,8 @@ import (
 type leaseIDs struct {
 	cluster        Cluster
 	saved, current *placementpb.TenantSet
+	// moved means that the keys have a new place, whose owner gets all their leases.
+	moved bool
 	// records are those of the backup's leases.
 	records leaseowner.Records
 	// original has the backup's id for each one that was chosen.
@@ -36,7 +38,7 @@ type lease struct {
 
 // newLeaseIDs reads the tenants of a point and of a cluster. A cluster that does not tell them has none
 // in whose blocks the caller could grant a lease.
-func newLeaseIDs(ctx context.Context, c Cluster, p *archive.Point, r *backup.Restore) (*leaseIDs, error) {
+func newLeaseIDs(ctx context.Context, c Cluster, p *archive.Point, r *backup.Restore, moved bool) (*leaseIDs, error) {
 	state, _, err := p.State()
 	if err != nil {
 		return nil, err
@@ -53,24 +55,26 @@ func newLeaseIDs(ctx context.Context, c Cluster, p *archive.Point, r *backup.Res
 	for _, t := range listed.GetTenants() {
 		current = append(current, &placementpb.Tenant{Id: t.Id, Name: t.Name, Prefix: t.Prefix})
 	}
-	l := &leaseIDs{cluster: c, saved: placementpb.NewTenantSet(users.Tenants), current: placementpb.NewTenantSet(current), original: map[int64]int64{}}
+	l := &leaseIDs{cluster: c, moved: moved, saved: placementpb.NewTenantSet(users.Tenants), current: placementpb.NewTenantSet(current), original: map[int64]int64{}}
 	for _, one := range r.Meta.Leases {
 		l.records.Set(one.ID, one.Tenant)
 	}
 	return l, nil
 }
 
-// of returns a key's lease, which is the same in every run. A tenant's lease goes to the tenant that has the
-// key now, whose users then see its old id. No other lease stays in a neighbour's block.
+// of returns a restored key's lease, which is the same in every run. A tenant's lease, or any of a moved key, goes to
+// the tenant that has the key now, whose users then see its old id. No other lease stays in a neighbour's block.
 func (l *leaseIDs) of(ctx context.Context, key []byte, saved, ttl int64) (lease, error) {
 	if saved == 0 {
 		return lease{}, nil
 	}
 	former, owner := l.saved.ByID(leaseowner.Of(saved, l.records[saved])), leaseowner.TenantAt(l.current, key)
 	chosen := lease{id: saved, ttl: ttl}
-	switch holder := l.current.OfLease(saved); {
-	case former != nil && owner != nil:
-		seen := leaseowner.Mapping(former).Seen(saved)
+	if former != nil && (owner != nil || l.moved) {
+		chosen.id = leaseowner.Mapping(former).Seen(saved)
+	}
+	switch seen, holder := chosen.id, l.current.OfLease(chosen.id); {
+	case owner != nil && (former != nil || l.moved):
 		if leaseid.Wide(seen) && len(owner.LeaseSecret) == 0 {
 			if err := l.fetchSecret(ctx, owner); err != nil {
 				return lease{}, err

@@ -50,6 +50,10 @@ type PrefixOptions struct {
 	// Prefix is empty for all keys.
 	Prefix   []byte
 	Existing Existing
+	// ToPrefix, unless nil, replaces Prefix in the restored keys. So does the prefix of the tenant ToTenant, unless
+	// that is empty. With both, ToPrefix lies within the tenant.
+	ToPrefix []byte
+	ToTenant string
 	// Space holds the sorted versions of the prefix.
 	Space    scratch.Space
 	Progress func(backup.Stage, float64)
@@ -59,7 +63,7 @@ type PrefixOptions struct {
 	AllowExposedKeys bool
 	// GrantedUnknown, unless nil, is told each lease that was granted with UnknownLeaseTTL.
 	GrantedUnknown func(id int64)
-	// Warn, unless nil, is told of users whose access to the keys could not be checked.
+	// Warn, unless nil, is told of users whose access to the keys could not be checked, and of a key that is left out.
 	Warn func(text string)
 }
 
@@ -75,7 +79,14 @@ type PrefixResult struct {
 // no new readers without consent.
 func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions) (PrefixResult, error) {
 	w := &prefixWriter{cluster: c, kv: pb.NewKVClient(c.Conn), existing: opts.Existing, leases: make(map[int64]bool)}
-	w.next, w.end = prefixSpan(opts.Prefix)
+	m, err := newMove(ctx, c, opts)
+	if err != nil {
+		return PrefixResult{}, err
+	}
+	if opts.Warn == nil {
+		opts.Warn = func(string) {}
+	}
+	w.next, w.end = prefixSpan(m.to)
 	if opts.Existing == Fail {
 		found, err := call(ctx, c, w.kv.Range, &pb.RangeRequest{Key: w.next, RangeEnd: w.end, KeysOnly: true, Limit: 1})
 		if err != nil {
@@ -91,19 +102,20 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	defer sorted.Close()
 	if !opts.AllowExposedKeys {
 		earlier := len(sorted.Warnings)
-		if err := sorted.CheckReaders(ctx, p, func() ([]exposure.Grant, error) { return c.grants(ctx) }); err != nil {
+		if err := sorted.CheckReaders(ctx, p, func() ([]exposure.Grant, error) {
+			grants, err := c.grants(ctx)
+			return m.savedGrants(grants), err
+		}); err != nil {
 			return PrefixResult{}, err
 		}
 		for _, text := range sorted.Warnings[earlier:] {
-			if opts.Warn != nil {
-				opts.Warn(text)
-			}
+			opts.Warn(text)
 		}
 	}
-	ids, err := newLeaseIDs(ctx, c, p, sorted)
-	if err == nil && len(ids.records) > 0 { // a cluster that cannot store these leases gets no key
+	ids, err := newLeaseIDs(ctx, c, p, sorted, opts.ToTenant != "" || !bytes.Equal(m.from, m.to))
+	if err == nil && (ids.moved || len(ids.records) > 0) { // a cluster that cannot store these leases gets no key
 		err = sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
-			_, err := ids.of(ctx, v.Key, v.Lease, ttl)
+			_, err := ids.of(ctx, m.key(v.Key), v.Lease, ttl)
 			return err
 		})
 	}
@@ -116,14 +128,19 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 		}
 	}
 	err = sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
-		if err := w.deleteUpTo(ctx, v.Key); err != nil {
+		key := m.key(v.Key)
+		if len(key) == 0 {
+			opts.Warn(fmt.Sprintf("Key %.200q was left out, because nothing remains of it without the prefix", v.Key))
+			return nil
+		}
+		if err := w.deleteUpTo(ctx, key); err != nil {
 			return err
 		}
-		l, err := ids.of(ctx, v.Key, v.Lease, ttl)
+		l, err := ids.of(ctx, key, v.Lease, ttl)
 		if err != nil {
 			return err
 		}
-		return w.add(ctx, change{key: bytes.Clone(v.Key), value: bytes.Clone(v.Value), lease: l})
+		return w.add(ctx, change{key: key, value: bytes.Clone(v.Value), lease: l})
 	})
 	if err == nil {
 		err = w.deleteUpTo(ctx, nil)

@@ -88,6 +88,8 @@ type admin struct {
 	timeout  time.Duration
 	// nodeID is the node that answers.
 	nodeID uint64
+	// ofTenant means that the user is a tenant's.
+	ofTenant bool
 }
 
 // open returns the admin service of the first endpoint that answers. The caller
@@ -129,7 +131,7 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		if err = who.renew(probe, conn, "", grpc.Peer(&reached)); err == nil {
 			var info *adminpb.ServerInfoResponse
 			info, err = a.ServerInfo(probe, &adminpb.ServerInfoRequest{})
-			a.nodeID = info.GetNodeId()
+			a.nodeID, a.ofTenant = info.GetNodeId(), info.GetOfTenant()
 		} else if reached.Addr != nil {
 			problem = "a server is up, but logging in with a password needs a quorum; " +
 				"start the nodes that are down, use a client certificate, or raise --dial-timeout"

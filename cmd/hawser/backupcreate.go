@@ -85,7 +85,7 @@ func (d *backupDialer) dial(ctx context.Context) (online.Cluster, error) {
 		return online.Cluster{}, err
 	}
 	d.server = server
-	return online.Cluster{Conn: server.conn, Timeout: server.timeout}, nil
+	return online.Cluster{Conn: server.conn, Timeout: server.timeout, OfTenant: server.ofTenant}, nil
 }
 
 func (d *backupDialer) close() {

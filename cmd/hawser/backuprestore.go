@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -36,6 +37,9 @@ type backupRestore struct {
 
 	conn             *connection
 	prefix, existing string
+	// toPrefix is nil unless it is given.
+	toPrefix []byte
+	toTenant string
 }
 
 func (a *app) backupRestoreCommand() *cobra.Command {
@@ -61,6 +65,11 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 	r.member.addMemberFlags(r.memberFlags)
 	flags.AddFlagSet(r.memberFlags)
 	flags.StringVar(&r.prefix, "prefix", "", `write the keys with this prefix into a running cluster; "" means all keys`)
+	flags.Func("to-prefix", "replace --prefix in the restored keys with this `string`", func(text string) error {
+		r.toPrefix = append([]byte{}, text...)
+		return nil
+	})
+	flags.StringVar(&r.toTenant, "to-tenant", "", "write the keys into this tenant, without --prefix; --to-prefix then lies within it")
 	flags.StringVar(&r.existing, "existing", string(online.Fail), "what to do if the prefix has keys: fail, keep, overwrite or replace")
 	r.conn.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -93,7 +102,7 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 		switch prefix := flags.Changed("prefix"); {
 		case prefix && r.memberFlags.Lookup(f.Name) != nil:
 			err = fmt.Errorf("--%s describes a new cluster, and --prefix restores into a running one; give only one", f.Name)
-		case !prefix && (f.Name == "existing" || r.conn.flags.Lookup(f.Name) != nil):
+		case !prefix && (f.Name == "existing" || strings.HasPrefix(f.Name, "to-") || r.conn.flags.Lookup(f.Name) != nil):
 			err = fmt.Errorf("--%s is for a restore into a running cluster; add --prefix, or leave it out", f.Name)
 		}
 	})
@@ -104,6 +113,8 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 		return errors.New("give --revision or --time, not both")
 	case flags.Changed("revision") && r.selector.Revision < 1:
 		return errors.New("--revision must be above zero")
+	case flags.Changed("to-tenant") && (r.toTenant == "" || !utf8.ValidString(r.toTenant)):
+		return errors.New("--to-tenant must name a tenant")
 	case r.unknownTTL < time.Second:
 		return errors.New("--unknown-lease-ttl must be at least 1s")
 	case !slices.Contains([]online.Existing{online.Fail, online.Keep, online.Overwrite, online.Replace}, online.Existing(r.existing)):
@@ -213,6 +224,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
 		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(fallbacks...), Progress: bar.update,
 		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), GrantedUnknown: func(id int64) { unknown = append(unknown, id) },
+		ToPrefix: r.toPrefix, ToTenant: r.toTenant,
 		AllowExposedKeys: r.member.AllowExposedKeys, Warn: func(text string) { warnings = append(warnings, text) },
 	})
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)

@@ -55,7 +55,7 @@ keys stay, unless --delete-keys is given. If the command is interrupted, run it 
 		Args: cobra.ExactArgs(1), RunE: t.remove,
 	}
 	remove.Flags().BoolVar(&t.deleteKeys, "delete-keys", false, "also delete all keys under the tenant's prefix")
-	for _, sub := range []*cobra.Command{create, list, set, t.compactCommand(), remove} {
+	for _, sub := range []*cobra.Command{create, list, set, t.compactCommand(), a.tenantImportCommand(t), remove} {
 		t.format.addFlag(sub)
 		cmd.AddCommand(sub)
 	}
@@ -141,7 +141,8 @@ type tenantJSON struct {
 	HistoryQuotaBytes int64    `json:"history_quota_bytes"`
 	HistoryAction     string   `json:"history_action"`
 	// Size is null if the server does not measure it.
-	Size *tenantSizeJSON `json:"size"`
+	Size      *tenantSizeJSON `json:"size"`
+	Importing bool            `json:"importing"`
 }
 
 // show makes a change, unless it is nil, and shows the tenant of a name, or all.
@@ -179,7 +180,7 @@ func tenantsJSON(tenants []*adminpb.Tenant) []tenantJSON {
 			t.Name, t.Prefix, append([]string{}, t.Users...), t.RetentionSeconds, t.Compacted, t.Removing, t.Id,
 			t.Limit.GetRequestsPerSecond(), t.Limit.GetBytesPerSecond(), t.Limit.GetWatchers(), t.Limit.GetLeases(),
 			append([]string{}, t.ReadOnlyUsers...),
-			t.HistoryQuota.GetBytes(), historyAction(t.HistoryQuota.GetRefuse()), tenantSizeOf(t.Size),
+			t.HistoryQuota.GetBytes(), historyAction(t.HistoryQuota.GetRefuse()), tenantSizeOf(t.Size), t.Importing,
 		})
 	}
 	return all
@@ -192,6 +193,8 @@ func writeTenants(w io.Writer, tenants []*adminpb.Tenant) error {
 		switch {
 		case t.Removing:
 			users = "(being removed)"
+		case t.Importing:
+			users = "(being imported)"
 		case len(t.Users) == 0:
 			users = "-"
 		case len(t.ReadOnlyUsers) > 0:

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/hold"
@@ -36,12 +35,11 @@ type authView struct{ *auth.View }
 
 var _ proxy.TenantView = authView{}
 
-// SameAccess reports whether a user, its roles and its tenant's lease secret are as in an earlier state. Users
-// and roles are immutable, so a change has replaced them.
+// SameAccess reports whether a user, its roles and its tenant are as in an earlier state.
+// All are immutable, so a change has replaced them.
 func (v authView) SameAccess(earlier proxy.AuthView, user string) bool {
 	old, u := earlier.(authView), v.User(user)
-	if u == nil || u != old.User(user) || !v.Enabled() || !old.Enabled() || v.IsRoot(u) != old.IsRoot(u) ||
-		!bytes.Equal(v.TenantOf(user).GetLeaseSecret(), old.TenantOf(user).GetLeaseSecret()) {
+	if u == nil || u != old.User(user) || !v.Enabled() || !old.Enabled() || v.IsRoot(u) != old.IsRoot(u) || v.TenantOf(user) != old.TenantOf(user) {
 		return false
 	}
 	return !slices.ContainsFunc(old.State.RolesOf(u), func(role string) bool { return v.Role(role) != old.Role(role) })

@@ -110,7 +110,8 @@ func (b *batch) follows(v *mvcc.Version, old head) bool {
 	case v.Number == 1:
 		return old.number == 0 && v.CreateRevision == v.Revision
 	}
-	return old.created == v.CreateRevision && (v.Number == old.number+1 || b.sparse && v.Number > old.number)
+	skips := b.sparse || v.Revision == v.CreateRevision // an import does (R18)
+	return old.created == v.CreateRevision && (v.Number == old.number+1 || skips && v.Number > old.number)
 }
 
 // readHeads adds the heads of the versions' keys, in one read.

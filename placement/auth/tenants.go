@@ -24,7 +24,7 @@ func (s *State) Tenants() *placementpb.TenantSet { return s.tenants }
 func (s *State) LastTenant() uint64 { return s.lastTenant }
 
 // MayGrant reports whether a user may grant a lease that records no tenant. A tenant's block of ids is for its
-// users, who have no other such leases and must not be read-only, and for root, who restores it.
+// users, who have no other such leases and must not be read-only, and for root, who restores or imports it.
 func (s *State) MayGrant(user string, lease int64) bool {
 	if s.tenants == nil {
 		return true
@@ -36,7 +36,7 @@ func (s *State) MayGrant(user string, lease int64) bool {
 	case u == nil, owner.Removing, lease == owner.LeaseBase():
 		return false
 	}
-	return u.Tenant == owner.Id && !u.ReadOnly || s.IsRoot(u)
+	return u.Tenant == owner.Id && !u.ReadOnly && owner.Import == nil || s.IsRoot(u)
 }
 
 func tenantError(why placementpb.AuthRefusal, format string, args ...any) error {
@@ -111,11 +111,13 @@ func (s *State) tenantAfter(old *placementpb.Tenant, c *placementpb.TenantChange
 		}
 		t.LeaseSecret = asked.LeaseSecret
 		return t, checkTenant(t)
+	case placementpb.TenantChange_ACTION_BEGIN_IMPORT, placementpb.TenantChange_ACTION_LOAD_IMPORT, placementpb.TenantChange_ACTION_END_IMPORT:
+		return t, stepImport(t, c)
 	case placementpb.TenantChange_ACTION_BEGIN_REMOVAL:
 		if old.Removing {
 			return old, nil
 		}
-		t.Removing = true
+		t.Removing, t.Import = true, nil
 		return t, nil
 	case placementpb.TenantChange_ACTION_FINISH_REMOVAL:
 		if old.Removing && asked.Id == old.Id {
@@ -152,7 +154,7 @@ func (s *State) checkNewTenant(t *placementpb.Tenant) error {
 		return err
 	}
 	switch others := s.tenants.Overlapping(t.Prefix, t.End()); {
-	case t.Id <= s.lastTenant || t.Removing:
+	case t.Id <= s.lastTenant || t.Removing || t.Import != nil:
 		return invalid("tenant %q is not new", t.Name)
 	case !s.enabled:
 		return conflict("tenants need authentication; enable it with `etcdctl auth enable`")

@@ -58,6 +58,9 @@ func (v *View) Allows(user string, revision uint64, key, rangeEnd []byte, write 
 		return refusal(placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_DENIED)
 	}
 	if p.root || p.tenant != nil && p.tenant.Covers(key, rangeEnd) && !(write && p.readOnly) {
+		if p.tenant.GetImport() != nil {
+			return errImporting
+		}
 		return nil
 	}
 	allowed := p.read

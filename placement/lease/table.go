@@ -75,6 +75,9 @@ func (c *Config) EnsureDefaults() {
 // Table is all leases of a cluster as S judges them, on a clock of its own that begins
 // at 0 and advances with Tick. It is not safe for concurrent use.
 type Table struct {
+	// Spared, unless nil, reports whether a lease gets its TTL again instead of expiring.
+	Spared func(id int64) bool
+
 	cfg Config
 	now int64 // milliseconds
 	all map[int64]*Lease
@@ -282,6 +285,9 @@ func (t *Table) Tick(writes int64) (due Due) {
 	}
 	for l := t.timers.first(); l != nil && l.timer <= t.now; l = t.timers.first() {
 		switch {
+		case l.deadline <= t.now && t.Spared != nil && t.Spared(l.id):
+			l.deadline = t.now + seconds(l.ttl)
+			t.schedule(l)
 		case l.deadline <= t.now:
 			t.timers.remove(l)
 			l.state = expired

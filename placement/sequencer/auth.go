@@ -61,7 +61,7 @@ func (a *authentication) record(change *placementpb.AuthChange, next *auth.State
 	for _, u := range rows.Users {
 		a.history.UserChanged(u.Name, revision)
 	}
-	if addsLeaseSecret(change.GetTenant()) { // their requests were translated without it
+	if c := change.GetTenant(); addsLeaseSecret(c) || isImportStep(c) { // both change what its users' requests mean
 		next.Users(func(u *auth.User) {
 			if u.Tenant == rows.Tenants[0].Id {
 				a.history.UserChanged(u.Name, revision)
@@ -158,7 +158,10 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Refused: true, Refusal: refused.Refusal, Message: refused.Message}, s.speech.rounds.needed(), a.barrier)
 	case next == a.proposed:
 		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Revision: s.bound.revision()}, s.speech.rounds.needed(), a.barrier)
+	case !s.bound.passSource(r.Change.GetTenant(), &s.proposals): // its node asks again
+		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_BUSY}, 0, s.proposals.newest)
 	default:
+		s.leasing.endImport(r.Change.GetTenant())
 		a.proposed = next
 		s.floors.proposed.AuthChanged(r.Change)
 		s.policy.proposed = meta.PolicyAfterAuth(s.policy.proposed, r.Change)

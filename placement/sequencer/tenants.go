@@ -36,11 +36,11 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 	if c.Tenant != nil {
 		c.Tenant.LeaseSecret = nil
 	}
-	if addsLeaseSecret(c) {
+	if addsLeaseSecret(c) || isImportStep(c) {
 		if s.version.proposed.Number() < placementpb.Version5 {
-			return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "such lease ids need cluster version 5"}
+			return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "imports and wide lease ids need cluster version 5"}
 		}
-		c.Tenant.LeaseSecret = s.cfg.NewSecret()[:leaseid.SecretBytes]
+		c.Tenant.LeaseSecret, c.Tenant.Created = s.cfg.NewSecret()[:leaseid.SecretBytes], s.bound.revision() // each step takes what it needs
 	}
 	if t := s.authentication.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil &&
 		c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL && s.version.proposed.Number() >= placementpb.Version5 {

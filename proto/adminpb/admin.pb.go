@@ -1411,8 +1411,11 @@ type ServerInfoResponse struct {
 	NodeId         uint64 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Ranges         uint64 `protobuf:"varint,4,opt,name=ranges,proto3" json:"ranges,omitempty"`
 	LoadedReplicas uint64 `protobuf:"varint,5,opt,name=loaded_replicas,json=loadedReplicas,proto3" json:"loaded_replicas,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// of_tenant: the caller is a tenant's user. It is told only the cluster_id of its tenant's backups, and the time.
+	OfTenant      bool  `protobuf:"varint,90,opt,name=of_tenant,json=ofTenant,proto3" json:"of_tenant,omitempty"`
+	UnixNanos     int64 `protobuf:"varint,91,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServerInfoResponse) Reset() {
@@ -1476,6 +1479,20 @@ func (x *ServerInfoResponse) GetRanges() uint64 {
 func (x *ServerInfoResponse) GetLoadedReplicas() uint64 {
 	if x != nil {
 		return x.LoadedReplicas
+	}
+	return 0
+}
+
+func (x *ServerInfoResponse) GetOfTenant() bool {
+	if x != nil {
+		return x.OfTenant
+	}
+	return false
+}
+
+func (x *ServerInfoResponse) GetUnixNanos() int64 {
+	if x != nil {
+		return x.UnixNanos
 	}
 	return 0
 }
@@ -1585,14 +1602,17 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\vgroups_done\x18\x05 \x01(\x04R\n" +
 	"groupsDone\x12!\n" +
 	"\fgroups_total\x18\x06 \x01(\x04R\vgroupsTotal\"\x13\n" +
-	"\x11ServerInfoRequest\"\xa7\x01\n" +
+	"\x11ServerInfoRequest\"\xe3\x01\n" +
 	"\x12ServerInfoResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06ranges\x18\x04 \x01(\x04R\x06ranges\x12'\n" +
-	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\xf9\x10\n" +
+	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas\x12\x1b\n" +
+	"\tof_tenant\x18Z \x01(\bR\bofTenant\x12\x1d\n" +
+	"\n" +
+	"unix_nanos\x18[ \x01(\x03R\tunixNanos2\xf9\x10\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +

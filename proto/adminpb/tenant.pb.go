@@ -23,6 +23,239 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type StepImportRequest_Step int32
+
+const (
+	StepImportRequest_STEP_UNSPECIFIED StepImportRequest_Step = 0
+	// Closes an empty tenant to its users, or takes over any open import.
+	StepImportRequest_STEP_BEGIN StepImportRequest_Step = 1
+	// Takes over an open import: that of the attempt, unless it is 0.
+	StepImportRequest_STEP_TAKE_OVER StepImportRequest_Step = 2
+	// Removes a bounded part of what imports have written. The caller repeats it until it is done.
+	StepImportRequest_STEP_CLEAR StepImportRequest_Step = 3
+	// Checks that the tenant is empty, and raises the cluster's revision above source_revision.
+	StepImportRequest_STEP_LOAD StepImportRequest_Step = 4
+	// Opens the tenant, if it has exactly so many keys and at least so many leases.
+	StepImportRequest_STEP_END StepImportRequest_Step = 5
+)
+
+// Enum value maps for StepImportRequest_Step.
+var (
+	StepImportRequest_Step_name = map[int32]string{
+		0: "STEP_UNSPECIFIED",
+		1: "STEP_BEGIN",
+		2: "STEP_TAKE_OVER",
+		3: "STEP_CLEAR",
+		4: "STEP_LOAD",
+		5: "STEP_END",
+	}
+	StepImportRequest_Step_value = map[string]int32{
+		"STEP_UNSPECIFIED": 0,
+		"STEP_BEGIN":       1,
+		"STEP_TAKE_OVER":   2,
+		"STEP_CLEAR":       3,
+		"STEP_LOAD":        4,
+		"STEP_END":         5,
+	}
+)
+
+func (x StepImportRequest_Step) Enum() *StepImportRequest_Step {
+	p := new(StepImportRequest_Step)
+	*p = x
+	return p
+}
+
+func (x StepImportRequest_Step) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (StepImportRequest_Step) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_adminpb_tenant_proto_enumTypes[0].Descriptor()
+}
+
+func (StepImportRequest_Step) Type() protoreflect.EnumType {
+	return &file_proto_adminpb_tenant_proto_enumTypes[0]
+}
+
+func (x StepImportRequest_Step) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use StepImportRequest_Step.Descriptor instead.
+func (StepImportRequest_Step) EnumDescriptor() ([]byte, []int) {
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{0, 0}
+}
+
+type StepImportRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Step           StepImportRequest_Step `protobuf:"varint,2,opt,name=step,proto3,enum=hawser.adminpb.StepImportRequest_Step" json:"step,omitempty"`
+	Attempt        uint64                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	SourceRevision int64                  `protobuf:"varint,4,opt,name=source_revision,json=sourceRevision,proto3" json:"source_revision,omitempty"`
+	Keys           int64                  `protobuf:"varint,5,opt,name=keys,proto3" json:"keys,omitempty"`
+	Leases         int64                  `protobuf:"varint,6,opt,name=leases,proto3" json:"leases,omitempty"`
+	// next_attempt is a random number that the first two steps make the attempt.
+	NextAttempt   uint64 `protobuf:"varint,7,opt,name=next_attempt,json=nextAttempt,proto3" json:"next_attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepImportRequest) Reset() {
+	*x = StepImportRequest{}
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepImportRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepImportRequest) ProtoMessage() {}
+
+func (x *StepImportRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepImportRequest.ProtoReflect.Descriptor instead.
+func (*StepImportRequest) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *StepImportRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StepImportRequest) GetStep() StepImportRequest_Step {
+	if x != nil {
+		return x.Step
+	}
+	return StepImportRequest_STEP_UNSPECIFIED
+}
+
+func (x *StepImportRequest) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *StepImportRequest) GetSourceRevision() int64 {
+	if x != nil {
+		return x.SourceRevision
+	}
+	return 0
+}
+
+func (x *StepImportRequest) GetKeys() int64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *StepImportRequest) GetLeases() int64 {
+	if x != nil {
+		return x.Leases
+	}
+	return 0
+}
+
+func (x *StepImportRequest) GetNextAttempt() uint64 {
+	if x != nil {
+		return x.NextAttempt
+	}
+	return 0
+}
+
+type StepImportResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Done  bool                   `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
+	// The tenant after the step.
+	Id            uint64 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Prefix        []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	LeaseSecret   []byte `protobuf:"bytes,4,opt,name=lease_secret,json=leaseSecret,proto3" json:"lease_secret,omitempty"`
+	FirstRevision int64  `protobuf:"varint,5,opt,name=first_revision,json=firstRevision,proto3" json:"first_revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepImportResponse) Reset() {
+	*x = StepImportResponse{}
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepImportResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepImportResponse) ProtoMessage() {}
+
+func (x *StepImportResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepImportResponse.ProtoReflect.Descriptor instead.
+func (*StepImportResponse) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *StepImportResponse) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+func (x *StepImportResponse) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *StepImportResponse) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *StepImportResponse) GetLeaseSecret() []byte {
+	if x != nil {
+		return x.LeaseSecret
+	}
+	return nil
+}
+
+func (x *StepImportResponse) GetFirstRevision() int64 {
+	if x != nil {
+		return x.FirstRevision
+	}
+	return 0
+}
+
 type Tenant struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -40,13 +273,15 @@ type Tenant struct {
 	Size *TenantSize `protobuf:"bytes,61,opt,name=size,proto3" json:"size,omitempty"`
 	// read_only_users are those of users who may only read.
 	ReadOnlyUsers []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
+	// importing: an import has closed it to its users.
+	Importing     bool `protobuf:"varint,90,opt,name=importing,proto3" json:"importing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Tenant) Reset() {
 	*x = Tenant{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[0]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -58,7 +293,7 @@ func (x *Tenant) String() string {
 func (*Tenant) ProtoMessage() {}
 
 func (x *Tenant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[0]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -71,7 +306,7 @@ func (x *Tenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tenant.ProtoReflect.Descriptor instead.
 func (*Tenant) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{0}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Tenant) GetName() string {
@@ -151,6 +386,13 @@ func (x *Tenant) GetReadOnlyUsers() []string {
 	return nil
 }
 
+func (x *Tenant) GetImporting() bool {
+	if x != nil {
+		return x.Importing
+	}
+	return false
+}
+
 // HistoryQuota bounds a tenant's history. Setting it needs cluster version 5.
 type HistoryQuota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -164,7 +406,7 @@ type HistoryQuota struct {
 
 func (x *HistoryQuota) Reset() {
 	*x = HistoryQuota{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[1]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -176,7 +418,7 @@ func (x *HistoryQuota) String() string {
 func (*HistoryQuota) ProtoMessage() {}
 
 func (x *HistoryQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[1]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -189,7 +431,7 @@ func (x *HistoryQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryQuota.ProtoReflect.Descriptor instead.
 func (*HistoryQuota) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{1}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *HistoryQuota) GetBytes() int64 {
@@ -222,7 +464,7 @@ type TenantSize struct {
 
 func (x *TenantSize) Reset() {
 	*x = TenantSize{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[2]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -234,7 +476,7 @@ func (x *TenantSize) String() string {
 func (*TenantSize) ProtoMessage() {}
 
 func (x *TenantSize) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[2]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -247,7 +489,7 @@ func (x *TenantSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantSize.ProtoReflect.Descriptor instead.
 func (*TenantSize) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{2}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TenantSize) GetLiveBytes() int64 {
@@ -289,7 +531,7 @@ type CompactTenantsRequest struct {
 
 func (x *CompactTenantsRequest) Reset() {
 	*x = CompactTenantsRequest{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[3]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +543,7 @@ func (x *CompactTenantsRequest) String() string {
 func (*CompactTenantsRequest) ProtoMessage() {}
 
 func (x *CompactTenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[3]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +556,7 @@ func (x *CompactTenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactTenantsRequest.ProtoReflect.Descriptor instead.
 func (*CompactTenantsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{3}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CompactTenantsRequest) GetName() string {
@@ -339,7 +581,7 @@ type CompactTenantsResponse struct {
 
 func (x *CompactTenantsResponse) Reset() {
 	*x = CompactTenantsResponse{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[4]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -351,7 +593,7 @@ func (x *CompactTenantsResponse) String() string {
 func (*CompactTenantsResponse) ProtoMessage() {}
 
 func (x *CompactTenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[4]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -364,7 +606,7 @@ func (x *CompactTenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactTenantsResponse.ProtoReflect.Descriptor instead.
 func (*CompactTenantsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{4}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{6}
 }
 
 type CreateTenantRequest struct {
@@ -384,7 +626,7 @@ type CreateTenantRequest struct {
 
 func (x *CreateTenantRequest) Reset() {
 	*x = CreateTenantRequest{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[5]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -396,7 +638,7 @@ func (x *CreateTenantRequest) String() string {
 func (*CreateTenantRequest) ProtoMessage() {}
 
 func (x *CreateTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[5]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -409,7 +651,7 @@ func (x *CreateTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTenantRequest.ProtoReflect.Descriptor instead.
 func (*CreateTenantRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{5}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CreateTenantRequest) GetName() string {
@@ -469,7 +711,7 @@ type CreateTenantResponse struct {
 
 func (x *CreateTenantResponse) Reset() {
 	*x = CreateTenantResponse{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[6]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -481,7 +723,7 @@ func (x *CreateTenantResponse) String() string {
 func (*CreateTenantResponse) ProtoMessage() {}
 
 func (x *CreateTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[6]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -494,7 +736,7 @@ func (x *CreateTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTenantResponse.ProtoReflect.Descriptor instead.
 func (*CreateTenantResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{6}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{8}
 }
 
 type SetTenantRequest struct {
@@ -519,7 +761,7 @@ type SetTenantRequest struct {
 
 func (x *SetTenantRequest) Reset() {
 	*x = SetTenantRequest{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[7]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -531,7 +773,7 @@ func (x *SetTenantRequest) String() string {
 func (*SetTenantRequest) ProtoMessage() {}
 
 func (x *SetTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[7]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -544,7 +786,7 @@ func (x *SetTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTenantRequest.ProtoReflect.Descriptor instead.
 func (*SetTenantRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{7}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetTenantRequest) GetName() string {
@@ -620,7 +862,7 @@ type SetTenantResponse struct {
 
 func (x *SetTenantResponse) Reset() {
 	*x = SetTenantResponse{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[8]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -632,7 +874,7 @@ func (x *SetTenantResponse) String() string {
 func (*SetTenantResponse) ProtoMessage() {}
 
 func (x *SetTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[8]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -645,7 +887,7 @@ func (x *SetTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTenantResponse.ProtoReflect.Descriptor instead.
 func (*SetTenantResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{8}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SetTenantResponse) GetLeaseSecret() []byte {
@@ -667,7 +909,7 @@ type RemoveTenantRequest struct {
 
 func (x *RemoveTenantRequest) Reset() {
 	*x = RemoveTenantRequest{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[9]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -679,7 +921,7 @@ func (x *RemoveTenantRequest) String() string {
 func (*RemoveTenantRequest) ProtoMessage() {}
 
 func (x *RemoveTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[9]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -692,7 +934,7 @@ func (x *RemoveTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTenantRequest.ProtoReflect.Descriptor instead.
 func (*RemoveTenantRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{9}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RemoveTenantRequest) GetName() string {
@@ -729,7 +971,7 @@ type RemoveTenantResponse struct {
 
 func (x *RemoveTenantResponse) Reset() {
 	*x = RemoveTenantResponse{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[10]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -741,7 +983,7 @@ func (x *RemoveTenantResponse) String() string {
 func (*RemoveTenantResponse) ProtoMessage() {}
 
 func (x *RemoveTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[10]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -754,7 +996,7 @@ func (x *RemoveTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTenantResponse.ProtoReflect.Descriptor instead.
 func (*RemoveTenantResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{10}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveTenantResponse) GetDone() bool {
@@ -795,7 +1037,7 @@ type ListTenantsRequest struct {
 
 func (x *ListTenantsRequest) Reset() {
 	*x = ListTenantsRequest{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[11]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +1049,7 @@ func (x *ListTenantsRequest) String() string {
 func (*ListTenantsRequest) ProtoMessage() {}
 
 func (x *ListTenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[11]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +1062,7 @@ func (x *ListTenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTenantsRequest.ProtoReflect.Descriptor instead.
 func (*ListTenantsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{11}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListTenantsRequest) GetName() string {
@@ -840,7 +1082,7 @@ type ListTenantsResponse struct {
 
 func (x *ListTenantsResponse) Reset() {
 	*x = ListTenantsResponse{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[12]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +1094,7 @@ func (x *ListTenantsResponse) String() string {
 func (*ListTenantsResponse) ProtoMessage() {}
 
 func (x *ListTenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[12]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +1107,7 @@ func (x *ListTenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTenantsResponse.ProtoReflect.Descriptor instead.
 func (*ListTenantsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{12}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListTenantsResponse) GetTenants() []*Tenant {
@@ -879,7 +1121,30 @@ var File_proto_adminpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\x89\x03\n" +
+	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\xe4\x02\n" +
+	"\x11StepImportRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
+	"\x04step\x18\x02 \x01(\x0e2&.hawser.adminpb.StepImportRequest.StepR\x04step\x12\x18\n" +
+	"\aattempt\x18\x03 \x01(\x04R\aattempt\x12'\n" +
+	"\x0fsource_revision\x18\x04 \x01(\x03R\x0esourceRevision\x12\x12\n" +
+	"\x04keys\x18\x05 \x01(\x03R\x04keys\x12\x16\n" +
+	"\x06leases\x18\x06 \x01(\x03R\x06leases\x12!\n" +
+	"\fnext_attempt\x18\a \x01(\x04R\vnextAttempt\"m\n" +
+	"\x04Step\x12\x14\n" +
+	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
+	"\n" +
+	"STEP_BEGIN\x10\x01\x12\x12\n" +
+	"\x0eSTEP_TAKE_OVER\x10\x02\x12\x0e\n" +
+	"\n" +
+	"STEP_CLEAR\x10\x03\x12\r\n" +
+	"\tSTEP_LOAD\x10\x04\x12\f\n" +
+	"\bSTEP_END\x10\x05\"\x9a\x01\n" +
+	"\x12StepImportResponse\x12\x12\n" +
+	"\x04done\x18\x01 \x01(\bR\x04done\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12!\n" +
+	"\flease_secret\x18\x04 \x01(\fR\vleaseSecret\x12%\n" +
+	"\x0efirst_revision\x18\x05 \x01(\x03R\rfirstRevision\"\xa7\x03\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
@@ -891,7 +1156,8 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x05limit\x18\b \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
 	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\x12.\n" +
 	"\x04size\x18= \x01(\v2\x1a.hawser.adminpb.TenantSizeR\x04size\x12&\n" +
-	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\"[\n" +
+	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12\x1c\n" +
+	"\timporting\x18Z \x01(\bR\timporting\"[\n" +
 	"\fHistoryQuota\x12\x19\n" +
 	"\x05bytes\x18\x01 \x01(\x03H\x00R\x05bytes\x88\x01\x01\x12\x1b\n" +
 	"\x06refuse\x18\x02 \x01(\bH\x01R\x06refuse\x88\x01\x01B\b\n" +
@@ -951,7 +1217,10 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\fRemoveTenant\x12#.hawser.adminpb.RemoveTenantRequest\x1a$.hawser.adminpb.RemoveTenantResponse\x12V\n" +
 	"\vListTenants\x12\".hawser.adminpb.ListTenantsRequest\x1a#.hawser.adminpb.ListTenantsResponse2p\n" +
 	"\rTenantHistory\x12_\n" +
-	"\x0eCompactTenants\x12%.hawser.adminpb.CompactTenantsRequest\x1a&.hawser.adminpb.CompactTenantsResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
+	"\x0eCompactTenants\x12%.hawser.adminpb.CompactTenantsRequest\x1a&.hawser.adminpb.CompactTenantsResponse2d\n" +
+	"\rTenantImports\x12S\n" +
+	"\n" +
+	"StepImport\x12!.hawser.adminpb.StepImportRequest\x1a\".hawser.adminpb.StepImportResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
 var (
 	file_proto_adminpb_tenant_proto_rawDescOnce sync.Once
@@ -965,47 +1234,54 @@ func file_proto_adminpb_tenant_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_tenant_proto_rawDescData
 }
 
-var file_proto_adminpb_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_proto_adminpb_tenant_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_proto_adminpb_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_proto_adminpb_tenant_proto_goTypes = []any{
-	(*Tenant)(nil),                 // 0: hawser.adminpb.Tenant
-	(*HistoryQuota)(nil),           // 1: hawser.adminpb.HistoryQuota
-	(*TenantSize)(nil),             // 2: hawser.adminpb.TenantSize
-	(*CompactTenantsRequest)(nil),  // 3: hawser.adminpb.CompactTenantsRequest
-	(*CompactTenantsResponse)(nil), // 4: hawser.adminpb.CompactTenantsResponse
-	(*CreateTenantRequest)(nil),    // 5: hawser.adminpb.CreateTenantRequest
-	(*CreateTenantResponse)(nil),   // 6: hawser.adminpb.CreateTenantResponse
-	(*SetTenantRequest)(nil),       // 7: hawser.adminpb.SetTenantRequest
-	(*SetTenantResponse)(nil),      // 8: hawser.adminpb.SetTenantResponse
-	(*RemoveTenantRequest)(nil),    // 9: hawser.adminpb.RemoveTenantRequest
-	(*RemoveTenantResponse)(nil),   // 10: hawser.adminpb.RemoveTenantResponse
-	(*ListTenantsRequest)(nil),     // 11: hawser.adminpb.ListTenantsRequest
-	(*ListTenantsResponse)(nil),    // 12: hawser.adminpb.ListTenantsResponse
-	(*Limit)(nil),                  // 13: hawser.adminpb.Limit
+	(StepImportRequest_Step)(0),    // 0: hawser.adminpb.StepImportRequest.Step
+	(*StepImportRequest)(nil),      // 1: hawser.adminpb.StepImportRequest
+	(*StepImportResponse)(nil),     // 2: hawser.adminpb.StepImportResponse
+	(*Tenant)(nil),                 // 3: hawser.adminpb.Tenant
+	(*HistoryQuota)(nil),           // 4: hawser.adminpb.HistoryQuota
+	(*TenantSize)(nil),             // 5: hawser.adminpb.TenantSize
+	(*CompactTenantsRequest)(nil),  // 6: hawser.adminpb.CompactTenantsRequest
+	(*CompactTenantsResponse)(nil), // 7: hawser.adminpb.CompactTenantsResponse
+	(*CreateTenantRequest)(nil),    // 8: hawser.adminpb.CreateTenantRequest
+	(*CreateTenantResponse)(nil),   // 9: hawser.adminpb.CreateTenantResponse
+	(*SetTenantRequest)(nil),       // 10: hawser.adminpb.SetTenantRequest
+	(*SetTenantResponse)(nil),      // 11: hawser.adminpb.SetTenantResponse
+	(*RemoveTenantRequest)(nil),    // 12: hawser.adminpb.RemoveTenantRequest
+	(*RemoveTenantResponse)(nil),   // 13: hawser.adminpb.RemoveTenantResponse
+	(*ListTenantsRequest)(nil),     // 14: hawser.adminpb.ListTenantsRequest
+	(*ListTenantsResponse)(nil),    // 15: hawser.adminpb.ListTenantsResponse
+	(*Limit)(nil),                  // 16: hawser.adminpb.Limit
 }
 var file_proto_adminpb_tenant_proto_depIdxs = []int32{
-	13, // 0: hawser.adminpb.Tenant.limit:type_name -> hawser.adminpb.Limit
-	1,  // 1: hawser.adminpb.Tenant.history_quota:type_name -> hawser.adminpb.HistoryQuota
-	2,  // 2: hawser.adminpb.Tenant.size:type_name -> hawser.adminpb.TenantSize
-	13, // 3: hawser.adminpb.CreateTenantRequest.limit:type_name -> hawser.adminpb.Limit
-	1,  // 4: hawser.adminpb.CreateTenantRequest.history_quota:type_name -> hawser.adminpb.HistoryQuota
-	13, // 5: hawser.adminpb.SetTenantRequest.limit:type_name -> hawser.adminpb.Limit
-	1,  // 6: hawser.adminpb.SetTenantRequest.history_quota:type_name -> hawser.adminpb.HistoryQuota
-	0,  // 7: hawser.adminpb.ListTenantsResponse.tenants:type_name -> hawser.adminpb.Tenant
-	5,  // 8: hawser.adminpb.Tenants.CreateTenant:input_type -> hawser.adminpb.CreateTenantRequest
-	7,  // 9: hawser.adminpb.Tenants.SetTenant:input_type -> hawser.adminpb.SetTenantRequest
-	9,  // 10: hawser.adminpb.Tenants.RemoveTenant:input_type -> hawser.adminpb.RemoveTenantRequest
-	11, // 11: hawser.adminpb.Tenants.ListTenants:input_type -> hawser.adminpb.ListTenantsRequest
-	3,  // 12: hawser.adminpb.TenantHistory.CompactTenants:input_type -> hawser.adminpb.CompactTenantsRequest
-	6,  // 13: hawser.adminpb.Tenants.CreateTenant:output_type -> hawser.adminpb.CreateTenantResponse
-	8,  // 14: hawser.adminpb.Tenants.SetTenant:output_type -> hawser.adminpb.SetTenantResponse
-	10, // 15: hawser.adminpb.Tenants.RemoveTenant:output_type -> hawser.adminpb.RemoveTenantResponse
-	12, // 16: hawser.adminpb.Tenants.ListTenants:output_type -> hawser.adminpb.ListTenantsResponse
-	4,  // 17: hawser.adminpb.TenantHistory.CompactTenants:output_type -> hawser.adminpb.CompactTenantsResponse
-	13, // [13:18] is the sub-list for method output_type
-	8,  // [8:13] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	0,  // 0: hawser.adminpb.StepImportRequest.step:type_name -> hawser.adminpb.StepImportRequest.Step
+	16, // 1: hawser.adminpb.Tenant.limit:type_name -> hawser.adminpb.Limit
+	4,  // 2: hawser.adminpb.Tenant.history_quota:type_name -> hawser.adminpb.HistoryQuota
+	5,  // 3: hawser.adminpb.Tenant.size:type_name -> hawser.adminpb.TenantSize
+	16, // 4: hawser.adminpb.CreateTenantRequest.limit:type_name -> hawser.adminpb.Limit
+	4,  // 5: hawser.adminpb.CreateTenantRequest.history_quota:type_name -> hawser.adminpb.HistoryQuota
+	16, // 6: hawser.adminpb.SetTenantRequest.limit:type_name -> hawser.adminpb.Limit
+	4,  // 7: hawser.adminpb.SetTenantRequest.history_quota:type_name -> hawser.adminpb.HistoryQuota
+	3,  // 8: hawser.adminpb.ListTenantsResponse.tenants:type_name -> hawser.adminpb.Tenant
+	8,  // 9: hawser.adminpb.Tenants.CreateTenant:input_type -> hawser.adminpb.CreateTenantRequest
+	10, // 10: hawser.adminpb.Tenants.SetTenant:input_type -> hawser.adminpb.SetTenantRequest
+	12, // 11: hawser.adminpb.Tenants.RemoveTenant:input_type -> hawser.adminpb.RemoveTenantRequest
+	14, // 12: hawser.adminpb.Tenants.ListTenants:input_type -> hawser.adminpb.ListTenantsRequest
+	6,  // 13: hawser.adminpb.TenantHistory.CompactTenants:input_type -> hawser.adminpb.CompactTenantsRequest
+	1,  // 14: hawser.adminpb.TenantImports.StepImport:input_type -> hawser.adminpb.StepImportRequest
+	9,  // 15: hawser.adminpb.Tenants.CreateTenant:output_type -> hawser.adminpb.CreateTenantResponse
+	11, // 16: hawser.adminpb.Tenants.SetTenant:output_type -> hawser.adminpb.SetTenantResponse
+	13, // 17: hawser.adminpb.Tenants.RemoveTenant:output_type -> hawser.adminpb.RemoveTenantResponse
+	15, // 18: hawser.adminpb.Tenants.ListTenants:output_type -> hawser.adminpb.ListTenantsResponse
+	7,  // 19: hawser.adminpb.TenantHistory.CompactTenants:output_type -> hawser.adminpb.CompactTenantsResponse
+	2,  // 20: hawser.adminpb.TenantImports.StepImport:output_type -> hawser.adminpb.StepImportResponse
+	15, // [15:21] is the sub-list for method output_type
+	9,  // [9:15] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_tenant_proto_init() }
@@ -1014,19 +1290,20 @@ func file_proto_adminpb_tenant_proto_init() {
 		return
 	}
 	file_proto_adminpb_quota_proto_init()
-	file_proto_adminpb_tenant_proto_msgTypes[1].OneofWrappers = []any{}
+	file_proto_adminpb_tenant_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_tenant_proto_rawDesc), len(file_proto_adminpb_tenant_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   13,
+			NumEnums:      1,
+			NumMessages:   15,
 			NumExtensions: 0,
-			NumServices:   2,
+			NumServices:   3,
 		},
 		GoTypes:           file_proto_adminpb_tenant_proto_goTypes,
 		DependencyIndexes: file_proto_adminpb_tenant_proto_depIdxs,
+		EnumInfos:         file_proto_adminpb_tenant_proto_enumTypes,
 		MessageInfos:      file_proto_adminpb_tenant_proto_msgTypes,
 	}.Build()
 	File_proto_adminpb_tenant_proto = out.File

@@ -355,3 +355,111 @@ var TenantHistory_ServiceDesc = grpc.ServiceDesc{
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "proto/adminpb/tenant.proto",
 }
+
+const (
+	TenantImports_StepImport_FullMethodName = "/hawser.adminpb.TenantImports/StepImport"
+)
+
+// TenantImportsClient is the client API for TenantImports service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// TenantImports is served beside Tenants, under the same rules. It needs cluster version 5.
+type TenantImportsClient interface {
+	// StepImport takes one step of an import (R18). The caller writes the leases and keys between LOAD and END.
+	StepImport(ctx context.Context, in *StepImportRequest, opts ...grpc.CallOption) (*StepImportResponse, error)
+}
+
+type tenantImportsClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewTenantImportsClient(cc grpc.ClientConnInterface) TenantImportsClient {
+	return &tenantImportsClient{cc}
+}
+
+func (c *tenantImportsClient) StepImport(ctx context.Context, in *StepImportRequest, opts ...grpc.CallOption) (*StepImportResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StepImportResponse)
+	err := c.cc.Invoke(ctx, TenantImports_StepImport_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// TenantImportsServer is the server API for TenantImports service.
+// All implementations must embed UnimplementedTenantImportsServer
+// for forward compatibility.
+//
+// TenantImports is served beside Tenants, under the same rules. It needs cluster version 5.
+type TenantImportsServer interface {
+	// StepImport takes one step of an import (R18). The caller writes the leases and keys between LOAD and END.
+	StepImport(context.Context, *StepImportRequest) (*StepImportResponse, error)
+	mustEmbedUnimplementedTenantImportsServer()
+}
+
+// UnimplementedTenantImportsServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedTenantImportsServer struct{}
+
+func (UnimplementedTenantImportsServer) StepImport(context.Context, *StepImportRequest) (*StepImportResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StepImport not implemented")
+}
+func (UnimplementedTenantImportsServer) mustEmbedUnimplementedTenantImportsServer() {}
+func (UnimplementedTenantImportsServer) testEmbeddedByValue()                       {}
+
+// UnsafeTenantImportsServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to TenantImportsServer will
+// result in compilation errors.
+type UnsafeTenantImportsServer interface {
+	mustEmbedUnimplementedTenantImportsServer()
+}
+
+func RegisterTenantImportsServer(s grpc.ServiceRegistrar, srv TenantImportsServer) {
+	// If the following call panics, it indicates UnimplementedTenantImportsServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&TenantImports_ServiceDesc, srv)
+}
+
+func _TenantImports_StepImport_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StepImportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TenantImportsServer).StepImport(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TenantImports_StepImport_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TenantImportsServer).StepImport(ctx, req.(*StepImportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// TenantImports_ServiceDesc is the grpc.ServiceDesc for TenantImports service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var TenantImports_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "hawser.adminpb.TenantImports",
+	HandlerType: (*TenantImportsServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "StepImport",
+			Handler:    _TenantImports_StepImport_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "proto/adminpb/tenant.proto",
+}

@@ -37,6 +37,13 @@ const (
 	TenantChange_ACTION_FINISH_REMOVAL TenantChange_Action = 4
 	// Gives the tenant a lease secret, unless it has one. The sequencer draws it. The tenant's users may ask too.
 	TenantChange_ACTION_ADD_LEASE_SECRET TenantChange_Action = 5
+	// Starts next_attempt, and adds a lease secret. If the change has an import, one must be open: of that
+	// attempt, unless it is 0.
+	TenantChange_ACTION_BEGIN_IMPORT TenantChange_Action = 6
+	// Marks the named attempt as loading, once the cluster's revision is above source_revision.
+	TenantChange_ACTION_LOAD_IMPORT TenantChange_Action = 7
+	// Ends the named attempt. The sequencer fills in created.
+	TenantChange_ACTION_END_IMPORT TenantChange_Action = 8
 )
 
 // Enum value maps for TenantChange_Action.
@@ -48,6 +55,9 @@ var (
 		3: "ACTION_BEGIN_REMOVAL",
 		4: "ACTION_FINISH_REMOVAL",
 		5: "ACTION_ADD_LEASE_SECRET",
+		6: "ACTION_BEGIN_IMPORT",
+		7: "ACTION_LOAD_IMPORT",
+		8: "ACTION_END_IMPORT",
 	}
 	TenantChange_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":      0,
@@ -56,6 +66,9 @@ var (
 		"ACTION_BEGIN_REMOVAL":    3,
 		"ACTION_FINISH_REMOVAL":   4,
 		"ACTION_ADD_LEASE_SECRET": 5,
+		"ACTION_BEGIN_IMPORT":     6,
+		"ACTION_LOAD_IMPORT":      7,
+		"ACTION_END_IMPORT":       8,
 	}
 )
 
@@ -83,7 +96,7 @@ func (x TenantChange_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantChange_Action.Descriptor instead.
 func (TenantChange_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{2, 0}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{3, 0}
 }
 
 // Tenant is a prefix that its users see as a whole keyspace. It is part of the auth state, and also
@@ -95,7 +108,7 @@ type Tenant struct {
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// prefix never changes.
 	Prefix []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	// created is the newest revision at its creation. Earlier history is not the tenant's.
+	// created is the newest revision at its creation, or at the end of its last import. Earlier history is not the tenant's.
 	Created int64 `protobuf:"varint,4,opt,name=created,proto3" json:"created,omitempty"`
 	// retention_seconds is the age at which its history is compacted.
 	RetentionSeconds int64 `protobuf:"varint,5,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
@@ -107,7 +120,9 @@ type Tenant struct {
 	History *HistoryQuota `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
 	// lease_secret selects the stored ids of its leases outside the block. It is empty until one is needed, and
 	// then never changes. It needs cluster version 5, and no user of a tenant may learn it.
-	LeaseSecret   []byte `protobuf:"bytes,90,opt,name=lease_secret,json=leaseSecret,proto3" json:"lease_secret,omitempty"`
+	LeaseSecret []byte `protobuf:"bytes,90,opt,name=lease_secret,json=leaseSecret,proto3" json:"lease_secret,omitempty"`
+	// import, while present, closes the tenant to its users (R18). It needs cluster version 5.
+	Import        *TenantImport `protobuf:"bytes,91,opt,name=import,proto3" json:"import,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -205,6 +220,68 @@ func (x *Tenant) GetLeaseSecret() []byte {
 	return nil
 }
 
+func (x *Tenant) GetImport() *TenantImport {
+	if x != nil {
+		return x.Import
+	}
+	return nil
+}
+
+// TenantImport is an import that has not ended.
+type TenantImport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// attempt names its one writer, who has drawn it. It is not 0.
+	Attempt uint64 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// loading: the tenant was found empty, so all that it has is the import's.
+	Loading       bool `protobuf:"varint,2,opt,name=loading,proto3" json:"loading,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantImport) Reset() {
+	*x = TenantImport{}
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantImport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantImport) ProtoMessage() {}
+
+func (x *TenantImport) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantImport.ProtoReflect.Descriptor instead.
+func (*TenantImport) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TenantImport) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *TenantImport) GetLoading() bool {
+	if x != nil {
+		return x.Loading
+	}
+	return false
+}
+
 // HistoryQuota bounds the history of a tenant above its floor.
 type HistoryQuota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -218,7 +295,7 @@ type HistoryQuota struct {
 
 func (x *HistoryQuota) Reset() {
 	*x = HistoryQuota{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[1]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -230,7 +307,7 @@ func (x *HistoryQuota) String() string {
 func (*HistoryQuota) ProtoMessage() {}
 
 func (x *HistoryQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[1]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -243,7 +320,7 @@ func (x *HistoryQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryQuota.ProtoReflect.Descriptor instead.
 func (*HistoryQuota) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{1}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *HistoryQuota) GetBytes() int64 {
@@ -271,15 +348,17 @@ type TenantChange struct {
 	// floor is what stays of a tenant that is dropped, from cluster version 5. Only the sequencer sets it.
 	Floor *Floor `protobuf:"bytes,40,opt,name=floor,proto3" json:"floor,omitempty"`
 	// If set_read_only, exactly these users may only read, and they join the tenant. That needs cluster version 5.
-	ReadOnlyUsers []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
-	SetReadOnly   bool     `protobuf:"varint,81,opt,name=set_read_only,json=setReadOnly,proto3" json:"set_read_only,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReadOnlyUsers  []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
+	SetReadOnly    bool     `protobuf:"varint,81,opt,name=set_read_only,json=setReadOnly,proto3" json:"set_read_only,omitempty"`
+	SourceRevision int64    `protobuf:"varint,90,opt,name=source_revision,json=sourceRevision,proto3" json:"source_revision,omitempty"`
+	NextAttempt    uint64   `protobuf:"varint,91,opt,name=next_attempt,json=nextAttempt,proto3" json:"next_attempt,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TenantChange) Reset() {
 	*x = TenantChange{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -291,7 +370,7 @@ func (x *TenantChange) String() string {
 func (*TenantChange) ProtoMessage() {}
 
 func (x *TenantChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,7 +383,7 @@ func (x *TenantChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantChange.ProtoReflect.Descriptor instead.
 func (*TenantChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TenantChange) GetAction() TenantChange_Action {
@@ -356,6 +435,20 @@ func (x *TenantChange) GetSetReadOnly() bool {
 	return false
 }
 
+func (x *TenantChange) GetSourceRevision() int64 {
+	if x != nil {
+		return x.SourceRevision
+	}
+	return 0
+}
+
+func (x *TenantChange) GetNextAttempt() uint64 {
+	if x != nil {
+		return x.NextAttempt
+	}
+	return 0
+}
+
 // Floor is the compacted revision of a tenant or, with tenant 0, of the keys outside all tenants.
 // It is also its durable row.
 type Floor struct {
@@ -370,7 +463,7 @@ type Floor struct {
 
 func (x *Floor) Reset() {
 	*x = Floor{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -382,7 +475,7 @@ func (x *Floor) String() string {
 func (*Floor) ProtoMessage() {}
 
 func (x *Floor) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -395,7 +488,7 @@ func (x *Floor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Floor.ProtoReflect.Descriptor instead.
 func (*Floor) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Floor) GetTenant() uint64 {
@@ -431,7 +524,7 @@ type RaiseFloors struct {
 
 func (x *RaiseFloors) Reset() {
 	*x = RaiseFloors{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[4]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -443,7 +536,7 @@ func (x *RaiseFloors) String() string {
 func (*RaiseFloors) ProtoMessage() {}
 
 func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[4]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -456,7 +549,7 @@ func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFloors.ProtoReflect.Descriptor instead.
 func (*RaiseFloors) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RaiseFloors) GetFloors() []*Floor {
@@ -477,7 +570,7 @@ var File_proto_placementpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\xbb\x02\n" +
+	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\xf5\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -487,12 +580,16 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\bremoving\x18\x06 \x01(\bR\bremoving\x123\n" +
 	"\x05limit\x18\a \x01(\v2\x1d.hawser.placementpb.UserLimitR\x05limit\x12:\n" +
 	"\ahistory\x18< \x01(\v2 .hawser.placementpb.HistoryQuotaR\ahistory\x12!\n" +
-	"\flease_secret\x18Z \x01(\fR\vleaseSecret\"[\n" +
+	"\flease_secret\x18Z \x01(\fR\vleaseSecret\x128\n" +
+	"\x06import\x18[ \x01(\v2 .hawser.placementpb.TenantImportR\x06import\"B\n" +
+	"\fTenantImport\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\x04R\aattempt\x12\x18\n" +
+	"\aloading\x18\x02 \x01(\bR\aloading\"[\n" +
 	"\fHistoryQuota\x12\x19\n" +
 	"\x05bytes\x18\x01 \x01(\x03H\x00R\x05bytes\x88\x01\x01\x12\x1b\n" +
 	"\x06refuse\x18\x02 \x01(\bH\x01R\x06refuse\x88\x01\x01B\b\n" +
 	"\x06_bytesB\t\n" +
-	"\a_refuse\"\xcb\x03\n" +
+	"\a_refuse\"\xdf\x04\n" +
 	"\fTenantChange\x12?\n" +
 	"\x06action\x18\x01 \x01(\x0e2'.hawser.placementpb.TenantChange.ActionR\x06action\x122\n" +
 	"\x06tenant\x18\x02 \x01(\v2\x1a.hawser.placementpb.TenantR\x06tenant\x12\x14\n" +
@@ -500,7 +597,9 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\tset_users\x18\x04 \x01(\bR\bsetUsers\x12/\n" +
 	"\x05floor\x18( \x01(\v2\x19.hawser.placementpb.FloorR\x05floor\x12&\n" +
 	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12\"\n" +
-	"\rset_read_only\x18Q \x01(\bR\vsetReadOnly\"\x95\x01\n" +
+	"\rset_read_only\x18Q \x01(\bR\vsetReadOnly\x12'\n" +
+	"\x0fsource_revision\x18Z \x01(\x03R\x0esourceRevision\x12!\n" +
+	"\fnext_attempt\x18[ \x01(\x04R\vnextAttempt\"\xdd\x01\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x0e\n" +
@@ -508,7 +607,10 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"ACTION_SET\x10\x02\x12\x18\n" +
 	"\x14ACTION_BEGIN_REMOVAL\x10\x03\x12\x19\n" +
 	"\x15ACTION_FINISH_REMOVAL\x10\x04\x12\x1b\n" +
-	"\x17ACTION_ADD_LEASE_SECRET\x10\x05\"S\n" +
+	"\x17ACTION_ADD_LEASE_SECRET\x10\x05\x12\x17\n" +
+	"\x13ACTION_BEGIN_IMPORT\x10\x06\x12\x16\n" +
+	"\x12ACTION_LOAD_IMPORT\x10\a\x12\x15\n" +
+	"\x11ACTION_END_IMPORT\x10\b\"S\n" +
 	"\x05Floor\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\x04R\x06tenant\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x16\n" +
@@ -532,28 +634,30 @@ func file_proto_placementpb_tenant_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_tenant_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_placementpb_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_proto_placementpb_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_proto_placementpb_tenant_proto_goTypes = []any{
 	(TenantChange_Action)(0), // 0: hawser.placementpb.TenantChange.Action
 	(*Tenant)(nil),           // 1: hawser.placementpb.Tenant
-	(*HistoryQuota)(nil),     // 2: hawser.placementpb.HistoryQuota
-	(*TenantChange)(nil),     // 3: hawser.placementpb.TenantChange
-	(*Floor)(nil),            // 4: hawser.placementpb.Floor
-	(*RaiseFloors)(nil),      // 5: hawser.placementpb.RaiseFloors
-	(*UserLimit)(nil),        // 6: hawser.placementpb.UserLimit
+	(*TenantImport)(nil),     // 2: hawser.placementpb.TenantImport
+	(*HistoryQuota)(nil),     // 3: hawser.placementpb.HistoryQuota
+	(*TenantChange)(nil),     // 4: hawser.placementpb.TenantChange
+	(*Floor)(nil),            // 5: hawser.placementpb.Floor
+	(*RaiseFloors)(nil),      // 6: hawser.placementpb.RaiseFloors
+	(*UserLimit)(nil),        // 7: hawser.placementpb.UserLimit
 }
 var file_proto_placementpb_tenant_proto_depIdxs = []int32{
-	6, // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
-	2, // 1: hawser.placementpb.Tenant.history:type_name -> hawser.placementpb.HistoryQuota
-	0, // 2: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
-	1, // 3: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
-	4, // 4: hawser.placementpb.TenantChange.floor:type_name -> hawser.placementpb.Floor
-	4, // 5: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	7, // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
+	3, // 1: hawser.placementpb.Tenant.history:type_name -> hawser.placementpb.HistoryQuota
+	2, // 2: hawser.placementpb.Tenant.import:type_name -> hawser.placementpb.TenantImport
+	0, // 3: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
+	1, // 4: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
+	5, // 5: hawser.placementpb.TenantChange.floor:type_name -> hawser.placementpb.Floor
+	5, // 6: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_tenant_proto_init() }
@@ -562,15 +666,15 @@ func file_proto_placementpb_tenant_proto_init() {
 		return
 	}
 	file_proto_placementpb_policy_proto_init()
-	file_proto_placementpb_tenant_proto_msgTypes[1].OneofWrappers = []any{}
-	file_proto_placementpb_tenant_proto_msgTypes[4].OneofWrappers = []any{}
+	file_proto_placementpb_tenant_proto_msgTypes[2].OneofWrappers = []any{}
+	file_proto_placementpb_tenant_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_tenant_proto_rawDesc), len(file_proto_placementpb_tenant_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -60,26 +60,39 @@ type backupService struct {
 	backups   Backups
 	clusterID uint64
 	draining  <-chan struct{}
+	// tenants is Config.TenantBackups.
+	tenants func(context.Context) (Backups, uint64, error)
 }
 
-// Backup streams all versions, or the changes after a revision.
+// ofTenant is Config.TenantBackups, on any server.
+func (s *backupService) ofTenant(ctx context.Context) (_ Backups, clusterID uint64, _ error) {
+	if s.tenants == nil {
+		return nil, 0, s.access.CheckRoot(ctx)
+	}
+	return s.tenants(ctx)
+}
+
+// Backup streams all versions, or the changes after a revision: of the cluster, or of the caller's tenant.
 func (s *backupService) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_BackupServer) error {
-	if err := s.access.CheckRoot(stream.Context()); err != nil {
-		return err
+	backups, clusterID, err := s.ofTenant(stream.Context())
+	if backups == nil {
+		backups, clusterID = s.backups, s.clusterID
 	}
 	switch {
-	case s.backups == nil:
+	case err != nil:
+		return err
+	case backups == nil:
 		return status.Error(codes.Unimplemented, "hawser: this server serves no backups; ask another one")
 	case r.AfterRevision < 0:
 		return status.Error(codes.InvalidArgument, "hawser: after_revision must not be negative")
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
-	out := &backupStream{Backups: s.backups, ctx: ctx, stream: stream, clusterID: s.clusterID, pause: s.backups.Pacer()}
+	out := &backupStream{Backups: backups, ctx: ctx, stream: stream, clusterID: clusterID, pause: backups.Pacer()}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	defer cancel(nil)
 	heartbeats.Go(func() { cancel(out.sendHeartbeats(s.draining)) })
-	err := out.sendAfter(r.AfterRevision)
+	err = out.sendAfter(r.AfterRevision)
 	switch {
 	case err == nil:
 		return out.send(&adminpb.BackupResponse{Versions: out.chunk})
@@ -153,6 +166,7 @@ func (b *backupStream) sendAfter(revision int64) (err error) {
 
 func grantsAfter(auth *placementpb.AuthSnapshot, revision int64) bool {
 	return slices.ContainsFunc(auth.GetUsers(), func(u *placementpb.AuthUser) bool { return u.Since > revision }) ||
+		slices.ContainsFunc(auth.GetTenants(), func(t *placementpb.Tenant) bool { return t.Created > revision }) ||
 		slices.ContainsFunc(auth.GetPermissions(), func(p *placementpb.AuthPermission) bool { return p.Since > revision })
 }
 

@@ -49,6 +49,9 @@ type Config struct {
 	TransferLeader func(ctx context.Context, rangeID, node uint64) error
 	// Diagnose serves a request that is already authorized and validated.
 	Diagnose func(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
+	// TenantBackups, unless nil, returns the backups of a tenant's user and their cluster id. It returns none for
+	// root, and rejects any other caller.
+	TenantBackups func(context.Context) (_ Backups, clusterID uint64, _ error)
 }
 
 // Access authorizes callers and translates errors as the server does for etcd's services.

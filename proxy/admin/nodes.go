@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -11,6 +12,7 @@ type nodeService struct {
 	*cluster
 	version  string
 	diagnose func(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
+	backups  *backupService
 }
 
 // ListNodes returns the nodes of the cluster. It asks no sequencer: it is for finding out
@@ -49,10 +51,12 @@ func (s *nodeService) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest
 	return resp, nil
 }
 
-// ServerInfo says what the server is.
+// ServerInfo says what the server is. A tenant's user learns only what its backups record.
 func (s *nodeService) ServerInfo(ctx context.Context, _ *adminpb.ServerInfoRequest) (*adminpb.ServerInfoResponse, error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if own, id, err := s.backups.ofTenant(ctx); err != nil {
 		return nil, err
+	} else if own != nil {
+		return &adminpb.ServerInfoResponse{ClusterId: id, OfTenant: true, UnixNanos: time.Now().UnixNano()}, nil
 	}
 	resp := &adminpb.ServerInfoResponse{
 		Version: s.version, ClusterId: s.clusterID, NodeId: s.memberID,

@@ -34,9 +34,10 @@ func New(cfg Config) *Service {
 		clusterVersion: cfg.ClusterVersion, leader: cfg.Leader, nodeLoads: cfg.NodeLoads, history: cfg.History,
 	}
 	quotas := &policyService{planner: &plannerService{c}, policy: cfg.Policy}
+	backups := &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining, cfg.TenantBackups}
 	return &Service{
 		rangeService:   &rangeService{c, cfg.TransferLeader},
-		nodeService:    &nodeService{c, cfg.Version, cfg.Diagnose},
+		nodeService:    &nodeService{c, cfg.Version, cfg.Diagnose, backups},
 		plannerService: &plannerService{c},
 		statusService:  &statusService{c, cfg.Alarms},
 		upgradeService: &upgradeService{c},
@@ -44,7 +45,7 @@ func New(cfg Config) *Service {
 		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy, cfg.Tenants, cfg.History},
 		policyService:  quotas,
 		tenantService:  &tenantService{c: c, tenants: cfg.Tenants, quotas: quotas},
-		backupService:  &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining},
+		backupService:  backups,
 		followService:  &followService{access: cfg.Access, follower: cfg.Follower},
 	}
 }

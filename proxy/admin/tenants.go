@@ -37,6 +37,7 @@ const removalStep = time.Second
 type tenantService struct {
 	adminpb.UnsafeTenantsServer
 	adminpb.UnsafeTenantHistoryServer
+	adminpb.UnsafeTenantImportsServer
 	c       *cluster
 	tenants Tenants
 	quotas  *policyService

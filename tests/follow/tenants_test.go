@@ -1,14 +1,21 @@
 package follow
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/tenantimport"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/testcluster"
@@ -26,7 +33,7 @@ func TestStandbyKeepsTenants(t *testing.T) {
 	}
 	source, standby := start(), start()
 	c := s.dial(source)
-	for _, user := range []string{"root", "a", "b"} {
+	for _, user := range []string{"root", "a", "b", "c"} {
 		s.must(c.UserAdd(s.ctx, user, "secret"))
 	}
 	s.must(c.UserGrantRole(s.ctx, "root", "root"))
@@ -73,7 +80,15 @@ func TestStandbyKeepsTenants(t *testing.T) {
 	grant(as("b", source), loaded)
 	s.must(as("b", source).Put(s.ctx, "second", "v", clientv3.WithLease(loaded)))
 
+	// An import skips revisions, and a key's versions.
+	create("c")
+	s.must(a.Put(s.ctx, "first", "x", clientv3.WithIgnoreLease()))
+	importTenant(s, as("a", source), tenantimport.Target{Tenant: "c", Conn: root.ActiveConnection(), Timeout: time.Minute})
+
 	s.promote(standbyRoot, false)
+	if got, err := as("c", standby).Get(s.ctx, "first"); err != nil || got.Count != 1 || got.Kvs[0].Version != 3 {
+		s.Errorf("after the promotion, the imported key is %v, %v", got, err)
+	}
 	a, b = as("a", standby), as("b", standby)
 	for c, want := range map[*clientv3.Client]string{a: "first", b: "second"} {
 		if got, err := c.Get(s.ctx, "", clientv3.WithPrefix()); err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Key) != want {
@@ -87,4 +102,17 @@ func TestStandbyKeepsTenants(t *testing.T) {
 		s.must(a.Revoke(s.ctx, id))
 	}
 	s.must(b.Revoke(s.ctx, loaded))
+}
+
+func importTenant(s serving, from *clientv3.Client, to tenantimport.Target) {
+	stream, err := from.Snapshot(s.ctx)
+	s.must(stream, err)
+	file, err := io.ReadAll(stream)
+	s.must(file, err)
+	reader, err := etcdfile.NewReader(bytes.NewReader(file), int64(len(file)))
+	s.must(reader, err)
+	source, err := tenantimport.Read(s.ctx, reader, scratch.Temporary(s.TempDir()), backup.RestoreOptions{BumpRevision: 1e12})
+	s.must(source, err)
+	defer source.Close()
+	s.must(to.Import(s.ctx, source))
 }

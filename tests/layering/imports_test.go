@@ -83,10 +83,13 @@ internal/floors        proto/placementpb                                   !time
 internal/leaseid                                                           !time !net !os !google.golang.org/grpc
 internal/leaseowner    proto/placementpb                                   !time !net !os !google.golang.org/grpc
 
+# the mark of an import's transactions
+internal/importmark                                                        !time !net !os !google.golang.org/grpc
+
 # data at revisions: no Raft, no network, no clock, no ranges and their messages
 mvcc/spans                                                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 mvcc/counts            durable mvcc/keys                                   !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-mvcc                   durable mvcc/...                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+mvcc                   internal/importmark durable mvcc/...                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # values of mvcc in messages of rangepb, for ranges on another node
 proto/rangewire        internal/txncodec mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -114,7 +117,7 @@ range/compactor        range/shortage                                      !net 
 range/materialiser     mvcc range/shortage                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # placement
-placement/auth         internal/exposure proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/auth         internal/importmark internal/exposure proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/auth/authtext placement/auth proto/placementpb                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/exposure                                                          !time !net !os !google.golang.org/grpc
 internal/hold          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -166,7 +169,7 @@ proxy/standby          proto/placementpb                                   !net 
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            internal/retained internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy                  internal/txncodec internal/inprocess internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  internal/importmark internal/txncodec internal/inprocess internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
 backup/scratch                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -181,6 +184,7 @@ backup/export          internal/exposure backup/... mvcc placement/auth range/en
 backup/schedule        internal/hold backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup/online          internal/hold internal/exposure placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup                 internal/retained proto/rangepb internal/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+internal/tenantimport  internal/importmark backup/... mvcc proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
 
 # following another cluster
 follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -193,7 +197,7 @@ follow/grpcsource      internal/hold proto/placementpb follow follow/ingest foll
 cmd/version
 cmd/config             logfile internal/durations                          !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 cmd/node               internal/retained internal/history internal/hold availability internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
-cmd/hawser             internal/exposure internal/fatal internal/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/hawser             internal/tenantimport internal/exposure internal/fatal internal/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # the node as a library
 internal/inprocess
@@ -203,7 +207,7 @@ embed                  embed/internal/disk internal/fatal internal/inprocess bac
 embed/embedtest        embed/...
 
 # tests may import everything
-tests/...              embed/... internal/permit internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              internal/importmark internal/tenantimport embed/... internal/permit internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.

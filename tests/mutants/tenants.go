@@ -79,6 +79,36 @@ var tenantMutants = []mutant{
 		test:   &unitTest{"./tests/integration", "TestReadOnlyUserChangesNothingOfItsTenant"},
 	},
 	{
+		name: "import-keeps-low-revisions", rule: "R18",
+		change: "An import does not raise the revision above its source's.",
+		edits:  []edit{{"placement/sequencer/imports.go", "b.next += count", "b.next += 0"}},
+		test:   &unitTest{"./tests/simulation", "TestImportSurvivesFailovers"},
+	},
+	{
+		name: "import-keeps-its-history", rule: "R18",
+		change: "A tenant can read and watch the revisions of its import.",
+		edits:  []edit{{"placement/auth/imports.go", "if t.Import.Loading {", "if false {"}},
+		test:   &unitTest{"./tests/simulation", "TestImportSurvivesFailovers"},
+	},
+	{
+		name: "imported-leases-expire", rule: "R18",
+		change: "Leases expire while their tenant is closed.",
+		edits:  []edit{{"placement/sequencer/leasing.go", "g.table.Spared = g.owners.loading", "g.table.Spared = nil"}},
+		test:   &unitTest{"./tests/simulation", "TestImportSurvivesFailovers"},
+	},
+	{
+		name: "import-shortens-leases", rule: "R18",
+		change: "The end of an import does not renew its leases.",
+		edits:  []edit{{"placement/sequencer/imports.go", "!l.Expired() && g.table.Renew(l)", "l == nil"}},
+		test:   &unitTest{"./tests/simulation", "TestImportSurvivesFailovers"},
+	},
+	{
+		name: "import-clears-early-writes", rule: "R18",
+		change: "An import clears a tenant that it has not found empty.",
+		edits:  []edit{{"proxy/admin/tenantimport.go", "t.Import.GetLoading() && ", "t.Import != nil && "}},
+		test:   &unitTest{"./tests/backup", "TestTenantImportKeepsWhatItHasNotWritten"},
+	},
+	{
 		name: "recovery-trusts-new-users", rule: "R16",
 		change: "A recovery gives a user the keys of a range that stopped before the grant.",
 		edits:  []edit{{"backup/recovery/access.go", " || g.Since > max(a.complete, v.Revision)", ""}},

@@ -1,0 +1,91 @@
+package online
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// snapshotSilence is how long a server may send nothing of a snapshot. It builds the whole file first, one at a time.
+const snapshotSilence = 30 * time.Minute
+
+// streamSnapshot is stream for a tenant's full backup, which is made from its snapshot.
+func (c Cluster) streamSnapshot(ctx context.Context, begin func(*adminpb.BackupHeader) error, visit func(*adminpb.BackupVersion) error) error {
+	file, err := scratch.Temporary(".").Create()
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	size, err := c.download(ctx, file)
+	if err != nil {
+		return err
+	}
+	reader, err := etcdfile.NewReader(file, size)
+	if err != nil {
+		return err
+	}
+	header, err := c.headerOf(ctx, reader)
+	if err != nil {
+		return err
+	}
+	if err := begin(header); err != nil {
+		return err
+	}
+	return reader.Versions(func(v *mvcc.Version) error {
+		return cmp.Or(ctx.Err(), visit(&adminpb.BackupVersion{
+			Key: v.Key, Value: v.Value, Revision: v.Revision, SubRevision: v.Sub,
+			Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease,
+		}))
+	})
+}
+
+func (c Cluster) download(ctx context.Context, to io.Writer) (size int64, _ error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watchdog := time.AfterFunc(snapshotSilence, func() {
+		cancel(status.Errorf(codes.DeadlineExceeded, "the server sent nothing for %v", snapshotSilence))
+	})
+	defer watchdog.Stop()
+	stream, err := pb.NewMaintenanceClient(c.Conn).Snapshot(ctx, &pb.SnapshotRequest{})
+	for err == nil {
+		var part *pb.SnapshotResponse
+		if part, err = stream.Recv(); errors.Is(err, io.EOF) {
+			return size, nil
+		} else if err == nil {
+			watchdog.Reset(snapshotSilence)
+			size += int64(len(part.Blob))
+			_, err = to.Write(part.Blob)
+		}
+	}
+	return 0, cmp.Or(context.Cause(ctx), err)
+}
+
+// headerOf verifies a tenant's snapshot, and describes it as a backup without users.
+func (c Cluster) headerOf(ctx context.Context, snapshot *etcdfile.Reader) (*adminpb.BackupHeader, error) {
+	info, err := call(ctx, c, adminpb.NewAdminClient(c.Conn).ServerInfo, &adminpb.ServerInfoRequest{})
+	if err != nil {
+		return nil, err
+	}
+	if err := snapshot.VerifyChecksum(func(int) error { return ctx.Err() }); err != nil {
+		return nil, err
+	}
+	state, err := snapshot.State()
+	if err != nil {
+		return nil, err
+	}
+	users, err := proto.Marshal(auth.New().Snapshot())
+	return &adminpb.BackupHeader{ClusterId: info.ClusterId, UnixNanos: info.UnixNanos, Revision: state.Revision, Compacted: state.Compacted, Auth: users}, err
+}

@@ -1,0 +1,154 @@
+// Package tenantimport is the client that makes a snapshot the keys and leases of a tenant, whole or not at all (R18).
+package tenantimport
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	// A request that the cluster cannot serve for now is sent up to tries times, retryPause apart.
+	tries      = 10
+	retryPause = 500 * time.Millisecond
+)
+
+// Target is a tenant, and root's connection to its cluster.
+type Target struct {
+	Tenant string
+	Conn   grpc.ClientConnInterface
+	// Timeout bounds each request.
+	Timeout time.Duration
+	// Progress, unless nil, is told how many keys have been written.
+	Progress func(keys int64)
+}
+
+// UnsettledError is the failure of an import that could not be undone either. The tenant may still be closed or,
+// if the last step was applied, have all of the source.
+type UnsettledError struct{ Cause error }
+
+func (e *UnsettledError) Error() string { return e.Cause.Error() }
+func (e *UnsettledError) Unwrap() error { return e.Cause }
+
+// Import fills an empty tenant, or one whose import is open, and returns its first revision. After any error but an
+// *UnsettledError, the tenant has nothing of this import.
+func (t Target) Import(ctx context.Context, s *Source) (revision int64, err error) {
+	if err := t.checkRoom(ctx, s); err != nil {
+		return 0, err
+	}
+	a := t.newAttempt()
+	tenant, err := a.begin(ctx, adminpb.StepImportRequest_STEP_BEGIN, 0)
+	if err != nil && !isTransient(err) && ctx.Err() == nil {
+		return 0, err
+	}
+	if err == nil {
+		revision, err = a.fill(ctx, tenant, s)
+	}
+	if err != nil && (ctx.Err() != nil || t.abandon(ctx, a.id) != nil) {
+		return 0, &UnsettledError{err}
+	}
+	return revision, err
+}
+
+// Abandon removes what an open import has written, and opens the tenant.
+func (t Target) Abandon(ctx context.Context) error { return t.abandon(ctx, 0) }
+
+// abandon takes over from an attempt first, so that none of its writes can follow.
+func (t Target) abandon(ctx context.Context, from uint64) error {
+	a := t.newAttempt()
+	if _, err := a.begin(ctx, adminpb.StepImportRequest_STEP_TAKE_OVER, from); err != nil {
+		return err
+	}
+	_, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR}, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_END})
+	return err
+}
+
+// checkRoom rejects a source that cannot fit into the tenant's quota or its limit on leases.
+func (t Target) checkRoom(ctx context.Context, s *Source) error {
+	listed, err := call(ctx, t, adminpb.NewTenantsClient(t.Conn).ListTenants, &adminpb.ListTenantsRequest{Name: t.Tenant})
+	if err != nil {
+		return err
+	}
+	tenant := append(listed.Tenants, nil)[0]
+	check := func(what string, needed, allowed int64, command string) error {
+		if allowed == 0 || needed <= allowed {
+			return nil
+		}
+		return status.Errorf(codes.FailedPrecondition, "the snapshot needs %d %s, and tenant %q may have %d; raise that with `hawser %s set`", needed, what, t.Tenant, allowed, command)
+	}
+	quotas, err := call(ctx, t, adminpb.NewQuotasClient(t.Conn).ListQuotas, &adminpb.ListQuotasRequest{Prefix: tenant.GetPrefix()})
+	for _, q := range quotas.GetQuotas() {
+		if bytes.HasPrefix(tenant.GetPrefix(), q.Prefix) {
+			err = cmp.Or(check("keys", s.Keys, q.Keys, "quota"), check("bytes", s.Bytes+s.Keys*int64(len(tenant.GetPrefix())), q.Bytes, "quota"))
+		}
+	}
+	return cmp.Or(err, check("leases", int64(len(s.Leases)), tenant.GetLimit().GetLeases(), "tenant"))
+}
+
+// attempt is the one writer of an import, until another takes over.
+type attempt struct {
+	Target
+	id uint64
+}
+
+func (t Target) newAttempt() attempt { return attempt{t, rand.Uint64() | 1} }
+
+func (a attempt) begin(ctx context.Context, step adminpb.StepImportRequest_Step, from uint64) (*placementpb.Tenant, error) {
+	resp, err := call(ctx, a.Target, adminpb.NewTenantImportsClient(a.Conn).StepImport, &adminpb.StepImportRequest{Name: a.Tenant, Step: step, Attempt: from, NextAttempt: a.id})
+	return &placementpb.Tenant{Id: resp.GetId(), Prefix: resp.GetPrefix(), LeaseSecret: resp.GetLeaseSecret()}, err
+}
+
+// steps repeats each step until it is done, and returns the last answer.
+func (a attempt) steps(ctx context.Context, all ...*adminpb.StepImportRequest) (resp *adminpb.StepImportResponse, err error) {
+	for _, r := range all {
+		r.Name, r.Attempt = a.Tenant, a.id
+		for resp = nil; err == nil && !resp.GetDone(); {
+			resp, err = call(ctx, a.Target, adminpb.NewTenantImportsClient(a.Conn).StepImport, r)
+		}
+	}
+	return resp, err
+}
+
+func (a attempt) fill(ctx context.Context, tenant *placementpb.Tenant, s *Source) (revision int64, err error) {
+	_, err = a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR},
+		&adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_LOAD, SourceRevision: s.Revision})
+	if err == nil {
+		err = (&writer{attempt: a, tenant: tenant}).write(ctx, s)
+	}
+	if err != nil {
+		return 0, err
+	}
+	end, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_END, Keys: s.Keys, Leases: int64(len(s.Leases))})
+	return end.GetFirstRevision(), err
+}
+
+// call makes a request that is safe to repeat.
+func call[Req, Resp any](ctx context.Context, t Target, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
+	for try := 1; ; try++ {
+		limited, cancel := context.WithTimeout(ctx, t.Timeout)
+		resp, err := rpc(limited, req)
+		if cancel(); !isTransient(err) || try == tries {
+			return resp, err
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return resp, err
+		}
+	}
+}
+
+func isTransient(err error) bool {
+	code := status.Code(err)
+	return code == codes.Unavailable || code == codes.DeadlineExceeded || rpctypes.Error(err) == rpctypes.ErrTooManyRequests
+}

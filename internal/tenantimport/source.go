@@ -1,0 +1,90 @@
+package tenantimport
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// Source is the live keys and the leases of a verified snapshot.
+type Source struct {
+	// Revision is the highest one that a client of the source may know.
+	Revision int64
+	// Keys counts the keys, and Bytes their size with their values.
+	Keys, Bytes int64
+	Leases      []etcdfile.Lease
+	// Warnings say what an import leaves out.
+	Warnings []string
+	// sorted has the keys by create revision, which is the order of locks and elections.
+	sorted *scratch.Sorter
+}
+
+// entry is one key of a source.
+type entry struct {
+	key, value     []byte
+	version, lease int64
+}
+
+// Read verifies and sorts a snapshot. The caller closes the result.
+func Read(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts backup.RestoreOptions) (*Source, error) {
+	r, err := backup.NewRestore(ctx, file, space, opts)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	if r.Meta.Revision > importmark.MaxNumber {
+		return nil, status.Errorf(codes.FailedPrecondition, "the snapshot's revision with any bump is %d, and an import takes at most %d", r.Meta.Revision, int64(importmark.MaxNumber))
+	}
+	s := &Source{Revision: r.Meta.Revision, Warnings: r.Warnings, sorted: scratch.NewSorter(space, scratch.DefaultSortBytes)}
+	for _, l := range r.Meta.Leases {
+		s.Leases = append(s.Leases, etcdfile.Lease{ID: l.ID, TTL: l.TTL})
+	}
+	if users, _ := r.Meta.Auth.Len(); users > 0 {
+		s.Warnings = append(s.Warnings, "The snapshot's users and roles are not imported; every user of the tenant can read all its keys")
+	}
+	var key, value []byte
+	unleased := 0
+	err = r.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
+		if v.Number > importmark.MaxNumber {
+			return fmt.Errorf("%w: key %.200q has version %d", etcdfile.ErrDamaged, v.Key, v.Number)
+		}
+		if v.Lease != 0 && ttl == 0 {
+			v.Lease, unleased = 0, unleased+1
+		}
+		s.Keys, s.Bytes = s.Keys+1, s.Bytes+int64(len(v.Key)+len(v.Value))
+		key = append(appendNumber(key[:0], v.CreateRevision), v.Key...)
+		value = append(appendNumber(appendNumber(value[:0], v.Number), v.Lease), v.Value...)
+		return s.sorted.Add(key, value)
+	})
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	if unleased > 0 {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("%d keys name a lease that the snapshot lacks; they get none", unleased))
+	}
+	return s, nil
+}
+
+func appendNumber(dst []byte, n int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(n)) }
+
+func number(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
+
+// each visits the keys in the order of their creation. An entry's bytes are valid during the call.
+func (s *Source) each(visit func(entry) error) error {
+	return s.sorted.Each(func(key, value []byte) error {
+		return visit(entry{key: key[8:], value: value[16:], version: number(value), lease: number(value[8:])})
+	})
+}
+
+// Close frees the scratch space.
+func (s *Source) Close() error { return s.sorted.Close() }

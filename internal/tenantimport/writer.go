@@ -1,0 +1,109 @@
+package tenantimport
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	// A transaction has at most txnKeys keys, and at most txnBytes unless it has only one.
+	txnKeys, txnBytes = 128, 256 << 10
+	// grantsInFlight leases are granted at a time.
+	grantsInFlight = 64
+)
+
+// writer writes a source into a tenant that is loading, as root.
+type writer struct {
+	attempt
+	tenant *placementpb.Tenant
+	// batch is the next transaction, with stored keys. lease is the only one that it names, or 0.
+	batch      []entry
+	batchBytes int
+	lease      int64
+	written    int64
+}
+
+func (w *writer) write(ctx context.Context, s *Source) error {
+	for leases := range slices.Chunk(s.Leases, grantsInFlight) {
+		errs := make([]error, len(leases))
+		var grants sync.WaitGroup
+		for i, l := range leases {
+			grants.Go(func() { errs[i] = w.grant(ctx, l) })
+		}
+		grants.Wait()
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+	}
+	if err := s.each(func(e entry) error { return w.add(ctx, e) }); err != nil {
+		return err
+	}
+	return w.commit(ctx, w.batch)
+}
+
+func (w *writer) grant(ctx context.Context, l etcdfile.Lease) error {
+	stored := leaseowner.Mapping(w.tenant).Stored(l.ID)
+	_, err := call(ctx, w.Target, pb.NewLeaseClient(w.Conn).LeaseGrant, leaseowner.With(&pb.LeaseGrantRequest{ID: stored, TTL: l.TTL}, leaseowner.ToRecord(w.tenant, stored)))
+	if rpctypes.Error(err) == rpctypes.ErrLeaseExist { // a repeat
+		return nil
+	}
+	return err
+}
+
+// add takes the keys in the order of their creation. Those of different leases may be rivals for a lock, so they
+// get different revisions.
+func (w *writer) add(ctx context.Context, e entry) error {
+	e.key, e.value = slices.Concat(w.tenant.Prefix, e.key), bytes.Clone(e.value)
+	size := len(e.key) + len(e.value)
+	if rival := e.lease != 0 && w.lease != 0 && e.lease != w.lease; rival || len(w.batch) == txnKeys || w.batchBytes+size > txnBytes {
+		if err := w.commit(ctx, w.batch); err != nil {
+			return err
+		}
+		w.batch, w.batchBytes, w.lease = w.batch[:0], 0, 0
+	}
+	w.batch, w.batchBytes, w.lease = append(w.batch, e), w.batchBytes+size, cmp.Or(e.lease, w.lease)
+	return nil
+}
+
+// commit writes keys in one transaction, or in several if the server takes fewer operations. The compare makes a
+// repeat harmless.
+func (w *writer) commit(ctx context.Context, batch []entry) error {
+	if len(batch) == 0 {
+		return nil
+	}
+	txn := &pb.TxnRequest{Compare: []*pb.Compare{{Key: batch[0].key, Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}}}}
+	var versions []int64
+	for _, e := range batch {
+		put := &pb.PutRequest{Key: e.key, Value: e.value, Lease: leaseowner.Mapping(w.tenant).Stored(e.lease)}
+		txn.Success, versions = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}}), append(versions, e.version)
+	}
+	importmark.Set(txn, w.id, versions)
+	_, err := call(ctx, w.Target, pb.NewKVClient(w.Conn).Txn, txn)
+	switch known := rpctypes.Error(err); {
+	case known == rpctypes.ErrTooManyOps && len(batch) > 1:
+		if err := w.commit(ctx, batch[:len(batch)/2]); err != nil {
+			return err
+		}
+		return w.commit(ctx, batch[len(batch)/2:])
+	case status.Code(err) == codes.ResourceExhausted && !errors.As(known, new(rpctypes.EtcdError)): // gRPC's own limit
+		return status.Errorf(codes.FailedPrecondition, "key %.200q is too large for the cluster; raise its --max-request-bytes", batch[0].key)
+	case err == nil && w.Progress != nil:
+		w.written += int64(len(batch))
+		w.Progress(w.written)
+	}
+	return err
+}

@@ -1,0 +1,119 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/leaseowner"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// StepImport takes one step of a tenant's import (R18). The sequencer judges the attempt, and this server the contents.
+func (s *tenantService) StepImport(ctx context.Context, r *adminpb.StepImportRequest) (*adminpb.StepImportResponse, error) {
+	if err := cmp.Or(s.mayManageTenants(ctx), s.c.needVersion5("imports")); err != nil {
+		return nil, err
+	}
+	var t *placementpb.Tenant
+	done := false
+	err := s.c.access.AsRoot(ctx, func(uint64) (err error) {
+		tenants, permit := s.tenants.Current()
+		if _, err := s.c.router.Confirm(ctx, permit); err != nil {
+			return err
+		}
+		if t = tenants.ByName(r.Name); t == nil {
+			return noTenant(r.Name)
+		}
+		done, err = s.stepImport(ctx, t, permit, r)
+		return err
+	})
+	if err != nil {
+		return nil, s.c.access.Status(err)
+	}
+	tenants, _ := s.tenants.Current()
+	if t = tenants.ByID(t.Id); t == nil {
+		return nil, noTenant(r.Name)
+	}
+	return &adminpb.StepImportResponse{Done: done, Id: t.Id, Prefix: t.Prefix, LeaseSecret: t.LeaseSecret, FirstRevision: t.Created}, nil
+}
+
+// stepImport takes a step for a tenant as it is under a permit.
+func (s *tenantService) stepImport(ctx context.Context, t *placementpb.Tenant, permit uint64, r *adminpb.StepImportRequest) (done bool, err error) {
+	c := &placementpb.TenantChange{
+		Tenant:      &placementpb.Tenant{Name: t.Name, Id: t.Id, Import: &placementpb.TenantImport{Attempt: r.Attempt}},
+		NextAttempt: r.NextAttempt, SourceRevision: r.SourceRevision,
+	}
+	loading := t.Import.GetLoading() && t.Import.Attempt == r.Attempt
+	switch r.Step {
+	case adminpb.StepImportRequest_STEP_BEGIN:
+		c.Action, c.Tenant.Import = placementpb.TenantChange_ACTION_BEGIN_IMPORT, nil
+		if t.Import == nil { // a tenant that is in use is not even closed
+			err = s.checkEmpty(ctx, t)
+		}
+	case adminpb.StepImportRequest_STEP_TAKE_OVER:
+		c.Action = placementpb.TenantChange_ACTION_BEGIN_IMPORT
+	case adminpb.StepImportRequest_STEP_CLEAR:
+		if !loading {
+			return true, nil
+		}
+		return s.empty(ctx, t, permit, true, &adminpb.RemoveTenantResponse{})
+	case adminpb.StepImportRequest_STEP_LOAD:
+		c.Action, err = placementpb.TenantChange_ACTION_LOAD_IMPORT, s.checkEmpty(ctx, t)
+	case adminpb.StepImportRequest_STEP_END:
+		if c.Action = placementpb.TenantChange_ACTION_END_IMPORT; loading {
+			err = s.checkWhole(ctx, t, r)
+		}
+	default:
+		err = status.Errorf(codes.InvalidArgument, "hawser: an import has no step %d", r.Step)
+	}
+	if err != nil {
+		return false, err
+	}
+	return true, s.tenants.Change(ctx, c)
+}
+
+func (s *tenantService) checkEmpty(ctx context.Context, t *placementpb.Tenant) error {
+	keys, leases, err := s.contents(ctx, t)
+	if err == nil && keys+leases > 0 {
+		return status.Errorf(codes.FailedPrecondition, "hawser: tenant %q is not empty (keys: %d, leases: %d); import into a new tenant", t.Name, keys, leases)
+	}
+	return err
+}
+
+// checkWhole allows more leases than expected, because a late grant of an earlier attempt can add one without keys.
+func (s *tenantService) checkWhole(ctx context.Context, t *placementpb.Tenant, r *adminpb.StepImportRequest) error {
+	keys, leases, err := s.contents(ctx, t)
+	if err == nil && (keys != r.Keys || leases < r.Leases) {
+		return status.Errorf(codes.FailedPrecondition, "hawser: somebody else has changed tenant %q during the import: it has %d of %d keys, and %d of %d leases",
+			t.Name, keys, r.Keys, leases, r.Leases)
+	}
+	return err
+}
+
+// rangeReader is a Router that reads keys.
+type rangeReader interface {
+	Range(ctx context.Context, permit uint64, r *pb.RangeRequest) (*pb.RangeResponse, error)
+}
+
+// contents counts the keys under a tenant's prefix, and its leases.
+func (s *tenantService) contents(ctx context.Context, t *placementpb.Tenant) (keys, leases int64, _ error) {
+	reader, ok := s.c.router.(rangeReader)
+	if !ok {
+		return 0, 0, status.Error(codes.Unimplemented, "hawser: this server takes no imports")
+	}
+	end := t.End()
+	if end == nil {
+		end = []byte{0}
+	}
+	found, err := reader.Range(ctx, placementpb.Unchecked, &pb.RangeRequest{Key: t.Prefix, RangeEnd: end, KeysOnly: true, Limit: 1})
+	if err != nil {
+		return 0, 0, err
+	}
+	listed, err := s.listLeases(ctx)
+	own := leaseowner.Select(listed, func(tenant uint64) bool { return tenant == t.Id })
+	return max(found.Count, int64(len(found.Kvs))), int64(len(own)), err
+}

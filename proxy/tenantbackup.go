@@ -1,0 +1,103 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// tenantBackups serves increments to the users of tenants. Each sees a cluster of its own, without users.
+type tenantBackups struct {
+	backups
+	guard     *Guard
+	clusterID uint64
+	turns     tenantTurns
+}
+
+// forCaller implements admin.Config.TenantBackups.
+func (b *tenantBackups) forCaller(ctx context.Context) (_ admin.Backups, clusterID uint64, _ error) {
+	c, err := b.guard.adminOrTenant(ctx)
+	t := c.space.Tenant()
+	if err != nil || t == nil {
+		return nil, 0, toGRPC(err)
+	}
+	// No backup of the cluster, of a neighbour or from before an import may be continued.
+	sum := sha256.Sum256(fmt.Append(nil, b.clusterID, t.Id, t.Created))
+	return tenantBackup{b, c}, binary.BigEndian.Uint64(sum[:]), nil
+}
+
+// tenantBackup is the admin.Backups of one caller.
+type tenantBackup struct {
+	all  *tenantBackups
+	user caller
+}
+
+func (b tenantBackup) Pacer() func() { return b.all.Pacer() }
+
+func (tenantBackup) Auth(context.Context) (*placementpb.AuthSnapshot, error) {
+	return &placementpb.AuthSnapshot{Header: &placementpb.AuthHeader{Revision: 1}}, nil
+}
+
+// checkAt rejects a revision, which the sequencer has just given, if the user had no access then (R16).
+func (b tenantBackup) checkAt(revision int64) error {
+	switch {
+	case b.all.guard.moved(&b.user):
+		return errLeftTenant
+	case revision < b.user.grantedAt():
+		return errGrantAhead
+	}
+	return nil
+}
+
+// Pin fails, because a slow client would hold a pin in the engine, which all tenants share.
+func (tenantBackup) Pin(context.Context) (router.Point, mvcc.PinnedVersions, error) {
+	return router.Point{}, nil, status.Error(codes.FailedPrecondition, "hawser: a tenant's full backup is made from its snapshot; use a newer `hawser backup create`")
+}
+
+// Changes reads no history that the tenant has compacted.
+func (b tenantBackup) Changes(ctx context.Context, after int64, begin func(router.Point) error, visit func(*mvcc.Event) error) error {
+	t, keyspace := b.user.space.Tenant(), b.all.storage.BackupSource().Keyspace
+	end, err := b.all.turns.take(ctx, t.Id)
+	if err != nil {
+		return err
+	}
+	defer end()
+	span := rangepb.Span{Start: t.Prefix, End: t.End()}
+	at, pieces, err := keyspace.resolve(ctx, span)
+	if floor := b.all.guard.floorsFor(ctx, &b.user); floor != nil {
+		at.Compacted = max(at.Compacted, floor(span.Start, span.End))
+	}
+	switch err = cmp.Or(err, b.checkAt(at.Revision)); {
+	case err != nil:
+		return err
+	case after > at.Revision:
+		return mvcc.ErrFutureRev
+	case after < max(at.Compacted, t.Created):
+		return mvcc.ErrCompacted
+	}
+	if err := begin(at); err != nil {
+		return err
+	}
+	space := b.all.guard.newestSpace(&b.user)
+	return keyspace.changes(ctx, span, pieces, after, at.Revision, func(stored *mvcc.Event) error {
+		e, kv := *stored, stored.Kv
+		key, visible := space.Key(kv.Key)
+		if !visible {
+			return nil
+		}
+		e.Kv = &mvccpb.KeyValue{Key: key, Value: kv.Value, CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version, Lease: space.Lease(kv.Lease)}
+		return visit(&e)
+	})
+}

@@ -1,0 +1,30 @@
+package integration
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/testcluster"
+)
+
+func TestOnlyAnImportChoosesVersions(t *testing.T) {
+	t.Parallel()
+	n, ctx, o := startAtVersion(t, placementpb.Version5, testcluster.Options{FS: vfs.NewMem()}), t.Context(), outcome{t: t}
+	n.permit(clientv3.PermReadWrite, "\x00", "\x00")
+	a := n.addTenant("a", "/a/")
+	txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("/a/k")}}}}}
+	importmark.Set(txn, 0, []int64{9})
+	o.of(pb.NewKVClient(n.root.ActiveConnection()).Txn(ctx, txn)).is(errors.New("the import has ended"))
+	o.of(pb.NewKVClient(n.as("u").ActiveConnection()).Txn(ctx, txn)).is(rpctypes.ErrPermissionDenied)
+	must(t)(pb.NewKVClient(a.ActiveConnection()).Txn(ctx, txn))
+	if got, err := a.Get(ctx, "/a/k"); err != nil || got.Kvs[0].Version != 1 {
+		t.Errorf("a tenant's own transaction has written %v, %v", got, err)
+	}
+}
