@@ -136,7 +136,7 @@ func New(cfg Config) *Host {
 	h.Waves = &replica.Waves{}
 	h.History = History{h}
 	h.Leaders = Leaders{h}
-	h.merges = &merges{h: h, stopping: map[uint64]bool{}}
+	h.merges = &merges{h: h, stopping: map[uint64]takeover{}}
 	h.Readers.Failing, h.Readers.Failed = h.Damaged.add, h.failed
 	h.mu.gone = slices.Clone(cfg.Others)
 	h.overtaking = newOvertaking(h)

@@ -159,7 +159,7 @@ func (s *Snapshots) supersedeWider(h *snapshot.Header) {
 // neither while it needs the snapshot's epoch.
 func (i *IncomingSnapshot) accept(h *snapshot.Header) error {
 	o := i.s.h.overtaking
-	stale := o.lastStale(h)
+	_, stale := o.stale(h)
 	switch {
 	case stale != nil && h.Epoch == 0:
 		return nil

@@ -19,16 +19,23 @@ import (
 type merges struct {
 	h  *Host
 	mu sync.Mutex
-	// stopping has the ranges that cannot be loaded; true once the replica has left memory.
-	stopping map[uint64]bool
+	// stopping has the ranges that cannot be loaded.
+	stopping map[uint64]takeover
+}
+
+// takeover is the state of a replica whose keys the range left is about to take.
+type takeover struct {
+	left uint64
+	// stopped: the replica has left memory.
+	stopped bool
 }
 
 // Stop also ends a transfer of the right range, which the merge would wait for.
 func (m *merges) Stop(left, right uint64) bool {
 	h := m.h
 	m.mu.Lock()
-	stopped, begun := m.stopping[right]
-	m.stopping[right] = stopped
+	t, begun := m.stopping[right]
+	m.stopping[right] = takeover{left, t.stopped}
 	m.mu.Unlock()
 	if !begun {
 		// The answer comes from the right range's worker, so after any load that is in progress.
@@ -38,14 +45,14 @@ func (m *merges) Stop(left, right uint64) bool {
 	}
 	h.Snapshots.supersede(right, math.MaxUint64)
 	// A snapshot that was accepted earlier may still replace the rows. The caller retries.
-	return stopped && !h.Snapshots.spans.Reserved(right) && !h.Snapshots.replaces(right)
+	return t.stopped && !h.Snapshots.spans.Reserved(right) && !h.Snapshots.replaces(right)
 }
 
 func (m *merges) stopped(left, right uint64) {
 	m.h.Snapshots.abandonSending(right)
 	m.mu.Lock()
-	if _, ok := m.stopping[right]; ok {
-		m.stopping[right] = true
+	if t, ok := m.stopping[right]; ok {
+		m.stopping[right] = takeover{t.left, true}
 	}
 	m.mu.Unlock()
 	m.h.Store.Post(left, replica.Unblock{})
@@ -75,18 +82,16 @@ func (m *merges) admit(id uint64) error {
 	return nil
 }
 
-// leftOf returns the local left neighbour of a range that is being merged away, or 0.
+// leftOf returns the local range that has begun to take over another, or 0. After a clip the two
+// are no neighbours, but a snapshot that was accepted earlier may still replace both.
 func (m *merges) leftOf(right uint64) uint64 {
-	if m.admit(right) == nil {
+	m.mu.Lock()
+	t, ok := m.stopping[right]
+	m.mu.Unlock()
+	if !ok || m.h.Readers.Known(t.left) == nil {
 		return 0
 	}
-	spans := m.h.Readers.Spans()
-	for id, span := range spans { // in any order: at most one matches
-		if span.Meets(spans[right]) {
-			return id
-		}
-	}
-	return 0
+	return t.left
 }
 
 // wider reports whether a snapshot has keys beyond those of its local replica.

@@ -77,25 +77,28 @@ func (o *overtaking) tick() {
 	}
 }
 
-// lastStale returns the last in key order of the replicas that hold keys of a snapshot, or nil unless the
+// stale returns the first and the last in key order of the replicas that hold keys of a snapshot, or nil unless the
 // snapshot may overtake them all. While its epoch is unknown, that counts as the later one.
-func (o *overtaking) lastStale(s *snapshot.Header) (last *rangepb.RangeDescriptor) {
+func (o *overtaking) stale(s *snapshot.Header) (first, last *rangepb.RangeDescriptor) {
 	if !o.enabled() || o.h.Readers.Known(s.Group) != nil {
-		return nil
+		return nil, nil
 	}
-	for id, span := range o.h.Readers.Spans() { // in any order: one is the last
+	for id, span := range o.h.Readers.Spans() { // in any order: they are disjoint
 		if !span.Overlaps(s.Span) {
 			continue
 		}
 		d := o.h.Readers.Known(id)
 		if d == nil || id == s.Group || s.Epoch != 0 && d.Epoch >= s.Epoch || o.h.Damaged.Has(id) {
-			return nil
+			return nil, nil
+		}
+		if first == nil || bytes.Compare(d.Start, first.Start) < 0 {
+			first = d
 		}
 		if last == nil || bytes.Compare(last.Start, d.Start) < 0 {
 			last = d
 		}
 	}
-	return last
+	return first, last
 }
 
 // admits reports whether a snapshot should overtake a stale replica now. One that advances will apply
@@ -183,7 +186,9 @@ func (o *overtaking) proceed(i *IncomingSnapshot, waited int) {
 		}
 	}
 	o.h.Snapshots.supersedeWider(s)
-	if stale := o.lastStale(s); stale != nil {
+	// The lowest goes first. If the right side of a merge did, the left one could apply the merge and be
+	// clipped between the two, where no split follows to end the clip.
+	if stale, _ := o.stale(s); stale != nil {
 		(&eviction{h: o.h, id: stale.RangeId, by: s, within: *i.overtakes, done: next}).start()
 		return
 	}

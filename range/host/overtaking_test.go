@@ -211,3 +211,67 @@ func TestOvertakingEndsATransferFromBeforeTheSplit(t *testing.T) {
 	must(t, c.urgently(stream(t, right, "x")))
 	c.wantHeld(right, false)
 }
+
+// expedited gives the node a whole urgent snapshot, and lets it do no work.
+func (c *cluster) expedited(chunks [][]byte) *ending {
+	in, err := c.Snapshots.Take()
+	must(c.t, err)
+	in.Expedite()
+	for _, chunk := range chunks {
+		must(c.t, in.Take(chunk))
+	}
+	end := &ending{}
+	in.Received(func(err error) { end.calls, end.err = end.calls+1, err })
+	return end
+}
+
+// The snapshot has keys of both sides of a missed merge at "m". The node crashes after each step, and
+// replays its log. No split is at "m", so a clip there would never end.
+func TestInterruptedOvertakingLeavesNoClipBehind(t *testing.T) {
+	r, first, second := mergeReceiver(t)
+	c, left, right := connect(r), rangeAt(3, 1, "", "f"), rangeAt(3, 3, "f", "")
+	c.cut(left, right)
+	chunks := stream(t, right, "y")
+	for end, step := c.expedited(chunks), 0; end.calls == 0; step++ {
+		if step == 10 {
+			t.Fatal("the snapshot does not end")
+		}
+		after := connect(c.crash())
+		after.cut(left, right)
+		after.postMerge(first, second, 5)
+		after.pass(2)
+		after.appendSplit(2, 3, left, right)
+		if after.Readers.Known(3) == nil {
+			must(t, after.urgently(chunks))
+		}
+		after.wantHeld(left, false)
+		after.wantHeld(right, false)
+		after.wantReplicas(1, 3)
+		c.run()
+		c.behind()
+	}
+}
+
+// The erasure could excise what the merged snapshot installs, although the clip has parted the two sides.
+func TestMergedSnapshotIsNotInstalledDuringAnEviction(t *testing.T) {
+	r, _, _ := mergeReceiver(t)
+	c, right := connect(r), rangeAt(3, 3, "f", "")
+	c.cut(rangeAt(3, 1, "", "f"), right)
+	c.merges.Stop(1, 2)
+	c.run()
+	merged, err := c.Snapshots.Take()
+	must(t, err)
+	for _, chunk := range stream(t, rangeAt(2, 1, "", ""), "a") {
+		must(t, merged.Take(chunk))
+	}
+	c.expedited(stream(t, right, "y"))
+	for range 2 { // range 1 is clipped, and range 2 is stopped
+		c.run()
+		c.behind()
+	}
+	merged.Received(func(result error) { err = result })
+	if c.pass(10); !errors.Is(err, errReplacing) {
+		t.Errorf("the merged snapshot ends with %v", err)
+	}
+	c.wantHeld(right, false)
+}

@@ -75,6 +75,12 @@ var waitMutants = []mutant{
 		test:   &unitTest{"./tests/simulation", "TestRightHalfServesWithoutTheLeft"},
 	},
 	{
+		name: "clip-where-no-split-follows", rule: "R11",
+		change: "The right side of a missed merge is erased before the left one is clipped.",
+		edits:  []edit{{"range/host/overtaking.go", "stale, _ := o.stale(s)", "_, stale := o.stale(s)"}},
+		test:   &unitTest{"./range/host", "TestInterruptedOvertakingLeavesNoClipBehind"},
+	},
+	{
 		name: "clip-drops-last-copy", rule: "R11",
 		change: "A clip drops acknowledged writes that no other live node has.",
 		edits:  []edit{{"range/host/overtaking.go", "!o.mayHaveAcknowledgedSplit(stale.RangeId)", "true"}},
