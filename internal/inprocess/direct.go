@@ -2,9 +2,7 @@ package inprocess
 
 import (
 	"context"
-	"fmt"
 	"math"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -31,12 +29,18 @@ type Service struct {
 	Cancel  context.CancelFunc
 }
 
-// direct runs handlers on the caller's goroutine, which saves HTTP/2 and its goroutine switches.
+// workers is the number of goroutines that keep their grown stacks between calls. Further calls start their own.
+const workers = 4
+
+// direct calls handlers without HTTP/2. They do not run on the caller's goroutine, where a stalled
+// disk would outlast the deadline and a panic might be recovered with locks held.
 // Messages are still encoded, so the two sides share no memory and the codec accounts for them.
 type direct struct {
 	service  Service
 	handlers map[string]grpc.MethodHandler
 	calls    sync.WaitGroup
+	work     chan *call
+	endWork  sync.Once
 	mu       struct {
 		sync.Mutex
 		closed bool
@@ -48,6 +52,13 @@ func (d *direct) ServeDirect(s Service) {
 	d.service, d.handlers = s, make(map[string]grpc.MethodHandler)
 	for _, m := range s.Desc.Methods {
 		d.handlers["/"+s.Desc.ServiceName+"/"+m.MethodName] = m.Handler
+	}
+	for range workers {
+		go func() {
+			for c := range d.work {
+				d.serve(c)
+			}
+		}()
 	}
 }
 
@@ -64,8 +75,6 @@ func (d *direct) Invoke(ctx context.Context, method string, req, reply any, cc *
 	if err != nil || len(encoded) > d.service.MaxRequestBytes || !applyOptions(opts, len(encoded)) || !d.begin() {
 		return invoker(ctx, method, req, reply, cc, opts...)
 	}
-	defer d.calls.Done()
-	defer crashOnPanic()
 	switch err = d.call(ctx, handler, encoded, response); {
 	case err == nil:
 		return nil
@@ -110,33 +119,63 @@ func (d *direct) begin() bool {
 	return !d.mu.closed
 }
 
+// call is a request on its way to a handler.
+type call struct {
+	ctx     context.Context
+	handler grpc.MethodHandler
+	request []byte
+	// done passes the ownership of response to the caller, unless abandoned closes first.
+	done      chan error
+	abandoned <-chan struct{}
+	response  mem.BufferSlice
+}
+
 // call passes on only what a connection would: metadata, the deadline and cancellation. The caller
 // may itself be a gRPC handler, whose context has the token and certificate of another client.
 func (d *direct) call(caller context.Context, handler grpc.MethodHandler, request []byte, response proto.Message) error {
-	s := &d.service
-	ctx, cancel := context.WithCancel(s.Context)
+	ctx, cancel := context.WithCancel(d.service.Context)
 	defer cancel()
-	if caller.Done() != nil {
-		defer context.AfterFunc(caller, cancel)()
-	}
 	if deadline, ok := caller.Deadline(); ok {
 		ctx = withDeadline{ctx, deadline}
 	}
 	md, _ := metadata.FromOutgoingContext(caller)
-	decode := func(m any) error { return s.Codec.Unmarshal(mem.BufferSlice{mem.SliceBuffer(request)}, m) }
-	result, err := handler(s.Impl, metadata.NewIncomingContext(ctx, md), decode, s.Interceptor)
-	if err != nil {
-		return err
+	c := &call{ctx: metadata.NewIncomingContext(ctx, md), handler: handler, request: request, done: make(chan error), abandoned: caller.Done()}
+	select {
+	case d.work <- c:
+	default:
+		go d.serve(c)
 	}
-	encoded, err := s.Codec.Marshal(result)
-	if err != nil {
-		return status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)
+	select {
+	case <-c.abandoned:
+		return caller.Err()
+	case err := <-c.done:
+		if err != nil {
+			return err
+		}
 	}
-	defer encoded.Free()
-	if len(encoded) == 1 {
-		return proto.Unmarshal(encoded[0].ReadOnlyData(), response)
+	defer c.response.Free()
+	if len(c.response) == 1 {
+		return proto.Unmarshal(c.response[0].ReadOnlyData(), response)
 	}
-	return proto.Unmarshal(encoded.Materialize(), response)
+	return proto.Unmarshal(c.response.Materialize(), response)
+}
+
+// serve runs a call that begin has counted.
+func (d *direct) serve(c *call) {
+	defer d.calls.Done()
+	s := &d.service
+	decode := func(m any) error { return s.Codec.Unmarshal(mem.BufferSlice{mem.SliceBuffer(c.request)}, m) }
+	result, err := c.handler(s.Impl, c.ctx, decode, s.Interceptor)
+	if err == nil {
+		if c.response, err = s.Codec.Marshal(result); err != nil {
+			err = status.Errorf(codes.Internal, "grpc: error while marshaling: %v", err)
+		}
+	}
+	select {
+	case c.done <- err:
+	case <-c.abandoned:
+		c.response.Free()
+	}
 }
 
 // withDeadline reports a deadline that the caller's timer enforces.
@@ -146,12 +185,3 @@ type withDeadline struct {
 }
 
 func (c withDeadline) Deadline() (time.Time, bool) { return c.deadline, true }
-
-// crashOnPanic moves a handler's panic out of the reach of the caller, which might recover, as
-// net/http does, and leave the server running with its locks held.
-func crashOnPanic() {
-	if cause := recover(); cause != nil {
-		go panic(fmt.Sprintf("%v\n\n%s", cause, debug.Stack()))
-		select {}
-	}
-}

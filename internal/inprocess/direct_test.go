@@ -10,8 +10,10 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 func TestDrainWaitsForDirectCallsAndStopCancelsThem(t *testing.T) {
@@ -51,6 +53,31 @@ func TestDrainWaitsForDirectCallsAndStopCancelsThem(t *testing.T) {
 		e.Stop()
 		if err := <-result; status.Code(err) != codes.Unavailable {
 			t.Errorf("after Stop: %v", err)
+		}
+	})
+}
+
+func TestAStalledHandlerDoesNotOutlastTheDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, disk := NewEndpoint(), make(chan struct{})
+		e.ServeDirect(Service{Context: t.Context(), Codec: encoding.GetCodecV2("proto"), Desc: &grpc.ServiceDesc{ServiceName: "s", Methods: []grpc.MethodDesc{{
+			MethodName: "Read",
+			Handler: func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
+				<-disk
+				return wrapperspb.String("late"), nil
+			},
+		}}}})
+		reply := new(wrapperspb.StringValue)
+		for range workers + 1 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			err := e.Invoke(ctx, "/s/Read", new(emptypb.Empty), reply, nil, nil, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+			if cancel(); status.Code(err) != codes.DeadlineExceeded {
+				t.Errorf("got %v", err)
+			}
+		}
+		close(disk)
+		if e.Drain(); reply.Value != "" {
+			t.Error("the reply changed after the call had returned")
 		}
 	})
 }

@@ -32,7 +32,10 @@ type Endpoint struct {
 
 // NewEndpoint returns an endpoint whose address is unique in the process.
 func NewEndpoint() *Endpoint {
-	return &Endpoint{pipes: bufconn.Listen(bufferBytes), address: fmt.Sprint("server", lastEndpoint.Add(1), domain)}
+	return &Endpoint{
+		pipes: bufconn.Listen(bufferBytes), address: fmt.Sprint("server", lastEndpoint.Add(1), domain),
+		direct: direct{work: make(chan *call)},
+	}
 }
 
 // URL is the endpoint as an etcd client takes it. Its scheme turns the client's TLS off.
@@ -67,11 +70,12 @@ func (e *Endpoint) Close() error {
 // Addr implements net.Listener. It is also the address of all clients.
 func (e *Endpoint) Addr() net.Addr { return addr{} }
 
-// Drain closes e, which may be nil, and waits for its direct calls.
+// Drain closes e, which may be nil, waits for its direct calls and ends their workers.
 func (e *Endpoint) Drain() {
 	if e != nil {
 		_ = e.Close() // It never fails.
 		e.calls.Wait()
+		e.endWork.Do(func() { close(e.work) })
 	}
 }
 
