@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 )
@@ -36,11 +37,28 @@ func (s *Server) Client() *clientv3.Client {
 // connection in memory, so its gets and puts are slower than those of [Server.Client].
 func (s *Server) ClientConfig() clientv3.Config {
 	return clientv3.Config{
-		Endpoints:          []string{s.endpoint.URL()},
-		DialOptions:        []grpc.DialOption{grpc.WithContextDialer(s.endpoint.Dial), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))},
+		Endpoints: []string{s.endpoint.URL()},
+		DialOptions: []grpc.DialOption{
+			grpc.WithContextDialer(s.endpoint.Dial), grpc.WithChainUnaryInterceptor(s.advertiseEndpoint),
+			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
+		},
 		MaxCallSendMsgSize: s.maxRequestBytes + requestOverheadBytes,
 		Logger:             s.log.Named("client"),
 	}
+}
+
+// advertiseEndpoint lists the in-process endpoint for this member if it has no client URL.
+// Otherwise [clientv3.Client.Sync] would leave the client without any endpoint, for good.
+func (s *Server) advertiseEndpoint(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoker grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	err := invoker(ctx, method, req, reply, cc, opts...)
+	if list, ok := reply.(*pb.MemberListResponse); ok && err == nil {
+		for _, m := range list.Members {
+			if m.ID == list.Header.GetMemberId() && len(m.ClientURLs) == 0 {
+				m.ClientURLs = []string{s.endpoint.URL()}
+			}
+		}
+	}
+	return err
 }
 
 // newClient returns a client that makes direct calls for as long as it is open and points to this server.

@@ -209,3 +209,14 @@ func TestAClusterSharesLocksAndNeedsAQuorum(t *testing.T) {
 		t.Errorf("without a quorum: %v", err)
 	}
 }
+
+func TestSyncKeepsTheEndpointOfAServerWithoutURLs(t *testing.T) {
+	s, ctx := embedtest.Start(t), deadline.Context(t)
+	for _, c := range []*clientv3.Client{s.Client(), connect(t, s.ClientConfig(), "")} {
+		if must(0, c.Sync(ctx)); len(c.Endpoints()) != 1 {
+			t.Fatalf("endpoints %q", c.Endpoints())
+		}
+		must(c.Put(ctx, "k", "v"))
+		must(c.Status(ctx, must(c.MemberList(ctx)).Members[0].ClientURLs[0]))
+	}
+}
