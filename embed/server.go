@@ -60,7 +60,8 @@ type Server struct {
 
 // Start starts a server and returns when it serves. That needs a quorum, so start the members of a
 // new cluster concurrently. ctx limits only the start. After an error nothing is running, listening,
-// registered or locked.
+// registered or locked. A failed first start also removes its data, unless that was imported or
+// restored, or the member may have voted or joined.
 func Start(ctx context.Context, cfg *Config) (*Server, error) {
 	if cfg == nil {
 		return nil, errors.New("embed: the configuration is nil")
@@ -111,9 +112,18 @@ func (s *Server) reportFatal(hook func(error)) {
 }
 
 func (s *Server) start(ctx context.Context, c config.Config, registerer prometheus.Registerer) (err error) {
+	if registerer != nil { // Find a conflict before the node has data.
+		unregister, err := register(registerer, proxy.NewMetrics().Registry())
+		if err != nil {
+			return err
+		}
+		unregister()
+	}
+	lifetime, end := context.WithCancel(context.Background())
+	s.cleanups = append(s.cleanups, end)
 	var metrics prometheus.Collector
 	s.node, err = node.Start(ctx, node.Config{
-		Config: c, Embedded: true, Logger: s.log, FS: disk.From(ctx), Heap: sharedHeap{}, OpenBackups: backupOpener(),
+		Config: c, Embedded: true, Logger: s.log, FS: disk.From(ctx), Heap: sharedHeap{}, OpenBackups: backupOpener(lifetime),
 		TuneServer: func(p *proxy.Config) { // once for each attempt to join
 			s.endpoint = inprocess.NewEndpoint()
 			p.Embedded, metrics = s.endpoint, p.Metrics.Registry()
@@ -131,8 +141,9 @@ func (s *Server) start(ctx context.Context, c config.Config, registerer promethe
 	return err
 }
 
-func backupOpener() archive.Opener {
-	var buckets s3.Opener
+// backupOpener opens directories and buckets. Its connections close when lifetime ends.
+func backupOpener(lifetime context.Context) archive.Opener {
+	buckets := s3.Opener{Lifetime: lifetime}
 	return func(ctx context.Context, url string) (archive.Store, error) {
 		if err := archive.CheckURL(url); err != nil {
 			return nil, err

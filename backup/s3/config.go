@@ -2,6 +2,7 @@ package s3
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -44,7 +45,11 @@ func (s *store) configure(wrap func(http.RoundTripper) http.RoundTripper) error 
 	if s.encryption, err = c.encryption(); err != nil {
 		return err
 	}
-	transport, err := newTransport(c.get("AWS_CA_BUNDLE", "ca_bundle"))
+	lifetime := context.Background()
+	if s.opener != nil && s.opener.Lifetime != nil {
+		lifetime = s.opener.Lifetime
+	}
+	transport, err := newTransport(lifetime, c.get("AWS_CA_BUNDLE", "ca_bundle"))
 	if err != nil {
 		return err
 	} else if wrap != nil {

@@ -41,6 +41,9 @@ const maxAbandoned = 64
 // Opener opens stores that take over each other's locks at once if an outage has prevented their
 // release. The zero value is ready for concurrent use.
 type Opener struct {
+	// Lifetime, unless nil, closes the connections of all stores when it ends.
+	Lifetime context.Context
+
 	mu sync.Mutex
 	// owners are those of the locks that may still be on a server, and that nobody uses.
 	owners []string

@@ -16,7 +16,8 @@ import (
 // maxSilence is how long a connection may transfer nothing.
 const maxSilence = 30 * time.Second
 
-func newTransport(caFile setting) (http.RoundTripper, error) {
+// newTransport returns a transport whose connections close when lifetime ends.
+func newTransport(lifetime context.Context, caFile setting) (http.RoundTripper, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if caFile.value != "" {
 		pem, err := os.ReadFile(expandHome(caFile.value))
@@ -39,7 +40,7 @@ func newTransport(caFile setting) (http.RoundTripper, error) {
 			if err != nil {
 				return nil, err
 			}
-			return impatientConn{conn}, nil
+			return impatientConn{conn, context.AfterFunc(lifetime, func() { _ = conn.Close() })}, nil
 		},
 	}, nil
 }
@@ -53,7 +54,16 @@ func trimLines(content []byte) (trimmed []byte) {
 }
 
 // impatientConn fails after maxSilence, however long a transfer takes.
-type impatientConn struct{ net.Conn }
+type impatientConn struct {
+	net.Conn
+	// forget detaches the connection from the lifetime of its transport.
+	forget func() bool
+}
+
+func (c impatientConn) Close() error {
+	c.forget()
+	return c.Conn.Close()
+}
 
 func (c impatientConn) Read(b []byte) (int, error) {
 	_ = c.SetDeadline(time.Now().Add(maxSilence)) // The read reports a closed connection.

@@ -47,6 +47,7 @@ type Config struct {
 	Abort func(error)
 	// Embedded is set for a node in another program's process. It never runs the garbage collector,
 	// and an empty list of URLs to listen on means no listener instead of the default one.
+	// If its first start fails before it can have voted or joined, it removes its new data.
 	Embedded bool
 }
 
@@ -102,6 +103,10 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 	if err := n.configureJoin(ctx, cluster, &cc); err != nil {
 		return nil, err
 	}
+	started := false
+	if cfg.Embedded && len(cfg.Join) == 0 { // A ticket is a seat in a cluster.
+		cc.Engine.Discard = func() bool { return !started && !n.mayHaveTakenPart() }
+	}
 	cc.Claim = n.claimData
 	cc.Registry = n.metrics.Registry()
 	cc.Backups = backupAccessOf(n.process)
@@ -126,7 +131,24 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 			return n.stopCore(end, ctx.Err() != nil)
 		}), served)
 	}
+	started = true
 	return n, nil
+}
+
+// mayHaveTakenPart reports whether other nodes may rely on the data of a node that has stopped.
+// Before its admission is ready, it receives no Raft message and does not register.
+func (n *Node) mayHaveTakenPart() bool {
+	if n.core == nil {
+		return false
+	}
+	select {
+	case <-n.core.Admission.WhenReady():
+		n.peering.listening.Lock()
+		defer n.peering.listening.Unlock()
+		return n.peering.listening.done // It connects to others only once it listens.
+	default:
+		return false
+	}
 }
 
 // run starts everything and returns when the node serves, or has a fault.

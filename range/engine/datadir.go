@@ -41,12 +41,15 @@ type dataDir struct {
 	isNew bool
 	// firstLog is the number of the first of the engine's logs that is needed.
 	firstLog uint64
+	// created is nil if the directory had an identity or an engine already.
+	created *creation
 }
 
 // openDataDir locks a data directory and finds out whose it is; an empty or
 // missing one gets the identity that newID makes, or is refused with ErrNoData if
 // newID is nil.
 func openDataDir(fs vfs.FS, path string, log *zap.Logger, newID func() Identity) (_ *dataDir, err error) {
+	existed := pathExists(fs, path)
 	if err := makeDir(fs, path); err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", path, err)
 	}
@@ -99,6 +102,9 @@ func openDataDir(fs vfs.FS, path string, log *zap.Logger, newID func() Identity)
 	}
 	if newID == nil {
 		return nil, fmt.Errorf("%s: %w", path, ErrNoData)
+	}
+	if !pathExists(fs, d.enginePath()) { // The listing preceded the lock.
+		d.created = &creation{fs: fs, path: path, existed: existed, entries: names}
 	}
 	d.id = newID().sealed()
 	d.isNew = true

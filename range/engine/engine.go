@@ -39,6 +39,8 @@ type Config struct {
 	ClusterVersion uint32
 	// MustExist refuses a directory without data with ErrNoData.
 	MustExist bool
+	// Discard, unless nil, tells Close whether to remove the data again. It is asked only if Open created it.
+	Discard func() bool
 	// CacheBytes bounds the memory for blocks of tables that were read, with that of
 	// the memtables in it. It is taken as it is needed. 0 means DefaultCacheBytes.
 	CacheBytes int64
@@ -84,8 +86,9 @@ type Engine struct {
 	// Options are those that DB was opened with.
 	Options *pebble.Options
 
-	dir    *dataDir
-	halter halter
+	dir     *dataDir
+	halter  halter
+	discard func() bool
 	// clusterVersion is that of the directory, and raised says that it is 2 or more. raising
 	// orders those who raise it.
 	clusterVersion atomic.Uint32
@@ -131,7 +134,7 @@ func Open(cfg Config) (_ *Engine, err error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memory, simulated: cfg.Simulated}
+	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memory, simulated: cfg.Simulated, discard: cfg.Discard}
 	e.halter.abort = cfg.Abort
 	e.halter.survived = func(err error) { e.Fault.Set(err) }
 	e.cuts.halter, e.cuts.needs = &e.halter, e.cutNeeds
@@ -209,7 +212,7 @@ func (e *Engine) Dir() string { return e.dir.path }
 var ErrNotClosed = errors.New("the storage engine could not be closed after its failure")
 
 // Close closes the engine, unless its fault left it with locks held, on which
-// closing would wait for ever, and unlocks the data directory.
+// closing would wait for ever, and unlocks the data directory. See also Config.Discard.
 func (e *Engine) Close() error {
 	err := e.closeDB()
 	if e.synced != nil {
@@ -217,6 +220,9 @@ func (e *Engine) Close() error {
 	}
 	if e.spare != nil {
 		e.spare.close()
+	}
+	if err == nil && e.dir.created != nil && e.discard != nil && e.discard() {
+		err = e.dir.created.undo()
 	}
 	return errors.Join(err, e.dir.close())
 }
