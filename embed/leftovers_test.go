@@ -142,3 +142,18 @@ func TestCloseEndsConnectionsToS3(t *testing.T) {
 		}
 	}
 }
+
+func TestAStartRemovesOnlyItsOwnSnapshots(t *testing.T) {
+	cfg := onDisk(t)
+	stays := map[string]bool{"etcd.db": true, "20260101": true, "20260102/etcd.db": true, "000001/000000.sst": false}
+	for name := range stays {
+		path := filepath.Join(cfg.Dir, "snapshots", name)
+		must(0, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, nil, 0o600)))
+	}
+	must(0, must(embed.Start(deadline.Context(t), cfg)).Close())
+	for name, want := range stays {
+		if _, err := os.Stat(filepath.Join(cfg.Dir, "snapshots", name)); (err == nil) != want {
+			t.Errorf("%s: stays=%v, but Stat returns %v", name, want, err)
+		}
+	}
+}

@@ -23,7 +23,7 @@ func (c *creation) undo() error {
 	if err := replaceFile(c.fs, c.path, newFile, nil); err != nil {
 		return err
 	}
-	for _, name := range []string{engineDir, snapshotDir, identityFile, newFile} {
+	for _, name := range []string{engineDir, identityFile, newFile} {
 		if slices.Contains(c.entries, name) {
 			continue
 		}

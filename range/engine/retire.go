@@ -68,7 +68,7 @@ func DiscardIncomplete(fs vfs.FS, path string) (err error) {
 		}
 	}
 	// The last two mark the others as incomplete.
-	for _, name := range []string{engineDir, snapshotDir, identityFile, stagingDir, newFile} {
+	for _, name := range []string{engineDir, identityFile, stagingDir, newFile} {
 		if err := errors.Join(fs.RemoveAll(fs.PathJoin(path, name)), syncDir(fs, path)); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}

@@ -22,7 +22,7 @@ import (
 // Installing are required.
 type SnapshotConfig struct {
 	// Engine is the one of Config.DB. What is received lies in its SnapshotDir, which is
-	// emptied first.
+	// cleared of earlier snapshots first.
 	Engine *engine.Engine
 	// Send carries a snapshot to another node: it calls Next until that says that a chunk
 	// was the last, and Done at the end, whatever happens. It does not block.
@@ -125,7 +125,7 @@ func (s *Snapshots) Recover(ids []uint64) error {
 		h.log.Info("completed snapshots that were interrupted by a shutdown", zap.Uint64s("ranges", recovered))
 	}
 	if err == nil && s.cfg != nil {
-		err = s.cfg.Engine.Options.FS.RemoveAll(s.cfg.Engine.SnapshotDir())
+		err = removeReceived(s.cfg.Engine)
 	}
 	return err
 }
