@@ -103,16 +103,17 @@ func (r *Responses) fitsReserveLocked(s *Share, n int64) bool {
 }
 
 // Obstructs reports whether the share is that of a tenant, and the next to be served waits for memory
-// although its principal holds less and asks for no more than its part.
-func (s *Share) Obstructs() bool {
+// although its principal holds less and asks for no more than its part. oversize: the share also exceeds a tenant's part.
+func (s *Share) Obstructs() (obstructs, oversize bool) {
 	r := s.of
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if s.pooled == 0 || !s.client.Tenant {
-		return false
+		return false, false
 	}
 	w := r.mu.queue.head(r.withinPartLocked)
-	return w != nil && !w.share.oversize && r.pooledByLocked(w.share.client.Principal) < r.pooledByLocked(s.client.Principal)
+	obstructs = w != nil && !w.share.oversize && r.pooledByLocked(w.share.client.Principal) < r.pooledByLocked(s.client.Principal)
+	return obstructs, obstructs && s.oversize
 }
 
 // countLocked changes what a share holds of the limit and of the reserve.

@@ -33,8 +33,9 @@ func TestTenantGetsAResponseAsLargeAsTheLimit(t *testing.T) {
 			t.Fatalf("with headroom for %d steps: %v", free, err)
 		}
 		neighbour := l.begin("tenant b", 20)
-		if served := l.served(neighbour); served != (left >= 0) || s.Obstructs() == served {
-			t.Errorf("with headroom for %d steps: the neighbour is served: %t, obstructed: %t", free, served, s.Obstructs())
+		served := l.served(neighbour)
+		if obstructs, oversize := s.Obstructs(); served != (left >= 0) || obstructs == served || oversize == served {
+			t.Errorf("with headroom for %d steps: the neighbour is served: %t, obstructed: %t", free, served, obstructs)
 		}
 		if s.Release(); !l.served(neighbour) {
 			t.Error("the neighbour still waits")

@@ -1,0 +1,53 @@
+package proxy
+
+import (
+	"context"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/grpc/peer"
+
+	"github.com/hawser-kv/hawser/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+func TestSlowReaderKeepsMoreThanItsShareOnlyWhileNobodyWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const patience = 8 * time.Second
+		responses, tenant := router.NewResponsesWithReserve(32<<20), "slow"
+		responses.Identify = func(context.Context) fairshare.Client {
+			return fairshare.Client{Principal: tenant, Tenant: true, AmongTenants: true}
+		}
+		pipe, _ := net.Pipe()
+		c := &connection{Addr: pipe.RemoteAddr()}
+		c.open, c.closed = context.WithCancel(t.Context())
+		c.conn = addressed{pipe, c}
+		go func() {
+			for {
+				select {
+				case <-time.After(time.Second / 3):
+					c.written.Add(progressBytes)
+				case <-c.open.Done():
+					return
+				}
+			}
+		}()
+		large := responses.NewShare()
+		if err := responses.Wait(t.Context(), large, 30<<20); err != nil {
+			t.Fatal(err)
+		}
+		stalledReaders{responses, patience, zap.NewNop()}.watch(peer.NewContext(t.Context(), &peer.Peer{Addr: c}), large)
+		select {
+		case <-c.open.Done():
+			t.Fatal("closed while nobody waits")
+		case <-time.After(time.Minute):
+		}
+		tenant = "neighbour"
+		if err := responses.WaitAtMost(t.Context(), patience/2, responses.NewShare(), 4<<20); err != nil {
+			t.Errorf("the neighbour gets %v", err)
+		}
+	})
+}
