@@ -4,6 +4,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 func TestHeavyCallsRestOnlyBesideAnotherTenant(t *testing.T) {
@@ -39,4 +47,45 @@ func TestHeavyCallsRestOnlyBesideAnotherTenant(t *testing.T) {
 			t.Errorf("tenants are still in line: %v", h.turns[largeWrite].lines)
 		}
 	})
+}
+
+func TestBurstsOfEventsTakeTurns(t *testing.T) {
+	for _, c := range []struct {
+		user     string
+		watchers int
+		wait     time.Duration
+	}{{"a", burstEvents - 1, 0}, {"a", 2*burstEvents + 1, longestTurn}, {"root", burstEvents, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			service := watch.NewService(watch.NewFrontier(), watch.Config{})
+			service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
+			service.Step()
+			key, client := []byte("/a/k"), service.Open()
+			for range c.watchers {
+				client.Create(watch.CreateRequest{Start: key, Current: 1})
+			}
+			service.Applied(rangepb.FeedChunk{RangeID: 1, UpTo: 2}, []mvcc.Event{{Revision: 2, Kv: &mvccpb.KeyValue{Key: key, ModRevision: 2}}})
+			service.Cut(&placementpb.Cut{Revision: 2, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 2}}})
+			service.Step()
+
+			state := &states{view: &tenancyView{tenant: someTenant, member: "a"}}
+			guard, call := &Guard{auth: state}, &watchCall{ctx: t.Context(), responses: make(chan *pb.WatchResponse)}
+			stream := &boundStream{Watch_WatchServer: call, guard: guard}
+			stream.owner.Store(new(state.caller(c.user)))
+			guard.heavy.shared(someTenant.Id + 1)
+			if _, err := guard.heavy.enter(t.Context(), someTenant.Id, eventBurst, nil); err != nil { // another stream's, which never ends
+				t.Fatal(err)
+			}
+			server := NewWatchServer(WatchConfig{Guard: guard, FillHeader: func(*pb.ResponseHeader) {}}).(*watchServer)
+			began, ended := time.Now(), make(chan error, 1)
+			go func() { ended <- server.send(t.Context(), t.Context(), stream, client) }()
+			for i := range 2 * c.watchers { // the creations, then the events
+				if r := receive(t, call, ended); r.WatchId != int64(i%c.watchers) || len(r.Events) != i/c.watchers {
+					t.Fatalf("%v: response %d is %v", c, i, r)
+				}
+			}
+			if waited := time.Since(began); waited != c.wait {
+				t.Errorf("%v: waited for %v", c, waited)
+			}
+		})
+	}
 }
