@@ -169,10 +169,12 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		case *pb.WatchRequest_CreateRequest:
 			r := u.CreateRequest
 			audit.Watch(ctx, r, revision, denied)
+			who := s.cfg.Guard.client(ctx)
 			create := watch.CreateRequest{
 				Start: r.Key, End: r.RangeEnd, StartRevision: r.StartRevision, WatchID: r.WatchId,
 				PrevKV: r.PrevKv, Fragment: r.Fragment, Progress: r.ProgressNotify,
-				Principal: s.cfg.Guard.client(ctx).Principal, Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, c, s.refusals),
+				Principal: who.Principal, Tenant: who.Tenant,
+				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, c, s.refusals),
 			}
 			if denied == "" {
 				if err := checkWatchStart(s.cfg.Standby, &c, revision); err != nil {

@@ -356,7 +356,7 @@ func (h *Hub) TaskDone(t *Task, res TaskResult) {
 	h.waitAgain(unreached)
 }
 
-// advance sends a watcher what a task has found for it up to the revision done.
+// advance sends a watcher what a task has found for it up to the revision done, or what its ration allows.
 func (h *Hub) advance(w *watcher, done int64) {
 	r := w.ride
 	w.ride = ride{}
@@ -372,6 +372,14 @@ func (h *Hub) advance(w *watcher, done int64) {
 		// header.revision of catching up is the current one (etcd/W10) as of the
 		// read: what is newer has not been looked for.
 		resp := &Response{WatchID: w.id, Revision: r.upTo, Fragment: w.fragment, prevKV: w.prevKV, compacted: w.compacted, events: events, packed: r.packed}
+		if revision := w.stream.withheld(resp); revision != 0 {
+			done = revision - 1
+			if resp.endBefore(revision); resp.NumEvents() == 0 {
+				w.pos = done
+				w.stream.starve()
+				return
+			}
+		}
 		if !w.stream.push(resp, false) {
 			return // Drained asks again
 		}

@@ -71,6 +71,8 @@ type Hub struct {
 	queued, excesses int
 	// principals are those with streams, by name.
 	principals map[string]*principal
+	// starving are those with starved streams.
+	starving []*principal
 	// eventsComplete is Config.EventsComplete.
 	eventsComplete func(start, end []byte, after int64) int64
 	// floors is Config.Floors.
@@ -281,7 +283,7 @@ func (h *Hub) emit(w *watcher) {
 	w.batch = nil
 	last := events[len(events)-1].revision
 	r := &Response{WatchID: w.id, Revision: last, Fragment: w.fragment, prevKV: w.prevKV, compacted: w.compacted, events: events}
-	if !w.stream.push(r, false) {
+	if w.stream.withheld(r) != 0 || !w.stream.push(r, false) {
 		// The client reads its stream slowly: the watcher falls behind, and costs nothing
 		// until the stream's queue is drained.
 		if pos := events[0].revision - 1; w.synced {

@@ -430,9 +430,11 @@ func TestHotRangeDoesNotStarve(t *testing.T) {
 // span from its start on, in order, none twice, revisions whole (etcd/W10, history/W1 to
 // history/W4), and progress promises what it says (etcd/W16).
 func TestWatchersGetExactlyTheHistory(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range uint64(70) {
 		limits := Limits{}
-		if seed%3 == 1 {
+		if seed >= 60 { // a tenant, whose streams are often rationed
+			limits = Limits{StreamBytes: 1000, QueuedBytes: 500, CatchUpRevisions: 5, CatchUpBytes: 32 * 400}
+		} else if seed%3 == 1 {
 			limits = Limits{BufferBytes: 2000, StreamBytes: 1500, QueuedBytes: 2000 * int(seed%2), CatchUpRevisions: 3, CatchUpBytes: 600, ReadBytes: 2000, ReadRows: 20}
 		}
 		w := newWorld(t, seed, limits)
@@ -559,6 +561,7 @@ func (r *watchRun) create(c *watchClient) {
 	w := r.w
 	m := &watchModel{noPut: w.rng.IntN(8) == 0, noDelete: w.rng.IntN(8) == 0}
 	req := CreateRequest{Current: w.revision, Compacted: w.compacted, NoPut: m.noPut, NoDelete: m.noDelete, PrevKV: w.rng.IntN(2) == 0, Progress: w.rng.IntN(2) == 0}
+	req.Tenant = r.seed >= 60
 	switch w.rng.IntN(4) {
 	case 0:
 		req.Start = w.key()

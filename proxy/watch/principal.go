@@ -9,6 +9,8 @@ type principal struct {
 	queued int
 	// served numbers the last read of history that was its turn.
 	served int64
+	// starved has streams by number (ration.go). It is nil unless the principal is in Hub.starving.
+	starved map[int64]*Stream
 }
 
 // belongTo gives a stream to the principal of a name. The empty name is for streams without a watcher.
@@ -25,12 +27,15 @@ func (s *Stream) belongTo(name string) {
 	}
 	s.principal.streams++
 	s.setBytes(bytes)
+	s.resume() // it may have starved
 }
 
 // leavePrincipal stops counting the stream and its bytes.
 func (s *Stream) leavePrincipal() {
 	if p := s.principal; p != nil {
 		s.setBytes(0)
+		delete(p.starved, s.number)
+		s.hub.relieve()
 		if p.streams--; p.streams == 0 {
 			delete(s.hub.principals, p.name)
 		}

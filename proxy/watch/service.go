@@ -328,5 +328,6 @@ func (c *Client) Close() {
 		close(c.closed)
 	}
 	c.stream.Close()
+	c.s.wakeReadersLocked()
 	delete(c.s.mu.streams, c.stream)
 }

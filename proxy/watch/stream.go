@@ -59,6 +59,8 @@ type Stream struct {
 	err     error
 	// requiresLeader: see Service.EndStalled.
 	requiresLeader bool
+	// tenant: its principal is one.
+	tenant bool
 }
 
 // NewStream opens a stream. wake is called, under the driver's lock, when
@@ -119,6 +121,8 @@ type CreateRequest struct {
 	Current, Compacted int64
 	// Principal is the client, for whose share the stream counts from now on.
 	Principal string
+	// Tenant says that the principal is one, so that its streams can be rationed.
+	Tenant bool
 	// Denied is why the client may not watch this, "" if it may.
 	Denied string
 	// Admit, unless nil, may reject a valid watcher. Otherwise release is called when it ends.
@@ -132,6 +136,7 @@ func (s *Stream) Create(r CreateRequest) {
 	if s.closed {
 		return
 	}
+	s.tenant = r.Tenant
 	s.belongTo(r.Principal)
 	if r.StartRevision < 0 {
 		s.refuse(r.Current, reasonNegative)
@@ -281,6 +286,9 @@ func (s *Stream) full() bool {
 	if s.hub.crowded(s.principal) {
 		most /= 16
 	}
+	if s.rationed() {
+		most = min(most, s.hub.ration())
+	}
 	if s.bytes > most {
 		s.lagged = true
 		return true
@@ -306,10 +314,16 @@ func (s *Stream) Drained() {
 		n += r.bytes
 	}
 	s.setBytes(n)
+	s.hub.relieve()
 	if !s.lagged || s.full() {
 		return
 	}
 	s.lagged = false
+	s.resume()
+}
+
+// resume has the watchers that are behind ask for history again.
+func (s *Stream) resume() {
 	for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
 		s.hub.settle(s.watchers[id])
 	}
