@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -58,8 +59,13 @@ func (c *caller) sees(tenant uint64) bool {
 // mayRevoke checks the tenant of a lease. It asks the sequencer unless the id tells enough.
 func (g *Guard) mayRevoke(ctx context.Context, leases router.Leasing, c *caller, id int64) error {
 	err := g.count(cmp.Or(c.mayName(id), c.mayChangeTenant()))
-	if err != nil || c.inOwnBlock(id) || tenantsOf(c.view) == nil || c.view.Admin(c.User) == nil {
+	if err != nil || c.inOwnBlock(id) || c.view.Admin(c.User) == nil {
 		return err
+	}
+	// Without a secret, all leases of tenants are in blocks. A new one makes the revoke's permit stale (R9).
+	hasSecret := func(t *placementpb.Tenant) bool { return len(t.LeaseSecret) > 0 }
+	if c.space.ID() == 0 && !slices.ContainsFunc(tenantsOf(c.view).All(), hasSecret) {
+		return nil
 	}
 	l, err := leases.Get(ctx, placementpb.Unchecked, id, false)
 	if err != nil {

@@ -24,7 +24,7 @@ func subjectOf(user string) uint64 {
 }
 
 // Personal returns the permit of a user's request that was allowed under a plain one. With tenants set, it also
-// becomes stale when a tenant is created or removed. It needs cluster version 5.
+// becomes stale when a tenant is created, removed or given a lease secret. It needs cluster version 5.
 func Personal(plain uint64, user string, tenants bool) uint64 {
 	if plain == 0 || plain>>revisionBits != 0 {
 		return plain
@@ -46,7 +46,7 @@ func Plain(permit uint64) uint64 {
 
 // History knows whom the auth changes after some revision have concerned.
 type History struct {
-	// since is that revision, and tenants the last at which one was created or removed.
+	// since is that revision, and tenants that of the last TenantsChanged.
 	since, tenants uint64
 	// changed has the revision of each subject's last change.
 	changed map[uint64]uint64
@@ -63,7 +63,7 @@ func (h *History) UserChanged(user string, revision uint64) {
 	h.changed[subjectOf(user)] = revision
 }
 
-// TenantsChanged records that a tenant was created or removed.
+// TenantsChanged records that a tenant was created, removed or given a lease secret.
 func (h *History) TenantsChanged(revision uint64) { h.tenants = revision }
 
 // Holds reports whether a permit is good in the state that has the plain permit current.

@@ -62,6 +62,9 @@ func (a *authentication) record(change *placementpb.AuthChange, next *auth.State
 		a.history.UserChanged(u.Name, revision)
 	}
 	if c := change.GetTenant(); addsLeaseSecret(c) || isImportStep(c) { // both change what its users' requests mean
+		if len(old.Tenants().ByName(c.Tenant.Name).GetLeaseSecret()) == 0 {
+			a.history.TenantsChanged(revision) // from now on, a lease with any id may be the tenant's
+		}
 		next.Users(func(u *auth.User) {
 			if u.Tenant == rows.Tenants[0].Id {
 				a.history.UserChanged(u.Name, revision)

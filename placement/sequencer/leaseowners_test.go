@@ -24,8 +24,11 @@ func TestLeaseSecretMakesItsUsersPermitsStale(t *testing.T) {
 	before, add := a.committed.Permit(), leaseowner.AddSecret(tenant)
 	add.Tenant.LeaseSecret = make([]byte, leaseid.SecretBytes)
 	change(add)
-	if user, root := a.permits(permit.Personal(before, "u", false)), a.permits(permit.Personal(before, "root", true)); user || !root {
+	if user, root := a.permits(permit.Personal(before, "u", false)), a.permits(permit.Personal(before, "root", false)); user || !root {
 		t.Errorf("the permit of the tenant's user holds: %v, and root's: %v", user, root)
+	}
+	if a.permits(permit.Personal(before, "outsider", true)) {
+		t.Error("the permit of another user's request that names a lease holds")
 	}
 	if got := versionForUsers(a.committed); got != placementpb.Version5 {
 		t.Errorf("a follower needs cluster version %d", got)
