@@ -161,6 +161,23 @@ func TestIndexRowsOfAnErasedReplicaGo(t *testing.T) {
 	}
 }
 
+func TestIndexRowsBeyondANarrowerSnapshotGo(t *testing.T) {
+	left, right := atEpoch(descriptor(1, "", "m"), 2), listing(atEpoch(descriptor(2, "m", ""), 2), 0, 5)
+	for _, crashes := range []bool{false, true} {
+		r := newReceiver(t, descriptor(1, "", ""))
+		r.fill("n", 20, 2)
+		must(t, r.await(r.receive(stream(t, left, "k"))))
+		if crashes {
+			r = r.crash()
+		}
+		c := connect(r)
+		c.cut(left, right)
+		if events, leases := c.countRows(mvcckeys.EventPrefix), c.countRows(mvcckeys.LeasePrefix); events != 1 || leases != 0 {
+			t.Errorf("crash %t: %d events and %d lease rows, want only the snapshot's event", crashes, events, leases)
+		}
+	}
+}
+
 func TestReplicaThatMissedASplitWaitsForItsHeir(t *testing.T) {
 	left, right := listing(atEpoch(descriptor(1, "", "m"), 2), 0, 5), atEpoch(descriptor(2, "m", ""), 2)
 	for _, withData := range [][]uint64{{1, 3}, {1}} {

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -114,9 +115,9 @@ func (s *Snapshots) Recover(ids []uint64) error {
 			h.Readers.Lose(id)
 		}
 	}
-	// A sweep may have been interrupted.
+	// A sweep may have been interrupted, after an erasure or a narrower snapshot.
 	tombstones, _ := replica.Tombstones(h.cfg.DB) // the next snapshot reports an error
-	h.Eraser.sweeper.wanted.Store(len(tombstones) > 0)
+	h.Eraser.sweeper.wanted.Store(len(tombstones) > 0 || !h.Readers.Have([]rangepb.Span{{}}))
 	if err := snapshot.CheckSpans(h.Readers.Spans()); err != nil {
 		return err
 	}
@@ -156,6 +157,8 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 		if s.cfg.Installing != nil {
 			defer s.cfg.Installing(group)()
 		}
+		old := s.h.Readers.Known(cmp.Or(i.in.Absorbs, group))
+		dropsKeys := old != nil && !i.in.Header().Span.Covers(old.Span())
 		err := s.h.Readers.Replacing(group)
 		if right := i.in.Absorbs; err == nil && right != 0 {
 			s.mu.Lock()
@@ -171,6 +174,9 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 			s.h.installFailed(group, err)
 		}
 		err = errors.Join(err, s.complete(group, err))
+		if dropsKeys { // their index rows are left, and the range that has them may never come here
+			s.h.Eraser.sweeper.wanted.Store(true)
+		}
 		i.end(err)
 	})
 }
