@@ -68,7 +68,11 @@ func (w *world) runAttrition() error {
 func (a *attrition) prepare() error {
 	w := a.w
 	w.restsUntil = w.time.now + time.Hour
-	if err := w.stepUntil("the end of the earlier faults", time.Minute, w.whole); err != nil {
+	// A node that was cut off may still deliver an earlier target.
+	settled := func() bool {
+		return w.whole() && !slices.ContainsFunc(w.remaining(), func(n *simNode) bool { return n.up() && n.asked > 0 })
+	}
+	if err := w.stepUntil("the end of the earlier faults", time.Minute, settled); err != nil {
 		return err
 	}
 	w.mover.target = attritionReplicas

@@ -142,8 +142,9 @@ func (w *world) set(req *placementpb.PlacementRequest, done func()) {
 	if n := w.pick(); n != nil && n.up() {
 		req = proto.CloneOf(req)
 		req.Permit = placementpb.Unchecked
+		answered := n.asks()
 		n.core.Client.Placement(req, func(res *placementpb.PlacementResult, err error) {
-			if err == nil && !res.Refused && res.Outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE {
+			if answered(); err == nil && !res.Refused && res.Outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE {
 				done()
 			}
 		})
