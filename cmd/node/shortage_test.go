@@ -150,6 +150,11 @@ func duringShortage(t *testing.T, from int64) int64 {
 func shortWorkload(t *testing.T, n *Node, c *clientv3.Client) func(yield func(what string, err error) bool) {
 	conn := dialGRPC(t, n)
 	kv, maintenance, watches := pb.NewKVClient(conn), pb.NewMaintenanceClient(conn), pb.NewWatchClient(conn)
+	// A compaction that times out during the shortage may still take effect.
+	compaction := int64(4)
+	if isShort(n) {
+		compaction = 2
+	}
 	steps := []struct {
 		what string
 		do   func(ctx context.Context) error
@@ -202,9 +207,8 @@ func shortWorkload(t *testing.T, n *Node, c *clientv3.Client) func(yield func(wh
 			if err != nil {
 				return err
 			}
-			rev := n.core.MVCC.Forgotten() + 1
 			err = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
-				Key: []byte("a"), RangeEnd: []byte("zz"), StartRevision: rev, PrevKv: true}}})
+				Key: []byte("a"), RangeEnd: []byte("zz"), StartRevision: compaction + 1, PrevKv: true}}})
 			for err == nil {
 				var r *pb.WatchResponse
 				if r, err = stream.Recv(); err == nil && len(r.Events) > 0 {
@@ -214,7 +218,7 @@ func shortWorkload(t *testing.T, n *Node, c *clientv3.Client) func(yield func(wh
 			return err
 		}},
 		{"compaction", func(ctx context.Context) error {
-			_, err := kv.Compact(ctx, &pb.CompactionRequest{Revision: n.core.MVCC.Forgotten() + 2, Physical: true})
+			_, err := kv.Compact(ctx, &pb.CompactionRequest{Revision: compaction, Physical: true})
 			return err
 		}},
 		{"status", func(ctx context.Context) error {
