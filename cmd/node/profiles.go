@@ -1,17 +1,22 @@
 package node
 
 import (
+	"context"
+	"errors"
+	"io"
 	"net/http"
 	"runtime/pprof"
+	"runtime/trace"
 	"strconv"
 	"strings"
+	"time"
 )
 
 const profilesPath = "/debug/pprof/"
 
 // serveProfile serves /debug/pprof with the handlers of net/http/pprof, if the program imports it, and
-// otherwise only the runtime's named profiles. An import here would publish profiles on the
-// http.DefaultServeMux of every program that embeds a node.
+// otherwise only CPU profiles, traces and the runtime's named profiles. An import here would publish profiles
+// on the http.DefaultServeMux of every program that embeds a node.
 func serveProfile(w http.ResponseWriter, r *http.Request) {
 	get := r.Clone(r.Context())
 	get.Method = http.MethodGet // The handlers are registered for GET, but go tool pprof also posts.
@@ -24,11 +29,43 @@ func serveProfile(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
+	switch name {
+	case "profile":
+		serveRecording(w, r, 30*time.Second, profileCPU)
+		return
+	case "trace":
+		serveRecording(w, r, time.Second, traceExecution)
+		return
+	}
 	profile := pprof.Lookup(name)
 	if profile == nil {
-		http.Error(w, "unknown profile; for the index, CPU profiles and traces, the program must import net/http/pprof", http.StatusNotFound)
+		http.Error(w, "unknown profile; for the index, the program must import net/http/pprof", http.StatusNotFound)
 		return
 	}
 	debug, _ := strconv.Atoi(r.FormValue("debug")) // 0 is the binary format
 	_ = profile.WriteTo(w, debug)                  // The client has left.
+}
+
+// serveRecording records for the request's seconds, or else for length.
+func serveRecording(w http.ResponseWriter, r *http.Request, length time.Duration, record func(context.Context, io.Writer, time.Duration) error) {
+	if given, err := time.ParseDuration(r.FormValue("seconds") + "s"); err == nil && given > 0 {
+		length = given
+	}
+	w.Header().Set("Content-Type", "application/octet-stream")
+	if err := record(r.Context(), w, length); err != nil && r.Context().Err() == nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	}
+}
+
+func traceExecution(ctx context.Context, w io.Writer, length time.Duration) error {
+	if trace.Start(w) != nil {
+		return errors.New("another trace is running; try again later")
+	}
+	defer trace.Stop()
+	select {
+	case <-time.After(length):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
