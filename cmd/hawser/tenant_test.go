@@ -60,6 +60,7 @@ func TestTenantCommands(t *testing.T) {
 		{"tenant remove b", exitNotFound, "does not exist"},
 		{"cluster get tenant-retention tenant-leases", 0, "tenant-leases=none tenant-retention=1h"},
 		{"cluster set tenant-watchers=0", exitUsage, "must be at least 1"},
+		{"cluster set tenant-retention=0", exitUsage, "at least 1s"},
 		{"cluster set tenant-retention=400d", exitUsage, "366 days"},
 		{"cluster set tenant-quota-bytes=1MiB tenant-watchers=5 tenant-history-quota=2MiB tenant-retention=10m", 0, "tenant-quota-bytes=1MiB"},
 		{"cluster set tenant-leases=9 tenant-requests-per-second=50 -o json", 0, `"tenant_watchers": 5, "tenant_leases": 9`},

@@ -37,7 +37,7 @@ var tenantSettings = []setting{
 		func(text string, s *adminpb.ClusterSettings) error {
 			d, err := durations.Parse(text)
 			if err != nil || d < time.Second || d%time.Second != 0 {
-				return errors.New("must be a duration of whole seconds, such as 90s or 24h")
+				return errors.New("must be a duration of whole seconds and at least 1s, such as 90s or 24h")
 			}
 			tenantDefaultsIn(s).RetentionSeconds = new(int64(d / time.Second))
 			return nil
