@@ -85,6 +85,8 @@ type Summary struct {
 	// Interval is how often the cluster that wrote the file adds one. A file made by hand repeats
 	// its predecessor's, so it is 0 only where no backup was scheduled.
 	Interval time.Duration `json:"interval_ns,omitempty"`
+	// OfTenant marks a full backup that a tenant's user took, whose keys lack the tenant's prefix.
+	OfTenant bool `json:"of_tenant,omitempty"`
 }
 
 // Encrypted reports whether the file is encrypted.

@@ -255,6 +255,7 @@ func (j *job) addFull(ctx context.Context, reason Reason) error {
 		return err
 	}
 	summary := full.summary()
+	summary.OfTenant = j.cluster.OfTenant
 	if j.head != nil && reason != OtherCluster {
 		summary.Lineage, summary.Interval = j.head.File.Lineage, j.head.File.Interval
 	}

@@ -80,6 +80,9 @@ type PrefixResult struct {
 func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions) (PrefixResult, error) {
 	w := &prefixWriter{cluster: c, kv: pb.NewKVClient(c.Conn), existing: opts.Existing, leases: make(map[int64]bool)}
 	m, err := newMove(ctx, c, opts)
+	if err == nil && p.Files[0].OfTenant && !c.OfTenant && opts.ToTenant == "" {
+		err = m.checkSparesTenants(ctx, c)
+	}
 	if err != nil {
 		return PrefixResult{}, err
 	}

@@ -32,6 +32,22 @@ func newMove(ctx context.Context, c Cluster, opts PrefixOptions) (move, error) {
 	return move{opts.Prefix, opts.Prefix}, nil
 }
 
+// checkSparesTenants rejects the restore of a tenant's own backup over a tenant, unless the keys are moved into it.
+func (m move) checkSparesTenants(ctx context.Context, c Cluster) error {
+	listed, err := call(ctx, c, adminpb.NewTenantsClient(c.Conn).ListTenants, &adminpb.ListTenantsRequest{})
+	if code := status.Code(err); err != nil && code != codes.Unimplemented && code != codes.PermissionDenied {
+		return err
+	}
+	for _, t := range listed.GetTenants() {
+		within := bytes.HasPrefix(m.to, t.Prefix)
+		if within && bytes.Equal(m.from, m.to) || !within && bytes.HasPrefix(t.Prefix, m.to) {
+			return status.Errorf(codes.FailedPrecondition, "this is a tenant's own backup, whose keys lack the tenant's prefix, "+
+				`and prefix %q covers keys of tenant %q; restore it with --prefix "" --to-tenant NAME`, m.to, t.Name)
+		}
+	}
+	return nil
+}
+
 // key returns a copy of a backup's key with the new prefix.
 func (m move) key(saved []byte) []byte { return slices.Concat(m.to, saved[len(m.from):]) }
 

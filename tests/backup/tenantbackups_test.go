@@ -59,7 +59,12 @@ func TestTenantTakesItsOwnBackups(t *testing.T) {
 	wantSame(t, "the tenant after its own restore", tenantView(t, w.b), want)
 	wantLeases(t, "its own restore", w.b, wide)
 	c := w.add("c")
+	for _, prefix := range []string{"", "/", "/b/", "/b/w"} {
+		w.hawser("root", 7, "--to-tenant NAME", "backup", "restore", dir, "--prefix="+prefix, "--existing=replace")
+	}
+	wantSame(t, "the tenant after root's mistakes", tenantView(t, w.b), want)
 	w.hawser("root", 0, "Restored", "backup", "restore", dir, "--prefix=", "--to-tenant=c")
+	w.hawser("root", 0, "deleted: 0", "backup", "restore", dir, "--prefix=", "--to-prefix=/c/", "--existing=replace")
 	wantLeases(t, "root's restore into another tenant", c, wide)
 	w.hawser("b", 0, "were compacted", "backup", "create", dir)
 	w.hawser("a", 0, "and this is cluster", "backup", "create", dir)
