@@ -22,11 +22,11 @@ const stallTimeout = time.Minute
 // does not apply with forwarding, where every write waits for its batch.
 const batchInterval = 25 * time.Millisecond
 
-// No source commits more revisions per second than these rates. clockSlack allows for the clocks of two
+// No etcd commits more revisions per second than maxEtcdRate. clockSlack allows for the clocks of two
 // of the follower's nodes.
 const (
-	maxEtcdRate, maxHawserRate = 100_000, 1_000_000
-	clockSlack                 = time.Minute
+	maxEtcdRate = 100_000
+	clockSlack  = time.Minute
 )
 
 // stageWaiting is the pause before a repeated load.
@@ -135,21 +135,14 @@ func (s *session) prepare(t *background.Task) (witnessed bool, err error) {
 	return true, s.load(t, err)
 }
 
-// wasBumped recognizes a restore that has raised the revision and marked it compacted. A load would take
+// wasBumped recognizes a restore of etcd that has raised the revision and marked it compacted. A load would take
 // the keys that the restore lost for deleted ones.
 func (s *session) wasBumped(compacted int64, now time.Time) bool {
-	applied, rate := s.writer.Revision(), int64(maxEtcdRate)
 	if s.identity.Hawser {
-		rate = maxHawserRate
-	}
-	if s.identity.Status.GetPromotion().GetBumpedTo() > applied {
-		return false // A forced promotion continues the source's own history.
-	}
-	if p := s.identity.promotedFrom(s.ClusterID); p != nil && applied <= p.Revision {
-		return false // On the way back, the copy is older than its record.
+		return false // Its restore changes the cluster ID. An import or a forced promotion jumps within one history.
 	}
 	elapsed := max(now.Sub(time.UnixMilli(s.record.Report.CompleteUnixMs)), 0) + clockSlack
-	return (compacted-applied)/rate > int64(elapsed/time.Second)
+	return (compacted-s.writer.Revision())/maxEtcdRate > int64(elapsed/time.Second)
 }
 
 // load brings the copy to a snapshot of the source. A complete copy serves until that has arrived.

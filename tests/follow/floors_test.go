@@ -4,12 +4,14 @@ import (
 	"errors"
 	"math"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/tenantimport"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/testcluster"
@@ -144,4 +146,27 @@ func TestStandbyKeepsTheFloorOfARemovedTenant(t *testing.T) {
 		t.Errorf("the removed tenant's keys have the floor %d, and their history is removed up to %d", got, floor)
 	}
 	p.wantRead(p.as("root", p.standby), "key", outside, nil)
+}
+
+func TestStandbyThatIsCompactedPastAnImportLoadsAgain(t *testing.T) {
+	p := newTenantPair(t)
+	conn := p.root.ActiveConnection()
+	p.link.setDown(true)
+	p.must(adminpb.NewAdminClient(conn).SetSettings(p.ctx, &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{BackupHoldMs: new(uint64(200))}}))
+	p.await("the end of the hold", func() bool { return p.source.Core().Holds.Lowest() == math.MaxInt64 })
+	importTenant(p.serving, p.a, tenantimport.Target{Tenant: "b", Conn: conn, Timeout: time.Minute})
+	for _, name := range []string{"a", "b"} { // so that root's compaction is the cluster's
+		p.must(adminpb.NewTenantsClient(conn).RemoveTenant(p.ctx, &adminpb.RemoveTenantRequest{Name: name}))
+	}
+	last := p.put(p.root)
+	p.must(p.root.Compact(p.ctx, last))
+	p.link.setDown(false)
+	p.await("the load", func() bool {
+		if st := p.standby.Core().FollowStatus(); st.GetPhase() == phaseHalted {
+			t.Fatal(st.Error)
+		}
+		return p.loadedTo() >= last
+	})
+	p.awaitCopy(last)
+	p.promote(p.as("root", p.standby), false)
 }
