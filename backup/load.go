@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 )
@@ -122,7 +123,7 @@ func (l *loader) checkFollows(older *mvcc.Version) error {
 	case v.Tombstone:
 		ok = wasLive
 	case wasLive:
-		imported := v.Revision == v.CreateRevision && v.Number > older.Number // R18
+		imported := importmark.MaySkip(older.Number, v.Value) && v.Number > older.Number // R18
 		ok = (v.Number == older.Number+1 || imported) && v.CreateRevision == older.CreateRevision
 	default:
 		ok = v.Number == 1

@@ -17,7 +17,9 @@ import (
 // state before (etcd/T6, etcd/T7); then the operations, each on what those before it left.
 func evaluateTxn(v View, txn *pb.TxnRequest, env Env) (*Result, error) {
 	e := evaluator{base: v, env: env, result: &Result{}}
-	_, e.imported = importmark.Of(txn)
+	if env.Imports {
+		_, e.imported = importmark.Of(txn)
+	}
 	var few [8]bool
 	path, err := e.compareAll(few[:0], txn)
 	if err != nil {
@@ -176,9 +178,7 @@ func (e *evaluator) putOp(p *pb.PutRequest) (*pb.ResponseOp, error) {
 	if err := e.put(e.view(), p, &eff, &r.response); err != nil {
 		return nil, err
 	}
-	if err := e.importVersion(&eff); err != nil {
-		return nil, err
-	}
+	e.importVersion(&eff)
 	if p.GetIgnoreValue() {
 		e.env.progress(len(eff.Value))
 	}
@@ -192,21 +192,15 @@ func (e *evaluator) putOp(p *pb.PutRequest) (*pb.ResponseOp, error) {
 	return &r.op, nil
 }
 
-// importVersion gives a key that an import creates its version at the source. Counts and compaction need every key
-// to begin with version 1, so an empty one comes first, in the same revision.
-func (e *evaluator) importVersion(eff *Effect) error {
+// importVersion gives an import's put the version in its mark, if the put may skip numbers.
+func (e *evaluator) importVersion(eff *Effect) {
 	if len(e.imported) == 0 {
-		return nil
+		return
 	}
-	version := e.imported[0]
-	if e.imported = e.imported[1:]; eff.Version > 1 || version <= 1 {
-		return nil
+	if importmark.MaySkip(eff.Version-1, eff.Value) {
+		eff.Version = max(eff.Version, e.imported[0])
 	}
-	if err := e.add(Effect{Key: eff.Key, Sub: e.sub, Version: 1}); err != nil {
-		return err
-	}
-	eff.Sub, eff.Version = e.sub, version
-	return nil
+	e.imported = e.imported[1:]
 }
 
 func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {

@@ -155,6 +155,7 @@ func (c *Core) hostConfig() host.Config {
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
 	hc.Meta, hc.Pressure, hc.LogCacheBytes = c.metaMember, c.WritePressure, c.cfg.LogCacheBytes
+	hc.Imports = func() bool { return c.Version.Current() >= placementpb.Version5 }
 	hc.Compresses = func() bool { return c.Version.Current() >= placementpb.Version3 }
 	if c.cfg.MaxLogBytes == 0 {
 		hc.LogLimit = func(id uint64) uint64 {

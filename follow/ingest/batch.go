@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -110,7 +111,7 @@ func (b *batch) follows(v *mvcc.Version, old head) bool {
 	case v.Number == 1:
 		return old.number == 0 && v.CreateRevision == v.Revision
 	}
-	skips := b.sparse || v.Revision == v.CreateRevision // an import does (R18)
+	skips := b.sparse || importmark.MaySkip(old.number, v.Value)
 	return old.created == v.CreateRevision && (v.Number == old.number+1 || skips && v.Number > old.number)
 }
 

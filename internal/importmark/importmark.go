@@ -13,9 +13,11 @@ const (
 	field protowire.Number = 7005
 	// MaxNumber bounds the revision and the key versions of a source, so that no import uses them up.
 	MaxNumber = 1 << 50
+	// Filler is the value of a version that skips numbers.
+	Filler = "\x00skip"
 )
 
-// Set names an import's attempt in a transaction, and the version that each put gives a new key.
+// Set names an import's attempt in a transaction, and the version that each put gives its key.
 func Set(txn *pb.TxnRequest, attempt uint64, versions []int64) {
 	mark := binary.BigEndian.AppendUint64(nil, attempt)
 	for _, v := range versions {
@@ -43,3 +45,6 @@ func Of(txn *pb.TxnRequest) (attempt uint64, versions []int64) {
 	}
 	return binary.BigEndian.Uint64(mark), versions
 }
+
+// MaySkip reports whether the put of a value may skip numbers after a key's version. Only an import's does.
+func MaySkip(version int64, value []byte) bool { return version == 1 && string(value) == Filler }

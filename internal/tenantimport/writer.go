@@ -30,7 +30,7 @@ const (
 type writer struct {
 	attempt
 	tenant *placementpb.Tenant
-	// batch is the next transaction, with stored keys. lease is the only one that it names, or 0.
+	// batch has the stored keys that the next transaction creates. lease is the only one that it names, or 0.
 	batch      []entry
 	batchBytes int
 	lease      int64
@@ -52,7 +52,7 @@ func (w *writer) write(ctx context.Context, s *Source) error {
 	if err := s.each(func(e entry) error { return w.add(ctx, e) }); err != nil {
 		return err
 	}
-	return w.commit(ctx, w.batch)
+	return w.flush(ctx)
 }
 
 func (w *writer) grant(ctx context.Context, l etcdfile.Lease) error {
@@ -70,12 +70,37 @@ func (w *writer) add(ctx context.Context, e entry) error {
 	e.key, e.value = slices.Concat(w.tenant.Prefix, e.key), bytes.Clone(e.value)
 	size := len(e.key) + len(e.value)
 	if rival := e.lease != 0 && w.lease != 0 && e.lease != w.lease; rival || len(w.batch) == txnKeys || w.batchBytes+size > txnBytes {
-		if err := w.commit(ctx, w.batch); err != nil {
+		if err := w.flush(ctx); err != nil {
 			return err
 		}
 		w.batch, w.batchBytes, w.lease = w.batch[:0], 0, 0
 	}
 	w.batch, w.batchBytes, w.lease = append(w.batch, e), w.batchBytes+size, cmp.Or(e.lease, w.lease)
+	return nil
+}
+
+// flush writes the batch. Counts and compaction need every key to begin with version 1, and watchers expect one put
+// of a key in a revision. So placeholders with versions 1 and n-1 precede version n, each in its own transaction.
+func (w *writer) flush(ctx context.Context) error {
+	var first, skipping, last []entry
+	for _, e := range w.batch {
+		if e.version <= 1 {
+			first = append(first, e)
+			continue
+		}
+		first, last = append(first, entry{key: e.key, version: 1}), append(last, e)
+		if e.version > 2 {
+			skipping = append(skipping, entry{key: e.key, value: []byte(importmark.Filler), version: e.version - 1})
+		}
+	}
+	for _, puts := range [][]entry{first, skipping, last} {
+		if err := w.commit(ctx, puts); err != nil {
+			return err
+		}
+	}
+	if w.written += int64(len(w.batch)); w.Progress != nil && len(w.batch) > 0 {
+		w.Progress(w.written)
+	}
 	return nil
 }
 
@@ -85,7 +110,9 @@ func (w *writer) commit(ctx context.Context, batch []entry) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	txn := &pb.TxnRequest{Compare: []*pb.Compare{{Key: batch[0].key, Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}}}}
+	txn := &pb.TxnRequest{Compare: []*pb.Compare{{
+		Key: batch[0].key, Target: pb.Compare_VERSION, Result: pb.Compare_LESS, TargetUnion: &pb.Compare_Version{Version: batch[0].version},
+	}}}
 	var versions []int64
 	for _, e := range batch {
 		put := &pb.PutRequest{Key: e.key, Value: e.value, Lease: leaseowner.Mapping(w.tenant).Stored(e.lease)}
@@ -101,9 +128,6 @@ func (w *writer) commit(ctx context.Context, batch []entry) error {
 		return w.commit(ctx, batch[len(batch)/2:])
 	case status.Code(err) == codes.ResourceExhausted && !errors.As(known, new(rpctypes.EtcdError)): // gRPC's own limit
 		return status.Errorf(codes.FailedPrecondition, "key %.200q is too large for the cluster; raise its --max-request-bytes", batch[0].key)
-	case err == nil && w.Progress != nil:
-		w.written += int64(len(batch))
-		w.Progress(w.written)
 	}
 	return err
 }

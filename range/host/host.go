@@ -42,8 +42,8 @@ type Config struct {
 	Home func() uint64
 	// Pressure is that of the engine, which slows the writers. May be nil.
 	Pressure func() int
-	// Compresses is that of replica.Config.
-	Compresses func() bool
+	// Compresses and Imports are those of replica.Config.
+	Compresses, Imports func() bool
 	// Meta is the member of the meta group, which the store drives beside the replicas.
 	Meta store.Member
 	// Measures takes what the ranges do. nil: nothing is measured, and no clock is

@@ -38,6 +38,8 @@ type Config struct {
 	Pressure func() int
 	// Compresses reports whether the cluster version allows compressed values. It must not block. May be nil.
 	Compresses func() bool
+	// Imports is the same for mvcc.Env.Imports.
+	Imports func() bool
 	// Home returns the sequencer's node, or 0. Its replica is the first to campaign. It must not
 	// block. May be nil.
 	Home func() uint64

@@ -71,7 +71,7 @@ func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
 	}
 	allowed := mvcc.Budget{Rows: int64(l.limits.MaxEvaluationRows), Bytes: int64(l.limits.MaxEvaluationBytes), Deletes: int64(l.limits.MaxDeletedKeys), Counts: maxCounts}
 	l.budget = allowed
-	res, err := mvcc.Evaluate(view, q.write.Req, mvcc.Env{Budget: &l.budget, Progress: l.progress})
+	res, err := mvcc.Evaluate(view, q.write.Req, mvcc.Env{Budget: &l.budget, Progress: l.progress, Imports: l.imports != nil && l.imports()})
 	l.work.spent(&allowed, &l.budget)
 	switch {
 	case errors.Is(err, mvcc.ErrTooWide):

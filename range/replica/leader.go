@@ -26,8 +26,8 @@ type leader struct {
 	latest mvcc.View
 	// spaceElsewhere is Config.SpaceElsewhere.
 	spaceElsewhere func(rangeID uint64) bool
-	// compresses is Config.Compresses.
-	compresses func() bool
+	// compresses and imports are those of Config.
+	compresses, imports func() bool
 
 	requests *requests
 	election *election
@@ -109,7 +109,7 @@ func newLeader(cfg *Config, log *zap.Logger, group *raftgroup.Group, state range
 		rangeID: cfg.RangeID, limits: cfg.Limits, log: log, group: group,
 		link: cfg.Link, state: state, latest: cfg.MVCC.Latest(), requests: newRequests(cfg.RangeID),
 		election: e, transfer: transfer{election: e}, throttle: throttle{pressure: cfg.Pressure},
-		spaceElsewhere: cfg.SpaceElsewhere, compresses: cfg.Compresses,
+		spaceElsewhere: cfg.SpaceElsewhere, compresses: cfg.Compresses, imports: cfg.Imports,
 	}
 	l.work = work{worker: cfg.Worker, rangeID: cfg.RangeID}
 	l.progress = l.work.progress

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -21,6 +22,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenantimport"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -85,7 +87,7 @@ func TestTenantImportsASnapshotOfEtcd(t *testing.T) {
 	}
 }
 
-// importing is a tenant c and a snapshot of three transactions for it.
+// importing is a tenant c and a snapshot of three batches for it.
 type importing struct {
 	*withTenants
 	c      *clientv3.Client
@@ -107,7 +109,7 @@ func startImporting(t *testing.T) importing {
 	return importing{w, w.add("c"), source, contentsOf(t, w.b)}
 }
 
-// run imports, and calls midway after the first transaction.
+// run imports, and calls midway after the first batch.
 func (i importing) run(ctx context.Context, midway func()) error {
 	_, err := tenantimport.Target{Tenant: "c", Conn: repeating{i.root.ActiveConnection()}, Timeout: hangLimit, Progress: func(keys int64) {
 		if keys == 1 {
@@ -187,4 +189,30 @@ func TestTenantImportOutlastsItsLeases(t *testing.T) {
 		awaitEnd("clock")
 	}))
 	awaitEnd("/c/key")
+}
+
+func TestMirrorCopiesATenantImport(t *testing.T) {
+	t.Parallel()
+	ctx, i, etcd := t.Context(), startImporting(t), startEtcd(t, etcdBinaries(t)[0], t.TempDir())
+	var out bytes.Buffer
+	mirror := exec.CommandContext(ctx, etcdtools.Etcdctl.Path(t), "make-mirror", "--endpoints", address(i.Node), "--user=root:root", "--dial-timeout=1m", "--prefix=/c", etcd.Endpoint)
+	mirror.Stderr = &out
+	check(t, mirror.Start())
+	copied, ended := dial(t, etcd.Endpoint, ""), make(chan error, 1)
+	go func() { ended <- mirror.Wait() }()
+	catchUp := func(key string) {
+		must(i.root.Put(ctx, key, ""))(t)
+		testcluster.Wait(t, func() string { return "the copy of " + key }, func() bool {
+			if len(ended) > 0 {
+				t.Fatalf("make-mirror has ended with %v: %s", <-ended, &out)
+			}
+			return must(copied.Get(ctx, key))(t).Count == 1
+		})
+	}
+	catchUp("/c-before")
+	i.hawser("root", 0, "Imported", "tenant", "import", "c", "--snapshot", save(t, i.b))
+	catchUp("/c-after")
+	if got := must(copied.Get(ctx, "/c/", clientv3.WithPrefix()))(t).Kvs; len(got) != 3 || string(got[0].Value) != "v" {
+		t.Errorf("the mirror has %v", got)
+	}
 }

@@ -183,11 +183,11 @@ backup/datadir         internal/fatal backup/... mvcc placement/membership place
 backup/export          internal/exposure backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
 backup/schedule        internal/hold backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup/online          internal/hold internal/exposure placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup                 internal/retained proto/rangepb internal/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+backup                 internal/importmark internal/retained proto/rangepb internal/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/tenantimport  internal/importmark backup/... mvcc proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
 
 # following another cluster
-follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/ingest          internal/importmark mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/load            backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow                 internal/exposure placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load proto/adminpb  !net !os !google.golang.org/grpc

@@ -43,12 +43,13 @@ func TestImportSurvivesFailovers(t *testing.T) {
 		e.step(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_LOAD_IMPORT, Tenant: named, SourceRevision: source},
 			crashAfter, func(t *placementpb.Tenant) bool { return t.Import.Loading })
 
-		put := &pb.PutRequest{Key: []byte(name + "/k"), Lease: e.tenant(name).LeaseBase() + 1}
+		put := &pb.PutRequest{Key: []byte(name + "/k"), Value: []byte(importmark.Filler), Lease: e.tenant(name).LeaseBase() + 1}
 		granted := false
 		e.home().core.Client.GrantUserLease("root", put.Lease, 10, func(a *placementpb.LeaseAnswer, err error) { granted = err == nil && !a.Refused })
 		e.until(t, time.Minute, "the lease", func() bool { return granted })
 		txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}}}
 		importmark.Set(txn, 7, []int64{9})
+		e.write(&mvcc.Request{Txn: txn}) // version 1
 		written := e.write(&mvcc.Request{Txn: txn})
 		e.pass(t, 19*time.Second)
 
