@@ -19,6 +19,11 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenantimport"
 )
 
+const jumpWarning = `Warning: The cluster's revision jumps by up to %d. Take a backup now, and let any standbys catch up.
+A restore, recovery or forced promotion from before the jump must add that number to --bump-revision, or revisions go backwards.
+With --auto-compaction-mode revision, the keys outside the tenants lose their history early.
+`
+
 // tenantImport holds the flags of `tenant import`.
 type tenantImport struct {
 	*tenantCommands
@@ -78,8 +83,13 @@ func (i *tenantImport) run(ctx context.Context, name string) error {
 	}
 	to, bar := target(srv), newStageMeter(i.stderr)
 	to.Progress = func(keys int64) { bar.update(backup.Loading, float64(keys)/float64(source.Keys)) }
+	var jump int64
+	to.Jumped = func(revisions int64) { jump = revisions }
 	revision, err := to.Import(ctx, source)
 	bar.end(err == nil)
+	if jump > 0 {
+		fmt.Fprintf(i.stderr, jumpWarning, jump)
+	}
 	switch unsettled := new(tenantimport.UnsettledError); {
 	case errors.As(err, &unsettled):
 		return fmt.Errorf("%w; if `hawser tenant list` shows the tenant as being imported, run the command again, or with --abandon", srv.explain(unsettled.Cause))

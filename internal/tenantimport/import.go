@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -31,6 +32,8 @@ type Target struct {
 	Timeout time.Duration
 	// Progress, unless nil, is told how many keys have been written.
 	Progress func(keys int64)
+	// Jumped, unless nil, is told by how much the import raises the cluster's revision, if the source is ahead.
+	Jumped func(revisions int64)
 }
 
 // UnsettledError is the failure of an import that could not be undone either. The tenant may still be closed or,
@@ -70,7 +73,19 @@ func (t Target) abandon(ctx context.Context, from uint64) error {
 		return err
 	}
 	_, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR}, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_END})
+	if status.Code(err) == codes.FailedPrecondition && t.opened(ctx) != nil { // an answer was lost
+		return nil
+	}
 	return err
+}
+
+// opened returns the tenant if it is known to be open to its users, and otherwise nil.
+func (t Target) opened(ctx context.Context) *adminpb.Tenant {
+	listed, err := call(ctx, t, adminpb.NewTenantsClient(t.Conn).ListTenants, &adminpb.ListTenantsRequest{Name: t.Tenant})
+	if err != nil || len(listed.Tenants) != 1 || listed.Tenants[0].Importing || listed.Tenants[0].Removing {
+		return nil
+	}
+	return listed.Tenants[0]
 }
 
 // checkRoom rejects a source that cannot fit into the tenant's quota or its limit on leases.
@@ -119,16 +134,31 @@ func (a attempt) steps(ctx context.Context, all ...*adminpb.StepImportRequest) (
 	return resp, err
 }
 
+// fill takes a closed tenant through the remaining steps, and returns its first revision.
 func (a attempt) fill(ctx context.Context, tenant *placementpb.Tenant, s *Source) (revision int64, err error) {
+	before, err := call(ctx, a.Target, pb.NewKVClient(a.Conn).Range, &pb.RangeRequest{Key: tenant.Prefix, CountOnly: true})
+	if err != nil {
+		return 0, err
+	}
 	_, err = a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR},
 		&adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_LOAD, SourceRevision: s.Revision})
+	// A step without an answer may have been applied. It ends two revisions above the source's.
+	if ahead := s.Revision - before.GetHeader().GetRevision(); ahead > 0 && a.Jumped != nil && (err == nil || isTransient(err) || ctx.Err() != nil) {
+		a.Jumped(ahead + 2)
+	}
+	w := &writer{attempt: a, tenant: tenant}
 	if err == nil {
-		err = (&writer{attempt: a, tenant: tenant}).write(ctx, s)
+		err = w.write(ctx, s)
 	}
 	if err != nil {
 		return 0, err
 	}
 	end, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_END, Keys: s.Keys, Leases: int64(len(s.Leases))})
+	if status.Code(err) == codes.FailedPrecondition { // After a lost answer, the repeat finds no open import.
+		if open := a.opened(ctx); open.GetId() == tenant.Id && w.survived(ctx, s, open.GetCompacted()) {
+			return open.GetCompacted(), nil
+		}
+	}
 	return end.GetFirstRevision(), err
 }
 

@@ -35,6 +35,9 @@ type writer struct {
 	batchBytes int
 	lease      int64
 	written    int64
+	// witness is a key that this attempt had written by the revision witnessed, or nil.
+	witness   []byte
+	witnessed int64
 }
 
 func (w *writer) write(ctx context.Context, s *Source) error {
@@ -119,7 +122,7 @@ func (w *writer) commit(ctx context.Context, batch []entry) error {
 		txn.Success, versions = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}}), append(versions, e.version)
 	}
 	importmark.Set(txn, w.id, versions)
-	_, err := call(ctx, w.Target, pb.NewKVClient(w.Conn).Txn, txn)
+	resp, err := call(ctx, w.Target, pb.NewKVClient(w.Conn).Txn, txn)
 	switch known := rpctypes.Error(err); {
 	case known == rpctypes.ErrTooManyOps && len(batch) > 1:
 		if err := w.commit(ctx, batch[:len(batch)/2]); err != nil {
@@ -128,6 +131,22 @@ func (w *writer) commit(ctx context.Context, batch []entry) error {
 		return w.commit(ctx, batch[len(batch)/2:])
 	case status.Code(err) == codes.ResourceExhausted && !errors.As(known, new(rpctypes.EtcdError)): // gRPC's own limit
 		return status.Errorf(codes.FailedPrecondition, "key %.200q is too large for the cluster; raise its --max-request-bytes", batch[0].key)
+	case err == nil:
+		w.witness, w.witnessed = batch[0].key, resp.GetHeader().GetRevision()
 	}
 	return err
+}
+
+// survived reports whether the tenant has opened at a revision with what this attempt wrote. One key or lease
+// tells, because any other attempt removes them all first.
+func (w *writer) survived(ctx context.Context, s *Source, revision int64) bool {
+	switch {
+	case w.witness != nil:
+		found, err := call(ctx, w.Target, pb.NewKVClient(w.Conn).Range, &pb.RangeRequest{Key: w.witness, Revision: revision, KeysOnly: true})
+		return err == nil && len(found.Kvs) == 1 && found.Kvs[0].ModRevision <= w.witnessed
+	case len(s.Leases) > 0:
+		l, err := call(ctx, w.Target, pb.NewLeaseClient(w.Conn).LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: leaseowner.Mapping(w.tenant).Stored(s.Leases[0].ID)})
+		return err == nil && l.GrantedTTL > 0
+	}
+	return true
 }

@@ -62,7 +62,7 @@ func TestTenantImportsASnapshotOfEtcd(t *testing.T) {
 		w.hawser("root", 0, "", "quota", "set", "/c/", "--bytes=1MiB")
 		w.hawser("root", 7, "may have 1048576", "tenant", "import", "c", "--snapshot", path)
 		w.hawser("root", 0, "", "quota", "set", "/c/", "--bytes=2MiB")
-		w.hawser("root", 0, "leases: 5", "tenant", "import", "c", "--snapshot", path, "--bump-revision=1000000000")
+		w.hawser("root", 0, "Take a backup now", "tenant", "import", "c", "--snapshot", path, "--bump-revision=1000000000")
 		wantSame(t, "the tenant", contentsOf(t, c), want)
 
 		last += 1e9
@@ -119,13 +119,11 @@ func (i importing) run(ctx context.Context, midway func()) error {
 	return err
 }
 
-// repeating sends all but the last request of an import twice, as after a lost answer.
+// repeating sends each request of an import twice, as after a lost answer.
 type repeating struct{ *grpc.ClientConn }
 
 func (r repeating) Invoke(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
-	if step, _ := req.(*adminpb.StepImportRequest); step.GetStep() != adminpb.StepImportRequest_STEP_END {
-		_ = r.ClientConn.Invoke(ctx, method, req, resp, opts...) // the answer is lost
-	}
+	_ = r.ClientConn.Invoke(ctx, method, req, resp, opts...) // the answer is lost
 	return r.ClientConn.Invoke(ctx, method, req, resp, opts...)
 }
 
@@ -215,4 +213,30 @@ func TestMirrorCopiesATenantImport(t *testing.T) {
 	if got := must(copied.Get(ctx, "/c/", clientv3.WithPrefix()))(t).Kvs; len(got) != 3 || string(got[0].Value) != "v" {
 		t.Errorf("the mirror has %v", got)
 	}
+}
+
+// An attempt that finds its import ended has succeeded only if it has ended it itself.
+func TestTenantImportKnowsWhoEndedIt(t *testing.T) {
+	t.Parallel()
+	ctx, i := t.Context(), startImporting(t)
+	other := tenantimport.Target{Tenant: "c", Conn: repeating{i.root.ActiveConnection()}, Timeout: hangLimit}
+	for _, takeOver := range []func(){
+		func() { check(t, other.Abandon(ctx)) },
+		func() {
+			first := must(other.Import(ctx, i.source))(t)
+			if now := must(i.c.Get(ctx, "key"))(t).Header.Revision; first != now {
+				t.Errorf("the first revision is %d, want %d", first, now)
+			}
+		},
+	} {
+		overtaken := other
+		overtaken.Progress = func(keys int64) {
+			if keys == i.source.Keys {
+				takeOver()
+			}
+		}
+		_, err := overtaken.Import(ctx, i.source)
+		wantError(t, err, "no open import")
+	}
+	wantSame(t, "the tenant", contentsOf(t, i.c), i.want)
 }
