@@ -52,7 +52,8 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	network, cluster := n.peerNetwork(), c.Version // a copy, because wiring writes the field while the network runs
 	network.Quiet = func() bool { return cluster.Current() >= placementpb.Version4 }
-	network.RelaysProxies = func() bool { return cluster.Stored() >= uint32(placementpb.Version5) }
+	presumed := presumedVersion(cluster.Version)
+	network.RelaysProxies = func() bool { return presumed() >= placementpb.Version5 }
 	p.transport = transport.New(transport.Config{
 		ClusterID: c.ClusterID, NodeID: c.NodeID,
 		Receive:        p.receive,

@@ -178,6 +178,7 @@ func (c *Core) hostConfig() host.Config {
 		hc.SpaceElsewhere = func(id uint64) bool { return c.Leaders != nil && c.Leaders.HasTaker(id) }
 		hc.Snapshots = &host.SnapshotConfig{
 			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
+			Version:    presumedVersion(c.Version.Version),
 			Installing: c.installing,
 			Installed:  func() { c.Compactor.Again() },
 		}

@@ -116,7 +116,7 @@ func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error)
 			return nil, false, err
 		}
 		o.source.ChunkBytes = o.ChunkBytes
-		o.source.SpanFloors = o.s.cfg.Engine.ClusterVersion() >= uint32(placementpb.Version5)
+		o.source.SpanFloors = o.s.cfg.allows(placementpb.Version5)
 		o.breaks = o.s.cfg.Engine.Breaks()
 	}
 	if o.breaks.Begin(); !o.IsUrgent() {

@@ -57,7 +57,7 @@ func newOvertaking(h *Host) *overtaking {
 }
 
 func (o *overtaking) enabled() bool {
-	return o.h.Eraser.cfg != nil && o.h.Snapshots.cfg.Engine.ClusterVersion() >= uint32(placementpb.Version5)
+	return o.h.Eraser.cfg != nil && o.h.Snapshots.cfg.allows(placementpb.Version5)
 }
 
 func (o *overtaking) electionTicks() int {

@@ -103,6 +103,10 @@ func TestNothingIsClippedWithoutNeed(t *testing.T) {
 	if err := c.urgently(later[:len(later)-1]); !errors.Is(err, snapshot.ErrStream) {
 		t.Errorf("a part of a snapshot: %v", err)
 	}
+	c.Snapshots.cfg.Version = func() placementpb.Version { return placementpb.Version4 }
+	if err := c.urgently(later); !errors.Is(err, snapshot.ErrOverlap) {
+		t.Errorf("in a new directory beside a founder of an earlier release: %v", err)
+	}
 	c.wantHeld(whole, false)
 
 	fs := vfs.NewMem()

@@ -36,6 +36,13 @@ type SnapshotConfig struct {
 	Installed func()
 	// Background runs what blocks for as long as the engine needs, beside the workers.
 	Background func(func())
+	// Version returns the cluster version, which may be below the Engine's. Default: the Engine's.
+	Version func() placementpb.Version
+}
+
+// allows reports whether both the data directory and the other members have a cluster version.
+func (c *SnapshotConfig) allows(v placementpb.Version) bool {
+	return c.Engine.ClusterVersion() >= uint32(v) && (c.Version == nil || c.Version() >= v)
 }
 
 // Snapshots are those on their way from and to this node. It is what the groups are given

@@ -191,7 +191,7 @@ func readIDs[T uint8 | uint16](r io.Reader) ([]uint64, error) {
 	return ids, binary.Read(r, binary.BigEndian, ids)
 }
 
-// answerProbes answers the probes of a peer until conn fails.
+// answerProbes answers the probes of a peer until conn fails, and those of a proxy while this node relays it.
 func (n *Network) answerProbes(from *peer, conn net.Conn) error {
 	defer closeWith(from.ctx, conn)()
 	if err := reply(conn, accepted); err != nil {
@@ -203,6 +203,9 @@ func (n *Network) answerProbes(from *peer, conn net.Conn) error {
 		sought, err := readIDs[uint8](reader)
 		if err != nil {
 			return err
+		}
+		if from.id == 0 && !n.cfg.RelaysProxies() {
+			return refusedStranger
 		}
 		n.mu.Lock()
 		ids, probeNow := n.table.Asked(sought)
