@@ -66,13 +66,13 @@ type Guard struct {
 	denied, stale atomic.Uint64
 
 	// heavy is shared by all services, like the guard.
-	heavy heavyCalls
+	heavy *heavyCalls
 }
 
 // NewGuard returns a guard over the node's state and its tokens. certNames lets the
 // common names of client certificates stand for tokens.
 func NewGuard(a Auth, tokens auth.Tokens, certNames bool) *Guard {
-	return &Guard{auth: a, tokens: tokens, certNames: certNames}
+	return &Guard{auth: a, tokens: tokens, certNames: certNames, heavy: new(heavyCalls)}
 }
 
 // knowsByCertificate reports whether a certificate can stand for a token now.

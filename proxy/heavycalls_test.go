@@ -68,7 +68,7 @@ func TestBurstsOfEventsTakeTurns(t *testing.T) {
 			service.Step()
 
 			state := &states{view: &tenancyView{tenant: someTenant, member: "a"}}
-			guard, call := &Guard{auth: state}, &watchCall{ctx: t.Context(), responses: make(chan *pb.WatchResponse)}
+			guard, call := NewGuard(state, nil, false), &watchCall{ctx: t.Context(), responses: make(chan *pb.WatchResponse)}
 			stream := &boundStream{Watch_WatchServer: call, guard: guard}
 			stream.owner.Store(new(state.caller(c.user)))
 			guard.heavy.shared(someTenant.Id + 1)

@@ -49,7 +49,7 @@ var someTenant = &placementpb.Tenant{Id: 1, Name: "a", Prefix: []byte("/a/")}
 func TestUncheckedWatcherEndsWithItsStreamAtTheFirstTenant(t *testing.T) {
 	for _, beganOff := range []bool{true, false} {
 		state := &states{view: &tenancyView{off: beganOff}}
-		stream := &boundStream{guard: &Guard{auth: state}}
+		stream := &boundStream{guard: NewGuard(state, nil, false)}
 		first := stream.bind(state.caller("u"))
 		state.view = &tenancyView{}
 		if err := errors.Join(first, stream.bind(state.caller("u"))); err != nil {
@@ -81,7 +81,7 @@ func TestUserWhoLeavesGetsNoSnapshot(t *testing.T) {
 	for member, want := range map[string]error{"a": nil, "successor": errLeftTenant} {
 		state := &states{view: &tenancyView{tenant: someTenant, member: "a"}}
 		storage := &snapshotAfter{during: func() { state.view = &tenancyView{tenant: someTenant, member: member} }}
-		_, err := tenantSnapshots{storage, &snapshotTurns{}, &Guard{auth: state}, state.caller("a")}.SaveSnapshot(t.Context(), nil)
+		_, err := tenantSnapshots{storage, &snapshotTurns{}, NewGuard(state, nil, false), state.caller("a")}.SaveSnapshot(t.Context(), nil)
 		if !errors.Is(err, want) || storage.closed != (want != nil) {
 			t.Errorf("the tenant's user becomes %s: %v, file closed: %v", member, err, storage.closed)
 		}
@@ -95,7 +95,7 @@ func TestTenantHoldsOneSnapshotAtATime(t *testing.T) {
 		built := 0
 		save := func(ctx context.Context, tenant uint64) (SnapshotFile, error) {
 			state := &states{view: &tenancyView{tenant: &placementpb.Tenant{Id: tenant}, member: "a"}}
-			return tenantSnapshots{&snapshotAfter{during: func() { built++ }}, &turns, &Guard{auth: state}, state.caller("a")}.SaveSnapshot(ctx, nil)
+			return tenantSnapshots{&snapshotAfter{during: func() { built++ }}, &turns, NewGuard(state, nil, false), state.caller("a")}.SaveSnapshot(ctx, nil)
 		}
 		unread, err := save(t.Context(), 1)
 		if _, neighbour := save(t.Context(), 2); errors.Join(err, neighbour) != nil {
@@ -124,7 +124,7 @@ func TestPackedEventsOfATenantNeedACurrentPermission(t *testing.T) {
 		want      error
 	}{{"u", "/a/k", errLostPermission}, {"u", "/a", nil}, {"u", "/b", nil}, {"/", "/a/k", nil}, {"root", "/a/k", nil}} {
 		state := &states{view: &tenancyView{}}
-		stream := &boundStream{Watch_WatchServer: acceptingStream{}, guard: &Guard{auth: state}}
+		stream := &boundStream{Watch_WatchServer: acceptingStream{}, guard: NewGuard(state, nil, false)}
 		events, err := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{Key: []byte(c.key)}}}})
 		if err := errors.Join(err, stream.bind(state.caller(c.user))); err != nil {
 			t.Fatal(err)
