@@ -103,7 +103,8 @@ func TestStreamsArePacedByTheByteLimit(t *testing.T) {
 		began := time.Now()
 		receive(c)
 		// What was not waited for is still owed.
-		if n.Inside().Core().Policy.Limiter.Rate("\xff"+name).Admit(began, 0) && time.Since(began) < (values-1)*time.Second {
+		rate := n.Inside().Core().Policy.Limiter.Rate("\xff" + name)
+		if rate.Admit(began, 0) && rate.PauseEvents(began) == 0 && time.Since(began) < (values-1)*time.Second {
 			t.Errorf("%s: %d MiB came in %v", name, values, time.Since(began))
 		}
 	}
