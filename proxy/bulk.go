@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/pacing"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
@@ -12,7 +13,7 @@ const (
 	maxBulkCredit = 10 * time.Millisecond
 	// bulkPoll is the interval at which paused work looks whether it may continue.
 	bulkPoll = 200 * time.Microsecond
-	// bulkSlice is how long the work runs before other goroutines get the processor.
+	// bulkSlice is how long the work runs before it gives way.
 	bulkSlice = 500 * time.Microsecond
 )
 
@@ -20,45 +21,44 @@ const (
 // is in flight, but in total no longer than it has run, so that a busy server only halves its rate.
 // It pauses for longer while admission asks it to yield.
 type bulkPacer struct {
-	clients interface {
-		Active() bool
-		Yield(worked time.Duration) time.Duration
-	}
-	now   func() time.Time
-	sleep func(time.Duration)
-
-	resumed, yielded time.Time
+	clients bulkClients
+	now     func() time.Time
+	sleep   func(time.Duration)
+	work    *pacing.Pacer
 	// credit is how long the work may pause. It is negative after a pause that lasted too long.
 	credit time.Duration
-	// worked is the time of work since admission was last asked.
-	worked time.Duration
 }
 
+type bulkClients interface {
+	Active() bool
+	Yield(worked time.Duration) time.Duration
+}
+
+// newBulkPacer returns a pacer on the real clock, for work that begins now.
 func newBulkPacer(clients *admission.Controller) *bulkPacer {
-	return &bulkPacer{clients: clients, now: time.Now, sleep: time.Sleep, resumed: time.Now()}
+	return newBulkPacerOn(clients, time.Now, time.Sleep)
+}
+
+func newBulkPacerOn(clients bulkClients, now func() time.Time, sleep func(time.Duration)) *bulkPacer {
+	p := &bulkPacer{clients: clients, now: now, sleep: sleep}
+	p.work = pacing.New(bulkSlice, now, p.rest)
+	return p
 }
 
 // pause is called between two short steps of the work.
-func (p *bulkPacer) pause() {
-	now := p.now()
-	if p.worked += now.Sub(p.resumed); p.worked >= bulkSlice {
-		rest := p.clients.Yield(p.worked)
-		if p.worked = 0; rest > 0 {
-			p.sleep(rest)
-			now = p.now()
-			p.resumed, p.yielded, p.credit = now, now, 0
-			return
-		}
+func (p *bulkPacer) pause() { p.work.Rest() }
+
+func (p *bulkPacer) rest(worked time.Duration) {
+	if rest := p.clients.Yield(worked); rest > 0 {
+		p.sleep(rest)
+		p.credit = 0
+		return
 	}
-	p.credit = min(p.credit+now.Sub(p.resumed), maxBulkCredit)
+	p.credit = min(p.credit+worked, maxBulkCredit)
 	for p.credit > 0 && p.clients.Active() {
+		began := p.now()
 		p.sleep(bulkPoll)
-		p.yielded = p.now()
-		p.credit, now = p.credit-p.yielded.Sub(now), p.yielded
+		p.credit -= p.now().Sub(began)
 	}
-	if now.Sub(p.yielded) >= bulkSlice {
-		runtime.Gosched()
-		p.yielded = now
-	}
-	p.resumed = now
+	runtime.Gosched()
 }

@@ -18,8 +18,7 @@ func (c *fakeClients) Yield(worked time.Duration) time.Duration { return c.yield
 func TestBulkWorkYieldsToWaitingClients(t *testing.T) {
 	var slept time.Duration
 	now := time.Unix(0, 0)
-	p := &bulkPacer{clients: &fakeClients{yields: 3}, resumed: now, now: func() time.Time { return now }}
-	p.sleep = func(d time.Duration) { now, slept = now.Add(d), slept+d }
+	p := newBulkPacerOn(&fakeClients{yields: 3}, func() time.Time { return now }, func(d time.Duration) { now, slept = now.Add(d), slept+d })
 	for range 10_000 {
 		now = now.Add(100 * time.Microsecond)
 		p.pause()
@@ -33,10 +32,9 @@ func TestBulkWorkGivesWayForAtMostHalfOfTheTime(t *testing.T) {
 	var inFlight fakeClients
 	var slept time.Duration
 	now := time.Unix(0, 0)
-	p := &bulkPacer{clients: &inFlight, resumed: now, now: func() time.Time { return now }}
-	p.sleep = func(time.Duration) { // Sleeps last longer than they should.
+	p := newBulkPacerOn(&inFlight, func() time.Time { return now }, func(time.Duration) { // Sleeps last longer than they should.
 		now, slept = now.Add(time.Millisecond), slept+time.Millisecond
-	}
+	})
 	workFor := func(total time.Duration) time.Duration {
 		const step = 100 * time.Microsecond
 		slept = 0

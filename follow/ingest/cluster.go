@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -269,6 +270,6 @@ func (r *retry) pause() error {
 	if !r.task.Sleep(r.next) {
 		return context.Canceled
 	}
-	r.next = min(2*r.next, maxPause)
+	r.next = doubling.Next(r.next, minPause, maxPause)
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/pacing"
 )
 
 const (
@@ -62,8 +63,8 @@ func (b *Budget) charge(began time.Time, cost time.Duration) time.Time {
 type Pace struct {
 	budget *Budget
 	task   *background.Task
-	// The current slice began at this time, on this thread, at this CPU time.
-	began  time.Time
+	work   *pacing.Pacer
+	// The current slice began on this thread, at this CPU time.
 	thread int
 	used   time.Duration
 }
@@ -71,35 +72,32 @@ type Pace struct {
 // Pace returns the pace of a scan that begins now.
 func (b *Budget) Pace(t *background.Task) *Pace {
 	p := &Pace{budget: b, task: t}
+	p.work = pacing.New(slice, t.Now, func(worked time.Duration) { p.pay(worked, 0) })
 	p.Begin()
 	return p
 }
 
 // Begin says that work goes on after a wait.
 func (p *Pace) Begin() {
-	if p.began = p.task.Now(); p.budget.Clock != nil {
+	if p.work.Begin(); p.budget.Clock != nil {
 		p.thread, p.used = p.budget.Clock()
 	}
 }
 
 // Rest is called between two steps. It rests if a slice has ended.
-func (p *Pace) Rest() {
-	if p.task.Now().Sub(p.began) >= slice {
-		p.pay(0)
-	}
-}
+func (p *Pace) Rest() { p.work.Rest() }
 
 // End pays for the last slice of a scan.
-func (p *Pace) End() { p.pay(messageCost) }
+func (p *Pace) End() { p.pay(p.work.Worked(), messageCost) }
 
-func (p *Pace) pay(extra time.Duration) {
-	now := p.task.Now()
-	cost := now.Sub(p.began)
+// pay charges the budget for a slice that has just ended, and sleeps until it allows the next.
+func (p *Pace) pay(worked, extra time.Duration) {
+	now, cost := p.task.Now(), worked
 	if p.thread != 0 {
 		if thread, used := p.budget.Clock(); thread == p.thread {
 			cost = min(cost, max(used-p.used, cost/waitDiscount))
 		}
 	}
-	p.task.Sleep(p.budget.charge(p.began, min(cost, maxCost)+extra).Sub(now))
+	p.task.Sleep(p.budget.charge(now.Add(-worked), min(cost, maxCost)+extra).Sub(now))
 	p.Begin()
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -94,10 +95,10 @@ func (v *view) timeouts(n planner.Millis) planner.Millis {
 	return n * max(planner.Second, planner.Millis(v.cfg.ElectionTicks)*planner.Millis(v.cfg.TickMillis))
 }
 
-// blame has the member avoided.
+// blame makes the planner avoid the member, for twice as long with each new episode.
 func (f *fitness) blame(now planner.Millis, reason, cause string) {
 	if now >= f.until {
-		f.avoidance = min(max(2*f.avoidance, firstAvoidance), maxAvoidance)
+		f.avoidance = doubling.Next(f.avoidance, firstAvoidance, maxAvoidance)
 	}
 	f.reason, f.cause, f.until = reason, cause, now+f.avoidance
 }

@@ -23,6 +23,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -428,13 +429,8 @@ func (r *Router) retryWhen(newer func(*Directory) bool, attempt int, f func()) {
 	r.mu.Unlock()
 }
 
-func backoff(attempt int) time.Duration {
-	d := minBackoff
-	for i := 1; i < attempt && d < maxBackoff; i++ {
-		d *= 2
-	}
-	return min(d, maxBackoff)
-}
+// backoff returns the pause after an attempt. The first attempt is 1.
+func backoff(attempt int) time.Duration { return doubling.Times(attempt-1, minBackoff, maxBackoff) }
 
 // sawRevision remembers what a client was told.
 func (r *Router) sawRevision(rev int64) {

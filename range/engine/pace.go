@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/internal/pacing"
 )
 
 const (
@@ -98,59 +100,50 @@ func (p *pacer) mayRest(c vfs.DiskWriteCategory) bool {
 	return !p.mu.merges
 }
 
+// rest sleeps in proportion to the work done.
+func (p *pacer) rest(worked time.Duration) { p.sleep(min(restShare*worked, maxRest)) }
+
 // pacedFS is a file system with a pace for the tables of flushes and merges.
 type pacedFS struct {
 	vfs.FS
 	*pacer
 }
 
-// Create makes a file.
+// Create creates a file, and paces the writes to it if a flush, an LSM compaction or a blob rewrite makes them.
 func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := p.FS.Create(name, c)
 	if err != nil || c != flushCategory && c != mergeCategory && c != rewriteCategory {
 		return f, err
 	}
-	return &pacedFile{File: f, pacer: p.pacer, category: c, since: p.now()}, nil
+	return &pacedFile{File: f, work: pacing.New(paceWork, p.now, func(worked time.Duration) {
+		if p.mayRest(c) {
+			p.rest(worked)
+		}
+	})}, nil
 }
 
 // pacedFile is a table that is written. The engine prepares one block while another is
 // written, and then waits: so whoever writes rests for both.
 type pacedFile struct {
 	vfs.File
-	pacer    *pacer
-	category vfs.DiskWriteCategory
-	since    time.Time // the end of the last rest
+	work *pacing.Pacer
 }
 
 // Write appends, and rests if it is time to.
 func (f *pacedFile) Write(b []byte) (int, error) {
 	n, err := f.File.Write(b)
-	if worked := f.pacer.now().Sub(f.since); worked >= paceWork {
-		if f.pacer.mayRest(f.category) {
-			f.pacer.sleep(min(restShare*worked, maxRest))
-		}
-		f.since = f.pacer.now()
-	}
+	f.work.Rest()
 	return n, err
 }
 
-// Breaks gives rests to who works through much data beside the traffic, as flushes and merges have
-// them. It belongs to one goroutine at a time.
-type Breaks struct {
-	pacer *pacer
-	since time.Time
-}
+// Breaks paces a long scan or write as flushes and LSM compactions are paced. It is not safe for concurrent use.
+type Breaks struct{ work *pacing.Pacer }
 
-// Breaks returns those for one piece of work, which begins now.
-func (e *Engine) Breaks() *Breaks { return &Breaks{pacer: e.pace, since: e.pace.now()} }
+// Breaks returns the pacing for one piece of work, which begins now.
+func (e *Engine) Breaks() *Breaks { return &Breaks{pacing.New(paceWork, e.pace.now, e.pace.rest)} }
 
 // Begin says that work goes on after a wait.
-func (b *Breaks) Begin() { b.since = b.pacer.now() }
+func (b *Breaks) Begin() { b.work.Begin() }
 
 // Rest is called between two steps. It rests if enough was done since the last rest.
-func (b *Breaks) Rest() {
-	if worked := b.pacer.now().Sub(b.since); worked >= paceWork {
-		b.pacer.sleep(min(restShare*worked, maxRest))
-		b.since = b.pacer.now()
-	}
-}
+func (b *Breaks) Rest() { b.work.Rest() }

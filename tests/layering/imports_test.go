@@ -41,6 +41,7 @@ internal/fatal                                                             !net
 internal/invariants                                                        !time !net
 
 # the shares of clients in a server's budgets
+internal/pacing                                                            !net !os
 internal/doubling                                                          !time !net !os
 internal/fairshare                                                         !time !net !os
 
@@ -271,7 +272,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 		}
 		return "", false
 	}
-	if ours == "stages" || ours == "internal/invariants" || ours == "internal/gc" || ours == "internal/doubling" || ours == "background" && !slices.Contains(r.forbidden, "time") {
+	if ours == "stages" || ours == "internal/invariants" || ours == "internal/gc" || ours == "internal/doubling" || ours == "internal/pacing" || ours == "background" && !slices.Contains(r.forbidden, "time") {
 		return "", false
 	}
 	if ours == "internal/leaseid" {
