@@ -7,7 +7,8 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN .ci/binary ${TARGETOS:-linux}/${TARGETARCH:-$(go env GOARCH)} /out/hawser \
- && mkdir /out/data /out/root && mkdir -m 1777 /out/root/tmp
+ && mkdir -p /out/data /out/root/usr/local/bin && mkdir -m 1777 /out/root/tmp \
+ && ln -s ../../bin/hawser /out/root/usr/local/bin/etcd
 
 FROM scratch
 # COPY keeps the mode of a directory only if it is inside the source.
@@ -18,6 +19,8 @@ COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY packaging/licenses /usr/share/doc/hawser/licenses
 COPY proxy/console/static/uplot/LICENSE /usr/share/doc/hawser/LICENSE.uPlot
 COPY --from=build --chown=65532:65532 /out/data /var/lib/hawser
+COPY --from=build --chown=65532:65532 /out/data /var/lib/etcd
+ENV PATH=/usr/local/bin:/usr/bin
 USER 65532:65532
 VOLUME /var/lib/hawser
 EXPOSE 2379 2380

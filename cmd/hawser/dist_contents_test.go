@@ -32,7 +32,11 @@ func expectDeclared(t *testing.T, binary, docs string) {
 		Components []component
 	}
 	readJSON(t, &sbom, docs, "sbom.cdx.json")
-	if sbom.BOMFormat != "CycloneDX" || !slices.Contains(sbom.Components, component{"std", build.GoVersion}) {
+	release := "v" + strings.TrimPrefix(build.GoVersion, "go")
+	if text := readText(t, docs, "sbom.cdx.json"); !strings.Contains(text, `"purl": "pkg:golang/stdlib@`+release+`"`) || strings.Contains(text, "golang/std@") {
+		t.Error("scanners would not recognise the package URL of Go's library")
+	}
+	if sbom.BOMFormat != "CycloneDX" || !slices.Contains(sbom.Components, component{"stdlib", release}) {
 		t.Errorf("the SBOM is not CycloneDX, or lacks %s: %v", build.GoVersion, sbom)
 	}
 	for _, module := range build.Deps {

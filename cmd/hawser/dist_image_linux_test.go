@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"os"
@@ -29,12 +30,18 @@ type image struct {
 	}
 	// root is the file system, and listing what tar says of its modes and owners.
 	root, listing string
+	// name is the name under which an engine loads it.
+	name string
 }
 
+// unpackImage reads the archive for this platform.
 func unpackImage(t *testing.T) image {
 	layout, img := t.TempDir(), image{root: t.TempDir()}
 	runProgram(t, layout, "tar", "-xf", artifact(t, "hawser-*-linux-"+runtime.GOARCH+".oci.tar"))
-	type descriptor struct{ Digest string }
+	type descriptor struct {
+		Digest      string
+		Annotations map[string]string
+	}
 	blob := func(d descriptor) string {
 		return filepath.Join(layout, "blobs", strings.Replace(d.Digest, ":", "/", 1))
 	}
@@ -42,6 +49,7 @@ func unpackImage(t *testing.T) image {
 	if readJSON(t, &index, layout, "index.json"); len(index.Manifests) != 1 {
 		t.Fatalf("manifests: %v", index.Manifests)
 	}
+	img.name = index.Manifests[0].Annotations["org.opencontainers.image.ref.name"]
 	var manifest struct {
 		Config descriptor
 		Layers []descriptor
@@ -60,7 +68,7 @@ func TestDistImageMatchesTheDockerfile(t *testing.T) {
 		t.Errorf("platform %s/%s, volumes %v", img.OS, img.Architecture, img.Config.Volumes)
 	}
 	list := func(args []string) string { return `["` + strings.Join(args, `", "`) + `"]` }
-	lines := []string{"USER " + img.Config.User, "ENTRYPOINT " + list(img.Config.Entrypoint), "CMD " + list(img.Config.Cmd)}
+	lines := []string{"ENV " + strings.Join(img.Config.Env, " "), "USER " + img.Config.User, "ENTRYPOINT " + list(img.Config.Entrypoint), "CMD " + list(img.Config.Cmd)}
 	for volume := range img.Config.Volumes {
 		lines = append(lines, "VOLUME "+volume)
 	}
@@ -77,32 +85,61 @@ func TestDistImageContents(t *testing.T) {
 	if !x509.NewCertPool().AppendCertsFromPEM([]byte(readText(t, img.root, "etc/ssl/certs/ca-certificates.crt"))) {
 		t.Error("the image has no root certificates")
 	}
+	if !regexp.MustCompile(`^localhost/hawser:[\w.-]+$`).MatchString(img.name) {
+		t.Errorf("the image is named %q", img.name)
+	}
 	// Under bubblewrap the user owns every file, so running the image does not show these.
 	user := strings.Replace(img.Config.User, ":", "/", 1)
-	for _, entry := range []string{"drwxr-xr-x " + user + " .* var/lib/hawser/", "drwxrwxrwt 0/0 .* tmp/", "-rwxr-xr-x 0/0 .* usr/bin/hawser"} {
+	for _, entry := range []string{"drwxr-xr-x " + user + " .* var/lib/hawser/", "drwxr-xr-x " + user + " .* var/lib/etcd/",
+		"drwxrwxrwt 0/0 .* tmp/", "-rwxr-xr-x 0/0 .* usr/bin/hawser"} {
 		if !regexp.MustCompile("(?m)^" + entry + "$").MatchString(img.listing) {
 			t.Errorf("no entry %q in:\n%s", entry, img.listing)
 		}
 	}
 }
 
-// The entry point runs as process 1 and as the image's user, with a read-only root and a network of
-// its own. A Unix socket is added to the default command, so that the client can reach it.
 func TestDistImageServes(t *testing.T) {
-	img, volume, tmp := unpackImage(t), t.TempDir(), t.TempDir()
+	if !inOwnNetwork(t) {
+		return
+	}
+	img, volume := unpackImage(t), t.TempDir()
+	img.run(t, slices.Concat(img.Config.Entrypoint, img.Config.Cmd), map[string]string{"/var/lib/hawser": volume}, func(ctx context.Context) {
+		expectServing(ctx, t, nil).Close()
+	})
+	expectData(t, filepath.Join(volume, "data"))
+}
+
+// inOwnNetwork reports whether the test runs in a network namespace of its own, where it may use etcd's
+// ports. If not, it runs the test again in one, and the caller must return.
+func inOwnNetwork(t *testing.T) bool {
+	const marker = "HAWSER_TEST_OWN_NETWORK"
+	if os.Getenv(marker) == t.Name() {
+		return true
+	}
+	artifact(t, "SHA256SUMS")
 	if _, err := exec.LookPath("bwrap"); err != nil {
 		t.Fatalf("install bubblewrap: %v", err)
 	}
+	out := runProgram(t, ".", "bwrap", "--unshare-net", "--dev-bind", "/", "/", "--setenv", marker, t.Name(),
+		"--", os.Args[0], "-test.v", "-test.timeout=5m", "-test.run=^"+t.Name()+"$")
+	if !strings.Contains(out, "--- PASS: "+t.Name()) {
+		t.Errorf("the test did not run:\n%s", out)
+	}
+	return false
+}
+
+// run runs a command as process 1 and as the image's user, with a read-only root, until use returns.
+// volumes maps directories of the container to those of the test.
+func (img image) run(t *testing.T, command []string, volumes map[string]string, use func(context.Context)) {
 	runProgram(t, img.root, "mkdir", "proc", "dev")
 	uid, gid, _ := strings.Cut(img.Config.User, ":")
-	args := []string{"--unshare-user", "--unshare-pid", "--unshare-net", "--as-pid-1", "--die-with-parent", "--info-fd", "3", "--uid", uid, "--gid", gid,
-		"--ro-bind", img.root, "/", "--proc", "/proc", "--dev", "/dev", "--bind", volume, "/var/lib/hawser", "--bind", tmp, "/tmp", "--"}
-	for _, arg := range slices.Concat(img.Config.Entrypoint, img.Config.Cmd) {
-		if strings.HasPrefix(arg, "--listen-client-urls=") {
-			arg += ",unix:///tmp/client"
-		}
-		args = append(args, arg)
+	args := []string{"--unshare-user", "--unshare-pid", "--as-pid-1", "--die-with-parent", "--info-fd", "3", "--uid", uid, "--gid", gid,
+		"--ro-bind", img.root, "/", "--proc", "/proc", "--dev", "/dev", "--tmpfs", "/tmp"}
+	for inside, outside := range volumes {
+		runProgram(t, img.root, "mkdir", "-p", "."+inside)
+		args = append(args, "--bind", outside, inside)
 	}
+	args = append(append(args, "--"), command...)
 	info, infoWriter, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -131,19 +168,28 @@ func TestDistImageServes(t *testing.T) {
 			t.Errorf("exit: %v", err)
 		}
 	}()
+	use(ctx)
+}
 
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{"unix://" + filepath.Join(tmp, "client")}, Logger: zap.NewNop()})
+// expectServing writes and reads a key on the default port, and returns the client.
+func expectServing(ctx context.Context, t *testing.T, security *tls.Config) *clientv3.Client {
+	t.Helper()
+	client, err := clientv3.New(clientv3.Config{Context: ctx, Endpoints: []string{"127.0.0.1:2379"}, TLS: security, Logger: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer client.Close()
 	if _, err := client.Put(ctx, "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := client.Get(ctx, "k"); err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "v" {
 		t.Errorf("got %v, error %v", got, err)
 	}
-	if files, err := os.ReadDir(filepath.Join(volume, "data")); len(files) == 0 {
-		t.Errorf("no data on the volume: %v", err)
+	return client
+}
+
+func expectData(t *testing.T, dir string) {
+	t.Helper()
+	if files, err := os.ReadDir(dir); len(files) == 0 {
+		t.Errorf("no data in %s: %v", dir, err)
 	}
 }
