@@ -74,6 +74,9 @@ func (c *Config) connect(t *background.Task, settings *adminpb.FollowSource) (So
 // checkWritable rejects a source that does not decide its own history.
 func (id Identity) checkWritable() error {
 	if phase := id.Status.GetPhase(); phase != adminpb.FollowPhase_FOLLOW_PHASE_NONE && phase != adminpb.FollowPhase_FOLLOW_PHASE_FENCED {
+		if id.Host != 0 { // A tenant is not told of which cluster.
+			return ErrSourceFollows
+		}
 		return fmt.Errorf("%w, of cluster %x: follow that cluster instead", ErrSourceFollows, id.Status.SourceClusterId)
 	}
 	return nil

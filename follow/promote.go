@@ -123,6 +123,9 @@ func (s *session) compareWhileServing(t *background.Task, token uint64) (keys in
 	if err := s.checkFences(t, token, false); err != nil {
 		return 0, err
 	}
+	if err := s.checkConsent(t); err != nil {
+		return 0, err
+	}
 	if err := s.catchUp(t); err != nil {
 		return 0, err
 	}
@@ -194,9 +197,5 @@ func (s *session) compareFenced(t *background.Task, token uint64, final int64, l
 	if err := s.checkFences(t, token, true); err != nil {
 		return err
 	}
-	revision, err := s.sourceRevision(t)
-	if err == nil && revision != final {
-		return fmt.Errorf("the source went from revision %d to %d behind its fence", final, revision)
-	}
-	return err
+	return s.checkStill(t, final)
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // ErrDenied means that the source rejected the follower's login or permissions.
-var ErrDenied = errors.New("the source denies access; --source-user needs the right password and the role root")
+var ErrDenied = errors.New("the source denies access; --source-user needs the right password and the role root, or a tenant")
 
 // ErrSourceFollows means that the source no longer decides its own history.
 var ErrSourceFollows = errors.New("the source is itself a follower")
@@ -75,6 +75,8 @@ type Identity struct {
 	ClusterID uint64
 	Version   string
 	Hawser    bool
+	// Host, unless 0, is the cluster of which the source is a tenant (R20). ClusterID is then the tenant's own.
+	Host uint64
 	// Status is the source's own. It is nil for etcd, and for a Hawser that cannot be fenced.
 	Status *adminpb.FollowStatus
 	// StorageVersion is that of etcd's snapshots. It is empty for Hawser, and before etcd 3.6.

@@ -71,6 +71,7 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 		return nil, err
 	}
 	settings.ClusterId, settings.RefuseAnonymous = id.ClusterID, id.WantsCertificate && !r.AllowAnonymous
+	settings.HostClusterId = id.Host
 	revision, err := source.Revision(t)
 	if err != nil {
 		return nil, refuse("read the source's revision: %v", err)
@@ -120,7 +121,7 @@ func (a *Admin) admit(t *background.Task, d *draft, id Identity, r *adminpb.Star
 		return nil
 	case !blank:
 		return refuse("this cluster is a copy of cluster %x, and the source is cluster %x; follow it from an empty cluster", d.record.SourceClusterId, id.ClusterID)
-	case a.cfg.HasAuth() && !r.ReplaceAuth:
+	case a.cfg.HasAuth() && !r.ReplaceAuth && id.Host == 0:
 		return refuse("this cluster has users or roles, which the source's would replace; use --replace-auth to accept that")
 	}
 	// Tokens must differ between followers, and between one cluster's periods of following. They stay
@@ -148,6 +149,9 @@ func (a *Admin) checkNoLostWrites(t *background.Task, copied, revision int64) er
 func (a *Admin) checkAccess(id Identity, r *adminpb.StartFollowingRequest) error {
 	if id.Proxy {
 		return errProxy
+	}
+	if id.Host != 0 {
+		return a.checkOwnUsers(r)
 	}
 	if url := a.OpenURL(); url != "" && id.OnlyCertificates && r.Forward && !r.AllowAnonymous {
 		return refuse("only client certificates protect the source, and this cluster admits clients without one at %s, so with --forward "+

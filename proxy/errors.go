@@ -8,12 +8,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/departure"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
@@ -137,6 +139,9 @@ func etcdError(err error) error {
 	}
 	var refused *placementpb.AuthError
 	if errors.As(err, &refused) {
+		if error(refused) == departure.ErrFenced { // errors.Is would match any conflict
+			return standby.ErrFenced
+		}
 		if etcd := authErrors[refused.Refusal]; etcd != nil {
 			return etcd
 		}

@@ -20,7 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-// forwarder sends a follower's requests to its source, which checks their callers' permissions.
+// forwarder sends a follower's requests to its source, which checks their callers' permissions unless authorize does.
 type forwarder struct {
 	standby *standby.Gate
 	guard   *Guard
@@ -75,7 +75,7 @@ func (f forwarder) as(ctx context.Context, c caller, source *standby.Source, cal
 			return call(source.As(strings.TrimPrefix(values[0], "Bearer ")))
 		}
 	}
-	if c.User == "" {
+	if c.User == "" || source.OwnLogin {
 		return call(source.As(""))
 	}
 	return f.tokens.use(f.guard.tokens, c.Identity, func(token string) error { return call(source.As(token)) })
@@ -91,6 +91,9 @@ type response interface {
 
 // call forwards a unary call. The response keeps the source's revision, and names this member.
 func (f forwarder) call(ctx context.Context, source *standby.Source, method string, req any, resp response) error {
+	if err := f.authorize(ctx, source, req); err != nil {
+		return err
+	}
 	// A response is in memory twice, decoded and encoded.
 	limit := grpc.MaxCallRecvMsgSize(int(min(f.router.Responses().Limit(), maxSendBytes) / 2))
 	if err := f.asCaller(ctx, source, func(s standby.Session) error { return s.Call(ctx, method, req, resp, limit) }); err != nil {
@@ -166,6 +169,9 @@ func (f forwarder) afterRead(ctx context.Context, began standby.Mark, req *mvcc.
 // keepAlive renews a lease at the source. etcd's fence does not stop renewals, so a server that is
 // cut off from its own cluster must not go on confirming them after a promotion.
 func (f forwarder) keepAlive(ctx context.Context, source *standby.Source, id int64) (*pb.LeaseKeepAliveResponse, error) {
+	if err := f.authorize(ctx, source, &pb.LeaseKeepAliveRequest{ID: id}); err != nil {
+		return nil, err
+	}
 	var theirs *pb.LeaseKeepAliveResponse
 	err := f.asCaller(ctx, source, func(s standby.Session) (err error) {
 		theirs, err = s.KeepAlive(ctx, id)

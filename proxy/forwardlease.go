@@ -21,7 +21,10 @@ func leaseCall[Req any, Resp response](ctx context.Context, s gatedLeases, metho
 	gate, reserve := s.forward.standby, s.gate.reserveCall(ctx, s.guard, lane)
 	attempt := func(ctx context.Context, source *standby.Source) (err error) {
 		if source == nil {
-			resp, err = local(ctx, req)
+			if resp, err = local(ctx, req); err == nil && lane == admission.Read {
+				c, _ := s.guard.who(ctx) // local has checked the token
+				return s.guard.checkFence(ctx, &c)
+			}
 			return err
 		}
 		resp = resp.ProtoReflect().Type().New().Interface().(Resp)
@@ -30,7 +33,9 @@ func leaseCall[Req any, Resp response](ctx context.Context, s gatedLeases, metho
 		}
 		gate.Written(ctx, resp.GetHeader().Revision)
 		if lane == admission.Read { // etcd answers behind its fence; see keepAlive
-			_, err = s.forward.router.Confirm(ctx, placementpb.Unchecked)
+			if _, err = s.forward.router.Confirm(ctx, placementpb.Unchecked); err == nil {
+				err = s.forward.authorize(ctx, source, resp)
+			}
 		}
 		return err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
@@ -84,6 +85,8 @@ type caller struct {
 	auth.Identity
 	// space is the keys and leases of the user's tenant in that state.
 	space tenant.Space
+	// shutOut: that tenant's fence rejects this call's reads too (R20).
+	shutOut bool
 }
 
 // Refusals that the guard makes itself.
@@ -104,6 +107,7 @@ func (g *Guard) who(ctx context.Context) (caller, error) {
 	if !ok {
 		if name, ok := commonName(ctx); ok && g.certNames {
 			c.User, c.Revision, c.space = name, c.view.Revision(), spaceOf(c.view, name)
+			c.shutOut = shutOut(ctx, c.space)
 		}
 		return c, nil
 	}
@@ -113,6 +117,7 @@ func (g *Guard) who(ctx context.Context) (caller, error) {
 		return c, errInvalidToken
 	}
 	c.Identity, c.space = id, spaceOf(c.view, id.User)
+	c.shutOut = shutOut(ctx, c.space)
 	return c, nil
 }
 
@@ -229,6 +234,8 @@ func (g *Guard) allow(c *caller, req *mvcc.Request, reads bool) error {
 	}
 	var err error
 	switch {
+	case c.shutOut:
+		return standby.ErrFenced
 	case req.Range != nil:
 		err = c.mayRead(req.Range.Key, req.Range.RangeEnd)
 	case req.Put != nil:

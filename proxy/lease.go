@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/hawser-kv/hawser/internal/departure"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -60,6 +61,9 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		if err != nil {
 			return nil, toGRPC(err)
 		}
+		if departure.Fenced(c.space.Tenant()) {
+			return nil, standby.ErrFenced
+		}
 		id, chosen := r.ID, r.ID == 0
 		if chosen {
 			id = c.newLeaseID()
@@ -74,7 +78,11 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 			record = leaseowner.ToRecord(t, stored)
 		}
 		ttl, revision, err := s.leases.GrantFor(ctx, c.User, record, stored, r.TTL)
-		switch foreign := errors.Is(err, router.ErrForeignLease); {
+		foreign := errors.Is(err, router.ErrForeignLease)
+		if foreign {
+			s.guard.catchUp(ctx, s.forward.router)
+		}
+		switch {
 		case chosen && errors.Is(err, router.ErrLeaseExists), foreign && s.guard.auth.View() != c.view:
 			continue
 		case foreign:
@@ -297,5 +305,5 @@ func (s *leaseServer) renew(ctx context.Context, id int64) (_ *pb.LeaseKeepAlive
 	if s.guard.moved(&c) {
 		return nil, errLeftTenant
 	}
-	return resp, nil
+	return resp, s.guard.checkFence(ctx, &c)
 }

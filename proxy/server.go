@@ -125,7 +125,7 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	limits, fresh := userRates{cfg.Limiter, cfg.Guard}, freshTokens{cfg.Guard, cfg.Router}
 	codec, lastConnection := newCountingCodec(s.metrics, cfg.Router.Responses()), new(atomic.Uint64)
 	// A fresh token is awaited first, so that the audit log can name its user.
-	unary := chainUnary(fresh.unary(s.observers.unary(around.unaryInterceptor)), cfg.Guard.confineUnary(limits.unary))
+	unary := chainUnary(fresh.unary(s.observers.unary(around.unaryInterceptor)), cfg.Guard.confineUnary(cfg.Guard.sameTenant(cfg.ClusterID, limits.unary)))
 	workers := uint32(streamWorkers)
 	if cfg.Embedded != nil {
 		workers = embeddedStreamWorkers
@@ -211,7 +211,9 @@ func (s *Server) register() (*etcdServices, error) {
 	adminpb.RegisterTenantsServer(s.grpc, s.admin)
 	adminpb.RegisterTenantHistoryServer(s.grpc, s.admin)
 	adminpb.RegisterTenantImportsServer(s.grpc, s.admin)
-	adminpb.RegisterFollowServer(s.grpc, s.admin)
+	departures := departureServer{FollowServer: s.admin, adminTenants: adminTenants{c.Guard, c.Router}, standby: forward.standby}
+	adminpb.RegisterFollowServer(s.grpc, departures)
+	adminpb.RegisterTenantDeparturesServer(s.grpc, departures)
 	adminpb.RegisterPreflightServer(s.grpc, s.admin)
 	adminpb.RegisterHoldsServer(s.grpc, holdsServer{access: adminAccess{c.Guard}, storage: c.Storage})
 	s.health = health.NewServer()

@@ -44,6 +44,7 @@ func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 		if l := t.Limit; l != nil {
 			d.Limit = &adminpb.Limit{RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
 		}
+		d.MoveAllowed, d.Fenced = t.Departure.GetAllowed(), t.Departure.GetFenced()
 		if h := t.History; h != nil {
 			d.HistoryQuota = &adminpb.HistoryQuota{Bytes: h.Bytes, Refuse: h.Refuse}
 		}

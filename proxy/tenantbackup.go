@@ -3,14 +3,12 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
-	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/departure"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -34,8 +32,7 @@ func (b *tenantBackups) forCaller(ctx context.Context) (_ admin.Backups, cluster
 		return nil, 0, toGRPC(err)
 	}
 	// No backup of the cluster, of a neighbour or from before an import may be continued.
-	sum := sha256.Sum256(fmt.Append(nil, b.clusterID, t.Id, t.Created))
-	return tenantBackup{b, c}, binary.BigEndian.Uint64(sum[:]), nil
+	return tenantBackup{b, c}, departure.ClusterID(b.clusterID, t), nil
 }
 
 // tenantBackup is the admin.Backups of one caller.

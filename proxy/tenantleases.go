@@ -59,8 +59,11 @@ func (c *caller) sees(tenant uint64) bool {
 // mayRevoke checks the tenant of a lease. It asks the sequencer unless the id tells enough.
 func (g *Guard) mayRevoke(ctx context.Context, leases router.Leasing, c *caller, id int64) error {
 	err := g.count(cmp.Or(c.mayName(id), c.mayChangeTenant()))
-	if err != nil || c.inOwnBlock(id) || c.view.Admin(c.User) == nil {
+	if err != nil || c.inOwnBlock(id) {
 		return err
+	}
+	if c.view.Admin(c.User) == nil {
+		return c.checkLeaseFence(ctx, leases, id)
 	}
 	// Without a secret, all leases of tenants are in blocks. A new one makes the revoke's permit stale (R9).
 	hasSecret := func(t *placementpb.Tenant) bool { return len(t.LeaseSecret) > 0 }

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -30,6 +31,12 @@ type boundStream struct {
 // bind takes the caller of a watcher that is about to be created. An owner from before authentication
 // stays, because its watcher was never checked. Its calls must not overlap.
 func (s *boundStream) bind(c caller) error {
+	if c.shutOut {
+		select {
+		case <-time.After(fencedWatchPause):
+		case <-s.Context().Done():
+		}
+	}
 	owner := s.owner.Load()
 	if owner != nil && owner.space.ID() != c.space.ID() {
 		return errLeftTenant
@@ -41,20 +48,31 @@ func (s *boundStream) bind(c caller) error {
 	if s.guard.moved(owner) { // the stream's goroutine may have seen that change without an owner
 		return errLeftTenant
 	}
+	return s.checkFence()
+}
+
+// checkFence ends the stream of a fenced tenant (R20).
+func (s *boundStream) checkFence() error {
+	if owner := s.owner.Load(); owner != nil && owner.space.ID() != 0 {
+		return s.guard.checkFence(s.Context(), owner)
+	}
 	return nil
 }
 
-// check returns an error if the user's tenant has changed, and a channel that is closed when it may have.
+// check returns an error if the user's tenant has changed or is fenced, and a channel that is closed when it may have.
 func (s *boundStream) check() (changed <-chan struct{}, _ error) {
 	changed = s.guard.auth.Changed(s.guard.auth.View())
 	if owner := s.owner.Load(); owner != nil && s.guard.moved(owner) {
 		return nil, errLeftTenant
 	}
-	return changed, nil
+	return changed, s.checkFence()
 }
 
 // Send checks the user again. A server learns of a move before it emits any later event.
 func (s *boundStream) Send(r *pb.WatchResponse) error {
+	if err := s.checkFence(); err != nil {
+		return err
+	}
 	if owner := s.owner.Load(); owner != nil {
 		if s.guard.moved(owner) {
 			return errLeftTenant
@@ -76,6 +94,9 @@ func (s *boundStream) Send(r *pb.WatchResponse) error {
 
 // SendMsg is Send for a packed response.
 func (s *boundStream) SendMsg(m any) (err error) {
+	if err := s.checkFence(); err != nil {
+		return err
+	}
 	owner := s.owner.Load()
 	if owner != nil && s.guard.moved(owner) {
 		return errLeftTenant

@@ -42,7 +42,7 @@ func (s *startFlags) add(f *pflag.FlagSet) {
 	s.sourceFlags.add(f)
 	f.BoolVar(&s.forward, "forward", false, "send clients' writes to the source, and serve linearizable reads")
 	f.BoolVar(&s.replaceAuth, "replace-auth", false, "accept that the source's users and roles replace existing ones")
-	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "with --forward, accept that clients without a certificate or a login reach a source that demands certificates")
+	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "with --forward, accept that clients without a certificate or a login reach a tenant, or a source that demands certificates")
 	f.BoolVar(&s.skipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
 }
 
@@ -61,7 +61,7 @@ func (s *sourceFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&s.cert, "source-cert", "", "client certificate for the source")
 	f.StringVar(&s.key, "source-key", "", "private key of --source-cert")
 	f.BoolVar(&s.skipVerify, "source-insecure-skip-tls-verify", false, "do not verify the source's certificates")
-	f.StringVar(&s.user, "source-user", "", "NAME[:PASSWORD] of a user with the root role at the source (or $HAWSER_SOURCE_USER)")
+	f.StringVar(&s.user, "source-user", "", "NAME[:PASSWORD] of a user with the root role at the source, or of the tenant to follow (or $HAWSER_SOURCE_USER)")
 	f.StringVar(&s.password, "source-password", "", "password, if --source-user has none (or $HAWSER_SOURCE_PASSWORD)")
 }
 

@@ -55,7 +55,7 @@ keys stay, unless --delete-keys is given. If the command is interrupted, run it 
 		Args: cobra.ExactArgs(1), RunE: t.remove,
 	}
 	remove.Flags().BoolVar(&t.deleteKeys, "delete-keys", false, "also delete all keys under the tenant's prefix")
-	for _, sub := range []*cobra.Command{create, list, set, t.compactCommand(), a.tenantImportCommand(t), remove} {
+	for _, sub := range []*cobra.Command{create, list, set, t.compactCommand(), a.tenantImportCommand(t), t.allowMoveCommand(), t.unfenceCommand(), remove} {
 		t.format.addFlag(sub)
 		cmd.AddCommand(sub)
 	}
@@ -141,8 +141,10 @@ type tenantJSON struct {
 	HistoryQuotaBytes int64    `json:"history_quota_bytes"`
 	HistoryAction     string   `json:"history_action"`
 	// Size is null if the server does not measure it.
-	Size      *tenantSizeJSON `json:"size"`
-	Importing bool            `json:"importing"`
+	Size        *tenantSizeJSON `json:"size"`
+	Importing   bool            `json:"importing"`
+	MoveAllowed bool            `json:"move_allowed"`
+	Fenced      bool            `json:"fenced"`
 }
 
 // show makes a change, unless it is nil, and shows the tenant of a name, or all.
@@ -181,6 +183,7 @@ func tenantsJSON(tenants []*adminpb.Tenant) []tenantJSON {
 			t.Limit.GetRequestsPerSecond(), t.Limit.GetBytesPerSecond(), t.Limit.GetWatchers(), t.Limit.GetLeases(),
 			append([]string{}, t.ReadOnlyUsers...),
 			t.HistoryQuota.GetBytes(), historyAction(t.HistoryQuota.GetRefuse()), tenantSizeOf(t.Size), t.Importing,
+			t.MoveAllowed, t.Fenced,
 		})
 	}
 	return all
@@ -202,7 +205,7 @@ func writeTenants(w io.Writer, tenants []*adminpb.Tenant) error {
 		}
 		rows = append(rows, append([]string{
 			strconv.FormatUint(t.ID, 10), t.Name, adminpb.KeyText(t.Prefix), (time.Duration(t.RetentionSeconds) * time.Second).String(), strconv.FormatInt(t.CompactedRevision, 10),
-			countBoundText(t.RequestsPerSecond), sizeBoundText(t.BytesPerSecond), countBoundText(t.Watchers), countBoundText(t.Leases), users,
+			countBoundText(t.RequestsPerSecond), sizeBoundText(t.BytesPerSecond), countBoundText(t.Watchers), countBoundText(t.Leases), users + t.departureText(),
 		}, t.historyCells()...))
 	}
 	return writeTable(w, []string{"ID", "TENANT", "PREFIX", "RETENTION", "COMPACTED", "REQUESTS/S", "BYTES/S", "WATCHERS", "LEASES", "USERS", "LIVE", "HISTORY", "UNFREED", "HISTORY QUOTA"}, rows)

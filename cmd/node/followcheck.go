@@ -81,6 +81,7 @@ func (c followChecker) cluster() preflight.Cluster {
 	own := preflight.Cluster{
 		OpenURL: c.front.FollowAdmin.OpenURL(), CertificateUsers: cfg.ClientTLS.ClientCertAuth,
 		MaxRequestBytes: cfg.MaxRequestBytes, MaxTxnOps: cfg.MaxTxnOps, QuotaBytes: max(cfg.QuotaBackendBytes, 0),
+		AuthEnabled:    c.front.Auth.View().Enabled(),
 		AutoCompaction: cfg.AutoCompactionWindow > 0 || cfg.AutoCompactionRevisions > 0,
 		Policies:       preflight.Policies{ScheduledBackups: c.front.backupPolicy().URL != ""},
 	}

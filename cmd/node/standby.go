@@ -129,6 +129,7 @@ func (l *sourceLink) to(settings *adminpb.FollowSource, isHawser bool) *standby.
 func (l *sourceLink) dial(isHawser bool) error {
 	cfg := standby.SourceConfig{
 		Timeout: l.timeout, RefuseAnonymous: l.open && l.settings.RefuseAnonymous, AuthOutdated: l.authOutdated,
+		OwnLogin: l.settings.HostClusterId != 0,
 		IsFenced: func(err error) bool { return grpcsource.IsFenced(err, isHawser) },
 	}
 	members, closeAll, err := grpcsource.DialMembers(l.settings)

@@ -2,6 +2,7 @@
 package grpcsource
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -64,7 +65,10 @@ func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOpti
 	}
 	if s.ClusterId != 0 {
 		transport = clusterCheck{transport, s, secure}
-		opts = append(slices.Clip(opts), grpc.WithChainUnaryInterceptor(fromCluster(s.ClusterId)))
+		opts = append(slices.Clip(opts), grpc.WithChainUnaryInterceptor(fromCluster(answeringCluster(s))))
+		if s.HostClusterId != 0 {
+			opts = append(opts, grpc.WithChainUnaryInterceptor(ofTenant(s.ClusterId)))
+		}
 	}
 	endpoints := manual.NewBuilderWithScheme("source")
 	endpoints.InitialState(resolver.State{Addresses: addresses})
@@ -81,6 +85,9 @@ func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOpti
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), grpc.WithPerRPCCredentials(labelled{}),
 	}, opts...)...)
 }
+
+// answeringCluster returns the ID in the headers of the source's responses.
+func answeringCluster(s *adminpb.FollowSource) uint64 { return cmp.Or(s.HostClusterId, s.ClusterId) }
 
 // labelled adds clientLabel to every call.
 type labelled struct{}
@@ -132,8 +139,8 @@ func (c clusterCheck) ClientHandshake(ctx context.Context, address string, raw n
 	defer conn.Close()
 	m := &member{endpoint: address, conn: conn}
 	header, err := m.current(asFollower(ctx))
-	if err == nil && header.GetClusterId() != c.settings.ClusterId {
-		err = wrongCluster(header.GetClusterId(), c.settings.ClusterId)
+	if err == nil && header.GetClusterId() != answeringCluster(c.settings) {
+		err = wrongCluster(header.GetClusterId(), answeringCluster(c.settings))
 	}
 	if err != nil {
 		return nil, nil, m.explain(err)

@@ -77,7 +77,7 @@ func wrongCluster(id, expected uint64) error {
 	return fmt.Errorf("it belongs to cluster %x, not %x", id, expected)
 }
 
-// identify succeeds only for root, and only on a member that has a quorum.
+// identify succeeds only for root or a tenant's user, and only on a member that has a quorum.
 func (m *member) identify(ctx context.Context) (id follow.Identity, err error) {
 	if id, err = m.identifyServer(ctx); err != nil || !m.presented.Load() {
 		return id, err
@@ -93,6 +93,9 @@ func (m *member) identifyServer(ctx context.Context) (id follow.Identity, err er
 		return m.identifyEtcd(ctx)
 	} else if err != nil {
 		return id, err
+	}
+	if info.OfTenant {
+		return m.identifyTenant(ctx, info.ClusterId)
 	}
 	m.clusterID.Store(info.ClusterId)
 	id = follow.Identity{ClusterID: info.ClusterId, Version: info.Version, Hawser: true}

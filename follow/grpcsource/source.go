@@ -52,6 +52,8 @@ type member struct {
 	endpoint  string
 	conn      *grpc.ClientConn
 	clusterID atomic.Uint64
+	// tenant is the cluster ID of the follower's tenant, or 0.
+	tenant atomic.Uint64
 	// presented is set once the member has asked for the client certificate.
 	presented atomic.Bool
 	// roundTrip is the duration of the last successful call of current, in nanoseconds.
@@ -76,7 +78,7 @@ func open(settings *adminpb.FollowSource) (*source, error) {
 		one, m := proto.CloneOf(settings), &member{endpoint: endpoint}
 		one.Endpoints, one.ClusterId = []string{endpoint}, 0 // Identify checks the cluster.
 		var err error
-		if m.conn, err = dialAsFollower(one, &m.presented, grpc.WithChainUnaryInterceptor(m.intercept)); err != nil {
+		if m.conn, err = dialAsFollower(one, &m.presented, grpc.WithChainUnaryInterceptor(m.intercept, m.withinTenant)); err != nil {
 			s.Close()
 			return nil, err
 		}
@@ -184,6 +186,9 @@ func (s *source) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeRespons
 }
 
 func (s *source) Auth(t *background.Task) (follow.AuthStatus, error) {
+	if s.isTenant() {
+		return tenantAuth, nil
+	}
 	return call(t, s.member, callTimeout, func(ctx context.Context) (follow.AuthStatus, error) {
 		resp, err := pb.NewAuthClient(s.conn).AuthStatus(ctx, &pb.AuthStatusRequest{})
 		if status.Code(err) == codes.Unimplemented {
@@ -193,9 +198,9 @@ func (s *source) Auth(t *background.Task) (follow.AuthStatus, error) {
 	})
 }
 
-// Hold returns nil for etcd, and for a Hawser that knows no holds.
+// Hold returns nil for etcd, a tenant, and a Hawser that knows no holds.
 func (s *source) Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error) {
-	if !s.hawser {
+	if !s.hawser || s.isTenant() {
 		return nil, nil
 	}
 	return call(t, s.member, callTimeout, func(ctx context.Context) (*adminpb.HoldResponse, error) {
@@ -227,6 +232,9 @@ func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot
 	// A snapshot does not name its cluster. The next answer does, and it may wait for an election.
 	if _, err := call(t, s.member, callTimeout, s.current); err != nil {
 		return nil, errors.Join(err, snapshot.Close())
+	}
+	if s.isTenant() {
+		snapshot.Auth = load.Auth{Revision: tenantAuth.Revision, At: snapshot.Revision}
 	}
 	return snapshot, nil
 }

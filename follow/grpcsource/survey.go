@@ -56,7 +56,7 @@ func Survey(t *background.Task, settings *adminpb.FollowSource, cluster prefligh
 		if s.member == nil || facts.Proxy && !e.Proxy {
 			s.member, s.expected, facts.Identity = m, ids[i].ClusterID, ids[i]
 		}
-		if !e.Proxy {
+		if !e.Proxy && !m.isTenant() { // The metrics of a tenant's cluster count its neighbours too.
 			asking.Go(func() { e.Metrics, e.MetricsErr = sampleMetrics(t.Context(), settings, i, clients) })
 		}
 	}
@@ -124,7 +124,7 @@ func (s *survey) askState(ctx context.Context) error {
 
 // askAuth tries what the clients would meet, because etcd has changed its rules in patch releases.
 func (s *survey) askAuth(ctx context.Context) (err error) {
-	if s.facts.AuthEnabled, err = s.authEnabled(ctx); err != nil || !s.facts.AuthEnabled {
+	if s.facts.AuthEnabled, err = s.authEnabled(ctx); err != nil || !s.facts.AuthEnabled || s.isTenant() {
 		return err
 	}
 	if !s.facts.Hawser {
@@ -146,7 +146,7 @@ func (s *survey) askAuth(ctx context.Context) (err error) {
 }
 
 func (s *survey) askPolicies(ctx context.Context) error {
-	if !s.facts.Hawser {
+	if !s.facts.Hawser || s.isTenant() {
 		return nil
 	}
 	settings, settingsErr := adminpb.NewAdminClient(s.conn).GetSettings(ctx, &adminpb.GetSettingsRequest{})

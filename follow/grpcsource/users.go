@@ -14,6 +14,9 @@ import (
 
 // AuthSnapshot downloads a snapshot, unless the source is a Hawser that sends its users alone.
 func (s *source) AuthSnapshot(t *background.Task, opts load.Options) (load.Auth, error) {
+	if s.isTenant() {
+		return load.Auth{Revision: tenantAuth.Revision}, nil
+	}
 	if s.hawser {
 		if users, err := call(t, s.member, callTimeout, s.backupUsers); err == nil {
 			return users, nil

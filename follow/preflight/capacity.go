@@ -52,6 +52,8 @@ func (r *report) checkPolicies() {
 	case r.Cluster.ScheduledBackups:
 	case r.Source.ScheduledBackups:
 		r.add(warning, "backups", "the source has scheduled backups, and this cluster has none", backupRemedy)
+	case r.Source.Host != 0:
+		r.add(note, "backups", "this cluster has no scheduled backups, and those of the tenant's cluster get no new data after the promotion", backupRemedy)
 	case !r.Source.Hawser:
 		r.add(note, "backups", "this cluster has no scheduled backups, and jobs that back up etcd get no new data after the promotion", backupRemedy)
 	}

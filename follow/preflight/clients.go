@@ -15,6 +15,9 @@ func (r *report) checkClients() {
 	if r.Status == nil {
 		return
 	}
+	if r.Source.Host != 0 {
+		r.add(note, "unchecked", "cannot tell whether clients still use the tenant; a promotion rejects their requests", "")
+	}
 	var total Metrics
 	seen := map[uint64]bool{}
 	for _, e := range r.Source.Endpoints {

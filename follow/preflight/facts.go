@@ -27,6 +27,7 @@ type Cluster struct {
 	OpenURL string
 	// CertificateUsers is --client-cert-auth.
 	CertificateUsers bool
+	AuthEnabled      bool
 	// SampleToken is a JWT of this cluster for a user that does not exist. It is empty if the cluster
 	// cannot sign one.
 	SampleToken                string

@@ -39,6 +39,9 @@ func Findings(facts Facts) []*adminpb.FollowFinding {
 		r.checkSpace()
 		r.checkPolicies()
 		r.checkClients()
+		if r.checkConsent(); r.Source.Host != 0 {
+			r.checkTenantSource()
+		}
 		for _, err := range r.Source.Unchecked {
 			r.add(note, "unchecked", err.Error(), "")
 		}
@@ -104,7 +107,7 @@ func (r *report) checkExposure() {
 	}
 	effect := "anybody there can read the data, and write after the promotion"
 	switch {
-	case s.AuthEnabled:
+	case s.AuthEnabled && (s.Host == 0 || r.Cluster.AuthEnabled):
 		effect = "a password alone is enough there"
 	case r.Forward && !r.Settings.GetRefuseAnonymous():
 		effect = "anybody there can read the data, and write to the source"

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/departure"
 	"github.com/hawser-kv/hawser/internal/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -93,6 +94,10 @@ func (s *State) tenantAfter(old *placementpb.Tenant, c *placementpb.TenantChange
 		return asked, s.checkNewTenant(asked)
 	case old == nil || asked.Id != 0 && asked.Id != old.Id:
 		return nil, notFound("tenant %.80q does not exist", asked.GetName())
+	case departure.IsStep(c):
+		return stepDeparture(old, c)
+	case departure.Fenced(old) && c.Action == placementpb.TenantChange_ACTION_BEGIN_IMPORT:
+		return nil, departure.Conflict(old)
 	}
 	t := proto.CloneOf(old)
 	switch c.Action {
@@ -117,7 +122,7 @@ func (s *State) tenantAfter(old *placementpb.Tenant, c *placementpb.TenantChange
 		if old.Removing {
 			return old, nil
 		}
-		t.Removing, t.Import = true, nil
+		t.Removing, t.Import, t.Departure = true, nil, nil
 		return t, nil
 	case placementpb.TenantChange_ACTION_FINISH_REMOVAL:
 		if old.Removing && asked.Id == old.Id {
@@ -154,7 +159,7 @@ func (s *State) checkNewTenant(t *placementpb.Tenant) error {
 		return err
 	}
 	switch others := s.tenants.Overlapping(t.Prefix, t.End()); {
-	case t.Id <= s.lastTenant || t.Removing || t.Import != nil:
+	case t.Id <= s.lastTenant || t.Removing || t.Import != nil || t.Departure != nil:
 		return invalid("tenant %q is not new", t.Name)
 	case !s.enabled:
 		return conflict("tenants need authentication; enable it with `etcdctl auth enable`")

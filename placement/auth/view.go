@@ -61,7 +61,7 @@ func (v *View) Allows(user string, revision uint64, key, rangeEnd []byte, write 
 		if p.tenant.GetImport() != nil {
 			return errImporting
 		}
-		return nil
+		return v.checkFences(p, key, rangeEnd, write)
 	}
 	allowed := p.read
 	if write {
@@ -70,7 +70,7 @@ func (v *View) Allows(user string, revision uint64, key, rangeEnd []byte, write 
 	if p.tenant != nil || !allowed.cover(key, rangeEnd) {
 		return refusal(placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_DENIED)
 	}
-	return nil
+	return v.checkFences(p, key, rangeEnd, write)
 }
 
 // TenantOf returns the tenant of a user, or nil.

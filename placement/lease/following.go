@@ -1,7 +1,7 @@
 package lease
 
-// Adopt adds a lease of another cluster, or changes its TTL. The TTL is taken as it is. The clock
-// must have stood still since Reset, so that no lease has expired.
+// Adopt adds a lease of another cluster, or changes its TTL. The TTL is taken as it is, and starts
+// now, also if the lease has expired.
 func (t *Table) Adopt(id, ttl int64) {
 	l := &Lease{id: id, ttl: ttl, index: -1}
 	if old := t.all[id]; old != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/departure"
 	"github.com/hawser-kv/hawser/internal/permit"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -70,6 +71,9 @@ func (a *authentication) record(change *placementpb.AuthChange, next *auth.State
 				a.history.UserChanged(u.Name, revision)
 			}
 		})
+	}
+	if t := fenceSwitched(change.GetTenant(), old, next); t != nil {
+		a.recordFence(t, next)
 	}
 	if deleted := change.GetDeleteUser(); deleted != nil {
 		a.history.UserChanged(deleted.Name, revision)
@@ -138,7 +142,7 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 	}
 	next := a.proposed
 	err := a.proposed.Admin(r.User)
-	if c := r.Change.GetTenant(); addsLeaseSecret(c) && grantsFor(a.proposed, r.User, a.proposed.Tenants().ByID(c.Tenant.Id)) {
+	if c := r.Change.GetTenant(); (addsLeaseSecret(c) || departure.IsOwnStep(c)) && grantsFor(a.proposed, r.User, a.proposed.Tenants().ByID(c.Tenant.GetId())) {
 		err = nil
 	}
 	if err == nil && r.Change.GetTenant() != nil {
@@ -165,6 +169,9 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_BUSY}, 0, s.proposals.newest)
 	default:
 		s.leasing.endImport(r.Change.GetTenant())
+		if t := fenceSwitched(r.Change.GetTenant(), a.proposed, next); t != nil {
+			s.leasing.restartTenant(t.Id)
+		}
 		a.proposed = next
 		s.floors.proposed.AuthChanged(r.Change)
 		s.policy.proposed = meta.PolicyAfterAuth(s.policy.proposed, r.Change)

@@ -23,7 +23,7 @@ func versionForUsers(users *auth.State) (lowest placementpb.Version) {
 	if users.Tenants().Len() == 0 {
 		return 0
 	}
-	if slices.ContainsFunc(users.Tenants().All(), func(t *placementpb.Tenant) bool { return len(t.LeaseSecret) > 0 }) {
+	if slices.ContainsFunc(users.Tenants().All(), func(t *placementpb.Tenant) bool { return len(t.LeaseSecret) > 0 || t.Departure != nil }) {
 		return placementpb.Version5
 	}
 	lowest = placementpb.Version4

@@ -24,6 +24,8 @@ func (o *leaseOwners) judge(q *placementpb.LeaseGrant) placementpb.RefusalReason
 	switch t := users.Tenants().ByID(q.Tenant); {
 	case q.Tenant == 0 && !users.MayGrant(q.User, q.Lease), q.Tenant != 0 && (len(t.GetLeaseSecret()) == 0 || !grantsFor(users, q.User, t)):
 		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
+	case o.fenced(leaseowner.Of(q.Lease, q.Tenant)): // its server finds the fence (R20)
+		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
 	case q.Tenant != 0 && o.version.proposed.Number() < placementpb.Version5: // a restored cluster, which is about to raise it
 		return placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
 	}

@@ -64,7 +64,7 @@ func (g *leasing) init(s *Sequencer) {
 		proxies: proxyCloses{version: &s.version, silenceMillis: int64(s.cfg.ElectionTicks) * s.cfg.TickMillis},
 		owners:  leaseOwners{policy: &s.policy, users: &s.authentication, version: &s.version, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}},
 	}
-	g.table.Spared = g.owners.loading
+	g.table.Spared = g.owners.spared
 }
 
 // load takes the leases of the meta state: all of them live as long again as when they

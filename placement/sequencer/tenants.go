@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/departure"
 	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
 	"github.com/hawser-kv/hawser/internal/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -30,6 +31,9 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 	}
 	if c.SetReadOnly && s.version.proposed.Number() < placementpb.Version5 {
 		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "read-only users need cluster version 5"}
+	}
+	if departure.IsStep(c) && s.version.proposed.Number() < placementpb.Version5 {
+		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "a tenant's move needs cluster version 5"}
 	}
 	c = proto.CloneOf(c)
 	c.Floor = nil
@@ -123,6 +127,10 @@ func (s *Sequencer) raiseFloors(n *node, c *placementpb.CompactRequest) {
 	}
 	if s.version.proposed.Number() < placementpb.Version4 { // a restored cluster, which is about to raise it
 		refuse(placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING)
+		return
+	}
+	if c.Retention == nil && s.leasing.owners.fenced(c.Tenant) { // its answer would have a revision from after the fence (R20)
+		refuse(placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT)
 		return
 	}
 	asked := c.Retention.GetFloors()

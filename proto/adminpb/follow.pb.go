@@ -152,12 +152,14 @@ type FollowSource struct {
 	CertPem            []byte   `protobuf:"bytes,3,opt,name=cert_pem,json=certPem,proto3" json:"cert_pem,omitempty"`
 	KeyPem             []byte   `protobuf:"bytes,4,opt,name=key_pem,json=keyPem,proto3" json:"key_pem,omitempty"`
 	InsecureSkipVerify bool     `protobuf:"varint,5,opt,name=insecure_skip_verify,json=insecureSkipVerify,proto3" json:"insecure_skip_verify,omitempty"`
-	// login is the name of a user with the role root.
+	// login is the name of a user with the role root, or of a tenant, which is then the source.
 	Login    string `protobuf:"bytes,6,opt,name=login,proto3" json:"login,omitempty"`
 	Password string `protobuf:"bytes,7,opt,name=password,proto3" json:"password,omitempty"`
 	// cluster_id is the cluster that the endpoints should lead to. The server sets it, and ignores the
 	// value in a request.
 	ClusterId uint64 `protobuf:"varint,8,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// host_cluster_id, unless 0, is the cluster of which the source is a tenant. The server sets it too.
+	HostClusterId uint64 `protobuf:"varint,60,opt,name=host_cluster_id,json=hostClusterId,proto3" json:"host_cluster_id,omitempty"`
 	// skip_version_check accepts snapshots of a newer storage version than this release knows.
 	SkipVersionCheck bool `protobuf:"varint,9,opt,name=skip_version_check,json=skipVersionCheck,proto3" json:"skip_version_check,omitempty"`
 	// refuse_anonymous keeps a server that admits clients without a certificate from forwarding for
@@ -249,6 +251,13 @@ func (x *FollowSource) GetPassword() string {
 func (x *FollowSource) GetClusterId() uint64 {
 	if x != nil {
 		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *FollowSource) GetHostClusterId() uint64 {
+	if x != nil {
+		return x.HostClusterId
 	}
 	return 0
 }
@@ -556,6 +565,8 @@ type FollowStatus struct {
 	Promotion *FollowPromotion `protobuf:"bytes,14,opt,name=promotion,proto3" json:"promotion,omitempty"`
 	// fence_token is that of FenceRequest, in the phase FENCED.
 	FenceToken uint64 `protobuf:"varint,15,opt,name=fence_token,json=fenceToken,proto3" json:"fence_token,omitempty"`
+	// fence_obstacle tells a tenant's user why Fence would be refused.
+	FenceObstacle string `protobuf:"bytes,60,opt,name=fence_obstacle,json=fenceObstacle,proto3" json:"fence_obstacle,omitempty"`
 	// stale: there is no quorum, so this is the last that the server has seen.
 	Stale         bool `protobuf:"varint,16,opt,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -695,6 +706,13 @@ func (x *FollowStatus) GetFenceToken() uint64 {
 		return x.FenceToken
 	}
 	return 0
+}
+
+func (x *FollowStatus) GetFenceObstacle() string {
+	if x != nil {
+		return x.FenceObstacle
+	}
+	return ""
 }
 
 func (x *FollowStatus) GetStale() bool {
@@ -1232,7 +1250,7 @@ var File_proto_adminpb_follow_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/adminpb/follow.proto\x12\x0ehawser.adminpb\"\xe2\x02\n" +
+	"\x1aproto/adminpb/follow.proto\x12\x0ehawser.adminpb\"\x8a\x03\n" +
 	"\fFollowSource\x12\x1c\n" +
 	"\tendpoints\x18\x01 \x03(\tR\tendpoints\x12\x15\n" +
 	"\x06ca_pem\x18\x02 \x01(\fR\x05caPem\x12\x19\n" +
@@ -1242,7 +1260,8 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x05login\x18\x06 \x01(\tB\x03\x80\x01\x01R\x05login\x12\x1f\n" +
 	"\bpassword\x18\a \x01(\tB\x03\x80\x01\x01R\bpassword\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\b \x01(\x04R\tclusterId\x12,\n" +
+	"cluster_id\x18\b \x01(\x04R\tclusterId\x12&\n" +
+	"\x0fhost_cluster_id\x18< \x01(\x04R\rhostClusterId\x12,\n" +
 	"\x12skip_version_check\x18\t \x01(\bR\x10skipVersionCheck\x12)\n" +
 	"\x10refuse_anonymous\x18\n" +
 	" \x01(\bR\x0frefuseAnonymous\"\xb3\x01\n" +
@@ -1259,7 +1278,7 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x14StopFollowingRequest\">\n" +
 	"\fFenceRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x18\n" +
-	"\arelease\x18\x02 \x01(\bR\arelease\"\xcc\x04\n" +
+	"\arelease\x18\x02 \x01(\bR\arelease\"\xf3\x04\n" +
 	"\fFollowStatus\x121\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x1b.hawser.adminpb.FollowPhaseR\x05phase\x12\x1c\n" +
 	"\tendpoints\x18\x02 \x03(\tR\tendpoints\x12*\n" +
@@ -1277,7 +1296,8 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\anode_id\x18\r \x01(\x04R\x06nodeId\x12=\n" +
 	"\tpromotion\x18\x0e \x01(\v2\x1f.hawser.adminpb.FollowPromotionR\tpromotion\x12\x1f\n" +
 	"\vfence_token\x18\x0f \x01(\x04R\n" +
-	"fenceToken\x12\x14\n" +
+	"fenceToken\x12%\n" +
+	"\x0efence_obstacle\x18< \x01(\tR\rfenceObstacle\x12\x14\n" +
 	"\x05stale\x18\x10 \x01(\bR\x05stale\"b\n" +
 	"\n" +
 	"FollowLoad\x12\x14\n" +

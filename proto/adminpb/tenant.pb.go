@@ -271,6 +271,9 @@ type Tenant struct {
 	HistoryQuota *HistoryQuota `protobuf:"bytes,60,opt,name=history_quota,json=historyQuota,proto3" json:"history_quota,omitempty"`
 	// size is absent if the server cannot measure it.
 	Size *TenantSize `protobuf:"bytes,61,opt,name=size,proto3" json:"size,omitempty"`
+	// move_allowed is root's consent to a move to another cluster, and fenced is that move's fence.
+	MoveAllowed bool `protobuf:"varint,62,opt,name=move_allowed,json=moveAllowed,proto3" json:"move_allowed,omitempty"`
+	Fenced      bool `protobuf:"varint,63,opt,name=fenced,proto3" json:"fenced,omitempty"`
 	// read_only_users are those of users who may only read.
 	ReadOnlyUsers []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
 	// importing: an import has closed it to its users.
@@ -377,6 +380,20 @@ func (x *Tenant) GetSize() *TenantSize {
 		return x.Size
 	}
 	return nil
+}
+
+func (x *Tenant) GetMoveAllowed() bool {
+	if x != nil {
+		return x.MoveAllowed
+	}
+	return false
+}
+
+func (x *Tenant) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
 }
 
 func (x *Tenant) GetReadOnlyUsers() []string {
@@ -1144,7 +1161,7 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12!\n" +
 	"\flease_secret\x18\x04 \x01(\fR\vleaseSecret\x12%\n" +
-	"\x0efirst_revision\x18\x05 \x01(\x03R\rfirstRevision\"\xa7\x03\n" +
+	"\x0efirst_revision\x18\x05 \x01(\x03R\rfirstRevision\"\xe2\x03\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
@@ -1155,7 +1172,9 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x02id\x18\a \x01(\x04R\x02id\x12+\n" +
 	"\x05limit\x18\b \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
 	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\x12.\n" +
-	"\x04size\x18= \x01(\v2\x1a.hawser.adminpb.TenantSizeR\x04size\x12&\n" +
+	"\x04size\x18= \x01(\v2\x1a.hawser.adminpb.TenantSizeR\x04size\x12!\n" +
+	"\fmove_allowed\x18> \x01(\bR\vmoveAllowed\x12\x16\n" +
+	"\x06fenced\x18? \x01(\bR\x06fenced\x12&\n" +
 	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12\x1c\n" +
 	"\timporting\x18Z \x01(\bR\timporting\"[\n" +
 	"\fHistoryQuota\x12\x19\n" +

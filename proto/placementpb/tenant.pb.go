@@ -37,6 +37,13 @@ const (
 	TenantChange_ACTION_FINISH_REMOVAL TenantChange_Action = 4
 	// Gives the tenant a lease secret, unless it has one. The sequencer draws it. The tenant's users may ask too.
 	TenantChange_ACTION_ADD_LEASE_SECRET TenantChange_Action = 5
+	// Sets departure.allowed.
+	TenantChange_ACTION_SET_DEPARTURE TenantChange_Action = 60
+	// Set and lift the fence with departure.token. The tenant's users may ask too.
+	TenantChange_ACTION_FENCE   TenantChange_Action = 61
+	TenantChange_ACTION_RELEASE TenantChange_Action = 62
+	// Lifts any fence.
+	TenantChange_ACTION_UNFENCE TenantChange_Action = 63
 	// Starts next_attempt, and adds a lease secret. If the change has an import, one must be open: of that
 	// attempt, unless it is 0.
 	TenantChange_ACTION_BEGIN_IMPORT TenantChange_Action = 6
@@ -49,15 +56,19 @@ const (
 // Enum value maps for TenantChange_Action.
 var (
 	TenantChange_Action_name = map[int32]string{
-		0: "ACTION_UNSPECIFIED",
-		1: "ACTION_CREATE",
-		2: "ACTION_SET",
-		3: "ACTION_BEGIN_REMOVAL",
-		4: "ACTION_FINISH_REMOVAL",
-		5: "ACTION_ADD_LEASE_SECRET",
-		6: "ACTION_BEGIN_IMPORT",
-		7: "ACTION_LOAD_IMPORT",
-		8: "ACTION_END_IMPORT",
+		0:  "ACTION_UNSPECIFIED",
+		1:  "ACTION_CREATE",
+		2:  "ACTION_SET",
+		3:  "ACTION_BEGIN_REMOVAL",
+		4:  "ACTION_FINISH_REMOVAL",
+		5:  "ACTION_ADD_LEASE_SECRET",
+		60: "ACTION_SET_DEPARTURE",
+		61: "ACTION_FENCE",
+		62: "ACTION_RELEASE",
+		63: "ACTION_UNFENCE",
+		6:  "ACTION_BEGIN_IMPORT",
+		7:  "ACTION_LOAD_IMPORT",
+		8:  "ACTION_END_IMPORT",
 	}
 	TenantChange_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":      0,
@@ -66,6 +77,10 @@ var (
 		"ACTION_BEGIN_REMOVAL":    3,
 		"ACTION_FINISH_REMOVAL":   4,
 		"ACTION_ADD_LEASE_SECRET": 5,
+		"ACTION_SET_DEPARTURE":    60,
+		"ACTION_FENCE":            61,
+		"ACTION_RELEASE":          62,
+		"ACTION_UNFENCE":          63,
 		"ACTION_BEGIN_IMPORT":     6,
 		"ACTION_LOAD_IMPORT":      7,
 		"ACTION_END_IMPORT":       8,
@@ -96,7 +111,7 @@ func (x TenantChange_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantChange_Action.Descriptor instead.
 func (TenantChange_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{3, 0}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{4, 0}
 }
 
 // Tenant is a prefix that its users see as a whole keyspace. It is part of the auth state, and also
@@ -118,6 +133,8 @@ type Tenant struct {
 	Limit *UserLimit `protobuf:"bytes,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	// history needs cluster version 5.
 	History *HistoryQuota `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
+	// departure is absent without consent or a fence. It needs cluster version 5.
+	Departure *TenantDeparture `protobuf:"bytes,61,opt,name=departure,proto3" json:"departure,omitempty"`
 	// lease_secret selects the stored ids of its leases outside the block. It is empty until one is needed, and
 	// then never changes. It needs cluster version 5, and no user of a tenant may learn it.
 	LeaseSecret []byte `protobuf:"bytes,90,opt,name=lease_secret,json=leaseSecret,proto3" json:"lease_secret,omitempty"`
@@ -213,6 +230,13 @@ func (x *Tenant) GetHistory() *HistoryQuota {
 	return nil
 }
 
+func (x *Tenant) GetDeparture() *TenantDeparture {
+	if x != nil {
+		return x.Departure
+	}
+	return nil
+}
+
 func (x *Tenant) GetLeaseSecret() []byte {
 	if x != nil {
 		return x.LeaseSecret
@@ -282,6 +306,69 @@ func (x *TenantImport) GetLoading() bool {
 	return false
 }
 
+// TenantDeparture is the state of a tenant's move to another cluster (R20).
+type TenantDeparture struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// allowed is root's consent to a fence.
+	Allowed bool `protobuf:"varint,1,opt,name=allowed,proto3" json:"allowed,omitempty"`
+	Fenced  bool `protobuf:"varint,2,opt,name=fenced,proto3" json:"fenced,omitempty"`
+	// token names the fence of a promotion. An operator's has none.
+	Token         uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantDeparture) Reset() {
+	*x = TenantDeparture{}
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantDeparture) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantDeparture) ProtoMessage() {}
+
+func (x *TenantDeparture) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantDeparture.ProtoReflect.Descriptor instead.
+func (*TenantDeparture) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TenantDeparture) GetAllowed() bool {
+	if x != nil {
+		return x.Allowed
+	}
+	return false
+}
+
+func (x *TenantDeparture) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
+}
+
+func (x *TenantDeparture) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
 // HistoryQuota bounds the history of a tenant above its floor.
 type HistoryQuota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -295,7 +382,7 @@ type HistoryQuota struct {
 
 func (x *HistoryQuota) Reset() {
 	*x = HistoryQuota{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -307,7 +394,7 @@ func (x *HistoryQuota) String() string {
 func (*HistoryQuota) ProtoMessage() {}
 
 func (x *HistoryQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -320,7 +407,7 @@ func (x *HistoryQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryQuota.ProtoReflect.Descriptor instead.
 func (*HistoryQuota) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *HistoryQuota) GetBytes() int64 {
@@ -358,7 +445,7 @@ type TenantChange struct {
 
 func (x *TenantChange) Reset() {
 	*x = TenantChange{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +457,7 @@ func (x *TenantChange) String() string {
 func (*TenantChange) ProtoMessage() {}
 
 func (x *TenantChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +470,7 @@ func (x *TenantChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantChange.ProtoReflect.Descriptor instead.
 func (*TenantChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TenantChange) GetAction() TenantChange_Action {
@@ -463,7 +550,7 @@ type Floor struct {
 
 func (x *Floor) Reset() {
 	*x = Floor{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[4]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -475,7 +562,7 @@ func (x *Floor) String() string {
 func (*Floor) ProtoMessage() {}
 
 func (x *Floor) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[4]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -488,7 +575,7 @@ func (x *Floor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Floor.ProtoReflect.Descriptor instead.
 func (*Floor) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Floor) GetTenant() uint64 {
@@ -524,7 +611,7 @@ type RaiseFloors struct {
 
 func (x *RaiseFloors) Reset() {
 	*x = RaiseFloors{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[5]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -536,7 +623,7 @@ func (x *RaiseFloors) String() string {
 func (*RaiseFloors) ProtoMessage() {}
 
 func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[5]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -549,7 +636,7 @@ func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFloors.ProtoReflect.Descriptor instead.
 func (*RaiseFloors) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{5}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RaiseFloors) GetFloors() []*Floor {
@@ -570,7 +657,7 @@ var File_proto_placementpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\xf5\x02\n" +
+	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\xb8\x03\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -579,17 +666,22 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\x11retention_seconds\x18\x05 \x01(\x03R\x10retentionSeconds\x12\x1a\n" +
 	"\bremoving\x18\x06 \x01(\bR\bremoving\x123\n" +
 	"\x05limit\x18\a \x01(\v2\x1d.hawser.placementpb.UserLimitR\x05limit\x12:\n" +
-	"\ahistory\x18< \x01(\v2 .hawser.placementpb.HistoryQuotaR\ahistory\x12!\n" +
+	"\ahistory\x18< \x01(\v2 .hawser.placementpb.HistoryQuotaR\ahistory\x12A\n" +
+	"\tdeparture\x18= \x01(\v2#.hawser.placementpb.TenantDepartureR\tdeparture\x12!\n" +
 	"\flease_secret\x18Z \x01(\fR\vleaseSecret\x128\n" +
 	"\x06import\x18[ \x01(\v2 .hawser.placementpb.TenantImportR\x06import\"B\n" +
 	"\fTenantImport\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x12\x18\n" +
-	"\aloading\x18\x02 \x01(\bR\aloading\"[\n" +
+	"\aloading\x18\x02 \x01(\bR\aloading\"Y\n" +
+	"\x0fTenantDeparture\x12\x18\n" +
+	"\aallowed\x18\x01 \x01(\bR\aallowed\x12\x16\n" +
+	"\x06fenced\x18\x02 \x01(\bR\x06fenced\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\"[\n" +
 	"\fHistoryQuota\x12\x19\n" +
 	"\x05bytes\x18\x01 \x01(\x03H\x00R\x05bytes\x88\x01\x01\x12\x1b\n" +
 	"\x06refuse\x18\x02 \x01(\bH\x01R\x06refuse\x88\x01\x01B\b\n" +
 	"\x06_bytesB\t\n" +
-	"\a_refuse\"\xdf\x04\n" +
+	"\a_refuse\"\xb3\x05\n" +
 	"\fTenantChange\x12?\n" +
 	"\x06action\x18\x01 \x01(\x0e2'.hawser.placementpb.TenantChange.ActionR\x06action\x122\n" +
 	"\x06tenant\x18\x02 \x01(\v2\x1a.hawser.placementpb.TenantR\x06tenant\x12\x14\n" +
@@ -599,7 +691,7 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12\"\n" +
 	"\rset_read_only\x18Q \x01(\bR\vsetReadOnly\x12'\n" +
 	"\x0fsource_revision\x18Z \x01(\x03R\x0esourceRevision\x12!\n" +
-	"\fnext_attempt\x18[ \x01(\x04R\vnextAttempt\"\xdd\x01\n" +
+	"\fnext_attempt\x18[ \x01(\x04R\vnextAttempt\"\xb1\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x0e\n" +
@@ -607,7 +699,11 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"ACTION_SET\x10\x02\x12\x18\n" +
 	"\x14ACTION_BEGIN_REMOVAL\x10\x03\x12\x19\n" +
 	"\x15ACTION_FINISH_REMOVAL\x10\x04\x12\x1b\n" +
-	"\x17ACTION_ADD_LEASE_SECRET\x10\x05\x12\x17\n" +
+	"\x17ACTION_ADD_LEASE_SECRET\x10\x05\x12\x18\n" +
+	"\x14ACTION_SET_DEPARTURE\x10<\x12\x10\n" +
+	"\fACTION_FENCE\x10=\x12\x12\n" +
+	"\x0eACTION_RELEASE\x10>\x12\x12\n" +
+	"\x0eACTION_UNFENCE\x10?\x12\x17\n" +
 	"\x13ACTION_BEGIN_IMPORT\x10\x06\x12\x16\n" +
 	"\x12ACTION_LOAD_IMPORT\x10\a\x12\x15\n" +
 	"\x11ACTION_END_IMPORT\x10\b\"S\n" +
@@ -634,30 +730,32 @@ func file_proto_placementpb_tenant_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_tenant_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_placementpb_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_proto_placementpb_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_proto_placementpb_tenant_proto_goTypes = []any{
 	(TenantChange_Action)(0), // 0: hawser.placementpb.TenantChange.Action
 	(*Tenant)(nil),           // 1: hawser.placementpb.Tenant
 	(*TenantImport)(nil),     // 2: hawser.placementpb.TenantImport
-	(*HistoryQuota)(nil),     // 3: hawser.placementpb.HistoryQuota
-	(*TenantChange)(nil),     // 4: hawser.placementpb.TenantChange
-	(*Floor)(nil),            // 5: hawser.placementpb.Floor
-	(*RaiseFloors)(nil),      // 6: hawser.placementpb.RaiseFloors
-	(*UserLimit)(nil),        // 7: hawser.placementpb.UserLimit
+	(*TenantDeparture)(nil),  // 3: hawser.placementpb.TenantDeparture
+	(*HistoryQuota)(nil),     // 4: hawser.placementpb.HistoryQuota
+	(*TenantChange)(nil),     // 5: hawser.placementpb.TenantChange
+	(*Floor)(nil),            // 6: hawser.placementpb.Floor
+	(*RaiseFloors)(nil),      // 7: hawser.placementpb.RaiseFloors
+	(*UserLimit)(nil),        // 8: hawser.placementpb.UserLimit
 }
 var file_proto_placementpb_tenant_proto_depIdxs = []int32{
-	7, // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
-	3, // 1: hawser.placementpb.Tenant.history:type_name -> hawser.placementpb.HistoryQuota
-	2, // 2: hawser.placementpb.Tenant.import:type_name -> hawser.placementpb.TenantImport
-	0, // 3: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
-	1, // 4: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
-	5, // 5: hawser.placementpb.TenantChange.floor:type_name -> hawser.placementpb.Floor
-	5, // 6: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	8, // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
+	4, // 1: hawser.placementpb.Tenant.history:type_name -> hawser.placementpb.HistoryQuota
+	3, // 2: hawser.placementpb.Tenant.departure:type_name -> hawser.placementpb.TenantDeparture
+	2, // 3: hawser.placementpb.Tenant.import:type_name -> hawser.placementpb.TenantImport
+	0, // 4: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
+	1, // 5: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
+	6, // 6: hawser.placementpb.TenantChange.floor:type_name -> hawser.placementpb.Floor
+	6, // 7: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_tenant_proto_init() }
@@ -666,15 +764,15 @@ func file_proto_placementpb_tenant_proto_init() {
 		return
 	}
 	file_proto_placementpb_policy_proto_init()
-	file_proto_placementpb_tenant_proto_msgTypes[2].OneofWrappers = []any{}
-	file_proto_placementpb_tenant_proto_msgTypes[5].OneofWrappers = []any{}
+	file_proto_placementpb_tenant_proto_msgTypes[3].OneofWrappers = []any{}
+	file_proto_placementpb_tenant_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_tenant_proto_rawDesc), len(file_proto_placementpb_tenant_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -28,11 +28,13 @@ const unreachable = "hawser: this follower cannot reach its source: "
 // SourceConfig configures a Source. The caller closes the connections.
 type SourceConfig struct {
 	// Callers sends no token of its own. Follower is logged in as the follower's user, and is
-	// only ever asked for the revision.
+	// asked only for the revision, unless OwnLogin is set.
 	Callers, Follower grpc.ClientConnInterface
 	// Members, unless empty, replaces those two with a pair for each endpoint, so that calls can
 	// avoid a member that has no leader or does not answer.
 	Members []Member
+	// OwnLogin forwards every call as the follower's user, because the clusters do not have the same users.
+	OwnLogin bool
 	// RefuseAnonymous is set if the source demands a certificate and this server does not.
 	RefuseAnonymous bool
 	// AuthOutdated, unless nil, asks for the source's users, which have changed since an auth revision.
@@ -45,6 +47,10 @@ type SourceConfig struct {
 
 // Source is the cluster to which requests are forwarded.
 type Source struct {
+	// OwnLogin is that of the configuration. The server must then check each caller itself.
+	OwnLogin bool
+
+	follower Session
 	cfg      SourceConfig
 	callers  pool
 	revision shared[int64]
@@ -58,11 +64,13 @@ func NewSource(cfg SourceConfig) *Source {
 		cfg.Members = []Member{{cfg.Callers, cfg.Follower}}
 	}
 	order := &ranking{failed: make([]uint64, len(cfg.Members))}
-	s := &Source{cfg: cfg, callers: pool{ranking: order}}
+	s := &Source{OwnLogin: cfg.OwnLogin, cfg: cfg, callers: pool{ranking: order}}
 	follower := Session{pool: pool{ranking: order}, metadata: requireLeader(), timeout: cfg.Timeout}
 	for _, m := range cfg.Members {
 		s.callers.conns, follower.pool.conns = append(s.callers.conns, m.Callers), append(follower.pool.conns, m.Follower)
 	}
+	s.follower = follower
+	s.follower.ownLogin = true
 	s.revision.query = func() (int64, error) {
 		revision, err := follower.revision()
 		return revision, s.ownFailure(err)
@@ -101,11 +109,17 @@ type Session struct {
 	pool     pool
 	metadata metadata.MD
 	timeout  time.Duration
+	// ownLogin is set if a client's calls are made as the follower's user.
+	ownLogin bool
 }
 
 // As returns the session of a client's token, or an anonymous one if that is empty. The source
 // checks its permissions, and never takes it for the user of the follower's certificate.
+// With OwnLogin, it returns the follower's session instead.
 func (s *Source) As(token string) Session {
+	if s.OwnLogin {
+		return s.follower
+	}
 	md := requireLeader()
 	md.Set(GatewayHeader, "*/*")
 	if _, theirs, ok := strings.Cut(token, tokenSeparator); ok {
@@ -138,7 +152,13 @@ func (s Session) revision() (int64, error) {
 
 // KeepAlive renews a lease.
 func (s Session) KeepAlive(ctx context.Context, id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
+	var rejected atomic.Bool
 	renew := func(ctx context.Context, conn grpc.ClientConnInterface) (*pb.LeaseKeepAliveResponse, error) {
+		if s.ownLogin && rejected.Load() { // Only a unary call makes the connection log in again.
+			if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}); err != nil {
+				return nil, err
+			}
+		}
 		stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
 		if err != nil {
 			return nil, err
@@ -156,10 +176,19 @@ func (s Session) KeepAlive(ctx context.Context, id int64) (resp *pb.LeaseKeepAli
 		return resp, err
 	}
 	err = s.within(ctx, func(ctx context.Context) (err error) {
-		resp, err = hedged(ctx, s.pool, renew)
+		if resp, err = hedged(ctx, s.pool, renew); s.ownLogin && rejectsLogin(err) {
+			rejected.Store(true)
+			resp, err = hedged(ctx, s.pool, renew)
+		}
 		return err
 	})
 	return resp, err
+}
+
+// rejectsLogin reports whether the source did not accept a call's token or password.
+func rejectsLogin(err error) bool {
+	return errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) || errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) ||
+		errors.Is(err, rpctypes.ErrGRPCUserEmpty) || errors.Is(err, rpctypes.ErrGRPCAuthFailed)
 }
 
 func (s Session) within(ctx context.Context, call func(context.Context) error) error {
@@ -178,7 +207,7 @@ func (s Session) within(ctx context.Context, call func(context.Context) error) e
 	switch answer := status.Convert(err); {
 	case answer.Code() == codes.DeadlineExceeded && ctx.Err() == nil:
 		return rpctypes.ErrGRPCTimeout
-	case answer.Code() == codes.Unavailable && !fromServer(answer):
+	case answer.Code() == codes.Unavailable && !fromServer(answer), s.ownLogin && rejectsLogin(err):
 		return status.Error(codes.Unavailable, unreachable+answer.Message())
 	}
 	return err
@@ -191,6 +220,9 @@ const tokenSeparator = "~"
 // that it works on every server and after a promotion. If the source gives no verdict, it returns
 // the local token: reads work with it, and the source's rejection of it makes clients log in again.
 func (s *Source) Login(ctx context.Context, local, user, password string) (string, error) {
+	if s.OwnLogin {
+		return local, nil
+	}
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)

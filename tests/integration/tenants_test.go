@@ -142,10 +142,11 @@ func TestTenantAdministersNothing(t *testing.T) {
 	a, conn := n.addTenant("a", "/a/"), n.Client().ActiveConnection()
 	ctx := withToken(t, a)
 	open := map[string]bool{"MemberList": true, "Status": true, "Snapshot": true, "Alarm": true, "Authenticate": true, "AuthStatus": true, "ServerInfo": true, "Backup": true}
+	open["GetFollowStatus"], open["Fence"] = true, true // of the tenant alone
 	for _, service := range []grpc.ServiceDesc{
 		pb.Auth_ServiceDesc, pb.Cluster_ServiceDesc, pb.Maintenance_ServiceDesc,
 		adminpb.Admin_ServiceDesc, adminpb.Quotas_ServiceDesc, adminpb.Tenants_ServiceDesc, adminpb.TenantHistory_ServiceDesc, adminpb.Follow_ServiceDesc, adminpb.Preflight_ServiceDesc,
-		adminpb.Holds_ServiceDesc, adminpb.TenantImports_ServiceDesc,
+		adminpb.Holds_ServiceDesc, adminpb.TenantDepartures_ServiceDesc, adminpb.TenantImports_ServiceDesc,
 	} {
 		var methods []string
 		for _, m := range service.Methods {

@@ -83,6 +83,7 @@ internal/floors        proto/placementpb                                   !time
 # the lease ids of tenants, for any package; and whose a lease is, for any that may import proto/placementpb
 internal/leaseid                                                           !time !net !os !google.golang.org/grpc
 internal/leaseowner    proto/placementpb                                   !time !net !os !google.golang.org/grpc
+internal/departure     proto/placementpb                                   !time !net !os !google.golang.org/grpc
 
 # the mark of an import's transactions
 internal/importmark                                                        !time !net !os !google.golang.org/grpc
@@ -278,7 +279,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 	if ours == "internal/leaseid" {
 		return "", false
 	}
-	if ours == "internal/leaseowner" {
+	if ours == "internal/leaseowner" || ours == "internal/departure" {
 		ours = "proto/placementpb"
 	}
 	for _, a := range r.allowed {

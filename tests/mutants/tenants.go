@@ -93,7 +93,7 @@ var tenantMutants = []mutant{
 	{
 		name: "imported-leases-expire", rule: "R18",
 		change: "Leases expire while their tenant is closed.",
-		edits:  []edit{{"placement/sequencer/leasing.go", "g.table.Spared = g.owners.loading", "g.table.Spared = nil"}},
+		edits:  []edit{{"placement/sequencer/departures.go", "o.loading(id) || ", ""}},
 		test:   &unitTest{"./tests/simulation", "TestImportSurvivesFailovers"},
 	},
 	{

@@ -1,0 +1,84 @@
+package grpcsource
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/departure"
+	"github.com/hawser-kv/hawser/internal/doubling"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// This file has what differs if the follower's user belongs to a tenant, which is then the source (R20).
+
+// tenantAuth is the auth status of every tenant. It has no users to copy, and that never changes.
+var tenantAuth = follow.AuthStatus{Revision: 1}
+
+// A call that exceeds the tenant's limits is repeated after a pause that doubles.
+const firstLimitPause, maxLimitPause = 10 * time.Millisecond, 500 * time.Millisecond
+
+// identifyTenant describes the tenant that has a cluster ID, and binds the member's later calls to it.
+func (m *member) identifyTenant(ctx context.Context, clusterID uint64) (id follow.Identity, err error) {
+	m.tenant.Store(clusterID)
+	header, err := m.current(ctx)
+	if err != nil {
+		return id, err
+	}
+	id = follow.Identity{ClusterID: clusterID, Host: header.GetClusterId(), Hawser: true}
+	id.Status, err = adminpb.NewFollowClient(m.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
+	return id, err
+}
+
+func (m *member) isTenant() bool { return m.tenant.Load() != 0 }
+
+// ofTenant has the source reject the calls of a user who no longer belongs to the tenant with a cluster ID.
+func ofTenant(clusterID uint64) grpc.UnaryClientInterceptor {
+	return func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if method != pb.Auth_Authenticate_FullMethodName {
+			ctx = metadata.AppendToOutgoingContext(ctx, departure.Header, strconv.FormatUint(clusterID, 16))
+		}
+		return invoke(ctx, method, req, resp, conn, opts...)
+	}
+}
+
+// withinTenant is ofTenant for the follower's own calls, once it knows its tenant. They wait for the tenant's
+// limits, which a promotion's call for each lease would always exceed.
+func (m *member) withinTenant(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	if !m.isTenant() {
+		return invoke(ctx, method, req, resp, conn, opts...)
+	}
+	for pause := firstLimitPause; ; pause = doubling.Next(pause, firstLimitPause, maxLimitPause) {
+		err := ofTenant(m.tenant.Load())(ctx, method, req, resp, conn, invoke, opts...)
+		if !hasText(err, rpctypes.ErrTooManyRequests) {
+			return err
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// MayFence returns the reason why a tenant would refuse a fence now.
+func (s *source) MayFence(t *background.Task) error {
+	if !s.isTenant() {
+		return nil
+	}
+	st, err := call(t, s.member, callTimeout, func(ctx context.Context) (*adminpb.FollowStatus, error) {
+		return adminpb.NewFollowClient(s.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
+	})
+	if obstacle := st.GetFenceObstacle(); obstacle != "" {
+		return errors.New(obstacle)
+	}
+	return err
+}

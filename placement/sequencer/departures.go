@@ -1,0 +1,61 @@
+package sequencer
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/internal/departure"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/lease"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// This file has the sequencer's part in a tenant's fence (R20).
+
+// fenceSwitched returns the tenant whose fence a valid change sets or lifts, or nil.
+func fenceSwitched(c *placementpb.TenantChange, old, next *auth.State) *placementpb.Tenant {
+	if !departure.IsStep(c) {
+		return nil
+	}
+	if t := next.Tenants().ByName(c.Tenant.Name); departure.Fenced(t) != departure.Fenced(old.Tenants().ByID(t.Id)) {
+		return t
+	}
+	return nil
+}
+
+// recordFence makes stale the permits of all who can write a tenant's keys: its users, and those outside the tenants.
+func (a *authentication) recordFence(t *placementpb.Tenant, next *auth.State) {
+	next.Users(func(u *auth.User) {
+		if u.Tenant == t.Id || u.Tenant == 0 {
+			a.history.UserChanged(u.Name, next.Revision())
+		}
+	})
+}
+
+// fenced reports whether a tenant's fence is proposed, and its end is not.
+func (o *leaseOwners) fenced(tenant uint64) bool {
+	return departure.Fenced(o.users.proposed.Tenants().ByID(tenant))
+}
+
+// spared reports whether a lease must not expire, because nobody can renew it.
+func (o *leaseOwners) spared(id int64) bool { return o.loading(id) || o.fenced(o.tenantOf(id)) }
+
+// restartTenant gives a tenant's leases their whole TTL. That includes the expired ones, whose revokes carry no
+// permit, and so would pass a fence.
+func (g *leasing) restartTenant(tenant uint64) {
+	var ids []int64
+	g.table.EachID(func(id int64) {
+		if g.owners.tenantOf(id) == tenant {
+			ids = append(ids, id)
+		}
+	})
+	slices.Sort(ids)
+	for _, id := range ids {
+		if l := g.table.Get(id); l.Expired() {
+			g.table.Adopt(id, l.TTL())
+			g.note(lease.Note{ID: id})
+			g.reopen(id)
+		} else if g.table.Renew(l) {
+			g.note(lease.Note{ID: id})
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package proxy
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/departure"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/tenant"
+)
+
+// This file has the guard's rules for a tenant that moves out (R20). AuthView.Allows rejects its writes.
+
+// fencedWatchPause delays the rejection of a watcher, because its client reconnects at once.
+const fencedWatchPause = 250 * time.Millisecond
+
+var errOtherTenant = status.Error(codes.FailedPrecondition,
+	"hawser: the follower's user has left the tenant that it follows, or an import has replaced that tenant")
+
+// shutOut reports whether a tenant's fence rejects the reads of a call. Their revisions would be ones that the
+// tenant's new cluster has yet to use.
+func shutOut(ctx context.Context, space tenant.Space) bool {
+	return departure.Fenced(space.Tenant()) && !standby.FromFollower(ctx)
+}
+
+// checkFence is for an answer that is complete, and carries no permit: a server learns of a fence before it
+// learns of any later revision.
+func (g *Guard) checkFence(ctx context.Context, c *caller) error {
+	if c.space.ID() != 0 && shutOut(ctx, g.newestSpace(c)) {
+		return standby.ErrFenced
+	}
+	return nil
+}
+
+// checkLeaseFence keeps root from revoking a lease of a fenced tenant.
+func (c *caller) checkLeaseFence(ctx context.Context, leases router.Leasing, id int64) error {
+	tenants := tenantsOf(c.view)
+	if !slices.ContainsFunc(tenants.All(), departure.Fenced) {
+		return nil
+	}
+	l, err := leases.Get(ctx, placementpb.Unchecked, id, false)
+	if t := tenants.ByID(leaseowner.Of(id, l.Tenant)); err == nil && departure.Fenced(t) {
+		return departure.Conflict(t)
+	}
+	return err
+}
+
+// sameTenant puts the check of departure.Header before an interceptor.
+func (g *Guard) sameTenant(clusterID uint64, next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
+	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		if named := metadata.ValueFromIncomingContext(ctx, departure.Header); len(named) > 0 {
+			// The handler reports a missing or bad token.
+			if c, _ := g.who(ctx); (c.User != "" || !c.view.Enabled()) && named[0] != strconv.FormatUint(departure.ClusterID(clusterID, c.space.Tenant()), 16) {
+				return nil, errOtherTenant
+			}
+		}
+		return next(ctx, req, info, handler)
+	}
+}
