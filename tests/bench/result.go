@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -111,39 +109,11 @@ func (b *bench) profile(s *server) (wait func() error) {
 			if len(s.Members) > 1 {
 				name = fmt.Sprintf("n%d-%s", i+1, name)
 			}
-			return b.fetchProfile(ctx, "http://"+s.Members[i].Client+"/debug/pprof/"+path, prefix+name)
+			return harness.SaveProfile(ctx, s.Members[i], path, b.ProfileTime, filepath.Join(b.Profiles, prefix+name))
 		})
 	}
 	go func() { done <- fetch(fmt.Sprint("profile?seconds=", max(int(b.ProfileTime.Seconds()), 1)), "") }()
 	return func() error { return errors.Join(<-done, fetch("heap?gc=1", "heap-")) }
-}
-
-// fetchProfile saves a profile under a file name.
-func (b *bench) fetchProfile(ctx context.Context, url, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, b.ProfileTime+30*time.Second)
-	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("profile: %s", response.Status)
-	}
-	if err := os.MkdirAll(b.Profiles, 0o700); err != nil {
-		return err
-	}
-	f, err := os.Create(filepath.Join(b.Profiles, name))
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	_, err = io.Copy(f, response.Body)
-	return err
 }
 
 // add keeps a result and shows it at once: a run takes long.

@@ -39,6 +39,9 @@ func startCluster(ctx context.Context, o *options, t target) (*cluster, error) {
 		}
 		flags = append(flags, strings.Fields(o.HawserFlags+" "+t.flags)...)
 	}
+	if o.profiles != "" {
+		flags = append(flags, "--enable-pprof")
+	}
 	c := &cluster{}
 	if c.Cluster, err = harness.Start(ctx, processes.Options{Binary: binary, Dir: o.dir, Members: t.members, Flags: flags, PeerDelay: o.Delay}); err != nil {
 		return nil, err

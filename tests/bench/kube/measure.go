@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 const sampleEvery = 2 * time.Second
@@ -81,6 +84,8 @@ func compare(ctx context.Context, l *load, r *result) error {
 	if o.Scrub {
 		scrubbed = meterScrub(ctx, l.cluster.Members[0])
 	}
+	profiled := make(chan error, 1)
+	go func() { profiled <- profile(ctx, l, r) }()
 	m := startMeter(l.cluster.Members)
 	var fixed step
 	sampling(m.sample, func() { fixed, err = l.run(ctx, o.Common, o.Duration, patience) })
@@ -92,6 +97,7 @@ func compare(ctx context.Context, l *load, r *result) error {
 		return err
 	}
 	c, err := m.finish(fixed.Writes)
+	err = errors.Join(err, <-profiled)
 	r.Fixed, r.ServerMicros = &period{fixed, c}, c.MicrosPerWrite
 	if r.Errors += fixed.Errors; err != nil || !o.Search {
 		return err
@@ -124,6 +130,18 @@ func compare(ctx context.Context, l *load, r *result) error {
 		r.Operations, r.Seconds = steps[i].Writes, float64(steps[i].Writes)/float64(r.HighestRate)
 	}
 	return err
+}
+
+// profile saves the members' CPU profiles of the period at the fixed rate, if they are wanted.
+func profile(ctx context.Context, l *load, r *result) error {
+	if l.o.profiles == "" {
+		return nil
+	}
+	query := fmt.Sprintf("profile?seconds=%.0f", max(1, l.o.Duration.Seconds()))
+	return harness.Together(ctx, len(l.cluster.Members), func(ctx context.Context, i int) error {
+		name := fmt.Sprintf("n%d-kube-%s-%d.pb.gz", i+1, r.Target, r.Round)
+		return harness.SaveProfile(ctx, l.cluster.Members[i], query, l.o.Duration, filepath.Join(l.o.profiles, name))
+	})
 }
 
 // sampling calls sample regularly while work runs.

@@ -18,6 +18,7 @@ import (
 type options struct {
 	targets           []target
 	hawser, dir, json string
+	profiles          string
 	limit             time.Duration
 
 	// Members is that of the first target.
@@ -62,6 +63,7 @@ func parse(args []string) (*options, error) {
 	flags.StringVar(&o.HawserFlags, "hawser-flags", "", "more flags for hawser, separated by spaces")
 	flags.StringVar(&o.dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk; what is made there is removed")
 	flags.StringVar(&o.json, "json", filepath.Join("bin", "bench-kube.json"), "file for the results")
+	flags.StringVar(&o.profiles, "profiles", "", "directory for the members' CPU profiles at the fixed rate")
 	flags.DurationVar(&o.Delay, "delay", 2*time.Millisecond, "round-trip time between members")
 	flags.Uint64Var(&o.Seed, "seed", 1, "seed of the objects and their order")
 	size := flags.String("size", "500MB", "total size of the stored pods")
