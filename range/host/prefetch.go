@@ -27,8 +27,11 @@ type prefetchQueue struct {
 
 	mu   sync.Mutex
 	jobs []prefetchJob
-	// tasks counts those that take jobs. Each ends when it finds none.
+	// tasks counts those that take jobs. They start on demand and then stay, because a new goroutine
+	// would grow its stack inside the engine for each read.
 	tasks int
+	// idle has the signals of the tasks that wait for a job. The last is woken first.
+	idle []*background.Signal
 }
 
 type prefetchJob struct {
@@ -47,7 +50,7 @@ func (h *Host) StartPrefetch(g *background.Group) {
 		q.mu.Lock()
 		left := q.jobs
 		q.group.Store(nil)
-		q.jobs, q.tasks = nil, 0
+		q.jobs, q.tasks, q.idle = nil, 0, nil
 		q.mu.Unlock()
 		for _, j := range left {
 			h.Store.Post(j.rangeID, j.write)
@@ -84,7 +87,10 @@ func (h *Host) enqueueIfCold(rangeID uint64, w *replica.Write) bool {
 		return false
 	}
 	q.jobs = append(q.jobs, prefetchJob{rangeID, w, reads})
-	if q.tasks < prefetchers {
+	if last := len(q.idle) - 1; last >= 0 {
+		q.idle[last].Notify()
+		q.idle = q.idle[:last]
+	} else if q.tasks < prefetchers {
 		q.tasks++
 		g.Go(h.prefetchQueued)
 	}
@@ -92,10 +98,12 @@ func (h *Host) enqueueIfCold(rangeID uint64, w *replica.Write) bool {
 }
 
 func (h *Host) prefetchQueued(t *background.Task) {
+	var wake background.Signal
 	for !t.Stopped() {
-		j, ok := h.prefetch.next()
+		j, ok := h.prefetch.next(&wake)
 		if !ok {
-			return
+			t.Wait(&wake, background.Forever)
+			continue
 		}
 		j.write.Req.Stages.Enter(stages.Read)
 		h.readAhead(j)
@@ -104,12 +112,14 @@ func (h *Host) prefetchQueued(t *background.Task) {
 	}
 }
 
-// next takes the oldest job. If there is none, the caller's task must end.
-func (q *prefetchQueue) next() (j prefetchJob, ok bool) {
+// next takes the oldest job. If there is none, the caller's task must wait for wake.
+func (q *prefetchQueue) next(wake *background.Signal) (j prefetchJob, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.jobs) == 0 {
-		q.tasks = max(q.tasks-1, 0)
+		if q.group.Load() != nil {
+			q.idle = append(q.idle, wake)
+		}
 		return j, false
 	}
 	j, q.jobs[0] = q.jobs[0], prefetchJob{}

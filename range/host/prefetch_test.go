@@ -73,3 +73,27 @@ func TestPrefetchLosesNoWrite(t *testing.T) {
 		}
 	}
 }
+
+func TestPrefetchReusesAnIdleTask(t *testing.T) {
+	r := newReceiver(t, descriptor(1, "", ""))
+	r.Wake(1)
+	r.run()
+	runtime := &gatedRuntime{gate: make(chan struct{})}
+	close(runtime.gate)
+	g := background.NewGroup(runtime)
+	r.StartPrefetch(g)
+	eventuallyTrue(t, "prefetching does not start", func() bool { return r.prefetch.group.Load() != nil })
+	for i := range uint64(3) {
+		r.Write(1, 1, &mvcc.Request{Put: &pb.PutRequest{Key: []byte{byte(i)}}}, func(*mvcc.Result, rangepb.WriteAnswer) {})
+		eventuallyTrue(t, "the task does not read and then wait", func() bool {
+			r.prefetch.mu.Lock()
+			defer r.prefetch.mu.Unlock()
+			return r.Prefetched() == i+1 && len(r.prefetch.idle) == 1
+		})
+	}
+	g.Stop()
+	g.Wait()
+	if runtime.started != 2 {
+		t.Errorf("%d tasks for successive writes, want one beside the queue's own", runtime.started)
+	}
+}
