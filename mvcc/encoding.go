@@ -226,7 +226,7 @@ func decodeVersionValue(row []byte, rev int64) (v version, err error) {
 	}
 	if head&flagTombstone != 0 {
 		if len(row) != 1 || head&flagLease != 0 || v.compressed {
-			return v, fmt.Errorf("%w: tombstone row %x", errCorruptRow, row)
+			return v, fmt.Errorf("%w: tombstone row %x", errCorruptRow, string(row)) // a copy, so that rows can be on the stack
 		}
 		v.tombstone = true
 		return v, nil

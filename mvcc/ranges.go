@@ -62,13 +62,19 @@ const CountOnlyLimit int64 = -1
 
 // PlanRange returns the plan of a checked request.
 func PlanRange(r *pb.RangeRequest) RangePlan {
+	p := planRows(r)
+	p.Start, p.End = interval(r.GetKey(), r.GetRangeEnd())
+	return p
+}
+
+// planRows is PlanRange without Start and End, which a get does not need.
+func planRows(r *pb.RangeRequest) RangePlan {
 	p := RangePlan{
 		Revision:  max(r.GetRevision(), 0),
 		KeysOnly:  r.GetKeysOnly() && r.GetSortTarget() != pb.RangeRequest_VALUE,
 		CountOnly: r.GetCountOnly(),
 		req:       r,
 	}
-	p.Start, p.End = interval(r.GetKey(), r.GetRangeEnd())
 	if limit := r.GetLimit(); limit > 0 && isKeyOrder(r.GetSortTarget(), r.GetSortOrder()) && !hasFilters(r) {
 		p.Limit = limit
 		if limit < math.MaxInt64 {
@@ -142,7 +148,8 @@ func (p *RangePlan) count(v View, start, end []byte) (int64, error) {
 // readAll reads the whole interval as one piece.
 func (p *RangePlan) readAll(v View) (piece RangePiece, err error) {
 	if len(p.req.GetRangeEnd()) != 0 {
-		return p.Read(v, p.Start, p.End, p.Remaining(0))
+		scan := *p // Read moves its plan to the heap
+		return scan.Read(v, p.Start, p.End, p.Remaining(0))
 	}
 	kv, err := v.Get(p.req.GetKey())
 	if err != nil || kv == nil {
@@ -172,9 +179,13 @@ func (piece *RangePiece) filter(r *pb.RangeRequest) {
 // its revision is the current one, not the one read (etcd/R4). Rows may be changed
 // (keys only) and are the answer's from now on.
 func (p *RangePlan) Assemble(pieces ...RangePiece) *pb.RangeResponse {
-	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{}}
-	p.assemble(resp, pieces)
-	return resp
+	both := new(struct {
+		resp   pb.RangeResponse
+		header pb.ResponseHeader
+	})
+	both.resp.Header = &both.header
+	p.assemble(&both.resp, pieces)
+	return &both.resp
 }
 
 func (p *RangePlan) assemble(resp *pb.RangeResponse, pieces []RangePiece) {
@@ -208,7 +219,10 @@ func (p *RangePlan) assemble(resp *pb.RangeResponse, pieces []RangePiece) {
 // carries the view's revision, if it has one. response bounds what is kept for the
 // response; nil: no bounds.
 func EvaluateRange(v View, r *pb.RangeRequest, response Holder) (*pb.RangeResponse, error) {
-	p := PlanRange(r)
+	p := planRows(r)
+	if len(r.GetRangeEnd()) > 0 {
+		p = PlanRange(r)
+	}
 	p.response = response
 	at := v
 	if p.Revision > 0 {

@@ -61,15 +61,31 @@ func emptyInterval(start, end []byte) bool {
 func (r *Request) Spans() []Access {
 	switch {
 	case r.Put != nil:
-		return appendAccess(make([]Access, 0, 1), r.Put.Key, nil, true)
+		return onlyAccess(r.Put.Key, nil, true)
 	case r.DeleteRange != nil:
-		return appendAccess(make([]Access, 0, 1), r.DeleteRange.Key, r.DeleteRange.RangeEnd, true)
+		return onlyAccess(r.DeleteRange.Key, r.DeleteRange.RangeEnd, true)
 	case r.Range != nil:
-		return appendAccess(make([]Access, 0, 1), r.Range.Key, r.Range.RangeEnd, false)
+		return onlyAccess(r.Range.Key, r.Range.RangeEnd, false)
 	case r.Txn != nil:
 		return appendTxnAccess(make([]Access, 0, len(r.Txn.Compare)+len(r.Txn.Success)+len(r.Txn.Failure)), r.Txn)
 	}
 	return nil
+}
+
+// onlyAccess returns the spans of one operation. Those of a short key take one allocation.
+func onlyAccess(key, rangeEnd []byte, write bool) []Access {
+	const room = 72
+	n := len(key)
+	if len(rangeEnd) > 0 || n >= room {
+		return appendAccess(nil, key, rangeEnd, write)
+	}
+	one := new(struct {
+		spans [1]Access
+		key   [room]byte
+	})
+	copy(one.key[:], key)
+	one.spans[0] = Access{one.key[:n:n], one.key[: n+1 : n+1], write}
+	return one.spans[:]
 }
 
 func appendTxnAccess(spans []Access, txn *pb.TxnRequest) []Access {

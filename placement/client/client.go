@@ -147,8 +147,7 @@ type owner struct{ session, number uint64 }
 // call is one request that waits for its answer.
 type call struct {
 	id uint64
-	// message to send; its session is filled in at each sending.
-	message func() *placementpb.ToSequencer
+	exchange
 	// sent in the current session.
 	sent bool
 	// again: may be sent once more in the next session.
@@ -157,9 +156,26 @@ type call struct {
 	withdrawn bool
 	// recall takes the message back from the link's queue; nil if the link cannot.
 	recall func() bool
-	// done gets the answer, or an error.
-	done func(*placementpb.FromSequencer, error)
 }
+
+// exchange is the content of a call.
+type exchange interface {
+	// message returns a new message to send. Its session is filled in at each sending.
+	message(id uint64) *placementpb.ToSequencer
+	// done gets the answer, or an error.
+	done(*placementpb.FromSequencer, error)
+}
+
+// funcCall is a call whose exchange is two functions.
+type funcCall struct {
+	call     call
+	body     func(id uint64) *placementpb.ToSequencer
+	answered func(*placementpb.FromSequencer, error)
+}
+
+func (f *funcCall) message(id uint64) *placementpb.ToSequencer { return f.body(id) }
+
+func (f *funcCall) done(m *placementpb.FromSequencer, err error) { f.answered(m, err) }
 
 // New returns a client that has not subscribed. Call Start when the link can
 // deliver.
@@ -223,39 +239,15 @@ func (c *Client) Send(m *placementpb.ToSequencer) {
 	}
 }
 
-// answer is a QueryAnswer with room for the marks of few ranges.
-type answer struct {
-	placementpb.QueryAnswer
-	few [4]int64
-}
-
-// Query asks for R and the m of the ranges (R5), under a permit (R9). It is asked
-// again when the session changes before the answer.
-func (c *Client) Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) (withdraw func()) {
-	c.mu.Lock()
-	established, session := c.mu.established, c.mu.session
-	c.mu.Unlock()
-	if established {
-		a := &answer{}
-		a.Marks = a.few[:]
-		if len(ranges) > len(a.few) {
-			a.Marks = make([]int64, len(ranges))
-		}
-		a.Marks = a.Marks[:len(ranges)]
-		var ok bool
-		if a.Revision, a.Compacted, ok = c.cfg.Link.Query(c.cfg.NodeID, session, permit, ranges, a.Marks); ok {
-			done(&a.QueryAnswer, nil)
-			return func() {}
-		}
-	}
-	return c.call(true, func(id uint64) *placementpb.ToSequencer {
-		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Query{
-			Query: &placementpb.Query{Id: id, Ranges: ranges, Permit: permit}}}
-	}, func(m *placementpb.FromSequencer, err error) { done(m.GetQuery(), err) })
-}
-
 // call makes a request: now, or when a session is established.
 func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer, done func(*placementpb.FromSequencer, error)) (withdraw func()) {
+	f := &funcCall{body: body, answered: done}
+	f.call = call{exchange: f, again: again}
+	return c.begin(&f.call)
+}
+
+// begin numbers a call, and sends it if a session is established.
+func (c *Client) begin(k *call) (withdraw func()) {
 	c.mu.Lock()
 	if c.mu.stopped || len(c.mu.calls) >= c.cfg.MaxCalls {
 		err := ErrOverloaded
@@ -263,14 +255,13 @@ func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer,
 			err = ErrStopped
 		}
 		c.mu.Unlock()
-		done(nil, err)
+		k.done(nil, err)
 		return func() {}
 	}
 	c.mu.lastID++
 	id := c.mu.lastID
-	k := &call{id: id, again: again, done: done, message: func() *placementpb.ToSequencer { return body(id) }}
-	c.mu.calls[id] = k
-	m := k.message()
+	k.id, c.mu.calls[id] = id, k
+	m := k.message(k.id)
 	if txn := m.GetTxnCommit(); txn != nil {
 		c.mu.txns[owner{txn.Owner.GetSession(), txn.Owner.GetNumber()}] = id
 	}
@@ -287,7 +278,7 @@ func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer,
 
 // sendLocked marks the call sent and returns what to send.
 func (c *Client) sendLocked(k *call) *placementpb.ToSequencer {
-	m := k.message()
+	m := k.message(k.id)
 	c.markSentLocked(k, m)
 	return m
 }

@@ -48,7 +48,7 @@ func (c *Client) withdraw(k *call) {
 		return
 	}
 	delete(c.mu.calls, k.id)
-	if txn := k.message().GetTxnCommit(); txn != nil {
+	if txn := k.message(k.id).GetTxnCommit(); txn != nil {
 		delete(c.mu.txns, owner{txn.Owner.GetSession(), txn.Owner.GetNumber()})
 	}
 	c.mu.Unlock()

@@ -1,6 +1,8 @@
 package sequencer
 
 import (
+	"slices"
+
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -11,7 +13,12 @@ func (s *Sequencer) query(n *node, q *placementpb.Query) {
 		s.speech.refuseQuery(n, q, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, nil, 0)
 		return
 	}
-	marks := make([]int64, len(q.Ranges))
+	a := new(struct { // one allocation
+		body   placementpb.FromSequencer_Query
+		answer placementpb.QueryAnswer
+		marks  [1]int64
+	})
+	marks := slices.Grow(a.marks[:0], len(q.Ranges))[:len(q.Ranges)]
 	if reason := s.directory.marks(q.Ranges, marks); reason != 0 {
 		var newer []*rangepb.RangeDescriptor
 		if reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH {
@@ -24,9 +31,10 @@ func (s *Sequencer) query(n *node, q *placementpb.Query) {
 	s.oweCut(n)
 	missing, barrier := s.leasing.missing(q.Leases)
 	m := s.speech.to(n)
-	m.Body = &placementpb.FromSequencer_Query{Query: &placementpb.QueryAnswer{
+	a.answer = placementpb.QueryAnswer{
 		Id: q.Id, Revision: s.bound.revision(), Compacted: s.compaction.committed, Marks: marks, Missing: missing,
-	}}
+	}
+	m.Body, a.body.Query = &a.body, &a.answer
 	s.speech.reply(n, m, s.speech.confirmation(n, m), barrier)
 }
 

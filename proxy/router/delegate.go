@@ -105,21 +105,22 @@ type delegatedGet struct {
 	cancel func()
 }
 
-// delegateGet starts a delegatedGet, unless the request is another kind of read or this node has
-// the range.
-func (r *Router) delegateGet(req *mvcc.Request, done func(*mvcc.Result, error), fallback func() (cancel func())) (cancel func(), ok bool) {
+// readerOf returns the node to which a get is delegated, and its range. The node is 0 if the request
+// is another kind of read, or if this node has the range.
+func (r *Router) readerOf(req *mvcc.Request) (node, rangeID uint64) {
 	peers, dir := r.peers(), r.dir.Load()
 	if peers == nil || dir == nil || req.Range == nil || req.Range.Serializable || len(req.Range.RangeEnd) > 0 {
-		return nil, false
+		return 0, 0
 	}
-	id := dir.Lookup(req.Range.Key).RangeId
-	node := peers.Reader(id)
-	if node == 0 {
-		return nil, false
-	}
+	rangeID = dir.Lookup(req.Range.Key).RangeId
+	return peers.Reader(rangeID), rangeID
+}
+
+// delegateGet starts a delegatedGet.
+func (r *Router) delegateGet(node, id uint64, req *mvcc.Request, done func(*mvcc.Result, error), fallback func() (cancel func())) (cancel func()) {
 	g := &delegatedGet{}
 	stop := r.cfg.After(nudgeAfter, func() { g.fallBack(fallback) })
-	withdraw := peers.Delegate(node, id, req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+	withdraw := r.cfg.Peers.Delegate(node, id, req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		stop()
 		if res == nil {
 			g.fallBack(fallback)
@@ -132,7 +133,7 @@ func (r *Router) delegateGet(req *mvcc.Request, done func(*mvcc.Result, error), 
 		g.leave()
 		stop()
 		withdraw()
-	}, true
+	}
 }
 
 // settle reports whether the caller is the first to settle the read.

@@ -98,6 +98,12 @@ type read struct {
 	dir    *Directory
 	pieces []rangepb.Piece
 	point  Point
+	// one is the room for the lists of a read of one range.
+	one struct {
+		epoch    placementpb.RangeEpoch
+		epochs   [1]*placementpb.RangeEpoch
+		resolved [1]bool
+	}
 }
 
 // cancel makes the read silent: no callback of it does anything any more.
@@ -170,10 +176,19 @@ func (o *read) begin() {
 	done := func(a *placementpb.QueryAnswer, err error) { o.answered(attempt, a, err) }
 	try := o.call.begin()
 	if len(o.leases) > 0 && o.r.cfg.Leases != nil {
-		o.call.made(try, o.r.cfg.Leases.QueryLeases(o.permit, rangeEpochs(o.pieces), o.leases, done))
+		o.call.made(try, o.r.cfg.Leases.QueryLeases(o.permit, o.epochs(try), o.leases, done))
 		return
 	}
-	o.call.made(try, o.r.cfg.Sequencer.Query(o.permit, rangeEpochs(o.pieces), done))
+	o.call.made(try, o.r.cfg.Sequencer.Query(o.permit, o.epochs(try), done))
+}
+
+// epochs names the ranges of a try. Only the first uses o.one, which its query may keep.
+func (o *read) epochs(try int) []*placementpb.RangeEpoch {
+	if try > 1 || len(o.pieces) != 1 {
+		return rangeEpochs(o.pieces)
+	}
+	o.one.epoch.RangeId, o.one.epoch.Epoch, o.one.epochs[0] = o.pieces[0].RangeID, o.pieces[0].Epoch, &o.one.epoch
+	return o.one.epochs[:]
 }
 
 func rangeEpochs(pieces []rangepb.Piece) []*placementpb.RangeEpoch {
@@ -288,7 +303,7 @@ func (o *read) await(attempt int) {
 		o.mu.Unlock()
 		return
 	}
-	o.mu.resolved, o.mu.left = make([]bool, len(o.pieces)), len(o.pieces)
+	o.mu.resolved, o.mu.left = append(o.one.resolved[:0], make([]bool, len(o.pieces))...), len(o.pieces)
 	o.mu.Unlock()
 	o.timing.Enter(stages.Apply)
 	for i, p := range o.pieces {

@@ -52,25 +52,28 @@ func (r *Router) start(req *mvcc.Request, share *Share, gated bool, exec Exec, d
 		o.start()
 		return o.abandon
 	}
-	if cancel, ok := r.delegateGet(req, done, func() func() { return r.startQuery(req, share, gated, exec, done) }); ok {
-		return cancel
+	if node, id := r.readerOf(req); node != 0 {
+		return r.delegateGet(node, id, req, done, func() func() { return r.startQuery(req, share, gated, exec, done) })
 	}
 	return r.startQuery(req, share, gated, exec, done)
 }
 
 // startQuery begins a request that only reads, on this node.
 func (r *Router) startQuery(req *mvcc.Request, share *Share, gated bool, exec Exec, done func(*mvcc.Result, error)) (cancel func()) {
-	var res *mvcc.Result
-	plan := r.planTxn(req, share, &res)
+	res := new(mvcc.Result)
+	var plan readPlan
 	if req.Range != nil {
-		plan = planRange(req, share, &res)
+		plan = planRange(req, share, res)
+	} else {
+		plan = r.planTxn(req, share, res)
 	}
 	plan.timing, plan.gated = req.Stages, gated
 	return r.startRead(plan, exec, func(err error) {
 		if err != nil {
-			res = nil
+			done(nil, err)
+			return
 		}
-		done(res, err)
+		done(res, nil)
 	})
 }
 
@@ -118,7 +121,7 @@ func (r *Router) Range(ctx context.Context, permit uint64, req *pb.RangeRequest)
 }
 
 // planRange reads at the revision that the request names, or at R.
-func planRange(req *mvcc.Request, share *Share, res **mvcc.Result) readPlan {
+func planRange(req *mvcc.Request, share *Share, res *mvcc.Result) readPlan {
 	rng := req.Range
 	if rng.Revision != 0 { // the view is at the revision already
 		rng = proto.CloneOf(rng)
@@ -133,15 +136,15 @@ func planRange(req *mvcc.Request, share *Share, res **mvcc.Result) readPlan {
 			} else if err != nil {
 				return forgotten(err)
 			}
-			*res = &mvcc.Result{Range: resp}
-			(*res).Finish(p.Revision)
+			*res = mvcc.Result{Range: resp}
+			res.Finish(p.Revision)
 			return nil
 		},
 	}
 }
 
 // planTxn evaluates a transaction that only reads, at one R (etcd/T10).
-func (r *Router) planTxn(req *mvcc.Request, share *Share, res **mvcc.Result) readPlan {
+func (r *Router) planTxn(req *mvcc.Request, share *Share, res *mvcc.Result) readPlan {
 	return readPlan{
 		spans: req.Spans(), permit: req.Permit, serializable: req.IsSerializable(), share: share,
 		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) error {
@@ -150,7 +153,7 @@ func (r *Router) planTxn(req *mvcc.Request, share *Share, res **mvcc.Result) rea
 				return err
 			}
 			found.Finish(p.Revision)
-			*res = found
+			*res = *found
 			return nil
 		},
 	}

@@ -18,7 +18,10 @@ type waiter struct {
 	timer *time.Timer
 	// stopped is closed when the router stops.
 	stopped <-chan struct{}
-	mu      struct {
+	// finish is the last continuation of a request, and sets finished.
+	finish   func()
+	finished bool
+	mu       struct {
 		sync.Mutex
 		// request numbers the requests that had this waiter.
 		request uint64
@@ -38,12 +41,15 @@ func (p *waiterPool) get(timeout time.Duration) *waiter {
 		return w
 	}
 	stopped := p.stopped[p.made.Add(1)%uint64(len(p.stopped))]
-	return &waiter{ready: make(chan struct{}, 1), timer: time.NewTimer(timeout), stopped: stopped}
+	w := &waiter{ready: make(chan struct{}, 1), timer: time.NewTimer(timeout), stopped: stopped}
+	w.finish = func() { w.finished = true }
+	return w
 }
 
 // put takes back a waiter of a finished request.
 func (p *waiterPool) put(w *waiter) {
 	w.timer.Stop()
+	w.finished = false
 	w.mu.Lock()
 	w.mu.request++
 	clear(w.mu.queue)
@@ -95,9 +101,9 @@ func (w *waiter) take() (f func()) {
 func wait[T any](ctx context.Context, r *Router, isWrite bool, start func(exec Exec, done func(T, error)) (cancel func())) (T, error) {
 	var zero T
 	var answer struct { // one allocation
-		out      T
-		err      error
-		finished bool
+		out   T
+		err   error
+		given atomic.Bool
 	}
 	r.pending.Add(1)
 	defer r.pending.Add(-1)
@@ -114,9 +120,12 @@ func wait[T any](ctx context.Context, r *Router, isWrite bool, start func(exec E
 	}
 	exec := w.exec()
 	cancel := start(exec, func(v T, e error) {
-		exec(func() { answer.out, answer.err, answer.finished = v, e, true })
+		if !answer.given.Swap(true) {
+			answer.out, answer.err = v, e
+			exec(w.finish)
+		}
 	})
-	for mayExtend := isWrite; !answer.finished; {
+	for mayExtend := isWrite; !w.finished; {
 		if f := w.take(); f != nil {
 			f()
 			continue

@@ -127,8 +127,10 @@ func (s *Sampler) Draw(kind Kind, bytes int) (_ Ticket, sampled bool) {
 // Record adds an operation to the sample. It copies what it keeps.
 func (s *Sampler) Record(t Ticket, op Operation) {
 	key, user := op.Key[:min(len(op.Key), MaxKeyBytes)], shortName(op.User)
+	text := make([]byte, 0, MaxKeyBytes+2*maxNameBytes) // on the stack
+	text = append(append(append(text, key...), shortName(op.Address)...), user...)
 	x := sample{
-		text: string(key) + shortName(op.Address) + user, keyBytes: uint8(len(key)), userBytes: uint8(len(user)),
+		text: string(text), keyBytes: uint8(len(key)), userBytes: uint8(len(user)),
 		truncated: len(op.Key) > MaxKeyBytes, isRange: op.IsRange, bytes: t.bytes, priority: t.priority,
 	}
 	s.mu.Lock()

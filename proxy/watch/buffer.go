@@ -36,6 +36,8 @@ type page struct {
 
 type slot struct {
 	events []*event
+	// first is the room for a revision's only event.
+	first  [1]*event
 	sorted bool
 }
 
@@ -60,6 +62,9 @@ func (b *buffer) add(e *event) bool {
 		b.pages = slices.Insert(b.pages, i, &page{number: number})
 	}
 	s := &b.pages[i].slots[e.revision%pageSlots]
+	if s.events == nil {
+		s.events = s.first[:0]
+	}
 	s.events = append(s.events, e)
 	s.sorted = len(s.events) == 1
 	b.bytes += e.size

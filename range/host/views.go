@@ -3,6 +3,7 @@ package host
 import (
 	"bytes"
 	"errors"
+	"io"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -20,7 +21,7 @@ func (h *Host) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error) {
 	if err != nil {
 		return nil, h.viewError(pieces, err)
 	}
-	view := &guardedView{View: v, guard: guard{h, pieces}, close: v.Close}
+	view := &guardedView{View: v, guard: guard{h, pieces}, opened: v}
 	if h.cfg.Measures != nil {
 		view.began = time.Now()
 	}
@@ -172,7 +173,7 @@ func (g guard) rangeOf(key []byte) uint64 {
 type guardedView struct {
 	mvcc.View
 	guard
-	close func() error
+	opened io.Closer
 	// began is when it was opened, zero if nobody measures.
 	began time.Time
 }
@@ -184,7 +185,7 @@ func (v *guardedView) Close() error {
 			m.Read(p.RangeID, took)
 		}
 	}
-	return v.close()
+	return v.opened.Close()
 }
 
 // returned counts bytes that were read at or behind key.
