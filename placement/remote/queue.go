@@ -1,7 +1,9 @@
 package remote
 
 import (
+	"runtime"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -20,6 +22,9 @@ const (
 	// payloadDiscount is how many bytes of a payload count as one against the limit. With the
 	// default limit, the largest transaction (1 GiB) fills half of the queue.
 	payloadDiscount = 32
+	// A sender that is woken within busyInterval of its last batch lets runnable goroutines add to
+	// the next one first. Go would otherwise run it right after the one that woke it.
+	busyInterval = 50 * time.Microsecond
 )
 
 // queue has what is to be sent on one stream, encoded. What comes together while the
@@ -194,10 +199,14 @@ func (q *queue) send(done <-chan struct{}, send func([][]byte) error) error {
 	var taken []queued
 	var batch [][]byte
 	for {
+		idleSince := time.Now()
 		select {
 		case <-done:
 			return nil
 		case <-q.wake:
+		}
+		if time.Since(idleSince) < busyInterval {
+			runtime.Gosched()
 		}
 		for {
 			taken = q.take(taken)

@@ -4,12 +4,12 @@ import (
 	"container/list"
 	"context"
 	"errors"
+	"runtime"
 	"sync"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -45,6 +45,16 @@ type streamWrite struct {
 // maxBatchBytes bounds a message of the stream. A larger write travels alone.
 const maxBatchBytes = 1 << 20
 
+// busyWrites is the number of unanswered writes from which the sender lets runnable handlers add to a
+// batch first. Go would otherwise run it right after the one that woke it.
+const busyWrites = 8
+
+// writeBytes is at least the size of a write in a batch.
+func writeBytes(m *rangepb.WriteRequest) int {
+	const overhead = 96
+	return overhead + len(m.GetPut()) + len(m.GetTxn()) + len(m.GetDeleteRange()) + len(m.GetRange())
+}
+
 func (w *writeStream) open(p *grpcPeer) {
 	w.peer, w.wake = p, make(chan struct{}, 1)
 	w.mu.sent = make(map[uint64]*streamWrite)
@@ -52,7 +62,7 @@ func (w *writeStream) open(p *grpcPeer) {
 
 // add queues a write.
 func (w *writeStream) add(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) *streamWrite {
-	c := &streamWrite{stream: w, m: m, size: proto.Size(m), done: done}
+	c := &streamWrite{stream: w, m: m, size: writeBytes(m), done: done}
 	w.mu.Lock()
 	c.queued = w.mu.queue.PushBack(c)
 	running := w.mu.running
@@ -116,11 +126,20 @@ func (w *writeStream) run() {
 		}
 		select {
 		case <-w.wake:
+			if w.busy() {
+				runtime.Gosched()
+			}
 		case err := <-broken:
 			w.end(err)
 			return
 		}
 	}
+}
+
+func (w *writeStream) busy() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.mu.sent) >= busyWrites
 }
 
 // take returns the next batch. Its writes count as sent from here on.

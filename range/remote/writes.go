@@ -67,9 +67,14 @@ func (q *answers) send(ctx context.Context, g grpc.BidiStreamingServer[rangepb.W
 		}
 		out, size := &rangepb.WritesResponse{}, 0
 		for _, x := range q.take() {
-			m := &rangepb.NumberedAnswer{Number: x.number, Malformed: x.malformed}
+			both := new(struct {
+				numbered rangepb.NumberedAnswer
+				answer   rangepb.WriteResponse
+			})
+			m := &both.numbered
+			m.Number, m.Malformed = x.number, x.malformed
 			if x.malformed == "" {
-				m.Answer = &rangepb.WriteResponse{Stages: x.timing.Report()}
+				m.Answer, both.answer.Stages = &both.answer, x.timing.Report()
 				if err := rangewire.AppendAnswer(m.Answer, x.res, x.a, x.rangeID); err != nil {
 					m.Malformed = "answer of a write: " + err.Error()
 				}
@@ -112,15 +117,12 @@ func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangep
 			if err := s.checkWrite(m); err != nil {
 				return err
 			}
-			x := answeredWrite{number: w.GetNumber(), rangeID: m.GetRangeId(), timing: stages.New(s.cfg.Clock)}
-			if err := s.submit(m, x.timing, func(res *mvcc.Result, a rangepb.WriteAnswer) {
-				x := x
-				x.timing.Leave()
-				x.res, x.a = res, a
-				q.add(x)
+			number, rangeID, timing := w.GetNumber(), m.GetRangeId(), stages.New(s.cfg.Clock)
+			if err := s.submit(m, timing, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+				timing.Leave()
+				q.add(answeredWrite{number: number, rangeID: rangeID, timing: timing, res: res, a: a})
 			}); err != nil {
-				x.malformed = err.Error()
-				q.add(x)
+				q.add(answeredWrite{number: number, malformed: err.Error()})
 			}
 		}
 	}
