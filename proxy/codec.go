@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"runtime"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -9,7 +10,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/txncodec"
+	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -49,7 +50,7 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 	}
 	share := c.responses.Attached(key)
 	if share == nil {
-		return c.CodecV2.Marshal(v)
+		return c.marshalUnattached(v)
 	}
 	// The count is encoded last, so the last buffer is not empty.
 	if list, ok := v.(*pb.RangeResponse); ok && list.Count > 0 {
@@ -65,7 +66,7 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 	size := proto.Size(m)
 	if mem.IsBelowBufferPoolingThreshold(size) { // gRPC does not say when it has written it
 		share.Release()
-		return c.CodecV2.Marshal(v)
+		return c.marshalUnattached(v)
 	}
 	// Not from gRPC's pool, which would keep the memory.
 	data, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(make([]byte, 0, size), m)
@@ -79,6 +80,29 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 	return mem.BufferSlice{mem.NewBuffer(held, releasing{share})}, nil
 }
 
+// marshalUnattached encodes a message whose memory is not counted.
+func (c *countingCodec) marshalUnattached(v any) (mem.BufferSlice, error) {
+	if !kvcodec.Knows(v) {
+		return c.CodecV2.Marshal(v)
+	}
+	m := v.(proto.Message)
+	size := kvcodec.Size(m)
+	if !mem.IsBelowBufferPoolingThreshold(size) {
+		pool := mem.DefaultBufferPool()
+		data := pool.Get(size)
+		kvcodec.Fill(*data, m)
+		return mem.BufferSlice{mem.NewBuffer(data, pool)}, nil
+	}
+	out := new(struct { // one allocation for the response to a write
+		list [1]mem.Buffer
+		data mem.SliceBuffer
+		room [56]byte
+	})
+	out.list[0], out.data = &out.data, slices.Grow(out.room[:0], size)[:size]
+	kvcodec.Fill(out.data, m)
+	return out.list[:], nil
+}
+
 // releasing is the pool of one buffer: what comes back to it has been written.
 type releasing struct{ share *router.Share }
 
@@ -89,10 +113,10 @@ func (r releasing) Put(*[]byte) { r.share.Release() }
 // Unmarshal counts and decodes a request. The request keeps no reference to data.
 func (c *countingCodec) Unmarshal(data mem.BufferSlice, v any) error {
 	c.received.Add(float64(data.Len()))
-	if txn, ok := v.(*pb.TxnRequest); ok {
+	if kvcodec.Knows(v) {
 		buf := data.MaterializeToBuffer(mem.DefaultBufferPool())
 		defer buf.Free()
-		return txncodec.Unmarshal(buf.ReadOnlyData(), txn)
+		return kvcodec.Unmarshal(buf.ReadOnlyData(), v.(proto.Message))
 	}
 	return c.CodecV2.Unmarshal(data, v)
 }

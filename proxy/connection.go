@@ -3,12 +3,9 @@ package proxy
 import (
 	"context"
 	"net"
-	"slices"
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -31,6 +28,8 @@ type connection struct {
 	net.Addr
 	id   uint64
 	host string
+	// address is Addr as text. It is empty for direct calls.
+	address string
 
 	conn net.Conn
 	// open ends when the connection is closed.
@@ -40,6 +39,13 @@ type connection struct {
 	receiving chan struct{}
 	// read and written are in bytes. Each request that has arrived adds progressBytes to read.
 	read, written atomic.Uint64
+}
+
+func (c *connection) String() string {
+	if c.address == "" {
+		return c.Addr.String()
+	}
+	return c.address
 }
 
 // connectionOf returns nil for a call from within the process.
@@ -103,7 +109,8 @@ func (n numbered) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	if c.Addr == nil {
 		c.Addr = conn.LocalAddr()
 	}
-	if c.host, _, err = net.SplitHostPort(c.String()); err != nil {
+	c.address = c.Addr.String()
+	if c.host, _, err = net.SplitHostPort(c.address); err != nil {
 		c.host = c.Network()
 	}
 	return addressed{conn, c}, info, nil
@@ -133,36 +140,4 @@ func (a addressed) Write(b []byte) (int, error) {
 	n, err := a.Conn.Write(b)
 	a.state.written.Add(uint64(n))
 	return n, err
-}
-
-// inTurns registers services so that the requests that carry values are received in turns.
-type inTurns struct {
-	grpc.ServiceRegistrar
-	refusals *refusalLog
-}
-
-func (r inTurns) RegisterService(desc *grpc.ServiceDesc, impl any) {
-	own := *desc
-	own.Methods = slices.Clone(desc.Methods)
-	for i, m := range desc.Methods {
-		name := "/" + desc.ServiceName + "/" + m.MethodName
-		if name != pb.KV_Put_FullMethodName && name != pb.KV_Txn_FullMethodName {
-			continue
-		}
-		own.Methods[i] = grpc.MethodDesc{
-			MethodName: m.MethodName,
-			Handler: func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-				c := connectionOf(ctx)
-				if c == nil {
-					return m.Handler(srv, ctx, decode, interceptor)
-				}
-				return m.Handler(srv, ctx, func(request any) error {
-					err := c.receive(ctx, decode, request)
-					r.refusals.received(ctx, name, err)
-					return err
-				}, interceptor)
-			},
-		}
-	}
-	r.ServiceRegistrar.RegisterService(&own, impl)
 }

@@ -5,8 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
+	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
@@ -87,7 +86,7 @@ func (h *heavyCalls) enter(ctx context.Context, tenant uint64, kind heavyKind, r
 
 func isLargeWrite(req *mvcc.Request) bool {
 	if req.Txn != nil {
-		return !req.IsReadOnly() && proto.Size(req.Txn) >= largeWriteBytes
+		return !req.IsReadOnly() && kvcodec.Size(req.Txn) >= largeWriteBytes
 	}
 	return len(req.Put.GetKey())+len(req.Put.GetValue()) >= largeWriteBytes
 }

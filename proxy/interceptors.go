@@ -27,6 +27,8 @@ type calls struct {
 	refusals    *refusalLog
 	// user names the caller of a slow request, or returns "".
 	user func(context.Context) string
+	// inner runs between unaryInterceptor and the handler.
+	inner grpc.UnaryServerInterceptor
 
 	methods       map[string]*methodMetrics
 	unary, stream versions
@@ -184,7 +186,7 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 	}
 	var resp any
 	if err == nil {
-		resp, err = handler(ctx, req)
+		resp, err = c.inner(ctx, req, info, handler)
 	}
 	m.sent.Inc()
 	m.done(start, err)

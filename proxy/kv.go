@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/floors"
 	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -242,9 +243,7 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 // Put writes a key (etcd/P1 to etcd/P5).
 func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (resp *pb.PutResponse, err error) {
 	defer s.metrics.observe(s.metrics.requests.put, time.Now(), &err)
-	// Header, lease and flags of a log entry take less than 128 bytes.
-	large := len(r.Key)+len(r.Value)+128 > s.maxRequestBytes
-	res, share, err := s.write(ctx, &mvcc.Request{Put: r}, large, func(e *pb.InternalRaftRequest) { e.Put = r })
+	res, share, err := s.write(ctx, &mvcc.Request{Put: r}, r)
 	if err != nil {
 		return nil, err
 	}
@@ -257,8 +256,7 @@ func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (resp *pb.PutRespo
 // DeleteRange deletes keys (etcd/D1, etcd/D2).
 func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (resp *pb.DeleteRangeResponse, err error) {
 	defer s.metrics.observe(s.metrics.requests.deleteRange, time.Now(), &err)
-	large := len(r.Key)+len(r.RangeEnd)+128 > s.maxRequestBytes
-	res, share, err := s.write(ctx, &mvcc.Request{DeleteRange: r}, large, func(e *pb.InternalRaftRequest) { e.DeleteRange = r })
+	res, share, err := s.write(ctx, &mvcc.Request{DeleteRange: r}, r)
 	if err != nil {
 		return nil, err
 	}
@@ -275,7 +273,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnRespo
 		duration = s.metrics.requests.readonlyTxn
 	}
 	defer s.metrics.observe(duration, time.Now(), &err)
-	res, share, err := s.write(ctx, req, !req.IsReadOnly(), func(e *pb.InternalRaftRequest) { e.Txn = r })
+	res, share, err := s.write(ctx, req, r)
 	if err != nil {
 		return nil, err
 	}
@@ -284,9 +282,18 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnRespo
 	return res.Txn, s.attach(ctx, res.Txn, share)
 }
 
-// write checks a request as etcd does and runs it. large: its size may exceed
-// the limit and has to be found; entry sets it into etcd's log entry for that.
-func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, entry func(*pb.InternalRaftRequest)) (res *mvcc.Result, share *router.Share, err error) {
+// tooLarge reports whether etcd's log entry for a request would exceed the limit.
+func (s *kvServer) tooLarge(req *mvcc.Request, body proto.Message) bool {
+	const maxEntryOverhead = 128
+	if req.IsReadOnly() || kvcodec.Size(body)+maxEntryOverhead <= s.maxRequestBytes {
+		return false
+	}
+	entry := &pb.InternalRaftRequest{Header: &pb.RequestHeader{ID: s.logID}, Put: req.Put, DeleteRange: req.DeleteRange, Txn: req.Txn}
+	return proto.Size(entry) > s.maxRequestBytes
+}
+
+// write checks a request as etcd does and runs it. body is the message that req holds.
+func (s *kvServer) write(ctx context.Context, req *mvcc.Request, body proto.Message) (res *mvcc.Result, share *router.Share, err error) {
 	if err := mvcc.CheckRequest(req, s.limits); err != nil {
 		return nil, nil, toGRPC(err)
 	}
@@ -295,12 +302,8 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 		return nil, nil, toGRPC(err)
 	}
 	// An import adds its prefix and a compare to a put that its source has accepted.
-	if large && !(isImport(req.Txn) && c.mayImport(req.Txn) == nil) {
-		e := pb.InternalRaftRequest{Header: &pb.RequestHeader{ID: s.logID}}
-		entry(&e)
-		if proto.Size(&e) > s.maxRequestBytes {
-			return nil, nil, toGRPC(errRequestTooLarge)
-		}
+	if s.tooLarge(req, body) && !(isImport(req.Txn) && c.mayImport(req.Txn) == nil) {
+		return nil, nil, toGRPC(errRequestTooLarge)
 	}
 	if req.IsReadOnly() {
 		var began standby.Mark

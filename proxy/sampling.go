@@ -5,12 +5,11 @@ import (
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/fields"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/traffic"
 )
@@ -167,7 +166,7 @@ func (s *sampledStream) Send(r *pb.WatchResponse) error {
 	return s.Watch_WatchServer.Send(r)
 }
 
-// SendMsg decodes only the sampled events of a packed response.
+// SendMsg decodes only the keys of the sampled events of a packed response.
 func (s *sampledStream) SendMsg(m any) error {
 	if p, ok := m.(*packedResponse); ok {
 		for _, events := range p.events {
@@ -186,10 +185,8 @@ func (s *sampledStream) packed(events []byte) {
 		}
 		events = events[tag+n:]
 		if ticket, ok := s.sampler.Draw(traffic.Watch, len(encoded)); ok {
-			var e mvccpb.Event
-			if proto.Unmarshal(encoded, &e) == nil {
-				s.record(ticket, e.Kv.GetKey(), false)
-			}
+			const eventKv, kvKey = 2, 1
+			s.record(ticket, fields.Find(fields.Find(encoded, eventKv), kvKey), false)
 		}
 	}
 }

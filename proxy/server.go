@@ -124,8 +124,9 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	}
 	limits, fresh := userRates{cfg.Limiter, cfg.Guard}, freshTokens{cfg.Guard, cfg.Router}
 	codec, lastConnection := newCountingCodec(s.metrics, cfg.Router.Responses()), new(atomic.Uint64)
+	around.inner = cfg.Guard.confineUnary(cfg.Guard.sameTenant(cfg.ClusterID, limits.unary))
 	// A fresh token is awaited first, so that the audit log can name its user.
-	unary := chainUnary(fresh.unary(s.observers.unary(around.unaryInterceptor)), cfg.Guard.confineUnary(cfg.Guard.sameTenant(cfg.ClusterID, limits.unary)))
+	unary := fresh.unary(s.observers.unary(around.unaryInterceptor))
 	workers := uint32(streamWorkers)
 	if cfg.Embedded != nil {
 		workers = embeddedStreamWorkers
@@ -181,13 +182,6 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	return s, nil
 }
 
-// chainUnary returns an interceptor that runs inner inside outer.
-func chainUnary(outer, inner grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-		return outer(ctx, req, info, func(ctx context.Context, req any) (any, error) { return inner(ctx, req, info, handler) })
-	}
-}
-
 // register registers all services for clients, and returns those of etcd's API.
 func (s *Server) register() (*etcdServices, error) {
 	c := &s.cfg
@@ -235,7 +229,7 @@ func (s *Server) register() (*etcdServices, error) {
 		},
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
 	}
-	services.register(inTurns{s.grpc, s.refusals})
+	services.register(kvHandlers{s.grpc, s.refusals})
 	s.auth = services.auth
 	return services, nil
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
@@ -88,7 +89,7 @@ func (u userRates) of(ctx context.Context, method string) rates {
 
 func (rs rates) size(message any) int {
 	if m, ok := message.(proto.Message); ok && slices.ContainsFunc(rs, (*userlimit.Rate).CountsBytes) {
-		return proto.Size(m)
+		return kvcodec.Size(m)
 	}
 	return 0
 }

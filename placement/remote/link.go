@@ -11,9 +11,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/doubling"
+	"github.com/hawser-kv/hawser/internal/querycodec"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -297,8 +297,8 @@ func (l *Link) hear(node uint64, g grpc.BidiStreamingClient[placementpb.Converse
 			return err
 		}
 		for _, b := range resp.Messages {
-			m := &placementpb.FromSequencer{}
-			if err := proto.Unmarshal(b, m); err != nil {
+			m, err := querycodec.Answer(b)
+			if err != nil {
 				return fmt.Errorf("a message of the sequencer: %w", err)
 			}
 			messages = append(messages, m)

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/querycodec"
 	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -165,8 +165,8 @@ func (s *Server) receive(g grpc.BidiStreamingServer[placementpb.ConverseRequest,
 			return err
 		}
 		for _, b := range req.Messages {
-			m := &placementpb.ToSequencer{}
-			if err := proto.Unmarshal(b, m); err != nil {
+			m, err := querycodec.Request(b)
+			if err != nil {
 				return errEncoding
 			}
 			if m.NodeId != c.node || m.ClusterId != s.cfg.ClusterID {

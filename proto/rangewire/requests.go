@@ -5,9 +5,8 @@ import (
 	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/txncodec"
+	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -31,22 +30,21 @@ const (
 // AppendWrite puts a request of a client into m.
 func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 	m.Permit = r.Permit
-	put := func(request proto.Message) ([]byte, error) { return proto.Marshal(request) }
 	switch {
 	case r.Put != nil:
-		b, err := put(r.Put)
+		b, err := kvcodec.Marshal(r.Put)
 		m.Request = &rangepb.WriteRequest_Put{Put: b}
 		return err
 	case r.DeleteRange != nil:
-		b, err := put(r.DeleteRange)
+		b, err := kvcodec.Marshal(r.DeleteRange)
 		m.Request = &rangepb.WriteRequest_DeleteRange{DeleteRange: b}
 		return err
 	case r.Txn != nil:
-		b, err := put(r.Txn)
+		b, err := kvcodec.Marshal(r.Txn)
 		m.Request = &rangepb.WriteRequest_Txn{Txn: b}
 		return err
 	case r.Range != nil && m.Delegated:
-		b, err := put(r.Range)
+		b, err := kvcodec.Marshal(r.Range)
 		m.Request = &rangepb.WriteRequest_Range{Range: b}
 		return err
 	}
@@ -54,20 +52,20 @@ func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 }
 
 // WriteOf returns the request of a client in m. It passes mvcc.CheckRequest, whatever the
-// number of its operations, and may change something.
+// number of its operations, and may change something. A large value shares its memory with m.
 func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	r := &mvcc.Request{Permit: m.GetPermit()}
 	var err error
 	switch b := m.GetRequest().(type) {
 	case *rangepb.WriteRequest_Put:
 		r.Put = &pb.PutRequest{}
-		err = proto.Unmarshal(b.Put, r.Put)
+		err = kvcodec.UnmarshalOwned(b.Put, r.Put)
 	case *rangepb.WriteRequest_DeleteRange:
 		r.DeleteRange = &pb.DeleteRangeRequest{}
-		err = proto.Unmarshal(b.DeleteRange, r.DeleteRange)
+		err = kvcodec.UnmarshalOwned(b.DeleteRange, r.DeleteRange)
 	case *rangepb.WriteRequest_Txn:
 		r.Txn = &pb.TxnRequest{}
-		err = txncodec.Unmarshal(b.Txn, r.Txn)
+		err = kvcodec.UnmarshalOwned(b.Txn, r.Txn)
 	default:
 		return nil, fmt.Errorf("%w: write without content", ErrMalformed)
 	}
@@ -86,7 +84,7 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 // GetOf returns the delegated read in m. It passes mvcc.CheckRequest.
 func GetOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	r := &mvcc.Request{Permit: m.GetPermit(), Range: &pb.RangeRequest{}}
-	err := proto.Unmarshal(m.GetRange(), r.Range)
+	err := kvcodec.Unmarshal(m.GetRange(), r.Range)
 	if err == nil {
 		err = mvcc.CheckRequest(r, mvcc.Limits{})
 	}
@@ -116,7 +114,7 @@ func AppendAnswer(m *rangepb.WriteResponse, res *mvcc.Result, a rangepb.WriteAns
 		res.Finish(a.Revision)
 	}
 	var err error
-	m.Result, err = proto.Marshal(res.Response())
+	m.Result, err = kvcodec.Marshal(res.Response())
 	return err
 }
 
@@ -130,9 +128,9 @@ func AnswerOf(m *rangepb.WriteResponse, r *mvcc.Request) (*mvcc.Result, rangepb.
 	if rev <= 0 {
 		return nil, rangepb.WriteAnswer{}, fmt.Errorf("%w: write answered with revision %d", ErrMalformed, rev)
 	}
-	res := &mvcc.Result{}
-	if !m.GetNoEffect() {
-		res = mvcc.AppliedResult(rev, nil, nil, nil)
+	res := mvcc.AppliedResult(rev, nil, nil, nil)
+	if m.GetNoEffect() {
+		*res = mvcc.Result{}
 	}
 	switch {
 	case r.Put != nil:
@@ -144,7 +142,7 @@ func AnswerOf(m *rangepb.WriteResponse, r *mvcc.Request) (*mvcc.Result, rangepb.
 	default:
 		res.Txn = &pb.TxnResponse{}
 	}
-	err := proto.Unmarshal(m.GetResult(), res.Response())
+	err := kvcodec.Unmarshal(m.GetResult(), res.Response())
 	if header := res.Response().GetHeader(); err == nil && header.GetRevision() != rev {
 		err = fmt.Errorf("header of revision %d, answer of %d", header.GetRevision(), rev)
 	}

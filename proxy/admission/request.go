@@ -5,8 +5,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -126,7 +126,7 @@ func ForKeys(client Client, req *mvcc.Request) Request {
 		k, size = getKind, int64(len(req.Range.Key)+len(req.Range.RangeEnd))
 		extra = intervalCost(req.Range.RangeEnd)
 	default:
-		size, extra = int64(proto.Size(req.Txn)), txnCost(req.Txn)
+		size, extra = int64(kvcodec.Size(req.Txn)), txnCost(req.Txn)
 	}
 	r := Request{Client: client, lane: Write, cost: requestCost + size + extra, bytes: requestBytes + size}
 	switch {

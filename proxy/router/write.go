@@ -7,8 +7,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -95,7 +95,7 @@ func requestBytes(req *mvcc.Request) int64 {
 	case req.Put != nil:
 		return int64(overhead + len(req.Put.Key) + len(req.Put.Value))
 	case req.Txn != nil:
-		return int64(overhead + proto.Size(req.Txn))
+		return int64(overhead + kvcodec.Size(req.Txn))
 	}
 	return int64(overhead + len(req.DeleteRange.GetKey()) + len(req.DeleteRange.GetRangeEnd()))
 }
@@ -205,16 +205,15 @@ func (o *write) begin() {
 		}
 		o.checked = true
 	}
-	parts := o.dir.cut(o.spans)
+	d, single := o.dir.within(o.spans) // no span of a request is empty
 	switch {
-	case len(parts) == 0: // a transaction of no operation but nested ones
+	case len(o.spans) == 0: // a transaction of no operation but nested ones
 		o.asRead()
-	case len(parts) == 1 && !o.strict && !o.wide:
+	case single && !o.strict && !o.wide:
 		if !o.hold(false) {
 			o.finish(nil, fmt.Errorf("%w (%w)", ErrTooManyRequests, errHeld))
 			return
 		}
-		d := parts[0].desc
 		try, call := o.call.begin(), o.r.outages.begin(d.RangeId, o.size, nil)
 		o.call.made(try, o.r.cfg.Ranges.Write(d.RangeId, d.Epoch, o.req, func(res *mvcc.Result, w rangepb.WriteAnswer) {
 			o.r.outages.end(call, w.Err)

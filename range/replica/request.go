@@ -2,8 +2,8 @@ package replica
 
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -80,7 +80,7 @@ func newWriteRequest(w *Write) *request {
 	default:
 		q.setAccesses(w.Req.Spans())
 		if w.Req.Txn != nil {
-			q.bytes = proto.Size(w.Req.Txn)
+			q.bytes = kvcodec.Size(w.Req.Txn)
 		}
 	}
 	q.bytes += requestOverhead

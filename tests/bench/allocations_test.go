@@ -47,6 +47,7 @@ func TestAllocationBudget(t *testing.T) {
 				}
 			}))
 		}
+		t.Logf("a %s makes %v allocations", tc.name, lowest)
 		if lowest > tc.budget {
 			t.Errorf("a %s makes %v allocations, and its budget is %v", tc.name, lowest, tc.budget)
 		}
