@@ -25,19 +25,19 @@ func TestAllocationBudget(t *testing.T) {
 		budget  float64
 		request func() error
 	}{
-		{"put", 284, func() error {
+		{"put", 268, func() error {
 			resp, err := kv.Put(ctx, &pb.PutRequest{Key: key, Value: value})
 			revision = resp.GetHeader().GetRevision()
 			return err
 		}},
-		{"guarded put", 314, func() error {
+		{"guarded put", 297, func() error {
 			resp, err := kv.Txn(ctx, harness.GuardedPut(key, value, revision))
 			if revision = resp.GetHeader().GetRevision(); err == nil && !resp.Succeeded {
 				t.Fatal("the compare failed")
 			}
 			return err
 		}},
-		{"get", 224, func() error { return getKey(ctx, kv, key, false) }},
+		{"get", 199, func() error { return getKey(ctx, kv, key, false) }},
 	} {
 		lowest := math.Inf(1)
 		for range 40 {
