@@ -122,9 +122,10 @@ func (l *loader) checkFollows(older *mvcc.Version) error {
 		ok = true
 	case v.Tombstone:
 		ok = wasLive
+	case v.Origin != importmark.Ordinary:
+		ok = v.Origin == importmark.Over(wasLive)
 	case wasLive:
-		imported := importmark.MaySkip(older.Number, v.Value) && v.Number > older.Number // R18
-		ok = (v.Number == older.Number+1 || imported) && v.CreateRevision == older.CreateRevision
+		ok = v.Number == older.Number+1 && v.CreateRevision == older.CreateRevision
 	default:
 		ok = v.Number == 1
 	}

@@ -119,5 +119,6 @@ func eventOf(v *mvcc.Version) *mvccpb.Event {
 		return &mvccpb.Event{Type: mvccpb.Event_DELETE, Kv: kv}
 	}
 	kv.Value, kv.CreateRevision, kv.Version, kv.Lease = bytes.Clone(v.Value), v.CreateRevision, v.Number, v.Lease
+	v.Origin.Mark(kv)
 	return &mvccpb.Event{Kv: kv}
 }

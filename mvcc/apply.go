@@ -31,6 +31,9 @@ func (s *Store) Apply(b *pebble.Batch, rev int64, effs []Effect) error {
 	for i := range effs {
 		e := &effs[i]
 		e.check(rev)
+		if err := s.reader.lastImport.cover(e.Origin, rev); err != nil {
+			return err
+		}
 		switch {
 		case e.IsSpan():
 			d := dyingSpan{pendingDeletion: newPending(rev, e)}
@@ -42,7 +45,7 @@ func (s *Store) Apply(b *pebble.Batch, rev int64, effs []Effect) error {
 			spans = append(spans, d)
 		case e.Tombstone:
 			changes = append(changes, counts.Change{Key: e.Key, Delta: -1})
-		case e.Version == 1:
+		case e.creates():
 			changes = append(changes, counts.Change{Key: e.Key, Delta: +1})
 		}
 	}
@@ -70,7 +73,7 @@ func (s *Store) stagePoint(b *pebble.Batch, rev int64, e *Effect) error {
 	switch {
 	case e.Tombstone:
 		kind = eventDelete
-	case e.Version == 1:
+	case e.creates():
 		kind = eventCreate
 	}
 	row, err := stageVersion(b, rev, e)
@@ -112,7 +115,7 @@ func (e *Effect) check(rev int64) {
 		ok = ok && e.Tombstone && e.Count > 0 && e.OldLease == 0 && e.Prior == Place{} && !emptyInterval(e.Key, e.End)
 	}
 	if prior := e.Prior; prior != (Place{}) {
-		ok = ok && e.Version != 1 && 0 < prior.Revision && prior.Revision < rev
+		ok = ok && !e.creates() && 0 < prior.Revision && prior.Revision < rev
 	}
 	if !ok {
 		panic(fmt.Sprintf("mvcc: effect at revision %d that nothing evaluates to: key %q, sub %d, create %d, version %d, lease %d, tombstone %t, prior %v, %d bytes",
@@ -122,7 +125,7 @@ func (e *Effect) check(rev int64) {
 
 // version returns the version that the effect is at rev.
 func (e *Effect) version(rev int64) version {
-	v := version{createRevision: e.CreateRevision, version: e.Version, lease: e.Lease, tombstone: e.Tombstone, value: e.Value}
+	v := version{createRevision: e.CreateRevision, version: e.Version, lease: e.Lease, tombstone: e.Tombstone, origin: e.Origin, value: e.Value}
 	if e.compressed != nil {
 		v.value, v.compressed = e.compressed, true
 	}

@@ -153,7 +153,7 @@ func (k keyScanner) History(start, end []byte, after int64, fn func(key []byte, 
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.history(after, &k.r.gaps, fn), k.r.release(c))
+	return errors.Join(c.history(after, k.r.lastImport.revision.Load(), &k.r.gaps, fn), k.r.release(c))
 }
 
 // GapFloor returns the highest GC threshold in [start, end). The count index compares a run with its
@@ -170,11 +170,12 @@ const maxHistorySteps = 3
 // history visits the creations and deletions of every key within the iterator's
 // bounds that came after a revision, the newest first, and then, if the key was
 // live at that revision, a creation at it. Versions that only changed a key are
-// jumped over: what it costs depends on keys, creations and deletions.
+// jumped over: what it costs depends on keys, creations and deletions. A key that may have been
+// imported after that revision has its source's create revision, so its versions are read.
 //
 // In a gap, the state at its floor stands for that at from. A creation dated at the floor would
 // make the index ignore changes below it that the replica has yet to apply.
-func (c *cursor) history(from int64, gaps *gaps, fn func(key []byte, rev int64, delta int) error) error {
+func (c *cursor) history(from, lastImport int64, gaps *gaps, fn func(key []byte, rev int64, delta int) error) error {
 	var key []byte
 	started := false
 	after := from
@@ -205,6 +206,7 @@ func (c *cursor) history(from int64, gaps *gaps, fn func(key []byte, rev int64, 
 				return err
 			}
 		}
+		stepped := false
 		switch {
 		case v.tombstone:
 			if rev <= after {
@@ -228,6 +230,12 @@ func (c *cursor) history(from int64, gaps *gaps, fn func(key []byte, rev int64, 
 					}
 				}
 			}
+			if after < lastImport && created <= lastImport {
+				if created, err = c.stepToCreation(v, Place{rev, sub}, after); err != nil {
+					return fmt.Errorf("mvcc: history: %w", err)
+				}
+				stepped = true
+			}
 			at := created
 			if created <= after {
 				at = from
@@ -242,6 +250,8 @@ func (c *cursor) history(from int64, gaps *gaps, fn func(key []byte, rev int64, 
 		switch {
 		case rev <= after || !v.tombstone && created <= after:
 			ok = c.it.NextPrefix() // older ones do not matter
+		case stepped:
+			created, ok = -1, c.it.Next()
 		case !v.tombstone && rev > created && steps >= maxHistorySteps:
 			c.seek = appendVersionSuffix(append(c.seek[:0], c.prefix...), created, math.MaxUint32)
 			ok = c.it.SeekGE(c.seek)

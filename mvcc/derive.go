@@ -9,11 +9,15 @@ import "bytes"
 type Deriver struct {
 	prefix     []byte // of the user key of the last version
 	key, value []byte
-	heads      *headRows // nil: no head rows are made
+	heads      *headRows   // nil: no head rows are made
+	lastImport *lastImport // may be nil
 }
 
-// NewDeriver returns a Deriver that also makes the head rows that this store would write.
-func (s *Store) NewDeriver() Deriver { return Deriver{heads: &s.reader.heads} }
+// NewDeriver returns a Deriver that also makes the head rows that this store would write, and tells it of
+// imported versions.
+func (s *Store) NewDeriver() Deriver {
+	return Deriver{heads: &s.reader.heads, lastImport: &s.reader.lastImport}
+}
 
 func (d *Deriver) head(rowBytes int, v version, at Place, set func(key, value []byte) error) error {
 	if d.heads == nil {
@@ -37,6 +41,9 @@ func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) (isVe
 	}
 	v, err := decodeVersionValue(row, rev)
 	if err != nil {
+		return true, err
+	}
+	if err := d.lastImport.cover(v.origin, rev); err != nil {
 		return true, err
 	}
 	d.key = appendEventKey(d.key[:0], rev, sub, nil)
@@ -67,7 +74,7 @@ func (v *version) eventKind() eventKind {
 	switch {
 	case v.tombstone:
 		return eventDelete
-	case v.version == 1:
+	case v.origin.Creates(v.version):
 		return eventCreate
 	}
 	return eventPut

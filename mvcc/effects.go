@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/importmark"
 )
 
 // Effect is one change of a write: a new version of a key, or its end. The
@@ -25,6 +26,8 @@ type Effect struct {
 	Lease          int64 // the lease the key is attached to now, 0 if none
 	OldLease       int64 // the lease it was attached to before, 0 if none
 	Tombstone      bool
+	// Origin is set in the puts of an import (R18).
+	Origin importmark.Origin
 	// Prior is the version that the change supersedes: what a compaction removes.
 	// None for a creation, or if the evaluation did not learn it.
 	Prior Place
@@ -42,6 +45,9 @@ type Effect struct {
 
 // IsSpan says whether the effect is the deletion of a span.
 func (e *Effect) IsSpan() bool { return e.Count != 0 }
+
+// creates reports whether the effect adds a live key.
+func (e *Effect) creates() bool { return e.Origin.Creates(e.Version) }
 
 // OnlyDelete reports that none of the effects puts anything.
 func OnlyDelete(effs []Effect) bool {
@@ -74,7 +80,9 @@ type Place struct {
 //
 // Format 1 knew no prior, format 2 no spans. Effects without a span are written in
 // format 2. Format 4 is format 2 in which values may be compressed; beside a span, none is.
+// Format 5 allows both, and each version is followed by its origin. Only imports need it.
 const (
+	importEffectsFormat     byte = 5
 	compressedEffectsFormat byte = 4
 	spanEffectsFormat       byte = 3
 	effectsFormat           byte = 2
@@ -106,7 +114,7 @@ var ErrCorruptEffects = errors.New("mvcc: corrupt effects")
 func EffectsSize(effs []Effect) int {
 	n := 1 + binary.MaxVarintLen64
 	for i := range effs {
-		n += 1 + 3*binary.MaxVarintLen32 + 6*binary.MaxVarintLen64 + len(effs[i].Key) + len(effs[i].Value) + len(effs[i].End)
+		n += 2 + 3*binary.MaxVarintLen32 + 6*binary.MaxVarintLen64 + len(effs[i].Key) + len(effs[i].Value) + len(effs[i].End)
 	}
 	return n
 }
@@ -114,14 +122,16 @@ func EffectsSize(effs []Effect) int {
 // AppendEffects appends the encoding of effects to dst.
 func AppendEffects(dst []byte, effs []Effect) []byte {
 	format := effectsFormat
-	if HasSpan(effs) {
+	if slices.ContainsFunc(effs, func(e Effect) bool { return e.Origin != importmark.Ordinary }) {
+		format = importEffectsFormat
+	} else if HasSpan(effs) {
 		format = spanEffectsFormat
 	} else if slices.ContainsFunc(effs, func(e Effect) bool { return e.compressed != nil }) {
 		format = compressedEffectsFormat
 	}
 	if len(effs) > 1 {
 		size := EffectsSize(effs)
-		if format == compressedEffectsFormat {
+		if format >= compressedEffectsFormat {
 			size -= SavedBytes(effs)
 		}
 		// Growing step by step copies it several times. Unlike append, make can be preempted while it clears.
@@ -154,7 +164,7 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 			flags |= effectPrior
 		}
 		value := e.Value
-		if e.compressed != nil && format == compressedEffectsFormat {
+		if e.compressed != nil && format >= compressedEffectsFormat {
 			flags, value = flags|effectCompressed, e.compressed
 		}
 		dst = append(dst, flags)
@@ -166,6 +176,9 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 		}
 		if !e.Tombstone {
 			dst = binary.AppendUvarint(dst, uint64(e.Version))
+			if format == importEffectsFormat {
+				dst = append(dst, byte(e.Origin))
+			}
 		}
 		if e.Lease != 0 {
 			dst = binary.AppendUvarint(dst, uint64(e.Lease))
@@ -207,8 +220,8 @@ func (e *Effect) appendSpan(dst []byte) []byte {
 func DecodeEffects(b []byte) ([]Effect, error) {
 	d := effectDecoder{rest: b, known: knownEffectFlags}
 	format := d.byte()
-	if !d.bad && format > compressedEffectsFormat {
-		return nil, &durable.NewerFormatError{What: "effects", Format: uint32(format), Known: uint32(compressedEffectsFormat)}
+	if !d.bad && format > importEffectsFormat {
+		return nil, &durable.NewerFormatError{What: "effects", Format: uint32(format), Known: uint32(importEffectsFormat)}
 	}
 	if d.bad || format < effectsFormatBefore {
 		return nil, fmt.Errorf("%w: format %d of %d bytes", ErrCorruptEffects, format, len(b))
@@ -220,6 +233,8 @@ func DecodeEffects(b []byte) ([]Effect, error) {
 		d.known &^= spanEffectFlags
 	case compressedEffectsFormat:
 		d.known = d.known&^spanEffectFlags | effectCompressed
+	case importEffectsFormat:
+		d.known, d.origins = d.known|effectCompressed, true
 	}
 	n := d.uvarint()
 	if d.bad || n > uint64(len(d.rest)/minEffectBytes) {
@@ -241,7 +256,7 @@ func DecodeEffects(b []byte) ([]Effect, error) {
 // effects that DecodeEffects rejects, it counts those before the fault.
 func EncodedWeight(b []byte) (weight int64) {
 	d := effectDecoder{rest: b, known: knownEffectFlags | effectCompressed, leaveCompressed: true}
-	d.byte()
+	d.origins = d.byte() == importEffectsFormat
 	for n := d.uvarint(); n > 0; n-- {
 		var e Effect
 		if d.effect(&e); d.bad {
@@ -260,6 +275,8 @@ type effectDecoder struct {
 	rest  []byte
 	known byte // flags of the format
 	bad   bool
+	// origins: the format has them.
+	origins bool
 	// leaveCompressed leaves the compressed form in an effect's Value.
 	leaveCompressed bool
 }
@@ -281,7 +298,10 @@ func (d *effectDecoder) effect(e *Effect) {
 	}
 	if !e.Tombstone {
 		e.Version = d.nonZero()
-		d.bad = d.bad || e.Version < 0
+		if d.origins {
+			e.Origin = importmark.Origin(d.byte())
+		}
+		d.bad = d.bad || e.Version < 0 || e.Origin > importmark.Replaced
 	}
 	if flags&effectLease != 0 {
 		e.Lease = d.nonZero()
@@ -294,7 +314,7 @@ func (d *effectDecoder) effect(e *Effect) {
 		e.Prior.Revision = d.nonZero()
 		priorSub := d.uvarint()
 		e.Prior.Sub = uint32(priorSub)
-		d.bad = d.bad || e.Version == 1 || e.Prior.Revision < 0 || e.Prior.Revision == ownRevision || priorSub > math.MaxUint32
+		d.bad = d.bad || e.creates() || e.Prior.Revision < 0 || e.Prior.Revision == ownRevision || priorSub > math.MaxUint32
 	}
 	if !e.Tombstone {
 		e.Value = d.bytes()

@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/bits"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -67,7 +68,8 @@ const (
 	flagTombstone byte = 1 << iota
 	flagLease
 
-	knownFlags = flagTombstone | flagLease
+	// The other two bits are a put's origin, from data format 6 on.
+	originShift = 2
 )
 
 // eventKind says what an event did to the live keys.
@@ -176,6 +178,7 @@ type version struct {
 	lease          int64
 	tombstone      bool
 	compressed     bool
+	origin         importmark.Origin
 	value          []byte // as stored; aliases the row
 }
 
@@ -191,7 +194,7 @@ func appendVersionValue(dst []byte, v *version, rev int64) []byte {
 	if v.lease != 0 {
 		head |= flagLease
 	}
-	dst = append(dst, head)
+	dst = append(dst, head|byte(v.origin)<<originShift)
 	dst = binary.AppendUvarint(dst, uint64(rev-v.createRevision))
 	dst = binary.AppendUvarint(dst, uint64(v.version))
 	if v.lease != 0 {
@@ -221,11 +224,12 @@ func decodeVersionValue(row []byte, rev int64) (v version, err error) {
 	}
 	head := row[0]
 	v.compressed = head>>4 == compressedFormat
-	if head>>4 != rowFormat && !v.compressed || head&0xf&^knownFlags != 0 {
+	v.origin = importmark.Origin(head & 0xf >> originShift)
+	if head>>4 != rowFormat && !v.compressed || v.origin > importmark.Replaced {
 		return v, fmt.Errorf("%w: version row starts with 0x%02x", errCorruptRow, head)
 	}
 	if head&flagTombstone != 0 {
-		if len(row) != 1 || head&flagLease != 0 || v.compressed {
+		if len(row) != 1 || head&0xf != flagTombstone || v.compressed {
 			return v, fmt.Errorf("%w: tombstone row %x", errCorruptRow, string(row)) // a copy, so that rows can be on the stack
 		}
 		v.tombstone = true

@@ -8,6 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/importmark"
 )
 
 // Env is what an evaluation must know beside the data.
@@ -36,7 +38,8 @@ type Env struct {
 	// Progress is told of the work of a transaction while it is done, in bytes. That includes what
 	// no Budget bounds: the operations themselves, and the values that ignore_value keeps. May be nil.
 	Progress func(bytes int64)
-	// Imports honours the mark of an import (R18). Before cluster version 5, a server may pass one on unchecked.
+	// Imports allows the transactions of an import (R18), which otherwise get ErrFutureRev. Before cluster
+	// version 5, a server may pass one on unchecked.
 	Imports bool
 }
 
@@ -281,7 +284,7 @@ type evaluator struct {
 	own       *overlayView // the effects so far over base; nil until needed
 	ownSynced int          // effects that own has
 
-	imported []int64 // the versions for the next puts of an import (R18)
+	imported []importmark.Numbers // for the next puts of an import (R18)
 
 	lastKey  []byte // last key read by baseHead, nil if none
 	lastHead head

@@ -17,8 +17,9 @@ import (
 // state before (etcd/T6, etcd/T7); then the operations, each on what those before it left.
 func evaluateTxn(v View, txn *pb.TxnRequest, env Env) (*Result, error) {
 	e := evaluator{base: v, env: env, result: &Result{}}
-	if env.Imports {
-		_, e.imported = importmark.Of(txn)
+	var imports bool
+	if _, e.imported, imports = importmark.Of(txn); imports && !env.Imports {
+		return nil, ErrFutureRev
 	}
 	var few [8]bool
 	path, err := e.compareAll(few[:0], txn)
@@ -178,7 +179,13 @@ func (e *evaluator) putOp(p *pb.PutRequest) (*pb.ResponseOp, error) {
 	if err := e.put(e.view(), p, &eff, &r.response); err != nil {
 		return nil, err
 	}
-	e.importVersion(&eff)
+	if len(e.imported) > 0 {
+		changes := eff.adopt(e.imported[0])
+		if e.imported = e.imported[1:]; !changes {
+			e.note(&r.header)
+			return &r.op, nil
+		}
+	}
 	if p.GetIgnoreValue() {
 		e.env.progress(len(eff.Value))
 	}
@@ -190,17 +197,6 @@ func (e *evaluator) putOp(p *pb.PutRequest) (*pb.ResponseOp, error) {
 	}
 	e.note(&r.header)
 	return &r.op, nil
-}
-
-// importVersion gives an import's put the version in its mark, if the put may skip numbers.
-func (e *evaluator) importVersion(eff *Effect) {
-	if len(e.imported) == 0 {
-		return
-	}
-	if importmark.MaySkip(eff.Version-1, eff.Value) {
-		eff.Version = max(eff.Version, e.imported[0])
-	}
-	e.imported = e.imported[1:]
 }
 
 func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {
@@ -233,7 +229,8 @@ func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {
 
 // compareHolds evaluates a compare, which must hold for every key of its
 // interval. Without a key it compares with zeros, but a value is never equal,
-// unequal or anything to that of a missing key (etcd/T4).
+// unequal or anything to that of a missing key (etcd/T4). One that needs the mod revision that an
+// imported key had at its source gets ErrCompacted (R18).
 func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 	if len(c.GetRangeEnd()) == 0 {
 		if c.GetTarget() == pb.Compare_VALUE {
@@ -244,17 +241,23 @@ func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 			return err == nil && kv != nil && compares(bytes.Compare(kv.Value, c.GetValue()), c.GetResult()), err
 		}
 		h, err := e.baseHead(c.GetKey())
+		if err == nil && h.version > 0 && importmark.Undecided(c, h.createRevision, h.modRevision) {
+			err = ErrCompacted
+		}
 		return err == nil && compareHead(h, c), err
 	}
 	v := e.base
 	start, end := interval(c.GetKey(), c.GetRangeEnd())
-	holds, found := true, false
+	holds, found, undecided := true, false, false
 	pacer := pacerOf(e.env.Response)
 	err := v.Scan(start, end, ScanOptions{KeysOnly: c.GetTarget() != pb.Compare_VALUE, Budget: e.env.Budget, Pacer: pacer, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
 		if pacer != nil {
 			if err := pacer.Scanned(kv); err != nil {
 				return false, err
 			}
+		}
+		if undecided = importmark.Undecided(c, kv.CreateRevision, kv.ModRevision); undecided {
+			return false, nil
 		}
 		found = true
 		if c.GetTarget() == pb.Compare_VALUE {
@@ -264,6 +267,9 @@ func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 		}
 		return holds, nil
 	})
+	if err == nil && undecided { // As the scan's error, it would ask for a newer view.
+		err = ErrCompacted
+	}
 	if err != nil || found {
 		return err == nil && holds, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
@@ -18,8 +19,10 @@ type Event struct {
 	Kv *mvccpb.KeyValue
 	// PrevKv is the key-value before the event, if it was asked for, there was
 	// one and it is not forgotten (etcd/W12).
-	PrevKv   *mvccpb.KeyValue
-	Delete   bool
+	PrevKv *mvccpb.KeyValue
+	Delete bool
+	// Origin is set in the puts of an import (R18). Kv is then marked with it.
+	Origin   importmark.Origin
 	Revision int64
 	Sub      uint32
 	// SavedBytes is what compression saves in the version's row. Only EventOf sets it.
@@ -34,7 +37,7 @@ type Event struct {
 // EventOf returns the event of an effect applied at rev, without PrevKv. Key and
 // value are shared with the effect.
 func EventOf(eff Effect, rev int64) Event {
-	ev := Event{Delete: eff.Tombstone, Revision: rev, Sub: eff.Sub, Span: eff.IsSpan(), SpanEnd: eff.End}
+	ev := Event{Delete: eff.Tombstone, Origin: eff.Origin, Revision: rev, Sub: eff.Sub, Span: eff.IsSpan(), SpanEnd: eff.End}
 	if eff.Tombstone {
 		ev.Kv = &mvccpb.KeyValue{Key: eff.Key, ModRevision: rev}
 		return ev
@@ -43,6 +46,7 @@ func EventOf(eff Effect, rev int64) Event {
 		Key: eff.Key, Value: eff.Value, CreateRevision: eff.CreateRevision,
 		ModRevision: rev, Version: eff.Version, Lease: eff.Lease,
 	}
+	ev.Origin.Mark(ev.Kv)
 	ev.SavedBytes = int32(eff.savedBytes())
 	if ev.Kv.CreateRevision == 0 {
 		ev.Kv.CreateRevision = rev
@@ -193,6 +197,8 @@ func (c *cursor) event(key []byte, rev int64, sub uint32, prevKV bool) (ev Event
 	} else if ev.Kv, err = newKeyValue(key, &v, rev); err != nil {
 		return ev, false, err
 	}
+	ev.Origin = v.origin
+	ev.Origin.Mark(ev.Kv)
 	if prevKV && v.eventKind() != eventCreate {
 		// The previous key-value is that of the revision before: not one that the same
 		// transaction has overwritten.

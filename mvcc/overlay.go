@@ -364,7 +364,7 @@ func (v *overlayView) countUpTo(base View, start, end []byte, upTo int64) (int64
 		case it.rev > upTo:
 		case it.eff.Tombstone:
 			n--
-		case it.eff.Version == 1:
+		case it.eff.creates():
 			n++
 		}
 		return true

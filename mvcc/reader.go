@@ -23,6 +23,8 @@ type reader struct {
 	recent  *recent
 	heads   headRows
 
+	lastImport lastImport
+
 	// gaps has the GC thresholds, and forgotten is a revision that none is below.
 	gaps      gaps
 	forgotten atomic.Int64

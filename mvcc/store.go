@@ -118,6 +118,9 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if err := s.reader.loadThresholds(); err != nil {
 		return nil, err
 	}
+	if err := s.reader.lastImport.load(s); err != nil {
+		return nil, err
+	}
 	if err := s.pending.load(db); err != nil {
 		return nil, err
 	}

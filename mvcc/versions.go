@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/importmark"
 )
 
 // Version is one stored version of a key, as backups see it. A tombstone has only a key and a place.
@@ -16,6 +17,8 @@ type Version struct {
 	Tombstone                     bool
 	Key, Value                    []byte
 	CreateRevision, Number, Lease int64
+	// Origin is set in the puts of an import (R18). Every copy must keep it.
+	Origin importmark.Origin
 }
 
 // KeyValue fills kv with the fields of the version. Key and value are shared.
@@ -26,7 +29,7 @@ func (v *Version) KeyValue(kv *mvccpb.KeyValue) {
 
 // AppendRow appends the version's engine key to key and its engine value to row.
 func (v *Version) AppendRow(key, row []byte) (_, _ []byte) {
-	stored := version{createRevision: v.CreateRevision, version: v.Number, lease: v.Lease, tombstone: v.Tombstone, value: v.Value}
+	stored := version{createRevision: v.CreateRevision, version: v.Number, lease: v.Lease, tombstone: v.Tombstone, origin: v.Origin, value: v.Value}
 	return appendVersionKey(key, v.Key, v.Revision, v.Sub), appendVersionValue(row, &stored, v.Revision)
 }
 
@@ -47,7 +50,7 @@ func (v *Version) DecodeRow(key, row []byte) error {
 	}
 	*v = Version{
 		Place: Place{rev, sub}, Tombstone: stored.tombstone, Key: userKey, Value: value,
-		CreateRevision: stored.createRevision, Number: stored.version, Lease: stored.lease,
+		CreateRevision: stored.createRevision, Number: stored.version, Lease: stored.lease, Origin: stored.origin,
 	}
 	return err
 }

@@ -301,7 +301,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, body proto.Mess
 	if err != nil {
 		return nil, nil, toGRPC(err)
 	}
-	// An import adds its prefix and a compare to a put that its source has accepted.
+	// An import adds its prefix and its mark to a put that its source has accepted.
 	if s.tooLarge(req, body) && !(isImport(req.Txn) && c.mayImport(req.Txn) == nil) {
 		return nil, nil, toGRPC(errRequestTooLarge)
 	}
@@ -362,6 +362,9 @@ func (s *kvServer) admitted(ctx context.Context, c caller, req *mvcc.Request, so
 func (s *kvServer) attempt(ctx context.Context, c caller, asked *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, _ error) {
 	space := c.space
 	req := space.Request(asked)
+	if importsAhead(req.Txn, s.router) {
+		return nil, nil, mvcc.ErrFutureRev
+	}
 	if s.guard.heavy.shared(space.ID()) && isLargeWrite(req) {
 		leave, err := s.guard.heavy.enter(ctx, space.ID(), largeWrite, func() (func(), error) { return s.gate.reserveKeys(ctx, c.principal(), req) })
 		if err != nil {

@@ -9,26 +9,49 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-var errImportOver = status.Error(codes.FailedPrecondition, "hawser: the import has ended, or another command has taken it over")
-
 func isImport(txn *pb.TxnRequest) bool {
-	_, versions := importmark.Of(txn)
-	return len(versions) > 0
+	_, _, marked := importmark.Of(txn)
+	return marked
 }
 
-// mayImport accepts a transaction with an import's mark only from root, and only for puts into the tenant that
-// this attempt is loading (R18).
+// importsAhead reports whether an import names a create revision that the cluster has not reached. A standby that
+// was promoted by force may have a tenant's ceiling without its jump.
+func importsAhead(txn *pb.TxnRequest, cluster interface{ LocalRevision() int64 }) bool {
+	_, puts, _ := importmark.Of(txn)
+	return slices.ContainsFunc(puts, func(n importmark.Numbers) bool { return n.CreateRevision > cluster.LocalRevision() })
+}
+
+// mayImport accepts a transaction with an import's mark only from root, and only for the tenant that this attempt
+// is loading (R18).
 func (c *caller) mayImport(txn *pb.TxnRequest) error {
 	if err := c.view.Admin(c.User); err != nil {
 		return err
 	}
-	attempt, _ := importmark.Of(txn)
-	for _, op := range slices.Concat(txn.Success, txn.Failure) {
-		if open := leaseowner.TenantAt(tenantsOf(c.view), op.GetRequestPut().GetKey()).GetImport(); !open.GetLoading() || open.Attempt != attempt {
-			return errImportOver
-		}
+	err := importmark.ErrOver
+	if t := soleTenant(tenantsOf(c.view), txn.Success); t.GetImport().GetLoading() {
+		err = importmark.Check(txn, t.Import.Attempt, t.ImportCeiling)
+	}
+	if err != nil {
+		return status.Errorf(codes.FailedPrecondition, "hawser: %v", err)
 	}
 	return nil
+}
+
+// soleTenant returns the tenant in which all puts and deletes begin, or nil.
+func soleTenant(tenants *placementpb.TenantSet, ops []*pb.RequestOp) (sole *placementpb.Tenant) {
+	for i, op := range ops {
+		key := op.GetRequestDeleteRange().GetKey()
+		if put := op.GetRequestPut(); put != nil {
+			key = put.Key
+		}
+		t := leaseowner.TenantAt(tenants, key)
+		if i > 0 && t != sole {
+			return nil
+		}
+		sole = t
+	}
+	return sole
 }

@@ -11,11 +11,11 @@ import (
 	"fmt"
 	"hash/crc32"
 	"maps"
-	"math"
 	"regexp"
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -252,7 +252,7 @@ func (s *State) apply(changes []byte) (ended map[int64]int64, ok bool) {
 }
 
 func appendVersion(dst []byte, v *mvcc.Version) []byte {
-	if dst = appendNumbers(appendBytes(dst, v.Key), v.Revision, int64(v.Sub)); v.Tombstone {
+	if dst = appendNumbers(appendBytes(dst, v.Key), v.Revision, int64(v.Origin)<<32|int64(v.Sub)); v.Tombstone {
 		return appendNumbers(dst, 0)
 	}
 	return appendBytes(appendNumbers(dst, v.Number, v.CreateRevision, v.Lease), v.Value)
@@ -265,12 +265,13 @@ func (d *decoder) version(v *mvcc.Version) bool {
 	if !v.Tombstone {
 		v.CreateRevision, v.Lease, v.Value = d.number(), d.number(), d.bytes()
 	}
-	return !d.failed && sub >= 0 && sub <= math.MaxUint32 && validVersion(v)
+	var known bool
+	v.Origin, known = importmark.Decode(uint64(sub) >> 32)
+	return !d.failed && known && validVersion(v)
 }
 
 func validVersion(v *mvcc.Version) bool {
-	return len(v.Key) > 0 && v.Revision > 1 && (v.Tombstone ||
-		v.CreateRevision > 0 && v.CreateRevision <= v.Revision && (v.Number > 1 || v.Number == 1 && v.CreateRevision == v.Revision))
+	return len(v.Key) > 0 && v.Revision > 1 && (v.Tombstone && v.Origin == importmark.Ordinary || v.Origin.Allows(v.CreateRevision, v.Number, v.Revision))
 }
 
 func appendNumbers(dst []byte, numbers ...int64) []byte {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -297,13 +298,14 @@ func decodeVersion(v *mvcc.Version, key, value []byte) (err error) {
 			v.Value = data
 		case 6:
 			v.Lease = int64(number)
+		case importmark.Field:
+			v.Origin, _ = importmark.Decode(number)
 		}
 	})
 	if v.Tombstone {
 		*v = mvcc.Version{Place: v.Place, Tombstone: true, Key: v.Key}
 	} else {
-		ok = ok && modRevision == v.Revision && v.CreateRevision > 0 && v.CreateRevision <= v.Revision &&
-			(v.Number > 1 || v.Number == 1 && v.CreateRevision == v.Revision)
+		ok = ok && modRevision == v.Revision && v.Origin.Allows(v.CreateRevision, v.Number, v.Revision)
 	}
 	if !ok || len(v.Key) == 0 || v.Revision < 2 {
 		return damaged("the key-value at revision %d.%d is invalid", v.Revision, v.Sub)

@@ -133,7 +133,9 @@ type RowEncoder struct {
 
 // Encode returns the row of a version, valid until the next call.
 func (e *RowEncoder) Encode(v *mvcc.Version) (key, value []byte, err error) {
+	e.kv.Reset()
 	v.KeyValue(&e.kv)
+	v.Origin.Mark(&e.kv)
 	if v.Tombstone {
 		e.kv.ModRevision = 0 // etcd stores only the key.
 	}

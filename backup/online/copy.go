@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -20,7 +21,7 @@ type draft struct {
 func (d *draft) add(v *adminpb.BackupVersion) error {
 	return d.Add(&mvcc.Version{
 		Place: mvcc.Place{Revision: v.GetRevision(), Sub: v.GetSubRevision()}, Tombstone: v.GetTombstone(), Key: v.GetKey(), Value: v.GetValue(),
-		CreateRevision: v.GetCreateRevision(), Number: v.GetVersion(), Lease: v.GetLease(),
+		CreateRevision: v.GetCreateRevision(), Number: v.GetVersion(), Lease: v.GetLease(), Origin: importmark.Origin(min(v.GetOrigin(), uint32(importmark.Replaced))),
 	})
 }
 

@@ -76,6 +76,12 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 			if v.CreateRevision != v.Revision {
 				e.CreateRevision = v.CreateRevision
 			}
+			if v.Origin != importmark.Ordinary {
+				if b.w.cluster.cfg.Version() < placementpb.Version5 {
+					return errImportNeedsUpgrade
+				}
+				e.Origin = importmark.Over(old.number != 0)
+			}
 			now = head{v.CreateRevision, v.Number, v.Lease}
 		}
 		b.heads[string(v.Key)] = now
@@ -89,6 +95,8 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 	}
 	return nil
 }
+
+var errImportNeedsUpgrade = errors.New("the source has imported keys, which need cluster version 5: upgrade every member, then run `hawser upgrade finish`")
 
 // ErrTooLarge matches the error of a revision that exceeds the limit of a write.
 var ErrTooLarge = mvcc.ErrTooLarge
@@ -108,11 +116,12 @@ func (b *batch) follows(v *mvcc.Version, old head) bool {
 	switch {
 	case v.Tombstone:
 		return old.number != 0
+	case v.Origin != importmark.Ordinary:
+		return b.sparse || v.Origin == importmark.Over(old.number != 0)
 	case v.Number == 1:
 		return old.number == 0 && v.CreateRevision == v.Revision
 	}
-	skips := b.sparse || importmark.MaySkip(old.number, v.Value)
-	return old.created == v.CreateRevision && (v.Number == old.number+1 || skips && v.Number > old.number)
+	return old.created == v.CreateRevision && (v.Number == old.number+1 || b.sparse && v.Number > old.number)
 }
 
 // readHeads adds the heads of the versions' keys, in one read.

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -59,6 +60,7 @@ func (w *Writer) Apply(t *background.Task, events []*mvccpb.Event, through int64
 		v.Place, v.Key, v.Tombstone = w.next, kv.GetKey(), e.GetType() == mvccpb.DELETE
 		if !v.Tombstone {
 			v.Value, v.CreateRevision, v.Number, v.Lease = kv.GetValue(), kv.GetCreateRevision(), kv.GetVersion(), kv.GetLease()
+			v.Origin = importmark.OriginOf(kv)
 		}
 		w.next.Sub++
 	}
@@ -66,7 +68,7 @@ func (w *Writer) Apply(t *background.Task, events []*mvccpb.Event, through int64
 }
 
 // ApplyVersions is Apply for a compacted history. The versions bring their subs, and those of a key may
-// skip numbers. Every key still begins with number 1, at its create revision.
+// skip numbers. Every key still begins with number 1, at its create revision, or with an imported version.
 func (w *Writer) ApplyVersions(t *background.Task, versions []mvcc.Version, through int64) error {
 	return w.apply(t, versions, through, true)
 }

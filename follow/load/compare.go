@@ -5,13 +5,17 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // spreadKeys is the number of consecutive keys that get the same revision when any will do.
@@ -28,6 +32,8 @@ type comparison struct {
 	// compacted revisions yet.
 	interrupted bool
 
+	// tenants are the snapshot's.
+	tenants *placementpb.TenantSet
 	// newerBytes is the size of the snapshot's versions above applied.
 	newerBytes int64
 	// spread counts the calls of anyRevision.
@@ -35,6 +41,7 @@ type comparison struct {
 }
 
 func (c *comparison) run(t *background.Task, cluster Cluster, opts Options) error {
+	c.tenants = placementpb.NewTenantSet(slices.Clone(c.snapshot.Auth.State.GetTenants()))
 	sorter := opts.newSorter()
 	defer sorter.Close() // Only scratch space is at stake.
 	sorted, err := c.sortByKey(sorter, opts.begin(t.Context(), Reading, c.snapshot.Bytes))
@@ -121,6 +128,8 @@ func (c *comparison) join(local *mvccpb.KeyValue, head *mvcc.Version) error {
 		return c.joinDeleted(local, head)
 	case head.CreateRevision > c.applied:
 		return c.joinCreated(local, head)
+	case head.Revision > c.applied && c.importedSince(head):
+		return c.plan.add(edit{Place: head.Place, phase: instead, placeholder: true})
 	case local == nil:
 		return c.diverged(head.Key, "is missing here, but has existed at the source since revision %d", head.CreateRevision)
 	case local.CreateRevision != head.CreateRevision:
@@ -135,6 +144,13 @@ func (c *comparison) join(local *mvccpb.KeyValue, head *mvcc.Version) error {
 		return c.diverged(head.Key, "has another value or lease at the source in revision %d", head.Revision)
 	}
 	return nil
+}
+
+// importedSince reports whether the source may have imported a key after the follower's revision (R18). Its create
+// revision then says nothing about what the follower has.
+func (c *comparison) importedSince(head *mvcc.Version) bool {
+	t := leaseowner.TenantAt(c.tenants, head.Key)
+	return head.Origin != importmark.Ordinary || head.CreateRevision <= t.GetImportCeiling() && (t.Import != nil || t.Created > c.applied)
 }
 
 // joinDeleted is join for a key that does not exist at the source.
@@ -181,7 +197,7 @@ func (c *comparison) joinCreated(local *mvccpb.KeyValue, head *mvcc.Version) err
 			return err
 		}
 	}
-	if head.Number == 1 {
+	if head.Number == 1 && head.Origin == importmark.Ordinary {
 		return nil
 	}
 	return addAt(head.CreateRevision, true)
@@ -191,7 +207,7 @@ func (c *comparison) omit(v *mvcc.Version) error {
 	if v.Revision <= c.applied {
 		return nil
 	}
-	return c.plan.add(edit{Place: v.Place, phase: omit})
+	return c.plan.add(edit{Place: v.Place, phase: instead})
 }
 
 // anyRevision returns a revision between the follower's and the compacted one, or the compacted one

@@ -16,8 +16,9 @@ type phase byte
 const (
 	// before adds a version ahead of the snapshot's version at the edit's place.
 	before phase = iota
-	// omit leaves out the snapshot's version at the edit's place.
-	omit
+	// instead leaves out the snapshot's version at the edit's place or, with placeholder, applies it as an imported
+	// one, which needs no predecessor.
+	instead
 	// after adds a version behind all that the snapshot has in the edit's revision.
 	after
 )

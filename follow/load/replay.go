@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -80,8 +81,12 @@ func (r *replayer) take(v *mvcc.Version) error {
 			return err
 		}
 	}
-	if r.edit.Place == v.Place && r.edit.phase == omit {
-		return r.nextEdit()
+	own := *v
+	if e := r.edit; e.Place == v.Place && e.phase == instead {
+		if err := r.nextEdit(); err != nil || !e.placeholder {
+			return err
+		}
+		own.Origin = importmark.Added
 	}
 	// The source made a change for each early edit and compacted it, so enough places are free.
 	for ; len(r.early) > 0 && r.freeSub(v.Revision) < v.Sub; r.early = r.early[1:] {
@@ -92,7 +97,6 @@ func (r *replayer) take(v *mvcc.Version) error {
 	if len(r.early) > 0 && r.early[0].Sub <= v.Sub {
 		return fmt.Errorf("%w: key %.200q does not lead to the source's version in revision %d", ingest.ErrDiverged, v.Key, v.Revision)
 	}
-	own := *v
 	own.Key, own.Value = bytes.Clone(v.Key), bytes.Clone(v.Value)
 	return r.add(own)
 }

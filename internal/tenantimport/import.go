@@ -178,7 +178,8 @@ func call[Req, Resp any](ctx context.Context, t Target, rpc func(context.Context
 	}
 }
 
+// isTransient includes ErrFutureRev, the answer of a leader that has not heard of cluster version 5 yet.
 func isTransient(err error) bool {
-	code := status.Code(err)
-	return code == codes.Unavailable || code == codes.DeadlineExceeded || rpctypes.Error(err) == rpctypes.ErrTooManyRequests
+	code, known := status.Code(err), rpctypes.Error(err)
+	return code == codes.Unavailable || code == codes.DeadlineExceeded || known == rpctypes.ErrTooManyRequests || known == rpctypes.ErrFutureRev
 }

@@ -25,14 +25,8 @@ type Source struct {
 	Leases      []etcdfile.Lease
 	// Warnings say what an import leaves out.
 	Warnings []string
-	// sorted has the keys by create revision, which is the order of locks and elections.
+	// sorted has the keys by mod revision, so that the new ones never reverse that order.
 	sorted *scratch.Sorter
-}
-
-// entry is one key of a source.
-type entry struct {
-	key, value     []byte
-	version, lease int64
 }
 
 // Read verifies and sorts a snapshot. The caller closes the result.
@@ -62,8 +56,8 @@ func Read(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts 
 			v.Lease, unleased = 0, unleased+1
 		}
 		s.Keys, s.Bytes = s.Keys+1, s.Bytes+int64(len(v.Key)+len(v.Value))
-		key = append(appendNumber(key[:0], v.CreateRevision), v.Key...)
-		value = append(appendNumber(appendNumber(value[:0], v.Number), v.Lease), v.Value...)
+		key = append(appendNumber(key[:0], v.Revision), v.Key...)
+		value = append(appendNumber(appendNumber(appendNumber(value[:0], v.CreateRevision), v.Number), v.Lease), v.Value...)
 		return s.sorted.Add(key, value)
 	})
 	if err != nil {
@@ -79,10 +73,10 @@ func appendNumber(dst []byte, n int64) []byte { return binary.BigEndian.AppendUi
 
 func number(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
 
-// each visits the keys in the order of their creation. An entry's bytes are valid during the call.
-func (s *Source) each(visit func(entry) error) error {
+// each visits the keys in the order of their last changes. The bytes are valid during the call.
+func (s *Source) each(visit func(importmark.Change) error) error {
 	return s.sorted.Each(func(key, value []byte) error {
-		return visit(entry{key: key[8:], value: value[16:], version: number(value), lease: number(value[8:])})
+		return visit(importmark.Change{Key: key[8:], Value: value[24:], CreateRevision: number(value), Version: number(value[8:]), Lease: number(value[16:])})
 	})
 }
 

@@ -30,10 +30,9 @@ const (
 type writer struct {
 	attempt
 	tenant *placementpb.Tenant
-	// batch has the stored keys that the next transaction creates. lease is the only one that it names, or 0.
-	batch      []entry
+	// batch has the keys of the next transaction.
+	batch      []importmark.Change
 	batchBytes int
-	lease      int64
 	written    int64
 	// witness is a key that this attempt had written by the revision witnessed, or nil.
 	witness   []byte
@@ -52,7 +51,7 @@ func (w *writer) write(ctx context.Context, s *Source) error {
 			return err
 		}
 	}
-	if err := s.each(func(e entry) error { return w.add(ctx, e) }); err != nil {
+	if err := s.each(func(c importmark.Change) error { return w.add(ctx, c) }); err != nil {
 		return err
 	}
 	return w.flush(ctx)
@@ -67,61 +66,38 @@ func (w *writer) grant(ctx context.Context, l etcdfile.Lease) error {
 	return err
 }
 
-// add takes the keys in the order of their creation. Those of different leases may be rivals for a lock, so they
-// get different revisions.
-func (w *writer) add(ctx context.Context, e entry) error {
-	e.key, e.value = slices.Concat(w.tenant.Prefix, e.key), bytes.Clone(e.value)
-	size := len(e.key) + len(e.value)
-	if rival := e.lease != 0 && w.lease != 0 && e.lease != w.lease; rival || len(w.batch) == txnKeys || w.batchBytes+size > txnBytes {
+// add copies a key into the batch, after writing that if it is full.
+func (w *writer) add(ctx context.Context, c importmark.Change) error {
+	c.Key, c.Value = bytes.Clone(c.Key), bytes.Clone(c.Value)
+	size := len(w.tenant.Prefix) + len(c.Key) + len(c.Value)
+	if len(w.batch) == txnKeys || w.batchBytes+size > txnBytes {
 		if err := w.flush(ctx); err != nil {
 			return err
 		}
-		w.batch, w.batchBytes, w.lease = w.batch[:0], 0, 0
 	}
-	w.batch, w.batchBytes, w.lease = append(w.batch, e), w.batchBytes+size, cmp.Or(e.lease, w.lease)
+	w.batch, w.batchBytes = append(w.batch, c), w.batchBytes+size
 	return nil
 }
 
-// flush writes the batch. Counts and compaction need every key to begin with version 1, and watchers expect one put
-// of a key in a revision. So placeholders with versions 1 and n-1 precede version n, each in its own transaction.
+// flush writes and empties the batch.
 func (w *writer) flush(ctx context.Context) error {
-	var first, skipping, last []entry
-	for _, e := range w.batch {
-		if e.version <= 1 {
-			first = append(first, e)
-			continue
-		}
-		first, last = append(first, entry{key: e.key, version: 1}), append(last, e)
-		if e.version > 2 {
-			skipping = append(skipping, entry{key: e.key, value: []byte(importmark.Filler), version: e.version - 1})
-		}
-	}
-	for _, puts := range [][]entry{first, skipping, last} {
-		if err := w.commit(ctx, puts); err != nil {
-			return err
-		}
-	}
-	if w.written += int64(len(w.batch)); w.Progress != nil && len(w.batch) > 0 {
-		w.Progress(w.written)
-	}
-	return nil
-}
-
-// commit writes keys in one transaction, or in several if the server takes fewer operations. The compare makes a
-// repeat harmless.
-func (w *writer) commit(ctx context.Context, batch []entry) error {
-	if len(batch) == 0 {
+	if len(w.batch) == 0 {
 		return nil
 	}
-	txn := &pb.TxnRequest{Compare: []*pb.Compare{{
-		Key: batch[0].key, Target: pb.Compare_VERSION, Result: pb.Compare_LESS, TargetUnion: &pb.Compare_Version{Version: batch[0].version},
-	}}}
-	var versions []int64
-	for _, e := range batch {
-		put := &pb.PutRequest{Key: e.key, Value: e.value, Lease: leaseowner.Mapping(w.tenant).Stored(e.lease)}
-		txn.Success, versions = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}}), append(versions, e.version)
+	if err := w.commit(ctx, w.batch); err != nil {
+		return err
 	}
-	importmark.Set(txn, w.id, versions)
+	if w.written += int64(len(w.batch)); w.Progress != nil {
+		w.Progress(w.written)
+	}
+	w.batch, w.batchBytes = w.batch[:0], 0
+	return nil
+}
+
+// commit writes keys in one transaction, or in several if the server takes fewer operations. An attempt writes
+// each key once, so even a late repeat changes nothing.
+func (w *writer) commit(ctx context.Context, batch []importmark.Change) error {
+	txn := importmark.Txn(w.id, w.tenant.Prefix, leaseowner.Mapping(w.tenant), batch)
 	resp, err := call(ctx, w.Target, pb.NewKVClient(w.Conn).Txn, txn)
 	switch known := rpctypes.Error(err); {
 	case known == rpctypes.ErrTooManyOps && len(batch) > 1:
@@ -130,9 +106,9 @@ func (w *writer) commit(ctx context.Context, batch []entry) error {
 		}
 		return w.commit(ctx, batch[len(batch)/2:])
 	case status.Code(err) == codes.ResourceExhausted && !errors.As(known, new(rpctypes.EtcdError)): // gRPC's own limit
-		return status.Errorf(codes.FailedPrecondition, "key %.200q is too large for the cluster; raise its --max-request-bytes", batch[0].key)
+		return status.Errorf(codes.FailedPrecondition, "key %.200q is too large for the cluster; raise its --max-request-bytes", batch[0].Key)
 	case err == nil:
-		w.witness, w.witnessed = batch[0].key, resp.GetHeader().GetRevision()
+		w.witness, w.witnessed = slices.Concat(w.tenant.Prefix, batch[0].Key), resp.GetHeader().GetRevision()
 	}
 	return err
 }

@@ -32,7 +32,7 @@ func stepImport(t *placementpb.Tenant, c *placementpb.TenantChange) error {
 		if c.SourceRevision < 0 || c.SourceRevision > importmark.MaxNumber {
 			return invalid("an import cannot raise the cluster's revision above %d", int64(importmark.MaxNumber))
 		}
-		t.Import.Loading = true
+		t.Import.Loading, t.ImportCeiling = true, max(t.ImportCeiling, c.SourceRevision)
 	default:
 		if t.Import.Loading {
 			t.Created = c.Tenant.Created

@@ -260,7 +260,7 @@ func (s *State) CreatedBy(revision int64) *State {
 	all := slices.Clone(s.tenants.All())
 	for i, t := range all {
 		all[i] = proto.CloneOf(t)
-		all[i].Created = min(t.Created, revision)
+		all[i].Created, all[i].ImportCeiling = min(t.Created, revision), min(t.ImportCeiling, max(revision-2, 0))
 	}
 	n := s.grantedBy(revision)
 	n.tenants = placementpb.NewTenantSet(all)

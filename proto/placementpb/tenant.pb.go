@@ -139,7 +139,9 @@ type Tenant struct {
 	// then never changes. It needs cluster version 5, and no user of a tenant may learn it.
 	LeaseSecret []byte `protobuf:"bytes,90,opt,name=lease_secret,json=leaseSecret,proto3" json:"lease_secret,omitempty"`
 	// import, while present, closes the tenant to its users (R18). It needs cluster version 5.
-	Import        *TenantImport `protobuf:"bytes,91,opt,name=import,proto3" json:"import,omitempty"`
+	Import *TenantImport `protobuf:"bytes,91,opt,name=import,proto3" json:"import,omitempty"`
+	// import_ceiling bounds the revisions of the sources of its imports (R18). It needs cluster version 5.
+	ImportCeiling int64 `protobuf:"varint,50,opt,name=import_ceiling,json=importCeiling,proto3" json:"import_ceiling,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -249,6 +251,13 @@ func (x *Tenant) GetImport() *TenantImport {
 		return x.Import
 	}
 	return nil
+}
+
+func (x *Tenant) GetImportCeiling() int64 {
+	if x != nil {
+		return x.ImportCeiling
+	}
+	return 0
 }
 
 // TenantImport is an import that has not ended.
@@ -657,7 +666,7 @@ var File_proto_placementpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\xb8\x03\n" +
+	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\xdf\x03\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -669,7 +678,8 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\ahistory\x18< \x01(\v2 .hawser.placementpb.HistoryQuotaR\ahistory\x12A\n" +
 	"\tdeparture\x18= \x01(\v2#.hawser.placementpb.TenantDepartureR\tdeparture\x12!\n" +
 	"\flease_secret\x18Z \x01(\fR\vleaseSecret\x128\n" +
-	"\x06import\x18[ \x01(\v2 .hawser.placementpb.TenantImportR\x06import\"B\n" +
+	"\x06import\x18[ \x01(\v2 .hawser.placementpb.TenantImportR\x06import\x12%\n" +
+	"\x0eimport_ceiling\x182 \x01(\x03R\rimportCeiling\"B\n" +
 	"\fTenantImport\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x12\x18\n" +
 	"\aloading\x18\x02 \x01(\bR\aloading\"Y\n" +

@@ -16,6 +16,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -43,8 +44,10 @@ const (
 	eventSpan
 	eventSpanEnd
 	eventPrevious
+	// The next two bits are the origin of a put, from cluster version 5 on.
+	eventOriginShift = iota
 
-	knownEventFlags = eventDelete | eventSpan | eventSpanEnd | eventPrevious
+	knownEventFlags = 3<<eventOriginShift | eventDelete | eventSpan | eventSpanEnd | eventPrevious
 )
 
 const (
@@ -114,7 +117,7 @@ func AppendEventWithPrevious(dst []byte, e *mvcc.Event, previous *mvccpb.KeyValu
 
 // AppendEvent appends an event, without its PrevKv.
 func AppendEvent(dst []byte, e *mvcc.Event) []byte {
-	var flags byte
+	flags := byte(e.Origin) << eventOriginShift
 	if e.Delete {
 		flags |= eventDelete
 	}
@@ -164,7 +167,9 @@ func (d *decoder) event() (e mvcc.Event) {
 	e.Delete, e.Span = flags&eventDelete != 0, flags&eventSpan != 0
 	e.Revision, e.Sub = d.positive(), d.uint32()
 	kv := &mvccpb.KeyValue{Key: d.bytes(), ModRevision: e.Revision}
-	e.Kv = kv
+	e.Kv, e.Origin = kv, importmark.Origin(flags>>eventOriginShift)
+	e.Origin.Mark(kv)
+	d.bad = d.bad || e.Origin > importmark.Replaced || e.Delete && e.Origin != importmark.Ordinary
 	if flags&eventSpanEnd != 0 {
 		e.SpanEnd = d.bytes()
 		d.bad = d.bad || string(e.SpanEnd) <= string(kv.Key)

@@ -217,7 +217,7 @@ func (b *backupStream) sendChanges(after int64) error {
 	return b.Changes(b.ctx, after, begin, func(e *mvcc.Event) error {
 		return b.add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
-			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease,
+			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease, Origin: e.Origin,
 		})
 	})
 }
@@ -242,7 +242,7 @@ func (b *backupStream) add(v *mvcc.Version) error {
 	b.data = append(append(b.data, v.Key...), v.Value...)
 	*b.chunk[n] = adminpb.BackupVersion{
 		Key: b.data[keyAt:valueAt], Value: b.data[valueAt:], Revision: v.Revision, SubRevision: v.Sub,
-		Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease,
+		Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease, Origin: uint32(v.Origin),
 	}
 	return nil
 }

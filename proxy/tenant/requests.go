@@ -4,6 +4,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -33,8 +34,12 @@ func (s Space) Request(r *mvcc.Request) *mvcc.Request {
 
 func (s Space) rangeRequest(r *pb.RangeRequest) *pb.RangeRequest {
 	key, end := s.storedInterval(r.GetKey(), r.GetRangeEnd())
+	revision := r.GetRevision()
+	if importmark.OfSource(r.GetMaxModRevision(), s.t.ImportCeiling) {
+		revision = 1 // below the floor, because the filter would hide all imported keys (R18)
+	}
 	return &pb.RangeRequest{
-		Key: key, RangeEnd: end, Limit: r.GetLimit(), Revision: r.GetRevision(), SortOrder: r.GetSortOrder(), SortTarget: r.GetSortTarget(),
+		Key: key, RangeEnd: end, Limit: r.GetLimit(), Revision: revision, SortOrder: r.GetSortOrder(), SortTarget: r.GetSortTarget(),
 		Serializable: r.GetSerializable(), KeysOnly: r.GetKeysOnly(), CountOnly: r.GetCountOnly(),
 		MinModRevision: r.GetMinModRevision(), MaxModRevision: r.GetMaxModRevision(),
 		MinCreateRevision: r.GetMinCreateRevision(), MaxCreateRevision: r.GetMaxCreateRevision(),
@@ -74,6 +79,7 @@ func (s Space) compare(c *pb.Compare) *pb.Compare {
 	default:
 		stored.TargetUnion = &pb.Compare_Lease{Lease: ids.Stored(id)}
 	}
+	importmark.MarkCompare(stored, s.t.ImportCeiling, s.t.Created)
 	return stored
 }
 

@@ -52,7 +52,7 @@ func (h *Host) DigestAbove(ctx context.Context, p rangepb.Piece, rev int64, floo
 		}
 		// Fields, not rows, so that the way a node stores a version does not matter.
 		head = head[:0]
-		for _, n := range [...]int64{v.Revision, int64(v.Sub), v.CreateRevision, v.Number, v.Lease, int64(len(v.Key)), int64(len(v.Value))} {
+		for _, n := range [...]int64{v.Revision, int64(v.Origin)<<32 | int64(v.Sub), v.CreateRevision, v.Number, v.Lease, int64(len(v.Key)), int64(len(v.Value))} {
 			head = binary.AppendVarint(head, n)
 		}
 		head = append(head, v.Key...)

@@ -136,7 +136,7 @@ func (s *sizes) apply(events []mvcc.Event) {
 		c := change{key: e.Kv.Key, revision: e.Revision, bytes: e.StoredBytes(), saved: int64(e.SavedBytes)}
 		if e.Delete {
 			c.garbage = 2
-		} else if e.Kv.Version > 1 {
+		} else if !e.Origin.Creates(e.Kv.Version) {
 			c.garbage = 1
 		}
 		b := s.mu.buckets[find(s.mu.buckets, c.key)]

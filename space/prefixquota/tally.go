@@ -81,7 +81,7 @@ func (y *tally) apply(e *mvcc.Event) {
 	c := change{key: e.Kv.Key, revision: e.Revision}
 	if !e.Delete {
 		c.adds.Bytes = int64(len(e.Kv.Key) + len(e.Kv.Value))
-		if e.Kv.Version == 1 {
+		if e.Origin.Creates(e.Kv.Version) {
 			c.adds.Keys = 1
 		}
 	}

@@ -26,10 +26,10 @@ import (
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-// contentsOf describes what an import keeps: keys without their revisions, and leases.
+// contentsOf describes what an import keeps: keys without their mod revisions, and leases.
 func contentsOf(t *testing.T, c *clientv3.Client) (facts []string) {
 	for _, kv := range must(c.Get(t.Context(), "", clientv3.WithPrefix()))(t).Kvs {
-		facts = append(facts, fmt.Sprintf("%q = %x, version %d, lease %x", kv.Key, sha256.Sum256(kv.Value), kv.Version, kv.Lease))
+		facts = append(facts, fmt.Sprintf("%q = %x, created at %d, version %d, lease %x", kv.Key, sha256.Sum256(kv.Value), kv.CreateRevision, kv.Version, kv.Lease))
 	}
 	for _, l := range must(c.Leases(t.Context()))(t).Leases {
 		ttl := must(c.TimeToLive(t.Context(), l.ID, clientv3.WithAttachedKeys()))(t)
@@ -66,8 +66,8 @@ func TestTenantImportsASnapshotOfEtcd(t *testing.T) {
 		wantSame(t, "the tenant", contentsOf(t, c), want)
 
 		last += 1e9
-		if old := must(c.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithMaxCreateRev(last)))(t).Kvs; len(old) > 0 {
-			t.Errorf("%d keys have revisions that the source may have given", len(old))
+		if old := must(w.root.Get(ctx, "/c/", clientv3.WithPrefix(), clientv3.WithMaxModRev(last)))(t).Kvs; len(old) > 0 {
+			t.Errorf("%d keys have mod revisions that the source may have given", len(old))
 		}
 		if r := deadline.Receive(t, c.Watch(ctx, "lock/a", clientv3.WithRev(last+1))); r.CompactRevision <= last {
 			t.Errorf("a watcher that resumes gets %v", r)
@@ -101,6 +101,7 @@ func startImporting(t *testing.T) importing {
 		must(w.b.Put(t.Context(), "key", "v", clientv3.WithIgnoreLease()))(t)
 	}
 	putWithID(t, w.b, "second", -2)
+	must(w.b.Put(t.Context(), "second", strings.Repeat("v", 256<<10), clientv3.WithIgnoreLease()))(t)
 	putWithID(t, w.b, "third", 3)
 	file := must(os.ReadFile(save(t, w.b)))(t)
 	reader := must(etcdfile.NewReader(bytes.NewReader(file), int64(len(file))))(t)

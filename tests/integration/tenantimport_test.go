@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/leaseid"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/testcluster"
@@ -20,8 +21,7 @@ func TestOnlyAnImportChoosesVersions(t *testing.T) {
 	n, ctx, o := startAtVersion(t, placementpb.Version5, testcluster.Options{FS: vfs.NewMem()}), t.Context(), outcome{t: t}
 	n.permit(clientv3.PermReadWrite, "\x00", "\x00")
 	a := n.addTenant("a", "/a/")
-	txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("/a/k"), Value: []byte(importmark.Filler)}}}}}
-	importmark.Set(txn, 0, []int64{9})
+	txn := importmark.Txn(0, []byte("/a/"), leaseid.Mapping{}, []importmark.Change{{Key: []byte("k"), CreateRevision: 1, Version: 9}})
 	o.of(pb.NewKVClient(n.root.ActiveConnection()).Txn(ctx, txn)).is(errors.New("the import has ended"))
 	o.of(pb.NewKVClient(n.as("u").ActiveConnection()).Txn(ctx, txn)).is(rpctypes.ErrPermissionDenied)
 	for range 2 {
@@ -35,18 +35,18 @@ func TestOnlyAnImportChoosesVersions(t *testing.T) {
 // A server of an earlier release passes on any client's mark, as the router does here.
 func TestImportMarkNeedsClusterVersion5(t *testing.T) {
 	t.Parallel()
-	for version, want := range map[placementpb.Version]int64{placementpb.Version4: 2, placementpb.Version5: 9} {
+	for version, want := range map[placementpb.Version]int64{placementpb.Version4: 0, placementpb.Version5: 9} {
 		n := startAtVersion(t, version, testcluster.Options{FS: vfs.NewMem(), Splits: []string{"m"}})
 		for _, keys := range [][]string{{"a"}, {"b", "z"}} {
-			txn := &pb.TxnRequest{}
+			var changes []importmark.Change
 			for _, key := range keys {
-				txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key), Value: []byte(importmark.Filler)}}})
+				changes = append(changes, importmark.Change{Key: []byte(key), CreateRevision: 1, Version: 9})
 			}
-			importmark.Set(txn, 1, []int64{9, 9}[:len(keys)])
-			for range 2 {
-				must(t)(n.Inside().Core().Router.Do(t.Context(), &mvcc.Request{Permit: placementpb.Unchecked, Txn: txn}))
+			_, err := n.Inside().Core().Router.Do(t.Context(), &mvcc.Request{Permit: placementpb.Unchecked, Txn: importmark.Txn(1, nil, leaseid.Mapping{}, changes)})
+			if (want == 0) != errors.Is(err, mvcc.ErrFutureRev) {
+				t.Errorf("cluster version %d, keys %q: %v", version, keys, err)
 			}
-			if got, err := n.root.Get(t.Context(), keys[0]); err != nil || got.Kvs[0].Version != want {
+			if got, err := n.root.Get(t.Context(), keys[0]); err != nil || append(got.Kvs, nil)[0].GetVersion() != want {
 				t.Errorf("cluster version %d, keys %q: %v, %v", version, keys, got, err)
 			}
 		}

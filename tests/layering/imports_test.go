@@ -93,7 +93,7 @@ internal/importmark                                                        !time
 # data at revisions: no Raft, no network, no clock, no ranges and their messages
 mvcc/spans                                                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 mvcc/counts            durable mvcc/keys                                   !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-mvcc                   internal/importmark durable mvcc/...                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+mvcc                   durable mvcc/...                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # values of mvcc in messages of rangepb, for ranges on another node
 proto/rangewire        internal/kvcodec mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -121,7 +121,7 @@ range/compactor        range/shortage                                      !net 
 range/materialiser     mvcc range/shortage                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # placement
-placement/auth         internal/importmark internal/exposure proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/auth         internal/exposure proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/auth/authtext placement/auth proto/placementpb                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/exposure                                                          !time !net !os !google.golang.org/grpc
 internal/hold          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -173,7 +173,7 @@ proxy/standby          proto/placementpb                                   !net 
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            internal/retained internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy                  internal/fields internal/importmark internal/kvcodec internal/inprocess internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  internal/fields internal/kvcodec internal/inprocess internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
 backup/scratch                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -187,11 +187,11 @@ backup/datadir         internal/fatal backup/... mvcc placement/membership place
 backup/export          internal/exposure backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
 backup/schedule        internal/hold backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup/online          internal/hold internal/exposure placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup                 internal/importmark internal/retained proto/rangepb internal/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-internal/tenantimport  internal/importmark backup/... mvcc proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
+backup                 internal/retained proto/rangepb internal/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+internal/tenantimport  backup/... mvcc proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
 
 # following another cluster
-follow/ingest          internal/importmark mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/load            backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow                 internal/exposure placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load proto/adminpb  !net !os !google.golang.org/grpc
@@ -211,7 +211,7 @@ embed                  embed/internal/disk internal/fatal internal/inprocess bac
 embed/embedtest        embed/...
 
 # tests may import everything
-tests/...              internal/importmark internal/tenantimport embed/... internal/permit internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              internal/tenantimport embed/... internal/permit internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.
@@ -278,7 +278,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 	if ours == "stages" || ours == "internal/invariants" || ours == "internal/gc" || ours == "internal/doubling" || ours == "internal/pacing" || ours == "background" && !slices.Contains(r.forbidden, "time") {
 		return "", false
 	}
-	if ours == "internal/leaseid" {
+	if ours == "internal/leaseid" || ours == "internal/importmark" {
 		return "", false
 	}
 	if ours == "internal/leaseowner" || ours == "internal/departure" {

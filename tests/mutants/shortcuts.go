@@ -141,7 +141,7 @@ var shortcutMutants = []mutant{
 	{
 		name: "overlay-counts-updates", rule: shortcutRule,
 		change: "The overlay counts every put as a new key.",
-		edits:  []edit{{"mvcc/overlay.go", "case it.eff.Version == 1:", "case it.eff.Version >= 1:"}},
+		edits:  []edit{{"mvcc/overlay.go", "case it.eff.creates():", "case it.eff.Version >= 1:"}},
 	},
 	{
 		name: "budget-ends-scan-quietly", rule: shortcutRule,

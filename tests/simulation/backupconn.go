@@ -110,7 +110,7 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 	add := func(v *mvcc.Version) {
 		out.Versions = append(out.Versions, &adminpb.BackupVersion{
 			Key: bytes.Clone(v.Key), Value: bytes.Clone(v.Value), Revision: v.Revision, SubRevision: v.Sub,
-			Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease,
+			Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease, Origin: uint32(v.Origin),
 		})
 	}
 	loading := c.core.Standby.Complete()
@@ -152,7 +152,7 @@ func (c *backupConn) readChanges(at *router.Point, pieces []rangepb.Piece, after
 	err := c.core.Keyspace.History.Changes(pieces, mvcc.Place{Revision: after + 1}, at.Revision, func(e *mvcc.Event) error {
 		add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
-			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease,
+			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease, Origin: e.Origin,
 		})
 		return nil
 	})

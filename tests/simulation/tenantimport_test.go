@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -43,13 +44,10 @@ func TestImportSurvivesFailovers(t *testing.T) {
 		e.step(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_LOAD_IMPORT, Tenant: named, SourceRevision: source},
 			crashAfter, func(t *placementpb.Tenant) bool { return t.Import.Loading })
 
-		put := &pb.PutRequest{Key: []byte(name + "/k"), Value: []byte(importmark.Filler), Lease: e.tenant(name).LeaseBase() + 1}
 		granted := false
-		e.home().core.Client.GrantUserLease("root", put.Lease, 10, func(a *placementpb.LeaseAnswer, err error) { granted = err == nil && !a.Refused })
+		e.home().core.Client.GrantUserLease("root", e.tenant(name).LeaseBase()+1, 10, func(a *placementpb.LeaseAnswer, err error) { granted = err == nil && !a.Refused })
 		e.until(t, time.Minute, "the lease", func() bool { return granted })
-		txn := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}}}
-		importmark.Set(txn, 7, []int64{9})
-		e.write(&mvcc.Request{Txn: txn}) // version 1
+		txn := importmark.Txn(7, e.tenant(name).Prefix, leaseowner.Mapping(e.tenant(name)), []importmark.Change{{Key: []byte("k"), CreateRevision: 5, Version: 9, Lease: 1}})
 		written := e.write(&mvcc.Request{Txn: txn})
 		e.pass(t, 19*time.Second)
 
@@ -63,7 +61,7 @@ func TestImportSurvivesFailovers(t *testing.T) {
 			e.pass(t, d)
 			return e.ask(t, e.home(), &mvcc.Request{Permit: placementpb.Unchecked, Range: &pb.RangeRequest{Key: []byte(name + "/"), RangeEnd: []byte(name + "0")}}).Range
 		}
-		if got := listAfter(5 * time.Second); got.Count != 1 || got.Kvs[0].Version != 9 || written <= source+1 || e.floor(name) < written {
+		if got := listAfter(5 * time.Second); got.Count != 1 || got.Kvs[0].Version != 9 || got.Kvs[0].CreateRevision != 5 || written <= source+1 || e.floor(name) < written {
 			t.Fatalf("from revision %d, the import has left %v above the floor %d", source, got, e.floor(name))
 		}
 		if got := listAfter(10 * time.Second); got.Count != 0 {

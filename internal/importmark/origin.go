@@ -1,0 +1,53 @@
+package importmark
+
+import "go.etcd.io/etcd/api/v3/mvccpb"
+
+// Origin says whether an import wrote a version. Its numbers are then the source's, and do not tell whether the
+// key existed before. The values are stored.
+type Origin uint8
+
+const (
+	// Ordinary is version 1 of a new key, or the successor of a key's last version.
+	Ordinary Origin = iota
+	// Added is an imported version of a key that did not exist.
+	Added
+	// Replaced is an imported version of a key that did.
+	Replaced
+)
+
+// Over returns the origin of an imported version, from whether its key exists.
+func Over(live bool) Origin {
+	if live {
+		return Replaced
+	}
+	return Added
+}
+
+// Decode returns the origin with a stored value, and whether there is one.
+func Decode(n uint64) (Origin, bool) {
+	if n > uint64(Replaced) {
+		return Ordinary, false
+	}
+	return Origin(n), true
+}
+
+// Creates reports whether a put of this origin and version number adds a live key.
+func (o Origin) Creates(version int64) bool { return o == Added || o == Ordinary && version == 1 }
+
+// Allows reports whether a put of this origin can have these numbers at a revision.
+func (o Origin) Allows(createRevision, version, revision int64) bool {
+	return createRevision > 0 && createRevision <= revision && version > 0 && (version > 1 || o != Ordinary || createRevision == revision)
+}
+
+// Mark records the origin in a new key-value of an event or a snapshot, for those who copy it.
+func (o Origin) Mark(kv *mvccpb.KeyValue) {
+	if o != Ordinary {
+		setNumber(kv, uint64(o))
+	}
+}
+
+// OriginOf is the inverse of Mark.
+func OriginOf(kv *mvccpb.KeyValue) Origin {
+	o, _ := Decode(number(kv))
+	return o
+}

@@ -1,0 +1,86 @@
+package mvcc
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/mvcc/keys"
+)
+
+// lastImportKey holds rowFormat and a revision (8).
+var lastImportKey = keys.MVCCMeta("last-import")
+
+// lastImport is a revision above which the store has no imported version (R18). Above it, a key's create revision
+// tells since when it exists here. It only rises.
+type lastImport struct {
+	db       *pebble.DB
+	revision atomic.Int64
+	raising  sync.Mutex
+}
+
+func (l *lastImport) load(s *Store) error {
+	l.db = s.db
+	row, err := s.metaRow(lastImportKey)
+	switch {
+	case err != nil || row == nil:
+		return err
+	case len(row) != 9 || row[0] != rowFormat:
+		return fmt.Errorf("%w: last import %x", errCorruptRow, row)
+	}
+	l.revision.Store(int64(binary.BigEndian.Uint64(row[1:])))
+	return nil
+}
+
+// cover is called before a version is counted. It needs no fsync, because the WAL keeps the order.
+func (l *lastImport) cover(origin importmark.Origin, rev int64) error {
+	if origin == importmark.Ordinary || l == nil {
+		return nil
+	}
+	l.raising.Lock()
+	defer l.raising.Unlock()
+	if rev <= l.revision.Load() {
+		return nil
+	}
+	if err := l.db.Set(lastImportKey, binary.BigEndian.AppendUint64([]byte{rowFormat}, uint64(rev)), pebble.NoSync); err != nil {
+		return fmt.Errorf("mvcc: record the import at %d: %w", rev, err)
+	}
+	l.revision.Store(rev)
+	return nil
+}
+
+// stepToCreation moves the cursor from a put of the key c.prefix to the one that created the key in this store, or
+// to the first at or below after. It returns that version's revision.
+func (c *cursor) stepToCreation(v version, at Place, after int64) (_ int64, err error) {
+	for at.Revision > after && !v.origin.Creates(v.version) {
+		var prefix []byte
+		var older Place
+		if c.it.Next() {
+			prefix, older.Revision, older.Sub, _ = splitVersionKey(c.it.Key())
+		} else if err := c.it.Error(); err != nil {
+			return 0, err
+		}
+		if !bytes.Equal(prefix, c.prefix) { // A compaction has removed the rest.
+			c.seek = appendVersionSuffix(append(c.seek[:0], c.prefix...), at.Revision, at.Sub)
+			c.it.SeekGE(c.seek)
+			return after, c.it.Error()
+		}
+		if v, err = c.readVersion(prefix, older, withoutValue); err != nil {
+			return 0, err
+		}
+		at = older
+	}
+	return at.Revision, nil
+}
+
+// adopt gives the effect of an import's put the source's numbers, and reports whether the key lacks them.
+func (e *Effect) adopt(n importmark.Numbers) (changes bool) {
+	had := importmark.Numbers{CreateRevision: e.CreateRevision, Version: e.Version - 1}
+	e.Origin, e.CreateRevision, e.Version = importmark.Over(had.Version > 0), n.CreateRevision, n.Version
+	return had != n
+}
