@@ -149,21 +149,31 @@ func TestStandbyKeepsTheFloorOfARemovedTenant(t *testing.T) {
 }
 
 func TestStandbyThatIsCompactedPastAnImportLoadsAgain(t *testing.T) {
-	p := newTenantPair(t)
+	t.Run("the versions tell", func(t *testing.T) { loadPastAnImport(newTenantPair(t), true) })
+	t.Run("the tenant tells", func(t *testing.T) { loadPastAnImport(newTenantPair(t), false) })
+}
+
+// loadPastAnImport removes the tenants after the import, or else overwrites the imported key.
+func loadPastAnImport(p *tenantPair, remove bool) {
 	conn := p.root.ActiveConnection()
 	p.link.setDown(true)
 	p.must(adminpb.NewAdminClient(conn).SetSettings(p.ctx, &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{BackupHoldMs: new(uint64(200))}}))
 	p.await("the end of the hold", func() bool { return p.source.Core().Holds.Lowest() == math.MaxInt64 })
 	importTenant(p.serving, p.a, tenantimport.Target{Tenant: "b", Conn: conn, Timeout: time.Minute})
-	for _, name := range []string{"a", "b"} { // so that root's compaction is the cluster's
-		p.must(adminpb.NewTenantsClient(conn).RemoveTenant(p.ctx, &adminpb.RemoveTenantRequest{Name: name}))
+	for _, name := range []string{"a", "b"} { // so that no tenant keeps the history
+		if remove {
+			p.must(adminpb.NewTenantsClient(conn).RemoveTenant(p.ctx, &adminpb.RemoveTenantRequest{Name: name}))
+		} else {
+			c := p.as(name, p.source)
+			p.must(c.Compact(p.ctx, p.put(c), clientv3.WithCompactPhysical()))
+		}
 	}
 	last := p.put(p.root)
 	p.must(p.root.Compact(p.ctx, last))
 	p.link.setDown(false)
 	p.await("the load", func() bool {
 		if st := p.standby.Core().FollowStatus(); st.GetPhase() == phaseHalted {
-			t.Fatal(st.Error)
+			p.Fatal(st.Error)
 		}
 		return p.loadedTo() >= last
 	})
