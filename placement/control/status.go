@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/rangesize"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -28,7 +29,7 @@ func (l jobList) get(id string) *placementpb.PlacementJob {
 // status returns the planner's view of the cluster, with the proposed settings.
 func (s *snapshot) status(withRanges bool) *placementpb.PlacementStatus {
 	proposed := s.records().Proposed
-	status := &placementpb.PlacementStatus{Replicas: uint32(s.replicaTarget(proposed)), Settings: proposed.GetHeader().GetSettings().WithDefaults(), Jobs: s.jobs()}
+	status := &placementpb.PlacementStatus{Replicas: uint32(s.replicaTarget(proposed)), Settings: rangesize.Settings(proposed, s.replicaTarget(proposed)), Jobs: s.jobs()}
 	stores := map[uint64]*placementpb.StoreStatus{}
 	for _, m := range s.members {
 		st := s.stores[m.NodeID]

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/hawser-kv/hawser/internal/rangesize"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -61,7 +62,8 @@ func (v *view) setRebalance(r rebalance) {
 }
 
 func (v *view) settings() *placementpb.Settings {
-	return v.records().Committed.GetHeader().GetSettings().WithDefaults()
+	members := v.records().Committed
+	return rangesize.Settings(members, v.replicaTarget(members))
 }
 
 func milliseconds(n uint64) planner.Millis {

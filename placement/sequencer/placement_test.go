@@ -229,7 +229,7 @@ func TestSplitOrdersBackOff(t *testing.T) {
 	orders := 0
 	for range 1000 {
 		m.last = nil
-		m.reportStores(300 << 20)
+		m.reportStores(1200 << 20)
 		if m.tick(); m.last.GetSplitOrder() != nil {
 			orders++
 		}

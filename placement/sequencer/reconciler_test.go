@@ -35,6 +35,8 @@ type elasticModel struct {
 	metaGroup *rangepb.RangeDescriptor
 	ranges    map[uint64]*rangepb.RangeDescriptor
 	down      map[uint64]bool
+	// splitOrders counts those to any node.
+	splitOrders int
 	// deaf: leaders ignore polls.
 	deaf bool
 	// copying: the learners of ranges do not catch up.
@@ -137,6 +139,9 @@ func (m *elasticModel) settle() {
 		}
 		proposals := slices.Clone(out.Proposals)
 		for _, e := range out.Messages {
+			if e.Message.GetSplitOrder() != nil {
+				m.splitOrders++
+			}
 			// Node 1 also stands in for the leader of a range that the planner has moved off it.
 			if d := m.ranges[e.Message.GetWake().GetRangeId()]; e.NodeID == 1 || d != nil && d.ReplicaOn(1) == nil {
 				m.inbox = append(m.inbox, e.Message)

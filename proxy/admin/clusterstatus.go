@@ -112,7 +112,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	resp := &adminpb.ClusterStatusResponse{
 		Health: "healthy", ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
 		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup, Follow: v.follow, MetaVoters: v.metaVoters,
-		Settings: clusterSettings(v.nodes.GetHeader().GetReplicas(), v.nodes.GetHeader().GetSettings()), Scrub: v.scrubStatus(),
+		Settings: lastKnownSettings(v.nodes), Scrub: v.scrubStatus(),
 	}
 	if v.planner != nil {
 		resp.Settings = clusterSettings(v.planner.Replicas, v.planner.Settings)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/rangesize"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -170,8 +171,7 @@ func (s *plannerService) GetSettings(ctx context.Context, _ *adminpb.GetSettings
 	case codes.OK:
 		return &adminpb.SettingsResponse{Settings: clusterSettings(result.Status.GetReplicas(), result.Status.GetSettings())}, nil
 	case codes.Unavailable, codes.DeadlineExceeded:
-		header := s.nodeList().GetHeader()
-		return &adminpb.SettingsResponse{Settings: clusterSettings(header.GetReplicas(), header.GetSettings()), Stale: true}, nil
+		return &adminpb.SettingsResponse{Settings: lastKnownSettings(s.nodeList()), Stale: true}, nil
 	}
 	return nil, err
 }
@@ -220,6 +220,12 @@ func (s *plannerService) takeFastRanges(given *adminpb.ClusterSettings, into *pl
 		return status.Error(codes.FailedPrecondition, `hawser: fast-ranges=off needs cluster version 4; upgrade all members and run "hawser upgrade finish"`)
 	}
 	return nil
+}
+
+// lastKnownSettings returns the settings by a node's own list of the members.
+func lastKnownSettings(members *placementpb.NodeList) *adminpb.ClusterSettings {
+	replicas := members.GetHeader().GetReplicas()
+	return clusterSettings(replicas, rangesize.Settings(members, cmp.Or(int(replicas), placementpb.AutoReplicas)))
 }
 
 // clusterSettings fills in the defaults. replicas is 0 if it is unknown.

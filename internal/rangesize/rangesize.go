@@ -1,0 +1,27 @@
+// Package rangesize chooses the size at which ranges split, unless the operator has set it.
+//
+// Writes to one range share Raft entries and messages, so each further range costs CPU. Small ranges
+// pay for that where they can be spread over members. While every member holds everything, they
+// only bound a snapshot: a range that saturates its worker splits at any size.
+package rangesize
+
+import "github.com/hawser-kv/hawser/proto/placementpb"
+
+// unspreadBytes is the default while every voting member holds every range.
+const unspreadBytes = 1 << 30
+
+// Settings returns the settings in force for the members and their replica target, with all defaults.
+// Learners do not count, because balancing moves nothing to them. members may be nil.
+func Settings(members *placementpb.NodeList, replicas int) *placementpb.Settings {
+	stored, voters := members.GetHeader().GetSettings(), 0
+	for _, n := range members.GetNodes() {
+		if n.Role.Votes() {
+			voters++
+		}
+	}
+	all := stored.WithDefaults()
+	if stored.GetRangeMaxBytes() == 0 && voters <= replicas {
+		*all.RangeMaxBytes = unspreadBytes
+	}
+	return all
+}
