@@ -29,6 +29,9 @@ type WatchConfig struct {
 	// permit (R9); router.ErrStalePermit. Without contact with the sequencer it returns
 	// what this node knows.
 	Current func(ctx context.Context, permit uint64) (revision, compacted int64, err error)
+	// Known returns the newest revision that this node has heard of, if the sequencer tells it of every
+	// revision at once. A progress request then waits for no query. May be nil.
+	Known func() (revision int64, ok bool)
 	// Guard says who may watch what. nil: everybody everything.
 	Guard *Guard
 	// Limiter bounds the watchers of each user. May be nil.
@@ -151,6 +154,7 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+		answered := req.GetProgressRequest() != nil && s.requestKnownProgress(client)
 		revision, compacted, c, denied, err := s.admit(ctx, &query, req.GetCreateRequest())
 		if err == nil && req.GetCreateRequest() != nil && denied == "" && checkWatchStart(s.cfg.Standby, &c, revision) != nil {
 			s.cfg.Standby.Expect(ctx, c.grantedAt())
@@ -160,8 +164,8 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		if err != nil {
 			return err
 		}
-		// A progress request visits all watchers of the stream under the node's lock, so the round
-		// trip must pace it. And the answer grows old while a request waits for a slow client.
+		// A progress request visits all watchers of the stream under the node's lock, so a round
+		// trip paces it even if it is answered already. And the answer grows old while a request waits for a slow client.
 		if req.GetProgressRequest() != nil || client.Full() {
 			query.forget()
 		}
@@ -197,10 +201,25 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		case *pb.WatchRequest_CancelRequest:
 			client.Cancel(u.CancelRequest.WatchId, revision)
 		case *pb.WatchRequest_ProgressRequest:
-			client.RequestProgress(revision)
+			if !answered {
+				client.RequestProgress(revision)
+			}
 		}
 	}
 	return nil
+}
+
+// requestKnownProgress asks for progress up to the node's own revision, as a member of etcd does. It
+// reports false if the sequencer must be asked instead.
+func (s *watchServer) requestKnownProgress(client *watch.Client) bool {
+	if s.cfg.Known == nil {
+		return false
+	}
+	revision, ok := s.cfg.Known()
+	if ok {
+		client.RequestProgress(revision)
+	}
+	return ok
 }
 
 // admit returns the current revision, and says why the client may not watch what it

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
@@ -19,6 +20,8 @@ type queriedStream struct {
 	*watchCall
 	answers chan int64
 	queries atomic.Int64
+	// known: the node knows that the revision is 1.
+	known atomic.Bool
 }
 
 func openQueriedStream(t *testing.T, requests int) *queriedStream {
@@ -30,9 +33,14 @@ func openLimitedStream(t *testing.T, requests int, limits watch.Limits) *queried
 		watchCall: &watchCall{ctx: t.Context(), requests: make(chan *pb.WatchRequest, requests), responses: make(chan *pb.WatchResponse, requests)},
 		answers:   make(chan int64),
 	}
+	service := watch.NewService(watch.NewFrontier(), watch.Config{Limits: limits})
+	service.Start()
+	t.Cleanup(service.Stop)
+	service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	server := NewWatchServer(WatchConfig{
-		Service:    watch.NewService(watch.NewFrontier(), watch.Config{Limits: limits}),
+		Service:    service,
 		FillHeader: func(*pb.ResponseHeader) {},
+		Known:      func() (int64, bool) { return 1, s.known.Load() },
 		Current: func(ctx context.Context, _ uint64) (int64, int64, error) {
 			s.queries.Add(1)
 			select {
@@ -168,4 +176,23 @@ func TestWatchBatchAsksAgainAfterWaitingForItsClient(t *testing.T) {
 			t.Errorf("the last response is %v, want revision 9", r)
 		}
 	})
+}
+
+func TestProgressWaitsForNoQueryIfTheRevisionIsKnown(t *testing.T) {
+	for _, known := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := openQueriedStream(t, 3)
+			s.known.Store(known)
+			s.create(1, []byte("k"))
+			s.answer(1)
+			<-s.responses
+			s.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
+			if synctest.Wait(); len(s.responses) == 1 != known {
+				t.Errorf("known=%v: %d responses before the query is answered", known, len(s.responses))
+			}
+			if s.answer(1); len(s.responses) != 1 {
+				t.Errorf("known=%v: %d responses to one request", known, len(s.responses))
+			}
+		})
+	}
 }

@@ -35,6 +35,11 @@ func (c *Frontend) currentOrLocal(ctx context.Context, permit uint64) (revision,
 	return revision, compacted, err
 }
 
+// knownRevision implements proxy.WatchConfig.Known. Partial cuts may bring a revision a tick late.
+func (c *Frontend) knownRevision() (revision int64, ok bool) {
+	return c.Router.LocalRevision(), !c.canScopeCuts()
+}
+
 // localLeases returns the leases in this node's replica of the meta group, if it has one that is
 // initialized.
 func (c *Core) localLeases() *placementpb.LeaseListed {

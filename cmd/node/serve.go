@@ -59,7 +59,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.History.Cluster,
 		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
-			Service: c.Watch, Current: c.currentOrLocal, Guard: n.guard, Limiter: &c.Policy.Limiter, Logger: n.log,
+			Service: c.Watch, Current: c.currentOrLocal, Known: c.knownRevision, Guard: n.guard, Limiter: &c.Policy.Limiter, Logger: n.log,
 			Previous:         c.Keyspace.History.Previous,
 			PreviousVersions: c.Keyspace.History.PreviousVersions,
 			FillHeader:       proxy.FillHeader(c.ClusterID, c.NodeID, &c.Meta),
