@@ -98,7 +98,7 @@ func (n *StateView) Get(key []byte) (kv *mvccpb.KeyValue, err error) {
 	if invariants.Enabled {
 		defer n.plain().verifyGet(key, &kv, &err)
 	}
-	if n.usesRecent() && !n.hides(key) {
+	if n.readsRecent(key) {
 		if kv, ok, err := n.s.reader.recentGet(key, n.rev); ok || err != nil {
 			return kv, err
 		}
@@ -114,7 +114,7 @@ func (n *StateView) head(key []byte) (h head, err error) {
 	if invariants.Enabled {
 		defer n.plain().verifyHead(key, &h, &err)
 	}
-	if n.usesRecent() && !n.hides(key) {
+	if n.readsRecent(key) {
 		if h, ok := n.s.reader.recentHead(key, n.rev); ok {
 			return h, nil
 		}
@@ -129,6 +129,27 @@ func (n *StateView) head(key []byte) (h head, err error) {
 // usesRecent: the newest state of the time when the view was made is not
 // that of now.
 func (n *StateView) usesRecent() bool { return n.base.rev != latestRevision }
+
+// readsRecent reports whether the recent versions may answer for a key. The newest version of a
+// latched key is the pinned one. Such a view still offers nothing, since it may have lost its latch.
+func (n *StateView) readsRecent(key []byte) bool {
+	if invariants.Enabled && n.latched && !n.usesRecent() {
+		n.verifyLatched(key)
+	}
+	return (n.usesRecent() || n.latched) && !n.hides(key)
+}
+
+// verifyLatched checks that a live recent version is the pinned one, or a later one after a lost latch.
+func (n *StateView) verifyLatched(key []byte) {
+	got, _ := n.s.reader.recentHead(key, n.rev)
+	v, rev, found, err := n.seek(key, withoutValue)
+	if err != nil || !found || got.modRevision == 0 || got.modRevision > rev || n.steady() != nil {
+		return
+	}
+	if want := v.head(Place{rev, n.gets.sub}); got != want {
+		invariants.Failf("get of the latched key %q returns %+v; the versions have %+v", key, got, want)
+	}
+}
 
 // hides reports whether the revision is below a key's GC threshold.
 func (n *StateView) hides(key []byte) bool { return n.base.thresholds.byKey.HidesKey(n.rev, key) }
@@ -177,7 +198,8 @@ func (n *StateView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.Key
 }
 
 // Latched tells a view of the newest state that the keys which will be read from it have no
-// uncommitted changes and get none while it is open. Its scans can then skip dead keys.
+// uncommitted changes and get none while it is open. Its scans can then skip dead keys, and its gets
+// use the recent versions.
 func (n *StateView) Latched() { n.base.latched = true }
 
 // within calls fn with a cursor over [start, end) of what is pinned.

@@ -55,6 +55,15 @@ func singleKeys(spans []mvcc.Access) bool {
 	})
 }
 
+// rangesOfKeys returns the ids of the ranges that hold spans of single keys. An id may come twice.
+func (d *Directory) rangesOfKeys(spans []mvcc.Access) []uint64 {
+	ids := make([]uint64, len(spans))
+	for i := range spans {
+		ids[i] = d.Lookup(spans[i].Start).RangeId
+	}
+	return slices.Compact(ids)
+}
+
 // delegate sends a transaction to another node if that leads all of its ranges, and reports
 // whether it did. A write is delegated once at most.
 func (o *write) delegate() bool {
@@ -62,7 +71,7 @@ func (o *write) delegate() bool {
 	if peers == nil || o.kept || o.strict || o.wide || !singleKeys(o.spans) {
 		return false
 	}
-	ids := rangeIDs(o.dir.Pieces(o.spans))
+	ids := o.dir.rangesOfKeys(o.spans)
 	node, here := peers.CommonLeader(ids)
 	if node == 0 || here || !o.hold(false) {
 		return false

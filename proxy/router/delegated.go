@@ -55,7 +55,7 @@ func (d *Delegated) fits(dir *Directory, req *mvcc.Request) bool {
 	if len(spans) == 0 || !singleKeys(spans) {
 		return false
 	}
-	ids := rangeIDs(dir.Pieces(spans))
+	ids := dir.rangesOfKeys(spans)
 	if req.Range != nil {
 		return d.r.cfg.Peers.Reader(ids[0]) == 0
 	}

@@ -3,7 +3,7 @@ package router
 import (
 	"bytes"
 	"fmt"
-	"sort"
+	"slices"
 
 	"github.com/google/btree"
 
@@ -330,7 +330,7 @@ func (d *Directory) divide(spans []mvcc.Access) []part {
 			return true
 		})
 	}
-	sort.Slice(parts, func(i, j int) bool { return bytes.Compare(parts[i].desc.Start, parts[j].desc.Start) < 0 })
+	slices.SortFunc(parts, func(a, b part) int { return bytes.Compare(a.desc.Start, b.desc.Start) })
 	return parts
 }
 

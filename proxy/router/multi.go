@@ -226,6 +226,10 @@ func (m *multi) latched(index int, l rangepb.LatchAnswer) {
 
 // noteLatch learns from a leader's answer, and returns it for the coordinator.
 func (m *multi) noteLatch(index int, l rangepb.LatchAnswer) txn.Latch {
+	if l.Err == nil {
+		m.pieces[index].Resolve = l.Resolved
+		return txn.Latch{Term: l.Term, Session: l.Session}
+	}
 	var re *rangepb.Error
 	if errors.As(l.Err, &re) {
 		m.o.r.learn(re.Descriptors)
@@ -233,10 +237,7 @@ func (m *multi) noteLatch(index int, l rangepb.LatchAnswer) txn.Latch {
 	if isSentBack(l.Err) {
 		m.o.takeTurn()
 	}
-	if l.Err == nil {
-		m.pieces[index].Resolve = l.Resolved
-	}
-	return txn.Latch{Term: l.Term, Session: l.Session, Err: l.Err, Refusal: latchRefusal(l.Err)}
+	return txn.Latch{Err: l.Err, Refusal: latchRefusal(l.Err)}
 }
 
 // latchRefusal: a latch that was not taken has changed nothing, whatever the

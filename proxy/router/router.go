@@ -52,7 +52,7 @@ type Config struct {
 	Fenced func() bool
 	// Floors returns revisions that no GC threshold is above, apart from the compacted revision. May be nil.
 	Floors func() gc.Thresholds
-	// Go runs f apart from its caller, never inline, for the requests of other nodes. nil: on a goroutine.
+	// Go runs f apart from its caller, never inline, for the requests of other nodes. nil: on the router's goroutines.
 	Go func(f func())
 	// After calls f once, d from now, unless stopped before. nil:
 	// time.AfterFunc.
@@ -120,9 +120,6 @@ func (c *Config) EnsureDefaults() {
 			t := time.AfterFunc(d, f)
 			return func() { t.Stop() }
 		}
-	}
-	if c.Go == nil {
-		c.Go = func(f func()) { go f() }
 	}
 	if c.RequestTimeout == 0 {
 		c.RequestTimeout = 7 * time.Second
@@ -238,6 +235,10 @@ type Router struct {
 
 // New returns a router. It serves when the first cut has come.
 func New(cfg Config) (*Router, error) {
+	pool := &runners{next: make(chan func())}
+	if cfg.Go == nil {
+		cfg.Go = pool.run
+	}
 	cfg.EnsureDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -247,7 +248,7 @@ func New(cfg Config) (*Router, error) {
 	for i := range r.stopped {
 		r.stopped[i] = make(chan struct{})
 	}
-	r.waiters.stopped = r.stopped[:]
+	r.waiters.stopped, pool.stopped = r.stopped[:], r.stopped[0]
 	return r, nil
 }
 
