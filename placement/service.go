@@ -101,6 +101,7 @@ func Open(r pebble.Reader, cfg Config) (*Service, error) {
 	}
 	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, 10)
 	cfg.Sequencer.ElectionTicks = cmp.Or(cfg.Sequencer.ElectionTicks, cfg.ElectionTicks)
+	cfg.Sequencer.ProposeAtCut = true // only the worker can propose, and it cuts first
 	st, err := meta.Load(r)
 	if err != nil {
 		return nil, fmt.Errorf("placement: %w", err)

@@ -163,20 +163,31 @@ func (d *directory) deactivate(e *entry, a *placementpb.DeactivateRange) error {
 	return nil
 }
 
-// reported forgets a decided entry that the range has in its log.
-func (d *directory) reported(e *entry, report *placementpb.Reported) error {
-	r := d.ranges[report.RangeId]
-	if r == nil {
-		return e.invalid("report of r%d, which is unknown", report.RangeId)
-	}
-	for i, entry := range r.Decided {
-		if entry.MetaIndex == report.MetaIndex {
-			r.Decided = slices.Delete(r.Decided, i, i+1)
-			e.drop(rowKey(decidedRow, entry.RangeId, entry.MetaIndex))
-			return nil
+// reported forgets decided entries that their ranges have in their logs.
+func (d *directory) reported(e *entry, first *placementpb.Reported) error {
+	reports := append([]*placementpb.Reported{first}, first.More...)
+	for _, report := range reports {
+		r := d.ranges[report.RangeId]
+		if r == nil {
+			return e.invalid("report of r%d, which is unknown", report.RangeId)
+		}
+		if r.decidedAt(report.MetaIndex) < 0 {
+			return e.invalid("report of r%d: no decided entry %d", report.RangeId, report.MetaIndex)
 		}
 	}
-	return e.invalid("report of r%d: no decided entry %d", report.RangeId, report.MetaIndex)
+	for _, report := range reports {
+		r := d.ranges[report.RangeId]
+		if i := r.decidedAt(report.MetaIndex); i >= 0 {
+			r.Decided = slices.Delete(r.Decided, i, i+1)
+			e.drop(rowKey(decidedRow, report.RangeId, report.MetaIndex))
+		}
+	}
+	return nil
+}
+
+// decidedAt returns the place of a meta entry in Decided, or -1.
+func (r *Range) decidedAt(metaIndex uint64) int {
+	return slices.IndexFunc(r.Decided, func(d *placementpb.Decided) bool { return d.MetaIndex == metaIndex })
 }
 
 // transaction decides a transaction over ranges (R7): an entry for each.

@@ -46,9 +46,15 @@ func needsVersion4(cmd *placementpb.MetaCommand) bool {
 
 // needsVersion5 reports whether a command is valid only from cluster version 5 on.
 func needsVersion5(cmd *placementpb.MetaCommand) bool {
-	return cmd.GetHolds() != nil || len(cmd.GetFollow().GetFormerFloors()) > 0 || cmd.GetClusterVersion().Number() >= placementpb.Version5 ||
+	return isShared(cmd) || cmd.GetHolds() != nil || len(cmd.GetFollow().GetFormerFloors()) > 0 || cmd.GetClusterVersion().Number() >= placementpb.Version5 ||
 		cmd.GetAuth().GetTenant().GetFloor() != nil || cmd.GetAuth().GetTenant().GetTenant().GetHistory() != nil || cmd.GetTimeline() != nil ||
 		cmd.GetAuth().GetPersonal() || recordTenants(cmd.GetGrantLeases().GetLeases()) || recordTenants(cmd.GetFollow().GetLeases())
+}
+
+// isShared reports whether an entry has several reports, or the transactions of several owners.
+func isShared(cmd *placementpb.MetaCommand) bool {
+	parts := cmd.GetTransaction().GetParticipants()
+	return len(cmd.GetReported().GetMore()) > 0 || len(parts) > 0 && len(parts[0].Steps) > 0 && parts[0].Steps[0].Owner != nil
 }
 
 func recordTenants(leases []*placementpb.MetaLease) bool {

@@ -2,7 +2,6 @@ package sequencer
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -49,11 +48,9 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 		if len(c.Transaction.Revokes) > 0 {
 			s.leasing.revoked(c.Transaction.Revokes, s.speech.applied)
 		}
-		delete(s.owners, owner(p.owner))
-		m := s.speech.to(p.node)
-		m.Session = p.session
-		m.Body = &placementpb.FromSequencer_Txn{Txn: &placementpb.TxnResult{Owner: p.owner, Revision: p.revision}}
-		s.speech.emit(p.node, m)
+		for _, a := range p.answers {
+			delete(s.owners, owner(a.Message.GetTxn().Owner))
+		}
 
 	case *placementpb.MetaCommand_Split:
 		x, y := p.ledgers[0], p.ledgers[1]
@@ -69,10 +66,10 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 	case *placementpb.MetaCommand_Merge:
 		s.mergeApplied(p.ledgers[0], c.Merge)
 	case *placementpb.MetaCommand_Reported:
-		x := p.ledgers[0]
-		x.decided = slices.DeleteFunc(x.decided, func(d decided) bool {
-			return d.entry.MetaIndex == c.Reported.MetaIndex
-		})
+		p.ledgers[0].forget(c.Reported.MetaIndex)
+		for i, r := range c.Reported.More {
+			p.ledgers[i+1].forget(r.MetaIndex)
+		}
 
 	case *placementpb.MetaCommand_Compact, *placementpb.MetaCommand_RaiseFloors:
 		s.changes.elsewhere()

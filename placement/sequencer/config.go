@@ -55,6 +55,9 @@ type Config struct {
 	// MinRangeMaxBytes is the lowest range-max-bytes that may be set. Default
 	// placementpb.MinRangeMaxBytes.
 	MinRangeMaxBytes uint64
+	// ProposeAtCut keeps proposals back until the Ready after a Cut. Requests can then share entries
+	// although the driver calls Ready after each of them.
+	ProposeAtCut bool
 	// TickMillis is the time for which a tick stands in the planner. Default 100.
 	TickMillis int64
 	// SeparateLeaseTicks: the driver calls TickLeases at an interval of its own. Otherwise

@@ -4,7 +4,7 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 
 // Cut makes the next Ready bring every node's cut up to date (R6). Drivers
 // call it soon after Ready said that cuts are due; calls coalesce.
-func (s *Sequencer) Cut() { s.changes.now = true }
+func (s *Sequencer) Cut() { s.changes.now, s.proposals.due = true, true }
 
 // flushCuts sends the first cut of each session that has begun, and after Cut
 // what changed to every node (R6).

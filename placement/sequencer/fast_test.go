@@ -82,7 +82,7 @@ func (c *fastCluster) send(node uint64, m *placementpb.ToSequencer) {
 
 func (c *fastCluster) subscribe(node, epoch uint64) {
 	c.session++
-	c.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 3, Epoch: epoch}}})
+	c.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: uint32(max(3, c.state.Version())), Epoch: epoch}}})
 }
 
 func (c *fastCluster) register(node, term uint64) {

@@ -48,13 +48,14 @@ func (g *leasing) usable(id int64) (*lease.Lease, placementpb.RefusalReason) {
 	return l, 0
 }
 
-// record proposes pairs and returns the number of the proposal.
+// record proposes pairs and returns a barrier for them.
 func (g *leasing) record(pairs []*placementpb.MetaLeasePair) uint64 {
-	if last := g.proposals.open(); last != nil {
-		if c, ok := last.command.Command.(*placementpb.MetaCommand_RecordLeases); ok {
-			c.RecordLeases.Pairs = append(c.RecordLeases.Pairs, pairs...)
-			return g.proposals.newest
-		}
+	p := g.proposals.joinable(recordsLeases)
+	if p != nil && !slices.ContainsFunc(pairs, func(pair *placementpb.MetaLeasePair) bool { return g.proposals.grantsAfter(p, pair.Lease) }) {
+		c := p.command.GetRecordLeases()
+		c.Pairs = append(c.Pairs, pairs...)
+		p.joined++
+		return g.proposals.newest
 	}
 	return g.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_RecordLeases{
 		RecordLeases: &placementpb.RecordLeases{Pairs: pairs}}}, proposal{})

@@ -162,13 +162,11 @@ func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
 	l.Pending = true
 	answer := g.speech.leaseAnswer(n, &placementpb.LeaseAnswer{Id: q.Id, Granted: l.TTL(), Revision: g.bound.revision()})
 	row := &placementpb.MetaLease{Lease: l.ID(), Ttl: l.TTL(), Owner: owner, Tenant: q.Tenant}
-	if last := g.proposals.open(); last != nil {
-		// Grants of one Ready share an entry.
-		if c, ok := last.command.Command.(*placementpb.MetaCommand_GrantLeases); ok {
-			c.GrantLeases.Leases = append(c.GrantLeases.Leases, row)
-			last.answers = append(last.answers, Envelope{n.id, answer})
-			return
-		}
+	if p := g.proposals.joinable(grantsLeases); p != nil {
+		c := p.command.GetGrantLeases()
+		c.Leases, p.answers = append(c.Leases, row), append(p.answers, Envelope{n.id, answer})
+		p.joined++
+		return
 	}
 	g.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_GrantLeases{
 		GrantLeases: &placementpb.GrantLeases{Leases: []*placementpb.MetaLease{row}}}}, proposal{answers: []Envelope{{n.id, answer}}})

@@ -88,6 +88,13 @@ func (x *ledger) mark(revision int64) {
 	x.last = revision
 }
 
+// forget drops a decided entry whose report is committed.
+func (x *ledger) forget(metaIndex uint64) {
+	if i := slices.IndexFunc(x.decided, func(d decided) bool { return d.entry.MetaIndex == metaIndex }); i >= 0 {
+		x.decided = slices.Delete(x.decided, i, i+1)
+	}
+}
+
 // unreported says whether a decided entry of the range waits for its report.
 func (x *ledger) unreported() bool {
 	return slices.ContainsFunc(x.decided, func(d decided) bool { return !d.reporting })
@@ -122,6 +129,6 @@ func (r registration) below(o registration) bool {
 // decided is an entry for one participant, proposed or committed.
 type decided struct {
 	entry *placementpb.Decided // MetaIndex is 0 until it is committed
-	// reporting: Reported is proposed.
+	// reporting: Reported is proposed, or waits in proposals.reports.
 	reporting bool
 }

@@ -16,7 +16,20 @@ type proposals struct {
 	newest uint64 // number
 	queue  []proposal
 	unsent int // the last ones, not yet given out by send
+	// due: the driver has called Cut since the last Ready.
+	due bool
+	// reports is an entry that is not proposed yet, or has no command. Nobody waits for a report, so
+	// it collects them until the next tick, or the next command that may depend on them.
+	reports proposal
 }
+
+const (
+	// maxJoined bounds the requests that join an entry, and maxReports the reports in one.
+	maxJoined  = 255
+	maxReports = 64
+	// maxOvertaken bounds the search for an entry to join.
+	maxOvertaken = 8
+)
 
 // proposal is one entry and what S does when it is applied.
 type proposal struct {
@@ -25,19 +38,21 @@ type proposal struct {
 	ledgers []*ledger
 	// decided entries it makes; they get its index.
 	decided []*placementpb.Decided
-	// node and session that are answered, by owner or request.
+	// node and session are answered under the id of their request.
 	node    *node
 	session uint64
-	owner   *placementpb.TxnID
 	request uint64
-	// revision is what the owner is told.
-	revision int64
+	// joined counts the requests after the first, and bytes the effects of transactions.
+	joined, bytes int
 	// answers leave when it is applied, unless the session that they answer is over.
 	answers []Envelope
 }
 
 // propose adds an entry and returns its number.
 func (q *proposals) propose(cmd *placementpb.MetaCommand, p proposal) uint64 {
+	if !commutes(cmd) {
+		q.flushReports()
+	}
 	cmd.Epoch = q.epoch
 	p.command = cmd
 	q.newest++
@@ -61,6 +76,63 @@ func (q *proposals) open() *proposal {
 		return nil
 	}
 	return &q.queue[len(q.queue)-1]
+}
+
+// commutes reports whether a command neither depends on reports, nor ends a lease or changes a range
+// or a rule. Lease grants, pairs and transactions are as valid before it as after it, unless they
+// name a lease that it grants.
+func commutes(cmd *placementpb.MetaCommand) bool {
+	return isPlainTransaction(cmd) || grantsLeases(cmd) || recordsLeases(cmd) || cmd.GetReported() != nil || cmd.GetRaiseBound() != nil
+}
+
+func grantsLeases(cmd *placementpb.MetaCommand) bool  { return cmd.GetGrantLeases() != nil }
+func recordsLeases(cmd *placementpb.MetaCommand) bool { return cmd.GetRecordLeases() != nil }
+
+// joinable returns the newest unsent entry of a kind, if it has room and all later ones commute.
+func (q *proposals) joinable(kind func(*placementpb.MetaCommand) bool) *proposal {
+	for back := range min(q.unsent, maxOvertaken) {
+		p := &q.queue[len(q.queue)-1-back]
+		if kind(p.command) && p.joined < maxJoined {
+			return p
+		}
+		if kind(p.command) || !commutes(p.command) {
+			break
+		}
+	}
+	return nil
+}
+
+// grantsAfter reports whether an entry after p grants the lease, so that p must not name it.
+func (q *proposals) grantsAfter(p *proposal, lease int64) bool {
+	for i := len(q.queue) - 1; &q.queue[i] != p; i-- {
+		for _, l := range q.queue[i].command.GetGrantLeases().GetLeases() {
+			if l.Lease == lease {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// report collects the report of a decided entry.
+func (q *proposals) report(x *ledger, metaIndex uint64) {
+	r := &placementpb.Reported{RangeId: x.id, MetaIndex: metaIndex}
+	if first := q.reports.command.GetReported(); first != nil {
+		first.More = append(first.More, r)
+	} else {
+		q.reports.command = &placementpb.MetaCommand{Command: &placementpb.MetaCommand_Reported{Reported: r}}
+	}
+	if q.reports.ledgers = append(q.reports.ledgers, x); len(q.reports.ledgers) >= maxReports {
+		q.flushReports()
+	}
+}
+
+// flushReports proposes the collected reports.
+func (q *proposals) flushReports() {
+	if p := q.reports; p.command != nil {
+		q.reports = proposal{}
+		q.propose(p.command, p)
+	}
 }
 
 // send appends the entries that were not sent yet.

@@ -15,7 +15,7 @@ type Output struct {
 	Round uint64
 	// Messages to nodes.
 	Messages []Envelope
-	// CutsDue: some node's newest cut is older than what S has said since.
+	// CutsDue: some node's newest cut is older than what S has said since, or proposals wait.
 	// The driver calls Cut soon (R6).
 	CutsDue bool
 }
@@ -40,7 +40,10 @@ func (s *Sequencer) Ready() Output {
 	if s.phase == idle {
 		return s.out
 	}
-	s.out.Proposals = s.proposals.send(s.out.Proposals)
+	if s.proposals.due || !s.cfg.ProposeAtCut {
+		s.out.Proposals = s.proposals.send(s.out.Proposals)
+	}
+	s.proposals.due, s.out.CutsDue = false, s.proposals.unsent > 0
 	s.out.Round = s.speech.rounds.begin()
 	s.speech.flushOutboxes()
 	s.flushCuts()

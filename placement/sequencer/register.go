@@ -128,8 +128,10 @@ func (s *Sequencer) report(r *placementpb.Report) {
 		}
 		// Nothing that S says of the range rests on the report, so its outbox
 		// does not wait for it.
-		s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Reported{
-			Reported: &placementpb.Reported{RangeId: x.id, MetaIndex: r.MetaIndex}}}, proposal{ledgers: []*ledger{x}})
+		s.proposals.report(x, r.MetaIndex)
+		if d.entry.GetTxn().GetOwner() == nil || s.version.committed.Number() < placementpb.Version5 {
+			s.proposals.flushReports()
+		}
 		return
 	}
 }

@@ -311,6 +311,7 @@ func (s *Sequencer) Tick() {
 		return
 	}
 	s.tickCuts()
+	s.proposals.flushReports()
 	s.control.Tick()
 	s.tickMerges()
 	s.holds.tick()

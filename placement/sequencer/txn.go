@@ -1,6 +1,10 @@
 package sequencer
 
-import "github.com/hawser-kv/hawser/proto/placementpb"
+import (
+	"cmp"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
 
 // commit decides a transaction over ranges (R7).
 func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb.TxnCommit) {
@@ -46,37 +50,39 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 		revision = first + count - 1
 		s.proposals.raise(raise)
 	}
-	txn := &placementpb.Transaction{Owner: t.Owner, Revision: revision, Revokes: t.Revokes}
-	p := proposal{node: n, session: n.session, owner: t.Owner, revision: revision}
-	if revision == 0 && len(t.Revokes) > 0 {
-		p.revision = s.bound.revision()
+	var p *proposal
+	if s.version.committed.Number() >= placementpb.Version5 {
+		p = s.proposals.entryFor(t, &s.directory)
 	}
-	for _, part := range t.Participants {
-		if part.Writes() {
-			txn.Participants = append(txn.Participants, part.At(first))
-		}
+	if p != nil {
+		p.share(revision)
+	} else {
+		s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Transaction{
+			Transaction: &placementpb.Transaction{Owner: t.Owner, Revision: revision, Revokes: t.Revokes}}}, proposal{})
+		p = s.proposals.open()
 	}
+	answer := s.speech.to(n)
+	answer.Body = &placementpb.FromSequencer_Txn{Txn: &placementpb.TxnResult{Owner: t.Owner, Revision: cmp.Or(revision, s.bound.revision())}}
+	p.answers = append(p.answers, Envelope{n.id, answer})
 	// An abort of the owner now waits for the decision.
 	s.owners[id] = struct{}{}
-	barrier := s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Transaction{Transaction: txn}}, p)
-	last := s.proposals.open()
-	writing := txn.Participants
+	barrier := s.proposals.newest
 	for _, part := range t.Participants {
 		x := s.directory.get(part.RangeId)
 		x.outbox.barrier = barrier
-		last.ledgers = append(last.ledgers, x)
+		p.ledgers = append(p.ledgers, x)
 		to := s.sessions.get(x.reg.node)
 		if !part.Writes() {
 			s.speech.unlatch(x, to, t.Owner)
 			continue
 		}
-		entry := txn.Decided(writing[0])
-		writing = writing[1:]
+		entry, isNew := p.write(part, t.Owner, first)
 		x.mark(entry.Revision)
 		s.changes.touch(x)
-		x.decided = append(x.decided, decided{entry: entry})
-		last.decided = append(last.decided, entry)
-		s.speech.decided(x, to, entry)
+		if isNew {
+			x.decided = append(x.decided, decided{entry: entry})
+			s.speech.decided(x, to, entry)
+		}
 	}
 	s.leasing.committed(t, barrier)
 }

@@ -3231,8 +3231,10 @@ func (x *Participant) GetSteps() []*Step {
 type Step struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// revision; in a TxnCommit, which of those of the transaction it is, from 1.
-	Revision      int64  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	Effects       []byte `protobuf:"bytes,2,opt,name=effects,proto3" json:"effects,omitempty"`
+	Revision int64  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Effects  []byte `protobuf:"bytes,2,opt,name=effects,proto3" json:"effects,omitempty"`
+	// owner replaces the entry's owner where transactions share an entry. It needs cluster version 5.
+	Owner         *TxnID `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3277,6 +3279,13 @@ func (x *Step) GetRevision() int64 {
 func (x *Step) GetEffects() []byte {
 	if x != nil {
 		return x.Effects
+	}
+	return nil
+}
+
+func (x *Step) GetOwner() *TxnID {
+	if x != nil {
+		return x.Owner
 	}
 	return nil
 }
@@ -9490,9 +9499,11 @@ func (x *Split) GetRevision() int64 {
 
 // Reported drops decided entries that are committed in the range's log.
 type Reported struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	MetaIndex     uint64                 `protobuf:"varint,2,opt,name=meta_index,json=metaIndex,proto3" json:"meta_index,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RangeId   uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	MetaIndex uint64                 `protobuf:"varint,2,opt,name=meta_index,json=metaIndex,proto3" json:"meta_index,omitempty"`
+	// more are further reports, which have none of their own. They need cluster version 5.
+	More          []*Reported `protobuf:"bytes,3,rep,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9539,6 +9550,13 @@ func (x *Reported) GetMetaIndex() uint64 {
 		return x.MetaIndex
 	}
 	return 0
+}
+
+func (x *Reported) GetMore() []*Reported {
+	if x != nil {
+		return x.More
+	}
+	return nil
 }
 
 // Compact raises the compacted revision.
@@ -10534,10 +10552,11 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\asession\x18\x04 \x01(\x04R\asession\x12\x18\n" +
 	"\aeffects\x18\x05 \x01(\fR\aeffects\x12\x16\n" +
 	"\x06leases\x18\x06 \x03(\x03R\x06leases\x12.\n" +
-	"\x05steps\x18\a \x03(\v2\x18.hawser.placementpb.StepR\x05steps\"<\n" +
+	"\x05steps\x18\a \x03(\v2\x18.hawser.placementpb.StepR\x05steps\"m\n" +
 	"\x04Step\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x18\n" +
-	"\aeffects\x18\x02 \x01(\fR\aeffects\"\xab\x01\n" +
+	"\aeffects\x18\x02 \x01(\fR\aeffects\x12/\n" +
+	"\x05owner\x18\x03 \x01(\v2\x19.hawser.placementpb.TxnIDR\x05owner\"\xab\x01\n" +
 	"\x05TxnID\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x16\n" +
@@ -11008,11 +11027,12 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05Split\x123\n" +
 	"\x04left\x18\x01 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04left\x125\n" +
 	"\x05right\x18\x02 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x05right\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x03R\brevision\"D\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\"v\n" +
 	"\bReported\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
-	"meta_index\x18\x02 \x01(\x04R\tmetaIndex\"%\n" +
+	"meta_index\x18\x02 \x01(\x04R\tmetaIndex\x120\n" +
+	"\x04more\x18\x03 \x03(\v2\x1c.hawser.placementpb.ReportedR\x04more\"%\n" +
 	"\aCompact\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\"D\n" +
 	"\vGrantLeases\x125\n" +
@@ -11411,152 +11431,154 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	0,   // 85: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
 	136, // 86: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	25,  // 87: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	26,  // 88: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 89: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	26,  // 90: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 91: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 92: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	31,  // 93: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	32,  // 94: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	144, // 95: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	26,  // 96: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	25,  // 97: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	136, // 98: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	136, // 99: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	26,  // 100: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 101: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	136, // 102: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	136, // 103: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	145, // 104: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 105: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 106: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 107: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	46,  // 108: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 109: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 110: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	47,  // 111: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	48,  // 112: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	49,  // 113: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	50,  // 114: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	51,  // 115: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	52,  // 116: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	53,  // 117: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	54,  // 118: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	55,  // 119: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	56,  // 120: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	57,  // 121: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	147, // 122: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	58,  // 123: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 124: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	58,  // 125: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	60,  // 126: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	63,  // 127: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	64,  // 128: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	61,  // 129: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	148, // 130: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	73,  // 131: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	62,  // 132: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	62,  // 133: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
-	58,  // 134: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 135: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	65,  // 136: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 137: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	65,  // 138: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 139: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	66,  // 140: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	65,  // 141: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 142: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	70,  // 143: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	72,  // 144: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	149, // 145: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	149, // 146: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	141, // 147: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 148: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 149: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	150, // 150: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	151, // 151: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	151, // 152: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	152, // 153: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 154: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 155: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	71,  // 156: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	77,  // 157: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	146, // 158: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 159: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	153, // 160: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	78,  // 161: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	136, // 162: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	154, // 163: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	136, // 164: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	78,  // 165: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	70,  // 166: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 167: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	71,  // 168: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	26,  // 169: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 170: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 171: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	91,  // 172: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 173: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	155, // 174: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	95,  // 175: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	24,  // 176: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	113, // 177: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	59,  // 178: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	96,  // 179: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
-	0,   // 180: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 181: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	143, // 182: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	143, // 183: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	105, // 184: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	113, // 185: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	59,  // 186: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	142, // 187: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	100, // 188: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	101, // 189: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	102, // 190: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	103, // 191: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	104, // 192: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	105, // 193: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	106, // 194: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	107, // 195: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	108, // 196: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	46,  // 197: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	137, // 198: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	69,  // 199: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	109, // 200: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	110, // 201: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	111, // 202: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	70,  // 203: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	71,  // 204: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	81,  // 205: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	144, // 206: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	156, // 207: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	157, // 208: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	130, // 209: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	139, // 210: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	140, // 211: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	158, // 212: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	98,  // 213: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	145, // 214: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	136, // 215: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	70,  // 216: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	26,  // 217: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 218: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	136, // 219: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	136, // 220: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	113, // 221: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	114, // 222: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	112, // 223: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	136, // 224: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	78,  // 225: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	120, // 226: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	71,  // 227: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	119, // 228: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	229, // [229:229] is the sub-list for method output_type
-	229, // [229:229] is the sub-list for method input_type
-	229, // [229:229] is the sub-list for extension type_name
-	229, // [229:229] is the sub-list for extension extendee
-	0,   // [0:229] is the sub-list for field type_name
+	26,  // 88: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 89: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 90: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	26,  // 91: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 92: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 93: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	31,  // 94: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	32,  // 95: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	144, // 96: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	26,  // 97: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	25,  // 98: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	136, // 99: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 100: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	26,  // 101: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 102: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	136, // 103: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 104: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	145, // 105: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 106: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 107: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 108: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	46,  // 109: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 110: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 111: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	47,  // 112: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	48,  // 113: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	49,  // 114: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	50,  // 115: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	51,  // 116: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	52,  // 117: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	53,  // 118: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	54,  // 119: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	55,  // 120: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	56,  // 121: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	57,  // 122: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	147, // 123: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	58,  // 124: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 125: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	58,  // 126: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	60,  // 127: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	63,  // 128: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	64,  // 129: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	61,  // 130: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	148, // 131: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	73,  // 132: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	62,  // 133: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	62,  // 134: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
+	58,  // 135: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 136: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	65,  // 137: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 138: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	65,  // 139: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 140: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	66,  // 141: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	65,  // 142: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 143: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	70,  // 144: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	72,  // 145: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	149, // 146: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	149, // 147: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	141, // 148: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 149: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 150: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	150, // 151: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	151, // 152: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	151, // 153: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	152, // 154: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 155: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 156: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	71,  // 157: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	77,  // 158: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	146, // 159: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 160: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	153, // 161: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	78,  // 162: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	136, // 163: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	154, // 164: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	136, // 165: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	78,  // 166: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	70,  // 167: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 168: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	71,  // 169: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	26,  // 170: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 171: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 172: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	91,  // 173: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 174: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	155, // 175: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	95,  // 176: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	24,  // 177: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	113, // 178: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	59,  // 179: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	96,  // 180: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 181: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 182: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	143, // 183: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	143, // 184: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	105, // 185: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	113, // 186: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	59,  // 187: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	142, // 188: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	100, // 189: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	101, // 190: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	102, // 191: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	103, // 192: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	104, // 193: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	105, // 194: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	106, // 195: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	107, // 196: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	108, // 197: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	46,  // 198: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	137, // 199: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	69,  // 200: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	109, // 201: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	110, // 202: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	111, // 203: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	70,  // 204: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	71,  // 205: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	81,  // 206: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	144, // 207: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	156, // 208: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	157, // 209: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	130, // 210: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	139, // 211: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	140, // 212: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	158, // 213: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	98,  // 214: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	145, // 215: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	136, // 216: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	70,  // 217: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	26,  // 218: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 219: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	136, // 220: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 221: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	107, // 222: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
+	113, // 223: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	114, // 224: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	112, // 225: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	136, // 226: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	78,  // 227: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	120, // 228: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	71,  // 229: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	119, // 230: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	231, // [231:231] is the sub-list for method output_type
+	231, // [231:231] is the sub-list for method input_type
+	231, // [231:231] is the sub-list for extension type_name
+	231, // [231:231] is the sub-list for extension extendee
+	0,   // [0:231] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }

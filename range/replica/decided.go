@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"iter"
 
 	"go.uber.org/zap"
 
@@ -17,11 +18,13 @@ func (l *leader) handleDecided(d *placementpb.Decided) {
 		l.distrust("a decided entry does not grow (I1)", zap.Int64("revision", d.Revision))
 		return
 	}
-	if t := d.GetTxn(); t.GetOwner() != nil && l.requests.givenLatch(ownerOf(t.Owner)) == nil {
-		// Its effects are decided and come again with the registration, before
-		// which everything is dropped that was evaluated without them.
-		l.distrust("a decided transaction without a latch (I8)", zap.Any("owner", ownerOf(t.Owner)))
-		return
+	for owner := range ownersOf(d.GetTxn()) {
+		if l.requests.givenLatch(owner) == nil {
+			// Its effects are decided and come again with the registration, before
+			// which everything is dropped that was evaluated without them.
+			l.distrust("a decided transaction without a latch (I8)", zap.Any("owner", owner))
+			return
+		}
 	}
 	l.takeDecided(d)
 	l.sleep.idleTicks = 0
@@ -55,8 +58,26 @@ func (l *leader) takeDecided(d *placementpb.Decided) {
 		}
 		l.proposals.stage(command{kind: commandTxn, revision: s.Revision, metaIndex: d.MetaIndex, effects: s.Effects}, proposed{decided: what})
 	}
-	if q := l.requests.latches[ownerOf(t.Owner)]; q != nil {
-		l.requests.refuse(q, ErrAborted)
+	for owner := range ownersOf(t) {
+		if q := l.requests.latches[owner]; q != nil {
+			l.requests.refuse(q, ErrAborted)
+		}
+	}
+}
+
+// ownersOf yields the owners whose latches a decided entry releases: one for each step if
+// transactions share it, and none for an ingest or nil.
+func ownersOf(t *placementpb.DecidedTxn) iter.Seq[ownerID] {
+	return func(yield func(ownerID) bool) {
+		if steps := t.GetSteps(); len(steps) > 0 && steps[0].Owner != nil {
+			for _, s := range steps {
+				if !yield(ownerOf(s.Owner)) {
+					return
+				}
+			}
+		} else if t.GetOwner() != nil {
+			yield(ownerOf(t.Owner))
+		}
 	}
 }
 

@@ -36,6 +36,23 @@ var protocolMutants = []mutant{
 		edits:  []edit{{"placement/sequencer/register.go", "if !d.reporting {", "if !d.reporting && d.entry.GetTxn() == nil {"}},
 	},
 	{
+		name: "shared-entry-spans-a-grant", rule: "R7",
+		change: "A transaction joins an entry although one of its ranges has had a grant since.",
+		edits:  []edit{{"placement/sequencer/sharedtxn.go", "p.decided[i].Revision != d.get(part.RangeId).last", "p.decided[i].Revision < 0"}},
+		test:   &unitTest{"./placement/sequencer", "TestRequestsOfOneTurnShareEntries"},
+	},
+	{
+		name: "shared-entry-loses-a-step", rule: "R7",
+		change: "A range's leader gets only the first transaction of a shared entry.",
+		edits:  []edit{{"placement/sequencer/sharedtxn.go", "p.decided[i].Revision, p.decided[i].GetTxn().Steps = revision, shared.Steps", ""}},
+	},
+	{
+		name: "reports-overtaken", rule: "R7",
+		change: "A deactivation or a merge is proposed before the collected reports.",
+		edits:  []edit{{"placement/sequencer/proposals.go", "if !commutes(cmd) {", "if false {"}},
+		test:   &unitTest{"./placement/sequencer", "TestReportsShareAnEntry"},
+	},
+	{
 		name: "latch-before-resolve", rule: "R3",
 		change: "A leader gives latches before the Resolve of its registration is applied.",
 		edits:  []edit{{"range/replica/registration.go", "g.phase == regOpen && visibleSeq >= g.resolveIn", "g.phase == regOpen"}},

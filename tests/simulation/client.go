@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -80,6 +81,8 @@ func (c *simClient) act() {
 		w.changeAuthority()
 	case n >= 42 && n < 43 && w.opt.Merges:
 		w.merger.ask()
+	case n >= 96 && c.op == nil:
+		c.burst()
 	case c.op == nil:
 		c.request()
 	case w.stats.Steps-c.started > w.opt.Patience && n >= 40 && n < 42 && (w.outage == nil || !w.outage.live.covers(c)):
@@ -136,6 +139,29 @@ func (c *simClient) request() {
 		c.w.attach(op)
 	}
 	c.begin(op)
+}
+
+// burst has all idle clients write neighbouring keys through one server, mostly two that are far apart. Their
+// transactions then reach the sequencer together, and can share a meta entry (R7).
+func (c *simClient) burst() {
+	w := c.w
+	server, first := w.pickServer(), w.rng.IntN(w.keys())
+	for i, other := range w.clients[:w.opt.Clients] {
+		if other.op != nil || other.server != nil {
+			continue
+		}
+		op := &history.Op{Client: other.id, Txn: &pb.TxnRequest{}}
+		for half := range min(1+w.rng.IntN(5), 2, w.keys()) {
+			put := &pb.PutRequest{Key: keyAt((first + i + half*w.keys()/2) % w.keys()), Value: other.value()}
+			op.Txn.Success = append(op.Txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		if other.user() == "" {
+			w.attach(op)
+		}
+		other.server = server
+		other.begin(op)
+		other.server = nil
+	}
 }
 
 func (c *simClient) begin(op *history.Op) {

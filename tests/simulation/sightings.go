@@ -23,6 +23,8 @@ const (
 	lostGrant
 	racingCompares
 	lostLatch
+	sharedEntry
+	sharedAtRegistration
 	decidedAtRegistration
 	decidedAlreadyPresent
 	deactivationAtFailover
@@ -79,7 +81,8 @@ const (
 var sightingNames = [sightingCount]string{
 	"grant of a deposed sequencer", "answer of a deposed sequencer to a query", "registration of a deposed range leader",
 	"compare sent to a deposed range leader", "grant lost on a broken stream", "two compare-and-swaps of one key in flight",
-	"transaction rejected after the loss of a latch", "decided entry handed to a leader that registers",
+	"transaction rejected after the loss of a latch",
+	"meta entry that transactions share", "shared entry at a registration", "decided entry handed to a leader that registers",
 	"decided entry that the new leader already has", "failover during a deactivation", "request with a stale directory",
 	"put that races the revoke of its lease", "subscription renewed in the same epoch", "event sent while its range has later writes",
 	"compaction while a read is in flight", "crash of the sequencer together with a range leader",
@@ -174,7 +177,12 @@ func (s *sightings) heard(p *peers, m *placementpb.FromSequencer) {
 		slices.ContainsFunc(m.GetGrant().GetRefusals(), func(r *placementpb.WriteRefusal) bool {
 			return r.Reason == placementpb.RefusalReason_REFUSAL_REASON_LEASE_CLOSED
 		}))
+	shared := func(d *placementpb.Decided) bool {
+		return len(d.GetTxn().GetSteps()) > 1 && d.GetTxn().Steps[0].Owner != nil
+	}
+	s.count(sharedEntry, shared(m.GetDecided()))
 	for _, d := range m.GetRegistered().GetDecided() {
+		s.count(sharedAtRegistration, shared(d))
 		resolved, _ := p.n.core.Ranges.Readers.Resolved(d.RangeId)
 		s.count(decidedAtRegistration, true)
 		s.count(decidedAlreadyPresent, d.GetTxn() != nil && resolved >= d.Revision)
