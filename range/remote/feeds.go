@@ -46,6 +46,9 @@ const (
 	// client reads history.
 	feedChunkBytes = 1 << 20
 	feedChunkRows  = 64 << 10
+	// maxBacklogBytes of events from before a subscription are sent. The rest is left to history: a
+	// node that was away gets the same data as a snapshot, and may have no watcher for it.
+	maxBacklogBytes = 4 << 20
 	// chunkOverhead is what a chunk takes beside its events.
 	chunkOverhead = 256
 )
@@ -71,6 +74,9 @@ type feed struct {
 	previous bool
 	// sent is up to which revision chunks were sent, -1 before the first; of the sender.
 	sent int64
+	// backlog is the size of the events that were sent before the feed first caught up; of the sender.
+	backlog  int
+	caughtUp bool
 
 	// Guarded by feedStream.mu:
 	// queue are chunks that follow on each other. behind: they do not follow on what was
@@ -312,11 +318,19 @@ func (s *Server) begin(st *feedStream, f *feed, send func(*rangepb.FeedsResponse
 	return s.catchUp(st, f, send)
 }
 
-// catchUp sends a chunk from the index, and goes on with the queue if that follows.
+// catchUp sends a chunk from the index, and goes on with the queue if that follows. It skips
+// the rest of a large backlog.
 func (s *Server) catchUp(st *feedStream, f *feed, send func(*rangepb.FeedsResponse) error) error {
-	chunk, events, skipped, err := s.cfg.Ranges.FeedChunk(f.rangeID, f.sent, mvcc.EventsLimit{Bytes: feedChunkBytes, Rows: feedChunkRows})
+	after := f.sent
+	if !f.caughtUp && f.backlog >= maxBacklogBytes {
+		after = -1
+	}
+	chunk, events, skipped, err := s.cfg.Ranges.FeedChunk(f.rangeID, after, mvcc.EventsLimit{Bytes: feedChunkBytes, Rows: feedChunkRows})
 	if err != nil {
 		return s.end(st, f, err, send)
+	}
+	if skipped {
+		chunk.After = max(f.sent, 0)
 	}
 	if skipped || slices.ContainsFunc(events, func(e mvcc.Event) bool { return e.Span }) {
 		// What is pending now, if it was not when the client was told.
@@ -330,6 +344,11 @@ func (s *Server) catchUp(st *feedStream, f *feed, send func(*rangepb.FeedsRespon
 		}
 	}
 	resolved, _ := s.cfg.Ranges.Resolved(f.rangeID)
+	if f.caughtUp = f.caughtUp || skipped || f.sent >= resolved; !f.caughtUp {
+		for i := range events {
+			f.backlog += len(events[i].Kv.Key) + len(events[i].Kv.Value)
+		}
+	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for len(f.queue) > 0 && f.queue[0].chunk.UpTo <= f.sent {
@@ -339,6 +358,7 @@ func (s *Server) catchUp(st *feedStream, f *feed, send func(*rangepb.FeedsRespon
 	switch {
 	case len(f.queue) > 0:
 		f.behind = f.queue[0].chunk.After > f.sent
+		f.caughtUp = f.caughtUp || !f.behind
 		st.readyLocked(f)
 	case f.sent < resolved:
 		st.readyLocked(f)
