@@ -29,6 +29,8 @@ const (
 	maxUnacked = 256 << 20
 	// idleBuffer is the capacity that a send buffer may keep after a burst.
 	idleBuffer = 1 << 20
+	// A write below smallWrite, such as a ping, ends a burst. Within one, the buffer would grow again at once.
+	smallWrite = 256
 )
 
 var errSegment = errors.New("peernet: the peer violated the session protocol")
@@ -167,7 +169,7 @@ func (s *session) Write(b []byte) (int, error) {
 	defer s.out.Unlock()
 	written := 0
 	for payload := range slices.Chunk(b, maxPayload) {
-		s.trim()
+		s.trim(len(b) < smallWrite)
 		if len(s.out.segments) > maxUnacked {
 			return written, s.fail(errSegment)
 		}
@@ -197,15 +199,16 @@ func (s *session) appendHeader(b []byte, position uint64, length int) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(length))
 }
 
-// trim drops acknowledged segments once they fill half of the buffer.
-func (s *session) trim() {
+// trim drops acknowledged segments once they fill half of the buffer. With shrink, it also gives up
+// a large buffer that is mostly empty.
+func (s *session) trim(shrink bool) {
 	out := &s.out
 	done := int(s.acked.Load() - out.base)
 	rest := out.segments[done:]
 	if done < len(rest) {
 		return
 	}
-	if cap(out.segments) > max(idleBuffer, 8*len(rest)) {
+	if shrink && cap(out.segments) > max(idleBuffer, 8*len(rest)) {
 		out.segments = nil
 	}
 	out.segments = append(out.segments[:0], rest...)

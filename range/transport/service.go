@@ -49,6 +49,10 @@ func (frameCodec) Marshal(v any) (mem.BufferSlice, error) {
 }
 
 func (frameCodec) Unmarshal(data mem.BufferSlice, v any) error {
+	if m, ok := v.(*chunkMessage); ok {
+		m.buf = data.MaterializeToBuffer(&chunkBuffers)
+		return nil
+	}
 	m, ok := v.(*message)
 	if !ok {
 		return fmt.Errorf("transport: a frame is no %T", v)

@@ -40,8 +40,6 @@ const (
 	// takes room on the disk. Urgent snapshots have further slots.
 	maxSnapshotSends    = 2
 	maxSnapshotReceives = 4
-	// chunkCapacity holds a chunk of ordinary rows, so that its buffer does not grow.
-	chunkCapacity = 272 << 10
 	// snapshotSilence without a chunk ends a stream: its sender hangs.
 	snapshotSilence = time.Minute
 	// DefaultSnapshotRate is in bytes a second, over all snapshots that a node sends.
@@ -125,10 +123,11 @@ func (t *Transport) SendSnapshotWith(ctx context.Context, node uint64, u Urgency
 	paused := cmp.Or(u.Paused, new(atomic.Bool))
 	for sent, last := 0, false; !last; {
 		paused.Store(true)
-		var chunk []byte
-		if chunk, last, err = next(make([]byte, 0, chunkCapacity)); err != nil {
+		room := chunkBuffers.Get(0)
+		if *room, last, err = next(*room); err != nil {
 			return err
 		}
+		chunk := *room
 		if err := t.awaitTurn(ctx, p, u, len(chunk), sent); err != nil {
 			return err
 		}
@@ -142,7 +141,7 @@ func (t *Transport) SendSnapshotWith(ctx context.Context, node uint64, u Urgency
 		}
 		hung.Reset(snapshotSilence)
 		p.snapshotBytes.Add(uint64(len(chunk)))
-		if err := s.SendMsg(&message{mem.SliceBuffer(chunk)}); err != nil {
+		if err := s.SendMsg(&message{mem.NewBuffer(room, &chunkBuffers)}); err != nil {
 			return answer(s, err)
 		}
 	}
@@ -234,7 +233,7 @@ func receive(s grpc.ServerStream, into *reception) error {
 	go func() { // it ends with the stream at the latest, which ends with this call
 		for {
 			var r received
-			r.err = s.RecvMsg(&r.m)
+			r.err = s.RecvMsg((*chunkMessage)(&r.m))
 			select {
 			case chunks <- r:
 			case <-ctx.Done():
