@@ -55,6 +55,27 @@ func (h processHeap) SetIdle(idle bool) {
 	}
 }
 
+// SetLoad withholds the part of the ballast's headroom that a load does not need.
+func (h processHeap) SetLoad(bytesPerSecond uint64) {
+	if setsCollector(h.environ) {
+		return
+	}
+	now := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/gogc:percent"}}
+	metrics.Read(now)
+	if percent := gcPercent(now[0].Value.Uint64(), bytesPerSecond); percent != now[1].Value.Uint64() {
+		debug.SetGCPercent(int(percent)) // it stops the world
+	}
+}
+
+// gcPercent aims at one collection a second. The headroom is at least Go's default without the
+// ballast, and at most that with it. live includes the ballast. The result changes in steps of ten,
+// so that the heap's size stays steady.
+func gcPercent(live, bytesPerSecond uint64) uint64 {
+	live = max(live, ballastBytes)
+	headroom := max(live-ballastBytes, bytesPerSecond, ballastBytes/3)
+	return min((10*headroom+live-1)/live*10, busyGCPercent)
+}
+
 func (processHeap) Trim() {
 	runtime.GC() // a sync.Pool is empty after two collections
 	debug.FreeOSMemory()

@@ -37,6 +37,12 @@ type Heap interface {
 	Trim()
 }
 
+// loadedHeap is a Heap whose garbage collector follows the load while the node is not idle.
+type loadedHeap interface {
+	// SetLoad takes the bytes that are allocated per second.
+	SetLoad(uint64)
+}
+
 // Caches is the part of engine.Engine that holds memory.
 type Caches interface {
 	SetIdle(bool)
@@ -61,6 +67,7 @@ func (i Idle) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
 		defer i.setIdle(false)
 		var policy idleness
+		i.setLoad(&policy)
 		for last := i.Heap.Allocated(); t.Sleep(interval); {
 			now := i.Heap.Allocated()
 			switch policy.look(now - last) {
@@ -71,8 +78,15 @@ func (i Idle) Start(g *background.Group) {
 				now = i.Heap.Allocated() // a release is not load
 			}
 			last = now
+			i.setLoad(&policy)
 		}
 	})
+}
+
+func (i Idle) setLoad(p *idleness) {
+	if h, ok := i.Heap.(loadedHeap); ok && !p.idle {
+		h.SetLoad(p.rate)
+	}
 }
 
 func (i Idle) setIdle(idle bool) {
@@ -109,6 +123,8 @@ type idleness struct {
 	idle   bool
 	window [windowLooks]uint64
 	looks  int
+	// rate is the mean of the window, or a part of the last look after a steep rise.
+	rate uint64
 	// work is what was allocated since the last release, and pause the looks until the next.
 	work  uint64
 	pause int
@@ -124,6 +140,7 @@ func (p *idleness) look(allocated uint64) loadChange {
 	for _, bytes := range p.window {
 		load += bytes
 	}
+	p.rate = max(load/windowLooks, allocated/3)
 	switch {
 	case p.idle && (load > busyBytes || allocated > burstBytes):
 		p.idle = false
