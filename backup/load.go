@@ -10,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/outline"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 )
@@ -65,6 +66,8 @@ type loader struct {
 	tables  *tables
 	derived *scratch.Sorter
 	deriver mvcc.Deriver
+	// outline is that of the current range.
+	outline outline.Outline
 }
 
 func (l *loader) add(key, row []byte) error {
@@ -93,6 +96,7 @@ func (l *loader) add(key, row []byte) error {
 	if _, err := l.deriver.Rows(key, row, l.addDerived); err != nil {
 		return err
 	}
+	l.outline.Add(key, row)
 	return l.tables.set(key, row)
 }
 
@@ -166,5 +170,7 @@ func (l *loader) endRange(end []byte) error {
 	if err := l.tables.ingest(); err != nil {
 		return err
 	}
-	return l.tables.target.Store.Loaded(l.rangeStart, end, l.Meta.Revision)
+	versions := l.outline
+	l.outline = outline.Outline{}
+	return l.tables.target.Store.LoadedAs(l.rangeStart, end, &versions)
 }

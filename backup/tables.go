@@ -5,11 +5,11 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/tablefile"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -66,9 +66,7 @@ func (t *tables) set(key, value []byte) error {
 		if err != nil {
 			return err
 		}
-		// The disk works while the table is built, so the sync at its end is short.
-		file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: tableSyncBytes})
-		t.writer = sstable.NewWriter(objstorageprovider.NewFileWritable(file), t.opts)
+		t.writer = tablefile.NewWriter(file, tableSyncBytes, t.opts)
 	}
 	if err := t.writer.Set(key, value); err != nil {
 		return fmt.Errorf("write a table: %w", err)

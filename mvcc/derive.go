@@ -35,6 +35,11 @@ func (d *Deriver) head(rowBytes int, v version, at Place, set func(key, value []
 // good during the call. isVersion is false, and nothing is set, if the row is no
 // version.
 func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) (isVersion bool, err error) {
+	return d.rows(key, row, len(row), set)
+}
+
+// rows is Rows for a row of rowBytes whose value may be cut off.
+func (d *Deriver) rows(key, row []byte, rowBytes int, set func(key, value []byte) error) (isVersion bool, err error) {
 	prefix, rev, sub, ok := splitVersionKey(key)
 	if !ok {
 		return false, nil
@@ -59,7 +64,7 @@ func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) (isVe
 	if !newest {
 		return true, nil
 	}
-	if err := d.head(len(row), v, Place{rev, sub}, set); err != nil || v.lease == 0 {
+	if err := d.head(rowBytes, v, Place{rev, sub}, set); err != nil || v.lease == 0 {
 		return true, err
 	}
 	d.key = appendLeaseKey(d.key[:0], v.lease, nil)

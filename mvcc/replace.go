@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/outline"
 )
 
 // Replacement is what must happen around a replacement of the versions of a span by those
@@ -28,6 +29,8 @@ type Replacement struct {
 	Floors *gc.Thresholds
 	// Rest, if it is set, is called between the steps of Finish.
 	Rest func()
+	// Outline, if it is complete, has all new versions, and Finish does not read them.
+	Outline *outline.Outline
 }
 
 // Replace returns the replacement of the versions of [start, end), end empty for the end of
@@ -68,7 +71,7 @@ func (r *Replacement) Finish() error {
 	}
 	r.s.recent.clear()
 	r.s.compaction.again(r.start, r.end)
-	err := r.s.counts.index.Reset(r.start, r.end, restingScanner{r.s.counts.keys(), r.Rest})
+	err := r.s.counts.index.Reset(r.start, r.end, restingScanner{r.s.outlined(r.start, r.end, r.Outline), r.Rest})
 	if err != nil {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
 	}
@@ -77,7 +80,7 @@ func (r *Replacement) Finish() error {
 
 // restingScanner calls rest, unless it is nil, between the steps of a long history.
 type restingScanner struct {
-	keyScanner
+	outlineScanner
 	rest func()
 }
 
@@ -86,7 +89,7 @@ const restEveryChanges = 2048
 
 func (s restingScanner) History(start, end []byte, after int64, fn func(key []byte, rev int64, delta int) error) error {
 	changes := 0
-	return s.keyScanner.History(start, end, after, func(key []byte, rev int64, delta int) error {
+	return s.outlineScanner.History(start, end, after, func(key []byte, rev int64, delta int) error {
 		if changes++; changes%restEveryChanges == 0 && s.rest != nil {
 			s.rest()
 		}
@@ -94,26 +97,17 @@ func (s restingScanner) History(start, end []byte, after int64, fn func(key []by
 	})
 }
 
-// deriveRows writes the events and the lease index of the versions.
+// deriveRows writes the events, the head rows and the lease index of the versions.
 func (r *Replacement) deriveRows() (err error) {
-	lower, upper := VersionSpan(r.start, r.end)
-	it, err := r.s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
-	if err != nil {
-		return err
-	}
 	b := r.s.db.NewBatch()
-	defer func() { err = errors.Join(err, it.Close(), b.Close()) }()
+	defer func() { err = errors.Join(err, b.Close()) }()
 	d := r.s.NewDeriver()
 	set := func(key, value []byte) error { return b.Set(key, value, nil) }
-	for ok := it.First(); ok; ok = it.Next() {
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return err
-		}
-		if isVersion, err := d.Rows(it.Key(), row, set); err != nil {
+	err = r.eachVersion(func(key, row []byte, rowBytes int) error {
+		if isVersion, err := d.rows(key, row, rowBytes, set); err != nil {
 			return err
 		} else if !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, it.Key())
+			return fmt.Errorf("%w: version key %x", errCorruptRow, key)
 		}
 		if b.Len() >= replaceBatchBytes {
 			if err := b.Commit(pebble.NoSync); err != nil {
@@ -124,9 +118,33 @@ func (r *Replacement) deriveRows() (err error) {
 				r.Rest()
 			}
 		}
-	}
-	if err := it.Error(); err != nil || b.Empty() {
+		return nil
+	})
+	if err != nil || b.Empty() {
 		return err
 	}
 	return b.Commit(pebble.NoSync)
+}
+
+// eachVersion visits the new versions in the engine's order. Their values may be cut off.
+func (r *Replacement) eachVersion(visit func(key, row []byte, rowBytes int) error) (err error) {
+	if r.Outline.Complete() {
+		return r.Outline.Each(visit)
+	}
+	lower, upper := VersionSpan(r.start, r.end)
+	it, err := r.s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	for ok := it.First(); ok; ok = it.Next() {
+		row, err := it.ValueAndErr()
+		if err == nil {
+			err = visit(it.Key(), row, len(row))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return it.Error()
 }

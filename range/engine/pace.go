@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/internal/pacing"
+	"github.com/hawser-kv/hawser/internal/tablefile"
 )
 
 const (
@@ -109,13 +110,13 @@ type pacedFS struct {
 	*pacer
 }
 
-// Create creates a file, and paces the writes to it if a flush, an LSM compaction or a blob rewrite makes them.
+// Create creates a file, and buffers and paces the writes to it if a flush, an LSM compaction or a blob rewrite makes them.
 func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := p.FS.Create(name, c)
 	if err != nil || c != flushCategory && c != mergeCategory && c != rewriteCategory {
 		return f, err
 	}
-	return &pacedFile{File: f, work: pacing.New(paceWork, p.now, func(worked time.Duration) {
+	return &pacedFile{File: tablefile.Buffer(f), work: pacing.New(paceWork, p.now, func(worked time.Duration) {
 		if p.mayRest(c) {
 			p.rest(worked)
 		}

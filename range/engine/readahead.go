@@ -7,7 +7,9 @@ const (
 	readaheadGap = 32 << 10
 	// readaheadAfter is the number of such reads that start the readahead.
 	readaheadAfter = 4
-	readaheadBytes = 128 << 10
+	// The readahead is half of what the scan has passed, within these bounds.
+	readaheadBytes    = 128 << 10
+	maxReadaheadBytes = 1 << 20
 )
 
 // readahead detects a scan of a blob file. Pebble does that per iterator, but an iterator remembers
@@ -16,7 +18,9 @@ type readahead struct {
 	mu sync.Mutex
 	// next is the end of the last read, and requested that of the last readahead.
 	next, requested int64
-	streak          int
+	// began is the offset of the first read of the streak.
+	began  int64
+	streak int
 }
 
 // read notes a read, and returns the bytes to prefetch. Most often their length is 0.
@@ -24,13 +28,14 @@ func (r *readahead) read(offset, length int64) (prefetchAt, prefetchBytes int64)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if offset < r.next || offset > r.next+readaheadGap {
-		r.streak, r.requested = 0, 0
+		r.streak, r.requested, r.began = 0, 0, offset
 	}
 	r.next, r.streak = offset+length, min(r.streak+1, readaheadAfter)
-	if r.streak < readaheadAfter || r.requested-r.next >= readaheadBytes/2 {
+	window := min(max((r.next-r.began)/2, readaheadBytes), maxReadaheadBytes)
+	if r.streak < readaheadAfter || r.requested-r.next >= window/2 {
 		return 0, 0
 	}
 	prefetchAt = max(r.requested, r.next)
-	r.requested = prefetchAt + readaheadBytes
-	return prefetchAt, readaheadBytes
+	r.requested = prefetchAt + window
+	return prefetchAt, window
 }

@@ -15,7 +15,7 @@ func TestReadaheadStaysAheadOfAScan(t *testing.T) {
 			t.Fatalf("read %d at %d was not prefetched", i, offset)
 		}
 		if at, n := r.read(offset, block); n > 0 {
-			if covered != 0 && at != covered || at+n > offset+2*readaheadBytes {
+			if covered != 0 && at != covered || at+n > offset+min(max(offset-1<<20, 2*readaheadBytes), 2*maxReadaheadBytes) {
 				t.Fatalf("read %d at %d prefetches from %d, after a prefetch up to %d", i, offset, at, covered)
 			}
 			covered = at + n

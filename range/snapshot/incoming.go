@@ -6,10 +6,11 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/internal/outline"
+	"github.com/hawser-kv/hawser/internal/tablefile"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -18,7 +19,7 @@ import (
 )
 
 // tableBytes is the size at which a table is closed. One table is written at a time, in
-// blocks: what an Incoming has in memory does not depend on the snapshot.
+// blocks: what an Incoming has in memory is bounded.
 const tableBytes = 64 << 20
 
 // bytesPerSync is how much of a table is written before the system begins to put it on the disk,
@@ -74,6 +75,8 @@ type Incoming struct {
 	table      *sstable.Writer
 	tableBytes int
 	tables     []string
+	// outline is that of the versions in the tables.
+	outline outline.Outline
 }
 
 // NewIncoming returns what takes one stream. dir is on the file system of db, and is made; it
@@ -201,6 +204,9 @@ func (in *Incoming) addVersion(key, value []byte) error {
 	if err := in.table.Set(key, value); err != nil {
 		return fmt.Errorf("snapshot: write table: %w", err)
 	}
+	if !mvcc.IsHeadKey(key) {
+		in.outline.Add(key, value)
+	}
 	if in.tableBytes += len(key) + len(value); in.tableBytes >= tableBytes {
 		return in.closeTable()
 	}
@@ -213,9 +219,8 @@ func (in *Incoming) newTable() (*sstable.Writer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
-	file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: bytesPerSync})
 	in.tables = append(in.tables, path)
-	return sstable.NewWriter(objstorageprovider.NewFileWritable(file), in.opts), nil
+	return tablefile.NewWriter(file, bytesPerSync, in.opts), nil
 }
 
 // closeTable ends a table: it is synced then.

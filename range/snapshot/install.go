@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/outline"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -107,7 +108,7 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 	}
 	in.step("ingested")
 	if in.header.HasData {
-		if err := finish(db, store, in.header.Group, span, floor, in.Rest); err != nil {
+		if err := finish(db, store, in.header.Group, span, floor, &in.outline, in.Rest); err != nil {
 			return err
 		}
 	}
@@ -190,10 +191,10 @@ func (in *Incoming) writeGroupTable(groups []uint64, rows []raftlog.Row) (path s
 	return path, errors.Join(err, w.Close())
 }
 
-// finish makes what belongs to the versions, and removes the mark.
-func finish(db *pebble.DB, store *mvcc.Store, group uint64, span rangepb.Span, floor int64, rest func()) error {
+// finish makes what belongs to the versions, and removes the mark. versions and rest may be nil.
+func finish(db *pebble.DB, store *mvcc.Store, group uint64, span rangepb.Span, floor int64, versions *outline.Outline, rest func()) error {
 	r := store.Replace(span.Start, span.End, floor)
-	r.Rest = rest
+	r.Outline, r.Rest = versions, rest
 	if err := r.Finish(); err != nil {
 		return err
 	}
@@ -221,7 +222,7 @@ func Recover(db *pebble.DB, store *mvcc.Store, groups []uint64) (recovered []uin
 		if err != nil {
 			return recovered, err
 		}
-		if err := finish(db, store, id, saved.Descriptor.Span(), floor, nil); err != nil {
+		if err := finish(db, store, id, saved.Descriptor.Span(), floor, nil, nil); err != nil {
 			return recovered, fmt.Errorf("snapshot: range %d: %w", id, err)
 		}
 		recovered = append(recovered, id)

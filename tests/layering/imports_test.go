@@ -79,6 +79,8 @@ range/keys
 availability           loglimit proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
 # GC thresholds by span, which any package may use, and the floors of tenants by key
+internal/outline                                                           !time !net !os
+internal/tablefile                                                         !time !net !os
 internal/gc            mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/floors        proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 
@@ -93,7 +95,7 @@ internal/importmark                                                        !time
 # data at revisions: no Raft, no network, no clock, no ranges and their messages
 mvcc/spans                                                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 mvcc/counts            durable mvcc/keys                                   !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-mvcc                   durable mvcc/...                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+mvcc                   internal/outline durable mvcc/...                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # values of mvcc in messages of rangepb, for ranges on another node
 proto/rangewire        internal/kvcodec mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -105,7 +107,7 @@ range/raftlog          durable range/keys range/shortage                   !time
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
 internal/clip          durable mvcc proto/rangepb range/keys               !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/replica          internal/kvcodec internal/clip internal/permit durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
-range/engine           internal/fatal loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/engine           internal/tablefile internal/fatal loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/host             durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/metagroup        range/raftgroup range/replica range/shortage range/store  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
@@ -113,7 +115,7 @@ range/remote           mvcc proto/...                                      !net 
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/peernet          loglimit range/peernet/route                                 !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/transport        loglimit range/peernet/...                                   !os !github.com/cockroachdb/pebble/v2 !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/snapshot         internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
+range/snapshot         internal/outline internal/tablefile internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 internal/scrub         durable range/keys proto/rangepb                    !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/integrity        internal/scrub loglimit range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
 range/stats            internal/history range/cgroup mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -188,7 +190,7 @@ backup/datadir         internal/fatal backup/... mvcc placement/membership place
 backup/export          internal/exposure backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
 backup/schedule        internal/hold backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup/online          internal/hold internal/exposure placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup                 internal/retained proto/rangepb internal/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+backup                 internal/outline internal/tablefile internal/retained proto/rangepb internal/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/tenantimport  backup/... mvcc proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
 
 # following another cluster

@@ -1,0 +1,61 @@
+package mvcc
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/hawser-kv/hawser/internal/outline"
+)
+
+// An outline must hold all of a version's row but the value.
+const _ = uint(outline.HeadBytes - recentHeadBytes)
+
+// outlineScanner is a keyScanner that takes the history of one span from an outline of its versions.
+type outlineScanner struct {
+	keyScanner
+	start, end []byte
+	// versions may be nil or incomplete. The engine is read then.
+	versions *outline.Outline
+}
+
+// outlined returns a scanner for versions that were just ingested as all of [start, end).
+func (s *Store) outlined(start, end []byte, versions *outline.Outline) outlineScanner {
+	if len(s.PendingIn(start, end)) > 0 { // only a cursor knows which versions they hide
+		versions = nil
+	}
+	return outlineScanner{s.counts.keys(), start, end, versions}
+}
+
+// History implements counts.Scanner. It reports what cursor.history does, and leaves it to that if
+// create revisions may be those of an import.
+func (s outlineScanner) History(start, end []byte, from int64, fn func(key []byte, rev int64, delta int) error) error {
+	if !s.versions.Complete() || from < s.r.lastImport.revision.Load() || !bytes.Equal(start, s.start) || !bytes.Equal(end, s.end) {
+		return s.keyScanner.History(start, end, from, fn)
+	}
+	var current, key []byte
+	var floor, created int64
+	var done bool // the key's state at its floor is known
+	return s.versions.Each(func(k, head []byte, _ int) error {
+		prefix, rev, _, ok := splitVersionKey(k)
+		if !ok {
+			return fmt.Errorf("%w: version key %x", errCorruptRow, k)
+		}
+		v, err := decodeVersionValue(head, rev)
+		if err == nil && !bytes.Equal(prefix, current) {
+			current, floor, created, done = prefix, max(from, s.r.gaps.floorOf(prefix)), -1, false
+			key, err = appendUserKey(key[:0], prefix)
+		}
+		switch {
+		case err != nil || done:
+		case v.tombstone:
+			if created, done = -1, rev <= floor; !done {
+				err = fn(key, rev, -1)
+			}
+		case v.createRevision <= floor:
+			done, err = true, fn(key, from, +1)
+		case v.createRevision != created:
+			created, err = v.createRevision, fn(key, v.createRevision, +1)
+		}
+		return err
+	})
+}
