@@ -64,27 +64,25 @@ func (s *Store) Apply(b *pebble.Batch, rev int64, effs []Effect) error {
 			}
 		}
 	}
+	// Events come last, because the memtable needs no search for a row that follows the previous one.
+	for i := range effs {
+		if e := &effs[i]; !e.IsSpan() {
+			if err := stageEvent(b, rev, e); err != nil {
+				return fmt.Errorf("mvcc: stage the event of %q at %d: %w", e.Key, rev, err)
+			}
+		}
+	}
 	return nil
 }
 
-// stagePoint stages the version of one key, its event and its lease.
+// stagePoint stages the version of one key, its head row and its lease.
 func (s *Store) stagePoint(b *pebble.Batch, rev int64, e *Effect) error {
-	kind := eventPut
-	switch {
-	case e.Tombstone:
-		kind = eventDelete
-	case e.creates():
-		kind = eventCreate
-	}
 	row, err := stageVersion(b, rev, e)
 	if err != nil {
 		return err
 	}
 	s.recent.putOver(e.Prior, e.Key, rev, e.Sub, row)
 	if err := s.reader.heads.stage(b, rev, e, len(row)); err != nil {
-		return err
-	}
-	if err := stageEvent(b, rev, e, kind); err != nil {
 		return err
 	}
 	if e.Lease == e.OldLease {
@@ -94,9 +92,10 @@ func (s *Store) stagePoint(b *pebble.Batch, rev int64, e *Effect) error {
 	return stageLease(b, e)
 }
 
-func stageEvent(b *pebble.Batch, rev int64, e *Effect, kind eventKind) error {
+func stageEvent(b *pebble.Batch, rev int64, e *Effect) error {
+	v := e.version(rev)
 	var few [maxEventValueLen]byte
-	value := appendEventValue(few[:0], rev, eventValue{kind, e.Prior})
+	value := appendEventValue(few[:0], rev, eventValue{v.eventKind(), e.Prior})
 	event := b.SetDeferred(eventKeyHeaderLen+len(e.Key), len(value))
 	appendEventKey(event.Key[:0], rev, e.Sub, e.Key)
 	copy(event.Value, value)

@@ -129,7 +129,7 @@ type written struct {
 // As in etcd, a delete with range_end "\x00" (all from key on) counts as the
 // interval [key, "\x00"), which is empty: nothing collides with it.
 func checkOverlaps(ops []*pb.RequestOp) (written, error) {
-	w := written{puts: make(map[string]struct{}), deletes: newSpanSet()}
+	w := written{puts: make(map[string]struct{}, len(ops)), deletes: newSpanSet()}
 	for _, op := range ops {
 		if o, ok := op.GetRequest().(*pb.RequestOp_RequestDeleteRange); ok && o.RequestDeleteRange != nil {
 			d := o.RequestDeleteRange

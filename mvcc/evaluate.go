@@ -309,6 +309,23 @@ func (e *evaluator) view() View {
 	return e.own
 }
 
+// maxSearchedEffects are searched faster than they are put into an overlay.
+const maxSearchedEffects = 128
+
+// viewOf is view for one key. It builds no overlay while the request has not touched that key.
+func (e *evaluator) viewOf(key []byte) View {
+	effs := e.result.Effects
+	if e.own != nil || len(effs) > maxSearchedEffects {
+		return e.view()
+	}
+	for i := range effs {
+		if effs[i].IsSpan() || bytes.Equal(effs[i].Key, key) {
+			return e.view()
+		}
+	}
+	return e.base
+}
+
 // note files the header of an operation for Finish: after the first effect it
 // carries the request's own revision, before it the one before (etcd/T9).
 func (e *evaluator) note(h *pb.ResponseHeader) {

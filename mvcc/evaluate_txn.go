@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"cmp"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -131,6 +132,10 @@ func (e *evaluator) execute(txn *pb.TxnRequest, path []bool) (resp *pb.TxnRespon
 	if len(ops) != 1 {
 		resp.Responses = make([]*pb.ResponseOp, len(ops))
 	}
+	if len(ops) > 2 && ops[0].GetRequestPut() != nil { // the others are likely puts too
+		e.result.Effects = slices.Grow(e.result.Effects, len(ops))
+		e.result.after = slices.Grow(e.result.after, len(ops))
+	}
 	path = path[1:]
 	for i, op := range ops {
 		e.env.progress(operationBytes)
@@ -176,7 +181,7 @@ func (e *evaluator) putOp(p *pb.PutRequest) (*pb.ResponseOp, error) {
 	r := &putOpResult{}
 	r.op.Response, r.oneof.ResponsePut, r.response.Header = &r.oneof, &r.response, &r.header
 	eff := Effect{Sub: e.sub}
-	if err := e.put(e.view(), p, &eff, &r.response); err != nil {
+	if err := e.put(e.viewOf(p.GetKey()), p, &eff, &r.response); err != nil {
 		return nil, err
 	}
 	if len(e.imported) > 0 {

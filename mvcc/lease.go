@@ -82,7 +82,7 @@ func (v *overlayView) leaseCandidates(lease int64, start, end []byte, _ int) ([]
 	if err != nil {
 		return nil, err
 	}
-	v.o.items.AscendGreaterOrEqual(overlayItem{key: start, rev: ownRevision, sub: math.MaxUint32}, func(it overlayItem) bool {
+	v.o.allItems().AscendGreaterOrEqual(overlayItem{key: start, rev: ownRevision, sub: math.MaxUint32}, func(it overlayItem) bool {
 		if end != nil && bytes.Compare(it.key, end) >= 0 {
 			return false
 		}

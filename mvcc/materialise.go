@@ -263,7 +263,7 @@ func (m *materialising) end(r row, sub uint32) error {
 	if err := m.s.reader.heads.stage(m.b, p.rev, &e, len(tombstoneRow)); err != nil {
 		return err
 	}
-	if err := stageEvent(m.b, p.rev, &e, eventDelete); err != nil {
+	if err := stageEvent(m.b, p.rev, &e); err != nil {
 		return err
 	}
 	m.keys = append(m.keys, materialised{key, e.Sub})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/google/btree"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -20,8 +21,11 @@ const overlayDegree = 16
 // and one goroutine; a view over it is good until the overlay changes.
 type Overlay struct {
 	items *btree.BTreeG[overlayItem]
-	spans []overlaySpan  // deletions of spans, in the order of revisions
-	queue []overlayWrite // in the order of revisions
+	// sorted has a few writes of many ascending keys, as in a bulk load. A lookup searches them in
+	// place, and they enter items only if something else is read.
+	sorted []overlayWrite
+	spans  []overlaySpan  // deletions of spans, in the order of revisions
+	queue  []overlayWrite // in the order of revisions
 }
 
 type overlayWrite struct {
@@ -74,7 +78,44 @@ func (o *Overlay) Add(rev int64, effs []Effect) {
 		return
 	}
 	o.queue = append(o.queue, overlayWrite{rev, effs})
-	o.insert(rev, effs)
+	if len(effs) >= minSortedEffects && len(o.sorted) < maxSortedWrites && ascendingKeys(effs) {
+		o.sorted = append(o.sorted, overlayWrite{rev, effs})
+	} else {
+		o.insert(rev, effs)
+	}
+}
+
+// Every lookup searches all sorted writes, so only a few large ones stay out of the tree.
+const minSortedEffects, maxSortedWrites = 32, 16
+
+// ascendingKeys reports whether each effect is on one key, above that of the previous one.
+func ascendingKeys(effs []Effect) bool {
+	for i := range effs {
+		if effs[i].IsSpan() || i > 0 && bytes.Compare(effs[i-1].Key, effs[i].Key) >= 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// find returns the effect of a sorted write on a key, or nil.
+func (w overlayWrite) find(key []byte) *Effect {
+	if bytes.Compare(key, w.effs[len(w.effs)-1].Key) > 0 || bytes.Compare(key, w.effs[0].Key) < 0 {
+		return nil
+	}
+	if i, ok := sort.Find(len(w.effs), func(i int) int { return bytes.Compare(key, w.effs[i].Key) }); ok {
+		return &w.effs[i]
+	}
+	return nil
+}
+
+// allItems moves the sorted writes into the tree, and returns it.
+func (o *Overlay) allItems() *btree.BTreeG[overlayItem] {
+	for _, w := range o.sorted {
+		o.insert(w.rev, w.effs)
+	}
+	o.sorted = nil
+	return o.items
 }
 
 func (o *Overlay) insert(rev int64, effs []Effect) {
@@ -94,13 +135,17 @@ func (o *Overlay) Applied(rev int64) {
 	n := 0
 	for ; n < len(o.queue) && o.queue[n].rev <= rev; n++ {
 		w := o.queue[n]
+		o.queue[n] = overlayWrite{}
+		if len(o.sorted) > 0 && o.sorted[0].rev == w.rev {
+			o.sorted = slices.Delete(o.sorted, 0, 1)
+			continue
+		}
 		for i := range w.effs {
 			if w.effs[i].IsSpan() {
 				continue
 			}
 			o.items.Delete(overlayItem{key: w.effs[i].Key, rev: w.rev, sub: w.effs[i].Sub})
 		}
-		o.queue[n] = overlayWrite{}
 	}
 	if o.queue = o.queue[n:]; len(o.queue) == 0 {
 		o.queue = nil // else its array would only ever grow at the end
@@ -120,7 +165,7 @@ func (o *Overlay) Len() int { return len(o.queue) }
 // keyspace.
 func (o *Overlay) Touches(start, end []byte) (touches bool) {
 	before := func(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
-	o.items.AscendGreaterOrEqual(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32}, func(it overlayItem) bool {
+	o.allItems().AscendGreaterOrEqual(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32}, func(it overlayItem) bool {
 		touches = before(it.key, end)
 		return false
 	})
@@ -150,7 +195,7 @@ const ownRevision int64 = math.MaxInt64
 func (v *overlayView) Revision() int64 { return v.base.Revision() }
 
 // atOrAfter returns the newest visible item of the first key that has one, from
-// the pivot on.
+// the pivot on. It ignores sorted writes.
 func (v *overlayView) atOrAfter(pivot overlayItem) (found overlayItem, ok bool) {
 	v.o.items.AscendGreaterOrEqual(pivot, func(it overlayItem) bool {
 		if it.rev <= v.rev {
@@ -174,11 +219,18 @@ func (v *overlayView) ended(key []byte, rev int64) bool {
 
 // lookup returns what the overlay has of a key, nil if nothing.
 func (v *overlayView) lookup(key []byte) (*Effect, int64) {
-	if v.o.items.Len() == 0 {
-		return nil, 0
+	var it overlayItem
+	if v.o.items.Len() > 0 {
+		if next, ok := v.atOrAfter(overlayItem{key: key, rev: v.rev, sub: math.MaxUint32}); ok && bytes.Equal(next.key, key) {
+			it = next
+		}
 	}
-	it, ok := v.atOrAfter(overlayItem{key: key, rev: v.rev, sub: math.MaxUint32})
-	if !ok || !bytes.Equal(it.key, key) {
+	for _, w := range v.o.sorted {
+		if e := w.find(key); e != nil && it.rev < w.rev && w.rev <= v.rev {
+			it.eff, it.rev = e, w.rev
+		}
+	}
+	if it.eff == nil {
 		return nil, 0
 	}
 	if len(v.o.spans) > 0 && v.ended(key, it.rev) {
@@ -254,7 +306,7 @@ func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.K
 	if emptyInterval(start, end) {
 		return nil
 	}
-	if v.o.items.Len() == 0 && len(v.o.spans) == 0 {
+	if v.o.allItems().Len() == 0 && len(v.o.spans) == 0 {
 		return v.base.Scan(start, end, opt, fn)
 	}
 	next := func(pivot overlayItem) (overlayItem, bool) {
@@ -357,7 +409,7 @@ func (v *overlayView) countUpTo(base View, start, end []byte, upTo int64) (int64
 		}
 		n -= ended
 	}
-	v.o.items.AscendGreaterOrEqual(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32}, func(it overlayItem) bool {
+	v.o.allItems().AscendGreaterOrEqual(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32}, func(it overlayItem) bool {
 		switch {
 		case end != nil && bytes.Compare(it.key, end) >= 0:
 			return false

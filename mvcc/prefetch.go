@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -76,6 +77,12 @@ func (c *coldReads) add(key, rangeEnd []byte, value bool) {
 // committed. It reports no error: the evaluation meets it again.
 func (s *Store) Prefetch(reads []ColdRead, resolved int64) {
 	cleared := s.recent.cleared.Load()
+	if len(reads) >= minGapReads && s.inOneGap(reads) {
+		for _, r := range reads {
+			s.recent.offerAbsent(r.Key, resolved, cleared)
+		}
+		return
+	}
 	c, err := s.reader.openCursor(nil, nil, true)
 	if err != nil {
 		return
@@ -92,4 +99,23 @@ func (s *Store) Prefetch(reads []ColdRead, resolved int64) {
 		}
 	}
 	_ = s.reader.release(c)
+}
+
+// minGapReads lookups in Bloom filters cost more than one seek, which reads a block on every level.
+const minGapReads = 32
+
+// inOneGap reports whether the keys ascend and the engine has no row from the first to the last, as
+// when a store is loaded in key order.
+func (s *Store) inOneGap(reads []ColdRead) bool {
+	if !slices.IsSortedFunc(reads, func(a, b ColdRead) int { return bytes.Compare(a.Key, b.Key) }) {
+		return false
+	}
+	_, end := interval(reads[len(reads)-1].Key, nil)
+	lower, upper := VersionSpan(reads[0].Key, end)
+	c, err := s.reader.openCursor(lower, upper, false)
+	if err != nil {
+		return false
+	}
+	found := c.it.First()
+	return s.reader.release(c) == nil && !found
 }

@@ -30,7 +30,8 @@ import (
 //
 // Memory is a ring of chunks for each shard, in a region outside of Go's heap. The
 // oldest chunk goes first; what is read often comes in again. A ring grows only while enough
-// of it is live, so that overwrites of a few keys do not fill the whole region.
+// of it is live, so that overwrites of a few keys do not fill the whole region. Until it has its
+// full size, a reused chunk keeps live entries.
 type recent struct {
 	seed   maphash.Seed
 	fixed  bool   // the hash ignores seed
@@ -51,8 +52,8 @@ const (
 	maxRecentBytes = 8 << 10
 	// recentHeadBytes is enough for all of a row but the value.
 	recentHeadBytes = 1 + 3*binary.MaxVarintLen64
-	// ringPerLiveByte keeps all but 2% of the keys that are overwritten at random.
-	ringPerLiveByte = 4
+	// minLivePercent of a ring must be live for it to grow.
+	minLivePercent = 60
 	// minRingChunks keeps dropped behind the views in use, which could otherwise offer nothing.
 	minRingChunks = 4
 	// DefaultRecentBytes holds some 180,000 versions of 256 bytes.
@@ -62,7 +63,7 @@ const (
 type recentShard struct {
 	region *region
 	mu     sync.Mutex
-	index  map[uint64]uint32 // hash of the key -> place of its entry: chunk * chunkBytes + offset
+	index  recentIndex // the place of an entry is chunk * chunkBytes + offset
 	// chunks are made as they are needed, up to maxChunks; chunks[at] is being
 	// filled.
 	chunks     [][]byte
@@ -109,7 +110,7 @@ func newRecent(bytes int64) *recent {
 		s.region = region
 		s.chunkBytes = max(min(perShard/2, maxChunkBytes), recentHeaderBytes)
 		s.maxChunks = max(2, perShard/s.chunkBytes)
-		s.index, s.serials = make(map[uint64]uint32), make([]uint32, s.maxChunks)
+		s.serials = make([]uint32, s.maxChunks)
 	}
 	return c
 }
@@ -233,7 +234,7 @@ func (c *recent) clear() {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
-		clear(s.index)
+		s.index = recentIndex{}
 		s.dropped = max(s.dropped, s.highest) // it may be staged and not yet visible (rule 2)
 		for j := range s.chunks {
 			s.chunks[j] = s.chunks[j][:0]
@@ -252,7 +253,7 @@ func (c *recent) release() {
 		s := &c.shards[i]
 		s.mu.Lock()
 		defer s.mu.Unlock() // the shards share the region
-		s.index, s.chunks = make(map[uint64]uint32), nil
+		s.index, s.chunks = recentIndex{}, nil
 		s.dropped = max(s.dropped, s.highest)
 		s.at, s.liveBytes = 0, 0
 	}
@@ -274,7 +275,7 @@ func (s *recentShard) entry(place uint32) recentEntry {
 }
 
 func (s *recentShard) find(h uint64, key []byte) (recentEntry, bool) {
-	place, ok := s.index[h]
+	place, ok := s.index.get(h)
 	if !ok {
 		return recentEntry{}, false
 	}
@@ -287,7 +288,7 @@ func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byt
 	if len(row) > recentHeadBytes && recentHeaderBytes+len(key)+len(row) > s.maxBytes() {
 		row, partial = row[:recentHeadBytes], true
 	}
-	if place, ok := s.index[h]; ok {
+	if place, ok := s.index.get(h); ok {
 		e := s.entry(place)
 		switch {
 		case string(e.key) != string(key): // the same hash: the last one is found
@@ -308,11 +309,11 @@ func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byt
 		}
 	}
 	chunk := s.room(n)
-	if place, ok := s.index[h]; ok {
+	if place, ok := s.index.get(h); ok {
 		s.liveBytes -= s.entry(place).size()
 	}
 	s.liveBytes += n
-	s.index[h] = uint32(s.at*s.chunkBytes + len(*chunk))
+	s.index.set(h, uint32(s.at*s.chunkBytes+len(*chunk)))
 	b := binary.LittleEndian.AppendUint64(*chunk, h)
 	b = binary.LittleEndian.AppendUint64(b, uint64(rev))
 	b = binary.LittleEndian.AppendUint32(b, sub)
@@ -335,7 +336,7 @@ func (s *recentShard) room(n int) *[]byte {
 	if len(s.chunks) > 0 {
 		s.at = (s.at + 1) % s.maxChunks
 	}
-	if s.at == len(s.chunks) && s.at >= minRingChunks && ringPerLiveByte*s.liveBytes < s.at*s.chunkBytes {
+	if s.at == len(s.chunks) && s.at >= minRingChunks && s.liveBytes < s.at*s.chunkBytes/100*minLivePercent {
 		s.at = 0
 	}
 	s.serial++
@@ -344,18 +345,49 @@ func (s *recentShard) room(n int) *[]byte {
 		s.chunks = append(s.chunks, s.region.take(s.chunkBytes))
 		return &s.chunks[s.at]
 	}
-	b := s.chunks[s.at]
-	for off := 0; off < len(b); {
+	keep := 0
+	if len(s.chunks) < s.maxChunks {
+		keep = min(s.chunkBytes/2, s.chunkBytes-n)
+	}
+	s.reuse(keep)
+	return &s.chunks[s.at]
+}
+
+// reuse empties the current chunk, except for its newest live entries of up to keep bytes.
+func (s *recentShard) reuse(keep int) {
+	excess := -keep
+	if keep > 0 {
+		s.eachInChunk(func(raw []byte, _ int64, live bool) {
+			if live {
+				excess += len(raw)
+			}
+		})
+	}
+	kept := s.chunks[s.at][:0]
+	s.eachInChunk(func(raw []byte, rev int64, live bool) {
+		h := binary.LittleEndian.Uint64(raw)
+		if live && keep > 0 && excess <= 0 {
+			s.index.set(h, uint32(s.at*s.chunkBytes+len(kept)))
+			kept = append(kept, raw...)
+			return
+		}
+		if live {
+			s.index.remove(h)
+			s.liveBytes -= len(raw)
+			excess -= len(raw)
+		}
+		s.dropped = max(s.dropped, rev)
+	})
+	s.chunks[s.at] = kept
+}
+
+// eachInChunk visits the entries of the current chunk, oldest first. A live one is in the index.
+func (s *recentShard) eachInChunk(visit func(raw []byte, rev int64, live bool)) {
+	for b, off := s.chunks[s.at], 0; off < len(b); {
 		place := uint32(s.at*s.chunkBytes + off)
 		e := s.entry(place)
-		h := binary.LittleEndian.Uint64(b[off:])
-		if indexed, ok := s.index[h]; ok && indexed == place {
-			delete(s.index, h)
-			s.liveBytes -= e.size()
-		}
-		s.dropped = max(s.dropped, e.rev)
+		indexed, ok := s.index.get(binary.LittleEndian.Uint64(b[off:]))
+		visit(b[off:off+e.size()], e.rev, ok && indexed == place)
 		off += e.size()
 	}
-	s.chunks[s.at] = b[:0]
-	return &s.chunks[s.at]
 }

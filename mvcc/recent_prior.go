@@ -26,7 +26,7 @@ func (c *recent) putOver(prior Place, key []byte, rev int64, sub uint32, row []b
 	defer s.mu.Unlock()
 	var link recentLink
 	if e, ok := s.find(h, key); ok && prior == (Place{e.rev, e.sub}) {
-		place := s.index[h]
+		place, _ := s.index.get(h)
 		link = recentLink{place, s.serials[int(place)/s.chunkBytes]}
 	}
 	s.put(h, key, rev, sub, row, false, link)

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -9,29 +10,53 @@ import (
 func TestRecentGrowsWithItsKeysNotWithItsWrites(t *testing.T) {
 	c, rng, row := newRecent(DefaultRecentBytes), rand.New(rand.NewPCG(1, 1)), make([]byte, 256)
 	var rev int64
+	newest := make(map[int]int64)
 	key := func(i int) []byte { return fmt.Appendf(nil, "key-%08d", i) }
-	put := func(i int) { rev++; c.put(key(i), rev, 0, row) }
+	put := func(i int) { rev++; newest[i] = rev; copy(row, key(i)); c.put(key(i), rev, 0, row) }
 	check := func(keys, minFound, maxBytes int) {
 		t.Helper()
-		var found, bytes int
+		var found, size int
 		for i := range keys {
-			if c.has(key(i), withValue) {
+			if got, at, ok := c.get(nil, key(i), rev); ok {
+				if at != newest[i] || !bytes.HasPrefix(got, key(i)) {
+					t.Fatalf("key %d has %.12q at %d, and was put at %d", i, got, at, newest[i])
+				}
 				found++
 			}
 		}
 		for i := range c.shards {
-			bytes += len(c.shards[i].chunks) * c.shards[i].chunkBytes
+			size += len(c.shards[i].chunks) * c.shards[i].chunkBytes
 		}
-		if found < minFound || bytes > maxBytes {
-			t.Errorf("%d of %d keys in %d bytes, want at least %d in at most %d", found, keys, bytes, minFound, maxBytes)
+		if found < minFound || size > maxBytes {
+			t.Errorf("%d of %d keys in %d bytes, want at least %d in at most %d", found, keys, size, minFound, maxBytes)
 		}
 	}
 	for range 300_000 {
-		put(rng.IntN(10_000))
+		put(rng.IntN(20_000))
 	}
-	check(10_000, 9_700, DefaultRecentBytes/4)
+	check(20_000, 19_800, DefaultRecentBytes/5)
 	for i := range 150_000 {
 		put(i)
 	}
 	check(150_000, 135_000, DefaultRecentBytes)
+}
+
+func TestRecentIndexEqualsAMap(t *testing.T) {
+	var x recentIndex
+	model, rng := make(map[uint64]uint32), rand.New(rand.NewPCG(1, 2))
+	for step := range uint32(50_000) {
+		// The tags crowd around the end of the table.
+		h := ((1+rng.Uint64N(8))<<16 - 20 + rng.Uint64N(40)) * recentShards
+		place, ok := x.get(h)
+		if want, has := model[h]; place != want || ok != has || x.used != len(model) {
+			t.Fatalf("step %d: %d, %t; want %d, %t", step, place, ok, want, has)
+		}
+		if ok && rng.IntN(2) == 0 {
+			x.remove(h)
+			delete(model, h)
+		} else {
+			x.set(h, step)
+			model[h] = step
+		}
+	}
 }

@@ -38,6 +38,8 @@ type logFiles struct {
 	changed background.Signal
 	flushAt atomic.Int64
 	full    atomic.Bool
+	// rotated is set when a log begins, until Tend has seen it.
+	rotated atomic.Bool
 	mu      struct {
 		sync.Mutex
 		// sizes has all logs by path, with the room that is taken for them ahead.
@@ -195,6 +197,7 @@ func (l *logFiles) began(name string, size *int64) {
 	defer l.mu.Unlock()
 	l.mu.sizes[name] = size
 	l.full.Store(false)
+	l.rotated.Store(true)
 	l.signal()
 }
 

@@ -44,3 +44,22 @@ func TestIdlenessLeavesLargeStoresAndGivenSizesAlone(t *testing.T) {
 		}
 	}
 }
+
+func TestAYoungLogIsNotFlushedEarly(t *testing.T) {
+	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &blobStore{Engine: e, t: t}
+	defer s.close()
+	tender, began := tender{e: e, release: func() {}}, time.Now()
+	defer func() { tender.release() }()
+	e.logs.flushAt.Store(1)
+	s.must(e.DB.Set(userKey(0), nil, pebble.Sync))
+	for _, age := range []time.Duration{0, minLogAge - 1, minLogAge} {
+		tender.storeBytes = tinyStoreBytes + 1
+		if tender.step(began.Add(age)); e.logs.rotated.Load() != (age == minLogAge) {
+			t.Errorf("after %v, flushed: %t", age, e.logs.rotated.Load())
+		}
+	}
+}

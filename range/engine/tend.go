@@ -11,6 +11,10 @@ import (
 const (
 	// surveyInterval is the time between two looks at the size of the store and at its SSTables.
 	surveyInterval = time.Second
+	// In a store of more than tinyStoreBytes, minLogAge precedes an early flush, so a bulk load gets
+	// whole memtables. Every few flushes, an LSM compaction rewrites all that they overlap.
+	minLogAge      = 2 * time.Second
+	tinyStoreBytes = 2 * DefaultMemTableBytes
 	// withholdStep is the least change of the cache's size.
 	withholdStep = 8 << 20
 )
@@ -42,6 +46,8 @@ func (e *Engine) Tend(stop <-chan struct{}) { background.RunUntil(stop, e.StartT
 type tender struct {
 	e        *Engine
 	surveyed time.Time
+	// logBegan is when the open WAL was first noticed.
+	logBegan time.Time
 	// failedAt is when the last failure of a flush or LSM compaction was noticed.
 	failedAt time.Time
 	// storeBytes is the size of the store's files at the last survey.
@@ -51,7 +57,7 @@ type tender struct {
 	release  func()
 }
 
-// step measures the pressure, starts a flush if the WAL is full, and adjusts the memory sizes.
+// step measures the pressure, starts a flush if the WAL is full and old enough, and adjusts the memory sizes.
 func (t *tender) step(now time.Time) {
 	e := t.e
 	m := e.DB.Metrics()
@@ -63,7 +69,10 @@ func (t *tender) step(now time.Time) {
 		depth = 0
 	}
 	e.pressure.Store(int32(pressureOf(depth, int(int64(m.MemTable.Size)/e.memory.memTable))))
-	if e.logs.full.Swap(false) {
+	if e.logs.rotated.Swap(false) {
+		t.logBegan = now
+	}
+	if (t.storeBytes <= tinyStoreBytes || now.Sub(t.logBegan) >= minLogAge) && e.logs.full.Swap(false) {
 		// A failure is the engine's fault, which its writers report.
 		_, _ = e.beginFlush()
 	}

@@ -1,8 +1,10 @@
 package replica
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
+	"sort"
 
 	"github.com/hawser-kv/hawser/mvcc/spans"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -24,9 +26,11 @@ import (
 // order of their arrival, or nearly so, there is none then, and each has looked twice,
 // whatever the number of those that it stands behind.
 type conflicts struct {
-	// reads and writes hold the spans of all requests that are here, each at the
+	// reads and writes hold the spans of the requests that are not in sorted, each at the
 	// place of its request. Reads do not conflict, so they are never compared.
 	reads, writes spans.Tree[*ticket]
+	// sorted has a few requests that write many ascending spans, as in a bulk load. They are searched in place.
+	sorted []*ticket
 	// newest is the place of the request that came last.
 	newest uint64
 	// unblocked receives requests, in the order in which they become free.
@@ -60,6 +64,8 @@ type ticket struct {
 	firstWaiter            *ticket
 	prevWaiter, nextWaiter *ticket
 	left                   bool
+	// sorted: it is in conflicts.sorted, and not in the trees.
+	sorted bool
 	// inline keeps the accesses of the usual request without an allocation.
 	inline [1]access
 }
@@ -73,7 +79,12 @@ func newConflicts(unblocked func(*ticket)) conflicts {
 func (c *conflicts) enter(t *ticket) bool {
 	c.newest++
 	t.place = c.newest
+	t.sorted = len(t.accesses) >= minSortedSpans && len(c.sorted) < maxSortedRequests && ascendingWrites(t.accesses)
 	t.waitFor(c.blockerOf(t))
+	if t.sorted {
+		c.sorted = append(c.sorted, t)
+		return t.blocker == nil
+	}
 	for i := range t.accesses {
 		a := &t.accesses[i]
 		c.nodes += c.treeOf(a).Set(a.start, a.end, t.place, t)
@@ -88,9 +99,13 @@ func (c *conflicts) leave(t *ticket) {
 		return
 	}
 	t.left = true
-	for i := range t.accesses {
-		a := &t.accesses[i]
-		c.nodes += c.treeOf(a).Delete(a.start, a.end, t.place)
+	if t.sorted {
+		c.sorted = slices.DeleteFunc(c.sorted, func(other *ticket) bool { return other == t })
+	} else {
+		for i := range t.accesses {
+			a := &t.accesses[i]
+			c.nodes += c.treeOf(a).Delete(a.start, a.end, t.place)
+		}
 	}
 	t.stopWaiting()
 	if t.firstWaiter == nil {
@@ -128,7 +143,42 @@ func (c *conflicts) blockerOf(t *ticket) (blocker *ticket) {
 			look(&c.reads, a)
 		}
 	}
+	for _, other := range slices.Backward(c.sorted) {
+		if latest < other.place && other.place < t.place && other.conflictsWith(t) {
+			return other
+		}
+	}
 	return blocker
+}
+
+// Every request searches all sorted ones, so only a few large ones stay out of the trees.
+const minSortedSpans, maxSortedRequests = 32, 16
+
+// ascendingWrites reports whether each span is written, and ends before the next begins.
+func ascendingWrites(spans []access) bool {
+	for i := range spans {
+		if !spans[i].write || spans[i].before(&spans[i]) || i > 0 && !spans[i-1].before(&spans[i]) {
+			return false
+		}
+	}
+	return true
+}
+
+func (a *access) before(b *access) bool { return len(a.end) > 0 && bytes.Compare(a.end, b.start) <= 0 }
+
+// conflictsWith reports whether t, which is sorted, conflicts with another request.
+func (t *ticket) conflictsWith(other *ticket) bool {
+	own, theirs := t.accesses, other.accesses
+	if other.sorted && (own[len(own)-1].before(&theirs[0]) || theirs[len(theirs)-1].before(&own[0])) {
+		return false
+	}
+	for i := range theirs {
+		a := &theirs[i]
+		if at := sort.Search(len(own), func(j int) bool { return !own[j].before(a) }); at < len(own) && !a.before(&own[at]) {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *conflicts) treeOf(a *access) *spans.Tree[*ticket] {

@@ -67,6 +67,9 @@ func TestRequestsAreFreeExactlyWhenNoEarlierConflictIsLeft(t *testing.T) {
 				for range 1 + rng.Intn(3) {
 					x.accesses = append(x.accesses, randomAccess(rng))
 				}
+				if seed%20 == 0 && rng.Intn(4) > 0 {
+					x.accesses = append(ascendingPuts(rng), x.accesses[:rng.Intn(5)/4]...)
+				}
 				naive.present = append(naive.present, x)
 				if c.enter(x) {
 					freed[x] = true
@@ -103,10 +106,19 @@ func TestRequestsAreFreeExactlyWhenNoEarlierConflictIsLeft(t *testing.T) {
 				t.Fatalf("seed %d: %s has left and is waited for", seed, x)
 			}
 		}
-		if !c.reads.Empty() || !c.writes.Empty() {
+		if !c.reads.Empty() || !c.writes.Empty() || len(c.sorted) > 0 {
 			t.Fatalf("seed %d: the table keeps spans of nobody", seed)
 		}
 	}
+}
+
+// ascendingPuts may interleave with others, or share only their first or last key.
+func ascendingPuts(rng *rand.Rand) (puts []access) {
+	prefix, first := byte('a'+rng.Intn(6)), rng.Intn(2)+2*(minSortedSpans-1)*rng.Intn(3)
+	for i := range minSortedSpans {
+		puts = append(puts, pointAccess([]byte{prefix, byte(first + 2*i)}, true))
+	}
+	return puts
 }
 
 func randomAccess(rng *rand.Rand) access {

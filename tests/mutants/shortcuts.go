@@ -87,6 +87,30 @@ var shortcutMutants = []mutant{
 		edits:  []edit{{"mvcc/materialise.go", "s.recent.supersede(k.key, m.p.rev, k.sub)", "_ = k"}},
 	},
 	{
+		name: "gap-omits-last-key", rule: shortcutRule,
+		change: "The seek that finds a batch of keys absent ends before the last one.",
+		edits:  []edit{{"mvcc/prefetch.go", "reads[len(reads)-1].Key, nil", "reads[len(reads)-2].Key, nil"}},
+		test:   &unitTest{"./mvcc", "TestABatchOfNewKeysFindsTheOneThatExists"},
+	},
+	{
+		name: "outline-ignores-thresholds", rule: shortcutRule,
+		change: "Counts from an outline ignore a key's own GC threshold.",
+		edits:  []edit{{"mvcc/outline.go", "max(from, s.r.gaps.floorOf(prefix))", "from"}},
+		test:   &unitTest{"./mvcc", "TestAnOutlineYieldsWhatItsVersionsDo"},
+	},
+	{
+		name: "sorted-write-hides-newer", rule: shortcutRule,
+		change: "A sorted write hides a newer version in the overlay's tree.",
+		edits:  []edit{{"mvcc/overlay.go", " && it.rev < w.rev", ""}},
+		test:   &unitTest{"./mvcc", "TestSortedWritesOfAnOverlayReadAsItsTree"},
+	},
+	{
+		name: "sorted-requests-touch", rule: shortcutRule,
+		change: "Two sorted requests that share only their outermost key do not conflict.",
+		edits:  []edit{{"range/replica/conflicts.go", "own[len(own)-1].before", "own[len(own)-2].before"}},
+		test:   &unitTest{"./range/replica", "TestRequestsAreFreeExactlyWhenNoEarlierConflictIsLeft"},
+	},
+	{
 		name: "absence-hides-staged-version", rule: shortcutRule,
 		change: "A key is cached as absent although its staged version was evicted.",
 		edits:  []edit{{"mvcc/recent_absent.go", "&noVersion, readRev,", "&noVersion, latestRevision,"}},
