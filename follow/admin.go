@@ -50,7 +50,11 @@ func (a *Admin) update(t *background.Task, edit func(*draft) error) (*adminpb.Fo
 	case err != nil:
 		return nil, err
 	}
-	return StatusOf(after.State, after.Revision, t.Now()), nil
+	status := StatusOf(after.State, after.Revision, t.Now())
+	if a.cfg.into != nil {
+		a.cfg.into.describe(status, after.State)
+	}
+	return status, nil
 }
 
 var (
@@ -66,12 +70,19 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest) (*adminpb
 	switch {
 	case r.BumpRevision < 0 || r.BumpRevision > maxBump:
 		return nil, invalid("the revision bump must be between 1 and %d", int64(maxBump))
+	case r.Force && a.cfg.into != nil:
+		return nil, invalid("a tenant cannot be promoted by force")
 	case r.Force:
 		return a.force(t, cmp.Or(r.BumpRevision, DefaultBump), r.AllowExposedKeys)
 	case r.BumpRevision != 0:
 		return nil, invalid("only a forced promotion bumps the revision")
 	}
 	return a.update(t, func(d *draft) error {
+		if a.cfg.into != nil {
+			if err := a.cfg.into.mayPromote(d); err != nil {
+				return err
+			}
+		}
 		last := d.record.Promotion
 		switch mode := d.state.Mode; {
 		case underWay(last), mode == modeNone && last.GetStep() == stepDone:
@@ -111,7 +122,7 @@ func (a *Admin) AuthOutdated(t *background.Task, revision uint64) error {
 	return err
 }
 
-// Stop ends following, and leaves a read-only copy.
+// Stop ends following, and leaves a read-only copy or a closed tenant.
 func (a *Admin) Stop(t *background.Task) (*adminpb.FollowStatus, error) {
 	current, err := a.cfg.Cluster.Read(t)
 	if err != nil {
@@ -119,12 +130,15 @@ func (a *Admin) Stop(t *background.Task) (*adminpb.FollowStatus, error) {
 	}
 	// The stop erases the credentials, so this is the last chance to release a fence, also a late one.
 	record := RecordOf(current.State)
-	if mode := current.State.GetMode(); mode == modePromoting {
+	if mode := current.State.GetMode(); mode == modePromoting && a.cfg.into == nil {
 		return nil, errPromoting
 	} else if failedAttempts(record) > 0 && (active(mode) || record.Halted != "" || mode == modeStopped && record.Promotion.FenceRemains) {
 		_ = a.cfg.releaseFailed(t, record) // The status shows a fence that is known to remain.
 	}
 	return a.update(t, func(d *draft) error {
+		if a.cfg.into != nil {
+			return a.cfg.into.abandon(t, d)
+		}
 		switch d.state.Mode {
 		case modeNone, modeFenced:
 			return errNotFollower
@@ -150,6 +164,9 @@ func midReload(state *placementpb.FollowState, record *adminpb.FollowRecord) boo
 
 // Fence makes this cluster read-only, or releases a follower's fence.
 func (a *Admin) Fence(t *background.Task, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
+	if a.cfg.into != nil {
+		return nil, invalid("only a cluster takes this fence")
+	}
 	if r.Release && r.Token == 0 {
 		return nil, invalid("an operator's fence ends only by `hawser follow start` or `hawser follow promote --force`")
 	}

@@ -93,13 +93,16 @@ func (s *session) setBlind(t *background.Task, blind bool) error {
 	return err
 }
 
-// storeAuth replaces the users and roles with those of a snapshot.
+// storeAuth replaces the users and roles with those of a snapshot. A tenant keeps its own.
 func (s *session) storeAuth(t *background.Task, auth load.Auth) (changed bool, err error) {
+	if s.tenant != nil {
+		return false, nil
+	}
 	if err := s.admitUsers(t, &auth); err != nil {
 		return false, err
 	}
 	if auth.State != nil {
-		if err := s.writer.SetAuth(t, auth.State); err != nil {
+		if err := s.whole.SetAuth(t, auth.State); err != nil {
 			return false, fmt.Errorf("copy the source's users: %w", err)
 		}
 	}
@@ -115,8 +118,11 @@ func (s *session) storeAuth(t *background.Task, auth load.Auth) (changed bool, e
 	return changed, err
 }
 
-// authIsCurrent reports whether the source can tell, and if so whether the copy has its users.
+// authIsCurrent reports whether the source can tell, and if so whether the copy has its users. A tenant needs none.
 func (s *session) authIsCurrent(t *background.Task) (known, current bool, err error) {
+	if s.tenant != nil {
+		return true, true, nil
+	}
 	status, err := s.source.Auth(t)
 	if err != nil {
 		return false, false, fmt.Errorf("read the source's auth revision: %w", err)

@@ -107,6 +107,11 @@ func (s *session) sourceRevision(t *background.Task) (int64, error) {
 // prepare makes the copy one that the source's stream can continue. witnessed means that the
 // stream's first revision needs no check.
 func (s *session) prepare(t *background.Task) (witnessed bool, err error) {
+	if s.tenant != nil {
+		if err := s.tenant.Open(t, s.source); err != nil {
+			return false, err
+		}
+	}
 	if s.first.State.Mode == modeLoading {
 		return true, s.load(t, nil)
 	}
@@ -153,6 +158,11 @@ func (s *session) load(t *background.Task, reason error) error {
 		return err
 	}
 	s.progress.setError(jobChanges, reason)
+	endTurn, err := s.awaitLoadTurn(t)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
 	if _, err := s.measureBacklog(t); err != nil { // The backlog after the load is estimated from this size.
 		return err
 	}
@@ -171,6 +181,9 @@ func (s *session) load(t *background.Task, reason error) error {
 		return fmt.Errorf("fetch a snapshot: %w", err)
 	}
 	defer snapshot.Close() // Only scratch space is at stake.
+	if s.tenant != nil {   // It keeps its own users.
+		snapshot.Auth = load.Auth{}
+	}
 	if p := s.identity.promotedFrom(s.ClusterID); p.GetForced() {
 		snapshot.Skipped = load.Skipped{After: p.Revision, Through: p.BumpedTo}
 	}
@@ -185,7 +198,12 @@ func (s *session) load(t *background.Task, reason error) error {
 	if err := s.admitUsers(t, &snapshot.Auth); err != nil {
 		return err
 	}
-	if err := load.Load(t, s.Cluster, s.writer, snapshot, opts); err != nil {
+	if s.tenant != nil {
+		err = s.tenant.Load(t, snapshot, opts)
+	} else {
+		err = load.Load(t, s.Cluster, s.whole, snapshot, opts)
+	}
+	if err != nil {
 		return fmt.Errorf("load the snapshot: %w", err)
 	}
 	s.order.usersStored(snapshot.Auth)
@@ -243,7 +261,9 @@ func (s *session) applyStream(t *background.Task, from int64, witnessed bool) er
 		if err := s.apply(t, events, max(changes.Through, applied)); err != nil {
 			return err
 		}
-		if !s.first.State.Forward {
+		if s.tenant != nil {
+			s.gather(t, heard)
+		} else if !s.first.State.Forward {
 			s.pause(t, batchInterval-t.Now().Sub(heard))
 		}
 	}

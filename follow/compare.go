@@ -116,7 +116,7 @@ func (s *session) confirmUnmatched(t *background.Task, key []byte, revision int6
 	return cmp.Or(compareKeys(ours.Kvs, theirs.Kvs, revision), fmt.Errorf("a list omitted the key %.100q; run 'hawser range check'", key))
 }
 
-// compareKeys returns the first difference between two ascending lists.
+// compareKeys returns the first difference between two ascending lists. A tenant's copy has no mod revisions.
 func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) error {
 	for i := range max(len(ours), len(theirs)) {
 		switch {
@@ -126,7 +126,7 @@ func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) error {
 			return differs(theirs[i].Key, revision, "exists at the source but not here")
 		}
 		a, b := ours[i], theirs[i]
-		if a.ModRevision != b.ModRevision || a.CreateRevision != b.CreateRevision || a.Version != b.Version ||
+		if a.ModRevision != 0 && a.ModRevision != b.ModRevision || a.CreateRevision != b.CreateRevision || a.Version != b.Version ||
 			a.Lease != b.Lease || !bytes.Equal(a.Value, b.Value) {
 			return differs(a.Key, revision, "has another value, version or lease at the source")
 		}

@@ -52,6 +52,9 @@ type Config struct {
 	// ClientURLs, unless nil, returns those that the members advertise.
 	ClientURLs func() []string
 	Logger     *zap.Logger
+
+	// into is nil unless the follower is a tenant. Cluster then has that tenant's state.
+	into *target
 }
 
 // connect returns an identified source, which the caller closes.

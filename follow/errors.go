@@ -44,7 +44,7 @@ func refuse(format string, args ...any) error {
 func halt(format string, args ...any) error { return kindError{errHalt, fmt.Sprintf(format, args...)} }
 
 func halts(err error) bool {
-	return errors.Is(err, errHalt) || errors.Is(err, errDiffers) || errors.Is(err, ingest.ErrDiverged)
+	return errors.Is(err, errHalt) || errors.Is(err, errDiffers) || errors.Is(err, ingest.ErrDiverged) || isUnfit(err)
 }
 
 func restored(sourceRevision, revision int64) error {

@@ -37,7 +37,7 @@ func (s *session) pollRevision(t *background.Task) error {
 // startPolls copies the state that no watch reports.
 func (s *session) startPolls(t *background.Task) {
 	s.spawn(t, s.report)
-	if s.identity.Host != 0 && s.first.State.Forward {
+	if s.identity.Host != 0 && s.first.State.Forward && s.tenant == nil {
 		s.spawn(t, s.paceProgress)
 	}
 	s.poll(t, jobLeases, func(t *background.Task) (time.Duration, error) {

@@ -146,6 +146,9 @@ func (p *progress) report(now time.Time, applied int64) (_ *adminpb.FollowReport
 func (s *session) fillReport(t *background.Task, d *draft) {
 	report, comparedKeys := s.progress.report(t.Now(), s.writer.Revision())
 	d.record.Report, report.NodeId = report, s.NodeID
+	if s.tenant != nil {
+		d.state.Copied, d.state.CopiedAt = s.tenant.Checkpoint()
+	}
 	if p := d.record.Promotion; p.GetStep() == stepComparing {
 		p.ComparedKeys = comparedKeys
 	}

@@ -7,18 +7,34 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/mirror"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
+
+// copier is the part of ingest.Writer that a tenant has too.
+type copier interface {
+	Revision() int64
+	Apply(t *background.Task, events []*mvccpb.Event, through int64) error
+	Compact(t *background.Task, revision int64) error
+	Leases(t *background.Task) (all []ingest.Lease, asOf int64, err error)
+	SetLeases(t *background.Task, leases []ingest.Lease) error
+	DropLeases(t *background.Task, ids []int64, asOf int64) error
+}
 
 // session is the work under one writer token and one connection. Its tasks end together, and the
 // next session starts from the replicated state alone.
 type session struct {
 	*Config
-	writer *ingest.Writer
+	// writer is whole or, if the follower is a tenant, tenant. The other is nil.
+	writer copier
+	whole  *ingest.Writer
+	tenant *mirror.Copy
 	// first and record are as of the takeover.
 	first  ingest.Status
 	record *adminpb.FollowRecord
@@ -55,9 +71,12 @@ type session struct {
 }
 
 func newSession(cfg *Config, writer *ingest.Writer, first ingest.Status, wake *background.Signal, b *backoffs) *session {
-	s := &session{Config: cfg, writer: writer, first: first, record: RecordOf(first.State), wake: wake, backoffs: b}
+	s := &session{Config: cfg, writer: writer, whole: writer, first: first, record: RecordOf(first.State), wake: wake, backoffs: b}
 	s.order.blind.Store(s.record.AuthBlind)
 	s.progress.resume(s.record.Report)
+	if s.into != nil {
+		s.copyIntoTenant()
+	}
 	return s
 }
 
@@ -108,8 +127,11 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 		s.fillReport(t, d)
 		fenceRemains = d.state.Mode == modePromoting
 		d.failPromotion(cause.Error(), t.Now())
+		if errors.Is(cause, mirror.ErrReload) {
+			d.state.Mode, d.record.Loaded = modeLoading, false
+		}
 		if halts(cause) {
-			d.state.Mode, d.state.Writer, d.record.Halted = modeStopped, 0, haltReason(cause)
+			d.state.Mode, d.state.Writer, d.record.Halted = modeStopped, 0, s.haltReason(cause)
 			// Samples could miss the difference, so following can resume only with a load.
 			d.record.Loaded, d.record.Suspect = false, true
 		}
@@ -118,7 +140,10 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 	return fenceRemains
 }
 
-func haltReason(cause error) string {
+func (s *session) haltReason(cause error) string {
+	if s.tenant != nil {
+		return storable(cause.Error()) + tenantAdvice
+	}
 	if errors.Is(cause, load.ErrLostWrites) || errors.Is(cause, ingest.ErrTooLarge) { // They name their own way out.
 		return storable(cause.Error())
 	}

@@ -76,11 +76,19 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 	if err != nil {
 		return nil, refuse("read the source's revision: %v", err)
 	}
-	return a.update(t, func(d *draft) error {
-		if err := a.admit(t, d, id, r); err != nil {
-			return err
+	if a.cfg.into != nil {
+		if err := a.cfg.into.checkSource(t, source); err != nil {
+			return nil, err
 		}
-		if revision < before.Revision {
+	}
+	return a.update(t, func(d *draft) error {
+		if a.cfg.into != nil {
+			if err := a.admitTenant(t, d, id, revision, before.Revision); err != nil {
+				return err
+			}
+		} else if err := a.admit(t, d, id, r); err != nil {
+			return err
+		} else if revision < before.Revision {
 			return refuse("%v", restored(revision, before.Revision))
 		}
 		d.state.Mode, d.state.Writer, d.state.Forward, d.state.FenceToken = modeLoading, 0, r.Forward, 0
@@ -124,12 +132,16 @@ func (a *Admin) admit(t *background.Task, d *draft, id Identity, r *adminpb.Star
 	case a.cfg.HasAuth() && !r.ReplaceAuth && id.Host == 0:
 		return refuse("this cluster has users or roles, which the source's would replace; use --replace-auth to accept that")
 	}
-	// Tokens must differ between followers, and between one cluster's periods of following. They stay
-	// far from 0, which is an operator's fence.
-	hash := fnv.New64a()
-	fmt.Fprint(hash, a.cfg.ClusterID, a.cfg.NodeID, d.state.Version, t.Now().UnixNano())
-	d.record = &adminpb.FollowRecord{FenceBase: hash.Sum64()>>2 | 1<<62, Loaded: loaded, EverLoaded: loaded, Report: report}
+	d.record = &adminpb.FollowRecord{FenceBase: a.newFenceBase(t, d, 0), Loaded: loaded, EverLoaded: loaded, Report: report}
 	return nil
+}
+
+// newFenceBase makes tokens differ between followers, and between one follower's periods of following. They stay
+// far from 0, which is an operator's fence.
+func (a *Admin) newFenceBase(t *background.Task, d *draft, tenant uint64) uint64 {
+	hash := fnv.New64a()
+	fmt.Fprint(hash, a.cfg.ClusterID, tenant, a.cfg.NodeID, d.state.Version, t.Now().UnixNano())
+	return hash.Sum64()>>2 | 1<<62
 }
 
 // checkNoLostWrites allows revisions above the copied one if they are only those that a crash skips.
@@ -149,6 +161,9 @@ func (a *Admin) checkNoLostWrites(t *background.Task, copied, revision int64) er
 func (a *Admin) checkAccess(id Identity, r *adminpb.StartFollowingRequest) error {
 	if id.Proxy {
 		return errProxy
+	}
+	if a.cfg.into != nil { // Only its users reach the source.
+		return nil
 	}
 	if id.Host != 0 {
 		return a.checkOwnUsers(r)

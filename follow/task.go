@@ -45,6 +45,8 @@ func (f *follower) run(t *background.Task) {
 		// A halted follower keeps its credentials, so it can still release its fence.
 		mustRelease := record.Promotion.GetFenceRemains() && (active(state.GetMode()) || record.Halted != "")
 		switch {
+		case f.into != nil && state.GetMode() == modeNone:
+			return
 		case !active(state.GetMode()) && !mustRelease:
 			f.pause = 0
 			t.Wait(&f.changed, background.Forever)

@@ -135,7 +135,7 @@ func txnPuts(t *pb.TxnRequest) bool {
 func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	check := s.guard.admin
 	if r.Action == pb.AlarmRequest_GET {
-		check = s.guard.authenticated
+		check = s.guard.known
 	}
 	if _, err := check(ctx); err != nil {
 		return nil, toGRPC(err)

@@ -27,7 +27,7 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	if _, err := s.guard.authenticated(ctx); err != nil {
+	if _, err := s.guard.known(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
 	return &pb.MemberListResponse{Header: s.header(), Members: etcdMembers(members)}, nil

@@ -106,37 +106,48 @@ func (f forwarder) call(ctx context.Context, source *standby.Source, method stri
 	return nil
 }
 
-// write forwards a put, a delete or a transaction, and waits until it has come back.
-func (f forwarder) write(ctx context.Context, source *standby.Source, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
-	var (
-		res     mvcc.Result
-		method  string
-		message proto.Message
-		resp    response
-	)
+// callOf returns the call that makes a request of the KV service, and a result that has its response.
+func callOf(req *mvcc.Request) (_ *mvcc.Result, method string, message proto.Message, _ response) {
+	res := new(mvcc.Result)
 	switch {
+	case req.Range != nil:
+		res.Range = &pb.RangeResponse{}
+		return res, pb.KV_Range_FullMethodName, req.Range, res.Range
 	case req.Put != nil:
 		res.Put = &pb.PutResponse{}
-		method, message, resp = pb.KV_Put_FullMethodName, req.Put, res.Put
+		return res, pb.KV_Put_FullMethodName, req.Put, res.Put
 	case req.DeleteRange != nil:
 		res.DeleteRange = &pb.DeleteRangeResponse{}
-		method, message, resp = pb.KV_DeleteRange_FullMethodName, req.DeleteRange, res.DeleteRange
-	default:
-		res.Txn = &pb.TxnResponse{}
-		method, message, resp = pb.KV_Txn_FullMethodName, req.Txn, res.Txn
+		return res, pb.KV_DeleteRange_FullMethodName, req.DeleteRange, res.DeleteRange
 	}
+	res.Txn = &pb.TxnResponse{}
+	return res, pb.KV_Txn_FullMethodName, req.Txn, res.Txn
+}
+
+// write forwards a put, a delete or a transaction, and waits until it has come back.
+func (f forwarder) write(ctx context.Context, source *standby.Source, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
+	res, method, message, resp := callOf(req)
 	if err := f.call(ctx, source, method, message, resp); err != nil {
 		return nil, nil, err
 	}
+	share, err := f.count(ctx, resp)
+	if err != nil {
+		return nil, nil, err
+	}
+	f.standby.Written(ctx, resp.GetHeader().Revision)
+	return res, share, nil
+}
+
+// count waits until the budget of responses has room for one of the source.
+func (f forwarder) count(ctx context.Context, resp proto.Message) (*router.Share, error) {
 	share := f.router.Responses().NewShare()
 	waiting, cancel := context.WithTimeout(ctx, f.timeout/2)
 	defer cancel()
 	if f.router.Responses().Wait(waiting, share, 2*int64(proto.Size(resp))) != nil {
 		share.Release()
-		return nil, nil, router.ErrTimeout // the write is applied, so the error must not invite a retry
+		return nil, router.ErrTimeout // a write is applied, so the error must not invite a retry
 	}
-	f.standby.Written(ctx, resp.GetHeader().Revision)
-	return &res, share, nil
+	return share, nil
 }
 
 // beforeRead returns when a request that only reads may run on the local cluster. afterRead needs its result.

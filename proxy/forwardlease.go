@@ -4,6 +4,7 @@ import (
 	"context"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -15,11 +16,17 @@ import (
 type gatedLeases struct{ *leaseServer }
 
 // leaseCall runs a unary call of the Lease service, with local or at the source.
-func leaseCall[Req any, Resp response](ctx context.Context, s gatedLeases, method string, lane admission.Lane, req Req,
+func leaseCall[Req proto.Message, Resp response](ctx context.Context, s gatedLeases, method string, lane admission.Lane, req Req,
 	local func(context.Context, Req) (Resp, error),
 ) (resp Resp, err error) {
 	gate, reserve := s.forward.standby, s.gate.reserveCall(ctx, s.guard, lane)
 	attempt := func(ctx context.Context, source *standby.Source) (err error) {
+		if s.guard.moves.Any() {
+			resp = resp.ProtoReflect().Type().New().Interface().(Resp)
+			if forwarded, err := (mover{s.forward}).unary(ctx, movingCall{writes: lane == admission.Write, reserve: reserve}, method, req, resp); forwarded {
+				return err
+			}
+		}
 		if source == nil {
 			if resp, err = local(ctx, req); err == nil && lane == admission.Read {
 				c, _ := s.guard.who(ctx) // local has checked the token

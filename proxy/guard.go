@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/hawser-kv/hawser/internal/relay"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
@@ -68,12 +69,18 @@ type Guard struct {
 
 	// heavy is shared by all services, like the guard.
 	heavy *heavyCalls
+	// moves are those into tenants (R19). It may be nil.
+	moves *relay.Moves
 }
 
 // NewGuard returns a guard over the node's state and its tokens. certNames lets the
 // common names of client certificates stand for tokens.
 func NewGuard(a Auth, tokens auth.Tokens, certNames bool) *Guard {
-	return &Guard{auth: a, tokens: tokens, certNames: certNames, heavy: new(heavyCalls)}
+	g := &Guard{auth: a, tokens: tokens, certNames: certNames, heavy: new(heavyCalls)}
+	if server, ok := a.(interface{ Moves() *relay.Moves }); ok {
+		g.moves = server.Moves()
+	}
+	return g
 }
 
 // knowsByCertificate reports whether a certificate can stand for a token now.
@@ -85,6 +92,8 @@ type caller struct {
 	auth.Identity
 	// space is the keys and leases of the user's tenant in that state.
 	space tenant.Space
+	// move is that tenant's, or nil. Only the caller of a watcher has it.
+	move *relay.Move
 	// shutOut: that tenant's fence rejects this call's reads too (R20).
 	shutOut bool
 }

@@ -112,6 +112,11 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 	}
 	for {
 		c, err := s.guard.who(stream.Context())
+		if s.guard.moveOf(&c) != nil {
+			if forwarded, err := s.streamMoving(&c, r, stream); forwarded {
+				return toGRPC(err)
+			}
+		}
 		r := r
 		if err == nil {
 			r, err = s.storedStream(&c, r)
@@ -334,14 +339,26 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, body proto.Mess
 	return res, share, toGRPC(err)
 }
 
-// admitted runs a request. While it waits for an unavailable range, it is outside admission and the quotas.
+// admitted runs a request, here or at a moving tenant's source.
+// While it waits for an unavailable range, it is outside admission and the quotas.
 func (s *kvServer) admitted(ctx context.Context, c caller, req *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, err error) {
 	s.tenants.count(c.space.ID())
+	moving := s.guard.moveOf(&c) != nil
+	if moving {
+		if c, res, share, err = (mover{s.forward}).keys(ctx, s.gate, c, req); res != nil || err != nil {
+			return res, share, err
+		}
+	}
 	err = s.router.Gated(ctx, !req.IsReadOnly(), func(ctx context.Context) (err error) {
 		for {
 			if res, share, err = s.attempt(ctx, c, req, source); err != nil {
 				again := *req // the router may still hold the request as it was
 				req = &again
+			}
+			if moving && req.Range.GetSerializable() && errors.Is(err, tenant.ErrBehind) { // its replica has yet to reach the switch
+				req.Range = proto.CloneOf(req.Range)
+				req.Range.Serializable = false
+				continue
 			}
 			if !errors.Is(err, errTenantChanged) {
 				return err
@@ -439,7 +456,12 @@ func isFailedProposal(err error) bool {
 // Compact forgets old revisions (etcd/C1 to etcd/C3).
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *pb.CompactionResponse, err error) {
 	defer s.metrics.observe(s.metrics.requests.compaction, time.Now(), &err)
-	err = s.forward.standby.Write(ctx, s.gate.reserveCall(ctx, s.guard, admission.Write), func(ctx context.Context, source *standby.Source) (err error) {
+	reserve := s.gate.reserveCall(ctx, s.guard, admission.Write)
+	err = s.forward.standby.Write(ctx, reserve, func(ctx context.Context, source *standby.Source) (err error) {
+		resp = &pb.CompactionResponse{}
+		if forwarded, err := (mover{s.forward}).unary(ctx, movingCall{writes: true, reserve: reserve}, pb.KV_Compact_FullMethodName, r, resp); forwarded {
+			return err
+		}
 		if source == nil {
 			resp, err = s.compact(ctx, r)
 			return err
@@ -448,7 +470,6 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 		if err := s.forward.standby.CatchUp(ctx, source); err != nil {
 			return err
 		}
-		resp = &pb.CompactionResponse{}
 		return s.forward.call(ctx, source, pb.KV_Compact_FullMethodName, r, resp)
 	})
 	if err != nil {

@@ -268,6 +268,11 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer) error {
 	return s.renewals.of(s.guard.client(ctx).Principal).serve(ctx, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
 		err = s.forward.standby.Renew(ctx, func(ctx context.Context, source *standby.Source) (err error) {
+			if forwarded := s.guard.moves.Any(); forwarded {
+				if resp, forwarded, err = (mover{s.forward}).renew(ctx, id); forwarded {
+					return err
+				}
+			}
 			if source == nil {
 				resp, err = s.renew(ctx, id)
 			} else {

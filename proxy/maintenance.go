@@ -45,7 +45,7 @@ type maintenanceServer struct {
 
 // Status describes this member (etcd/MA2), with a tenant's own sizes for its users. It needs no quorum.
 func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	c, err := s.guard.authenticated(ctx)
+	c, err := s.guard.known(ctx)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -69,6 +69,11 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	}
 	s.hdr.fill(resp.Header)
 	s.fillIndexes(ctx, resp)
+	if move := s.guard.moveOf(&c); move != nil && c.closed() { // A client may watch or compact at this revision.
+		if resp.Header.Revision, err = move.History.Revision(ctx); err != nil {
+			resp.Errors = append(resp.Errors, "hawser: this server cannot reach the tenant's source")
+		}
+	}
 	if resp.Leader == 0 {
 		resp.Errors = append(resp.Errors, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
 	}

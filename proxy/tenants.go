@@ -87,13 +87,16 @@ func (c *caller) mayChangeTenant() error {
 
 // moved reports whether the caller's tenant has changed since the check, or been replaced by an import. It is for answers that carry
 // no permit: the cut with a change reaches a server before the answer to any later request.
-// A caller from before authentication was turned on has moved once there is any tenant.
+// A caller from before authentication was turned on has moved once there is any tenant. A live move replaces nothing (R19).
 func (g *Guard) moved(c *caller) bool {
 	v := g.auth.View()
 	if v == c.view {
 		return false
 	}
 	now, was := spaceOf(v, c.User).Tenant(), c.space.Tenant()
+	if c.move != nil {
+		return now.GetId() != was.GetId() || !c.move.Covers(now)
+	}
 	return now.GetId() != was.GetId() || now.GetImport() != nil || now.GetCreated() != was.GetCreated() || !c.view.Enabled() && tenantsOf(v) != nil
 }
 

@@ -25,7 +25,8 @@ type boundStream struct {
 	// owner is nil until the first watcher. It has no user if authentication was off then.
 	owner atomic.Pointer[caller]
 	// rates are charged for the events. They belong to the goroutine that sends.
-	rates rates
+	rates   rates
+	relayed relayedWatchers
 }
 
 // bind takes the caller of a watcher that is about to be created. An owner from before authentication
@@ -38,7 +39,7 @@ func (s *boundStream) bind(c caller) error {
 		}
 	}
 	owner := s.owner.Load()
-	if owner != nil && owner.space.ID() != c.space.ID() {
+	if owner != nil && (owner.space.ID() != c.space.ID() || s.guard.moved(owner)) {
 		return errLeftTenant
 	}
 	if owner == nil || owner.view.Enabled() {

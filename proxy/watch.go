@@ -56,6 +56,8 @@ type WatchConfig struct {
 	Sent func(events int)
 	// Standby ends streams at a load, a revision bump and a fence. May be nil.
 	Standby *standby.Gate
+	// Router is required if tenants can move in (R19).
+	Router *router.Router
 	// Stopping is closed when the server drains: streams end then.
 	Stopping <-chan struct{}
 }
@@ -98,6 +100,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 	}
 
 	bound := &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard}
+	bound.relayed = relayedWatchers{server: s, bound: bound, client: client}
 	go s.receive(ctx, bound, client, cancel)
 	go func() {
 		for ctx.Err() == nil {
@@ -115,7 +118,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 			}
 		}
 	}()
-	err := s.send(ctx, served, bound, client)
+	err := s.send(ctx, served, bound)
 	switch cause := context.Cause(ctx); {
 	case stream.Context().Err() != nil:
 		if errors.Is(stream.Context().Err(), context.Canceled) {
@@ -150,6 +153,7 @@ func (s *watchServer) receive(ctx context.Context, stream *boundStream, client *
 // handle carries out a batch of requests in order.
 func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *watch.Client, batch []*pb.WatchRequest) error {
 	query := batchQuery{ask: s.cfg.Current}
+	var sourceRevision int64
 	for _, req := range batch {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -179,6 +183,9 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 				PrevKV: r.PrevKv, Fragment: r.Fragment, Progress: r.ProgressNotify,
 				Principal: who.Principal, Tenant: who.Tenant,
 				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, c, s.refusals),
+			}
+			if err := stream.relayed.expect(ctx, &c, r, &create, &sourceRevision); err != nil {
+				return err
 			}
 			if denied == "" {
 				if err := checkWatchStart(s.cfg.Standby, &c, revision); err != nil {
@@ -234,7 +241,8 @@ func (s *watchServer) admit(ctx context.Context, query *batchQuery, create *pb.W
 	for {
 		c, refused := g.who(ctx)
 		if refused == nil {
-			refused = g.count(c.mayRead(c.space.WatchInterval(create.Key, create.RangeEnd)))
+			c.move = g.moveOf(&c)
+			refused = g.count(g.unlessMoving(&c, c.mayRead(c.space.WatchInterval(create.Key, create.RangeEnd))))
 		}
 		permit := g.permit(&c, true)
 		if denied = ""; refused != nil {
@@ -261,11 +269,11 @@ func known(req *pb.WatchRequest) bool {
 }
 
 // send sends what the service queues for the stream, until served ends.
-func (s *watchServer) send(ctx, served context.Context, stream *boundStream, client *watch.Client) error {
+func (s *watchServer) send(ctx, served context.Context, stream *boundStream) error {
 	ahead := watch.ReadAhead{One: s.cfg.Previous, Many: s.cfg.PreviousVersions}
 	for {
 		ahead.Release()
-		responses, err := client.Next(ctx)
+		responses, err := stream.relayed.next(ctx)
 		if err == nil && served.Err() != nil {
 			err = context.Cause(served)
 		}
@@ -293,6 +301,11 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead 
 	}
 	for i, r := range responses[:n] {
 		responses[i] = nil // what is sent is not held
+		if taken, err := stream.relayed.take(ctx, r); err != nil {
+			return nil, err
+		} else if taken {
+			continue
+		}
 		if r.NumEvents() > 0 {
 			if stream.rates, err = stream.rates.pace(ctx, s.cfg.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
 				return nil, err
@@ -308,20 +321,25 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead 
 		if err != nil {
 			return nil, err
 		}
-		s.cfg.FillHeader(wr.Header)
-		if r.Fragment {
-			err = sendFragments(wr, s.cfg.FragmentBytes, func(piece *pb.WatchResponse) error { return s.sendWhole(ctx, piece, stream.Send) })
-		} else {
-			err = s.sendWhole(ctx, wr, stream.Send)
-		}
-		if err != nil {
+		if err := s.sendResponse(ctx, wr, r.Fragment, stream.Send); err != nil {
 			return nil, err
-		}
-		if s.cfg.Sent != nil && len(wr.Events) > 0 {
-			s.cfg.Sent(len(wr.Events))
 		}
 	}
 	return responses[n:], nil
+}
+
+// sendResponse completes a response's header and sends it, in fragments if its watcher has asked for them.
+func (s *watchServer) sendResponse(ctx context.Context, wr *pb.WatchResponse, fragment bool, send func(*pb.WatchResponse) error) (err error) {
+	s.cfg.FillHeader(wr.Header)
+	if fragment {
+		err = sendFragments(wr, s.cfg.FragmentBytes, func(piece *pb.WatchResponse) error { return s.sendWhole(ctx, piece, send) })
+	} else {
+		err = s.sendWhole(ctx, wr, send)
+	}
+	if err == nil && s.cfg.Sent != nil && len(wr.Events) > 0 {
+		s.cfg.Sent(len(wr.Events))
+	}
+	return err
 }
 
 // sendWhole sends a response in one message, however large, when there is room for

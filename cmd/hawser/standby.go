@@ -25,6 +25,7 @@ const (
 
 // standbyCommands is what the subcommands of `follow` share.
 type standbyCommands struct {
+	subject
 	app      *app
 	conn     *connection
 	format   outputFormat
@@ -67,14 +68,16 @@ func (c *standbyCommands) statusCommand() *cobra.Command {
 				return err
 			}
 			defer closeQuietly(srv.conn)
-			st, err := call(cmd.Context(), srv, adminpb.NewFollowClient(srv.conn).GetFollowStatus, &adminpb.GetFollowStatusRequest{})
+			st, err := call(cmd.Context(), srv, adminpb.NewFollowClient(c.through(srv)).GetFollowStatus, &adminpb.GetFollowStatusRequest{})
 			switch {
 			case err != nil:
 				return err
 			case c.format == outputJSON:
 				return writeJSON(c.app.stdout, followStatusOf(st))
 			}
-			return writeFollowStatus(c.app.stdout, followStatusOf(st))
+			shown := followStatusOf(st)
+			shown.ofTenant = c.isTenant
+			return writeFollowStatus(c.app.stdout, shown)
 		},
 	}
 }
@@ -133,6 +136,7 @@ BOTH clusters then accept writes.`,
 
 // standbySession follows one change through failovers and the loss of endpoints.
 type standbySession struct {
+	subject
 	servers  *follower
 	meter    *standbyMeter
 	retryFor time.Duration
@@ -157,21 +161,21 @@ func changeStandby[Req any](ctx context.Context, c *standbyCommands,
 ) error {
 	c.allowForSource()
 	return c.app.withFollower(ctx, c.conn, followOptions{}, func(ctx context.Context, f *follower) error {
-		s := &standbySession{servers: f, meter: newStandbyMeter(c.app.stderr), retryFor: c.retryFor}
+		s := &standbySession{subject: c.subject, servers: f, meter: newStandbyMeter(c.app.stderr), retryFor: c.retryFor}
 		if c.checkFirst != nil {
 			if s.findings = c.preflight(ctx, f.srv, c.checkFirst); ctx.Err() != nil {
 				return failf(exitInterrupted, "interrupted; nothing was changed")
 			}
 		}
 		retry, err := f.ask(ctx, func(ctx context.Context, srv *admin) (err error) {
-			s.status, err = method(adminpb.NewFollowClient(srv.conn), ctx, req)
+			s.status, err = method(adminpb.NewFollowClient(c.through(srv)), ctx, req)
 			// A refusal may quote the source.
 			if refusal := status.Convert(err); err != nil {
 				return status.Error(refusal.Code(), printable(refusal.Message()))
 			}
 			return nil
 		})
-		const mayHold = `the change may have been made; check with "hawser follow status"`
+		mayHold := "the change may have been made; check with " + c.command("status")
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return failf(exitInterrupted, "interrupted; %s", mayHold)
@@ -194,7 +198,7 @@ func changeStandby[Req any](ctx context.Context, c *standbyCommands,
 // await polls until done accepts the status. what names the work, which does not need the command.
 func (s *standbySession) await(ctx context.Context, what string, done func(*adminpb.FollowStatus) bool) error {
 	defer s.meter.erase()
-	goesOn := fmt.Sprintf(`%s goes on without this command; check with "hawser follow status"`, what)
+	goesOn := fmt.Sprintf("%s goes on without this command; check with %s", what, s.command("status"))
 	answered := time.Now()
 	for pause := firstPoll; !done(s.status); pause = doubling.Next(pause, firstPoll, slowestPoll) {
 		select {
@@ -220,7 +224,7 @@ func (s *standbySession) await(ctx context.Context, what string, done func(*admi
 func (s *standbySession) poll(ctx context.Context, srv *admin) error {
 	ctx, cancel := context.WithTimeout(ctx, standbyPollTimeout)
 	defer cancel()
-	st, err := adminpb.NewFollowClient(srv.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
+	st, err := adminpb.NewFollowClient(s.through(srv)).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
 	switch {
 	case err != nil:
 		return err

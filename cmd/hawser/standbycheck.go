@@ -62,7 +62,7 @@ Before following, give the flags of "hawser follow start". The check changes not
 		Example: "  hawser follow check --endpoints hawser1:2379 --source etcd1:2379,etcd2:2379,etcd3:2379 --forward",
 	}
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
-	flags.add(own)
+	flags.add(own, c.subject)
 	cmd.Flags().AddFlagSet(own)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		r, given := new(adminpb.CheckFollowingRequest), false
@@ -84,7 +84,7 @@ func (c *standbyCommands) check(ctx context.Context, r *adminpb.CheckFollowingRe
 		return err
 	}
 	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, adminpb.NewPreflightClient(srv.conn).CheckFollowing, r)
+	resp, err := call(ctx, srv, adminpb.NewPreflightClient(c.through(srv)).CheckFollowing, r)
 	if err != nil {
 		return err
 	}
@@ -108,9 +108,9 @@ func (c *standbyCommands) check(ctx context.Context, r *adminpb.CheckFollowingRe
 func (c *standbyCommands) preflight(ctx context.Context, srv *admin, r *adminpb.CheckFollowingRequest) []findingJSON {
 	limited, cancel := context.WithTimeout(ctx, min(preflightTimeout, srv.timeout))
 	defer cancel()
-	resp, err := adminpb.NewPreflightClient(srv.conn).CheckFollowing(limited, r)
+	resp, err := adminpb.NewPreflightClient(c.through(srv)).CheckFollowing(limited, r)
 	if code := status.Code(err); code == codes.DeadlineExceeded || code == codes.Unavailable {
-		fmt.Fprintln(c.app.stderr, `Warning: "hawser follow check" got no answer:`, printable(status.Convert(err).Message()))
+		fmt.Fprintln(c.app.stderr, "Warning:", c.command("check"), "got no answer:", printable(status.Convert(err).Message()))
 	}
 	if err != nil { // An earlier release has no check, and the change meets any other error too.
 		return nil

@@ -48,10 +48,12 @@ source. "hawser follow status" shows how far behind the copy is.`,
 			})
 		},
 	}
+	if c.addRetryFlag(cmd); c.isTenant {
+		return cmd
+	}
 	cmd.Flags().BoolVar(&r.Force, "force", false, "promote without the source, and lose what has not arrived")
 	cmd.Flags().Int64Var(&r.BumpRevision, "bump-revision", 1_000_000_000, "with --force, add this to the revision; it must exceed the number of lost revisions")
 	addExposureFlag(cmd, &r.AllowExposedKeys)
-	c.addRetryFlag(cmd)
 	return cmd
 }
 
@@ -93,16 +95,20 @@ func awaitPromotion(ctx context.Context, s *standbySession) (string, error) {
 	})
 	st := followStatusOf(s.status)
 	switch p := st.Promotion; {
+	case p != nil && p.Step == "done" && s.isTenant:
+		return tenantPromotedText(p), nil
 	case p != nil && p.Step == "done":
 		return promotedText(st), nil
 	case p != nil && p.Step == "failed" && p.FenceRemains:
 		return "", failf(exitPrecondition, "the promotion failed: %s\n%s", printable(p.Error), fenceAdvice(st))
+	case p != nil && p.Step == "failed" && s.isTenant:
+		return "", failf(exitPrecondition, "the promotion failed: %s\nThe attempt left no fence on the source.", printable(p.Error))
 	case p != nil && p.Step == "failed":
 		return "", failf(exitPrecondition, "the promotion failed: %s\nThis cluster accepts no writes of its own, and the attempt left no fence on the source.", printable(p.Error))
 	case err != nil:
 		return "", err
 	}
-	return "", failf(exitCancelled, `another command has replaced this promotion; check with "hawser follow status"`)
+	return "", failf(exitCancelled, `another command has replaced this promotion; check with %s`, s.command("status"))
 }
 
 func promotedText(st followStatusJSON) string {

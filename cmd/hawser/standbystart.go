@@ -38,12 +38,16 @@ type startFlags struct {
 	forward, replaceAuth, allowAnonymous, skipVersionCheck bool
 }
 
-func (s *startFlags) add(f *pflag.FlagSet) {
+func (s *startFlags) add(f *pflag.FlagSet, of subject) {
 	s.sourceFlags.add(f)
+	f.BoolVar(&s.skipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
+	if of.isTenant {
+		f.BoolVar(&s.forward, "forward", false, "serve the tenant's users from the source until the promotion")
+		return
+	}
 	f.BoolVar(&s.forward, "forward", false, "send clients' writes to the source, and serve linearizable reads")
 	f.BoolVar(&s.replaceAuth, "replace-auth", false, "accept that the source's users and roles replace existing ones")
 	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "with --forward, accept that clients without a certificate or a login reach a tenant, or a source that demands certificates")
-	f.BoolVar(&s.skipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
 }
 
 func (s *startFlags) request(environ []string) (*adminpb.StartFollowingRequest, error) {
@@ -141,11 +145,11 @@ Repeat the command, with all its flags, to change them or --forward, or to resum
 						return "", err
 					}
 				}
-				return startedText(followStatusOf(s.status))
+				return c.startedText(followStatusOf(s.status))
 			})
 		},
 	}
-	flags.add(cmd.Flags())
+	flags.add(cmd.Flags(), c.subject)
 	cmd.Flags().BoolVar(&wait, "wait", false, "return when the copy is loaded and has caught up, or has kept failing for --retry-for")
 	c.addRetryFlag(cmd)
 	return cmd
@@ -155,7 +159,10 @@ Repeat the command, with all its flags, to change them or --forward, or to resum
 // that it must load again, or halt. A load brings the source's users, so if the command is rejected
 // meanwhile, it goes on as the source's user.
 func (s *standbySession) awaitCatchUp(ctx context.Context, source *adminpb.FollowSource) error {
-	const what = "following, which replaces the users,"
+	what := "following, which replaces the users,"
+	if s.isTenant {
+		what = "the move"
+	}
 	target := s.status.SourceRevision
 	var failing time.Time
 	var lasting error
@@ -167,7 +174,7 @@ func (s *standbySession) awaitCatchUp(ctx context.Context, source *adminpb.Follo
 		case retrying && failing.IsZero():
 			failing = time.Now()
 		case retrying && time.Since(failing) > s.retryFor:
-			lasting = failf(exitPrecondition, `following keeps failing: %s; it is retried without this command; check with "hawser follow status"`, printable(st.Error))
+			lasting = failf(exitPrecondition, `following keeps failing: %s; it is retried without this command; check with %s`, printable(st.Error), s.command("status"))
 			return true
 		case st.Error == "" && st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FOLLOWING:
 			failing = time.Time{}
@@ -179,7 +186,7 @@ func (s *standbySession) awaitCatchUp(ctx context.Context, source *adminpb.Follo
 	}
 	err := s.await(ctx, what, done)
 	var exit *exitError
-	if errors.As(err, &exit) && exit.code == exitFailed && source.Login != "" && !strings.Contains(source.Login, ":") {
+	if !s.isTenant && errors.As(err, &exit) && exit.code == exitFailed && source.Login != "" && !strings.Contains(source.Login, ":") {
 		s.servers.disconnect()
 		s.servers.conn.user, s.servers.conn.password = source.Login, source.Password
 		err = s.await(ctx, what, done)
@@ -187,10 +194,10 @@ func (s *standbySession) awaitCatchUp(ctx context.Context, source *adminpb.Follo
 	return cmp.Or(err, lasting)
 }
 
-func startedText(st followStatusJSON) (string, error) {
+func (s subject) startedText(st followStatusJSON) (string, error) {
 	switch st.State {
 	case "loading":
-		return fmt.Sprintf("Loading a snapshot of %s. Watch it with \"hawser follow status\".", st.sourceText()), nil
+		return fmt.Sprintf("Loading a snapshot of %s. Watch it with %s.", st.sourceText(), s.command("status")), nil
 	case "following", "promoting":
 		return fmt.Sprintf("Following %s, at revision %d. %s.", st.sourceText(), st.Revision, st.writesText()), nil
 	case "halted":

@@ -30,6 +30,8 @@ type (
 		Promotion       *promotionJSON  `json:"promotion"`
 		FenceToken      string          `json:"fence_token"`
 		Stale           bool            `json:"stale"`
+		// ofTenant is set for a move, which also forwards while it loads or has halted.
+		ofTenant bool
 	}
 	followLoadJSON struct {
 		Stage      string `json:"stage"`
@@ -124,7 +126,7 @@ func (st followStatusJSON) writesText() string {
 		return "Writes are accepted"
 	case st.State == "promoting":
 		return "Writes are held"
-	case st.State == "following" && st.Forward:
+	case st.Forward && (st.State == "following" || st.ofTenant && st.State != "stopped"):
 		return "Writes are forwarded"
 	}
 	return "Writes are rejected"

@@ -59,6 +59,7 @@ keys stay, unless --delete-keys is given. If the command is interrupted, run it 
 		t.format.addFlag(sub)
 		cmd.AddCommand(sub)
 	}
+	cmd.AddCommand(a.tenantMoveCommands(t.conn)...)
 	return cmd
 }
 

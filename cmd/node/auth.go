@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/hold"
+	"github.com/hawser-kv/hawser/internal/relay"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -16,7 +17,11 @@ type authCopy struct {
 	proxy.Floors
 	legacy  *hold.Legacy
 	version func() placementpb.Version
+	moves   *relay.Moves
 }
+
+// Moves returns the gates of the tenants that are moving in.
+func (a authCopy) Moves() *relay.Moves { return a.moves }
 
 // LegacyStandbys returns what takes holds for the standbys of earlier releases.
 func (a authCopy) LegacyStandbys() *hold.Legacy { return a.legacy }
@@ -100,5 +105,5 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		c.Version.SignTokens(signed.UseSecret)
 	}
 	c.Auth.Ended = tokens.End
-	return proxy.NewGuard(authCopy{c.Auth, &c.Floors, legacyStandbysOf(c), c.Version.Current}, tokens, certNames)
+	return proxy.NewGuard(authCopy{c.Auth, &c.Floors, legacyStandbysOf(c), c.Version.Current, &c.gates.Moves}, tokens, certNames)
 }

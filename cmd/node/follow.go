@@ -76,6 +76,7 @@ func startFollower(c *Core, g *background.Group) {
 		cfg.Load.Space = scratchSpaceOf(c)
 	}
 	follow.Start(g, cfg)
+	c.Moves.Start(g, cfg.Options)
 }
 
 // FollowStatus returns the status as this node knows it. It does not block.
@@ -86,9 +87,11 @@ type followCalls struct {
 	front *Frontend
 	// stopping ends the calls.
 	stopping <-chan struct{}
+	// tenant, unless nil, names the follower.
+	tenant *string
 }
 
-func (c followCalls) run(ctx context.Context, call func(*background.Task) (*adminpb.FollowStatus, error)) (result *adminpb.FollowStatus, err error) {
+func (c followCalls) run(ctx context.Context, call func(*follow.Admin, *background.Task) (*adminpb.FollowStatus, error)) (result *adminpb.FollowStatus, err error) {
 	limited, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
@@ -99,7 +102,13 @@ func (c followCalls) run(ctx context.Context, call func(*background.Task) (*admi
 		}
 	}()
 	err = runTask(limited, func(t *background.Task) (err error) {
-		result, err = call(t)
+		admin := c.front.FollowAdmin
+		if c.tenant != nil {
+			if admin, err = c.front.Moves.Admin(t, *c.tenant); err != nil {
+				return err
+			}
+		}
+		result, err = call(admin, t)
 		return err
 	})
 	switch {
@@ -120,25 +129,28 @@ func (c followCalls) run(ctx context.Context, call func(*background.Task) (*admi
 }
 
 func (c followCalls) Start(ctx context.Context, r *adminpb.StartFollowingRequest) (*adminpb.FollowStatus, error) {
-	return c.run(ctx, func(t *background.Task) (*adminpb.FollowStatus, error) { return c.front.FollowAdmin.Start(t, r) })
+	return c.run(ctx, func(a *follow.Admin, t *background.Task) (*adminpb.FollowStatus, error) { return a.Start(t, r) })
 }
 
 func (c followCalls) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
-	return c.run(ctx, func(t *background.Task) (*adminpb.FollowStatus, error) { return c.front.FollowAdmin.Promote(t, r) })
+	return c.run(ctx, func(a *follow.Admin, t *background.Task) (*adminpb.FollowStatus, error) { return a.Promote(t, r) })
 }
 
 func (c followCalls) Fence(ctx context.Context, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
-	return c.run(ctx, func(t *background.Task) (*adminpb.FollowStatus, error) { return c.front.FollowAdmin.Fence(t, r) })
+	return c.run(ctx, func(a *follow.Admin, t *background.Task) (*adminpb.FollowStatus, error) { return a.Fence(t, r) })
 }
 
 func (c followCalls) Stop(ctx context.Context) (*adminpb.FollowStatus, error) {
-	return c.run(ctx, c.front.FollowAdmin.Stop)
+	return c.run(ctx, (*follow.Admin).Stop)
 }
 
 func (c followCalls) Status(ctx context.Context) (*adminpb.FollowStatus, error) {
+	if c.tenant != nil {
+		return c.run(ctx, (*follow.Admin).Status)
+	}
 	limited, cancel := context.WithTimeout(ctx, followStatusTimeout)
 	defer cancel()
-	result, err := c.run(limited, c.front.FollowAdmin.Status)
+	result, err := c.run(limited, (*follow.Admin).Status)
 	if err != nil {
 		result = c.front.FollowStatus()
 		result.Stale = true

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"context"
 	"errors"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/follow/preflight"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/auth"
 )
 
@@ -28,11 +30,19 @@ type followChecker struct {
 	process *process
 }
 
+// ForTenant returns the same calls for a tenant (R19).
+func (c followChecker) ForTenant(name string) admin.Follower {
+	c.tenant = &name
+	return c
+}
+
 func (c followChecker) Check(ctx context.Context, r *adminpb.CheckFollowingRequest) (*adminpb.CheckFollowingResponse, error) {
 	facts := preflight.Facts{Cluster: c.cluster()}
-	_, err := c.run(ctx, func(t *background.Task) (_ *adminpb.FollowStatus, err error) {
+	_, err := c.run(ctx, func(a *follow.Admin, t *background.Task) (_ *adminpb.FollowStatus, err error) {
 		if r.Start != nil {
-			err = c.readStart(t, r.Start, &facts)
+			err = c.readStart(t, a, r.Start, &facts)
+		} else if c.tenant != nil {
+			err = c.readMove(t, a, &facts)
 		} else {
 			err = c.readFollowing(t, &facts)
 		}
@@ -51,8 +61,8 @@ func (c followChecker) Check(ctx context.Context, r *adminpb.CheckFollowingReque
 }
 
 // readStart adds the facts of a start that has not been made.
-func (c followChecker) readStart(t *background.Task, start *adminpb.StartFollowingRequest, facts *preflight.Facts) error {
-	if facts.Refusal = c.front.FollowAdmin.CheckStart(t, start); facts.Refusal != nil && !errors.Is(facts.Refusal, follow.ErrRefused) {
+func (c followChecker) readStart(t *background.Task, a *follow.Admin, start *adminpb.StartFollowingRequest, facts *preflight.Facts) error {
+	if facts.Refusal = a.CheckStart(t, start); facts.Refusal != nil && !errors.Is(facts.Refusal, follow.ErrRefused) {
 		return facts.Refusal
 	}
 	facts.Settings, facts.Forward = proto.CloneOf(start.Source), start.Forward
@@ -75,6 +85,19 @@ func (c followChecker) readFollowing(t *background.Task, facts *preflight.Facts)
 	return nil
 }
 
+// readMove is readFollowing for a tenant.
+func (c followChecker) readMove(t *background.Task, a *follow.Admin, facts *preflight.Facts) (err error) {
+	if facts.Status, err = a.Status(t); err != nil {
+		return err
+	}
+	state := c.front.Moves.State(c.front.tenants().ByName(*c.tenant).GetId())
+	if !state.ReadOnly() {
+		return status.Error(codes.FailedPrecondition, "hawser: the tenant follows no source; name one with --source")
+	}
+	facts.Settings, facts.Forward = follow.RecordOf(state).Source, state.Forward
+	return nil
+}
+
 // cluster describes this side.
 func (c followChecker) cluster() preflight.Cluster {
 	cfg, policy := &c.process.cfg, c.front.Policy.Current()
@@ -88,7 +111,11 @@ func (c followChecker) cluster() preflight.Cluster {
 	if _, ownSecret := c.process.tokens.(auth.SecretTokens); !ownSecret {
 		own.SampleToken, _ = c.process.tokens.Assign(sampleUser, 1) // There is none without a private key.
 	}
+	own.Tenant = c.tenant != nil
 	for _, q := range policy.GetQuotas() {
+		if own.Tenant && !bytes.HasPrefix(c.front.tenants().ByName(*c.tenant).GetPrefix(), q.Prefix) {
+			continue
+		}
 		own.Quotas = append(own.Quotas, &adminpb.Quota{Prefix: q.Prefix, Bytes: q.GetBytes(), Keys: q.GetKeys()})
 	}
 	for _, l := range policy.GetLimits() {

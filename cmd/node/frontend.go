@@ -56,6 +56,8 @@ type Frontend struct {
 	Follow *ingest.Cluster
 	// FollowAdmin starts, promotes, stops and fences.
 	FollowAdmin *follow.Admin
+	// Moves is the same two for the tenants that follow a source.
+	Moves *follow.Tenants
 	// Keyspace is the ranges of all nodes. Frontier, Watch and Router are its parts.
 	Keyspace *proxy.Keyspace
 	Frontier *watch.Frontier
@@ -68,6 +70,7 @@ type Frontend struct {
 	cfg   CoreConfig
 	peers *Peers // nil: the node is alone and cannot grow
 	local localData
+	gates moveGates
 	// record is nil on a standalone proxy.
 	record *membership.Record
 }
@@ -164,6 +167,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
 	})
 	f.FollowAdmin = follow.NewAdmin(f.followConfig())
+	f.Moves = newMoves(f)
 	return nil
 }
 
@@ -214,6 +218,9 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	f.Follow.Cut(cut)
 	if cut.Follow != nil {
 		f.Standby.set(f.Follow.State())
+	}
+	for _, tenant := range f.Moves.Cut(cut) {
+		f.gates.set(tenant, f.Moves.State(tenant))
 	}
 	if err := f.Keyspace.Cut(cut); err != nil {
 		// The sequencer (S) would have to be wrong: serving on would break the order of

@@ -92,6 +92,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 func (n *process) use(f *Frontend) {
 	n.front, n.guard = f, f.guard(n.tokens, n.cfg.ClientTLS.ClientCertAuth)
 	f.Standby.link = n.newSourceLink(f)
+	f.gates.open(n, f)
 }
 
 // background runs fn until the node stops.

@@ -59,7 +59,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.History.Cluster,
 		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
-			Service: c.Watch, Current: c.currentOrLocal, Known: c.knownRevision, Guard: n.guard, Limiter: &c.Policy.Limiter, Logger: n.log,
+			Service: c.Watch, Router: c.Router, Current: c.currentOrLocal, Known: c.knownRevision, Guard: n.guard, Limiter: &c.Policy.Limiter, Logger: n.log,
 			Previous:         c.Keyspace.History.Previous,
 			PreviousVersions: c.Keyspace.History.PreviousVersions,
 			FillHeader:       proxy.FillHeader(c.ClusterID, c.NodeID, &c.Meta),
@@ -73,7 +73,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		AwaitFloors: own.AwaitFloors,
 		QuotaBytes:  own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
 		Alarms: c.Alarms, Awaited: c.awaited, Metrics: n.metrics, Ready: ready,
-		Follower:  followChecker{followCalls{c, n.draining}, n},
+		Follower:  followChecker{followCalls{front: c, stopping: n.draining}, n},
 		Placement: placementAdmin{c}, NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Keyspace.Ranges}.Transfer,
 		MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps,
 		MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,
@@ -98,7 +98,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		return err
 	}
 	n.server = server
-	n.metrics.Registry().MustRegister(policyCollector{c.Policy}, followCollector{c}, outageCollector{c.Outages})
+	n.metrics.Registry().MustRegister(policyCollector{c.Policy}, followCollector{c}, moveCollector{c}, outageCollector{c.Outages})
 	clients := server.Serve
 	if len(n.webListeners) > 0 {
 		clients = server.ServeGRPC

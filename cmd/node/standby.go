@@ -79,6 +79,8 @@ type sourceLink struct {
 	// open is set if this server admits clients without a certificate.
 	open         bool
 	authOutdated func(ctx context.Context, revision uint64)
+	// ownLogin forwards as the follower's user, whatever the source.
+	ownLogin bool
 
 	settings *adminpb.FollowSource
 	source   *standby.Source
@@ -129,7 +131,7 @@ func (l *sourceLink) to(settings *adminpb.FollowSource, isHawser bool) *standby.
 func (l *sourceLink) dial(isHawser bool) error {
 	cfg := standby.SourceConfig{
 		Timeout: l.timeout, RefuseAnonymous: l.open && l.settings.RefuseAnonymous, AuthOutdated: l.authOutdated,
-		OwnLogin: l.settings.HostClusterId != 0,
+		OwnLogin: l.ownLogin || l.settings.HostClusterId != 0,
 		IsFenced: func(err error) bool { return grpcsource.IsFenced(err, isHawser) },
 	}
 	members, closeAll, err := grpcsource.DialMembers(l.settings)

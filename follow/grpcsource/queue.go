@@ -36,7 +36,7 @@ func (q *queue) add(ctx context.Context, events []*mvccpb.Event, through int64) 
 	q.mu.Lock()
 	q.changes = follow.Changes{Events: append(q.changes.Events, events...), Through: max(q.changes.Through, through)}
 	for _, e := range events {
-		q.bytes += len(e.Kv.Key) + len(e.Kv.Value) + eventOverhead
+		q.bytes += len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetValue()) + eventOverhead
 	}
 	full := q.bytes >= queueBytes
 	q.mu.Unlock()

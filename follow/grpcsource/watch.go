@@ -63,7 +63,7 @@ func (s *source) Watch(t *background.Task, from int64) (follow.Stream, error) {
 	}
 	ctx, cancel := context.WithCancel(asFollower(t.Context()))
 	// etcd takes quadratic time to cut a large revision into fragments.
-	request := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: from, Fragment: s.hawser}
+	request := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: from, Fragment: s.hawser, PrevKv: s.previousValues}
 	watch, err := s.openWatch(ctx, request, grpc.ForceCodecV2(rawCodec{}))
 	if err != nil {
 		cancel()

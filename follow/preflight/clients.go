@@ -34,6 +34,12 @@ func (r *report) checkClients() {
 	if r.Status.Load == nil && r.Status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_HALTED {
 		total.WatchStreams = max(total.WatchStreams-1, 0) // this cluster's own
 	}
+	if r.Cluster.Tenant && r.Forward && total.WatchStreams > 0 {
+		r.add(note, "watch-streams", fmt.Sprintf("the source has %d other watch streams; each server that has relayed a watch accounts for one", total.WatchStreams), "")
+		if total.WatchStreams = 0; total == (Metrics{}) {
+			return
+		}
+	}
 	switch {
 	case total != Metrics{}:
 		effect := "a promotion rejects their writes, and leaves their reads and watches on outdated data"

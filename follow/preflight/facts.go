@@ -23,6 +23,8 @@ type Facts struct {
 
 // Cluster describes the follower. Its flags are those of the server that runs the check.
 type Cluster struct {
+	// Tenant is set if the follower is one of its tenants. Quotas then has only that tenant's.
+	Tenant bool
 	// OpenURL is an address at which clients need no certificate, or empty.
 	OpenURL string
 	// CertificateUsers is --client-cert-auth.

@@ -36,10 +36,14 @@ func Findings(facts Facts) []*adminpb.FollowFinding {
 		r.checkPermissions()
 		r.checkCertificateUsers()
 		r.checkRequestLimits()
-		r.checkSpace()
-		r.checkPolicies()
+		if r.Cluster.Tenant {
+			r.checkTarget()
+		} else {
+			r.checkSpace()
+			r.checkPolicies()
+		}
 		r.checkClients()
-		if r.checkConsent(); r.Source.Host != 0 {
+		if r.checkConsent(); r.Source.Host != 0 && !r.Cluster.Tenant {
 			r.checkTenantSource()
 		}
 		for _, err := range r.Source.Unchecked {
@@ -107,7 +111,7 @@ func (r *report) checkExposure() {
 	}
 	effect := "anybody there can read the data, and write after the promotion"
 	switch {
-	case s.AuthEnabled && (s.Host == 0 || r.Cluster.AuthEnabled):
+	case r.Cluster.Tenant, s.AuthEnabled && (s.Host == 0 || r.Cluster.AuthEnabled):
 		effect = "a password alone is enough there"
 	case r.Forward && !r.Settings.GetRefuseAnonymous():
 		effect = "anybody there can read the data, and write to the source"
@@ -118,7 +122,7 @@ func (r *report) checkExposure() {
 
 func (r *report) checkPermissions() {
 	s := r.Source
-	if s.Lenient {
+	if s.Lenient && !r.Cluster.Tenant {
 		r.add(warning, "compaction-needs-root", "the source lets any client compact, and Hawser only root: a kube-apiserver without that role "+
 			"stops compacting at the promotion", "Grant that user the role root, or set --auto-compaction-retention here.")
 		r.add(warning, "member-list-needs-login", "the source lists its members and alarms without a login, and Hawser does not, even as a "+
@@ -139,7 +143,7 @@ func (r *report) checkCertificateUsers() {
 	case s.WantsCertificate && !r.Cluster.CertificateUsers:
 		r.add(warning, "certificate-users-unknown", "the source may know clients by their certificates, and this server does not",
 			"Start every member and proxy with --client-cert-auth, unless all clients use passwords.")
-	case r.Forward && r.Cluster.CertificateUsers && s.RejectsToken:
+	case r.Forward && r.Cluster.CertificateUsers && s.RejectsToken && !r.Cluster.Tenant:
 		r.add(warning, "jwt-keys-differ", "the source does not accept this server's tokens, so the writes of clients that are known only by "+
 			"their certificates fail until the promotion", "Give both clusters the same keys in --auth-token jwt,..., with the private key.")
 	}

@@ -66,6 +66,16 @@ func (t Target) Import(ctx context.Context, s *Source) (revision int64, err erro
 // Abandon removes what an open import has written, and opens the tenant.
 func (t Target) Abandon(ctx context.Context) error { return t.abandon(ctx, 0) }
 
+// Clear is Abandon that leaves the import open, and so the tenant closed.
+func (t Target) Clear(ctx context.Context) error {
+	a := t.newAttempt()
+	_, err := a.begin(ctx, adminpb.StepImportRequest_STEP_TAKE_OVER, 0)
+	if err == nil {
+		_, err = a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR})
+	}
+	return err
+}
+
 // abandon takes over from an attempt first, so that none of its writes can follow.
 func (t Target) abandon(ctx context.Context, from uint64) error {
 	a := t.newAttempt()

@@ -118,6 +118,8 @@ func (s *State) tenantAfter(old *placementpb.Tenant, c *placementpb.TenantChange
 		return t, checkTenant(t)
 	case placementpb.TenantChange_ACTION_BEGIN_IMPORT, placementpb.TenantChange_ACTION_LOAD_IMPORT, placementpb.TenantChange_ACTION_END_IMPORT:
 		return t, stepImport(t, c)
+	case placementpb.TenantChange_ACTION_RECORD_MOVE:
+		return old, nil
 	case placementpb.TenantChange_ACTION_BEGIN_REMOVAL:
 		if old.Removing {
 			return old, nil

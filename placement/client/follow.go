@@ -7,6 +7,6 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 func (c *Client) Follow(r *placementpb.FollowRequest, done func(*placementpb.FollowResult, error)) (withdraw func()) {
 	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Follow{
-			Follow: &placementpb.FollowRequest{Id: id, Change: r.Change, Ingest: r.Ingest, ListLeases: r.ListLeases}}}
+			Follow: &placementpb.FollowRequest{Id: id, Change: r.Change, Ingest: r.Ingest, ListLeases: r.ListLeases, Tenant: r.Tenant}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetFollow(), err) })
 }

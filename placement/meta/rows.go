@@ -17,6 +17,7 @@ import (
 // Rows of the meta state in the engine, below keys.Group(MetaGroupID, KindState):
 //
 //	'H'                                  Holds
+//	'M' | tenant id (8)                  FollowState of a tenant
 //	'a'                                  AuthHeader
 //	'c'                                  MembershipHeader
 //	'h'                                  MetaHeader

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
+	"github.com/hawser-kv/hawser/internal/movestate"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -33,6 +34,8 @@ type State struct {
 	FormerFloors tenantfloors.Former
 	// Timeline has the times of revisions, or is nil. It is immutable.
 	Timeline *placementpb.Timeline
+	// Moves are the follow states of tenants (R19).
+	Moves movestate.Table
 
 	directory      directory
 	leases         leases
@@ -66,7 +69,7 @@ type part interface {
 
 // New returns the state before Bootstrap.
 func New() *State {
-	s := &State{kinds: map[byte]rowKind{}}
+	s := &State{kinds: map[byte]rowKind{}, Moves: movestate.Table{}}
 	s.Header = Header{Compacted: NeverCompacted, NextRangeID: 1}
 	s.directory = directory{header: &s.Header, ranges: map[uint64]*Range{}, former: map[uint64]*Range{}, leases: &s.leases, nodes: &s.nodes}
 	s.leases = leases{directory: &s.directory, all: map[int64]*Lease{}, pairs: map[uint64]int{}}
@@ -78,6 +81,7 @@ func New() *State {
 	s.authentication = authentication{state: auth.New(), loading: auth.NewLoader(), changed: func(e *entry, c *placementpb.AuthChange) {
 		s.policy.authChanged(e, c)
 		s.floors.authChanged(e, c)
+		moves{s}.authChanged(e, c)
 	}}
 	s.add(&s.authentication)
 	s.add(&s.version)
@@ -89,6 +93,7 @@ func New() *State {
 	s.add(&s.backup)
 	s.add(holds{s})
 	s.add(timeline{s})
+	s.add(moves{s})
 	s.policy = policy{current: &placementpb.Policy{}, authentication: &s.authentication}
 	s.add(&s.policy)
 	s.following.state = s

@@ -93,6 +93,9 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 		m := s.speech.to(p.node)
 		m.Session = p.session
 		m.Body = &placementpb.FromSequencer_Auth{Auth: &placementpb.AuthResult{Id: p.request, Revision: s.bound.revision()}}
+		if tenant, next := s.moves.committed.Apply(c.Auth); next != nil {
+			m.Body = &placementpb.FromSequencer_Follow{Follow: s.moves.status(p.request, tenant)}
+		}
 		// Behind that cut, which the next flushCuts sends.
 		s.speech.replyInOrder(p.node, m, s.speech.rounds.needed())
 	case *placementpb.MetaCommand_ClusterVersion:

@@ -145,6 +145,9 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 	if c := r.Change.GetTenant(); (addsLeaseSecret(c) || departure.IsOwnStep(c)) && grantsFor(a.proposed, r.User, a.proposed.Tenants().ByID(c.Tenant.GetId())) {
 		err = nil
 	}
+	if err == nil {
+		err = s.moves.allows(r.Change.GetTenant())
+	}
 	if err == nil && r.Change.GetTenant() != nil {
 		r.Change, err = s.completeTenantChange(r.Change.GetTenant())
 	}
@@ -168,14 +171,21 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 	case !s.bound.passSource(r.Change.GetTenant(), &s.proposals): // its node asks again
 		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_BUSY}, 0, s.proposals.newest)
 	default:
-		s.leasing.endImport(r.Change.GetTenant())
-		if t := fenceSwitched(r.Change.GetTenant(), a.proposed, next); t != nil {
-			s.leasing.restartTenant(t.Id)
-		}
-		a.proposed = next
-		s.floors.proposed.AuthChanged(r.Change)
-		s.policy.proposed = meta.PolicyAfterAuth(s.policy.proposed, r.Change)
-		a.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Auth{Auth: r.Change}},
-			proposal{node: n, session: n.session, request: r.Id})
+		proposeAuth(s, n, r, next)
 	}
+}
+
+// proposeAuth proposes the valid change of a request. next is the state after it.
+func proposeAuth(s *Sequencer, n *node, r *placementpb.AuthRequest, next *auth.State) {
+	a := &s.authentication
+	s.moves.proposed.Apply(r.Change)
+	s.leasing.endImport(r.Change.GetTenant())
+	if t := fenceSwitched(r.Change.GetTenant(), a.proposed, next); t != nil {
+		s.leasing.restartTenant(t.Id)
+	}
+	a.proposed = next
+	s.floors.proposed.AuthChanged(r.Change)
+	s.policy.proposed = meta.PolicyAfterAuth(s.policy.proposed, r.Change)
+	a.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Auth{Auth: r.Change}},
+		proposal{node: n, session: n.session, request: r.Id})
 }

@@ -76,6 +76,7 @@ func (s *Sequencer) firstCut(n *node) {
 	cut.Backup = s.backup.committed
 	s.holds.fill(cut, 0)
 	cut.Timeline = s.timeline.committed
+	cut.Moves = s.moves.all()
 	s.policy.fill(cut, 0)
 	cut.Floors = append(s.floors.committed.List(), s.floors.former...)
 	s.following.fill(cut, 0)

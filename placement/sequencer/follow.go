@@ -80,6 +80,8 @@ func (f *following) rejects(m *placementpb.ToSequencer) placementpb.RefusalReaso
 // asked judges a request. None is judged while a change of the state is undecided.
 func (f *following) asked(n *node, r *placementpb.FollowRequest) {
 	switch {
+	case r.Tenant != 0:
+		f.s.moves.asked(n, r)
 	case f.proposed != f.committed:
 		f.refuse(n, r.Id, placementpb.RefusalReason_REFUSAL_REASON_BUSY)
 	case r.Change != nil:
@@ -122,14 +124,24 @@ func (f *following) refuseForGood(n *node, id uint64, reason placementpb.Refusal
 }
 
 func (f *following) listLeases(n *node, id uint64) {
-	r, table := f.status(id), f.s.leasing.table
-	table.EachID(func(id int64) { r.LeaseIds = append(r.LeaseIds, id) })
+	r := f.status(id)
+	f.addLeases(r, func(int64) bool { return true })
+	f.answer(n, r, f.s.proposals.newest)
+}
+
+// addLeases puts the wanted leases into an answer.
+func (f *following) addLeases(r *placementpb.FollowResult, wanted func(lease int64) bool) {
+	table := f.s.leasing.table
+	table.EachID(func(id int64) {
+		if wanted(id) {
+			r.LeaseIds = append(r.LeaseIds, id)
+		}
+	})
 	slices.Sort(r.LeaseIds)
 	for _, id := range r.LeaseIds {
 		r.LeaseTtls = append(r.LeaseTtls, table.Get(id).TTL())
 	}
 	r.LeaseTenants = f.s.leasing.owners.records.Column(r.LeaseIds)
-	f.answer(n, r, f.s.proposals.newest)
 }
 
 // newest is R with all proposed entries applied.

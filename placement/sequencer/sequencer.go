@@ -51,6 +51,7 @@ type Sequencer struct {
 	fast           fastRanges
 	fence          fence
 	following      following
+	moves          moves
 
 	// control decides on members, placement and upgrades. Each term has its own.
 	control        *control.Controller
@@ -205,6 +206,7 @@ func (s *Sequencer) load(st *meta.State) {
 	}
 	s.leasing.load(st)
 	s.following.load(st)
+	s.moves = newMoves(s, st.Moves)
 	s.fence, s.fast.inherited = fenceOf(st), st.FastRanges() != nil
 }
 

@@ -165,8 +165,10 @@ type FollowSource struct {
 	// refuse_anonymous keeps a server that admits clients without a certificate from forwarding for
 	// those who have not logged in. The server sets it, and ignores the value in a request.
 	RefuseAnonymous bool `protobuf:"varint,10,opt,name=refuse_anonymous,json=refuseAnonymous,proto3" json:"refuse_anonymous,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// previous_values adds them to the events of watches. A server sets it for the watchers that it relays.
+	PreviousValues bool `protobuf:"varint,40,opt,name=previous_values,json=previousValues,proto3" json:"previous_values,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FollowSource) Reset() {
@@ -272,6 +274,13 @@ func (x *FollowSource) GetSkipVersionCheck() bool {
 func (x *FollowSource) GetRefuseAnonymous() bool {
 	if x != nil {
 		return x.RefuseAnonymous
+	}
+	return false
+}
+
+func (x *FollowSource) GetPreviousValues() bool {
+	if x != nil {
+		return x.PreviousValues
 	}
 	return false
 }
@@ -1250,7 +1259,7 @@ var File_proto_adminpb_follow_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/adminpb/follow.proto\x12\x0ehawser.adminpb\"\x8a\x03\n" +
+	"\x1aproto/adminpb/follow.proto\x12\x0ehawser.adminpb\"\xb3\x03\n" +
 	"\fFollowSource\x12\x1c\n" +
 	"\tendpoints\x18\x01 \x03(\tR\tendpoints\x12\x15\n" +
 	"\x06ca_pem\x18\x02 \x01(\fR\x05caPem\x12\x19\n" +
@@ -1264,7 +1273,8 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x0fhost_cluster_id\x18< \x01(\x04R\rhostClusterId\x12,\n" +
 	"\x12skip_version_check\x18\t \x01(\bR\x10skipVersionCheck\x12)\n" +
 	"\x10refuse_anonymous\x18\n" +
-	" \x01(\bR\x0frefuseAnonymous\"\xb3\x01\n" +
+	" \x01(\bR\x0frefuseAnonymous\x12'\n" +
+	"\x0fprevious_values\x18( \x01(\bR\x0epreviousValues\"\xb3\x01\n" +
 	"\x15StartFollowingRequest\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12\x18\n" +
 	"\aforward\x18\x02 \x01(\bR\aforward\x12!\n" +

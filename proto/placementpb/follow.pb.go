@@ -107,7 +107,13 @@ type FollowState struct {
 	// change_id identifies the request that made this version, so that it can be repeated.
 	ChangeId []byte `protobuf:"bytes,9,opt,name=change_id,json=changeId,proto3" json:"change_id,omitempty"`
 	// loaded_to is the highest incomplete_until so far. Compacted history below it had placeholders.
-	LoadedTo      int64 `protobuf:"varint,10,opt,name=loaded_to,json=loadedTo,proto3" json:"loaded_to,omitempty"`
+	LoadedTo int64 `protobuf:"varint,10,opt,name=loaded_to,json=loadedTo,proto3" json:"loaded_to,omitempty"`
+	// tenant, unless 0, has this state instead of the cluster (R19). That needs cluster version 5. Its bumped_to is the
+	// tenant's first revision after the promotion.
+	Tenant uint64 `protobuf:"varint,40,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// The tenant's keys at the cluster's revision copied_at are those of the source at its revision copied.
+	Copied        int64 `protobuf:"varint,41,opt,name=copied,proto3" json:"copied,omitempty"`
+	CopiedAt      int64 `protobuf:"varint,42,opt,name=copied_at,json=copiedAt,proto3" json:"copied_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -212,6 +218,27 @@ func (x *FollowState) GetLoadedTo() int64 {
 	return 0
 }
 
+func (x *FollowState) GetTenant() uint64 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *FollowState) GetCopied() int64 {
+	if x != nil {
+		return x.Copied
+	}
+	return 0
+}
+
+func (x *FollowState) GetCopiedAt() int64 {
+	if x != nil {
+		return x.CopiedAt
+	}
+	return 0
+}
+
 // FollowChange replaces the state if that still has state.version.
 type FollowChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -280,7 +307,7 @@ var File_proto_placementpb_follow_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/follow.proto\x12\x12hawser.placementpb\"\xc8\x02\n" +
+	"\x1eproto/placementpb/follow.proto\x12\x12hawser.placementpb\"\x95\x03\n" +
 	"\vFollowState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x122\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x1e.hawser.placementpb.FollowModeR\x04mode\x12\x18\n" +
@@ -293,7 +320,10 @@ const file_proto_placementpb_follow_proto_rawDesc = "" +
 	"\tbumped_to\x18\b \x01(\x03R\bbumpedTo\x12\x1b\n" +
 	"\tchange_id\x18\t \x01(\fR\bchangeId\x12\x1b\n" +
 	"\tloaded_to\x18\n" +
-	" \x01(\x03R\bloadedTo\"v\n" +
+	" \x01(\x03R\bloadedTo\x12\x16\n" +
+	"\x06tenant\x18( \x01(\x04R\x06tenant\x12\x16\n" +
+	"\x06copied\x18) \x01(\x03R\x06copied\x12\x1b\n" +
+	"\tcopied_at\x18* \x01(\x03R\bcopiedAt\"v\n" +
 	"\fFollowChange\x125\n" +
 	"\x05state\x18\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x05state\x12\x1b\n" +
 	"\ttake_over\x18\x02 \x01(\bR\btakeOver\x12\x12\n" +

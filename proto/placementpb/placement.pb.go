@@ -2198,7 +2198,9 @@ type Cut struct {
 	// floors are all floors in the first cut, and later those that have risen, in order (R15).
 	Floors []*Floor `protobuf:"bytes,170,rep,name=floors,proto3" json:"floors,omitempty"`
 	// follow comes with the first cut, if there is one, and after each change.
-	Follow        *FollowState `protobuf:"bytes,160,opt,name=follow,proto3" json:"follow,omitempty"`
+	Follow *FollowState `protobuf:"bytes,160,opt,name=follow,proto3" json:"follow,omitempty"`
+	// moves, in a first cut, are the follow states of tenants. Later ones come in auth_changes.
+	Moves         []*FollowState `protobuf:"bytes,41,rep,name=moves,proto3" json:"moves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2369,6 +2371,13 @@ func (x *Cut) GetFloors() []*Floor {
 func (x *Cut) GetFollow() *FollowState {
 	if x != nil {
 		return x.Follow
+	}
+	return nil
+}
+
+func (x *Cut) GetMoves() []*FollowState {
+	if x != nil {
+		return x.Moves
 	}
 	return nil
 }
@@ -8120,7 +8129,9 @@ type FollowRequest struct {
 	Change *FollowChange          `protobuf:"bytes,2,opt,name=change,proto3" json:"change,omitempty"`
 	Ingest *Ingest                `protobuf:"bytes,3,opt,name=ingest,proto3" json:"ingest,omitempty"`
 	// list_leases adds the leases to the answer of a read.
-	ListLeases    bool `protobuf:"varint,4,opt,name=list_leases,json=listLeases,proto3" json:"list_leases,omitempty"`
+	ListLeases bool `protobuf:"varint,4,opt,name=list_leases,json=listLeases,proto3" json:"list_leases,omitempty"`
+	// tenant, unless 0, makes it a request about that tenant's state and leases, without an ingest (R19).
+	Tenant        uint64 `protobuf:"varint,40,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8181,6 +8192,13 @@ func (x *FollowRequest) GetListLeases() bool {
 		return x.ListLeases
 	}
 	return false
+}
+
+func (x *FollowRequest) GetTenant() uint64 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
 }
 
 // Ingest is what a follower takes over from its source in one entry. All parts are optional.
@@ -10462,7 +10480,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xe4\a\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\x9b\b\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -10483,7 +10501,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05holds\x183 \x01(\v2\x19.hawser.placementpb.HoldsR\x05holds\x123\n" +
 	"\x06policy\x18\x82\x01 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x122\n" +
 	"\x06floors\x18\xaa\x01 \x03(\v2\x19.hawser.placementpb.FloorR\x06floors\x128\n" +
-	"\x06follow\x18\xa0\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x06follow\"=\n" +
+	"\x06follow\x18\xa0\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x06follow\x125\n" +
+	"\x05moves\x18) \x03(\v2\x1f.hawser.placementpb.FollowStateR\x05moves\"=\n" +
 	"\x04Mark\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\"=\n" +
@@ -10919,13 +10938,14 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
-	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xae\x01\n" +
+	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xc6\x01\n" +
 	"\rFollowRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x128\n" +
 	"\x06change\x18\x02 \x01(\v2 .hawser.placementpb.FollowChangeR\x06change\x122\n" +
 	"\x06ingest\x18\x03 \x01(\v2\x1a.hawser.placementpb.IngestR\x06ingest\x12\x1f\n" +
 	"\vlist_leases\x18\x04 \x01(\bR\n" +
-	"listLeases\"\xd9\x03\n" +
+	"listLeases\x12\x16\n" +
+	"\x06tenant\x18( \x01(\x04R\x06tenant\"\xd9\x03\n" +
 	"\x06Ingest\x12\x16\n" +
 	"\x06writer\x18\x01 \x01(\x04R\x06writer\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x03R\x05after\x12\x18\n" +
@@ -11423,162 +11443,163 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	141, // 77: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
 	142, // 78: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
 	143, // 79: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
-	30,  // 80: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 81: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	21,  // 82: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 83: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	16,  // 84: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 85: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	136, // 86: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	25,  // 87: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	26,  // 88: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 89: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 90: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	26,  // 91: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 92: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 93: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	31,  // 94: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	32,  // 95: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	144, // 96: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	26,  // 97: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	25,  // 98: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	136, // 99: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	136, // 100: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	26,  // 101: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 102: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	136, // 103: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	136, // 104: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	145, // 105: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 106: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 107: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 108: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	46,  // 109: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 110: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 111: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	47,  // 112: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	48,  // 113: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	49,  // 114: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	50,  // 115: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	51,  // 116: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	52,  // 117: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	53,  // 118: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	54,  // 119: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	55,  // 120: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	56,  // 121: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	57,  // 122: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	147, // 123: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	58,  // 124: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 125: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	58,  // 126: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	60,  // 127: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	63,  // 128: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	64,  // 129: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	61,  // 130: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	148, // 131: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	73,  // 132: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	62,  // 133: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	62,  // 134: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
-	58,  // 135: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 136: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	65,  // 137: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 138: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	65,  // 139: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 140: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	66,  // 141: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	65,  // 142: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 143: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	70,  // 144: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	72,  // 145: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	149, // 146: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	149, // 147: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	141, // 148: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 149: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 150: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	150, // 151: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	151, // 152: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	151, // 153: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	152, // 154: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 155: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 156: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	71,  // 157: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	77,  // 158: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	146, // 159: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 160: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	153, // 161: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	78,  // 162: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	136, // 163: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	154, // 164: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	136, // 165: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	78,  // 166: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	70,  // 167: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 168: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	71,  // 169: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	26,  // 170: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 171: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 172: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	91,  // 173: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 174: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	155, // 175: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	95,  // 176: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	24,  // 177: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	113, // 178: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	59,  // 179: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	96,  // 180: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
-	0,   // 181: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 182: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	143, // 183: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	143, // 184: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	105, // 185: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	113, // 186: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	59,  // 187: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	142, // 188: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	100, // 189: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	101, // 190: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	102, // 191: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	103, // 192: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	104, // 193: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	105, // 194: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	106, // 195: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	107, // 196: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	108, // 197: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	46,  // 198: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	137, // 199: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	69,  // 200: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	109, // 201: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	110, // 202: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	111, // 203: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	70,  // 204: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	71,  // 205: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	81,  // 206: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	144, // 207: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	156, // 208: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	157, // 209: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	130, // 210: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	139, // 211: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	140, // 212: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	158, // 213: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	98,  // 214: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	145, // 215: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	136, // 216: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	70,  // 217: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	26,  // 218: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 219: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	136, // 220: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	136, // 221: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	107, // 222: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
-	113, // 223: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	114, // 224: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	112, // 225: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	136, // 226: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	78,  // 227: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	120, // 228: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	71,  // 229: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	119, // 230: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	231, // [231:231] is the sub-list for method output_type
-	231, // [231:231] is the sub-list for method input_type
-	231, // [231:231] is the sub-list for extension type_name
-	231, // [231:231] is the sub-list for extension extendee
-	0,   // [0:231] is the sub-list for field type_name
+	143, // 80: hawser.placementpb.Cut.moves:type_name -> hawser.placementpb.FollowState
+	30,  // 81: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 82: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	21,  // 83: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 84: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	16,  // 85: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 86: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	136, // 87: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	25,  // 88: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	26,  // 89: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 90: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 91: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	26,  // 92: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 93: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 94: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	31,  // 95: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	32,  // 96: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	144, // 97: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	26,  // 98: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	25,  // 99: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	136, // 100: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 101: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	26,  // 102: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 103: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	136, // 104: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 105: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	145, // 106: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 107: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 108: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 109: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	46,  // 110: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 111: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 112: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	47,  // 113: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	48,  // 114: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	49,  // 115: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	50,  // 116: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	51,  // 117: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	52,  // 118: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	53,  // 119: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	54,  // 120: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	55,  // 121: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	56,  // 122: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	57,  // 123: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	147, // 124: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	58,  // 125: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 126: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	58,  // 127: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	60,  // 128: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	63,  // 129: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	64,  // 130: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	61,  // 131: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	148, // 132: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	73,  // 133: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	62,  // 134: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	62,  // 135: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
+	58,  // 136: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 137: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	65,  // 138: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 139: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	65,  // 140: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 141: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	66,  // 142: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	65,  // 143: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 144: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	70,  // 145: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	72,  // 146: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	149, // 147: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	149, // 148: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	141, // 149: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 150: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 151: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	150, // 152: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	151, // 153: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	151, // 154: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	152, // 155: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 156: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 157: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	71,  // 158: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	77,  // 159: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	146, // 160: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 161: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	153, // 162: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	78,  // 163: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	136, // 164: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	154, // 165: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	136, // 166: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	78,  // 167: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	70,  // 168: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 169: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	71,  // 170: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	26,  // 171: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 172: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 173: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	91,  // 174: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 175: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	155, // 176: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	95,  // 177: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	24,  // 178: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	113, // 179: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	59,  // 180: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	96,  // 181: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 182: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 183: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	143, // 184: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	143, // 185: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	105, // 186: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	113, // 187: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	59,  // 188: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	142, // 189: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	100, // 190: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	101, // 191: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	102, // 192: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	103, // 193: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	104, // 194: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	105, // 195: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	106, // 196: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	107, // 197: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	108, // 198: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	46,  // 199: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	137, // 200: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	69,  // 201: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	109, // 202: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	110, // 203: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	111, // 204: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	70,  // 205: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	71,  // 206: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	81,  // 207: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	144, // 208: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	156, // 209: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	157, // 210: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	130, // 211: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	139, // 212: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	140, // 213: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	158, // 214: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	98,  // 215: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	145, // 216: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	136, // 217: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	70,  // 218: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	26,  // 219: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 220: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	136, // 221: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	136, // 222: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	107, // 223: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
+	113, // 224: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	114, // 225: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	112, // 226: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	136, // 227: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	78,  // 228: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	120, // 229: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	71,  // 230: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	119, // 231: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	232, // [232:232] is the sub-list for method output_type
+	232, // [232:232] is the sub-list for method input_type
+	232, // [232:232] is the sub-list for extension type_name
+	232, // [232:232] is the sub-list for extension extendee
+	0,   // [0:232] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }

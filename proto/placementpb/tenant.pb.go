@@ -51,6 +51,8 @@ const (
 	TenantChange_ACTION_LOAD_IMPORT TenantChange_Action = 7
 	// Ends the named attempt. The sequencer fills in created.
 	TenantChange_ACTION_END_IMPORT TenantChange_Action = 8
+	// Changes nothing but move.
+	TenantChange_ACTION_RECORD_MOVE TenantChange_Action = 40
 )
 
 // Enum value maps for TenantChange_Action.
@@ -69,6 +71,7 @@ var (
 		6:  "ACTION_BEGIN_IMPORT",
 		7:  "ACTION_LOAD_IMPORT",
 		8:  "ACTION_END_IMPORT",
+		40: "ACTION_RECORD_MOVE",
 	}
 	TenantChange_Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED":      0,
@@ -84,6 +87,7 @@ var (
 		"ACTION_BEGIN_IMPORT":     6,
 		"ACTION_LOAD_IMPORT":      7,
 		"ACTION_END_IMPORT":       8,
+		"ACTION_RECORD_MOVE":      40,
 	}
 )
 
@@ -443,6 +447,8 @@ type TenantChange struct {
 	SetUsers bool     `protobuf:"varint,4,opt,name=set_users,json=setUsers,proto3" json:"set_users,omitempty"`
 	// floor is what stays of a tenant that is dropped, from cluster version 5. Only the sequencer sets it.
 	Floor *Floor `protobuf:"bytes,40,opt,name=floor,proto3" json:"floor,omitempty"`
+	// move replaces the tenant's follow state (R19). Only the sequencer sets it. It holds credentials.
+	Move *FollowState `protobuf:"bytes,41,opt,name=move,proto3" json:"move,omitempty"`
 	// If set_read_only, exactly these users may only read, and they join the tenant. That needs cluster version 5.
 	ReadOnlyUsers  []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
 	SetReadOnly    bool     `protobuf:"varint,81,opt,name=set_read_only,json=setReadOnly,proto3" json:"set_read_only,omitempty"`
@@ -513,6 +519,13 @@ func (x *TenantChange) GetSetUsers() bool {
 func (x *TenantChange) GetFloor() *Floor {
 	if x != nil {
 		return x.Floor
+	}
+	return nil
+}
+
+func (x *TenantChange) GetMove() *FollowState {
+	if x != nil {
+		return x.Move
 	}
 	return nil
 }
@@ -666,7 +679,7 @@ var File_proto_placementpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\xdf\x03\n" +
+	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/follow.proto\x1a\x1eproto/placementpb/policy.proto\"\xdf\x03\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -691,17 +704,18 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\x05bytes\x18\x01 \x01(\x03H\x00R\x05bytes\x88\x01\x01\x12\x1b\n" +
 	"\x06refuse\x18\x02 \x01(\bH\x01R\x06refuse\x88\x01\x01B\b\n" +
 	"\x06_bytesB\t\n" +
-	"\a_refuse\"\xb3\x05\n" +
+	"\a_refuse\"\x80\x06\n" +
 	"\fTenantChange\x12?\n" +
 	"\x06action\x18\x01 \x01(\x0e2'.hawser.placementpb.TenantChange.ActionR\x06action\x122\n" +
 	"\x06tenant\x18\x02 \x01(\v2\x1a.hawser.placementpb.TenantR\x06tenant\x12\x14\n" +
 	"\x05users\x18\x03 \x03(\tR\x05users\x12\x1b\n" +
 	"\tset_users\x18\x04 \x01(\bR\bsetUsers\x12/\n" +
-	"\x05floor\x18( \x01(\v2\x19.hawser.placementpb.FloorR\x05floor\x12&\n" +
+	"\x05floor\x18( \x01(\v2\x19.hawser.placementpb.FloorR\x05floor\x123\n" +
+	"\x04move\x18) \x01(\v2\x1f.hawser.placementpb.FollowStateR\x04move\x12&\n" +
 	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12\"\n" +
 	"\rset_read_only\x18Q \x01(\bR\vsetReadOnly\x12'\n" +
 	"\x0fsource_revision\x18Z \x01(\x03R\x0esourceRevision\x12!\n" +
-	"\fnext_attempt\x18[ \x01(\x04R\vnextAttempt\"\xb1\x02\n" +
+	"\fnext_attempt\x18[ \x01(\x04R\vnextAttempt\"\xc9\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x0e\n" +
@@ -716,7 +730,8 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\x0eACTION_UNFENCE\x10?\x12\x17\n" +
 	"\x13ACTION_BEGIN_IMPORT\x10\x06\x12\x16\n" +
 	"\x12ACTION_LOAD_IMPORT\x10\a\x12\x15\n" +
-	"\x11ACTION_END_IMPORT\x10\b\"S\n" +
+	"\x11ACTION_END_IMPORT\x10\b\x12\x16\n" +
+	"\x12ACTION_RECORD_MOVE\x10(\"S\n" +
 	"\x05Floor\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\x04R\x06tenant\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x16\n" +
@@ -751,6 +766,7 @@ var file_proto_placementpb_tenant_proto_goTypes = []any{
 	(*Floor)(nil),            // 6: hawser.placementpb.Floor
 	(*RaiseFloors)(nil),      // 7: hawser.placementpb.RaiseFloors
 	(*UserLimit)(nil),        // 8: hawser.placementpb.UserLimit
+	(*FollowState)(nil),      // 9: hawser.placementpb.FollowState
 }
 var file_proto_placementpb_tenant_proto_depIdxs = []int32{
 	8, // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
@@ -760,12 +776,13 @@ var file_proto_placementpb_tenant_proto_depIdxs = []int32{
 	0, // 4: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
 	1, // 5: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
 	6, // 6: hawser.placementpb.TenantChange.floor:type_name -> hawser.placementpb.Floor
-	6, // 7: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	9, // 7: hawser.placementpb.TenantChange.move:type_name -> hawser.placementpb.FollowState
+	6, // 8: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_tenant_proto_init() }
@@ -773,6 +790,7 @@ func file_proto_placementpb_tenant_proto_init() {
 	if File_proto_placementpb_tenant_proto != nil {
 		return
 	}
+	file_proto_placementpb_follow_proto_init()
 	file_proto_placementpb_policy_proto_init()
 	file_proto_placementpb_tenant_proto_msgTypes[3].OneofWrappers = []any{}
 	file_proto_placementpb_tenant_proto_msgTypes[6].OneofWrappers = []any{}

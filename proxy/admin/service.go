@@ -18,6 +18,7 @@ type Service struct {
 	*tenantService
 	*backupService
 	*followService
+	moveService
 	unimplemented
 }
 
@@ -46,6 +47,7 @@ func New(cfg Config) *Service {
 		policyService:  quotas,
 		tenantService:  &tenantService{c: c, tenants: cfg.Tenants, quotas: quotas},
 		backupService:  backups,
+		moveService:    moveService{whole: &followService{access: cfg.Access, follower: cfg.Follower}},
 		followService:  &followService{access: cfg.Access, follower: cfg.Follower},
 	}
 }

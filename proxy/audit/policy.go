@@ -67,9 +67,10 @@ var classes = map[string]class{
 	adminpb.Admin_ServerInfo_FullMethodName:    read,
 	ConsoleOverview:                            read,
 
-	adminpb.Follow_GetFollowStatus_FullMethodName: read,
-	adminpb.Holds_Hold_FullMethodName:             read,
-	adminpb.Tenants_ListTenants_FullMethodName:    read,
+	adminpb.Follow_GetFollowStatus_FullMethodName:    read,
+	adminpb.TenantMoves_GetMoveStatus_FullMethodName: read,
+	adminpb.Holds_Hold_FullMethodName:                read,
+	adminpb.Tenants_ListTenants_FullMethodName:       read,
 }
 
 func classOf(method string, req any) class {

@@ -251,6 +251,15 @@ func (c *Client) Create(r CreateRequest) { c.do(func() { c.stream.Create(r) }) }
 // Cancel ends a watcher; current is the header's revision.
 func (c *Client) Cancel(id, current int64) { c.do(func() { c.stream.Cancel(id, current) }) }
 
+// Compact cancels a watcher as compacted at a revision. It does not wait for room in the stream.
+func (c *Client) Compact(id, revision int64) {
+	c.s.mu.Lock()
+	defer c.s.mu.Unlock()
+	if w := c.stream.watchers[id]; w != nil && !c.stream.closed {
+		c.s.hub.cancelCompacted(w, revision)
+	}
+}
+
 // RequestProgress asks for progress up to current.
 func (c *Client) RequestProgress(current int64) { c.do(func() { c.stream.RequestProgress(current) }) }
 

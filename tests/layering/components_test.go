@@ -16,7 +16,7 @@ var components = []string{
 	"availability", "backup/datadir", "backup/schedule", "follow/load", "follow", "follow/ingest", "proxy/check", "range/integrity",
 	"placement", "placement/discovery", "placement/join", "placement/membership", "range/metagroup",
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
-	"internal/history", "placement/leaders", "placement/retention", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
+	"internal/history", "internal/mirror", "placement/leaders", "placement/retention", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
 	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats", "internal/scrub",
 }
 

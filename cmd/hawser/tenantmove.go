@@ -1,0 +1,141 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/internal/tenantimport"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// tenantMoveCommands returns the commands of `follow`, for a tenant.
+func (a *app) tenantMoveCommands(conn *connection) []*cobra.Command {
+	c := &standbyCommands{app: a, conn: conn, subject: subject{isTenant: true}}
+	check, start, status, promote := c.checkCommand(), c.startCommand(), c.statusCommand(), c.promoteCommand()
+
+	check.Use, check.Short = "check NAME [--source ENDPOINTS]", "Report what will break when a source's clients move to a tenant"
+	check.Long = `Compare a tenant with its source: quotas, request limits and certificates. It also reports whether the
+source's metrics show clients that still use it directly.
+
+Before the move, give the flags of "hawser tenant follow". The check changes nothing. The exit code is 7
+if it finds an error, and 0 if it finds only warnings.`
+	check.Example = "  hawser tenant check team-a --source etcd-a:2379 --forward"
+
+	start.Use, start.Short = "follow NAME --source ENDPOINTS", "Begin to move a running etcd into an empty tenant"
+	start.Long = `Copy the source's keys and leases into the tenant, and keep them current until "hawser tenant promote".
+The source is etcd 3.4 to 3.7, Hawser, or a tenant of another cluster. Its users are not copied.
+This cluster's revision rises to a billion above the source's, unless it is higher already.
+
+With --forward, the requests of the tenant's users go to the source, so clients can move one at a time.
+Otherwise the tenant is closed until the promotion.
+
+The cluster stores the login and the content of the TLS files until the move ends. Repeat the command,
+with all its flags, to change them or --forward, or to resume after a halt.`
+	start.Example = "  hawser tenant follow team-a --source etcd-a:2379 --forward --wait"
+
+	status.Use, status.Short = "status NAME", "Show the source, the lag and the last promotion of a tenant's move"
+	status.Long = `The revisions are the source's. The command exits with 0 in every state; scripts read "state" in the JSON.`
+
+	promote.Use, promote.Short = "promote NAME", "Fence a tenant's source, and accept writes in its place"
+	promote.Long = `Print the warnings of "hawser tenant check", and compare all keys with the source. Then hold the tenant's
+requests, fence the source, receive its last writes, and serve. If a step fails, the source is released
+and stays the only writer, and the exit code is 7.`
+
+	all := []*cobra.Command{check, start, status, promote, c.abandonCommand()}
+	for _, sub := range all {
+		sub.Args, sub.PreRun = cobra.ExactArgs(1), func(_ *cobra.Command, args []string) { c.tenant = args[0] }
+		c.format.addFlag(sub)
+	}
+	return all
+}
+
+func (c *standbyCommands) abandonCommand() *cobra.Command {
+	var open bool
+	cmd := &cobra.Command{
+		Use:   "abandon NAME",
+		Short: "End a tenant's move, and delete what it has copied",
+		Long: `Stop following and forwarding, erase the source's credentials, and empty the tenant. The source stays
+the writer. If the command is interrupted, run it again.
+
+After --forward the tenant stays closed, because a client that still comes here would take it for an
+empty etcd. "hawser tenant follow" can fill it again, and --open opens it.`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return changeStandby(cmd.Context(), c, adminpb.FollowClient.StopFollowing, &adminpb.StopFollowingRequest{}, func(ctx context.Context, s *standbySession) (string, error) {
+				if s.status.Promotion.GetFenceRemains() {
+					fmt.Fprintln(c.app.stderr, "Warning:", fenceAdvice(followStatusOf(s.status)))
+				}
+				srv := s.servers.srv
+				target := tenantimport.Target{Tenant: c.tenant, Conn: srv.conn, Timeout: srv.timeout}
+				switch {
+				case s.status.Phase == adminpb.FollowPhase_FOLLOW_PHASE_NONE:
+					return "The move was abandoned before.", nil
+				case s.status.Forward && !open:
+					return "Abandoned the move. The tenant is empty and closed. Once no client of the source comes here, repeat this with --open.", srv.explain(target.Clear(ctx))
+				}
+				if err := target.Abandon(ctx); err != nil {
+					return "", srv.explain(err)
+				}
+				return "Abandoned the move. The tenant is empty and open.", srv.explain(s.poll(ctx, srv))
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&open, "open", false, "open the empty tenant although it has forwarded")
+	return cmd
+}
+
+// subject is what follows a source: the cluster, or one tenant.
+type subject struct {
+	isTenant bool
+	tenant   string
+}
+
+// command returns the subject's form of `hawser follow check` or `hawser follow status`, in quotes.
+func (s subject) command(verb string) string {
+	if s.isTenant {
+		return fmt.Sprintf(`"hawser tenant %s %s"`, verb, printable(s.tenant))
+	}
+	return fmt.Sprintf(`"hawser follow %s"`, verb)
+}
+
+// through returns the connection for the subject's calls of adminpb.Follow and adminpb.Preflight.
+func (s subject) through(srv *admin) grpc.ClientConnInterface {
+	if s.isTenant {
+		return moveConn{srv.conn, s.tenant}
+	}
+	return srv.conn
+}
+
+// moveConn turns those calls into the calls of adminpb.TenantMoves, which have the same responses.
+type moveConn struct {
+	grpc.ClientConnInterface
+	tenant string
+}
+
+func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
+	move := &adminpb.MoveRequest{Name: c.tenant}
+	switch r := req.(type) {
+	case *adminpb.StartFollowingRequest:
+		method, move.Start = adminpb.TenantMoves_StartMove_FullMethodName, r
+	case *adminpb.CheckFollowingRequest:
+		method, move.Start = adminpb.TenantMoves_CheckMove_FullMethodName, r.Start
+	case *adminpb.GetFollowStatusRequest:
+		method = adminpb.TenantMoves_GetMoveStatus_FullMethodName
+	case *adminpb.PromoteRequest:
+		method = adminpb.TenantMoves_PromoteMove_FullMethodName
+	case *adminpb.StopFollowingRequest:
+		method = adminpb.TenantMoves_StopMove_FullMethodName
+	default:
+		return fmt.Errorf("a tenant has no call %s", strings.TrimPrefix(method, "/"))
+	}
+	return c.ClientConnInterface.Invoke(ctx, method, move, resp, opts...)
+}
+
+func tenantPromotedText(p *promotionJSON) string {
+	return fmt.Sprintf("Promoted at the source's revision %d, after comparing %s. Requests were held for %d ms.\n"+
+		"The tenant continues at revision %d. The source is fenced; stop it in a minute, when no client needs its history.",
+		p.Revision, counted(uint64(p.ComparedKeys), "key"), p.PauseMs, p.BumpedTo)
+}

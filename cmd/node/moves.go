@@ -1,0 +1,99 @@
+package node
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/grpcsource"
+	"github.com/hawser-kv/hawser/internal/mirror"
+	"github.com/hawser-kv/hawser/internal/relay"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// newMoves needs the keyspace.
+func newMoves(f *Frontend) *follow.Tenants {
+	return follow.NewTenants(f.followConfig(), &mirror.Node{
+		Sequencer: f.Client, Router: f.Router, Admission: f.Keyspace.Admission, Quotas: f.Policy.Gate,
+		Users: f.Auth.View, Policy: f.Policy.Current, Version: f.Version.Current,
+		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
+		MinTTL:   cmp.Or(f.cfg.Sequencer.Leases.MinTTL, LeaseConfig(time.Second).MinTTL),
+	})
+}
+
+// moveGates keeps a server's gates in the states of the tenants' moves (R19). Only cuts use it, one at a time.
+type moveGates struct {
+	relay.Moves
+	// newLink is nil in the simulation, which forwards nothing.
+	newLink func() *sourceLink
+	links   map[uint64]*sourceLink
+}
+
+func (g *moveGates) open(n *process, f *Frontend) {
+	g.Timeout, g.Stopping, g.links = f.standbyTimeout(), n.stopping, map[uint64]*sourceLink{}
+	g.newLink = func() *sourceLink {
+		return &sourceLink{log: n.log, timeout: g.Timeout, stopping: n.stopping, ownLogin: true}
+	}
+}
+
+// set must come after the copy of the auth state has taken the cut with the state, and before the keyspace does.
+// A move that is loading or has halted forwards too, because its source is the writer.
+func (g *moveGates) set(tenant uint64, state *placementpb.FollowState) {
+	if g.newLink == nil {
+		return
+	}
+	record, link := follow.RecordOf(state), cmp.Or(g.links[tenant], g.newLink())
+	next := relay.State{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
+	if state.ReadOnly() && state.Forward {
+		g.links[tenant], next.Source = link, link.to(record.Source, record.SourceIsHawser)
+		next.Dial = func() (follow.Source, error) {
+			settings := proto.CloneOf(record.Source)
+			settings.PreviousValues = true
+			return grpcsource.Open(settings)
+		}
+		next.SourceID = record.SourceClusterId
+	} else {
+		link.to(nil, false)
+		delete(g.links, tenant)
+	}
+	if p := record.Promotion; p.GetStep() == adminpb.FollowPromotion_STEP_DONE {
+		next.Switch = &relay.Switch{Final: p.Revision, First: state.BumpedTo}
+	}
+	g.Set(tenant, next)
+}
+
+var (
+	descMoveState   = prometheus.NewDesc("hawser_tenant_move_state", "1 for the current state of a tenant that follows a source.", []string{"tenant", "state"}, nil)
+	descMoveFailing = prometheus.NewDesc("hawser_tenant_move_failing", "1 if following the tenant's source fails or has halted.", []string{"tenant"}, nil)
+	descMoveLag     = prometheus.NewDesc("hawser_tenant_move_lag_seconds", "Time since the tenant last had all of its source's changes.", []string{"tenant"}, nil)
+)
+
+// moveCollector exports the open moves, on the sequencer's node.
+type moveCollector struct{ front *Frontend }
+
+// Describe sends nothing, because the series exist only during a move.
+func (moveCollector) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector.
+func (c moveCollector) Collect(metrics chan<- prometheus.Metric) {
+	if !c.front.Policy.reports() {
+		return
+	}
+	for _, t := range c.front.Auth.View().Tenants().All() {
+		state := c.front.Moves.State(t.Id)
+		if !state.ReadOnly() {
+			continue
+		}
+		st := follow.StatusOf(state, state.Copied, time.Now())
+		metrics <- prometheus.MustNewConstMetric(descMoveState, prometheus.GaugeValue, 1, t.Name, strings.ToLower(strings.TrimPrefix(st.Phase.String(), "FOLLOW_PHASE_")))
+		metrics <- prometheus.MustNewConstMetric(descMoveFailing, prometheus.GaugeValue, float64(min(len(st.Error), 1)), t.Name)
+		if st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING {
+			metrics <- prometheus.MustNewConstMetric(descMoveLag, prometheus.GaugeValue, float64(st.LagMs)/1000, t.Name)
+		}
+	}
+}

@@ -1,0 +1,20 @@
+package preflight
+
+import (
+	"fmt"
+
+	"github.com/dustin/go-humanize"
+)
+
+// checkTarget has the checks for a follower that is a tenant (R19), in place of those of a cluster's users and settings.
+func (r *report) checkTarget() {
+	if r.Status == nil {
+		r.add(note, "users-not-copied", "clients must log in as users of the tenant, each of which can read all its keys", "")
+	}
+	for _, q := range r.Cluster.Quotas {
+		if used := r.Source.UsedBytes; q.Bytes > 0 && q.Bytes < used {
+			r.add(warning, "tenant-quota", fmt.Sprintf("the source holds %s with its history, and the tenant's quota for live data is %s",
+				humanize.IBytes(uint64(used)), humanize.IBytes(uint64(q.Bytes))), `If the keys do not fit, raise it with "hawser quota set".`)
+		}
+	}
+}

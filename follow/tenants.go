@@ -1,0 +1,153 @@
+package follow
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/mirror"
+	"github.com/hawser-kv/hawser/internal/movestate"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Tenants is a node's part in the moves into tenants (R19). Each has its own state, follower task and Admin, which
+// work as a cluster's do. It is safe for concurrent use.
+type Tenants struct {
+	cfg  Config
+	node *mirror.Node
+	// changed wakes the task that starts the followers.
+	changed background.Signal
+
+	mu        sync.Mutex
+	states    movestate.Table
+	followers map[uint64]*tenantFollower
+}
+
+type tenantFollower struct {
+	follower
+	running atomic.Bool
+}
+
+// NewTenants takes the configuration of the cluster's own follower. It starts nothing.
+func NewTenants(cfg Config, node *mirror.Node) *Tenants {
+	return &Tenants{cfg: cfg, node: node, states: movestate.Table{}, followers: map[uint64]*tenantFollower{}}
+}
+
+// Cut takes the next cut of the node's subscription, after the copy of the auth state has. It returns the tenants
+// whose states may have changed.
+func (m *Tenants) Cut(cut *placementpb.Cut) (changed []uint64) {
+	if !cut.First && len(cut.AuthChanges) == 0 {
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if cut.First {
+		changed, m.states = slices.Sorted(maps.Keys(m.states)), movestate.Table{}
+	}
+	for _, state := range cut.Moves {
+		changed, m.states[state.Tenant] = append(changed, state.Tenant), state
+	}
+	for _, change := range cut.AuthChanges {
+		if tenant, _ := m.states.Apply(change); tenant != 0 {
+			changed = append(changed, tenant)
+		}
+	}
+	for _, tenant := range changed {
+		state, f := m.states[tenant], m.followers[tenant]
+		if f != nil && state == nil { // The tenant is gone, and its id is never used again.
+			state = &placementpb.FollowState{Version: f.Cluster.State().GetVersion()}
+			delete(m.followers, tenant)
+		}
+		if f != nil {
+			f.Cluster.Cut(&placementpb.Cut{Follow: state})
+		}
+		if state.ReadOnly() && (f == nil || !f.running.Load()) {
+			m.changed.Notify()
+		}
+	}
+	return changed
+}
+
+// State returns this node's copy of a tenant's state, which is immutable and may be nil.
+func (m *Tenants) State(tenant uint64) *placementpb.FollowState {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.states[tenant]
+}
+
+// Start starts a member's follower tasks, with the options of the cluster's. A tenant has one while its move is open.
+func (m *Tenants) Start(g *background.Group, opts Options) {
+	if opts.Dial == nil {
+		return
+	}
+	g.Go(func(t *background.Task) {
+		for running := true; running; running = t.Wait(&m.changed, background.Forever) {
+			for _, f := range m.claimIdle(opts) {
+				g.Go(func(t *background.Task) {
+					f.run(t)
+					f.running.Store(false)
+					m.changed.Notify()
+				})
+			}
+		}
+	})
+}
+
+// claimIdle returns the followers of the open moves that have no task, and marks them as running.
+func (m *Tenants) claimIdle(opts Options) (idle []*tenantFollower) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, tenant := range m.node.Users().Tenants().All() {
+		state, f := m.states[tenant.Id], m.followers[tenant.Id]
+		if !state.ReadOnly() {
+			continue
+		}
+		if f == nil {
+			f = &tenantFollower{follower: follower{Config: m.configOf(tenant)}}
+			f.Options, m.followers[tenant.Id] = opts, f
+			f.Cluster.Cut(&placementpb.Cut{Follow: state})
+			f.Cluster.Notify(&f.changed)
+		}
+		if !f.running.Swap(true) {
+			idle = append(idle, f)
+		}
+	}
+	return idle
+}
+
+// configOf leaves out the cluster's users and floors, which a tenant does not copy.
+func (m *Tenants) configOf(tenant *placementpb.Tenant) Config {
+	return Config{
+		Options: m.cfg.Options, ClusterID: m.cfg.ClusterID, NodeID: m.cfg.NodeID, ClientURLs: m.cfg.ClientURLs,
+		Cluster: m.node.State(tenant.Id), into: &target{m.node, tenant.Id}, Logger: m.cfg.Logger.With(zap.String("tenant", tenant.Name)),
+		Leads:    func() bool { return m.cfg.Leads() && !m.cfg.Cluster.State().ReadOnly() },
+		Revision: func() int64 { return m.State(tenant.Id).GetCopied() },
+	}
+}
+
+// Admin returns the Admin of a tenant, for one request. Its Stop abandons the move. It can neither fence nor force.
+func (m *Tenants) Admin(t *background.Task, name string) (*Admin, error) {
+	cluster, err := m.cfg.Cluster.Read(t) // The node then knows the tenant.
+	if err != nil {
+		return nil, err
+	}
+	tenant := m.node.Users().Tenants().ByName(name)
+	switch {
+	case tenant == nil:
+		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_NOT_FOUND, Message: fmt.Sprintf("tenant %.80q does not exist", name)}
+	case tenant.Removing:
+		return nil, refuse("tenant %q is being removed", name)
+	case m.node.Version() < placementpb.Version5:
+		return nil, refuse("a move into a tenant needs cluster version 5: upgrade every member, then run `hawser upgrade finish`")
+	case cluster.State.ReadOnly():
+		return nil, refuse("this cluster is itself a follower or fenced; see `hawser follow status`")
+	}
+	cfg := m.configOf(tenant)
+	cfg.Cluster.Cut(&placementpb.Cut{Follow: m.State(tenant.Id)})
+	return NewAdmin(cfg), nil
+}

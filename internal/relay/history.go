@@ -1,0 +1,241 @@
+package relay
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/background"
+)
+
+const (
+	// recentBytes bounds the events that a History keeps besides its newest batch, and pageBytes one read of older ones.
+	recentBytes, pageBytes = 1 << 20, 4 << 20
+	// eventOverhead is the memory of an event besides its keys and values.
+	eventOverhead = 384
+	// maxPages are read from one source at a time.
+	maxPages = 2
+	// progressPoll is how often a Hawser source is asked about revisions without events, while somebody waits for one.
+	progressPoll   = 20 * time.Millisecond
+	reconnectPause = 250 * time.Millisecond
+)
+
+// History is the source's events, for all watchers of a tenant on one server. It watches all keys, so it knows
+// exactly how far it has come. A watch of some keys would need progress notifications for that, which overtake
+// events in many versions of etcd.
+type History struct {
+	link
+	end     context.CancelFunc
+	tailing sync.Once
+	pages   Turns
+	// awaiting counts the readers that wait for a revision which the source has.
+	awaiting atomic.Int32
+
+	mu sync.Mutex
+	// recent is the zero value until the source has answered.
+	recent run
+	// unchanged ends with the next change of recent, or of the move.
+	unchanged context.Context
+	change    context.CancelFunc
+}
+
+// run is all events of the revisions from from to through. They are shared, and never changed.
+type run struct {
+	from, through int64
+	events        []*mvccpb.Event
+	bytes         int
+}
+
+func sizeOf(events []*mvccpb.Event) (bytes int) {
+	for _, e := range events {
+		bytes += 2*len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetValue()) + eventOverhead
+	}
+	return bytes
+}
+
+// before counts the events below a revision.
+func before(events []*mvccpb.Event, revision int64) int {
+	n, _ := slices.BinarySearchFunc(events, revision, func(e *mvccpb.Event, revision int64) int { return cmp.Compare(e.Kv.ModRevision, revision) })
+	return n
+}
+
+func (r *run) add(events []*mvccpb.Event, through int64) {
+	r.events, r.through, r.bytes = append(r.events, events...), through, r.bytes+sizeOf(events)
+}
+
+// shrink drops the oldest revisions until the rest fits.
+func (r *run) shrink(bytes int) {
+	for r.bytes > bytes {
+		r.from = r.events[0].Kv.ModRevision + 1
+		n := before(r.events, r.from)
+		r.events, r.bytes = r.events[n:], r.bytes-sizeOf(r.events[:n])
+	}
+	r.events = slices.Clone(r.events)
+}
+
+// compactedError is the source's compacted revision.
+type compactedError int64
+
+func (e compactedError) Error() string {
+	return fmt.Sprintf("the source is compacted at revision %d", int64(e))
+}
+
+func newHistory(sourceID uint64, timeout time.Duration) *History {
+	h := &History{link: link{sourceID: sourceID, connecting: make(Turns, 1), timeout: timeout}, pages: make(Turns, maxPages)}
+	h.lasts, h.end = context.WithCancel(context.Background())
+	h.unchanged, h.change = context.WithCancel(h.lasts)
+	return h
+}
+
+func (h *History) close() {
+	h.end()
+	h.use(nil)
+	h.edit(func(r *run) { *r = run{} })
+}
+
+func (h *History) wake() { h.edit(func(*run) {}) }
+
+func (h *History) edit(f func(*run)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	f(&h.recent)
+	h.change()
+	h.unchanged, h.change = context.WithCancel(h.lasts)
+}
+
+// newest returns the recent events, and a context that ends when there may be others.
+func (h *History) newest() (run, context.Context) {
+	h.tailing.Do(func() { go h.tail() })
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.recent, h.unchanged
+}
+
+// tail keeps recent up to date. It starts afresh with each connection, because the source may have been restored.
+func (h *History) tail() {
+	for h.lasts.Err() == nil {
+		// Watchers wait for a source that is down, and the move's status has the reason.
+		_ = h.call(h.lasts, func(t *background.Task, c *connection) error {
+			defer h.drop(c)
+			revision, err := c.Revision(t)
+			if err != nil {
+				return err
+			}
+			h.edit(func(r *run) { *r = run{from: revision + 1, through: revision} })
+			return h.watch(t, c, revision+1, func(events []*mvccpb.Event, through int64) bool {
+				h.edit(func(r *run) {
+					if r.bytes > recentBytes {
+						r.shrink(recentBytes / 2)
+					}
+					r.add(events, through)
+				})
+				return true
+			})
+		})
+		select {
+		case <-time.After(reconnectPause):
+		case <-h.lasts.Done():
+		}
+	}
+}
+
+// watch passes whole revisions to visit, for as long as that wants more.
+func (h *History) watch(t *background.Task, c *connection, from int64, visit func(events []*mvccpb.Event, through int64) (more bool)) error {
+	stream, err := c.Watch(t, from)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	patience := time.Minute
+	if c.hawser {
+		patience = progressPoll
+	}
+	for pending := []*mvccpb.Event(nil); ; {
+		changes, err := stream.Next(t, patience)
+		if err != nil {
+			return err
+		}
+		if c.hawser && changes.Through == 0 && h.awaiting.Load() > 0 {
+			stream.RequestProgress()
+		}
+		if pending = append(pending, changes.Events...); changes.Through < from {
+			continue
+		}
+		from = changes.Through + 1
+		n := before(pending, from)
+		if !visit(pending[:n], changes.Through) {
+			return nil
+		}
+		pending = slices.Clone(pending[n:])
+	}
+}
+
+// read returns the events of one or more revisions, from one that the source has reached. compactedError.
+func (h *History) read(ctx context.Context, from int64) (events []*mvccpb.Event, through int64, _ error) {
+	if r, _ := h.newest(); r.from <= from && from <= r.through {
+		return r.events[before(r.events, from):], r.through, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, h.timeout)
+	defer cancel()
+	h.awaiting.Add(1)
+	defer h.awaiting.Add(-1)
+	for {
+		r, unchanged := h.newest()
+		if from <= r.through {
+			r, err := h.page(ctx, from)
+			return r.events[before(r.events, from):], r.through, err
+		}
+		select {
+		case <-unchanged.Done():
+		case <-ctx.Done():
+		}
+		if err := cmp.Or(ctx.Err(), h.lasts.Err()); err != nil {
+			return nil, 0, err
+		}
+	}
+}
+
+// page returns a run that has a revision. If that is older than the recent ones, it takes a watch of its own.
+func (h *History) page(ctx context.Context, from int64) (run, error) {
+	if r, _ := h.newest(); from < r.from {
+		end, err := h.pages.Take(ctx)
+		if err != nil {
+			return run{}, err
+		}
+		defer end()
+	}
+	recent, _ := h.newest()
+	if recent.from <= from && from <= recent.through {
+		return recent, nil
+	}
+	p := run{from: from, through: max(from-1, 1)} // Revision 1 has no event.
+	err := h.call(ctx, func(t *background.Task, c *connection) error {
+		switch compacted, err := c.Compacted(t, from); {
+		case err != nil:
+			return err
+		case compacted > from:
+			return compactedError(compacted)
+		case p.through >= from:
+			return nil
+		}
+		return h.watch(t, c, from, func(events []*mvccpb.Event, through int64) bool {
+			p.add(events, through)
+			return through+1 < recent.from && p.bytes < pageBytes
+		})
+	})
+	if err != nil && len(p.events) == 0 {
+		return run{}, err
+	}
+	h.edit(func(r *run) { // Other streams are likely to ask for the same.
+		if older := p.events[:before(p.events, r.from)]; p.from < r.from && r.from <= p.through+1 && p.bytes+r.bytes <= recentBytes {
+			r.from, r.events, r.bytes = p.from, slices.Concat(older, r.events), r.bytes+sizeOf(older)
+		}
+	})
+	return p, nil
+}

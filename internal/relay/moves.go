@@ -1,0 +1,162 @@
+// Package relay is a server's part in the moves into tenants that forward (R19). It has each tenant's gate, and
+// serves its watchers from the source until the tenant's own history takes over.
+package relay
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
+)
+
+// grace is how long after a promotion the fenced source still serves its own revisions. A client may have
+// been told one just before, and go on to watch from it or to read its next page.
+const grace = time.Minute
+
+// Moves has a server's moves, by tenant id. It is safe for concurrent use, and nil has none.
+type Moves struct {
+	// Timeout is the request timeout.
+	Timeout time.Duration
+	// Stopping is closed when the server stops.
+	Stopping <-chan struct{}
+
+	byTenant sync.Map
+	count    atomic.Int32
+}
+
+// Any reports whether some tenant has a move.
+func (all *Moves) Any() bool { return all != nil && all.count.Load() > 0 }
+
+// Of returns a tenant's move, until the grace after its promotion is over, or nil.
+func (all *Moves) Of(tenant uint64) *Move {
+	if !all.Any() {
+		return nil
+	}
+	found, _ := all.byTenant.Load(tenant)
+	m, _ := found.(*Move)
+	return m
+}
+
+// State is that of a tenant's move. The zero value is none.
+type State struct {
+	// ID differs between the moves of one tenant. SourceID is the cluster that Dial must lead to.
+	ID, SourceID uint64
+	// Source is nil unless requests are forwarded. Dial opens the same source, with watches that have previous values.
+	Source *standby.Source
+	Dial   func() (follow.Source, error)
+	// Held is set while a promotion holds requests.
+	Held bool
+	// Switch is nil until the promotion.
+	Switch *Switch
+}
+
+// Switch is where a promotion has joined the two histories.
+type Switch struct {
+	// Final is the source's last revision, and First the tenant's first.
+	Final, First int64
+}
+
+// Set takes the states in order, before the server learns of any revision that was written under them.
+func (all *Moves) Set(tenant uint64, s State) {
+	m := all.Of(tenant)
+	switch {
+	case m == nil:
+	case m.id != s.ID || s.Source == nil && s.Switch == nil:
+		all.byTenant.Delete(tenant)
+		m.Gate.Set(standby.State{})
+		m.History.close()
+		m = nil
+	case s.Switch != nil && m.Switch() == nil:
+		m.switched.Store(s.Switch)
+		m.Gate.Set(standby.State{})
+		m.History.wake()
+		time.AfterFunc(grace, m.History.close)
+	}
+	if s.Source == nil {
+		return
+	}
+	if m == nil {
+		m = all.begin(tenant, s)
+		defer all.byTenant.Store(tenant, m)
+	}
+	if m.Gate.State().Source != s.Source {
+		m.History.use(s.Dial)
+	}
+	next := standby.State{Mode: standby.Following, Source: s.Source}
+	if s.Held {
+		next.Mode = standby.Promoting
+	}
+	m.Gate.Set(next)
+}
+
+func (all *Moves) begin(tenant uint64, s State) *Move {
+	m := &Move{
+		id: s.ID, Gate: standby.New(standby.Config{Cluster: confirmed{}, Timeout: all.Timeout}), History: newHistory(s.SourceID, all.Timeout),
+		Lists: make(Turns, maxLists),
+	}
+	all.count.Add(1)
+	go func() {
+		defer all.count.Add(-1)
+		select {
+		case <-all.Stopping:
+			m.History.close()
+		case <-m.History.lasts.Done():
+		}
+		all.byTenant.CompareAndDelete(tenant, m)
+	}()
+	return m
+}
+
+// confirmed is the cluster of a tenant's gate. The server confirms its state before a request enters the gate, and
+// never waits for the copy.
+type confirmed struct{ standby.Cluster }
+
+func (confirmed) Confirm(context.Context) error { return nil }
+
+// maxLists bounds the lists of one tenant that are on their way from the source, and so in no budget yet.
+const maxLists = 8
+
+// Move is one move on one server.
+type Move struct {
+	// Gate is Primary once the move has ended. Unless it was promoted, the tenant is closed then.
+	Gate    *standby.Gate
+	History *History
+	Lists   Turns
+
+	id       uint64
+	switched atomic.Pointer[Switch]
+}
+
+// Switch returns nil until the promotion, and for no move.
+func (m *Move) Switch() *Switch {
+	if m == nil {
+		return nil
+	}
+	return m.switched.Load()
+}
+
+// Covers reports whether a tenant is still what the clients of this move have known.
+func (m *Move) Covers(t *placementpb.Tenant) bool {
+	if s := m.Switch(); s != nil {
+		// The caller's copy of the tenant may be from just before the switch.
+		return t.Created < s.First || t.Created == s.First && t.Import == nil
+	}
+	return m.History.lasts.Err() == nil
+}
+
+// Turns limits concurrent work to its capacity.
+type Turns chan struct{}
+
+// Take waits for a turn.
+func (t Turns) Take(ctx context.Context) (end func(), _ error) {
+	select {
+	case t <- struct{}{}:
+		return func() { <-t }, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}

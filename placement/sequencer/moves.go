@@ -1,0 +1,117 @@
+package sequencer
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/movestate"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// moves is the rules of tenants that follow a source (R19). A tenant has a follow state as a cluster does, and
+// its move is open in every mode but NONE. Each change of the state is a change of the tenant.
+type moves struct {
+	s                   *Sequencer
+	proposed, committed movestate.Table
+}
+
+func newMoves(s *Sequencer, stored movestate.Table) moves {
+	return moves{s, maps.Clone(stored), maps.Clone(stored)}
+}
+
+// all returns the committed states, for a first cut.
+func (m *moves) all() (states []*placementpb.FollowState) {
+	for _, tenant := range slices.Sorted(maps.Keys(m.committed)) {
+		states = append(states, m.committed[tenant])
+	}
+	return states
+}
+
+// status has the source's revision, as far as the tenant is known to have it.
+func (m *moves) status(id, tenant uint64) *placementpb.FollowResult {
+	state := m.committed[tenant]
+	return &placementpb.FollowResult{Id: id, State: state, Revision: max(state.GetCopied(), 1)}
+}
+
+// asked judges a request that names a tenant. None is judged while a change of its state is undecided.
+func (m *moves) asked(n *node, r *placementpb.FollowRequest) {
+	f, old, result := &m.s.following, m.committed[r.Tenant], m.status(r.Id, r.Tenant)
+	switch by := r.Change.GetState().GetChangeId(); {
+	case m.proposed[r.Tenant] != old:
+		f.refuse(n, r.Id, placementpb.RefusalReason_REFUSAL_REASON_BUSY)
+		return
+	case r.ListLeases:
+		f.addLeases(result, func(lease int64) bool { return m.s.leasing.owners.tenantOf(lease) == r.Tenant })
+	case r.Change == nil, len(by) > 0 && bytes.Equal(by, old.GetChangeId()): // a read, or a repeat
+		f.answer(n, result, 0)
+		return
+	default:
+		if result.Reason = m.change(n, r); result.Reason == 0 {
+			return
+		}
+		result.Refused = true
+	}
+	f.answer(n, result, m.s.proposals.newest)
+}
+
+// change proposes the next state, or returns why not. The same entry begins the tenant's import at a start, and ends
+// it at a promotion.
+func (m *moves) change(n *node, r *placementpb.FollowRequest) placementpb.RefusalReason {
+	s, old, next := m.s, m.committed[r.Tenant], proto.CloneOf(r.Change.State)
+	t := s.authentication.proposed.Tenants().ByID(r.Tenant)
+	switch {
+	case t == nil || next == nil || len(next.Detail) > placementpb.MaxFollowDetailBytes,
+		s.following.readOnly() || s.version.proposed.Number() < placementpb.Version5:
+		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	case next.Version != old.GetVersion():
+		return placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT
+	}
+	if next.Tenant, next.Version = t.Id, next.Version+1; r.Change.TakeOver {
+		next.Writer = next.Version
+	}
+	c := &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_RECORD_MOVE, Tenant: &placementpb.Tenant{Id: t.Id, Name: t.Name}, Move: next}
+	switch {
+	case !old.ReadOnly() && next.ReadOnly():
+		c.Action, c.NextAttempt, next.BumpedTo = placementpb.TenantChange_ACTION_BEGIN_IMPORT, next.Version, 0
+	case old.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING && !next.ReadOnly():
+		c.Action, c.Tenant.Import = placementpb.TenantChange_ACTION_END_IMPORT, &placementpb.TenantImport{Attempt: old.Writer}
+		next.BumpedTo = s.bound.revision()
+	}
+	change, err := s.completeTenantChange(c)
+	if err != nil {
+		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	}
+	change.At, change.Personal = s.bound.revision(), true
+	users, _, err := s.authentication.proposed.Apply(change)
+	if err != nil {
+		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	}
+	proposeAuth(s, n, &placementpb.AuthRequest{Id: r.Id, Change: change}, users)
+	return 0
+}
+
+// allows keeps the import of an open move to the move's writer, and the tenant from being removed.
+func (m *moves) allows(c *placementpb.TenantChange) error {
+	t := m.s.authentication.proposed.Tenants().ByName(c.GetTenant().GetName())
+	state, attempt := m.proposed[t.GetId()], uint64(0)
+	switch c.GetAction() {
+	case placementpb.TenantChange_ACTION_BEGIN_IMPORT:
+		attempt = c.NextAttempt
+	case placementpb.TenantChange_ACTION_LOAD_IMPORT:
+		attempt = c.Tenant.GetImport().GetAttempt()
+	case placementpb.TenantChange_ACTION_END_IMPORT, placementpb.TenantChange_ACTION_BEGIN_REMOVAL:
+	default:
+		return nil
+	}
+	if !state.ReadOnly() || attempt != 0 && attempt == state.Writer {
+		return nil
+	}
+	return &placementpb.AuthError{
+		Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT,
+		Message: fmt.Sprintf("tenant %q follows a source; end that with `hawser tenant promote` or `hawser tenant abandon`", t.Name),
+	}
+}

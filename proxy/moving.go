@@ -1,0 +1,227 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/relay"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
+)
+
+// This file forwards the calls of a tenant that is moving in (R19). The tenant is closed meanwhile, so a call
+// that is not forwarded is rejected.
+
+// moveOf returns the move of the caller's tenant, if that forwards or has just been promoted.
+func (g *Guard) moveOf(c *caller) *relay.Move {
+	if t := c.space.Tenant(); t != nil {
+		if m := g.moves.Of(t.Id); m != nil && m.Covers(t) {
+			return m
+		}
+	}
+	return nil
+}
+
+func (c *caller) closed() bool { return c.space.Tenant().GetImport() != nil }
+
+// unlessMoving drops the error of a permission check that has failed only because a move has closed the tenant.
+func (g *Guard) unlessMoving(c *caller, err error) error {
+	if refused, ok := errors.AsType[*placementpb.AuthError](err); ok && refused.Refusal == placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT && c.closed() && g.moveOf(c) != nil {
+		return nil
+	}
+	return err
+}
+
+// known is authenticated for a call that reads nothing of a tenant, and so is served during a move.
+func (g *Guard) known(ctx context.Context) (caller, error) {
+	if c, _ := g.who(ctx); c.closed() {
+		return c, g.count(g.unlessMoving(&c, c.mayRead(c.space.Tenant().Prefix, nil)))
+	}
+	return g.authenticated(ctx)
+}
+
+// movingCall is a call as the gate of a move sees it.
+type movingCall struct {
+	// writes is set for a renewal too.
+	writes, renews, serializable bool
+	reserve                      standby.Reserve
+	attempt                      func(context.Context, standby.Session) error
+}
+
+// mover forwards calls under the move's own login, so it checks the caller itself.
+type mover struct{ forwarder }
+
+// pass reports false if the call is for this cluster, and then leaves c current.
+func (m mover) pass(ctx context.Context, c *caller, call movingCall) (forwarded bool, err error) {
+	move, err := m.admit(ctx, c, call)
+	if move == nil {
+		return err != nil, err
+	}
+	local := false
+	attempt := func(ctx context.Context, source *standby.Source) (err error) {
+		if local = source == nil; local {
+			*c, err = m.guard.who(ctx)
+			return err
+		}
+		return call.attempt(ctx, source.As(""))
+	}
+	switch {
+	case call.renews:
+		err = move.Gate.Renew(ctx, attempt)
+	case call.writes:
+		err = move.Gate.Write(ctx, call.reserve, attempt)
+	default:
+		err = move.Gate.Read(ctx, call.reserve, attempt)
+	}
+	return !local || err != nil, err
+}
+
+// admit returns the move whose gate a call must pass, or nil. etcd answers behind its fence, so the sequencer must
+// confirm that the promotion had not been committed when the call began: that makes the caller's permit stale.
+func (m mover) admit(ctx context.Context, c *caller, call movingCall) (_ *relay.Move, err error) {
+	for c.closed() && m.standby.State().Mode == standby.Primary {
+		if !call.serializable {
+			err = m.confirm(ctx, c, call)
+		}
+		if m.guard.again(ctx, c, err) {
+			if *c, err = m.guard.who(ctx); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		denied := c.view.Allows(c.User, c.Revision, c.space.Tenant().Prefix, nil, call.writes)
+		if err = cmp.Or(err, m.guard.count(m.guard.unlessMoving(c, denied))); err != nil {
+			return nil, err
+		}
+		return m.guard.moveOf(c), nil
+	}
+	return nil, nil
+}
+
+// confirm waits for the sequencer as long as the call would if it were served here, and counts its memory meanwhile.
+func (m mover) confirm(ctx context.Context, c *caller, call movingCall) error {
+	if call.reserve != nil {
+		release, err := call.reserve()
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	if call.writes {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, m.timeout, router.ErrTimeout)
+		defer cancel()
+	}
+	_, err := m.router.Confirm(ctx, m.guard.permit(c, false))
+	return cmp.Or(context.Cause(ctx), err)
+}
+
+// invoke makes a unary call. The response keeps the source's revision, and names this member.
+func (m mover) invoke(ctx context.Context, s standby.Session, method string, req proto.Message, resp response) error {
+	if len(req.ProtoReflect().GetUnknown()) > 0 { // Hawser's own fields are for root.
+		req = proto.Clone(req)
+		req.ProtoReflect().SetUnknown(nil)
+	}
+	if err := s.Call(ctx, method, req, resp, grpc.MaxCallRecvMsgSize(int(min(m.router.Responses().Limit(), maxSendBytes)/2))); err != nil {
+		return err
+	}
+	if resp.GetHeader() == nil {
+		return errNoHeader
+	}
+	m.hdr.fillWithoutRevision(resp.GetHeader())
+	return nil
+}
+
+// unary is pass for a call without keys.
+func (m mover) unary(ctx context.Context, call movingCall, method string, req proto.Message, resp response) (forwarded bool, _ error) {
+	c, _ := m.guard.who(ctx) // the handler reports a bad token
+	call.attempt = func(ctx context.Context, s standby.Session) error { return m.invoke(ctx, s, method, req, resp) }
+	return m.pass(ctx, &c, call)
+}
+
+// renew is pass for the renewal of a lease.
+func (m mover) renew(ctx context.Context, id int64) (resp *pb.LeaseKeepAliveResponse, forwarded bool, err error) {
+	c, _ := m.guard.who(ctx) // the handler reports a bad token
+	forwarded, err = m.pass(ctx, &c, movingCall{writes: true, renews: true, attempt: func(ctx context.Context, s standby.Session) error {
+		theirs, err := s.KeepAlive(ctx, id)
+		resp = &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{Revision: theirs.GetHeader().GetRevision()}, ID: id, TTL: theirs.GetTTL()}
+		m.hdr.fillWithoutRevision(resp.Header)
+		return err
+	}})
+	return resp, forwarded, err
+}
+
+// keys is pass for a request of the KV service. Without a result or an error, the request is for this cluster, as
+// the returned caller.
+func (m mover) keys(ctx context.Context, admit gate, c caller, req *mvcc.Request) (_ caller, _ *mvcc.Result, share *router.Share, _ error) {
+	res, method, message, resp := callOf(req)
+	user, move := c.principal(), m.guard.moveOf(&c)
+	if move == nil {
+		return c, nil, nil, nil
+	}
+	// fetch counts a response in the server's budget once it has arrived.
+	fetch := func(ctx context.Context, call func() error) error {
+		if len(req.Range.GetRangeEnd()) > 0 {
+			end, err := move.Lists.Take(ctx)
+			if err != nil {
+				return err
+			}
+			defer end()
+		}
+		err := call()
+		if share != nil { // that of an abandoned attempt
+			share.Release()
+		}
+		if share = nil; err == nil {
+			share, err = m.count(ctx, res.Response())
+		}
+		return err
+	}
+	forwarded, err := m.pass(ctx, &c, movingCall{
+		writes: !req.IsReadOnly(), serializable: req.IsSerializable(),
+		reserve: func() (func(), error) { return admit.reserveKeys(ctx, user, req) },
+		attempt: func(ctx context.Context, s standby.Session) error {
+			return fetch(ctx, func() error { return m.invoke(ctx, s, method, message, resp) })
+		},
+	})
+	if !forwarded && m.readsSource(&c, move, req.Range) { // After a failure, the revision is compacted.
+		forwarded = nil == fetch(ctx, func() (err error) {
+			if res.Range, err = move.History.Range(ctx, req.Range); err == nil {
+				res.Range.Header = &pb.ResponseHeader{Revision: move.Switch().Final}
+			}
+			return err
+		})
+	}
+	if forwarded && err == nil {
+		return c, res, share, nil
+	}
+	if share != nil {
+		share.Release()
+	}
+	return c, nil, nil, err
+}
+
+// readsSource reports whether a permitted read after the switch names a revision of the source. r may be nil.
+func (m mover) readsSource(c *caller, move *relay.Move, r *pb.RangeRequest) bool {
+	at := move.Switch()
+	return at != nil && 0 < r.GetRevision() && r.Revision <= at.Final && m.guard.moveOf(c) == move && c.mayRead(c.space.Tenant().Prefix, nil) == nil
+}
+
+// streamMoving answers a RangeStream from the source, which may not know that call, in one chunk.
+func (s *kvServer) streamMoving(c *caller, r *pb.RangeRequest, stream pb.KV_RangeStreamServer) (forwarded bool, _ error) {
+	current, res, share, err := mover{s.forward}.keys(stream.Context(), s.gate, *c, &mvcc.Request{Range: r})
+	if *c = current; res == nil {
+		return err != nil, err
+	}
+	s.hdr.fillWithoutRevision(res.Range.Header)
+	chunk := &pb.RangeStreamResponse{RangeResponse: res.Range}
+	defer share.Release()
+	return true, stream.Send(chunk)
+}

@@ -1,0 +1,221 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/hawser-kv/hawser/internal/relay"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/userlimit"
+	"github.com/hawser-kv/hawser/proxy/watch"
+)
+
+// relayedWatchers are those of one stream that start in the history of a moving tenant's source (R19). Each has a
+// twin in the watch service, whose events are the copy's until the switch, and are dropped. It implements relay.Local.
+type relayedWatchers struct {
+	server *watchServer
+	bound  *boundStream
+	client *watch.Client
+
+	// requested counts the requests to create a watcher, and answered their responses, which keep that order.
+	requested, answered int
+	// mu guards expected, which has the relayed ones by that count.
+	mu       sync.Mutex
+	expected map[int]expectedWatcher
+
+	// The rest belongs to the goroutine that sends, and is nil before the first relayed watcher.
+	move   *relay.Move
+	stream *relay.Stream
+	// twins are those that may still have events of the copy.
+	twins map[int64]bool
+}
+
+type expectedWatcher struct {
+	move    *relay.Move
+	request *pb.WatchCreateRequest
+	// revision is the current one, as the client is told.
+	revision int64
+}
+
+// expect takes every watcher that is about to be created, and makes it a twin if it must be relayed.
+// sourceRevision is shared by a batch of requests, and 0 at first.
+func (w *relayedWatchers) expect(ctx context.Context, c *caller, r *pb.WatchCreateRequest, twin *watch.CreateRequest, sourceRevision *int64) (err error) {
+	w.requested++
+	e := expectedWatcher{move: c.move, request: r, revision: twin.Current}
+	switch t := c.space.Tenant(); {
+	case e.move == nil || twin.Denied != "" || r.StartRevision < 0:
+		return nil
+	case c.closed():
+		if *sourceRevision == 0 {
+			if *sourceRevision, err = e.move.History.Revision(ctx); err != nil {
+				return relay.ErrInterrupted
+			}
+		}
+		if e.revision = *sourceRevision; r.StartRevision <= twin.Current {
+			twin.StartRevision = 0
+		}
+		if at := e.move.Switch(); at != nil { // The current revision may be from after it.
+			twin.StartRevision = max(r.StartRevision, at.First+1)
+		}
+	case r.StartRevision == 0 || r.StartRevision > t.ImportCeiling+1:
+		return nil
+	default:
+		twin.StartRevision = t.Created + 1
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.expected == nil {
+		w.expected = map[int]expectedWatcher{}
+	}
+	w.expected[w.requested] = e
+	return nil
+}
+
+// next is Client.Next, which sends the source's events while it waits.
+func (w *relayedWatchers) next(ctx context.Context) ([]*watch.Response, error) {
+	for w.stream != nil {
+		_, again, err := w.stream.Advance(ctx, 0)
+		if err != nil {
+			return nil, err
+		} else if again == nil {
+			break
+		}
+		waiting, cancel := context.WithCancel(ctx)
+		stop := context.AfterFunc(again, cancel)
+		responses, err := w.client.Next(waiting)
+		stop()
+		woken := waiting.Err() != nil && ctx.Err() == nil && errors.Is(err, context.Canceled)
+		if cancel(); !woken {
+			return responses, err
+		}
+	}
+	return w.client.Next(ctx)
+}
+
+// take sees every response of the watch service, and reports whether it has sent or dropped it. Otherwise it may
+// have changed its revision.
+func (w *relayedWatchers) take(ctx context.Context, r *watch.Response) (taken bool, _ error) {
+	if r.Created {
+		w.created(r)
+	}
+	if r.Created || w.stream == nil {
+		return false, nil
+	}
+	// A server learns of the switch before any event or progress that follows it.
+	at, _, err := w.stream.Advance(ctx, 0)
+	switch {
+	case err != nil:
+		return true, err
+	case r.Canceled:
+		return w.cancelled(ctx, r, at)
+	case w.stream.Muted(r.WatchID), at == nil && r.NumEvents() > 0:
+		return true, nil
+	case at == nil:
+		return w.progress(ctx, r)
+	case r.NumEvents() == 0:
+		r.Revision = max(r.Revision, at.First)
+	case w.twins[r.WatchID]:
+		return true, w.sendOwn(ctx, r, at)
+	}
+	return false, nil
+}
+
+func (w *relayedWatchers) created(r *watch.Response) {
+	w.answered++
+	w.mu.Lock()
+	e, ok := w.expected[w.answered]
+	delete(w.expected, w.answered)
+	w.mu.Unlock()
+	if !ok {
+		return
+	}
+	if r.Revision = e.revision; r.Canceled {
+		return
+	}
+	if w.stream == nil {
+		w.move, w.stream, w.twins = e.move, e.move.NewStream(w), map[int64]bool{}
+	}
+	w.twins[r.WatchID] = true
+	w.stream.Add(r.WatchID, e.request, cmp.Or(e.request.StartRevision, e.revision+1))
+}
+
+func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *relay.Switch) (taken bool, _ error) {
+	if at == nil && r.Revision != 0 {
+		r.Revision, _ = w.stream.Through(0)
+	}
+	twin := w.twins[r.WatchID]
+	delete(w.twins, r.WatchID)
+	switch relayed := w.stream.Remove(r.WatchID); {
+	case r.CompactRevision == 0:
+	case relayed: // The copy is compacted, which says nothing about the source.
+		return true, relay.ErrInterrupted
+	case twin && at != nil && len(metadata.ValueFromIncomingContext(ctx, "x-forwarded-for")) > 0:
+		// The JSON gateway sets that header. Patroni ignores a cancellation, and lists its keys again only when the stream ends.
+		last := &pb.WatchResponse{Header: &pb.ResponseHeader{}, WatchId: r.WatchID, Canceled: true, CompactRevision: r.CompactRevision}
+		return true, cmp.Or(w.Send(ctx, last, false), relay.ErrInterrupted)
+	}
+	return false, nil
+}
+
+// progress gives a notification the source's revision. Like etcd, it drops one that it cannot vouch for.
+func (w *relayedWatchers) progress(ctx context.Context, r *watch.Response) (dropped bool, err error) {
+	var current int64
+	if r.WatchID < 0 {
+		if current, err = w.move.History.Revision(ctx); err != nil {
+			return true, nil
+		}
+	}
+	at, _, err := w.stream.Advance(ctx, current)
+	exact := true
+	if at != nil {
+		r.Revision = at.First
+	} else {
+		r.Revision, exact = w.stream.Through(current)
+	}
+	return !exact || w.stream.Muted(r.WatchID), err
+}
+
+// sendOwn sends those events of a twin that have followed the switch.
+func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *relay.Switch) error {
+	ahead := watch.ReadAhead{One: w.server.cfg.Previous, Many: w.server.cfg.PreviousVersions}
+	defer ahead.Release()
+	wr, err := r.WatchResponse(ahead.For(r, nil))
+	if err != nil {
+		return err
+	}
+	if wr.Events = slices.DeleteFunc(wr.Events, func(e *mvccpb.Event) bool { return e.Kv.ModRevision <= at.First }); len(wr.Events) == 0 {
+		return nil
+	}
+	delete(w.twins, r.WatchID)
+	return w.server.sendResponse(ctx, wr, r.Fragment, w.bound.Send)
+}
+
+// Send is boundStream.Send for events that need no translation.
+func (w *relayedWatchers) Send(ctx context.Context, r *pb.WatchResponse, fragment bool) (err error) {
+	s, owner := w.bound, w.bound.owner.Load()
+	if s.rates, err = s.rates.pace(ctx, w.server.cfg.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
+		return err
+	}
+	if s.guard.moved(owner) {
+		return errLeftTenant
+	}
+	s.rates.spendEvents(s.rates.size(r))
+	return w.server.sendResponse(ctx, r, fragment, s.Watch_WatchServer.Send)
+}
+
+func (w *relayedWatchers) Compact(id, revision int64) { w.client.Compact(id, revision) }
+
+func (w *relayedWatchers) Empty(ctx context.Context, r *pb.WatchCreateRequest, revision int64) bool {
+	probe := &pb.RangeRequest{Revision: revision, KeysOnly: true, Limit: 1}
+	probe.Key, probe.RangeEnd = w.bound.owner.Load().space.WatchInterval(r.Key, r.RangeEnd)
+	res, err := w.server.cfg.Router.Do(ctx, &mvcc.Request{Range: probe, Permit: placementpb.Unchecked})
+	return err == nil && len(res.Range.Kvs) == 0
+}
