@@ -55,6 +55,8 @@ var (
 	p99     = quantity{"p99", " ms", false, func(m measurement) float64 { return m.P99Millis }}
 	latency = quantity{"latency", " ms", false, func(m measurement) float64 { return m.Value }}
 
+	distantRate = quantity{"rate", "/s", true, func(m measurement) float64 { return m.Value }}
+
 	bytesWritten = quantity{"bytes written", " B", false, func(m measurement) float64 { return m.WrittenBytes }}
 
 	peakMemory = quantity{"peak", " MiB", false, func(m measurement) float64 { return m.PeakMiB / 3 }}
@@ -89,6 +91,14 @@ const (
 	quickLoads      = "-rounds 1 -keys 1000 -ops 1000 -one-ops 500 -watch-puts 50 -turns 1 -settle 0"
 	quickNeighbours = "-duration 1s -warmup 200ms -compact-every 300ms -list-size 3MB -writers 3 -listers 2 -pagers 2 -putters 4 -watchers 40 -watch-conns 4"
 )
+
+const metaLogLoads = "-works txn2,grant,grant-put -targets etcd,hawser-8 -conns 18 -keys 20000"
+
+var metaLogRows = []row{
+	{work: "txn2", label: "transaction over 2 ranges", columns: load(1, 0)},
+	{work: "grant", label: "lease grant", columns: load(1, 0)},
+	{work: "grant-put", label: "lease grant and put", columns: load(1, 0)},
+}
 
 // sections run in this order.
 var sections = []section{
@@ -173,12 +183,25 @@ var sections = []section{
 		},
 	},
 	{
+		id: "txn-rate", title: "Rate with 10 ms between members", program: "roundtrips", limit: 2 * time.Minute, base: "etcd, 3", subject: "3x8",
+		args: "-layouts 3x8 -rows txn-rate -span 5s", quick: "-span 200ms -settle 200ms",
+		rows: []row{{work: "txn-rate", label: "transactions over 2 ranges, 24 clients", columns: distantRate.to(1)}},
+	},
+	{
+		id: "meta-log", title: "Meta log, three members", limit: 6 * time.Minute, base: "etcd", subject: "hawser-8", members: 3,
+		args: metaLogLoads + " -members 3 -ops 40000 -rounds 2", quick: quickLoads, rows: metaLogRows,
+	},
+	{
+		id: "meta-log-nine", title: "Meta log, nine members", limit: 8 * time.Minute, base: "etcd", subject: "hawser-8", members: 9,
+		args: metaLogLoads + " -members 9 -ops 20000 -rounds 1", quick: quickLoads, rows: metaLogRows,
+	},
+	{
 		id: "six-members", title: "Six members", program: "kube", limit: 20 * time.Minute, optional: true, base: "hawser-3", subject: "hawser-6",
-		args: "-size 2.3GB -range-max 128MiB -members 3,6 -replicas 3 -common 500 -search=false", quick: quickKube + " -range-max 2MiB",
+		args: "-size 300MB -range-max 16MiB -members 3,6 -replicas 3 -common 150 -compact-every 10s -duration 40s -settle 5s -search=false", quick: quickKube + " -range-max 2MiB",
 		rows: []row{
 			{work: "kube", label: "busiest node's CPU per write", columns: busiestCPU.to(0.65)},
 			{work: "kube", label: "CPU per write", columns: cpu.to(0)},
-			{work: "kube", label: "p99 of writes", columns: writeP99.to(0)},
+			{work: "kube", label: "p99 of writes", columns: writeP99.to(1.5)},
 		},
 	},
 	{

@@ -46,7 +46,7 @@ var rows = []*row{
 	{"busy-event", "put to event beside 24 writers", milliseconds, busy(eventProbe), 1, 1.15, 0},
 	{"busy-progress", "put to progress notification beside 24 writers", milliseconds, busy(progressProbe), 1, 1.15, 0},
 	{"one-key", "puts to one key, 24 clients", perSecond, rate(writeOneKey), 1, 0.8, 0.5},
-	{"txn-rate", "transactions over 2 ranges, 24 clients", perSecond, rate(writeTwoRanges), 2, 0.8, 0},
+	{"txn-rate", "transactions over 2 ranges, 24 clients", perSecond, rate(writeTwoRanges), 2, 1, 0},
 	{"watch-live", "`prev_kv` watch, live", eventsPerSecond, watchLive, 1, 0, 0.7},
 	{"watch-history", "`prev_kv` watch, from history", eventsPerSecond, watchHistory, 1, 0, 0.7},
 }
