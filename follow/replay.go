@@ -31,6 +31,11 @@ func (s *session) replaySnapshot(t *background.Task) error {
 	}
 	opts.Progress(load.Progress{})
 	defer s.progress.setLoad(load.Progress{})
+	endTurn, err := s.awaitLoadTurn(t)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
 	began := t.Now()
 	snapshot, err := s.source.Snapshot(t, opts)
 	download := t.Now().Sub(began)

@@ -50,7 +50,7 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 		return nil, err
 	}
 	settings := proto.CloneOf(cmp.Or(r.Source, new(adminpb.FollowSource)))
-	settings.ClusterId = 0
+	settings.ClusterId, settings.PreviousValues, settings.SmallBuffers = 0, false, a.cfg.into != nil
 	if mode := before.State.GetMode(); mode != modeNone && mode != modeFenced && before.Revision != emptyRevision {
 		settings.ClusterId = RecordOf(before.State).SourceClusterId
 	}

@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,6 +15,9 @@ import (
 	"github.com/hawser-kv/hawser/internal/movestate"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
+
+// tenantPageKeys keeps the comparisons of many tenants small.
+const tenantPageKeys = 512
 
 // Tenants is a node's part in the moves into tenants (R19). Each has its own state, follower task and Admin, which
 // work as a cluster's do. It is safe for concurrent use.
@@ -85,6 +89,7 @@ func (m *Tenants) Start(g *background.Group, opts Options) {
 	if opts.Dial == nil {
 		return
 	}
+	opts.PageKeys = cmp.Or(opts.PageKeys, tenantPageKeys)
 	g.Go(func(t *background.Task) {
 		for running := true; running; running = t.Wait(&m.changed, background.Forever) {
 			for _, f := range m.claimIdle(opts) {

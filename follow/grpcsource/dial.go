@@ -36,7 +36,9 @@ import (
 
 const (
 	// window is what the source may send unread on one stream: 160 MiB/s at a round trip of 50 ms.
-	window       = 8 << 20
+	window = 8 << 20
+	// smallBuffer replaces window and queueBytes for a tenant's source.
+	smallBuffer  = 1 << 20
 	maxEndpoints = 64
 	// clientLabel sets a follower's calls apart from those of clients, in the source's metrics.
 	clientLabel = hold.StandbyLabel
@@ -70,6 +72,10 @@ func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOpti
 			opts = append(opts, grpc.WithChainUnaryInterceptor(ofTenant(s.ClusterId)))
 		}
 	}
+	unread := int32(window)
+	if s.SmallBuffers {
+		unread = smallBuffer
+	}
 	endpoints := manual.NewBuilderWithScheme("source")
 	endpoints.InitialState(resolver.State{Addresses: addresses})
 	return grpc.NewClient("source:///"+addresses[0].Addr, append([]grpc.DialOption{
@@ -81,7 +87,7 @@ func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOpti
 		}),
 		// etcd closes a connection that pings more often than every 5 s, or without a stream.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
-		grpc.WithInitialWindowSize(window), grpc.WithInitialConnWindowSize(4 * window),
+		grpc.WithInitialWindowSize(unread), grpc.WithInitialConnWindowSize(4 * unread),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), grpc.WithPerRPCCredentials(labelled{}),
 	}, opts...)...)
 }

@@ -22,6 +22,7 @@ const (
 type queue struct {
 	arrived background.Signal
 	emptied chan struct{}
+	limit   int
 
 	mu      sync.Mutex
 	changes follow.Changes
@@ -29,7 +30,7 @@ type queue struct {
 	err     error
 }
 
-func newQueue() *queue { return &queue{emptied: make(chan struct{}, 1)} }
+func newQueue() *queue { return &queue{emptied: make(chan struct{}, 1), limit: queueBytes} }
 
 // add returns once the queue has room for more.
 func (q *queue) add(ctx context.Context, events []*mvccpb.Event, through int64) error {
@@ -38,7 +39,7 @@ func (q *queue) add(ctx context.Context, events []*mvccpb.Event, through int64) 
 	for _, e := range events {
 		q.bytes += len(e.Kv.Key) + len(e.Kv.Value) + len(e.PrevKv.GetValue()) + eventOverhead
 	}
-	full := q.bytes >= queueBytes
+	full := q.bytes >= q.limit
 	q.mu.Unlock()
 	q.arrived.Notify()
 	if !full {
@@ -63,7 +64,7 @@ func (q *queue) fail(err error) {
 func (q *queue) take(t *background.Task, timeout time.Duration) (follow.Changes, error) {
 	for left := t.Countdown(timeout); ; {
 		q.mu.Lock()
-		changes, full, err := q.changes, q.bytes >= queueBytes, q.err
+		changes, full, err := q.changes, q.bytes >= q.limit, q.err
 		q.changes, q.bytes = follow.Changes{}, 0
 		q.mu.Unlock()
 		if full {

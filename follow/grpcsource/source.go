@@ -45,6 +45,7 @@ type source struct {
 	// expected is the cluster to look for, or 0 for any.
 	expected         uint64
 	skipVersionCheck bool
+	smallBuffers     bool
 	previousValues   bool
 }
 
@@ -74,7 +75,7 @@ func open(settings *adminpb.FollowSource) (*source, error) {
 	if _, _, err := parseEndpoints(settings); err != nil {
 		return nil, err
 	}
-	s := &source{expected: settings.ClusterId, skipVersionCheck: settings.SkipVersionCheck, previousValues: settings.PreviousValues}
+	s := &source{expected: settings.ClusterId, skipVersionCheck: settings.SkipVersionCheck, previousValues: settings.PreviousValues, smallBuffers: settings.SmallBuffers}
 	for _, endpoint := range settings.Endpoints {
 		one, m := proto.CloneOf(settings), &member{endpoint: endpoint}
 		one.Endpoints, one.ClusterId = []string{endpoint}, 0 // Identify checks the cluster.

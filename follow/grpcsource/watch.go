@@ -70,6 +70,9 @@ func (s *source) Watch(t *background.Task, from int64) (follow.Stream, error) {
 		return nil, s.explain(err)
 	}
 	w := &stream{member: s.member, hawser: s.hawser, watch: watch, queue: newQueue(), cancel: cancel, progress: make(chan struct{}, 1)}
+	if s.smallBuffers {
+		w.queue.limit = smallBuffer
+	}
 	go func() { w.queue.fail(s.explain(w.receive(ctx))) }()
 	go w.sendProgressRequests(ctx)
 	return w, nil

@@ -167,8 +167,10 @@ type FollowSource struct {
 	RefuseAnonymous bool `protobuf:"varint,10,opt,name=refuse_anonymous,json=refuseAnonymous,proto3" json:"refuse_anonymous,omitempty"`
 	// previous_values adds them to the events of watches. A server sets it for the watchers that it relays.
 	PreviousValues bool `protobuf:"varint,40,opt,name=previous_values,json=previousValues,proto3" json:"previous_values,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// small_buffers is for a tenant's source, of which a server may have many. The server sets it.
+	SmallBuffers  bool `protobuf:"varint,41,opt,name=small_buffers,json=smallBuffers,proto3" json:"small_buffers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FollowSource) Reset() {
@@ -281,6 +283,13 @@ func (x *FollowSource) GetRefuseAnonymous() bool {
 func (x *FollowSource) GetPreviousValues() bool {
 	if x != nil {
 		return x.PreviousValues
+	}
+	return false
+}
+
+func (x *FollowSource) GetSmallBuffers() bool {
+	if x != nil {
+		return x.SmallBuffers
 	}
 	return false
 }
@@ -1259,7 +1268,7 @@ var File_proto_adminpb_follow_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/adminpb/follow.proto\x12\x0ehawser.adminpb\"\xb3\x03\n" +
+	"\x1aproto/adminpb/follow.proto\x12\x0ehawser.adminpb\"\xd8\x03\n" +
 	"\fFollowSource\x12\x1c\n" +
 	"\tendpoints\x18\x01 \x03(\tR\tendpoints\x12\x15\n" +
 	"\x06ca_pem\x18\x02 \x01(\fR\x05caPem\x12\x19\n" +
@@ -1274,7 +1283,8 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x12skip_version_check\x18\t \x01(\bR\x10skipVersionCheck\x12)\n" +
 	"\x10refuse_anonymous\x18\n" +
 	" \x01(\bR\x0frefuseAnonymous\x12'\n" +
-	"\x0fprevious_values\x18( \x01(\bR\x0epreviousValues\"\xb3\x01\n" +
+	"\x0fprevious_values\x18( \x01(\bR\x0epreviousValues\x12#\n" +
+	"\rsmall_buffers\x18) \x01(\bR\fsmallBuffers\"\xb3\x01\n" +
 	"\x15StartFollowingRequest\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12\x18\n" +
 	"\aforward\x18\x02 \x01(\bR\aforward\x12!\n" +

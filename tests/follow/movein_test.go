@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -393,5 +394,44 @@ func TestMoveInHaltsIfTheSourceJumps(t *testing.T) {
 	r.wantError(a.start(source.settings(), true), codes.FailedPrecondition, "uses up the cluster's revisions")
 	if got, err := a.root.Get(r.ctx, "k"); err != nil || got.Header.Revision > 2e9 {
 		t.Errorf("the cluster is at %v, %v", got, err)
+	}
+}
+
+// The keys exceed a load's sort, and the changes a stream's buffers. The lease outlives its TTL in the copy.
+func TestMoveInOfManyKeys(t *testing.T) {
+	r := longMove(t)
+	etcd, a := r.etcd(processes.Options{}), r.arrival(1, nil)
+	fill := func(prefix string, txns, size int) {
+		for i := range txns {
+			ops := make([]clientv3.Op, 100)
+			for j := range ops {
+				ops[j] = clientv3.OpPut(fmt.Sprint(prefix, j, i), strings.Repeat(fmt.Sprint(txns%10), size))
+			}
+			r.must(etcd.Txn(r.ctx).Then(ops...).Commit())
+		}
+	}
+	fill("k/", 51, 1500)
+	fill("k/", 22, 1500)
+	r.must(etcd.Delete(r.ctx, "k/1", clientv3.WithPrefix()))
+	r.must(nil, a.start(etcd.settings(), true))
+	lease, err := a.user.Grant(r.ctx, 6)
+	r.must(lease, err)
+	r.must(a.user.Put(r.ctx, "leased", "", clientv3.WithLease(lease.ID)))
+	renewals, err := a.user.KeepAlive(r.ctx, lease.ID)
+	r.must(renewals, err)
+	a.awaitRevision(0)
+	fill("gone/", 150, 100)
+	r.must(etcd.Delete(r.ctx, "gone/", clientv3.WithPrefix()))
+	for range 5 {
+		deadline.Receive(t, renewals)
+	}
+	p := a.promote()
+	a.wantMoved(etcd.Client, p)
+	for renewed := int64(0); renewed < p.BumpedTo; {
+		resp, ok := deadline.ReceiveOK(t, renewals)
+		if !ok {
+			t.Fatal("the lease has ended")
+		}
+		renewed = resp.Revision
 	}
 }
