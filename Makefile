@@ -246,6 +246,22 @@ follow-old-etcd: ## the same with etcd 3.4 from conda-forge as the source (HAWSE
 kube-follow: build ## two kube-apiservers move from three etcd members to three nodes, under steady writes
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesMovesWithoutDowntime$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: kube-tenant-moves
+kube-tenant-moves: build ## two kube-apiservers move from etcd into a tenant, and on to a cluster of their own
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesMovesThroughATenant$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
+POSTGRES_BIN ?= $(lastword $(wildcard /usr/lib/postgresql/*/bin))
+
+.PHONY: patroni
+patroni: build ## Patroni moves from etcd into a tenant (Debian: patroni, python3-etcd and postgresql)
+	@command -v patroni >/dev/null && test -x "$(POSTGRES_BIN)/postgres" || { echo "put patroni in PATH, and PostgreSQL's directory in POSTGRES_BIN" >&2; exit 1; }
+	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_POSTGRES_BIN=$(POSTGRES_BIN) go test -count=1 -v -run '^TestPatroni' -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/backup
+
+.PHONY: tenant-moves
+tenant-moves: build ## a tenant moves between two shared clusters; the guides' commands; twenty etcds move in, untimed
+	HAWSER_BINARY=$(CURDIR)/bin/hawser go test -count=1 -v -run '^Test(TenantMovesBetweenSharedClusters|Guides)$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/backup ./tests/manual
+	go run ./tests/bench/tenants -parts moves -period 2s -max-slowdown 0
+
 .PHONY: s3
 s3: build ## backups in a real object store, SeaweedFS on loopback (HAWSER_WEED names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/s3 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
@@ -347,6 +363,10 @@ bench-leases: build ## 100,000 leases that expire at once, and a failover with a
 bench-tenants: build bin/releases/e0529a7/hawser ## 1,000 tenants beside ten etcd clusters, the removal of a large one, and the cost of puts and history (BENCHFLAGS=-h)
 	go run ./tests/bench/tenants $(BENCHFLAGS)
 
+.PHONY: bench-moves
+bench-moves: build ## a quiet tenant's latency and the peak memory while twenty etcds move in (BENCHFLAGS=-h)
+	go run ./tests/bench/tenants -parts moves -keys 5000 -value-bytes 1000 $(BENCHFLAGS)
+
 .PHONY: bench-embed
 bench-embed: ## start, idle memory, latency and size of the committed package embed and of etcd's (BENCHFLAGS=-h)
 	.ci/embed build $(CURDIR)/bin/embed
@@ -422,7 +442,7 @@ api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's
 	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
 RELEASE_SUITES ?= ci test-alerts test-ui api sim mutants compat crash limits upgrade many-members fuzz kube kube-churn kube-lists kube-quota \
-	kube-tenants kube-migration kube-follow follow follow-old-etcd s3 helm embed dist-test
+	kube-tenants kube-migration kube-follow kube-tenant-moves patroni tenant-moves follow follow-old-etcd s3 helm embed dist-test
 
 .PHONY: release-check
 release-check: ## each of RELEASE_SUITES once for this commit, then a table; resumes if interrupted; RETRY=1 repeats failures

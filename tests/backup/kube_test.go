@@ -119,6 +119,7 @@ func (s *apiServer) send(method, path, body string) (code int, answer []byte, er
 type kubeObject struct {
 	Metadata struct{ Name, UID, ResourceVersion string }
 	Data     map[string]string
+	Spec     struct{ Replicas int }
 	Items    []kubeObject
 }
 

@@ -64,6 +64,7 @@ func TestGuides(t *testing.T) {
 	r.freeSpace()
 	r.share()
 	r.inspect()
+	r.moveTenant()
 	r.changeMembers()
 	r.backUpAndRestore()
 	r.recoverFromSurvivors()
@@ -165,6 +166,32 @@ func (r *reader) inspect() {
 	r.run(r.take("troubleshooting", "range check"), "consistent")
 	r.run(r.take("troubleshooting", "debug bundle"), `\.tar\.gz`)
 	r.run(r.take("upgrade", "upgrade finish"), "MAX VERSION")
+}
+
+// moveTenant takes both ways out of the production cluster, and lifts the fence in between.
+func (r *reader) moveTenant() {
+	for name, host := range map[string]string{"etcd": "10.0.3.1", "hawser own": "10.0.4.1", "hawser other": "10.0.5.1"} {
+		program, _, _ := strings.Cut(name, " ")
+		name = strings.ReplaceAll(name, " ", "-")
+		r.serve(name, fmt.Sprintf("%s --name %s --listen-peer-urls http://%[3]s:2380 --initial-advertise-peer-urls http://%[3]s:2380 --initial-cluster %[2]s=http://%[3]s:2380"+
+			" --listen-client-urls https://%[3]s:2379 --advertise-client-urls https://%[3]s:2379"+
+			" --cert-file n1.crt --key-file n1.key --client-cert-auth --trusted-ca-file ca.crt", program, name, host))
+		defer r.kill(name)
+		r.await("ETCDCTL_ENDPOINTS=https://"+host+":2379 etcdctl endpoint health", "is healthy")
+	}
+	r.run("ETCDCTL_ENDPOINTS=https://10.0.3.1:2379 etcdctl put /app/origin etcd", "OK")
+	const get, both = " ETCDCTL_CERT=bob.crt ETCDCTL_KEY=bob.key etcdctl get --prefix /app/", "/app/origin\netcd\n/app/store\nhawser"
+	r.run(r.take("moving", "tenant check"), "Following etcd")
+	r.run(r.take("moving", "tenant status")+get, "forwarded.*Promoted.*"+both)
+	r.run(r.take("moving", "allow-move"), "may move out")
+	r.run(r.take("moving", "follow start"), "Following Hawser")
+	r.run(r.take("moving", "follow promote")+"ETCDCTL_ENDPOINTS=$own"+get, "Promoted.*"+both)
+
+	r.run("hawser tenant list team-b; hawser tenant unfence team-b", "fenced.*may move out")
+	r.run("(ETCDCTL_ENDPOINTS=https://10.0.5.1:2379; etcdctl user add root --no-password; etcdctl user add bob --no-password; etcdctl auth enable\n"+
+		"hawser tenant create team-b --prefix /b/ --users bob)", "team-b")
+	r.run(r.take("moving", "$other")+"ETCDCTL_ENDPOINTS=$other"+get, "Promoted.*"+both)
+	r.run(r.take("moving", "tenant remove"), "Removed")
 }
 
 func (r *reader) changeMembers() {

@@ -1,5 +1,5 @@
 // Command tenants measures what a tenant costs beside a private etcd, what its neighbours notice of
-// its removal or its misbehaviour, the CPU of its puts, and what its history costs.
+// its arrival, its removal or its misbehaviour, the CPU of its puts, and what its history costs.
 // docs/reference/tenants.md has the method and the figures.
 package main
 
@@ -19,7 +19,7 @@ type options struct {
 	hawser, release, dir             string
 	tenants, etcds, keys, valueBytes int
 	removedKeys, rate, turns, puts   int
-	versions, periods                int
+	versions, periods, moves         int
 	period                           time.Duration
 	offenders, many, megabytes       int
 	maxSlowdown                      float64
@@ -31,7 +31,7 @@ type options struct {
 // parts each start their own servers.
 var parts = map[string]func(context.Context, options) error{
 	"etcd": footprintOfEtcds, "hawser": footprintOfTenants, "removal": measureRemoval, "put": measurePuts,
-	"disk": measureDisk, "collection": measureCollection, "plain": comparePlainCPU, "neighbour": measureNeighbour,
+	"disk": measureDisk, "collection": measureCollection, "plain": comparePlainCPU, "neighbour": measureNeighbour, "moves": measureMoves,
 }
 
 func main() { harness.Main("tenants", run) }
@@ -39,7 +39,7 @@ func main() { harness.Main("tenants", run) }
 func run(ctx context.Context, args []string) error {
 	var o options
 	flags := flag.NewFlagSet("tenants", flag.ContinueOnError)
-	list := flags.String("parts", "etcd,hawser,removal,put,disk,collection,plain", "what to measure; there is also neighbour")
+	list := flags.String("parts", "etcd,hawser,removal,put,disk,collection,plain", "what to measure; there are also neighbour and moves")
 	flags.StringVar(&o.hawser, "hawser", "bin/hawser", "the server's binary")
 	flags.StringVar(&o.release, "release", "bin/releases/e0529a7/hawser", "the binary that the part plain compares with")
 	flags.IntVar(&o.versions, "versions", 200_000, "versions that a round of compactions removes")
@@ -47,6 +47,7 @@ func run(ctx context.Context, args []string) error {
 	flags.StringVar(&o.dir, "dir", "bin/bench", "directory for the data, on a disk; what is made there is removed")
 	flags.IntVar(&o.tenants, "tenants", 1000, "tenants of the Hawser cluster")
 	flags.IntVar(&o.etcds, "etcds", 10, "etcd clusters, each with one client")
+	flags.IntVar(&o.moves, "moves", 20, "etcds that move in at once")
 	flags.IntVar(&o.keys, "keys", 1000, "keys of each tenant and each etcd; a tenth of it beside the removal")
 	flags.IntVar(&o.valueBytes, "value-bytes", 256, "size of a value, which is random")
 	flags.DurationVar(&o.period, "period", 20*time.Second, "interval of a client's renewals and compactions, and length of a measurement")
@@ -67,7 +68,7 @@ func run(ctx context.Context, args []string) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if flags.NArg() > 0 || min(o.tenants, o.etcds, o.keys, o.valueBytes, o.removedKeys, o.rate, o.turns, o.puts, o.versions, o.periods, o.offenders, o.many, o.megabytes) < 1 || o.period < 2*time.Second {
+	if flags.NArg() > 0 || min(o.moves, o.tenants, o.etcds, o.keys, o.valueBytes, o.removedKeys, o.rate, o.turns, o.puts, o.versions, o.periods, o.offenders, o.many, o.megabytes) < 1 || o.period < 2*time.Second {
 		return errors.New("give only flags, positive numbers, and a period of at least 2s")
 	}
 	names := strings.Split(*list, ",")
