@@ -339,3 +339,17 @@ func TestTenantMovesOutWithinItsLimits(t *testing.T) {
 		t.Errorf("%d leases have moved", len(r.leases(own.Client)))
 	}
 }
+
+func TestFollowerOfATenantLoadsAgainAfterItsCompaction(t *testing.T) {
+	r := newRig(t)
+	d, own := r.departing(1), r.hawser(1, nil)
+	r.write(d.alice, 1, 20)
+	own.follow(d.source())
+	r.must(own.admin.StopFollowing(r.ctx, &adminpb.StopFollowingRequest{}))
+	r.write(d.alice, 2, 20)
+	d.awaitNeighbour()
+	d.bob.stop()
+	r.must(d.alice.Compact(r.ctx, d.bob.acknowledged.Load(), clientv3.WithCompactPhysical()))
+	own.follow(d.source())
+	r.awaitCopy(d.alice, own.Client)
+}
