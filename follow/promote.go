@@ -182,7 +182,8 @@ func (s *session) drain(t *background.Task) (final int64, err error) {
 // compareFenced takes a fixed number of round trips, whatever the size of the store.
 func (s *session) compareFenced(t *background.Task, token uint64, final int64, leases func() ([]int64, error)) error {
 	if key := s.lastKey.Load(); key != nil {
-		if _, err := s.comparePage(t, *key, sampleKeys, final); err != nil {
+		// The copy of a tenant may have skipped final, which can be a neighbour's revision.
+		if _, err := s.comparePage(t, *key, sampleKeys, s.writer.Revision()); err != nil {
 			return err
 		}
 	}
