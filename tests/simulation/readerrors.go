@@ -53,6 +53,21 @@ func (n *simNode) endReadFault() error {
 	return n.crash()
 }
 
+// lostOnlyReplica reports whether a read error has stopped a replica that no other node has. That range's
+// watchers are then ended or refused until the node restarts.
+func (n *simNode) lostOnlyReplica() bool {
+	if n == nil || n.core == nil || !n.disk.reads.happened.Load() {
+		return false
+	}
+	failed, _ := n.core.Damaged()
+	for _, id := range failed {
+		if d := n.core.Router.Directory().ByID(id); d != nil && len(d.Replicas) == 1 {
+			return true
+		}
+	}
+	return false
+}
+
 // survive takes the error of a step. After a read error it restarts the node, and the run goes on.
 func (w *world) survive(err error) error {
 	if !isReadError(err) {

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -164,7 +166,7 @@ func (wt *simWatch) take() {
 		return
 	}
 	out, err := wt.conn.Next(noWait)
-	if errors.Is(err, watch.ErrStalled) && !w.checker.calm || isReadError(err) {
+	if errors.Is(err, watch.ErrStalled) && !w.checker.calm || isReadError(err) || errors.Is(err, watch.ErrDamaged) && slices.ContainsFunc(w.nodes, (*simNode).lostOnlyReplica) {
 		w.stats.Stalled++
 		wt.disconnect()
 		return
@@ -197,7 +199,7 @@ func (wt *simWatch) take() {
 		for _, got := range wt.corruptWatch(resp) {
 			wt.got(got)
 		}
-		if wt.over {
+		if wt.over || wt.conn == nil {
 			return
 		}
 	}
@@ -206,6 +208,8 @@ func (wt *simWatch) take() {
 func (wt *simWatch) got(resp *pb.WatchResponse) {
 	w := wt.c.w
 	switch {
+	case resp.Created && resp.Canceled && resp.CancelReason == rpctypes.ErrCorrupt.Error() && wt.node.lostOnlyReplica():
+		wt.disconnect()
 	case resp.Created && resp.Canceled:
 		w.fail = fmt.Errorf("watch %s refused: %s", wt.Name, resp.CancelReason)
 	case resp.Created:
