@@ -80,7 +80,7 @@ func (w *relayedWatchers) expect(ctx context.Context, c *caller, r *pb.WatchCrea
 }
 
 // next is Client.Next, which sends the source's events while it waits.
-func (w *relayedWatchers) next(ctx context.Context) ([]*watch.Response, error) {
+func (w *relayedWatchers) next(ctx context.Context, client *watch.Client) ([]*watch.Response, error) {
 	for w.stream != nil {
 		_, again, err := w.stream.Advance(ctx, 0)
 		if err != nil {
@@ -90,14 +90,14 @@ func (w *relayedWatchers) next(ctx context.Context) ([]*watch.Response, error) {
 		}
 		waiting, cancel := context.WithCancel(ctx)
 		stop := context.AfterFunc(again, cancel)
-		responses, err := w.client.Next(waiting)
+		responses, err := client.Next(waiting)
 		stop()
 		woken := waiting.Err() != nil && ctx.Err() == nil && errors.Is(err, context.Canceled)
 		if cancel(); !woken {
 			return responses, err
 		}
 	}
-	return w.client.Next(ctx)
+	return client.Next(ctx)
 }
 
 // take sees every response of the watch service, and reports whether it has sent or dropped it. Otherwise it may

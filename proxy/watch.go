@@ -118,7 +118,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 			}
 		}
 	}()
-	err := s.send(ctx, served, bound)
+	err := s.send(ctx, served, bound, client)
 	switch cause := context.Cause(ctx); {
 	case stream.Context().Err() != nil:
 		if errors.Is(stream.Context().Err(), context.Canceled) {
@@ -269,11 +269,11 @@ func known(req *pb.WatchRequest) bool {
 }
 
 // send sends what the service queues for the stream, until served ends.
-func (s *watchServer) send(ctx, served context.Context, stream *boundStream) error {
+func (s *watchServer) send(ctx, served context.Context, stream *boundStream, client *watch.Client) error {
 	ahead := watch.ReadAhead{One: s.cfg.Previous, Many: s.cfg.PreviousVersions}
 	for {
 		ahead.Release()
-		responses, err := stream.relayed.next(ctx)
+		responses, err := stream.relayed.next(ctx, client)
 		if err == nil && served.Err() != nil {
 			err = context.Cause(served)
 		}
