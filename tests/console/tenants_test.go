@@ -12,10 +12,10 @@ import (
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-// startWithATenant returns a node that exports the metrics of a tenant.
+// startWithATenant returns a node that exports the metrics of a tenant, and of a move into another.
 func startWithATenant(t *testing.T) *testcluster.Node {
 	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }})
-	testcluster.Wait(t, func() string { return "cluster version 4" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version4 })
+	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
 	ctx, c := t.Context(), n.Client()
 	must(t)(c.UserAdd(ctx, "alice", "secret"))
 	must(t)(c.UserAdd(ctx, "root", "secret"))
@@ -29,5 +29,10 @@ func startWithATenant(t *testing.T) *testcluster.Node {
 	}
 	must(t)(adminpb.NewTenantsClient(as("root").ActiveConnection()).CreateTenant(ctx, &adminpb.CreateTenantRequest{Name: "a", Prefix: []byte("/a/"), Users: []string{"alice"}}))
 	must(t)(as("alice").Put(ctx, "key", "value"))
+	root, source := as("root").ActiveConnection(), testcluster.StartCluster(t, 1, testcluster.Options{}).Nodes[0]
+	must(t)(adminpb.NewTenantsClient(root).CreateTenant(ctx, &adminpb.CreateTenantRequest{Name: "b", Prefix: []byte("/b/")}))
+	must(t)(adminpb.NewTenantMovesClient(root).StartMove(ctx, &adminpb.MoveRequest{
+		Name: "b", Start: &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{source.Inside().ClientAddr()}}},
+	}))
 	return n
 }
