@@ -65,6 +65,7 @@ func (s *Store) keepTime(ctx context.Context) {
 
 func (s *shard) work(ctx context.Context) {
 	defer close(s.toSync)
+	s.waking.base = time.Now()
 	for {
 		began := s.now()
 		worked, err := s.run()
@@ -81,11 +82,15 @@ func (s *shard) work(ctx context.Context) {
 		if worked {
 			continue
 		}
+		s.waking.arm()
 		select {
 		case <-s.wake:
 			// Whoever is about to post has a turn first: a round for many items costs
 			// little more than one for a single one.
 			runtime.Gosched()
+			if wait, ok := s.waking.stop(); ok {
+				s.store.gather.observe(wait)
+			}
 		case <-s.store.Failed():
 		case <-ctx.Done():
 		}
@@ -130,6 +135,7 @@ const drainRounds = 1000
 // nothing is left to do or to wait for, then shuts the shard. What members wait
 // for from elsewhere they answer in Close.
 func (s *shard) drain() {
+	s.store.gather.stop()
 	for range drainRounds {
 		worked, err := s.run()
 		if err != nil {

@@ -20,9 +20,10 @@ import (
 // A slot exists while its group has a member, an item or a failure. So a group
 // that nobody touches costs nothing here, not even a slot.
 type shard struct {
-	store *Store
-	index int
-	wake  chan struct{} // capacity 1
+	store  *Store
+	index  int
+	wake   chan struct{} // capacity 1
+	waking stopwatch
 
 	mu struct {
 		sync.Mutex
@@ -85,6 +86,11 @@ type slot struct {
 	again    bool  // Round.Again
 	unload   bool  // Round.Unload
 	failure  error // Round.Fail; sticky
+
+	// The worker's, for the gatherer.
+	wrote    bool   // got a small write since its last append
+	appended bool   // Round.NeedSync, in this round
+	wave     uint64 // of its last append
 }
 
 type pendingSync struct {
@@ -103,6 +109,7 @@ func newShard(s *Store, index int) *shard {
 }
 
 func (s *shard) wakeUp() {
+	s.waking.start()
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -213,6 +220,7 @@ func (s *shard) visit(sl *slot) {
 		return
 	}
 	items := s.items
+	s.store.gather.delivering(sl, items)
 	for _, ev := range items {
 		sl.member.Handle(ev)
 	}
