@@ -65,7 +65,8 @@ type Group struct {
 	machine     Machine
 	cut         cutter
 	snapshots   bool
-	maxBatch    int // MaxBatchBytes; less in tests
+	maxBatch    int             // MaxBatchBytes; less in tests
+	proposal    *raftpb.Message // reused by offer
 
 	// settler is the machine, if it is one. uncommitted: entries were applied whose
 	// batch is not known to be committed. held are raft's requests to apply that are
@@ -77,8 +78,7 @@ type Group struct {
 	heldDone    int
 	short       bool
 
-	// dirty: raft was given something since the last Ready. Asking raft itself
-	// allocates.
+	// dirty: raft was given something since the last Ready.
 	dirty bool
 	configuration
 	raftState
@@ -236,12 +236,24 @@ func (g *Group) Propose(data []byte) (err error) {
 	}
 	defer g.guard(&err)
 	g.dirty = true
-	if err := g.rn.Propose(data); errors.Is(err, raft.ErrProposalDropped) {
+	if err := g.offer(data); errors.Is(err, raft.ErrProposalDropped) {
 		return ErrNotLeader
 	} else if err != nil {
 		return err
 	}
 	return nil
+}
+
+// offer is RawNode.Propose with one message for all calls. raft copies the entry and forwards no proposal.
+func (g *Group) offer(data []byte) error {
+	if g.proposal == nil {
+		g.proposal = &raftpb.Message{Type: raftpb.MsgProp.Enum(), From: new(g.replica), Entries: []*raftpb.Entry{{}}}
+	}
+	e := g.proposal.Entries[0]
+	e.Data = data
+	err := g.rn.Step(g.proposal)
+	e.Data = nil
+	return err
 }
 
 // ProposeConfChange offers a change of the configuration. Same answers as

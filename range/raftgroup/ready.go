@@ -125,6 +125,9 @@ func (g *Group) hear(b *pebble.Batch, w *Work) (again bool, err error) {
 		_, err := g.applyHeld(b, w)
 		return false, err
 	}
+	if !g.rn.HasReady() { // as after most acknowledgements; even an empty Ready allocates
+		return g.applyHeld(b, w)
+	}
 	rd := g.rn.Ready()
 	g.follow(rd.SoftState, rd.HardState)
 	w.ReadStates = append(w.ReadStates, rd.ReadStates...)

@@ -263,9 +263,13 @@ func (r *Replica) advance(b *pebble.Batch, round Round) {
 		return
 	}
 	a.applying(began)
+	staged := &struct {
+		outcome
+		answers
+	}{o, a} // one allocation for both
 	round.OnCommitted(func() {
 		r.group.BatchCommitted()
-		r.committed(&o, &a)
+		r.committed(&staged.outcome, &staged.answers)
 	})
 	round.Again()
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/durable"
@@ -159,12 +160,14 @@ func decodeDescriptor(key, row []byte) (*rangepb.RangeDescriptor, error) {
 // applied state.
 const rangeStateFormat = 1
 
+// appendRangeState encodes a rangepb.RangeState, without reflection because every apply writes one.
 func appendRangeState(dst []byte, resolved int64) []byte {
-	out, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, &rangepb.RangeState{Format: rangeStateFormat, Resolved: resolved})
-	if err != nil {
-		panic(fmt.Sprintf("replica: encode range state: %v", err))
+	const formatField, resolvedField = 1, 2
+	dst = protowire.AppendVarint(protowire.AppendTag(dst, formatField, protowire.VarintType), rangeStateFormat)
+	if resolved == 0 {
+		return dst
 	}
-	return out
+	return protowire.AppendVarint(protowire.AppendTag(dst, resolvedField, protowire.VarintType), uint64(resolved))
 }
 
 func decodeRangeState(b []byte) (resolved int64, err error) {

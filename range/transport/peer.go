@@ -41,7 +41,8 @@ type peer struct {
 	mu struct {
 		sync.Mutex
 		waiting []outgoing
-		bytes   int // of waiting and of what is being sent
+		spare   []outgoing // the next array of waiting
+		bytes   int        // of waiting and of what is being sent
 		unsent  bool
 		bulk    bulkQueue
 	}
@@ -138,8 +139,22 @@ func (p *peer) take() []outgoing {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	taken := p.mu.waiting
-	p.mu.waiting, p.mu.unsent = nil, false
+	p.mu.waiting, p.mu.spare, p.mu.unsent = p.mu.spare, nil, false
 	return taken
+}
+
+// maxSpare bounds the array that a queue keeps after a burst.
+const maxSpare = 1024
+
+// recycle takes back the array that take has returned.
+func (p *peer) recycle(taken []outgoing) {
+	if cap(taken) > maxSpare {
+		return
+	}
+	clear(taken[:cap(taken)])
+	p.mu.Lock()
+	p.mu.spare = taken[:0]
+	p.mu.Unlock()
 }
 
 func (p *peer) done(size int) {
@@ -261,6 +276,7 @@ func (p *peer) isNode(ready *message) error {
 // sendAll sends what is queued, in frames.
 func (p *peer) sendAll(s grpc.ClientStream) error {
 	taken := p.take()
+	defer p.recycle(taken)
 	for len(taken) > 0 {
 		n, size := frameLength(taken, p.t.cfg.TargetFrameBytes)
 		f, err := p.t.frameOf(p.node, taken[:n])
