@@ -66,7 +66,7 @@ type Config struct {
 	HeartbeatTicks int
 	// KeepEntries and KeepBytes bound what a replica keeps of its applied log for
 	// others that are close behind; a leader keeps what the slowest of them needs
-	// beyond that. A group with one voter keeps nothing. Defaults 256 entries,
+	// beyond that. What all replicas are known to have is not kept. Defaults 256 entries,
 	// 256 KiB.
 	KeepEntries, KeepBytes uint64
 	// MaxLogBytes bounds what a leader keeps for the slowest: whoever needs more gets

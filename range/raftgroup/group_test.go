@@ -74,7 +74,7 @@ func TestLeaderKeepsWhatFollowersLack(t *testing.T) {
 	}
 	for _, nd := range n.nodes {
 		st := nd.g.Status()
-		if held := st.LastIndex - firstIndex(nd.g) + 1; held > defaultKeep+2*truncateEntries || held < defaultKeep {
+		if held := st.LastIndex - firstIndex(nd.g) + 1; held > 2*truncateEntries {
 			t.Errorf("%d entries held with all followers up to date: %s", held, st)
 		}
 	}

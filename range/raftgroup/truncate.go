@@ -62,22 +62,21 @@ func (c *cutter) allows(bytes uint64, snapshotUnderWay bool) bool {
 	return bytes <= limit || snapshotUnderWay && limit > 0
 }
 
-// isLong reports whether a log exceeds what every replica retains.
+// isLong reports whether a log exceeds what every replica may retain.
 func (c *cutter) isLong(log *raftlog.Log) bool { return log.Bytes() > c.keepBytes+2*c.minBytes }
 
-// truncate removes entries that are durably applied here, when that is worth a row. A sole voter
-// retains none of them. Other replicas retain a few, and within their limits what the slowest
-// replica needs. Beyond the limits that replica gets a snapshot.
+// truncate removes entries that are durably applied here, when that is worth a row. It retains what
+// the slowest replica needs. If that is unknown or beyond the limits, it retains only a few.
 func (g *Group) truncate(b *pebble.Batch) error {
 	g.cut.due = false
 	at := g.log.TruncateAt(g.durableApplied, 0, 0)
-	if !g.soleVoter {
-		if at = g.log.TruncateAt(g.durableApplied, g.cut.keepEntries, g.cut.keepBytes); !g.cut.worth(g.log, at) {
-			return nil
+	if !g.soleVoter && g.cut.worth(g.log, at) {
+		few := g.log.TruncateAt(g.durableApplied, g.cut.keepEntries, g.cut.keepBytes)
+		needed, underWay := g.slowest(few)
+		if needed == math.MaxUint64 || needed < few && !g.cut.allows(g.log.Bytes(), underWay) {
+			needed = few
 		}
-		if needed, underWay := g.slowest(at); needed < at && g.cut.allows(g.log.Bytes(), underWay) {
-			at = needed
-		}
+		at = min(at, needed)
 	}
 	if !g.cut.worth(g.log, at) {
 		return nil
