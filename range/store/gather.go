@@ -9,12 +9,12 @@ import (
 
 const (
 	// saturatedDelay is the mean wait of a woken worker for a core from which the node counts as saturated.
-	saturatedDelay = 150 * time.Microsecond
+	saturatedDelay = 100 * time.Microsecond
 	// maxDelaySample and delaySamples keep a single pause from counting as saturation.
 	maxDelaySample = 2 * time.Millisecond
 	delaySamples   = 32
-	// holdFactor is about how often a write waits for a core anyway. A wave lasts at most so many of these waits.
-	holdFactor = 16
+	// holdFactor bounds a wave by so many of these waits. A write has dozens on its way in any case.
+	holdFactor = 32
 	maxHold    = 10 * time.Millisecond
 	// maxGathered writes per shard fill a round.
 	maxGathered = 256
