@@ -60,9 +60,9 @@ const (
 	DefaultEngineMemTableBytes = 16 << 20
 )
 
-// DefaultShards is a worker for each core, 16 at most: beyond that they wait for
-// what they share, the engine and the sequencer. etcd has one.
-func DefaultShards() int { return min(runtime.GOMAXPROCS(0), 16) }
+// DefaultShards leaves one core to requests and the network, because workers that compete with them
+// only make rounds smaller. More than 16 would wait for the engine and the sequencer.
+func DefaultShards() int { return min(max(runtime.GOMAXPROCS(0)-1, 1), 16) }
 
 // The values of --initial-cluster-state.
 const (

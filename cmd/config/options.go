@@ -73,7 +73,7 @@ var clusterOptions = []option{
 
 var storageOptions = []option{
 	inBytes(quotaOption()),
-	integerOption("shards", "workers that run the ranges (default: one per core, at most 16)",
+	integerOption("shards", "workers that run the ranges (default: cores minus one, from 1 to 16)",
 		func(c *Config) *int { return &c.Shards }, 1, maxShards),
 	inBytes(automaticOption("engine-cache-bytes", "memory for the block cache and memtables, in bytes (default: by store size and memory limit)",
 		func(c *Config) *int64 { return &c.EngineCacheBytes }, minEngineBytes, maxEngineCacheBytes)),
