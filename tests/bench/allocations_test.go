@@ -25,12 +25,12 @@ func TestAllocationBudget(t *testing.T) {
 		budget  float64
 		request func() error
 	}{
-		{"put", 268, func() error {
+		{"put", 261, func() error {
 			resp, err := kv.Put(ctx, &pb.PutRequest{Key: key, Value: value})
 			revision = resp.GetHeader().GetRevision()
 			return err
 		}},
-		{"guarded put", 297, func() error {
+		{"guarded put", 290, func() error {
 			resp, err := kv.Txn(ctx, harness.GuardedPut(key, value, revision))
 			if revision = resp.GetHeader().GetRevision(); err == nil && !resp.Succeeded {
 				t.Fatal("the compare failed")

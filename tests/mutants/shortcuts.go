@@ -237,4 +237,10 @@ var shortcutMutants = []mutant{
 		edits:  []edit{{"range/raftlog/long.go", "case lo.index+1 == hi.index:", "case lo.index < hi.index:"}},
 		test:   &unitTest{"./range/raftlog", "TestLongLogLoadsWithoutBeingRead"},
 	},
+	{
+		name: "wave-never-ends", rule: shortcutRule,
+		change: "Gathered writes wait without a limit for a range that cannot commit.",
+		edits:  []edit{{"range/store/gather.go", "func() { g.end(wave) }", "func() {}"}},
+		test:   &unitTest{"./range/store", "TestSmallWritesGatherOnlyUnderSaturation"},
+	},
 }
