@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 	"sort"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -21,6 +22,9 @@ type Run struct {
 	Revision int64
 	// Copied is the last revision that came from another cluster. No request of the run made those.
 	Copied int64
+	// Nor did one make the changes under ImportPrefix up to the revision ImportedThrough.
+	ImportPrefix    string
+	ImportedThrough int64
 	// Dense: nothing failed, so revisions have no gap (history/K2).
 	Dense bool
 	// Leases were granted, each under an id of its own. Those with keys may end at any
@@ -157,8 +161,8 @@ func (c *checker) checkOwners(run *Run) {
 		}
 	}
 	var unexplained []int64
-	for r := max(2, run.Copied+1); r <= c.t.last; r++ {
-		if len(c.t.events[r]) > 0 && c.owners[r] == nil && !m.find(r, map[any]bool{}) {
+	for _, r := range c.t.from(run.Copied + 1) {
+		if !run.imported(c.t.events[r]) && c.owners[r] == nil && !m.find(r, map[any]bool{}) {
 			unexplained = append(unexplained, r)
 		}
 	}
@@ -173,6 +177,13 @@ func (c *checker) checkOwners(run *Run) {
 			c.ended[lease] = r
 		}
 	}
+}
+
+// imported reports whether the events of a revision are all the import's.
+func (r *Run) imported(events []Event) bool {
+	return !slices.ContainsFunc(events, func(e Event) bool {
+		return e.revision() > r.ImportedThrough || !strings.HasPrefix(string(e.Kv.Key), r.ImportPrefix)
+	})
 }
 
 // makers are what may have made revisions that no answered request made.
@@ -261,16 +272,15 @@ func (c *checker) checkRealTime(ops []*Op) {
 		}
 	}
 	// And nothing is read before it was asked for.
-	latest := make([]int64, c.t.last+1)
-	for r, o := range c.owners {
-		latest[r] = o.Call
-	}
-	for r := int64(1); r <= c.t.last; r++ {
-		latest[r] = max(latest[r], latest[r-1])
+	latest := make([]int64, len(c.t.revisions)+1) // among the first so many revisions
+	for i, r := range c.t.revisions {
+		if latest[i+1] = latest[i]; c.owners[r] != nil {
+			latest[i+1] = max(latest[i], c.owners[r].Call)
+		}
 	}
 	for _, o := range answered {
-		if rev := o.header(); rev <= c.t.last && latest[rev] > o.Return {
-			c.failf("%v: shows a write that was asked for only at %d", o, latest[rev])
+		if shown, _ := slices.BinarySearch(c.t.revisions, o.header()+1); o.header() <= c.t.last && latest[shown] > o.Return {
+			c.failf("%v: shows a write that was asked for only at %d", o, latest[shown])
 		}
 	}
 }
@@ -334,7 +344,7 @@ func (c *checker) checkWatch(w *Watch) {
 
 func (c *checker) wanted(w *Watch) []Event {
 	var want []Event
-	for r := w.From; r <= c.t.last; r++ {
+	for _, r := range c.t.from(w.From) {
 		for _, e := range c.t.events[r] {
 			if inside(string(e.Kv.Key), w.Start, w.End) && !(e.Delete && w.NoDelete) && (e.Delete || !w.NoPut) {
 				want = append(want, e)

@@ -11,13 +11,17 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/importmark"
 )
 
 // Truth is the history of the keyspace by revision.
 type Truth struct {
 	// events of each revision, in order of sub-revision.
 	events map[int64][]Event
-	last   int64
+	// revisions are those that have events, in order. There may be billions between two.
+	revisions []int64
+	last      int64
 	// versions of each key, by ascending revision.
 	versions map[string][]Event
 	keys     []string
@@ -41,6 +45,10 @@ func NewTruth(events []Event) (*Truth, error) {
 		switch {
 		case e.Delete && prev == nil:
 			return nil, fmt.Errorf("%s: the key was not there", e)
+		case e.Origin != importmark.Ordinary:
+			if e.Origin != importmark.Over(prev != nil) {
+				return nil, fmt.Errorf("%s: the origin %d does not follow {%v}", e, e.Origin, prev)
+			}
 		case !e.Delete && prev == nil && (e.Kv.CreateRevision != r || e.Kv.Version != 1):
 			return nil, fmt.Errorf("%s: the key was not there", e)
 		case !e.Delete && prev != nil && (e.Kv.CreateRevision != prev.CreateRevision || e.Kv.Version != prev.Version+1):
@@ -51,10 +59,18 @@ func NewTruth(events []Event) (*Truth, error) {
 		}
 		t.versions[key] = append(vs, e)
 		t.events[r] = append(t.events[r], e)
-		t.last = r
+		if r > t.last {
+			t.revisions, t.last = append(t.revisions, r), r
+		}
 	}
 	sort.Strings(t.keys)
 	return t, nil
+}
+
+// from returns the revisions with events, from one on.
+func (t *Truth) from(rev int64) []int64 {
+	i, _ := slices.BinarySearch(t.revisions, rev)
+	return t.revisions[i:]
 }
 
 // get returns the key-value of a key at a revision, nil if it was not live.
@@ -292,7 +308,7 @@ func sameEvents(a, b []Event) bool {
 		return false
 	}
 	for i := range a {
-		if a[i].Delete != b[i].Delete || !proto.Equal(a[i].Kv, b[i].Kv) {
+		if a[i].Delete != b[i].Delete || a[i].Origin != b[i].Origin || !proto.Equal(a[i].Kv, b[i].Kv) {
 			return false
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/importmark"
 )
 
 // Outcome says what a client knows of a request.
@@ -101,6 +103,8 @@ type Event struct {
 	Delete bool
 	Kv     *mvccpb.KeyValue
 	PrevKv *mvccpb.KeyValue // of watches with prev_kv
+	// Origin is set in the put of an import, whose numbers need not follow the key's.
+	Origin importmark.Origin
 }
 
 func (e Event) revision() int64 { return e.Kv.ModRevision }

@@ -47,8 +47,8 @@ func newAuthority() authority {
 
 // user is as whom a client asks: one half of them are root.
 func (c *simClient) user() string {
-	if !c.w.opt.Auth {
-		return ""
+	if !c.w.opt.Auth || c.login != "" {
+		return c.login
 	}
 	return [...]string{"", "u", "", "v"}[c.id%4]
 }
@@ -245,7 +245,7 @@ func (c *simClient) send(op *history.Op, req *mvcc.Request) {
 // from before it began until now allows it, and so does the harness's own record.
 // A serializable read may rest on an older one.
 func (a *authority) check(as *asking, req *mvcc.Request, began int64) error {
-	if req.IsSerializable() || as.user == "" || !as.on {
+	if req.IsSerializable() || as.user == "" || as.user == "root" || !as.on {
 		return nil
 	}
 	if err := a.record.checkRequest(as.user, req, began); err != nil {

@@ -26,6 +26,8 @@ type simClient struct {
 	id  int
 	seq int
 	op  *history.Op
+	// login, unless empty, is its user whatever its id.
+	login string
 	// as is as whom it asks.
 	as asking
 	// server takes all its requests. nil: any does.

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -361,14 +362,14 @@ func (d *disasters) checkReaders(r *recovered) error {
 // and belongs to a request that was not answered within the kept revisions.
 func (d *disasters) uncommitted(r *recovered, key []byte, last *mvccpb.KeyValue, used map[int64]bool) bool {
 	got, skipped := r.kvs[string(key)], false
-	for rev := last.ModRevision + 1; rev <= r.kept && !skipped; rev++ {
-		skipped = !used[rev] && (got == nil || got.ModRevision == rev)
+	for rev := max(last.ModRevision+1, got.GetModRevision()); rev <= min(r.kept, cmp.Or(got.GetModRevision(), r.kept)) && !skipped; rev++ {
+		skipped = !used[rev]
 	}
 	if !skipped {
 		return false
 	}
-	if got == nil && last.Lease != 0 {
-		return true // The end of a lease is no request of the history.
+	if got == nil && last.Lease != 0 || isGuestKey(key) && max(last.ModRevision, got.GetModRevision()) <= d.w.run.ImportedThrough {
+		return true // Neither the end of a lease nor an import is a request of the history.
 	}
 	return slices.ContainsFunc(d.w.run.Ops, func(op *history.Op) bool {
 		if op.Call > r.moment || op.Outcome == history.OK && revisionOf(op) <= r.kept {

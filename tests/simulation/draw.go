@@ -188,7 +188,7 @@ func (d drawing) faults(o *Options) {
 		}
 	}
 	o.Rare = oneOf(d.Case, "fault rate", 2, 6, 12, 24)
-	if d.has(moves) || d.has(followSource) || d.has(joins) { // Their jobs need time between faults, and bring their own.
+	if d.has(moves) || d.has(followSource) || d.has(joins) || d.has(tenantMoves) { // Their jobs need time between faults, and bring their own.
 		o.Rare = max(o.Rare, 6)
 	}
 }
@@ -268,6 +268,9 @@ func (d drawing) operations(o *Options) {
 	}
 	if d.has(followSource) {
 		o.Follow, o.script, o.Steps = true, followAndPromote, 1000
+	}
+	if o.TenantMoves, o.LiveMove, o.TenantSource = d.has(tenantMoves), d.has(liveMove), d.has(tenantSource); o.TenantMoves {
+		o.Steps = 1000
 	}
 	if d.has(oldVersion) {
 		switch o.MaxVersion = oneOf(d.Case, "version", placementpb.Version2, placementpb.Version3, placementpb.Version4); {

@@ -37,6 +37,9 @@ const (
 	sharedStreams  Feature = "shared-stream"
 	prefixQuotas   Feature = "prefix-quota"
 	tenantUse      Feature = "tenants"
+	tenantMoves    Feature = "tenant-moves"
+	liveMove       Feature = "live-move"
+	tenantSource   Feature = "tenant-source"
 	transfers      Feature = "transfers"
 	balancer       Feature = "balancer"
 	rests          Feature = "rests"
@@ -98,6 +101,7 @@ var featureRules = []featureRule{
 	{feature: joins, percent: 6},
 	{feature: twins, percent: 5, needs: []Feature{joins}},
 	{feature: followSource, percent: 10, needs: []Feature{leaseUse}, excludes: []Feature{joins, ballast, recoveries, divergence}},
+	{feature: tenantSource, percent: 2, needs: []Feature{followSource}, excludes: []Feature{authUse, oldVersion}},
 	{feature: lateFounder, percent: 3, needs: []Feature{lastingOutage}, excludes: []Feature{
 		joins, followSource, moves, memberChanges, recoveries, oldVersion, spareNodes, longOutage,
 	}},
@@ -128,6 +132,8 @@ var featureRules = []featureRule{
 	{feature: leaseUse, percent: 60, local: true},
 	{feature: authUse, percent: 30, local: true},
 	{feature: tenantUse, percent: 15, favouredBy: []Feature{manyNodes, nineNodes, zoneLoss, oldVersion, upgrade}, needs: []Feature{authUse}, excludes: []Feature{longOutage}, local: true},
+	{feature: tenantMoves, percent: 5, needs: []Feature{tenantUse}, excludes: []Feature{oldVersion, lateFounder, wipes, thirtyNodes}},
+	{feature: liveMove, percent: 8, needs: []Feature{tenantMoves}},
 	{feature: sharedStreams, percent: 40, local: true},
 	{feature: prefixQuotas, percent: 20},
 	{feature: transfers, percent: 70},

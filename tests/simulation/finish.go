@@ -40,7 +40,7 @@ func (w *world) finish() error {
 	// A failover of the sequencer, of a range's leader or of a session may leave a gap. A hand-over
 	// counts as one for a node that a slow disk or stream keeps from answering in time (R2).
 	w.run.Dense = w.stats.Crashes+w.stats.CommitCrashes+w.stats.CompactionCrashes+w.stats.InstallCrashes+
-		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0 && w.following == nil &&
+		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0 && w.following == nil && w.guest == nil &&
 		(w.sightings.elections == 0 || w.stats.SlowDisks+w.stats.Sightings[silentStream]+w.stats.Sightings[slowMinority] == 0)
 	idle := func() bool {
 		for _, c := range w.clients {
@@ -112,6 +112,9 @@ func (w *world) finish() error {
 		return err
 	}
 	if err := w.following.finish(); err != nil {
+		return err
+	}
+	if err := w.guest.finish(); err != nil {
 		return err
 	}
 	if err := w.awaitRemoval(); err != nil {

@@ -91,7 +91,7 @@ type following struct {
 func newFollowing(w *world) *following {
 	f := &following{w: w, ranges: map[uint64]bool{}, served: map[[2]int64]bool{}}
 	w.following = f
-	f.source = newSource(w)
+	f.source = newSource(w, f, sourceKind{hasUsers: w.opt.Auth, hasTenants: w.opt.Tenants, tenant: w.opt.TenantSource})
 	w.time.after(0, f.listLeases)
 	w.time.after(0, f.pace)
 	return f
@@ -109,27 +109,32 @@ func (f *following) pace() {
 	}
 }
 
-// options returns no dialer in a world that does not follow.
-func (f *following) options(n *simNode) follow.Options {
-	if f == nil {
+// followOptions returns no dialer in a world without a source.
+func (w *world) followOptions(n *simNode) follow.Options {
+	if !w.opt.Follow && !w.opt.LiveMove {
 		return follow.Options{}
 	}
-	batchBytes := []int{4000, 16_000, 0}[f.w.opt.Seed%3]
-	if f.w.opt.LargeValues {
+	batchBytes := []int{4000, 16_000, 0}[w.opt.Seed%3]
+	if w.opt.LargeValues {
 		batchBytes *= 8
 	}
 	return follow.Options{
-		Dial:     func(*adminpb.FollowSource) (follow.Source, error) { return &sourceConn{source: f.source, n: n}, nil },
+		Dial: func(to *adminpb.FollowSource) (follow.Source, error) {
+			if slices.Contains(to.Endpoints, guestName) {
+				return &sourceConn{source: w.guest.arrival.source, n: n}, nil
+			}
+			return &sourceConn{source: w.following.source, n: n}, nil
+		},
 		Load:     load.Options{BatchBytes: batchBytes},
 		PageKeys: 8, WatchRevisions: 4,
 		// With the first, deletes of a few keys become span deletions.
-		BatchChanges: []int{12, 64, 0}[f.w.opt.Seed/3%3],
+		BatchChanges: []int{12, 64, 0}[w.opt.Seed/3%3],
 	}
 }
 
 // compactorBatch is how many versions a step of a compaction removes. A source writes far more than clients do.
 func (w *world) compactorBatch() int {
-	if w.following != nil {
+	if w.following != nil || w.opt.TenantMoves {
 		return 100
 	}
 	return 7
@@ -228,7 +233,7 @@ func (f *following) copyTruth(revision int64) {
 	w := f.w
 	w.run.Copied = revision
 	for _, v := range f.source.history[:f.source.from(revision+1)] {
-		e := history.Event{Delete: v.Tombstone, Kv: eventOf(v).Kv}
+		e := history.Event{Delete: v.Tombstone, Kv: eventOf(v).Kv, Origin: v.Origin}
 		w.run.Truth = append(w.run.Truth, e)
 		w.leases.changed(e, w.time.now)
 	}
@@ -278,7 +283,12 @@ func (f *following) followerWrote(op *history.Op, revision int64) {
 }
 
 // snapshotTaken forgets the leases, because the snapshot of a member that lags may lack some.
-func (f *following) snapshotTaken() { f.snapshots, f.leases = f.snapshots+1, nil }
+func (f *following) snapshotTaken() {
+	f.snapshots, f.leases = f.snapshots+1, nil
+	if f.state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_FOLLOWING && f.source.compacted <= f.revision {
+		f.w.stats.Following[replayedBacklog]++
+	}
+}
 
 // listLeases keeps checking that the follower loses no lease that lives at the source.
 func (f *following) listLeases() {
@@ -355,7 +365,6 @@ func (f *following) revokeCopied() {
 // calling may bring a fault while a node calls the source during a promotion. A paused node goes on
 // with its step after another has taken over. A directed run gets an outage behind the fence, then a crash.
 func (f *following) calling(n *simNode) {
-	const crash, pause, depose, outage = 0, 1, 2, 3
 	w := f.w
 	if n.proxy != nil || f.state.GetMode() != placementpb.FollowMode_FOLLOW_MODE_PROMOTING || !w.opt.Faults && !f.doomed {
 		return
@@ -367,29 +376,38 @@ func (f *following) calling(n *simNode) {
 	case f.doomed:
 		odds = 4
 	case f.lacks(releasedFence):
-		if odds, fault = 2, outage; !f.source.fenced() {
+		if odds, fault = 2, sourceOutage; !f.source.fenced() {
 			return
 		}
 	case f.lacks(failoverInPromotion):
-		odds, fault = 2, crash
+		odds, fault = 2, callerCrash
 	case f.directed():
 		return
 	}
 	if w.rng.IntN(odds) > 0 {
 		return
 	}
-	switch {
-	case f.doomed:
+	if f.doomed {
 		f.source.gone = true
-	case fault == crash:
+	} else {
+		f.source.disturb(n, fault)
+	}
+}
+
+// The faults of a call to the source. Any higher number is an outage too.
+const callerCrash, callerPause, callerDeposal, sourceOutage = 0, 1, 2, 3
+
+func (s *source) disturb(n *simNode, fault int) {
+	switch w := s.w; fault {
+	case callerCrash:
 		n.crashAtStep(2, new(int))
-	case fault == pause:
+	case callerPause:
 		w.stats.Pauses++
 		n.pausedUntil = w.time.now + w.upTo(maxPause)
-	case fault == depose:
+	case callerDeposal:
 		w.time.after(0, w.moveSequencer)
 	default:
-		f.source.outageEnds = w.time.now + w.upTo(sourceTimeout)
+		s.outageEnds = w.time.now + w.upTo(sourceTimeout)
 	}
 }
 

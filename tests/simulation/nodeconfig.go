@@ -74,7 +74,7 @@ func (n *simNode) config() node.CoreConfig {
 		ScrubInterval:    w.opt.ScrubInterval,
 		ScrubPartBytes:   w.opt.ScrubPartBytes,
 		Backups:          w.backups.access(n),
-		Follow:           w.following.options(n),
+		Follow:           w.followOptions(n),
 
 		Seed:   w.opt.Seed,
 		Logger: n.logger(),

@@ -53,6 +53,10 @@ type Options struct {
 	PrefixKeys int64
 	// Tenants lie over the clients' keys, and compact by themselves. They need Auth.
 	Tenants bool
+	// TenantMoves imports a further tenant, from a running source with LiveMove, and fences it. It needs Tenants.
+	TenantMoves, LiveMove bool
+	// TenantSource makes the source of Follow a tenant of another cluster.
+	TenantSource bool
 	// SharedStream adds a client with several watchers on one stream.
 	SharedStream bool
 	// NoTransfers keeps the world from moving leaders and the sequencer at random.

@@ -1,6 +1,9 @@
 package simulation
 
-import "testing"
+import (
+	"slices"
+	"testing"
+)
 
 // faultFinders are the cases that have found a fault of the product. A change may give a seed another
 // course, so each fault also has a test beside its code.
@@ -42,6 +45,9 @@ func TestSeedsThatFoundFaults(t *testing.T) {
 	for name, c := range faultFinders {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if !slices.Contains(c.With, tenantMoves) { // These features are younger than its seed.
+				c.Without = append(c.Without, tenantMoves, tenantSource)
+			}
 			if _, err := Simulate(c.options()); err != nil {
 				t.Errorf("%.3000v\nto see it again: %s", err, c.Command())
 			}

@@ -86,14 +86,21 @@ func (w *world) awaitRemoval() error {
 func (w *world) checkRemoval(sequencer *simNode) error {
 	tenants := sequencer.core.Auth.View().Tenants()
 	_, compacted := sequencer.core.Frontier.Revision()
+	var keys [][]byte
+	for i := range w.keys() {
+		keys = append(keys, keyAt(i))
+	}
+	for i := 0; w.guest != nil && i < keyCount; i++ {
+		keys = append(keys, guestKey(i))
+	}
 	for _, n := range w.remaining() {
 		if n.down || n.core.Compactor.Waiting() {
 			return fmt.Errorf("node %d is down, or its compaction does not end", n.index)
 		}
-		for i := range w.keys() {
-			key, floor := keyAt(i), max(compacted, 0)
+		for _, key := range keys {
+			floor := max(compacted, 0)
 			if sequencer.hasSpanThresholds() {
-				floor = max(floor, sequencer.core.Floors.Floor(tenants, key, append(keyAt(i), 0)))
+				floor = max(floor, sequencer.core.Floors.Floor(tenants, key, keySpan(key).End))
 			}
 			if removed := n.core.MVCC.GC.Removed().At(key); removed != floor {
 				return fmt.Errorf("node %d has removed the history of %q up to %d, and its floor is %d", n.index, key, removed, floor)

@@ -75,6 +75,15 @@ const (
 	damagedLeaseRow
 	damagedHeadRow
 	damagedRecent
+	importedTenant
+	repeatedImport
+	undecidedCompare
+	resumedMove
+	reloadedTenant
+	abandonedMove
+	failedTenantPromotion
+	promotedTenant
+	fencedTenant
 	sightingCount
 )
 
@@ -98,6 +107,8 @@ var sightingNames = [sightingCount]string{
 	"partial cut that leaves a range out", "partial cut before the confirmation of a scope",
 	"finished fill", "damaged counts", "counts repaired by the scrub", "delete with a wrong count",
 	"damaged event row", "damaged lease row", "damaged head row", "damaged recent version",
+	"import into a tenant", "repeated import", "compare that needs a source's mod revision", "tenant's move resumed by another task", "reload of a tenant",
+	"abandoned move into a tenant", "failed promotion of a tenant", "promotion of a tenant", "writes beside a fenced tenant",
 }
 
 // sightings watches the messages between nodes for rare states. It changes nothing.

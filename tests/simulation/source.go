@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/auth/authtext"
@@ -27,10 +28,23 @@ const (
 	foreignFence = 7
 )
 
+// sourceKind says what a source has. A tenant has neither users nor tenants. Its revisions go on rising behind a
+// fence, and it begins with imported keys.
+type sourceKind struct{ hasUsers, hasTenants, tenant bool }
+
+// sourceObserver checks whoever follows a source.
+type sourceObserver interface {
+	sourceWrote()
+	snapshotTaken()
+	calling(*simNode)
+}
+
 // source is a model of the cluster that a world follows, with its clients. It acknowledges each
 // write at once, and remembers the history that it has compacted.
 type source struct {
-	w *world
+	sourceKind
+	w        *world
+	observer sourceObserver
 	// hawser leaves gaps between revisions, sends progress and holds one fence. Otherwise it is etcd.
 	hawser bool
 	// history is in order of revision and sub-revision.
@@ -60,13 +74,16 @@ type source struct {
 	patient bool
 }
 
-func newSource(w *world) *source {
+func newSource(w *world, observer sourceObserver, kind sourceKind) *source {
 	s := &source{
-		w: w, hawser: w.rng.IntN(3) == 0 || w.opt.Tenants, revision: 1, compacted: -1, auth: auth.New(), dated: auth.New(),
+		sourceKind: kind, w: w, observer: observer, hawser: w.rng.IntN(3) == 0 || kind.hasTenants || kind.tenant,
+		revision: 1, compacted: -1, auth: auth.New(), dated: auth.New(),
 		live: map[string]*mvcc.Version{}, leases: map[int64]int64{}, lastLease: firstSourceLease,
 	}
-	if w.opt.Auth {
+	if kind.hasUsers {
 		s.startUsers()
+	} else if kind.tenant {
+		s.startImported()
 	}
 	for range []int{0, 20, 100, 300}[w.rng.IntN(4)] {
 		s.act()
@@ -87,6 +104,18 @@ func newSource(w *world) *source {
 	}
 	w.time.after(0, run)
 	return s
+}
+
+// startImported gives a tenant keys with the numbers of an earlier source, and no history.
+func (s *source) startImported() {
+	s.revision, s.compacted = 100, 100
+	for i := range keyCount / 2 {
+		v := mvcc.Version{
+			Place: mvcc.Place{Revision: 99, Sub: uint32(i)}, Key: keyAt(2 * i), Value: []byte("imported"),
+			CreateRevision: 2 + s.w.rng.Int64N(90), Number: 1 + s.w.rng.Int64N(3), Origin: importmark.Added,
+		}
+		s.history, s.live[string(v.Key)] = append(s.history, v), &v
+	}
 }
 
 func (s *source) fenced() bool { return len(s.fences) > 0 }
@@ -112,6 +141,8 @@ func (s *source) act() {
 		if !s.fenced() || w.opt.Plant == FenceAdmitsDeletes {
 			s.remove()
 		}
+	case s.tenant && p >= 46 && p < 48, s.tenant && p >= 170:
+		s.revision++ // a neighbour's write
 	case s.fenced():
 	case p < 46:
 		s.compact()
@@ -194,7 +225,7 @@ func (s *source) commit(changes []mvcc.Version) {
 		}
 		s.history = append(s.history, v)
 	}
-	s.w.following.sourceWrote()
+	s.observer.sourceWrote()
 	for _, stream := range s.streams {
 		stream.sendLater()
 	}
@@ -264,6 +295,9 @@ func (s *source) snapshot() *load.Snapshot {
 }
 
 func (s *source) users() load.Auth {
+	if s.tenant {
+		return load.Auth{Revision: s.auth.Revision(), At: s.revision}
+	}
 	return load.Auth{State: s.auth.Snapshot(), Revision: s.auth.Revision(), At: s.revision}
 }
 

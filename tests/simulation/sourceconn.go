@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,7 +16,6 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
@@ -77,7 +77,7 @@ func callSource[T any](c *sourceConn, t *background.Task, odds int, serve func()
 	defer func() { forget() }()
 	return background.Await(t, sourceTimeout, func(done func(T, error)) func() {
 		forget = c.onClose(func() { done(none, errSourceClosed) })
-		c.w.following.calling(c.n)
+		c.observer.calling(c.n)
 		c.travel(odds, func() {
 			answer, err := none, errSourceDown
 			if !c.unreachable() {
@@ -97,6 +97,9 @@ func askSource[T any](c *sourceConn, t *background.Task, answer func() T) (T, er
 func (c *sourceConn) Identify(t *background.Task) (follow.Identity, error) {
 	return askSource(c, t, func() follow.Identity {
 		id := follow.Identity{ClusterID: sourceClusterID, Version: "3.7.3", Hawser: c.hawser}
+		if c.tenant {
+			id.Host = sourceClusterID + 2
+		}
 		if c.hawser {
 			if id.Status = new(adminpb.FollowStatus); c.fenced() {
 				id.Status.Phase = adminpb.FollowPhase_FOLLOW_PHASE_FENCED
@@ -120,17 +123,18 @@ func (s *source) hidesBacklog() bool { return s.w.opt.Plant == PromotedBeforeDra
 
 func (c *sourceConn) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	return callSource(c, t, lossOdds, func() (*pb.RangeResponse, error) {
+		revision := cmp.Or(r.Revision, c.revision)
 		switch {
-		case r.Revision < c.compacted:
+		case revision < c.compacted:
 			return nil, mvcc.ErrCompacted
-		case r.Revision > c.revision:
+		case revision > c.revision:
 			return nil, mvcc.ErrFutureRev
 		}
 		start, end := string(r.Key), string(r.RangeEnd)
 		if end == "" {
 			end = start + "\x00"
 		}
-		kvs := slices.DeleteFunc(c.at(r.Revision), func(kv *mvccpb.KeyValue) bool {
+		kvs := slices.DeleteFunc(c.at(revision), func(kv *mvccpb.KeyValue) bool {
 			return string(kv.Key) < start || end != "\x00" && string(kv.Key) >= end
 		})
 		answer := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: c.revision}, Count: int64(len(kvs))}
@@ -146,7 +150,7 @@ func (c *sourceConn) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeRes
 
 // Hold keeps nothing, but tells the floors: a tenant compacts nearly all of its history.
 func (c *sourceConn) Hold(t *background.Task, _ *adminpb.HoldRequest) (*adminpb.HoldResponse, error) {
-	if !c.w.opt.Tenants {
+	if !c.hasTenants {
 		return nil, nil
 	}
 	return askSource(c, t, func() *adminpb.HoldResponse {
@@ -165,10 +169,7 @@ func (c *sourceConn) Compacted(t *background.Task, known int64) (int64, error) {
 
 func (c *sourceConn) Snapshot(t *background.Task, _ load.Options) (*load.Snapshot, error) {
 	return askSource(c, t, func() *load.Snapshot {
-		c.w.following.snapshotTaken()
-		if f := c.w.following; f.state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_FOLLOWING && c.compacted <= f.revision {
-			c.w.stats.Following[replayedBacklog]++
-		}
+		c.observer.snapshotTaken()
 		if c.stale != nil && c.w.opt.Faults && c.w.rng.IntN(4) == 0 {
 			own := *c.stale
 			return &own
@@ -188,7 +189,7 @@ func (c *sourceConn) Size(t *background.Task) (follow.Size, error) {
 func (c *sourceConn) AuthSnapshot(t *background.Task, _ load.Options) (load.Auth, error) {
 	return askSource(c, t, func() load.Auth {
 		users := c.users()
-		if c.hawser {
+		if c.hawser && !c.tenant {
 			users.State = c.dated.Snapshot()
 		}
 		return users

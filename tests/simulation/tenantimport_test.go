@@ -69,3 +69,10 @@ func TestImportSurvivesFailovers(t *testing.T) {
 		}
 	}
 }
+
+func TestTenantMovesInAndOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("each world takes seconds")
+	}
+	simulate(t, func(seed uint64) Options { return plain(seed, []Feature{tenantMoves, liveMove, tenantSource}[seed%3]) }, 6, 3)
+}

@@ -78,10 +78,11 @@ func (l *landlord) act() {
 	}
 }
 
-// checkIDs checks that no id is given to a second tenant. A copy of a source may forget the removed ones.
+// checkIDs checks that no id is given to a second tenant. A copy of a source may forget the removed ones,
+// and an import changes the created revision.
 func (l *landlord) checkIDs(tenants []*placementpb.Tenant) {
 	for _, t := range tenants {
-		if created, known := l.created[t.Id]; known && created != t.Created && l.w.following == nil {
+		if created, known := l.created[t.Id]; known && created != t.Created && l.w.following == nil && t.Name != guestName {
 			l.w.failed(fmt.Errorf("the tenants that were created at revisions %d and %d have the same id %d (R15)", created, t.Created, t.Id))
 		}
 		l.created[t.Id] = t.Created

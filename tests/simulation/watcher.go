@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -230,6 +231,8 @@ func (wt *simWatch) got(resp *pb.WatchResponse) {
 		r := history.Response{Revision: resp.Header.Revision}
 		for _, e := range resp.Events {
 			ev := history.Event{Delete: e.Type == mvccpb.Event_DELETE, Kv: proto.CloneOf(e.Kv), PrevKv: e.PrevKv}
+			ev.Origin = importmark.OriginOf(ev.Kv)
+			ev.Kv.ProtoReflect().SetUnknown(nil)
 			r.Events = append(r.Events, ev)
 			wt.next, wt.lastEvent = max(wt.next, e.Kv.ModRevision+1), e.Kv.ModRevision
 			if wt.truth {

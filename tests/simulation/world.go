@@ -69,6 +69,8 @@ type world struct {
 	backups  *backups
 	landlord *landlord
 	keeper   *keeper
+	// guest is nil unless a tenant moves.
+	guest *guest
 	// visitor is nil unless the options ask for partial cuts.
 	visitor *visitor
 	// filler is nil unless the options ask for fills.
@@ -175,6 +177,9 @@ func newWorld(opt Options) (*world, error) {
 	}
 	if opt.Tenants {
 		w.landlord, w.keeper = newLandlord(w), newKeeper(w)
+	}
+	if opt.TenantMoves {
+		w.guest = newGuest(w)
 	}
 	return w, nil
 }
@@ -348,6 +353,9 @@ func (w *world) play() error {
 		if err := w.opt.script(w); err != nil {
 			return err
 		}
+	}
+	if err := w.guest.play(); err != nil {
+		return err
 	}
 	if err := w.pursue(); err != nil {
 		return err

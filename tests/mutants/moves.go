@@ -1,0 +1,152 @@
+package main
+
+// moveMutants break the rules of a tenant's moves. Worlds with the feature live-move catch those without a test.
+var moveMutants = []mutant{
+	{
+		name: "import-renumbers-keys", rule: "R18",
+		change: "An imported key gets a new create revision.",
+		edits:  []edit{{"mvcc/imports.go", "n.CreateRevision, n.Version", "0, n.Version"}},
+	},
+	{
+		name: "imported-key-uncounted", rule: "R18",
+		change: "An imported key counts as new only at version 1.",
+		edits:  []edit{{"mvcc/apply.go", "case e.creates():\n\t\t\tchanges", "case e.Version == 1:\n\t\t\tchanges"}},
+	},
+	{
+		name: "imported-key-backdated", rule: "R18",
+		change: "Counts that are rebuilt have an imported key from its create revision on.",
+		edits:  []edit{{"mvcc/counting.go", "after < lastImport && ", "false && "}},
+	},
+	{
+		name: "feed-drops-origin", rule: "R18",
+		change: "An event from another node loses its origin.",
+		edits:  []edit{{"proto/rangewire/packed.go", "flags := byte(e.Origin) << eventOriginShift", "var flags byte"}},
+	},
+	{
+		name: "backup-drops-origin", rule: "R18",
+		change: "A backup file loses the origins.",
+		edits:  []edit{{"backup/archive/format.go", "int64(v.Origin)<<32|", ""}},
+	},
+	{
+		name: "old-compare-holds", rule: "R18",
+		change: "A compare with a revision of the source holds because of the new mod revision.",
+		edits:  []edit{{"internal/importmark/compare.go", "setNumber(c, uint64(ended))", "setNumber(c, 0)"}},
+	},
+	{
+		name: "old-filter-hides-keys", rule: "R18",
+		change: "A filter by a revision of the source hides the imported keys.",
+		edits:  []edit{{"proxy/tenant/requests.go", "revision = 1 //", "revision += 0 //"}},
+	},
+	{
+		name: "load-rejects-imports", rule: "R18",
+		change: "A standby's load takes a key that was imported and then changed for a contradiction.",
+		edits:  []edit{{"follow/load/compare.go", "(t.Import != nil || t.Created > c.applied)", "false"}},
+		test:   &unitTest{"./tests/follow", "TestStandbyThatIsCompactedPastAnImportLoadsAgain"},
+	},
+	{
+		name: "abandoned-move-opens", rule: "R19",
+		change: "Abandoning a move opens the tenant.",
+		edits:  []edit{{"placement/sequencer/moves.go", "old.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING &&", "old.ReadOnly() &&"}},
+	},
+	{
+		name: "import-beside-move", rule: "R19",
+		change: "Anybody may take over the import of a move.",
+		edits:  []edit{{"placement/sequencer/moves.go", "attempt != 0 && attempt == state.Writer", "attempt != 0"}},
+	},
+	{
+		name: "copy-outlives-failure", rule: "R19",
+		change: "A move's writer skips a batch whose write has failed.",
+		edits:  []edit{{"internal/mirror/copy.go", "return fmt.Errorf(\"write the tenant's keys: %w\", err)", "return nil"}},
+	},
+	{
+		name: "move-without-headroom", rule: "R19",
+		change: "A load sets no revisions aside for the source's later writes.",
+		edits:  []edit{{"internal/mirror/load.go", " + importmark.Headroom", ""}},
+	},
+	{
+		name: "move-passes-ceiling", rule: "R19",
+		change: "A move applies revisions above its ceiling.",
+		edits:  []edit{{"internal/mirror/copy.go", "; last > ceiling {", "; false {"}},
+		test:   &unitTest{"./tests/follow", "TestMoveInHaltsIfTheSourceJumps"},
+	},
+	{
+		name: "early-checkpoint", rule: "R19",
+		change: "A writer sets a checkpoint although the tenant may have later changes.",
+		edits:  []edit{{"internal/mirror/copy.go", "; revision >= c.ahead {", "; true {"}},
+	},
+	{
+		name: "forward-unconfirmed", rule: "R19",
+		change: "A server forwards a read without asking whether the tenant is promoted.",
+		edits:  []edit{{"proxy/moving.go", "if !call.serializable {", "if false {"}},
+		test:   &unitTest{"./tests/follow", "TestMoveInForwardsNoLinearizableReadWithoutTheSequencer"},
+	},
+	{
+		name: "switch-drops-events", rule: "R19",
+		change: "A watcher continues after a promotion without the source's last events.",
+		edits:  []edit{{"internal/relay/stream.go", "s.send(ctx, at.Final)", "s.send(ctx, 0)"}, {"internal/relay/stream.go", "max(w.from, s.next) <= at.Final", "false"}},
+		test:   &unitTest{"./tests/follow", "TestMoveInFailsNoRequest"},
+	},
+	{
+		name: "cache-survives-switch", rule: "R19",
+		change: "A watcher of a range with keys continues after a promotion.",
+		edits:  []edit{{"internal/relay/stream.go", "if len(w.RangeEnd) == 0 || slices", "if true || slices"}},
+		test:   &unitTest{"./tests/follow", "TestMoveInFailsNoRequest"},
+	},
+	{
+		name: "fence-without-consent", rule: "R20",
+		change: "A tenant's user fences it without root's consent.",
+		edits:  []edit{{"internal/departure/departure.go", "case !t.Departure.GetAllowed():", "case false:"}},
+	},
+	{
+		name: "tenant-consents-itself", rule: "R20",
+		change: "A tenant's user gives root's consent.",
+		edits:  []edit{{"placement/sequencer/auth.go", "departure.IsOwnStep(c)", "departure.IsOwnStep(c) || departure.IsStep(c)"}},
+	},
+	{
+		name: "release-ignores-token", rule: "R20",
+		change: "A follower lifts another's fence of a tenant.",
+		edits:  []edit{{"placement/auth/departures.go", "if own {", "if true {"}},
+	},
+	{
+		name: "revoked-consent-unfences", rule: "R20",
+		change: "Revoking the consent lifts the fence.",
+		edits:  []edit{{"placement/auth/departures.go", "!d.Allowed && !d.Fenced", "!d.Allowed"}},
+	},
+	{
+		name: "fence-keeps-permits", rule: "R20",
+		change: "A write of the tenant's user that is in flight passes its fence.",
+		edits:  []edit{{"placement/sequencer/departures.go", "u.Tenant == t.Id || u.Tenant == 0", "u.Tenant == 0"}},
+	},
+	{
+		name: "fence-keeps-root-permit", rule: "R20",
+		change: "A write of root that is in flight passes a tenant's fence.",
+		edits:  []edit{{"placement/sequencer/departures.go", "u.Tenant == t.Id || u.Tenant == 0", "u.Tenant == t.Id"}},
+	},
+	{
+		name: "fenced-leases-expire", rule: "R20",
+		change: "The leases of a fenced tenant expire.",
+		edits:  []edit{{"placement/sequencer/departures.go", " || o.fenced(o.tenantOf(id))", ""}},
+	},
+	{
+		name: "expiry-passes-fence", rule: "R20",
+		change: "A lease that has expired before the fence is revoked behind it.",
+		edits:  []edit{{"placement/sequencer/departures.go", "l.Expired() {", "l.Expired() {\n\t\t\tcontinue"}},
+	},
+	{
+		name: "fenced-tenant-gets-lease", rule: "R20",
+		change: "A fenced tenant is granted leases.",
+		edits:  []edit{{"placement/sequencer/leaseowners.go", "case o.fenced(leaseowner.Of(q.Lease, q.Tenant)):", "case false:"}},
+	},
+	{
+		name: "fenced-tenant-reads", rule: "R20",
+		change: "A fenced tenant's clients see the revisions after its fence.",
+		edits:  []edit{{"proxy/tenantfence.go", "return departure.Fenced(space.Tenant()) &&", "return false &&"}},
+		test:   &unitTest{"./tests/follow", "TestTenantFenceNeedsConsentAndStopsOnlyThatTenant"},
+	},
+	{
+		name: "neighbour-fails-promotion", rule: "R20",
+		change: "A follower takes a neighbour's revision for a write behind the fence.",
+		edits:  []edit{{"follow/tenantsource.go", "if s.identity.Host == 0 {", "if true {"}},
+		test:   &unitTest{"./tests/follow", "TestTenantMovesOutWithItsRevisions"},
+	},
+}
