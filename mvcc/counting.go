@@ -251,7 +251,7 @@ func (c *cursor) history(from, lastImport int64, gaps *gaps, fn func(key []byte,
 		case rev <= after || !v.tombstone && created <= after:
 			ok = c.it.NextPrefix() // older ones do not matter
 		case stepped:
-			created, ok = -1, c.it.Next()
+			ok = c.it.Next()
 		case !v.tombstone && rev > created && steps >= maxHistorySteps:
 			c.seek = appendVersionSuffix(append(c.seek[:0], c.prefix...), created, math.MaxUint32)
 			ok = c.it.SeekGE(c.seek)

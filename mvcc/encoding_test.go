@@ -240,7 +240,7 @@ func TestRowsOfAnUnknownFormatAreDamage(t *testing.T) {
 	if _, err := decodeEventValue([]byte{0x31}, 9); !errors.Is(err, errCorruptRow) {
 		t.Errorf("event row: %v", err)
 	}
-	for _, row := range [][]byte{{0x20}, {0x20, 1, 1}, {0x14, 0, 1}, {0x00}} {
+	for _, row := range [][]byte{{0x20}, {0x20, 1, 1}, {0x1c, 0, 1}, {0x15}, {0x00}} {
 		if _, err := decodeVersionValue(row, 5); !errors.Is(err, errCorruptRow) {
 			t.Errorf("version row %x: %v", row, err)
 		}

@@ -55,9 +55,10 @@ func (l *lastImport) cover(origin importmark.Origin, rev int64) error {
 }
 
 // stepToCreation moves the cursor from a put of the key c.prefix to the one that created the key in this store, or
-// to the first at or below after. It returns that version's revision.
+// to the first at or below after. It returns that version's revision. Like the history of any other key, it
+// does not rely on version numbers.
 func (c *cursor) stepToCreation(v version, at Place, after int64) (_ int64, err error) {
-	for at.Revision > after && !v.origin.Creates(v.version) {
+	for at.Revision > after && v.origin != importmark.Added && v.createRevision != at.Revision {
 		var prefix []byte
 		var older Place
 		if c.it.Next() {
