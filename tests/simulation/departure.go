@@ -58,10 +58,15 @@ func (d *departure) play() error {
 	return d.await("the end of the fence", func() bool { return d.tenant.Departure == nil })
 }
 
-// fence lets writes race the fence. Its answer has the earliest revision that a follower could read after it.
+// fence lets writes and an expiry race the fence. Its answer has the earliest revision that a follower could read after it.
 func (d *departure) fence(s session, change *placementpb.TenantChange) error {
+	for left := s.t.Countdown(2 * time.Second); left() > 0 && s.t.Sleep(2*time.Millisecond); {
+		if n := d.w.sequencer(); n != nil && n.core.Placement.Stats().Leases.Waiting > 0 {
+			break
+		}
+	}
 	for _, c := range []*simClient{d.user, d.root} {
-		d.w.time.after(d.w.upTo(4*d.w.opt.Network.MaxDelay), func() {
+		d.w.time.after(d.w.upTo(2*d.w.opt.Network.MaxDelay), func() {
 			if c.op == nil {
 				d.put(c)
 			}

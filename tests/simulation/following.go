@@ -350,7 +350,7 @@ func (f *following) revokeCopied() {
 	w := f.w
 	w.time.after(2*leaseTTL*time.Second, func() {
 		ids := slices.Compact(slices.Sorted(maps.Values(w.leases.attached)))
-		if ids = slices.DeleteFunc(ids, func(id int64) bool { return id <= firstSourceLease }); len(ids) == 0 {
+		if ids = slices.DeleteFunc(ids, func(id int64) bool { return id <= firstSourceLease || id > f.source.lastLease }); len(ids) == 0 {
 			return
 		}
 		if n := w.pick(); n != nil && n.up() {

@@ -33,7 +33,7 @@ type guest struct {
 	// tenant is the newest that a node has had, at the auth revision seen.
 	tenant *placementpb.Tenant
 	seen   uint64
-	// lease is the last that the user was granted, and leases counts those that it asked for.
+	// lease is one of the user that has no key yet, or 0, and leases counts those that it asked for.
 	lease, leases int64
 }
 
@@ -188,9 +188,13 @@ func (g *guest) act() {
 	g.root.take()
 }
 
+// put gives a new lease a key of its own, so that its expiry has an event.
 func (g *guest) put(c *simClient) {
-	rng := g.w.rng
-	c.begin(&history.Op{Client: c.id, Put: &pb.PutRequest{Key: guestKey(2 * rng.IntN(keyCount/2)), Value: c.value(), Lease: rng.Int64N(2) * g.lease}})
+	put := &pb.PutRequest{Key: guestKey(2 * g.w.rng.IntN(keyCount/2)), Value: c.value(), Lease: g.lease}
+	if g.lease != 0 {
+		put.Key, g.lease = fmt.Appendf(put.Key, "/%d", g.leases), 0
+	}
+	c.begin(&history.Op{Client: c.id, Put: put})
 }
 
 // grant asks for a short lease, which nobody renews.
