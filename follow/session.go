@@ -142,7 +142,7 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 
 func (s *session) haltReason(cause error) string {
 	if s.tenant != nil {
-		return storable(cause.Error()) + tenantAdvice
+		return storable(cause.Error()) + s.into.advice()
 	}
 	if errors.Is(cause, load.ErrLostWrites) || errors.Is(cause, ingest.ErrTooLarge) { // They name their own way out.
 		return storable(cause.Error())

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/departure"
 	"github.com/hawser-kv/hawser/internal/mirror"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -19,8 +20,13 @@ type target struct {
 	id uint64
 }
 
-// tenantAdvice ends the reason for a halt.
-const tenantAdvice = "; the source remains the only writer: repeat `hawser tenant follow`, or run `hawser tenant abandon`"
+// advice ends the reason for a halt.
+func (g *target) advice() string {
+	if g.tenant().GetImport() == nil {
+		return "; a standby has opened the tenant meanwhile: run `hawser tenant abandon`, which then deletes no key"
+	}
+	return "; the source remains the only writer: repeat `hawser tenant follow`, or run `hawser tenant abandon`"
+}
 
 var (
 	errNoMove          = refuse("the tenant follows no source; see `hawser tenant status`")
@@ -52,6 +58,18 @@ func (g *target) checkSource(t *background.Task, source Source) error {
 		return refuse("%v", err)
 	}
 	return err
+}
+
+// checkUnfenced refuses to begin forwarding to a fenced source, because etcd would answer reads with outdated keys.
+func checkUnfenced(t *background.Task, source Source) error {
+	switch tokens, err := source.Fences(t); {
+	case err != nil:
+		return refuse("list the source's fences: %v", err)
+	case len(tokens) > 0:
+		return refuse("the source has a fence or a CORRUPT alarm (%d), so its clients may have moved elsewhere; "+
+			"lift that only if no promotion has succeeded, or import a snapshot with `hawser tenant import`", tokens[0])
+	}
+	return nil
 }
 
 // admitTenant is admit for a tenant whose source is at a revision. Clients may know the revisions of an open
@@ -102,13 +120,24 @@ func (g *target) abandon(t *background.Task, d *draft) error {
 	return nil
 }
 
-// describe completes the status of a move that has ended. An abandoned one is stopped while its tenant is closed.
+// describe completes the status of a tenant without an open move. It is stopped while the tenant is closed: after an
+// abandoned move, a restore from the middle of one, or during an import.
 func (g *target) describe(s *adminpb.FollowStatus, state *placementpb.FollowState) {
-	switch p := s.Promotion; {
-	case state == nil || state.ReadOnly():
-	case p.GetStep() == stepDone:
-		s.Revision, p.BumpedTo = p.Revision, state.BumpedTo
-	case g.tenant().GetImport() != nil:
+	if state.ReadOnly() {
+		return
+	}
+	tenant, promoted := g.tenant(), s.Promotion.GetStep() == stepDone
+	if promoted {
+		s.Revision, s.Promotion.BumpedTo = s.Promotion.Revision, state.BumpedTo
+	}
+	switch {
+	case departure.Fenced(tenant):
+		s.Phase, s.FenceToken = adminpb.FollowPhase_FOLLOW_PHASE_FENCED, tenant.Departure.Token
+	case tenant.GetImport() == nil:
+	case promoted || state.GetVersion() == 0:
+		s.Phase = adminpb.FollowPhase_FOLLOW_PHASE_STOPPED
+		s.Error = "an import has closed the tenant; unless it still runs, repeat it or the move, or run `hawser tenant import --abandon`"
+	default:
 		record := RecordOf(state)
 		s.Phase, s.Forward, s.Endpoints = adminpb.FollowPhase_FOLLOW_PHASE_STOPPED, state.Forward, record.Source.GetEndpoints()
 		s.SourceClusterId, s.SourceIsHawser, s.SourceVersion = record.SourceClusterId, record.SourceIsHawser, record.SourceVersion

@@ -43,15 +43,18 @@ func NewTenants(cfg Config, node *mirror.Node) *Tenants {
 }
 
 // Cut takes the next cut of the node's subscription, after the copy of the auth state has. It returns the tenants
-// whose states may have changed.
+// whose states or imports may have changed.
 func (m *Tenants) Cut(cut *placementpb.Cut) (changed []uint64) {
-	if !cut.First && len(cut.AuthChanges) == 0 {
+	if !cut.First && cut.Auth == nil && len(cut.AuthChanges) == 0 {
 		return nil
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if cut.First || cut.Auth != nil {
+		changed = slices.Sorted(maps.Keys(m.states))
+	}
 	if cut.First {
-		changed, m.states = slices.Sorted(maps.Keys(m.states)), movestate.Table{}
+		m.states = movestate.Table{}
 	}
 	for _, state := range cut.Moves {
 		changed, m.states[state.Tenant] = append(changed, state.Tenant), state

@@ -129,7 +129,7 @@ func (m mover) invoke(ctx context.Context, s standby.Session, method string, req
 		req = proto.Clone(req)
 		req.ProtoReflect().SetUnknown(nil)
 	}
-	if err := s.Call(ctx, method, req, resp, grpc.MaxCallRecvMsgSize(int(min(m.router.Responses().Limit(), maxSendBytes)/2))); err != nil {
+	if err := s.Call(ctx, method, req, resp, grpc.MaxCallRecvMsgSize(m.maxResponse())); err != nil {
 		return err
 	}
 	if resp.GetHeader() == nil {
@@ -168,7 +168,7 @@ func (m mover) keys(ctx context.Context, admit gate, c caller, req *mvcc.Request
 	}
 	// fetch counts a response in the server's budget once it has arrived.
 	fetch := func(ctx context.Context, call func() error) error {
-		if len(req.Range.GetRangeEnd()) > 0 {
+		if relay.IsList(req) {
 			end, err := move.Lists.Take(ctx)
 			if err != nil {
 				return err
@@ -191,11 +191,10 @@ func (m mover) keys(ctx context.Context, admit gate, c caller, req *mvcc.Request
 			return fetch(ctx, func() error { return m.invoke(ctx, s, method, message, resp) })
 		},
 	})
-	if !forwarded && m.readsSource(&c, move, req.Range) { // After a failure, the revision is compacted.
+	if !forwarded && move.Switch().Follows(req) && m.guard.moveOf(&c) == move && c.mayRead(c.space.Tenant().Prefix, nil) == nil {
+		// After a failure, the revision is compacted.
 		forwarded = nil == fetch(ctx, func() (err error) {
-			if res.Range, err = move.History.Range(ctx, req.Range); err == nil {
-				res.Range.Header = &pb.ResponseHeader{Revision: move.Switch().Final}
-			}
+			res, err = m.readEarlier(ctx, move, req)
 			return err
 		})
 	}
@@ -208,11 +207,19 @@ func (m mover) keys(ctx context.Context, admit gate, c caller, req *mvcc.Request
 	return c, nil, nil, err
 }
 
-// readsSource reports whether a permitted read after the switch names a revision of the source. r may be nil.
-func (m mover) readsSource(c *caller, move *relay.Move, r *pb.RangeRequest) bool {
-	at := move.Switch()
-	return at != nil && 0 < r.GetRevision() && r.Revision <= at.Final && m.guard.moveOf(c) == move && c.mayRead(c.space.Tenant().Prefix, nil) == nil
+// readEarlier reads revisions of the source after the switch. As in any read of history, the header has the current revision.
+func (m mover) readEarlier(ctx context.Context, move *relay.Move, req *mvcc.Request) (_ *mvcc.Result, err error) {
+	current := max(m.router.LocalRevision(), move.Switch().First)
+	if !req.IsSerializable() {
+		if current, err = m.router.Confirm(ctx, placementpb.Unchecked); err != nil {
+			return nil, err
+		}
+	}
+	return move.History.ReadEarlier(ctx, req, current, m.maxResponse())
 }
+
+// maxResponse allows for a response being in memory twice, decoded and encoded.
+func (m mover) maxResponse() int { return int(min(m.router.Responses().Limit(), maxSendBytes) / 2) }
 
 // streamMoving answers a RangeStream from the source, which may not know that call, in one chunk.
 func (s *kvServer) streamMoving(c *caller, r *pb.RangeRequest, stream pb.KV_RangeStreamServer) (forwarded bool, _ error) {

@@ -186,12 +186,12 @@ func (p *promotionJSON) text() string {
 func writeFollowStatus(w io.Writer, st followStatusJSON) error {
 	var rows [][]string
 	add := func(name, text string) { rows = append(rows, []string{name, text}) }
-	if st.State != "none" && st.State != "fenced" {
+	if st.State != "none" && st.State != "fenced" && (!st.ofTenant || st.SourceKind != "") {
 		add("Source", st.sourceText()+" at "+printable(strings.Join(st.Source, ",")))
 	}
 	add("Writes", strings.TrimPrefix(st.writesText(), "Writes are "))
 	add("Revision", strconv.FormatInt(st.Revision, 10))
-	if st.LagRevisions != nil {
+	if st.LagRevisions != nil && (!st.ofTenant || st.State != "stopped") {
 		add("Lag", st.lagText())
 	}
 	if st.Load != nil {

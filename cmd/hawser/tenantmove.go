@@ -71,7 +71,7 @@ empty etcd. "hawser tenant follow" can fill it again, and --open opens it.`,
 				srv := s.servers.srv
 				target := tenantimport.Target{Tenant: c.tenant, Conn: srv.conn, Timeout: srv.timeout}
 				switch {
-				case s.status.Phase == adminpb.FollowPhase_FOLLOW_PHASE_NONE:
+				case s.status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_STOPPED:
 					return "The move was abandoned before.", nil
 				case s.status.Forward && !open:
 					return "Abandoned the move. The tenant is empty and closed. Once no client of the source comes here, repeat this with --open.", srv.explain(target.Clear(ctx))

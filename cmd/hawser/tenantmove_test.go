@@ -49,6 +49,8 @@ func TestTenantMoveCommands(t *testing.T) {
 		{"tenant promote a", 0, "Promoted at the source's revision 2, after comparing 1 key"},
 		{"tenant promote a -o json", 0, `"step": "done"`},
 		{"tenant follow a" + from, exitPrecondition, "not empty"},
+		{"tenant create b --prefix /b/", 0, ""},
+		{"tenant follow b --forward" + from, exitPrecondition, "has a fence"},
 		{"follow status -o json", 0, `"promotion": null`},
 	} {
 		var out strings.Builder

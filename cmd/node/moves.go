@@ -42,14 +42,15 @@ func (g *moveGates) open(n *process, f *Frontend) {
 }
 
 // set must come after the copy of the auth state has taken the cut with the state, and before the keyspace does.
-// A move that is loading or has halted forwards too, because its source is the writer.
-func (g *moveGates) set(tenant uint64, state *placementpb.FollowState) {
+// A move that is loading or has halted forwards too, because its source is the writer. That of an open tenant
+// does not: a standby has ended its import, and this cluster has followed that standby.
+func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, closed bool) {
 	if g.newLink == nil {
 		return
 	}
 	record, link := follow.RecordOf(state), cmp.Or(g.links[tenant], g.newLink())
 	next := relay.State{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
-	if state.ReadOnly() && state.Forward {
+	if state.ReadOnly() && state.Forward && closed {
 		g.links[tenant], next.Source = link, link.to(record.Source, record.SourceIsHawser)
 		next.Dial = func() (follow.Source, error) {
 			settings := proto.CloneOf(record.Source)

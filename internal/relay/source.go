@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
 )
@@ -101,15 +99,4 @@ func (l *link) Revision(ctx context.Context) (revision int64, err error) {
 		return err
 	})
 	return revision, err
-}
-
-// Range reads the source's keys.
-func (l *link) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, l.timeout)
-	defer cancel()
-	err = l.call(ctx, func(t *background.Task, c *connection) (err error) {
-		resp, err = c.Range(t, r)
-		return err
-	})
-	return resp, err
 }

@@ -168,8 +168,11 @@ func (s *Stream) send(ctx context.Context, target int64) error {
 		} else if err != nil {
 			return ErrInterrupted
 		}
-		if at := s.move.Switch(); at != nil { // Somebody may have lifted the fence.
-			events = events[:before(events, at.Final+1)]
+		if at := s.move.Switch(); at != nil { // A tenant's revision rises behind its fence, and somebody may have lifted that.
+			if s.next > at.Final {
+				return nil
+			}
+			events, through = events[:before(events, at.Final+1)], min(through, at.Final)
 		}
 		if err := s.deliver(ctx, events, through); err != nil {
 			return err

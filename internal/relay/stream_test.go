@@ -79,6 +79,8 @@ func (s *memoryStream) Next(t *background.Task, _ time.Duration) (follow.Changes
 type client struct {
 	got       map[int64][]string
 	compacted map[int64]int64
+	// header is the revision of the last response.
+	header int64
 }
 
 func describe(e *mvccpb.Event, previous bool) string {
@@ -86,6 +88,7 @@ func describe(e *mvccpb.Event, previous bool) string {
 }
 
 func (c *client) Send(_ context.Context, r *pb.WatchResponse, _ bool) error {
+	c.header = r.Header.Revision
 	for _, e := range r.Events {
 		c.got[r.WatchId] = append(c.got[r.WatchId], describe(e, e.PrevKv != nil))
 	}
@@ -98,7 +101,7 @@ func (c *client) Empty(context.Context, *pb.WatchCreateRequest, int64) bool { re
 const first = 1 << 30
 
 func newStream(t *testing.T, source *memorySource) (_ *Stream, _ *client, promote func()) {
-	all, c := &Moves{Timeout: time.Minute, Stopping: t.Context().Done()}, &client{map[int64][]string{}, map[int64]int64{}}
+	all, c := &Moves{Timeout: time.Minute, Stopping: t.Context().Done()}, &client{got: map[int64][]string{}, compacted: map[int64]int64{}}
 	all.Set(1, State{Source: standby.NewSource(standby.SourceConfig{}), Dial: func() (follow.Source, error) { return source, nil }})
 	s := all.Of(1).NewStream(c)
 	return s, c, func() {
@@ -168,5 +171,18 @@ func TestRangesBeyondTheProbesAreCancelled(t *testing.T) {
 	}
 	if promote(); len(c.compacted) != 3 {
 		t.Errorf("the compactions are %v", c.compacted)
+	}
+}
+
+// A fenced tenant's revision goes on rising, and may jump past this cluster's.
+func TestNoResponseNamesARevisionFromBehindTheFence(t *testing.T) {
+	random, source := rand.New(rand.NewPCG(1, 0)), new(memorySource)
+	final := source.write(random, 2)
+	s, c, promote := newStream(t, source)
+	promote()
+	source.write(random, 3)
+	s.Add(1, &pb.WatchCreateRequest{RangeEnd: []byte{0}}, 2)
+	if _, _, err := s.Advance(t.Context(), 0); err != nil || c.header != final || len(c.got[1]) != 4 {
+		t.Errorf("got %q at revision %d, %v; want revision %d", c.got[1], c.header, err, final)
 	}
 }
