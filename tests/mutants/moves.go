@@ -78,7 +78,7 @@ var moveMutants = []mutant{
 		name: "forward-unconfirmed", rule: "R19",
 		change: "A server forwards a read without asking whether the tenant is promoted.",
 		edits:  []edit{{"proxy/moving.go", "if !call.serializable {", "if false {"}},
-		test:   &unitTest{"./tests/follow", "TestMoveInForwardsNoLinearizableReadWithoutTheSequencer"},
+		test:   &unitTest{"./tests/follow", "TestMoveInForwardsOnlySerializableReadsWithoutTheSequencer"},
 	},
 	{
 		name: "switch-drops-events", rule: "R19",
