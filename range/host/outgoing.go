@@ -30,7 +30,8 @@ type OutgoingSnapshot struct {
 	m      *raftpb.Message
 	source *snapshot.Source
 	// endScan is set with source. Until it is called, what is read hardly grows the block cache.
-	endScan func()
+	// A pointer keeps the type comparable.
+	endScan *func()
 	// breaks keep the others of the node from waiting for it.
 	breaks *engine.Breaks
 	// stale: a snapshot of the group is being installed here, and the versions that it
@@ -119,7 +120,8 @@ func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error)
 		}
 		o.source.ChunkBytes = o.ChunkBytes
 		o.source.SpanFloors = o.s.cfg.allows(placementpb.Version5)
-		o.breaks, o.endScan = o.s.cfg.Engine.Breaks(), o.s.cfg.Engine.BeginScan()
+		endScan := o.s.cfg.Engine.BeginScan()
+		o.breaks, o.endScan = o.s.cfg.Engine.Breaks(), &endScan
 	}
 	if o.breaks.Begin(); !o.IsUrgent() {
 		defer o.breaks.Rest()
@@ -144,7 +146,7 @@ func (o *OutgoingSnapshot) Done(err error) {
 	s.mu.Unlock()
 	if o.source != nil {
 		err = errors.Join(err, o.source.Close())
-		o.endScan()
+		(*o.endScan)()
 	}
 	log := s.h.log.With(zap.Uint64("group", o.Group), zap.Uint64("to-replica", o.Replica))
 	if o.Group != keys.MetaGroupID && !o.stale.Load() && IsDamage(err) {
