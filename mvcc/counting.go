@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
@@ -36,12 +37,12 @@ type liveCounts struct {
 func (c *liveCounts) load(opts counts.Options, mismatches mismatchReporter) error {
 	x, _, err := counts.Load(c.db, c.reader.forgotten.Load(), opts)
 	if pebble.IsCorruptionError(err) {
-		mismatches.report(Mismatch{Kind: DerivedCounts, Detail: err.Error()})
+		mismatches.report(mismatch.Report{Kind: mismatch.Counts, Detail: err.Error()})
 	} else if err != nil {
 		return err
 	}
 	x.OnMismatch(func(start, end []byte, detail string) {
-		mismatches.report(Mismatch{Kind: DerivedCounts, Start: start, End: end, Detail: detail})
+		mismatches.report(mismatch.Report{Kind: mismatch.Counts, Start: start, End: end, Detail: detail})
 	})
 	c.index = x
 	return c.commitNotes(func(b *pebble.Batch) error { return x.Recover(b, c.keys()) })

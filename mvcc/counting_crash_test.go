@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
@@ -208,7 +209,7 @@ func (s *skewedStore) step(action, key string) {
 	case "compact":
 		s.compact()
 	case "damage":
-		_, err := s.s.DamageForTesting(DerivedCounts, []byte(key), s.rng.IntN(5))
+		_, err := s.s.DamageForTesting(mismatch.Counts, []byte(key), s.rng.IntN(5))
 		s.must(err)
 		s.damaged = true
 	case "scrub":
@@ -238,8 +239,8 @@ func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
 				ranges:  []*skewedRange{{start: "a", end: "z", applied: 1}},
 				used:    map[int64]bool{},
 			}
-			s.opts.OnMismatch = func(m Mismatch) {
-				if !s.damaged && m.Kind != DerivedDeletion {
+			s.opts.OnMismatch = func(m mismatch.Report) {
+				if !s.damaged && m.Kind != mismatch.Deletion {
 					t.Errorf("a mismatch without damage: %+v", m)
 				}
 			}

@@ -4,13 +4,15 @@ import (
 	"bytes"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/internal/mismatch"
 )
 
 // DamageForTesting makes derived state of one kind wrong at a key, in a way that variant selects.
 // It changes no version. It reports false if the key has no such state.
-func (s *Store) DamageForTesting(kind Derived, key []byte, variant int) (damaged bool, err error) {
+func (s *Store) DamageForTesting(kind mismatch.Kind, key []byte, variant int) (damaged bool, err error) {
 	s.damaged.Store(true)
-	if kind == DerivedCounts {
+	if kind == mismatch.Counts {
 		return s.counts.index.DamageForTesting(key, variant), nil
 	}
 	c, err := s.reader.openCursor(nil, nil, true)
@@ -25,17 +27,17 @@ func (s *Store) DamageForTesting(kind Derived, key []byte, variant int) (damaged
 	wrong := v
 	wrong.version++
 	switch {
-	case kind == DerivedEvents && rev > s.reader.gaps.byKey().At(key):
+	case kind == mismatch.Events && rev > s.reader.gaps.byKey().At(key):
 		return true, damageEvent(s.db, key, Place{rev, c.sub}, variant)
-	case kind == DerivedLeases && v.lease != 0:
+	case kind == mismatch.Leases && v.lease != 0:
 		return true, s.db.Delete(appendLeaseKey(nil, v.lease, key), pebble.NoSync)
-	case kind == DerivedHeads && c.heads:
+	case kind == mismatch.Heads && c.heads:
 		row := appendHeadValue(nil, wrong, Place{rev, c.sub})
 		if variant%2 == 1 {
 			row = row[:1]
 		}
 		return true, s.db.Set(appendHeadKey(nil, key), row, pebble.NoSync)
-	case kind == DerivedRecent:
+	case kind == mismatch.Recent:
 		if _, cached, _ := s.recent.newest(key); cached == rev {
 			s.recent.put(key, rev, c.sub, appendVersionValue(nil, &wrong, rev))
 		}

@@ -1,6 +1,9 @@
 package mvcc
 
-import "github.com/hawser-kv/hawser/internal/invariants"
+import (
+	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/mismatch"
+)
 
 // checksInvariants is false for a store that a test damages on purpose.
 func (s *Store) checksInvariants() bool { return !s.damaged.Load() }
@@ -9,7 +12,7 @@ func (s *Store) checksInvariants() bool { return !s.damaged.Load() }
 // cannot be loaded are the disk's fault, and an inherited deletion may be an earlier release's.
 func (s *Store) panicOnMismatch() {
 	next := s.mismatches
-	s.mismatches = func(m Mismatch) {
+	s.mismatches = func(m mismatch.Report) {
 		if s.checksInvariants() && s.counts.index != nil && !m.Inherited {
 			invariants.Failf("%s of [%q, %q): %s", m.Kind, m.Start, m.End, m.Detail)
 		}

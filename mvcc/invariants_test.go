@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
@@ -26,17 +27,17 @@ func TestInvariantsFindDamage(t *testing.T) {
 		_ = v.Scan(nil, nil, ScanOptions{KeysOnly: true}, func(*mvccpb.KeyValue) (bool, error) { return true, nil })
 	}
 	for _, c := range []struct {
-		kind    Derived
+		kind    mismatch.Kind
 		variant int
 		read    func(*Store, View)
 		want    string
 	}{
-		{DerivedCounts, 0, func(_ *Store, v View) { _, _ = v.Count(nil, nil) }, "is 6; the versions have 5"},
-		{DerivedCounts, 2, scan, "returns no key next"},
-		{DerivedHeads, 0, scan, "version 2"},
-		{DerivedRecent, 0, func(_ *Store, v View) { _, _ = v.Get(key) }, "get of"},
-		{DerivedRecent, 0, func(_ *Store, v View) { _, _ = readHead(v, key) }, "head of"},
-		{DerivedEvents, 0, func(s *Store, _ View) { _, _, _ = s.Scrubber.Step(nil, nil, 8, nil) }, "has no event"},
+		{mismatch.Counts, 0, func(_ *Store, v View) { _, _ = v.Count(nil, nil) }, "is 6; the versions have 5"},
+		{mismatch.Counts, 2, scan, "returns no key next"},
+		{mismatch.Heads, 0, scan, "version 2"},
+		{mismatch.Recent, 0, func(_ *Store, v View) { _, _ = v.Get(key) }, "get of"},
+		{mismatch.Recent, 0, func(_ *Store, v View) { _, _ = readHead(v, key) }, "head of"},
+		{mismatch.Events, 0, func(s *Store, _ View) { _, _, _ = s.Scrubber.Step(nil, nil, 8, nil) }, "has no event"},
 	} {
 		for _, leader := range []bool{false, true} {
 			h := newHistory(t)

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/mismatch"
 )
 
 // Materialised says what a step of writing out large deletions did.
@@ -235,7 +236,7 @@ func (m *materialising) write(maxKeys int) error {
 		return nil
 	}
 	if detail := p.miscount(); detail != "" {
-		m.s.mismatches.report(Mismatch{Kind: DerivedDeletion, Start: p.start, End: p.end, Detail: detail, Inherited: p.inherited})
+		m.s.mismatches.report(mismatch.Report{Kind: mismatch.Deletion, Start: p.start, End: p.end, Detail: detail, Inherited: p.inherited})
 	}
 	return nil
 }

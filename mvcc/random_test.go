@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
@@ -286,7 +287,7 @@ type storeUnderTest struct {
 func (u *storeUnderTest) open() {
 	u.db, u.s = openStore(u.t, u.fs, Options{Counts: cmp.Or(u.counts, counts.Options{RunKeys: 8}), RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30,
 		SeparatesValues: func() bool { return u.separates },
-		OnMismatch:      func(m Mismatch) { u.t.Errorf("%+v", m) }})
+		OnMismatch:      func(m mismatch.Report) { u.t.Errorf("%+v", m) }})
 }
 
 func (u *storeUnderTest) view() View { return u.overlay.Over(u.s.Latest()) }

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/mismatch"
 )
 
 // rowScrub compares versions with their event, lease and head rows and with the recent versions.
@@ -88,7 +89,7 @@ func (r *rowScrub) visit() (err error) {
 	r.work += len(k) + len(row) + scrubRowBytes
 	if IsHeadKey(k) {
 		if _, _, err := decodeHeadValue(row); err != nil {
-			r.delete(DerivedHeads, r.key, "a head row is malformed", k)
+			r.delete(mismatch.Heads, r.key, "a head row is malformed", k)
 		} else {
 			r.head = append(r.head, row...)
 		}
@@ -122,7 +123,7 @@ func (r *rowScrub) checkHead(v version, at Place) {
 		return
 	}
 	if r.scratch = appendHeadValue(r.scratch[:0], v, at); !bytes.Equal(r.scratch, r.head) {
-		r.set(DerivedHeads, r.key, "a head row differs from its version", appendHeadKey(nil, r.key), r.scratch)
+		r.set(mismatch.Heads, r.key, "a head row differs from its version", appendHeadKey(nil, r.key), r.scratch)
 	}
 	r.head = r.head[:0]
 }
@@ -135,7 +136,7 @@ func (r *rowScrub) checkRecent(row []byte, at Place) {
 		return
 	}
 	if r.s.recent.contradicts(r.key, at, row) {
-		r.note(DerivedRecent, r.key, "a cached version differs from its row")
+		r.note(mismatch.Recent, r.key, "a cached version differs from its row")
 	}
 }
 
@@ -166,7 +167,7 @@ func (r *rowScrub) checkLease(v version, at Place) error {
 	r.scratch = appendLeaseKey(r.scratch[:0], v.lease, r.key)
 	_, found, err := r.lookUp(r.scratch)
 	if !found && err == nil {
-		r.set(DerivedLeases, r.key, "a key is missing from the index of its lease", r.scratch, leaseRow)
+		r.set(mismatch.Leases, r.key, "a key is missing from the index of its lease", r.scratch, leaseRow)
 	}
 	return err
 }
@@ -198,7 +199,7 @@ func (r *rowScrub) checkEvent(prior Place) error {
 	default:
 		return nil
 	}
-	r.set(DerivedEvents, r.key, detail, r.scratch, appendEventValue(nil, at.Revision, eventValue{kind: r.aboveKind}))
+	r.set(mismatch.Events, r.key, detail, r.scratch, appendEventValue(nil, at.Revision, eventValue{kind: r.aboveKind}))
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
@@ -45,7 +46,7 @@ const (
 type derivedStore struct {
 	*history
 	opts       Options
-	mismatches []Mismatch
+	mismatches []mismatch.Report
 }
 
 func derivedKey(i int) []byte { return fmt.Appendf(nil, "k%03d", i) }
@@ -54,7 +55,7 @@ func newDerivedStore(t *testing.T) *derivedStore {
 	d := &derivedStore{}
 	d.opts = Options{
 		Counts: counts.Options{RunKeys: 16}, RecentBytes: 4 << 20, SeparatesValues: func() bool { return true },
-		OnMismatch: func(m Mismatch) { d.mismatches = append(d.mismatches, m) },
+		OnMismatch: func(m mismatch.Report) { d.mismatches = append(d.mismatches, m) },
 	}
 	db, s := openStore(t, vfs.NewMem(), d.opts)
 	d.history = &history{t: t, s: s, rev: 1, env: Env{Compacted: -1, Current: 1}}
@@ -72,7 +73,7 @@ func (d *derivedStore) must(errs ...error) {
 	}
 }
 
-func (d *derivedStore) damage(kind Derived, key, variant int) {
+func (d *derivedStore) damage(kind mismatch.Kind, key, variant int) {
 	d.t.Helper()
 	if ok, err := d.s.DamageForTesting(kind, derivedKey(key), variant); !ok || err != nil {
 		d.t.Fatalf("%s of key %d is not damaged: %v", kind, key, err)
@@ -103,9 +104,9 @@ func (d *derivedStore) answers() string {
 	return fmt.Sprint(out.String(), leased)
 }
 
-func (d *derivedStore) wantMismatch(kind Derived) {
+func (d *derivedStore) wantMismatch(kind mismatch.Kind) {
 	d.t.Helper()
-	if len(d.mismatches) == 0 || slices.ContainsFunc(d.mismatches, func(m Mismatch) bool { return m.Kind != kind }) {
+	if len(d.mismatches) == 0 || slices.ContainsFunc(d.mismatches, func(m mismatch.Report) bool { return m.Kind != kind }) {
 		d.t.Fatalf("mismatches %+v, want only those of %s", d.mismatches, kind)
 	}
 }
@@ -121,7 +122,7 @@ func (d *derivedStore) compactAll() (garbage int64) {
 }
 
 func TestScrubRepairsEachKindOfDerivedState(t *testing.T) {
-	for kind, variants := range map[Derived]int{DerivedCounts: 5, DerivedEvents: 4, DerivedLeases: 1, DerivedHeads: 2, DerivedRecent: 1} {
+	for kind, variants := range map[mismatch.Kind]int{mismatch.Counts: 5, mismatch.Events: 4, mismatch.Leases: 1, mismatch.Heads: 2, mismatch.Recent: 1} {
 		for variant := range variants {
 			t.Run(fmt.Sprint(kind, "/", variant), func(t *testing.T) {
 				d := newDerivedStore(t)
@@ -144,7 +145,7 @@ func TestScrubRepairsEachKindOfDerivedState(t *testing.T) {
 
 func TestScrubLeadsCompactionToGarbageThatItMissed(t *testing.T) {
 	d := newDerivedStore(t)
-	d.damage(DerivedEvents, 40, 0)
+	d.damage(mismatch.Events, 40, 0)
 	if n := d.compactAll(); n != 1 {
 		t.Fatalf("the missing event left %d versions, want 1", n)
 	}
@@ -175,7 +176,7 @@ func TestWrongStoredCountsAreRebuilt(t *testing.T) {
 			d.must(d.s.Close(), damage(d.s.db, last("runs.s"), last("runs.c")))
 			d.reopen()
 			scrubAll(t, d.s, d.rev)
-			d.wantMismatch(DerivedCounts)
+			d.wantMismatch(mismatch.Counts)
 			d.mismatches = nil
 			d.reopen()
 			want(t, "answers", d.answers(), before)
@@ -190,12 +191,12 @@ func TestWrongStoredCountsAreRebuilt(t *testing.T) {
 func TestContradictedCountsAreDistrusted(t *testing.T) {
 	for name, contradict := range map[string]func(*derivedStore) (live int64){
 		"delete": func(d *derivedStore) int64 {
-			d.damage(DerivedCounts, 40, 2)
+			d.damage(mismatch.Counts, 40, 2)
 			d.delete("k040", "")
 			return derivedKeys - 1
 		},
 		"split": func(d *derivedStore) int64 {
-			d.damage(DerivedCounts, 40, 0)
+			d.damage(mismatch.Counts, 40, 0)
 			d.must(d.s.counts.commitNotes(func(b *pebble.Batch) error { return d.s.EnsureBoundary(b, derivedKey(40)) }))
 			return derivedKeys
 		},
@@ -207,7 +208,7 @@ func TestContradictedCountsAreDistrusted(t *testing.T) {
 			t.Run(name+"/"+cure, func(t *testing.T) {
 				d := newDerivedStore(t)
 				live := contradict(d)
-				d.wantMismatch(DerivedCounts)
+				d.wantMismatch(mismatch.Counts)
 				if n, spans := liveKeys(t, d.s, nil, nil), d.s.Scrubber.Distrusted(); n != live || len(spans) == 0 {
 					t.Errorf("counted %d of %d keys, with distrusted spans %v", n, live, spans)
 				}
@@ -222,7 +223,7 @@ func TestContradictedCountsAreDistrusted(t *testing.T) {
 
 func TestRebuildKeepsUncommittedChanges(t *testing.T) {
 	d := newDerivedStore(t)
-	d.damage(DerivedCounts, 40, 2)
+	d.damage(mismatch.Counts, 40, 2)
 	d.delete("k040", "")
 	b := d.s.db.NewBatch()
 	d.must(d.s.Apply(b, d.rev+1, []Effect{{Key: derivedKey(41), Tombstone: true}, {Key: derivedKey(42), Sub: 1, Tombstone: true}}))
@@ -257,7 +258,7 @@ func TestScrubInPartsLeavesNoCountsFromAWrongHeadRow(t *testing.T) {
 func TestScrubRepairsAnEventThatCompactionIsAboutToUse(t *testing.T) {
 	d := newDerivedStore(t)
 	d.put("k100", "v")
-	d.damage(DerivedEvents, 100, 1)
+	d.damage(mismatch.Events, 100, 1)
 	d.put("z", "v")
 	d.must(d.s.SetForgotten(d.rev))
 	scrubAll(t, d.s, d.rev)

@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
@@ -47,7 +48,7 @@ type Options struct {
 	SeparatesValues func() bool
 	// OnMismatch is told of derived state that differs from the versions. It is called from any
 	// goroutine, also during Open, and must not call the store. May be nil.
-	OnMismatch func(Mismatch)
+	OnMismatch func(mismatch.Report)
 	// DamagedForTesting says that a test damages this store or its peers, so that a build with
 	// invariants must not check it.
 	DamagedForTesting bool

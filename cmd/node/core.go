@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/internal/scrub"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
@@ -262,7 +263,7 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 func (c *Core) open() (err error) {
 	c.cfg.MVCC.SeparatesValues = c.engine.SeparatesValues
 	observer := c.cfg.MVCC.OnMismatch
-	c.cfg.MVCC.OnMismatch = func(m mvcc.Mismatch) {
+	c.cfg.MVCC.OnMismatch = func(m mismatch.Report) {
 		if c.Integrity.Mismatches.Note(m); observer != nil {
 			observer(m)
 		}

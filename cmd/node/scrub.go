@@ -4,8 +4,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/internal/scrub"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/check"
@@ -48,7 +48,7 @@ func registerScrubMetrics(reg prometheus.Registerer, m *integrity.Monitor) {
 	counter := func(name, help string, labels prometheus.Labels, value func() float64) {
 		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help, ConstLabels: labels}, value))
 	}
-	for _, kind := range mvcc.DerivedKinds() {
+	for _, kind := range mismatch.Kinds() {
 		counter("hawser_derived_mismatches_total", "Times that derived state differed from the versions.",
 			prometheus.Labels{"kind": string(kind)}, func() float64 { return float64(m.Mismatches.Count(kind)) })
 	}

@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/host"
 )
@@ -62,7 +63,7 @@ func (m *Monitor) rebuildIndex(t *background.Task) error {
 		}
 	}
 	m.log.Warn("rebuilding the corrupt revision index; this reads all data twice")
-	m.Mismatches.add(mvcc.DerivedEvents)
+	m.Mismatches.add(mismatch.Events)
 	m.cfg.UseIndex(false)
 	if err := store.Rebuild(m.engine); err != nil {
 		return err

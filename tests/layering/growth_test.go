@@ -11,7 +11,7 @@ import (
 // These numbers only go down. Give a feature its own type, and export only what another package needs.
 const (
 	maxSequencerMethods = 95
-	maxExportedNames    = 3275
+	maxExportedNames    = 3266
 )
 
 func TestSequencerAndExportedNamesDoNotGrow(t *testing.T) {

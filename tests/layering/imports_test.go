@@ -41,6 +41,7 @@ internal/fatal                                                             !net
 internal/invariants                                                        !time !net
 
 # the shares of clients in a server's budgets
+internal/mismatch                                                          !time !net !os
 internal/pacing                                                            !net !os
 internal/doubling                                                          !time !net !os
 internal/fairshare                                                         !time !net !os
@@ -281,7 +282,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 		}
 		return "", false
 	}
-	if ours == "stages" || ours == "internal/invariants" || ours == "internal/gc" || ours == "internal/doubling" || ours == "internal/pacing" || ours == "background" && !slices.Contains(r.forbidden, "time") {
+	if ours == "stages" || ours == "internal/invariants" || ours == "internal/gc" || ours == "internal/doubling" || ours == "internal/pacing" || ours == "internal/mismatch" || ours == "background" && !slices.Contains(r.forbidden, "time") {
 		return "", false
 	}
 	if ours == "internal/leaseid" || ours == "internal/importmark" {

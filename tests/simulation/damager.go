@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/history"
@@ -51,14 +52,14 @@ func (d *damager) taints(n *simNode) bool { return d != nil && d.victim == n }
 
 // explains reports whether damage has caused a mismatch. Every replica reports a miscounted delete,
 // whenever it writes that out.
-func (d *damager) explains(n *simNode, m mvcc.Mismatch) bool {
+func (d *damager) explains(n *simNode, m mismatch.Report) bool {
 	switch {
 	case d == nil:
 		return false
-	case m.Kind == mvcc.DerivedDeletion:
+	case m.Kind == mismatch.Deletion:
 		d.w.stats.Sightings[miscountedDelete]++
 		return d.w.stats.Sightings[damagedCounts] > 0
-	case m.Kind == mvcc.DerivedCounts:
+	case m.Kind == mismatch.Counts:
 		return d.victim == n
 	}
 	return d.scrubbing == n
@@ -92,7 +93,7 @@ func (d *damager) act() error {
 func (d *damager) damageCounts(n *simNode, key []byte) error {
 	w := d.w
 	d.more--
-	if done, err := n.core.MVCC.DamageForTesting(mvcc.DerivedCounts, key, w.rng.IntN(100)); !done {
+	if done, err := n.core.MVCC.DamageForTesting(mismatch.Counts, key, w.rng.IntN(100)); !done {
 		return err
 	}
 	if d.victim == nil {
@@ -175,19 +176,19 @@ func (d *damager) damageRows(n *simNode, r *rangepb.RangeDescriptor, key []byte)
 	}
 	w.stats.Sightings[rowDamages[i].sighting]++
 	d.scrubbing = n
-	found, err := n.scrubAt(r, key, kind == mvcc.DerivedEvents)
+	found, err := n.scrubAt(r, key, kind == mismatch.Events)
 	if d.scrubbing = nil; found == 0 || err != nil {
 		return errors.Join(fmt.Errorf("the scrub of node %d misses damage %d of the %s at %q", n.index, variant, kind, key), err)
 	}
-	_, err = n.scrubAt(r, key, kind == mvcc.DerivedEvents)
+	_, err = n.scrubAt(r, key, kind == mismatch.Events)
 	return errors.Join(err, n.core.DB.LogData(nil, pebble.Sync))
 }
 
 var rowDamages = []struct {
-	kind     mvcc.Derived
+	kind     mismatch.Kind
 	sighting sighting
 }{
-	{mvcc.DerivedEvents, damagedEvent}, {mvcc.DerivedLeases, damagedLeaseRow}, {mvcc.DerivedHeads, damagedHeadRow}, {mvcc.DerivedRecent, damagedRecent},
+	{mismatch.Events, damagedEvent}, {mismatch.Leases, damagedLeaseRow}, {mismatch.Heads, damagedHeadRow}, {mismatch.Recent, damagedRecent},
 }
 
 // scrubAt scrubs the run of a key, and with shared also looks for stray events of its replica.
