@@ -28,6 +28,8 @@ type Options struct {
 	WatchRevisions int64
 	// OpenURL is an address at which this server admits clients without a certificate, or empty.
 	OpenURL string
+	// MoveBytes is the memory for the buffers of tenants' moves, and so limits how many may be open. 0 means no limit.
+	MoveBytes int64
 }
 
 // Config connects the follower task and Admin to their node.

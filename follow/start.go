@@ -77,7 +77,12 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 		return nil, refuse("read the source's revision: %v", err)
 	}
 	if a.cfg.into != nil {
-		err := a.cfg.into.checkSource(t, source)
+		release, err := a.cfg.into.moves.reserve(a.cfg.into.id)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+		err = a.cfg.into.checkSource(t, source)
 		if forwards := before.State.ReadOnly() && before.State.Forward; err == nil && r.Forward && !forwards {
 			err = checkUnfenced(t, source)
 		}

@@ -17,7 +17,8 @@ import (
 // target is a tenant that follows a source. This file has the rules in which it differs from a cluster (R19).
 type target struct {
 	*mirror.Node
-	id uint64
+	id    uint64
+	moves *Tenants
 }
 
 // advice ends the reason for a halt.

@@ -19,6 +19,9 @@ import (
 // tenantPageKeys keeps the comparisons of many tenants small.
 const tenantPageKeys = 512
 
+// bytesPerMove is the window of a move's stream, its queue, and the batch that it writes.
+const bytesPerMove = 3 << 20
+
 // Tenants is a node's part in the moves into tenants (R19). Each has its own state, follower task and Admin, which
 // work as a cluster's do. It is safe for concurrent use.
 type Tenants struct {
@@ -30,6 +33,8 @@ type Tenants struct {
 	mu        sync.Mutex
 	states    movestate.Table
 	followers map[uint64]*tenantFollower
+	// starting has the tenant of each start that is under way on this node.
+	starting []uint64
 }
 
 type tenantFollower struct {
@@ -87,6 +92,31 @@ func (m *Tenants) State(tenant uint64) *placementpb.FollowState {
 	return m.states[tenant]
 }
 
+// reserve counts a tenant's move as open until release is called, or refuses a new one that lacks memory.
+func (m *Tenants) reserve(tenant uint64) (release func(), _ error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	open := map[uint64]bool{}
+	for _, id := range m.starting {
+		open[id] = true
+	}
+	for id, state := range m.states {
+		if state.ReadOnly() {
+			open[id] = true
+		}
+	}
+	if limit := m.cfg.MoveBytes; limit > 0 && !open[tenant] && int64(len(open)) >= limit/bytesPerMove {
+		return nil, refuse("the memory limit allows no more open moves than %d; promote or abandon one first, or raise --memory-limit-bytes", limit/bytesPerMove)
+	}
+	m.starting = append(m.starting, tenant)
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		i := slices.Index(m.starting, tenant)
+		m.starting = slices.Delete(m.starting, i, i+1)
+	}, nil
+}
+
 // Start starts a member's follower tasks, with the options of the cluster's. A tenant has one while its move is open.
 func (m *Tenants) Start(g *background.Group, opts Options) {
 	if opts.Dial == nil {
@@ -132,7 +162,7 @@ func (m *Tenants) claimIdle(opts Options) (idle []*tenantFollower) {
 func (m *Tenants) configOf(tenant *placementpb.Tenant) Config {
 	return Config{
 		Options: m.cfg.Options, ClusterID: m.cfg.ClusterID, NodeID: m.cfg.NodeID, ClientURLs: m.cfg.ClientURLs,
-		Cluster: m.node.State(tenant.Id), into: &target{m.node, tenant.Id}, Logger: m.cfg.Logger.With(zap.String("tenant", tenant.Name)),
+		Cluster: m.node.State(tenant.Id), into: &target{m.node, tenant.Id, m}, Logger: m.cfg.Logger.With(zap.String("tenant", tenant.Name)),
 		Leads:    func() bool { return m.cfg.Leads() && !m.cfg.Cluster.State().ReadOnly() },
 		Revision: func() int64 { return m.State(tenant.Id).GetCopied() },
 	}

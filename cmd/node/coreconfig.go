@@ -88,7 +88,7 @@ func (n *process) frontendConfig() CoreConfig {
 		Watch: watch.Config{ProgressInterval: c.WatchProgressNotifyInterval, Limits: watch.Limits{
 			BufferBytes: int(memory.WatchBuffer), StreamBytes: int(memory.WatchStream), QueuedBytes: int(memory.WatchQueues),
 		}},
-		Follow:   follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config)},
+		Follow:   follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config), MoveBytes: memory.Total / 8},
 		Ceiling:  reclaim.Ceiling{Process: c.Memory, Limit: memory.Total, Heap: memory.Heap},
 		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2},
 		Router: router.Config{

@@ -34,10 +34,15 @@ type arrival struct {
 var tenantA = &adminpb.MoveRequest{Name: "a"}
 
 // arrival starts that cluster. hooks may be nil.
-func (r rig) arrival(nodes int, h *hooks) *arrival {
+func (r rig) arrival(nodes int, h *hooks, settings ...func(*config.Config)) *arrival {
 	a := &arrival{rig: r, cluster: testcluster.StartCluster(r, nodes, testcluster.Options{
-		Splits:    []string{"a/k/3"},
-		Configure: func(c *config.Config) { c.BcryptCost, c.ElectionTimeout = 4, 2*time.Second },
+		Splits: []string{"a/k/3"},
+		Configure: func(c *config.Config) {
+			c.BcryptCost, c.ElectionTimeout = 4, 2*time.Second
+			for _, set := range settings {
+				set(c)
+			}
+		},
 		Tune: func(c *node.CoreConfig) {
 			if h != nil {
 				c.Follow.Dial = h.around(c.Follow.Dial)
