@@ -48,9 +48,11 @@ const (
 	waitLimit = 2 * time.Minute
 )
 
+// config returns the configuration of a node with its data in dir.
 func (o *Options) config(dir string) node.Config {
 	cfg := node.Config{FS: o.FS, Logger: o.Logger, TuneServer: o.TuneServer}
 	cfg.DataDir = dir
+	cfg.Shards = max(config.DefaultShards(), 2) // Ranges must run in parallel on a small machine too.
 	cfg.ListenClientURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	if o.Configure != nil {
 		o.Configure(&cfg.Config)
