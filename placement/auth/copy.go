@@ -3,6 +3,7 @@ package auth
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -71,9 +72,12 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 		if cut.Revision > 0 && (!cut.Follow.ReadOnly() || cut.Follow.Mode == placementpb.FollowMode_FOLLOW_MODE_FENCED) {
 			s = s.grantedBy(cut.Revision)
 		}
-		if s.revision != old.revision || s.enabled != old.enabled {
+		switch {
+		case old.enabled && s.personalSince != 0 && s.personalSince <= old.revision && old.revision < s.revision:
+			ended = changedUsers(old.State, s) // their rows record all that was missed (R15)
+		case s.revision != old.revision || s.enabled != old.enabled:
 			all = true // what happened to users meanwhile is not known
-		} else {
+		default:
 			ended = replacedUsers(old.State, s) // a follower's source may be at the same revision
 		}
 	} else if cut.Auth != nil { // a follower has taken its source's
@@ -115,6 +119,18 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 		}
 	}
 	return nil
+}
+
+// changedUsers is replacedUsers with those whose rows record a change after old, which may have been undone.
+func changedUsers(old, next *State) []string {
+	names := replacedUsers(old, next)
+	next.Users(func(u *User) {
+		if u.changed > old.revision && old.User(u.Name) != nil {
+			names = append(names, u.Name)
+		}
+	})
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // replacedUsers returns the users of old that are gone in next, or have another password.
