@@ -88,7 +88,8 @@ func measureMoves(ctx context.Context, o options) error {
 	return errors.Join(append(q.failures[:min(len(q.failures), 1)], q.lost, err)...)
 }
 
-// startMovers starts and fills the etcds. stop is needed after an error too.
+// startMovers starts and fills the etcds. They do not sync, because real ones would not share the cluster's disk.
+// stop is needed after an error too.
 func startMovers(ctx context.Context, o options, c *sharedCluster) (movers []*mover, stop func(), err error) {
 	etcds, movers := make([]*harness.Cluster, o.moves), make([]*mover, o.moves)
 	stop = func() {
@@ -103,7 +104,7 @@ func startMovers(ctx context.Context, o options, c *sharedCluster) (movers []*mo
 		return nil, stop, err
 	}
 	return movers, stop, harness.Together(ctx, o.moves, func(ctx context.Context, i int) (err error) {
-		if etcds[i], err = harness.Start(ctx, processes.Options{Binary: binary, Dir: o.dir, Members: 1}); err != nil {
+		if etcds[i], err = harness.Start(ctx, processes.Options{Binary: binary, Dir: o.dir, Members: 1, Flags: []string{"--unsafe-no-fsync"}}); err != nil {
 			return err
 		}
 		movers[i] = &mover{name: tenantName(i), source: etcds[i].Members[0].Client, tenant: c.tenants[i], target: client{conn: etcds[i].Conns[0]}}
