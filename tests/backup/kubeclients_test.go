@@ -31,14 +31,14 @@ func (k *kubeClients) do(n int, method, path, body string) (o kubeObject, code i
 	const attempts, retryAfter = 10, time.Second // client-go's, and the server's
 	k.balancer.RLock()
 	defer k.balancer.RUnlock()
-	began := time.Now()
+	began, retries := time.Now(), time.Tick(retryAfter)
 	var answer []byte
 	for range attempts {
 		if code, answer, err = k.serving[n%len(k.serving)].send(method, path, body); code != http.StatusTooManyRequests {
 			break
 		}
 		k.deferrals.Add(1)
-		<-time.After(retryAfter)
+		<-retries
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
