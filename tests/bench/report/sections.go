@@ -107,7 +107,7 @@ var sections = []section{
 		args: "-size 2GB -common 250 -compact-every 5m -duration 5m -step 20s", quick: quickKube + " -step 1s -rates 100,200",
 		rows: []row{
 			{work: "kube", label: "highest write rate", columns: highestRate.to(1.5)},
-			{work: "kube", label: "CPU per write", columns: cpu.to(0.8)},
+			{work: "kube", label: "CPU per write", columns: cpu.to(0.7)},
 			{work: "kube", label: "bytes written per write", columns: written.to(0.5)},
 			{work: "kube", label: "disk space", columns: disk.to(0.5)},
 			{work: "kube", label: "resident memory", columns: resident.to(0.3)},
@@ -136,10 +136,11 @@ var sections = []section{
 		quick: quickLoads,
 		rows: []row{
 			{work: "random16", subject: "hawser-1", label: "put, 1 range", columns: load(0, 0)},
-			{work: "random16", subject: "hawser-4", label: "put, 4 ranges", columns: load(1, 0)},
-			{work: "random16", subject: "hawser-64", label: "put, 64 ranges", columns: load(1, 0)},
+			{work: "random16", subject: "hawser-4", label: "put, 4 ranges", columns: load(1.15, 0.95)},
+			{work: "random16", subject: "hawser-64", label: "put, 64 ranges", columns: load(1.15, 0.95)},
 			{work: "random256", subject: "hawser-1", label: "256 clients, 1 range", columns: load(0, 0)},
-			{work: "random256", subject: "hawser-64", label: "256 clients, 64 ranges", columns: load(1, 1.1)},
+			{work: "random256", subject: "hawser-4", label: "256 clients, 4 ranges", columns: load(1.15, 0.95)},
+			{work: "random256", subject: "hawser-64", label: "256 clients, 64 ranges", columns: load(1.15, 0.95)},
 		},
 	},
 	{
@@ -155,7 +156,7 @@ var sections = []section{
 		args:  "-works random -targets etcd,hawser-1 -members 3 -conns 12 -keys 20000 -random-clients 16 -turns 16 -settle 0 -idle 130s",
 		quick: quickLoads + " -idle 1s",
 		rows: []row{
-			{work: "random16", label: "peak under load", columns: peakMemory.to(0)},
+			{work: "random16", label: "peak under load", columns: peakMemory.to(1.5)},
 			{work: "random16", label: "when idle", columns: idleMemory.to(0)},
 		},
 	},
@@ -163,7 +164,7 @@ var sections = []section{
 		id: "one-node", title: "One node", limit: 6 * time.Minute, base: "etcd", subject: "hawser-1", members: 1,
 		args: "-works put,put1,get,cas,watch -targets etcd,hawser-1 -keys 50000 -ops 50000 -watch-puts 3000 -rounds 2", quick: quickLoads,
 		rows: []row{
-			{work: "put", label: "put", columns: writeLoad(0, 0)},
+			{work: "put", label: "put", columns: []column{{rate, 1.3}, {cpu, 0}, {p99, 1}, {bytesWritten, 0}}},
 			{work: "put1", label: "put, 1 client", columns: writeLoad(0, 0)},
 			{work: "get", label: "get", columns: load(0, 0)},
 			{work: "cas", label: "compare-and-swap", columns: load(0, 0)},
