@@ -7,8 +7,9 @@ package rangesize
 
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
-// unspreadBytes is the default while every voting member holds every range.
-const unspreadBytes = 1 << 30
+// unspreadBytes is the default while every voting member holds every range. A range of twice the size
+// would pause for longer than etcd does when its quorum needs a snapshot.
+const unspreadBytes = 512 << 20
 
 // Settings returns the settings in force for the members and their replica target, with all defaults.
 // Learners do not count, because balancing moves nothing to them. members may be nil.

@@ -15,15 +15,15 @@ func TestRangesAreLargerWhileNothingCanSpread(t *testing.T) {
 		}
 		m.splitOrders = 0
 		for range 300 {
-			m.reportStores(600 << 20)
+			m.reportStores(400 << 20)
 			m.tick()
 		}
 		if m.splitOrders > 0 != splits {
-			t.Errorf("%s: %d orders to split 600 MiB", when, m.splitOrders)
+			t.Errorf("%s: %d orders to split 400 MiB", when, m.splitOrders)
 		}
 	}
 	m.set(5, nil)
-	want("on all members", 1<<30, false)
+	want("on all members", 512<<20, false)
 	m.set(3, nil)
 	want("with more members than replicas", 256<<20, true)
 	m.set(5, &placementpb.Settings{RangeMaxBytes: new(uint64(256 << 20))})
