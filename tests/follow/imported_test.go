@@ -34,3 +34,17 @@ func TestImportedTenantMovesOutAgain(t *testing.T) {
 		t.Errorf("the cluster has %s, and the tenant had %s", got, want)
 	}
 }
+
+// An import beside the source makes its revision jump, and compacts none of its keys.
+func TestMoveInHaltsAtItsCeiling(t *testing.T) {
+	r := longMove(t)
+	d, a := r.departing(1), r.arrival(1, nil)
+	r.must(nil, a.start(d.source(), false))
+	put, err := d.alice.Put(r.ctx, "k", "v")
+	r.must(put, err)
+	a.awaitRevision(put.Header.Revision)
+	r.must(adminpb.NewTenantsClient(d.ActiveConnection()).CreateTenant(r.ctx, &adminpb.CreateTenantRequest{Name: "carol", Prefix: []byte("carol/")}))
+	importTenant(serving{t, r.ctx}, d.alice, tenantimport.Target{Tenant: "carol", Conn: d.ActiveConnection(), Timeout: time.Minute})
+	r.must(d.alice.Put(r.ctx, "k", "w"))
+	a.awaitError(phaseHalted, "has set aside")
+}

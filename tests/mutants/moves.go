@@ -1,6 +1,6 @@
 package main
 
-// moveMutants break the rules of a tenant's moves. Worlds with the feature live-move catch those without a test.
+// moveMutants break the rules of a tenant's moves. Worlds with tenant-moves or live-move catch those without a test.
 var moveMutants = []mutant{
 	{
 		name: "import-renumbers-keys", rule: "R18",
@@ -67,7 +67,7 @@ var moveMutants = []mutant{
 		name: "move-passes-ceiling", rule: "R19",
 		change: "A move applies revisions above its ceiling.",
 		edits:  []edit{{"internal/mirror/copy.go", "; last > ceiling {", "; false {"}},
-		test:   &unitTest{"./tests/follow", "TestMoveInHaltsIfTheSourceJumps"},
+		test:   &unitTest{"./tests/follow", "TestMoveInHaltsAtItsCeiling"},
 	},
 	{
 		name: "early-checkpoint", rule: "R19",
