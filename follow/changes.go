@@ -173,7 +173,7 @@ func (s *session) load(t *background.Task, reason error) error {
 	opts.Progress = s.progress.setLoad
 	s.progress.setLoad(load.Progress{Stage: load.Downloading})
 	began := t.Now()
-	snapshot, err := s.source.Snapshot(t, opts)
+	snapshot, err := s.download(t, opts)
 	download := t.Now().Sub(began)
 	defer func() { s.backoffs.load.worked(began, t.Now(), download) }()
 	if err != nil {

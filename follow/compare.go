@@ -44,7 +44,7 @@ type page struct {
 func (s *session) compareAll(t *background.Task) (keys int64, err error) {
 	maxKeys := cmp.Or(s.PageKeys, defaultPageKeys)
 	start, limit, attempts := firstKey, min(sampleKeys, maxKeys), 0
-	for start != nil {
+	for rest := s.paced(t); start != nil; rest() {
 		s.progress.setCompared(keys)
 		p, err := s.comparePage(t, start, limit, s.writer.Revision())
 		if err != nil {

@@ -37,7 +37,7 @@ func (s *session) replaySnapshot(t *background.Task) error {
 	}
 	defer endTurn()
 	began := t.Now()
-	snapshot, err := s.source.Snapshot(t, opts)
+	snapshot, err := s.download(t, opts)
 	download := t.Now().Sub(began)
 	if err != nil {
 		s.backoffs.load.worked(began, t.Now(), min(download, maxBackoff)) // The source may have hung rather than worked.

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/departure"
 	"github.com/hawser-kv/hawser/internal/mirror"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -164,6 +165,30 @@ func (s *session) awaitLoadTurn(t *background.Task) (end func(), _ error) {
 		}
 	}
 	return func() {}, nil
+}
+
+// paced returns the function to call between two steps of bulk work. Only a tenant's move rests, because it
+// has neighbours, and not while its clients' requests are held.
+func (s *session) paced(t *background.Task) (rest func()) {
+	if s.tenant == nil {
+		return func() {}
+	}
+	pacer := s.into.Pacer(t)
+	return func() {
+		if s.Cluster.State().GetMode() != modePromoting {
+			pacer.Rest()
+		}
+	}
+}
+
+// download fetches the source's snapshot at that pace.
+func (s *session) download(t *background.Task, opts load.Options) (*load.Snapshot, error) {
+	report, rest := opts.Progress, s.paced(t)
+	opts.Progress = func(p load.Progress) {
+		report(p)
+		rest()
+	}
+	return s.source.Snapshot(t, opts)
 }
 
 // gather lets changes gather from a time on. No client waits for a tenant's copy unless requests are held, and the

@@ -17,7 +17,7 @@ import (
 )
 
 // tenantPageKeys keeps the comparisons of many tenants small.
-const tenantPageKeys = 512
+const tenantPageKeys = 256
 
 // bytesPerMove is the window of a move's stream, its queue, and the batch that it writes.
 const bytesPerMove = 3 << 20

@@ -26,7 +26,7 @@ import (
 
 const (
 	// A transaction ends at txnKeys keys, or once it has txnBytes.
-	txnKeys, txnBytes = 256, 128 << 10
+	txnKeys, txnBytes = 256, 64 << 10
 	// keptCheckpoints covers the batches that may be applied while a reader waits for its turn.
 	keptCheckpoints = 64
 )

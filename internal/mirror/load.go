@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/pacing"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -21,9 +22,16 @@ import (
 const (
 	// sortBytes is the memory of a load's sort.
 	sortBytes = 8 << 20
-	// A load rests for as long as its last transaction took, up to maxRest, and longer while clients wait.
-	maxRest = 100 * time.Millisecond
+	// After each slice, bulk work rests for restShare times as long, up to maxRest, and longer while clients wait.
+	slice, restShare, maxRest = time.Millisecond, 3, 100 * time.Millisecond
 )
+
+// Pacer returns the pacer for a task that downloads, loads or compares a whole source beside other tenants.
+func (n *Node) Pacer(t *background.Task) *pacing.Pacer {
+	return pacing.New(slice, t.Now, func(worked time.Duration) {
+		t.Sleep(max(min(restShare*worked, maxRest), n.Admission.Yield(worked)))
+	})
+}
 
 // Load replaces all that the tenant has with the live keys and the leases of a snapshot. It changes nothing, not
 // even the cluster's revision, if they do not fit. opts.Progress is required.
@@ -32,7 +40,7 @@ func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options) err
 	keys := liveKeys{scratch.NewSorter(opts.Space, min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))}
 	defer keys.Close() // Only scratch space is at stake.
 	opts.Progress(load.Progress{Stage: load.Reading})
-	size, err := keys.read(t, s)
+	size, err := keys.read(t, s, c.node.Pacer(t))
 	if err != nil {
 		return err
 	}
@@ -78,6 +86,7 @@ func (c *Copy) clear(t *background.Task, size Size) error {
 
 func (c *Copy) fill(t *background.Task, keys liveKeys, size Size, report func(load.Progress)) error {
 	var batch []importmark.Change
+	pacer := c.node.Pacer(t)
 	progress, batchBytes := load.Progress{Stage: load.Applying, Total: size.Bytes}, int64(0)
 	if err := keys.each(func(key importmark.Change) error {
 		key.Key, key.Value = bytes.Clone(key.Key), bytes.Clone(key.Value)
@@ -85,15 +94,13 @@ func (c *Copy) fill(t *background.Task, keys liveKeys, size Size, report func(lo
 		if len(batch) < txnKeys && batchBytes < txnBytes {
 			return nil
 		}
-		began := t.Now()
 		if err := c.write(t, batch, size.Revision); err != nil {
 			return err
 		}
 		progress.Done += batchBytes
 		batch, batchBytes = nil, 0
 		report(progress)
-		worked := max(t.Now().Sub(began), 0)
-		t.Sleep(max(min(worked, maxRest), c.node.Admission.Yield(worked)))
+		pacer.Rest()
 		return nil
 	}); err != nil {
 		return err
@@ -105,11 +112,12 @@ func (c *Copy) fill(t *background.Task, keys liveKeys, size Size, report func(lo
 // revision, number and lease, and then its value. A tombstone has the number 0.
 type liveKeys struct{ *scratch.Sorter }
 
-func (k liveKeys) read(t *background.Task, s *load.Snapshot) (Size, error) {
+func (k liveKeys) read(t *background.Task, s *load.Snapshot, pacer *pacing.Pacer) (Size, error) {
 	var record []byte
 	var position int64
 	size := Size{Revision: s.Revision, Leases: int64(len(s.Leases))}
 	if err := s.Versions(func(v *mvcc.Version) error {
+		pacer.Rest()
 		numbers := [...]int64{position, v.CreateRevision, v.Number, v.Lease}
 		if v.Tombstone {
 			clear(numbers[1:])
@@ -124,6 +132,7 @@ func (k liveKeys) read(t *background.Task, s *load.Snapshot) (Size, error) {
 		return size, err
 	}
 	err := k.each(func(key importmark.Change) error {
+		pacer.Rest()
 		size.Keys, size.Bytes = size.Keys+1, size.Bytes+int64(len(key.Key)+len(key.Value))
 		return t.Context().Err()
 	})

@@ -28,8 +28,7 @@ const (
 	// root is a user that every cluster with tenants has.
 	root       = "root"
 	retryPause = 10 * time.Millisecond
-	// A load waits while maxLoads others have run for less than loadPatience. So a source that hangs delays nobody for long.
-	maxLoads     = 2
+	// A load waits while another has run for less than loadPatience. So a source that hangs delays nobody for long.
 	loadPatience = time.Minute
 )
 
@@ -89,7 +88,7 @@ func (o ofTenant) Follow(r *placementpb.FollowRequest, done func(*placementpb.Fo
 func (n *Node) BeginLoad(now time.Time) (end func(), ok bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.loads) >= maxLoads && now.Sub(*n.loads[len(n.loads)-maxLoads]).Abs() < loadPatience {
+	if len(n.loads) > 0 && now.Sub(*n.loads[len(n.loads)-1]).Abs() < loadPatience {
 		return nil, false
 	}
 	n.loads = append(n.loads, &now)

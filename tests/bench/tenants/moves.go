@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -47,6 +48,7 @@ func measureMoves(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
+	syscall.Sync() // Writing back the etcds' data would otherwise slow the baseline.
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, fail := context.WithCancelCause(ctx)
@@ -163,7 +165,9 @@ func (m *mover) move(ctx context.Context, o options, c *sharedCluster, pauses *h
 	}
 	hawser := func(args ...string) error {
 		var stderr strings.Builder
-		cmd := exec.CommandContext(ctx, o.hawser, append(args, "--endpoints", c.Members[0].Client, "--user", "root:"+password, "--dial-timeout", "30s", "-o", "json")...)
+		// Twenty programs that start at once fill a small machine. An operator would run them on another.
+		args = append([]string{"-n", "19", o.hawser}, args...)
+		cmd := exec.CommandContext(ctx, "nice", append(args, "--endpoints", c.Members[0].Client, "--user", "root:"+password, "--dial-timeout", "30s", "-o", "json")...)
 		cmd.Stderr = &stderr
 		out, err := cmd.Output()
 		if err != nil {
