@@ -205,11 +205,10 @@ func (s *session) trim(shrink bool) {
 	out := &s.out
 	done := int(s.acked.Load() - out.base)
 	rest := out.segments[done:]
-	if done < len(rest) {
-		return
-	}
 	if shrink && cap(out.segments) > max(idleBuffer, 8*len(rest)) {
 		out.segments = nil
+	} else if done < len(rest) {
+		return
 	}
 	out.segments = append(out.segments[:0], rest...)
 	out.base += uint64(done)
