@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"sync"
 
 	"go.uber.org/zap"
 
@@ -9,19 +10,21 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 )
 
-// idleAfterRemoval stops a removed member that has --join, and waits for a signal.
+// idleAfterRemoval stops a removed member that has --join, and waits for a signal. Its ports are free when it returns.
 func (a *app) idleAfterRemoval(ctx context.Context, c config.Config, srv server, lg *zap.Logger) error {
 	lg.Warn("this member was removed from the cluster and stays idle; with --join, a restart would add it again")
 	closing, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	_ = srv.Close(closing) // It repeats the removal, and the data is no longer needed.
 	ctx, stop := context.WithCancel(ctx)
+	var probes sync.WaitGroup
+	defer probes.Wait()
 	defer stop()
-	go func() {
+	probes.Go(func() {
 		if err := node.Idle(ctx, node.Config{Config: c, Logger: lg}); err != nil {
 			lg.Error("cannot answer health probes", zap.Error(err))
 		}
-	}()
+	})
 	select {
 	case sig := <-a.signals:
 		lg.Info("received signal; shutting down", zap.Stringer("signal", sig))
