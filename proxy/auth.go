@@ -10,6 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -32,11 +34,15 @@ type authServer struct {
 	gate      gate
 }
 
+var errUsersAwaitPromotion = status.Error(codes.FailedPrecondition, "hawser: this cluster follows a tenant; change users and roles after `hawser follow promote`")
+
 // change makes a change as the caller and returns the header of its answer.
 func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange) (*pb.ResponseHeader, error) {
 	h := &pb.ResponseHeader{}
 	err := s.standby.Write(ctx, s.gate.reserveCall(ctx, s.guard, admission.Write), func(ctx context.Context, source *standby.Source) error {
-		if source != nil {
+		if source != nil && source.OwnLogin {
+			return errUsersAwaitPromotion
+		} else if source != nil {
 			return standby.ErrAuthChange
 		}
 		c, err := s.guard.who(ctx)

@@ -106,6 +106,9 @@ func TestTenantMovesOutWithItsRevisions(t *testing.T) {
 	r.must(own.admin.StartFollowing(r.ctx, start))
 	own.awaitPhase(phaseFollowing)
 	r.write(own.Client, 2, 20)
+	if _, err := own.RoleAdd(r.ctx, "late"); err == nil || !strings.Contains(err.Error(), "after `hawser follow promote`") {
+		t.Errorf("a change of roles while following: %v", err)
+	}
 	d.allow(true)
 
 	// A failed attempt leaves the tenant the only writer.
