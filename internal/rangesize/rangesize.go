@@ -7,8 +7,8 @@ package rangesize
 
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
-// unspreadBytes is the default while every voting member holds every range. A range of twice the size
-// would pause for longer than etcd does when its quorum needs a snapshot.
+// unspreadBytes is the default while every voting member holds every range. It bounds the pause of a
+// range whose quorum needs a snapshot.
 const unspreadBytes = 512 << 20
 
 // Settings returns the settings in force for the members and their replica target, with all defaults.

@@ -104,7 +104,7 @@ var metaLogRows = []row{
 var sections = []section{
 	{
 		id: "kubernetes", title: "Kubernetes workload", program: "kube", limit: 90 * time.Minute, base: "etcd", subject: "hawser", members: 3,
-		args: "-size 2GB -common 250 -compact-every 5m -duration 5m -step 20s", quick: quickKube + " -step 1s -rates 100,200",
+		args: "-size 500MB -common 500 -compact-every 30s -duration 30s -step 10s", quick: quickKube + " -step 1s -rates 100,200",
 		rows: []row{
 			{work: "kube", label: "highest write rate", columns: highestRate.to(1.5)},
 			{work: "kube", label: "CPU per write", columns: cpu.to(0.7)},
