@@ -40,6 +40,10 @@ func TestAFloodIsRejectedAndOthersAreServed(t *testing.T) {
 	}
 	stats := func(lane admission.Lane) admission.LaneStats { all, _ := gate.Stats(); return all[lane] }
 	smallWrites := stats(admission.Write).Admitted
+	// A split is answered when it is decided. Applying it needs the disk, and this read waits for that.
+	if _, err := quiet.Get(t.Context(), "quiet"); err != nil {
+		t.Fatal(err)
+	}
 
 	disk.Shut()
 	var writers sync.WaitGroup
@@ -68,6 +72,9 @@ func TestAFloodIsRejectedAndOthersAreServed(t *testing.T) {
 		if _, err := c.Get(t.Context(), "quiet"); err != nil {
 			t.Errorf("get: %v", err)
 		}
+	}
+	// The puts come last, because a read waits for a write that has its revision.
+	for _, c := range []*clientv3.Client{quiet, heavy} {
 		writers.Go(func() {
 			if _, err := c.Put(t.Context(), "quiet", "v"); err != nil {
 				t.Errorf("small put: %v", err)
