@@ -125,7 +125,7 @@ func TestTenantMovesOutWithItsRevisions(t *testing.T) {
 	defer client.Wait()
 	client.Go(func() {
 		var seen, version int64
-		for promoted := false; !promoted; {
+		for promoted := false; !promoted && !t.Failed(); {
 			promoted = own.cluster.Nodes[0].Inside().Core().FollowStatus().Phase == adminpb.FollowPhase_FOLLOW_PHASE_NONE
 			if got, err := pb.NewKVClient(d.alice.ActiveConnection()).Range(r.ctx, &pb.RangeRequest{Key: []byte("n"), Serializable: true}); err == nil {
 				seen = max(seen, got.Header.Revision)
@@ -170,7 +170,7 @@ func TestTenantFenceNeedsConsentAndStopsOnlyThatTenant(t *testing.T) {
 	defer conn.Close()
 	login, err := d.Authenticate(r.ctx, "alice", "secret")
 	r.must(login, err)
-	ctx, key := metadata.AppendToOutgoingContext(r.ctx, rpctypes.TokenFieldNameGRPC, login.Token), []byte("k")
+	ctx, key := metadata.AppendToOutgoingContext(deadline.Context(t), rpctypes.TokenFieldNameGRPC, login.Token), []byte("k")
 	kv, leases := pb.NewKVClient(conn), pb.NewLeaseClient(conn)
 	watch := func() pb.Watch_WatchClient {
 		stream, err := pb.NewWatchClient(conn).Watch(ctx)
