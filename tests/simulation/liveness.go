@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -132,7 +133,7 @@ func (l *liveness) catchesUp(n *simNode, d *rangepb.RangeDescriptor, needed bool
 			}
 			if at := [2]uint64{t.out.Group, n.id()}; needed && !slices.Contains(l.needed[at], t) {
 				w.stats.Sightings[quorumNeedsSnapshot]++
-				if l.needed[at] = append(l.needed[at], t); len(l.needed[at]) > maxNeededSnapshots {
+				if l.needed[at] = append(l.needed[at], t); countAttempts(l.needed[at]) > maxNeededSnapshots {
 					w.failed(fmt.Errorf("a quorum has waited for %d snapshots of range %d to node %d", len(l.needed[at]), t.out.Group, n.index))
 				}
 			}
@@ -140,6 +141,18 @@ func (l *liveness) catchesUp(n *simNode, d *rangepb.RangeDescriptor, needed bool
 		}
 	}
 	return l.o.anyLost(left)
+}
+
+// countAttempts counts the transfers to one replica, except for those declined within an election timeout of the
+// first such. They carry no data, and the receiver first gives a replica that has missed a split time to catch up.
+func countAttempts(transfers []*transfer) (attempts int) {
+	var first time.Duration
+	for _, t := range transfers {
+		if first = cmp.Or(first, t.declined); t.declined == 0 || t.declined > first+electionTimeout {
+			attempts++
+		}
+	}
+	return attempts
 }
 
 // leftHalves returns the other ranges whose replicas on the node still have keys of d.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/snapshot"
 )
 
 // transfer is a snapshot on its way from one node to another, over their stream: chunk
@@ -26,6 +27,8 @@ type transfer struct {
 	chunks int
 	// paced is how long it has waited for the world's snapshot rate.
 	paced time.Duration
+	// declined is when the receiver rejected its descriptor because another replica has its keys, or 0.
+	declined time.Duration
 }
 
 // Snapshots are small here, so their chunks are, too. Where faults are allowed, one of
@@ -125,6 +128,9 @@ func (t *transfer) next() {
 			return
 		}
 		if err := t.take(chunk); err != nil {
+			if errors.Is(err, snapshot.ErrOverlap) {
+				t.declined = t.w.time.now
+			}
 			t.giveUp()
 			t.answer(err)
 			return
