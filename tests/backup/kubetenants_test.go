@@ -41,7 +41,7 @@ func TestKubernetesAsThreeTenants(t *testing.T) {
 		c.BcryptCost, c.AutoCompactionMode, c.AutoCompactionWindow = 4, config.Periodic, 10*time.Second
 	}}).Nodes
 	core, setup := nodes[0].Inside().Core(), nodes[0].Client()
-	testcluster.Wait(t, func() string { return "cluster version 4" }, func() bool { return core.Version.Current() >= placementpb.Version4 })
+	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return core.Version.Current() >= placementpb.Version5 })
 	must(setup.UserAdd(ctx, "root", "root"))(t)
 	must(setup.UserGrantRole(ctx, "root", "root"))(t)
 	must(setup.AuthEnable(ctx))(t)
@@ -71,7 +71,12 @@ func TestKubernetesAsThreeTenants(t *testing.T) {
 	size := func() int64 {
 		return must(adminpb.NewAdminClient(root.ActiveConnection()).Usage(ctx, &adminpb.UsageRequest{Prefix: []byte("/busy/")}))(t).Root.Bytes
 	}
-	for pace := time.Tick(50 * time.Millisecond); core.MVCC.Forgotten() < first+100; <-pace {
+	// The keys outside the tenants never change, so nothing compacts them.
+	removed := func() int64 {
+		below := core.MVCC.GC.Removed()
+		return min(below.At([]byte("/idle/k")), below.At([]byte("/light/k")), below.At([]byte("/busy/k")))
+	}
+	for pace := time.Tick(50 * time.Millisecond); removed() < first+100; <-pace {
 		if writes++; writes > 3000 {
 			t.Fatalf("no garbage is removed: %v", must(admin.ListTenants(ctx, &adminpb.ListTenantsRequest{}))(t))
 		}
