@@ -127,6 +127,10 @@ func TestARemovedTenantLeavesNoHistory(t *testing.T) {
 		awaitRemoved(t, n.Node, "/a/k", last+1)
 		o.of(n.root.Get(ctx, "/a/k", clientv3.WithRev(last))).is(rpctypes.ErrCompacted)
 		o.of(n.root.Get(ctx, "/c", clientv3.WithRev(outside))).is(nil)
+		// A server without a replica has no GC threshold, and relies on this copy.
+		if floor := n.Inside().Core().Floors.Floor(nil, []byte("/a/"), []byte("/a0")); floor != last+1 {
+			t.Errorf("the server's floor of the removed tenant is %d, want %d", floor, last+1)
+		}
 		if hash, err := n.root.HashKV(ctx, n.Inside().ClientAddr(), 0); err != nil || hash.CompactRevision != last+1 {
 			t.Errorf("HashKV = %v, %v; want it compacted at %d", hash, err, last+1)
 		}

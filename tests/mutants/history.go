@@ -47,5 +47,6 @@ var historyMutants = []mutant{
 		name: "first-cut-lacks-former-floors", rule: "R15",
 		change: "A server that subscribes again forgets the floors of removed tenants.",
 		edits:  []edit{{"placement/sequencer/cut.go", "s.floors.former...)", "s.floors.former[:0]...)"}},
+		test:   &unitTest{"./tests/integration", "TestARemovedTenantLeavesNoHistory"},
 	},
 }
