@@ -87,7 +87,7 @@ func (w *world) checkRemoval(sequencer *simNode) error {
 	tenants := sequencer.core.Auth.View().Tenants()
 	_, compacted := sequencer.core.Frontier.Revision()
 	var keys [][]byte
-	for i := range w.keys() {
+	for i := range max(w.keys(), keyCount) { // a followed source has keyCount
 		keys = append(keys, keyAt(i))
 	}
 	for i := 0; w.guest != nil && i < keyCount; i++ {
