@@ -127,7 +127,9 @@ func (o *outage) collect() error {
 		}
 		c, compacted := n.core, n.core.Compactor.Wanted()
 		for _, d := range c.Ranges.Readers.AppendServed(nil) {
-			if resolved, _ := c.Ranges.Readers.Resolved(d.RangeId); resolved < compacted || !o.hasQuorum(d) {
+			// The replica may have missed a change of voters, which the directory has.
+			lost := !o.hasQuorum(d) || o.anyLost([]uint64{d.RangeId})
+			if resolved, _ := c.Ranges.Readers.Resolved(d.RangeId); resolved < compacted || lost {
 				continue
 			}
 			err := o.w.stepUntil(fmt.Sprintf("the removal of the history of %v up to %d on node %d", d, compacted, n.index), time.Minute, func() bool {
