@@ -9,8 +9,11 @@ import (
 )
 
 // made reports whether the effects of the request are the events of a revision. A delete that counted
-// too few keys ends the others last, so their order may differ.
+// too few keys ends the others last, so their order may differ. One that reported no key has made nothing.
 func (o *Op) made(effects, events []Event) bool {
+	if a, ok := o.Answer.(*pb.DeleteRangeResponse); ok && o.Outcome == OK && a.Deleted == 0 {
+		return false
+	}
 	if o.WrongCounts && o.Delete != nil {
 		events = slices.SortedFunc(slices.Values(events), func(a, b Event) int { return bytes.Compare(a.Kv.Key, b.Kv.Key) })
 	}

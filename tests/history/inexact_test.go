@@ -48,3 +48,21 @@ func TestCountAndMoreAreChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEmptyDeleteDoesNotTakeTheRevisionOfAnother(t *testing.T) {
+	key, header := []byte("a"), &pb.ResponseHeader{Revision: 3}
+	errs := Check(&Run{
+		Ops: []*Op{
+			{Delete: &pb.DeleteRangeRequest{Key: key, RangeEnd: []byte("b")}, Answer: &pb.DeleteRangeResponse{Header: header}, WrongCounts: true},
+			{Delete: &pb.DeleteRangeRequest{Key: key}, Answer: &pb.DeleteRangeResponse{Header: header, Deleted: 1}},
+		},
+		Truth: []Event{
+			{Kv: &mvccpb.KeyValue{Key: key, CreateRevision: 2, ModRevision: 2, Version: 1}},
+			{Kv: &mvccpb.KeyValue{Key: key, ModRevision: 3}, Delete: true},
+		},
+		Copied: 2,
+	})
+	if len(errs) > 0 {
+		t.Error(errs)
+	}
+}
