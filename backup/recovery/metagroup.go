@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -85,10 +84,13 @@ func newestMeta(survivors []*survivor, warn func(string, ...any)) (*metaGroup, e
 func (g *metaGroup) replay(isVoid func(*placementpb.Transaction) (bool, error)) error {
 	g.lastIndex, _ = g.log.Applied()
 	g.authStates = []*auth.State{g.state.Auth()}
-	errVoid, reconfigures := errors.New("void"), false
+	errVoid := errors.New("void")
+	var confChanges []*raftpb.Entry
 	err := eachEntry(g.log, func(e *raftpb.Entry, applied bool) (err error) {
 		if e.GetType() != raftpb.EntryNormal {
-			reconfigures = reconfigures || !applied
+			if !applied {
+				confChanges = append(confChanges, e)
+			}
 		} else if len(e.GetData()) > 0 {
 			cmd, err := meta.DecodeCommand(e.GetData())
 			if err != nil {
@@ -117,14 +119,7 @@ func (g *metaGroup) replay(isVoid func(*placementpb.Transaction) (bool, error)) 
 	if err != nil && err != errVoid {
 		return fmt.Errorf("%s: meta group: %w", g.on.Dir, err)
 	}
-	_, conf, _ := g.log.InitialState() // It cannot fail.
-	members, present := g.state.Members(), 0
-	for _, node := range g.holders {
-		if slices.Contains(conf.GetVoters(), members.MetaReplica(node)) {
-			present++
-		}
-	}
-	g.hasQuorum = err == nil && !reconfigures && 2*present > len(conf.GetVoters())
+	g.hasQuorum = err == nil && g.holdsEveryMajority(confChanges)
 	return nil
 }
 

@@ -36,6 +36,7 @@ var faultFinders = map[string]Case{
 	"wide write among splits and merges":       {Seed: 213894142693},
 	"write behind restarted wide writes":       {Seed: 240600681691},
 	"write too wide to latch in order":         {Seed: 226818526066},
+	"recovery during a change of meta voters":  {Seed: 352995522377},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
