@@ -111,6 +111,10 @@ func (w *world) tuneWritePath(c *node.CoreConfig) {
 		return
 	}
 	c.Router.MaxHeldBytes, c.LogCacheBytes = int64(scale)*6<<10, int64(scale)*4<<10
+	if w.opt.TenantMoves && w.opt.LargeValues {
+		// As on a server, the limit must fit the largest request. Here that is a batch of a move.
+		c.Router.MaxHeldBytes = max(c.Router.MaxHeldBytes, 72<<10)
+	}
 	l := &c.Limits
 	l.MaxQueued, l.MaxQueuedBytes, l.MaxInflightBytes, l.TargetEntryBytes = scale*10, scale*6<<10, scale*2<<10, 256
 	l.MaxEvaluationRows = 16
