@@ -37,6 +37,7 @@ type compaction struct {
 	sync.Mutex
 	windowEvents int   // how many events a window holds at most
 	pass         *pass // nil between passes
+	abandoned    bool  // again has ended the last pass
 	trimmed      int64 // the last range deletion of the index ended here
 	lookups      int64 // of versions that no row of the index names
 }
@@ -47,7 +48,7 @@ func (c *compaction) Removed() gc.Thresholds { return *c.done.Load() }
 
 // again has the next pass for [start, end) begin at the first row of the index: rows come there by
 // other means than Apply. The current pass goes on without these keys, unless it relies on its range
-// deletion.
+// deletion. Its successor then does not, so a series of snapshots cannot starve the other keys.
 func (c *compaction) again(start, end []byte) {
 	c.Lock()
 	defer c.Unlock()
@@ -58,8 +59,8 @@ func (c *compaction) again(start, end []byte) {
 	if p := c.pass; p != nil && p.rowByRow {
 		p.to, p.trim = gc.Min(p.to, others), 0
 		p.window = slices.DeleteFunc(p.window, func(e namedVersion) bool { return others.At(e.key) == 0 })
-	} else {
-		c.pass = nil
+	} else if p != nil {
+		c.pass, c.abandoned = nil, true
 	}
 }
 
@@ -85,7 +86,8 @@ func (c *compaction) BeginPass(to gc.Thresholds) error {
 			c.counts.forget(s.Start, s.End, lowest)
 		}
 	}
-	c.pass = p
+	p.rowByRow = p.rowByRow || c.abandoned
+	c.pass, c.abandoned = p, false
 	return nil
 }
 

@@ -25,7 +25,7 @@ type pass struct {
 	to gc.Thresholds
 	// trim is the revision below which no key needs an index row once the pass is complete.
 	trim int64
-	// rowByRow: some target is above trim, so the steps delete the rows that they collect. They delete
+	// rowByRow: the steps delete the rows that they collect, as they must if a target is above trim. They delete
 	// all or none: a later pass takes the rows that it finds of a key for consecutive events.
 	rowByRow bool
 	// unread are the revisions that are still to be read, ascending and apart. next, if set, is the

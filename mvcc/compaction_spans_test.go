@@ -155,6 +155,44 @@ func TestEachSpanKeepsItsOwnHistory(t *testing.T) {
 	}
 }
 
+// A snapshot of the upper keys arrives after every step, as on a node that is being filled.
+func TestSnapshotsDoNotStarveTheCompactionOfOtherKeys(t *testing.T) {
+	boundary := []byte("k21")
+	for seed := range uint64(6) {
+		h := newCompactionTest(t, seed)
+		for range 3 {
+			for range 40 {
+				h.write()
+			}
+			rev := h.rev - 5
+			to := gc.Uniform(rev)
+			for passes := 0; h.s.GC.Removed().Lowest(nil, boundary) < rev; passes++ {
+				if passes == 2 {
+					t.Fatalf("seed %d: two passes to %d have removed %v", seed, rev, h.s.GC.Removed())
+				}
+				err := h.s.GC.BeginPass(to)
+				for pass := (gc.Pass{}); err == nil && !pass.Ended; {
+					pass, err = h.s.GC.StepPass(8)
+					r, b := h.s.Replace(boundary, nil, 0), h.db.NewBatch()
+					err = errors.Join(err, r.Begin(b), b.Commit(pebble.Sync), b.Close(), r.Finish())
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			if h.rng.IntN(3) == 0 {
+				h.crash()
+			}
+			runPass(t, h.s, to, 30)
+			garbage, err := h.s.Garbage()
+			if rows := indexRowsBelowThresholds(t, h.s); err != nil || garbage > 0 || rows > 0 {
+				t.Fatalf("seed %d: %d versions and %d index rows are left: %v", seed, garbage, rows, err)
+			}
+			h.checkSpan("k", "l", rev, false)
+		}
+	}
+}
+
 // A pass reads the revisions that some span needs, and none of those between them.
 func TestAPassSkipsTheHistoryThatOthersKeep(t *testing.T) {
 	db, s := openStore(t, vfs.NewMem(), Options{})

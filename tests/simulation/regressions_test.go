@@ -37,6 +37,7 @@ var faultFinders = map[string]Case{
 	"write behind restarted wide writes":       {Seed: 240600681691},
 	"write too wide to latch in order":         {Seed: 226818526066},
 	"recovery during a change of meta voters":  {Seed: 352995522377},
+	"compaction beside a series of snapshots":  {Seed: 424800595212},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
