@@ -187,6 +187,15 @@ func (p *pod) isVoter() bool {
 	return m.Started() && m.Role == placementpb.MemberRole_MEMBER_ROLE_VOTER
 }
 
+// isReplaced reports whether any pod knows that this one's member is leaving. A twin can cause that while the
+// member is cut off, and it then counts as a lost disk.
+func (p *pod) isReplaced() bool {
+	return slices.ContainsFunc(p.set.all, func(other *pod) bool {
+		n := other.node
+		return n != nil && !n.down && n.core.Members.List().Get(p.node.id()).GetRole() == placementpb.MemberRole_MEMBER_ROLE_LEAVING
+	})
+}
+
 // complete reports whether the pods are the members, and all vote. One that was replaced while it was
 // away does not know that at first, so all must agree.
 func (s *pods) complete() bool {
@@ -278,7 +287,7 @@ func (s *pods) mayLose(p *pod) bool {
 		return slices.ContainsFunc(s.all[:seedPods], func(other *pod) bool { return other != p && other.node != nil })
 	}
 	for i, other := range s.all {
-		if (i < seedPods || other.wasMember) && !other.isVoter() {
+		if (i < seedPods || other.wasMember) && (!other.isVoter() || other.isReplaced()) {
 			return false
 		}
 	}
