@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"testing"
 
@@ -158,7 +159,7 @@ func TestEachSpanKeepsItsOwnHistory(t *testing.T) {
 // A snapshot of the upper keys arrives after every step, as on a node that is being filled.
 func TestSnapshotsDoNotStarveTheCompactionOfOtherKeys(t *testing.T) {
 	boundary := []byte("k21")
-	for seed := range uint64(6) {
+	for seed := range uint64(12) {
 		h := newCompactionTest(t, seed)
 		for range 3 {
 			for range 40 {
@@ -166,12 +167,16 @@ func TestSnapshotsDoNotStarveTheCompactionOfOtherKeys(t *testing.T) {
 			}
 			rev := h.rev - 5
 			to := gc.Uniform(rev)
-			for passes := 0; h.s.GC.Removed().Lowest(nil, boundary) < rev; passes++ {
+			crashes, steps := h.rng.IntN(2) == 0, math.MaxInt
+			if crashes {
+				steps = 3 + h.rng.IntN(4) // within the second pass
+			}
+			for passes := 0; steps > 0 && h.s.GC.Removed().Lowest(nil, boundary) < rev; passes++ {
 				if passes == 2 {
 					t.Fatalf("seed %d: two passes to %d have removed %v", seed, rev, h.s.GC.Removed())
 				}
 				err := h.s.GC.BeginPass(to)
-				for pass := (gc.Pass{}); err == nil && !pass.Ended; {
+				for pass := (gc.Pass{}); err == nil && !pass.Ended && steps > 0; steps-- {
 					pass, err = h.s.GC.StepPass(8)
 					r, b := h.s.Replace(boundary, nil, 0), h.db.NewBatch()
 					err = errors.Join(err, r.Begin(b), b.Commit(pebble.Sync), b.Close(), r.Finish())
@@ -180,7 +185,7 @@ func TestSnapshotsDoNotStarveTheCompactionOfOtherKeys(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if h.rng.IntN(3) == 0 {
+			if crashes {
 				h.crash()
 			}
 			runPass(t, h.s, to, 30)

@@ -134,7 +134,7 @@ func (l *liveness) catchesUp(n *simNode, d *rangepb.RangeDescriptor, needed bool
 			if at := [2]uint64{t.out.Group, n.id()}; needed && !slices.Contains(l.needed[at], t) {
 				w.stats.Sightings[quorumNeedsSnapshot]++
 				if l.needed[at] = append(l.needed[at], t); countAttempts(l.needed[at]) > maxNeededSnapshots {
-					w.failed(fmt.Errorf("a quorum has waited for %d snapshots of range %d to node %d", len(l.needed[at]), t.out.Group, n.index))
+					w.failed(fmt.Errorf("a quorum has waited for %d snapshots of range %d to node %d", countAttempts(l.needed[at]), t.out.Group, n.index))
 				}
 			}
 			return true

@@ -128,7 +128,7 @@ func (t *transfer) next() {
 			return
 		}
 		if err := t.take(chunk); err != nil {
-			if errors.Is(err, snapshot.ErrOverlap) {
+			if errors.As(err, new(*snapshot.HeldError)) {
 				t.declined = t.w.time.now
 			}
 			t.giveUp()
