@@ -194,7 +194,11 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 		}
 		for _, f := range body.Cut.Floors {
 			s.audit.claim(func(state *meta.State) error {
-				if state.Auth().Tenants().ByID(f.Tenant) != nil && state.Floors()[f.Tenant] < f.Revision {
+				stored := state.Auth().Tenants().ByID(f.Tenant) == nil || state.Floors()[f.Tenant] >= f.Revision
+				if len(f.Prefix) > 0 { // It is a removed tenant's, whose id a follower may have copied again.
+					stored = state.FormerFloors.ByKey().At(f.Prefix) >= f.Revision
+				}
+				if !stored {
 					return fmt.Errorf("a cut has the floor %v, which is not stored (R15)", f)
 				}
 				return nil
