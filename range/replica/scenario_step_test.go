@@ -140,6 +140,8 @@ func (c *step) asSequencer() bool {
 	case "deactivated":
 		c.hear(&placementpb.FromSequencer{Body: &placementpb.FromSequencer_Deactivated{Deactivated: &placementpb.Deactivated{
 			RangeId: c.rng, Term: c.term(), Refused: c.HasArg("refused")}}})
+	case "poll":
+		c.hear(&placementpb.FromSequencer{Body: &placementpb.FromSequencer_ReplicaPoll{ReplicaPoll: &placementpb.ReplicaPoll{RangeId: c.rng}}})
 	case "wake":
 		c.hear(&placementpb.FromSequencer{Body: &placementpb.FromSequencer_Wake{Wake: &placementpb.Wake{RangeId: c.rng}}})
 	default:

@@ -82,6 +82,11 @@ func (l *leader) handleSequencer(m *placementpb.FromSequencer) {
 		}
 		return
 	}
+	if l.term == 0 && m.GetReplicaPoll() != nil {
+		// The sequencer knows no later leader, and an idle group may have gone to sleep without one.
+		l.need()
+		return
+	}
 	// R3 a: what is of another registration is dropped, whenever it comes. The
 	// link is asked too: a session that is over but not looked at yet is over.
 	e, session, ok := l.link.Session()

@@ -38,6 +38,7 @@ var faultFinders = map[string]Case{
 	"write too wide to latch in order":         {Seed: 226818526066},
 	"recovery during a change of meta voters":  {Seed: 352995522377},
 	"compaction beside a series of snapshots":  {Seed: 424800595212},
+	"repair of a range that lost its leader":   {Seed: 899611668551, With: []Feature{tenantMoves}},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
