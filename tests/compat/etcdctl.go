@@ -86,6 +86,8 @@ type ctlWatch struct {
 	mu     sync.Mutex
 	out    bytes.Buffer
 	wrote  chan struct{}
+	// awaited is the length of the output when await last succeeded.
+	awaited int
 }
 
 func (c *ctl) watch(ctx context.Context, command ctlCommand) (*ctlWatch, error) {
@@ -134,13 +136,14 @@ func (w *ctlWatch) output() string {
 	return w.out.String()
 }
 
-// await waits until a text has been written; it is also found as JSON and in other forms that etcdctl has for bytes.
+// await waits until one of the forms of a text has been written since the last call.
 func (w *ctlWatch) await(ctx context.Context, forms []string) error {
 	timeout := time.NewTimer(answerWithin)
 	defer timeout.Stop()
 	for {
 		out := w.output()
-		if slices.ContainsFunc(forms, func(form string) bool { return strings.Contains(out, form) }) {
+		if slices.ContainsFunc(forms, func(form string) bool { return strings.Contains(out[w.awaited:], form) }) {
+			w.awaited = len(out)
 			return nil
 		}
 		select {
@@ -153,11 +156,10 @@ func (w *ctlWatch) await(ctx context.Context, forms []string) error {
 	}
 }
 
-// stop ends the watch and returns its output.
-func (w *ctlWatch) stop() string {
+// stop ends the watch.
+func (w *ctlWatch) stop() {
 	w.cancel()
 	_ = w.cmd.Wait() // It was killed.
-	return w.output()
 }
 
 // Local values in etcdctl's output. What they are replaced by says that there was one.

@@ -335,6 +335,7 @@ func (p ctlPair) diff(t *testing.T, command ctlCommand, what, a, b string) {
 }
 
 // compareWatches runs watches on both servers and makes writes that they see, some before and some after they have caught up.
+// Each later write waits for the event of the one before, because either server may send a late watcher two revisions in one response.
 func (p ctlPair) compareWatches(t *testing.T, format string) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -360,25 +361,51 @@ func (p ctlPair) compareWatches(t *testing.T, format string) {
 			watches[c] = append(watches[c], watch)
 		}
 	}
-	await := func(key string) {
+	// await waits until each watch of key has printed text, after what was awaited before.
+	await := func(key, text string) {
 		for i, command := range commands {
+			if slices.Contains(command.args, "watch/begin") && !strings.HasPrefix(key, "watch/begin") {
+				continue
+			}
 			for _, c := range []*ctl{p.a, p.b} {
-				if err := watches[c][i].await(ctx, formsOf(key)); err != nil {
+				if err := watches[c][i].await(ctx, formsOf(text)); err != nil {
 					t.Errorf("%s with %s: %v", command, c.endpoint, err)
 				}
 			}
 		}
 	}
-	await("watch/begin")
-	write("put", "watch/1", "after")
-	write("put", "watch/z", "after")
+	await("watch/begin", "watch/begin")
+	write("put", "watch/1", "changed")
+	await("watch/1", "changed")
+	write("put", "watch/z", "added")
+	await("watch/z", "added")
 	write("del", "watch/", "--prefix")
+	await("watch/begin", "watch/begin")
 	// The delete shows the keys of the formats before, too: none of them is the end.
 	end := "watch/begin/end/" + format
 	write("put", end, "end")
-	await(end)
+	await(end, end)
 	for i, command := range commands {
-		p.diff(t, command, "output", p.a.maskOutput(command, watches[p.a][i].stop()), p.b.maskOutput(command, watches[p.b][i].stop()))
+		p.diffWatches(t, command, watches[p.a][i], watches[p.b][i])
+	}
+}
+
+// diffWatches fails unless the outputs of two watches become equal. etcdctl prints an event in several writes.
+func (p ctlPair) diffWatches(t *testing.T, command ctlCommand, a, b *ctlWatch) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), answerWithin)
+	defer cancel()
+	for {
+		outA, outB := p.a.maskOutput(command, a.output()), p.b.maskOutput(command, b.output())
+		if outA == outB || ctx.Err() != nil {
+			p.diff(t, command, "output", outA, outB)
+			return
+		}
+		select {
+		case <-a.wrote:
+		case <-b.wrote:
+		case <-ctx.Done():
+		}
 	}
 }
 
