@@ -35,7 +35,7 @@ type Config struct {
 	// in a cluster with a compact meta group. Default 10,000.
 	HeavyRate int64
 	// WakeTicks is after how many ticks S wakes the replicas of an active
-	// range again that nobody leads. Default 10.
+	// range again that nobody leads, or whose leader answers no poll. Default 10.
 	WakeTicks int
 	// SplitTicks is for how many ticks a split waits for the range's leader to
 	// register before it is refused as BUSY. Default 50.

@@ -75,6 +75,8 @@ func (h rangeHost) BeginIntent(id uint64, change *rangepb.ReplicaChange) bool {
 	return h.s.beginIntent(h.s.directory.get(id), change)
 }
 
+// PollReplicas polls the registered leader. If that stays silent, all replicas are woken:
+// it may have stopped while the others sleep without a leader.
 func (h rangeHost) PollReplicas(id uint64) {
 	s := h.s
 	if x := s.directory.get(id); x.open && s.speech.settled(x.intentBarrier) {
@@ -84,6 +86,11 @@ func (h rangeHost) PollReplicas(id uint64) {
 			RangeId: id, Intent: x.intent, HandOver: s.control.Directory.TakeHandOver(id),
 		}}
 		s.speech.say(&x.outbox, n, m, 0)
+		if x.unansweredPolls >= s.cfg.WakeTicks {
+			x.unansweredPolls = 0
+			s.speech.wakeAll(&s.sessions, x)
+		}
+		x.unansweredPolls++
 	}
 }
 

@@ -44,6 +44,7 @@ func (s *Sequencer) replicasReported(report *placementpb.ReplicaReport) {
 	if x == nil {
 		return
 	}
+	x.unansweredPolls = 0
 	if x.intent != nil && s.speech.settled(x.intentBarrier) && meta.EndsIntent(x.desc, x.intent, report.Desc) {
 		x.desc, x.intent = report.Desc, nil
 		c := s.proposals.replicaChanges()

@@ -49,6 +49,8 @@ type ledger struct {
 	// proposal that began it.
 	intent        *placementpb.ReplicaIntent
 	intentBarrier uint64
+	// unansweredPolls counts the replica polls since the last report or wake-up.
+	unansweredPolls int
 	// merge is the one that the range takes part in, until its entry is applied.
 	merge *merge
 	// startPinned overrides desc.AutomaticStart, in the proposed state.

@@ -127,3 +127,32 @@ func TestLostRangesGiveUpTheirPlaces(t *testing.T) {
 		}
 	}
 }
+
+// A registered replica that has stopped answers no poll, and the others may be asleep.
+func TestUnansweredPollsWakeAllReplicas(t *testing.T) {
+	m := newElasticModel(t, 1, 5, 3, 1)
+	wokenInTwoPeriods := func() []uint64 {
+		m.woken = nil
+		for range 2*m.seq.cfg.WakeTicks + 1 {
+			m.tick()
+		}
+		return slices.Sorted(slices.Values(m.woken))
+	}
+	m.copying = true
+	if r := m.askMember(placementpb.MemberRequest_ACTION_REMOVE, 3); !r.Pending {
+		t.Fatal(r)
+	}
+	wokenInTwoPeriods() // The range is activated and gets its learner.
+	if woken := wokenInTwoPeriods(); len(woken) > 0 {
+		t.Errorf("nodes %v were woken although the leader answers", woken)
+	}
+	m.deaf = true
+	var want []uint64
+	for _, r := range m.ranges[1].Replicas {
+		want = append(want, r.NodeId, r.NodeId)
+	}
+	slices.Sort(want)
+	if woken := wokenInTwoPeriods(); !slices.Equal(woken, want) {
+		t.Errorf("nodes %v were woken, want %v", woken, want)
+	}
+}

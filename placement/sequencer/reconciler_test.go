@@ -43,6 +43,8 @@ type elasticModel struct {
 	copying bool
 	// unfit is a node whose learners do not either, or 0.
 	unfit uint64
+	// woken lists the receiver of each Wake.
+	woken []uint64
 	// amend, unless nil, changes the progress that a polled leader reports.
 	amend    func(*placementpb.ReplicaPoll, []*rangepb.ReplicaProgress)
 	sessions map[uint64]uint64
@@ -141,6 +143,9 @@ func (m *elasticModel) settle() {
 		for _, e := range out.Messages {
 			if e.Message.GetSplitOrder() != nil {
 				m.splitOrders++
+			}
+			if e.Message.GetWake() != nil {
+				m.woken = append(m.woken, e.NodeID)
 			}
 			// Node 1 also stands in for the leader of a range that the planner has moved off it.
 			if d := m.ranges[e.Message.GetWake().GetRangeId()]; e.NodeID == 1 || d != nil && d.ReplicaOn(1) == nil {
