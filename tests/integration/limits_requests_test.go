@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
+	"runtime/pprof"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -129,18 +129,39 @@ func startStalling(t *testing.T, tune func(*node.CoreConfig)) (*testcluster.Node
 	return n, g
 }
 
+// busyGoroutines counts all goroutines except the idle workers of the bounded pools that grow on demand.
+func busyGoroutines(t *testing.T) (count int) {
+	var stacks strings.Builder
+	if err := pprof.Lookup("goroutine").WriteTo(&stacks, 2); err != nil {
+		t.Fatal(err)
+	}
+	for stack := range strings.SplitSeq(stacks.String(), "\n\n") {
+		idleRunner := strings.Contains(stack, "(*runners).await")
+		idlePrefetcher := strings.Contains(stack, "prefetchQueued") && strings.Contains(stack, "(*Task).Wait")
+		if !idleRunner && !idlePrefetcher {
+			count++
+		}
+	}
+	return count
+}
+
 // TestDeadlinesLeaveNothingBehind: while the disk stands still, requests of
 // every kind end at their deadlines, and with them everything that the server
 // held for them; when it moves again, so does everything else.
 func TestDeadlinesLeaveNothingBehind(t *testing.T) {
-	n, g := startStalling(t, nil)
+	n, g := startStalling(t, func(c *node.CoreConfig) {
+		if testcluster.ClusterSize(t) > 1 {
+			// A transaction that was delegated to another node runs until that node's timeout.
+			c.Router.RequestTimeout = 20 * time.Second
+		}
+	})
 	client := n.Client()
 	kv := pb.NewKVClient(client.ActiveConnection())
 	ctx := context.Background()
 	if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("a")}); err != nil {
 		t.Fatal(err)
 	}
-	goroutines := runtime.NumGoroutine()
+	goroutines := busyGoroutines(t)
 
 	g.Shut()
 	var all sync.WaitGroup
@@ -180,9 +201,9 @@ func TestDeadlinesLeaveNothingBehind(t *testing.T) {
 	testcluster.Wait(t, func() string { return fmt.Sprintf("an end of %d requests", in.Router.Pending()) },
 		func() bool { return in.Router.Pending() == 0 })
 	testcluster.Wait(t, func() string {
-		return fmt.Sprintf("an end of goroutines: %d, %d before", runtime.NumGoroutine(), goroutines)
+		return fmt.Sprintf("an end of goroutines: %d, %d before", busyGoroutines(t), goroutines)
 	},
-		func() bool { return runtime.NumGoroutine() <= goroutines+20 })
+		func() bool { return busyGoroutines(t) <= goroutines+20 })
 
 	g.Open()
 	resp, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("a-after")})
