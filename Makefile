@@ -109,6 +109,7 @@ test-suites: test-servers ## the other packages under tests/, without the long r
 	$(TEST_SERVERS) go test -short -parallel 3 $(SUITE_FLAGS) $(SLOWEST) $(filter-out %/layering,$(shell go list ./tests/...))
 
 .PHONY: test-long
+test-long: TEST_TIMEOUT = $(LONG_TIMEOUT)
 test-long: test-servers ## the long runs that `make test test-suites` skip or shorten
 	$(TEST_SERVERS) .ci/long $(SUITE_FLAGS)
 
