@@ -150,9 +150,12 @@ func busyGoroutines(t *testing.T) (count int) {
 // held for them; when it moves again, so does everything else.
 func TestDeadlinesLeaveNothingBehind(t *testing.T) {
 	n, g := startStalling(t, func(c *node.CoreConfig) {
-		if testcluster.ClusterSize(t) > 1 {
-			// A transaction that was delegated to another node runs until that node's timeout.
-			c.Router.RequestTimeout = 20 * time.Second
+		// A transaction that was delegated to another node runs until that node's timeout. On the
+		// client's node, n1, only the deadline may end it.
+		for _, m := range c.Founding.GetMembers() {
+			if _, id := c.Engine.NewIDs(); m.NodeId == id && m.Name != "n1" {
+				c.Router.RequestTimeout = 20 * time.Second
+			}
 		}
 	})
 	client := n.Client()
