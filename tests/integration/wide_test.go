@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -18,7 +19,8 @@ import (
 // than 100 ranges are done within a few attempts each, while the ranges that
 // they are over are split one after the other. Attempts are counted, and the
 // splits that each meets are bounded: on a slow machine there would be ever more
-// ranges, and ever more splits while they are latched.
+// ranges, and ever more splits while they are latched. Until a new range is on disk,
+// a write also retries after each backoff, so a slow sync allows more attempts.
 func TestWideTransactionsWhileRangesAreSplit(t *testing.T) {
 	t.Parallel()
 	const (
@@ -75,13 +77,14 @@ func TestWideTransactionsWhileRangesAreSplit(t *testing.T) {
 		before := splits.Load()
 		testcluster.Wait(t, func() string { return "a split" }, func() bool { return splits.Load() > before || t.Failed() })
 		was := router.Stats().Transactions
+		began := time.Now()
 		if err := do(); err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}
 		tried := router.Stats().Transactions - was
 		most = max(most, tried)
-		if tried < 1 || tried > attempts {
-			t.Errorf("%s took %d attempts, want at most %d", what, tried, attempts)
+		if limit := attempts + backoffsWithin(time.Since(began)); tried < 1 || tried > limit {
+			t.Errorf("%s took %d attempts, want at most %d", what, tried, limit)
 		}
 	}
 	for round := range rounds {
@@ -103,6 +106,15 @@ func TestWideTransactionsWhileRangesAreSplit(t *testing.T) {
 	s := router.Stats()
 	t.Logf("%d splits; %d attempts for %d transactions, at most %d for one; %d ranges replaced under latches",
 		splits.Load(), s.Transactions, 2*rounds, most, s.TransactionRecuts)
+}
+
+// backoffsWithin returns how many of the router's backoffs can end within d. They double from 1 ms to 100 ms.
+func backoffsWithin(d time.Duration) (n uint64) {
+	for pause := time.Millisecond; pause <= d; pause = min(2*pause, 100*time.Millisecond) {
+		d -= pause
+		n++
+	}
+	return n
 }
 
 // TestTransactionThatReadsAWholeRange: a transaction in one range that reads more
