@@ -123,8 +123,13 @@ func TestMoveInAnswersAsTheSource(t *testing.T) {
 
 	r.must(a.user.Compact(r.ctx, early))
 	idle := r.watching(a.user, "idle", clientv3.WithRev(last))
-	if got := r.nextOf(r.watching(a.user, "k", clientv3.WithRev(early-1))); got.CompactRevision != early {
+	compacted := r.watching(a.user, "k", clientv3.WithRev(early-1))
+	if got := r.nextOf(compacted); got.CompactRevision != early {
 		t.Errorf("a watch below the compaction got %v", got)
+	}
+	// As in etcd, a stream gets no progress until its client has cancelled a compacted watcher.
+	if got, open := deadline.ReceiveOK(t, compacted); open {
+		t.Fatalf("a compacted watcher got %v", got)
 	}
 	if got, want := r.history(a.user, early, last), r.history(source, early, last); !slices.Equal(got, want) {
 		t.Errorf("the history is %q, want %q", got, want)
