@@ -21,6 +21,7 @@ func wireSpace(c *Core) {
 			return c.engine.Flush(ctx)
 		},
 		Collect: func(done func(error)) func() { return c.Compactor.Flush(done) },
+		Reclaim: reclaimCollected(c),
 		Alarms:  set, Logger: c.log,
 	})
 	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
@@ -33,6 +34,22 @@ func wireSpace(c *Core) {
 		LowDisk:  c.LowSpace, OverQuota: c.Quota.Exceeded, Alarmed: set.NoSpace,
 		Fault: c.Err, Logger: c.log,
 	})
+}
+
+// reclaimCollected returns a function that runs an LSM compaction if history was removed since its
+// last one. Pebble's estimate of deleted bytes lags behind a flush, and misses rows in level 0.
+// A nearly full disk is left to c.reclaimer, because a second compaction would need more space.
+func reclaimCollected(c *Core) func(context.Context) {
+	var reclaimed int64
+	return func(ctx context.Context) {
+		collections := c.collections.Load()
+		if collections == reclaimed || c.LowSpace() {
+			return
+		}
+		reclaimed = collections
+		defer c.engine.Hurry()()
+		_ = c.engine.Merge(ctx) // what is left counts against the quota, until c.reclaimer frees it
+	}
 }
 
 // enforceQuota starts the task that raises NOSPACE for writes that entered at other nodes.

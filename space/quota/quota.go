@@ -31,6 +31,9 @@ type Config struct {
 	Flush func(context.Context) error
 	// Collect removes the garbage of compactions that is still there, and then calls done. May be nil.
 	Collect func(done func(error)) (cancel func())
+	// Reclaim frees the space of that garbage, part of which InUse counts until then. A task of Start
+	// calls it. May be nil.
+	Reclaim func(context.Context)
 	Alarms  Alarms
 	Logger  *zap.Logger
 }
@@ -51,6 +54,7 @@ type Quota struct {
 	// which is notified when no put is running.
 	measuring queue
 	idle      background.Signal
+	reclaimer reclaimer
 }
 
 // New returns a quota that counts nothing as used until the first Poll.
@@ -159,7 +163,7 @@ func (q *Quota) awaitIdle(t *background.Task, patience, left func() time.Duratio
 // collectPatience is how long a put waits for the removal of garbage before it is measured.
 const collectPatience = 2 * time.Second
 
-// flushAndAdmit measures exactly, without the history that is compacted already.
+// flushAndAdmit measures after a flush, without the compacted history that can be freed in time.
 func (q *Quota) flushAndAdmit(t *background.Task, left func() time.Duration, bytes int64) (fits, flushed bool) {
 	if wait := min(collectPatience, left()/2); q.cfg.Collect != nil && wait > 0 {
 		_ = background.AwaitErr(t, wait, q.cfg.Collect) // what is left counts against the quota
@@ -171,5 +175,10 @@ func (q *Quota) flushAndAdmit(t *background.Task, left func() time.Duration, byt
 	}
 	_ = q.cfg.Flush(ctx) // the engine's writers report its failure
 	q.Poll()
-	return q.TryAdmit(bytes), ctx.Err() == nil
+	if fits = q.TryAdmit(bytes); !fits && q.cfg.Reclaim != nil && !q.cfg.Alarms.NoSpace() {
+		q.reclaimer.await(t, left()/2)
+		q.Poll()
+		fits = q.TryAdmit(bytes)
+	}
+	return fits, ctx.Err() == nil
 }
