@@ -48,7 +48,10 @@ func reclaimCollected(c *Core) func(context.Context) {
 		}
 		reclaimed = collections
 		defer c.engine.Hurry()()
-		_ = c.engine.Merge(ctx) // what is left counts against the quota, until c.reclaimer frees it
+		// Merge sees only SSTables, and a collection may have ended since the put's flush.
+		if c.engine.Flush(ctx) == nil {
+			_ = c.engine.Merge(ctx) // what is left counts against the quota, until c.reclaimer frees it
+		}
 	}
 }
 
