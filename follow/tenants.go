@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/mirror"
 	"github.com/hawser-kv/hawser/internal/movestate"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -180,8 +181,8 @@ func (m *Tenants) Admin(t *background.Task, name string) (*Admin, error) {
 		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_NOT_FOUND, Message: fmt.Sprintf("tenant %.80q does not exist", name)}
 	case tenant.Removing:
 		return nil, refuse("tenant %q is being removed", name)
-	case m.node.Version() < placementpb.Version5:
-		return nil, refuse("a move into a tenant needs cluster version 5: upgrade every member, then run `hawser upgrade finish`")
+	case !feature.TenantMoves.In(m.node.Version()):
+		return nil, refuse("%s", feature.TenantMoves.Refusal())
 	case cluster.State.ReadOnly():
 		return nil, refuse("this cluster is itself a follower or fenced; see `hawser follow status`")
 	}

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/hawser-kv/hawser/internal/departure"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -23,8 +21,7 @@ type departureServer struct {
 	standby *standby.Gate
 }
 
-var errDepartureVersion = status.Error(codes.FailedPrecondition,
-	"hawser: a tenant's move needs cluster version 5: upgrade every member, then run `hawser upgrade finish`")
+var errDepartureVersion = feature.TenantMoves.Err()
 
 func (s departureServer) step(ctx context.Context, action placementpb.TenantChange_Action, t *placementpb.Tenant) error {
 	if _, err := s.guard.adminOrTenant(ctx); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -36,14 +37,14 @@ func (g memberGate) IsLearner() bool { return g.known.IsLearner() }
 
 // Change implements Members.
 func (g memberGate) Change(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error) {
-	if g.version.Current() >= placementpb.Version2 {
+	if feature.MemberChanges.In(g.version.Current()) {
 		return g.known.Change(ctx, r)
 	}
 	asking, cancel := context.WithTimeout(ctx, gateTimeout)
 	defer cancel()
 	loads := g.nodeLoads(asking)
 	old := func(id uint64) bool {
-		return loads[id] != nil && placementpb.VersionOf(loads[id].MaxVersion) < placementpb.Version2
+		return loads[id] != nil && !feature.MemberChanges.In(placementpb.VersionOf(loads[id].MaxVersion))
 	}
 	if !old(g.meta.Leader()) {
 		return g.known.Change(ctx, r)

@@ -3,6 +3,7 @@ package node
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/internal/relay"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -27,7 +28,7 @@ func (a authCopy) Moves() *relay.Moves { return a.moves }
 func (a authCopy) LegacyStandbys() *hold.Legacy { return a.legacy }
 
 // PersonalPermits reports whether every sequencer and range leader knows them (R9).
-func (a authCopy) PersonalPermits() bool { return a.version() >= placementpb.Version5 }
+func (a authCopy) PersonalPermits() bool { return feature.PersonalPermits.In(a.version()) }
 
 // View returns the newest state.
 func (a authCopy) View() proxy.AuthView { return authView{a.c.View()} }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/feature"
 	metering "github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -52,7 +53,7 @@ type autoCompactor struct {
 // compact compacts at a revision. Beside tenants, and from cluster version 5, it stops at the last change
 // of the keys outside them (R15).
 func (a autoCompactor) compact(revision int64, done func(error)) (cancel func()) {
-	if a.f.tenants().Len() == 0 || a.f.Version.Current() < placementpb.Version5 {
+	if a.f.tenants().Len() == 0 || !feature.TenantHistory.In(a.f.Version.Current()) {
 		return a.compactAt(revision, done)
 	}
 	a.g.Go(func(t *background.Task) {

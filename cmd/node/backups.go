@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/schedule"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -80,7 +81,7 @@ func startBackups(c *Core, g *background.Group) {
 	schedule.Start(g, schedule.Config{
 		NodeID: c.NodeID, Access: *c.cfg.Backups, Progress: &c.BackupProgress, Policy: c.backupPolicy, Logger: c.log,
 		Holds: c.Holds, HighestFloor: c.highestFloor, SpaceIsShort: c.reclaimer.Urgent,
-		Leads: func() bool { return c.Meta.Leader() == c.NodeID && c.Version.Current() >= placementpb.Version3 },
+		Leads: func() bool { return c.Meta.Leader() == c.NodeID && feature.ScheduledBackups.In(c.Version.Current()) },
 		Report: func(r *placementpb.BackupReport) {
 			c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_BackupReport{BackupReport: r}})
 		},
@@ -149,7 +150,7 @@ func (c *backupCollector) Collect(metrics chan<- prometheus.Metric) {
 	gauge(descBackupInterval, policy.Interval.Seconds())
 	gauge(descBackupSuccess, float64(state.SuccessUnixMs)/1000)
 	gauge(descBackupRevision, float64(state.Revision))
-	if version := c.front.Version.Current(); state.Error != "" || version != 0 && version < placementpb.Version3 {
+	if version := c.front.Version.Current(); state.Error != "" || version != 0 && !feature.ScheduledBackups.In(version) {
 		gauge(descBackupFailing, 1)
 	} else {
 		gauge(descBackupFailing, 0)

@@ -10,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
@@ -79,7 +80,7 @@ func forceOf(n *Node) *datadir.Force {
 func markWriterOf(c *Core) datadir.MarkWriter {
 	return datadir.MarkWriter{
 		Marks: &c.marks, Engine: c.engine, Tick: c.cfg.Store.TickInterval,
-		Wanted:      func() bool { return c.Version.Current() >= placementpb.Version2 && len(c.Members.Known()) > 1 },
+		Wanted:      func() bool { return feature.RecoveryMarks.In(c.Version.Current()) && len(c.Members.Known()) > 1 },
 		UsersWanted: func() bool { return len(c.Members.Known()) > 1 },
 	}
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -11,7 +12,7 @@ import (
 func floorsOf(f *Frontend) func() gc.Thresholds {
 	tenants := func() *placementpb.TenantSet { return f.Auth.View().Tenants() }
 	return func() gc.Thresholds {
-		if f.Version.Current() < placementpb.Version5 {
+		if !feature.TenantHistory.In(f.Version.Current()) {
 			return gc.Thresholds{}
 		}
 		return f.Floors.ByKey(tenants)

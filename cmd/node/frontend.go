@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -232,7 +233,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 
 // paceCuts tells the sequencer how soon this node needs its cuts.
 func (f *Frontend) paceCuts(relaxed bool) (sent bool) {
-	if f.Version.Current() < placementpb.Version2 {
+	if !feature.PacedCuts.In(f.Version.Current()) {
 		return false
 	}
 	f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_CutPace{CutPace: &placementpb.CutPace{Relaxed: relaxed}}})
@@ -241,7 +242,7 @@ func (f *Frontend) paceCuts(relaxed bool) (sent bool) {
 
 // canScopeCuts reports whether the cluster is one in which nodes may get partial cuts.
 func (f *Frontend) canScopeCuts() bool {
-	return f.Version.Current() >= placementpb.Version4 && len(f.Members.Known()) > placementpb.MaxMetaVoters
+	return feature.PartialCuts.In(f.Version.Current()) && len(f.Members.Known()) > placementpb.MaxMetaVoters
 }
 
 func (f *Frontend) scopeCuts(scope *placementpb.CutScope) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -88,7 +89,7 @@ func checkClientOf(f *Frontend) *check.Client {
 func periodicCheckOf(c *Core) check.Periodic {
 	return check.Periodic{
 		Checker: checkClientOf(c.Frontend).Checker(c.log), Rest: c.cfg.CorruptCheckTime,
-		Leads: func() bool { return c.Meta.Leader() == c.NodeID && c.Version.Current() >= placementpb.Version2 },
+		Leads: func() bool { return c.Meta.Leader() == c.NodeID && feature.ReplicaChecks.In(c.Version.Current()) },
 	}
 }
 

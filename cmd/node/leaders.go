@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/leaders"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/range/stats"
@@ -35,7 +35,7 @@ func wireLeaders(c *Core) {
 		Sequencer:         c.Meta.Leader,
 		TransferSequencer: func(done func(error)) { c.Placement.Transfer(0, done) },
 		FastOn: func() []uint64 {
-			if c.Version.Current() < placementpb.Version4 {
+			if !feature.FastRangeReports.In(c.Version.Current()) {
 				return nil
 			}
 			return c.Meta.VoterNodes()

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
@@ -51,9 +52,9 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	network, cluster := n.peerNetwork(), c.Version // a copy, because wiring writes the field while the network runs
-	network.Quiet = func() bool { return cluster.Current() >= placementpb.Version4 }
+	network.Quiet = func() bool { return feature.QuietLinks.In(cluster.Current()) }
 	presumed := presumedVersion(cluster.Version)
-	network.RelaysProxies = func() bool { return presumed() >= placementpb.Version5 }
+	network.RelaysProxies = func() bool { return feature.RelayedProxies.In(presumed()) }
 	p.transport = transport.New(transport.Config{
 		ClusterID: c.ClusterID, NodeID: c.NodeID,
 		Receive:        p.receive,
@@ -98,7 +99,7 @@ func (p *peering) sendSnapshot(o *host.OutgoingSnapshot) {
 			time.Sleep(min(pause, firstRepeatPause))
 		case <-ctx.Done():
 		}
-		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Paused: &o.Paused, Announce: p.core.Version.Current() >= placementpb.Version4}
+		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Paused: &o.Paused, Announce: feature.UrgentSnapshots.In(p.core.Version.Current())}
 		err := p.transport.SendSnapshotWith(ctx, node, urgency, yielding(ctx, p.core, o))
 		if p.repeats.ended(to, time.Now()) {
 			p.n.log.Warn("replica made no progress after repeated snapshots; backing off",

@@ -4,10 +4,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/internal/scrub"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/integrity"
@@ -22,7 +22,7 @@ func scrubOf(c *Core) scrub.Schedule {
 			if err != nil {
 				return nil, err
 			}
-			return checker.Scrub(t, check.Part{Span: span, NodeID: c.NodeID, Alone: c.Version.Current() < placementpb.Version2})
+			return checker.Scrub(t, check.Part{Span: span, NodeID: c.NodeID, Alone: !feature.ReplicaChecks.In(c.Version.Current())})
 		},
 	}
 }

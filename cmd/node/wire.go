@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/catchup"
 	"github.com/hawser-kv/hawser/placement/client"
@@ -155,8 +156,8 @@ func (c *Core) hostConfig() host.Config {
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
 	hc.Meta, hc.Pressure, hc.LogCacheBytes = c.metaMember, c.WritePressure, c.cfg.LogCacheBytes
-	hc.Imports = func() bool { return c.Version.Current() >= placementpb.Version5 }
-	hc.Compresses = func() bool { return c.Version.Current() >= placementpb.Version3 }
+	hc.Imports = func() bool { return feature.Imports.In(c.Version.Current()) }
+	hc.Compresses = func() bool { return feature.CompressedValues.In(c.Version.Current()) }
 	if c.cfg.MaxLogBytes == 0 {
 		hc.LogLimit = func(id uint64) uint64 {
 			size, measured := c.Statistics.Bytes(id)

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -77,7 +78,7 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 				e.CreateRevision = v.CreateRevision
 			}
 			if v.Origin != importmark.Ordinary {
-				if b.w.cluster.cfg.Version() < placementpb.Version5 {
+				if !feature.Imports.In(b.w.cluster.cfg.Version()) {
 					return errImportNeedsUpgrade
 				}
 				e.Origin = importmark.Over(old.number != 0)

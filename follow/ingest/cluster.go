@@ -18,6 +18,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/doubling"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -112,10 +113,10 @@ func (c *Cluster) Notify(s *background.Signal) {
 
 // Read returns the current status. It is linearizable.
 func (c *Cluster) Read(t *background.Task) (Status, error) {
-	if c.cfg.Version() < placementpb.Version3 {
+	if !feature.Following.In(c.cfg.Version()) {
 		// There is no state yet, and the sequencer may be too old to answer.
 		p, err := read(t, c.cfg.Router, nil, func(p router.Point, _ mvcc.View) (router.Point, error) { return p, nil })
-		if err != nil || c.cfg.Version() < placementpb.Version3 {
+		if err != nil || !feature.Following.In(c.cfg.Version()) {
 			return Status{Revision: p.Revision, Compacted: p.Compacted}, err
 		}
 	}
@@ -165,19 +166,19 @@ func (c *Cluster) change(t *background.Task, change *placementpb.FollowChange) (
 
 // raiseVersion uses a request that a sequencer of the previous release answers too.
 func (c *Cluster) raiseVersion(t *background.Task) error {
-	if c.cfg.Version() >= placementpb.Version3 {
+	if feature.Following.In(c.cfg.Version()) {
 		return nil
 	}
 	res, err := repeat(t, func(done func(*placementpb.UpgradeResult, error)) func() {
-		return c.cfg.Sequencer.Upgrade(placementpb.Version3, done)
+		return c.cfg.Sequencer.Upgrade(feature.Following.Since(), done)
 	})
 	switch {
 	case err != nil:
 		return err
 	case len(res.Blockers) > 0:
-		return &placementpb.UpgradeError{Version: placementpb.Version3, Blockers: res.Blockers}
+		return &placementpb.UpgradeError{Version: feature.Following.Since(), Blockers: res.Blockers}
 	case res.Refused:
-		return errors.New("following needs cluster version 3; upgrade every member first")
+		return errors.New(feature.Following.Refusal())
 	}
 	return nil
 }
@@ -230,7 +231,7 @@ func (c *Cluster) ask(t *background.Task, r *placementpb.FollowRequest) (*placem
 		if r.Ingest != nil {
 			return res, errors.New("the source's tenants need cluster version 4, and their read-only users 5; upgrade every member, then run `hawser upgrade finish`")
 		}
-		return res, &placementpb.UpgradeError{Version: placementpb.Version3, Blockers: res.Blockers}
+		return res, &placementpb.UpgradeError{Version: feature.Following.Since(), Blockers: res.Blockers}
 	}
 	return res, ErrInvalid
 }

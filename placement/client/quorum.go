@@ -3,6 +3,7 @@ package client
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -104,7 +105,7 @@ func (c *Client) probe(m *placementpb.ToSequencer) {
 	if len(voters) > 0 {
 		c.mu.lastProbe++
 		m.Probe = c.mu.lastProbe
-		if c.mu.version >= placementpb.Version4 {
+		if feature.QuorumPanels.In(c.mu.version) {
 			voters = q.panel.choose(q.voters, c.cfg.NodeID, m.Probe)
 		}
 	}

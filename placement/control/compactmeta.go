@@ -3,6 +3,7 @@ package control
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -26,7 +27,7 @@ func compactsMeta(list *placementpb.NodeList, version placementpb.Version) bool 
 			voters++
 		}
 	}
-	return version >= placementpb.Version4 && len(list.Nodes) > planner.MaxMetaVoters && voters >= planner.MaxMetaVoters
+	return feature.CompactMetaGroup.In(version) && len(list.Nodes) > planner.MaxMetaVoters && voters >= planner.MaxMetaVoters
 }
 
 // plannedMeta returns the meta group as the planner is to see it. In a compact group, every started

@@ -7,6 +7,7 @@
 package control
 
 import (
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -143,7 +144,7 @@ func (c *Controller) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) M
 		r.restart()
 	}
 	c.Tasks.dispatch()
-	if records.CommittedVersion < placementpb.Version2 {
+	if !feature.MemberChanges.In(records.CommittedVersion) {
 		return MetaStep{}
 	}
 	r.startRanges()

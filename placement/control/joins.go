@@ -3,6 +3,7 @@ package control
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -11,14 +12,14 @@ import (
 // neededVersion returns the cluster version that a request needs.
 func neededVersion(r *placementpb.MemberRequest) placementpb.Version {
 	if r.Action == placementpb.MemberRequest_ACTION_JOIN || r.Action == placementpb.MemberRequest_ACTION_REPLACE {
-		return placementpb.Version3
+		return feature.Joins.Since()
 	}
-	return placementpb.Version2
+	return feature.MemberChanges.Since()
 }
 
 // preventsRollback reports whether a join would raise a data directory. Only an operator may.
 func (c *Members) preventsRollback(except uint64) bool {
-	return c.view.records().ProposedVersion < placementpb.Version3 && len(c.upgrade.unprepared(placementpb.Version3, except)) > 0
+	return !feature.Joins.In(c.view.records().ProposedVersion) && len(c.upgrade.unprepared(feature.Joins.Since(), except)) > 0
 }
 
 // validateJoin adds a learner that promotes itself, unless a member is waiting for the node. An

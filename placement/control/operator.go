@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -128,9 +129,9 @@ func (o *Operator) admit(r *placementpb.PlacementRequest) (placementpb.RefusalRe
 	if changesMembers && !quorumRegistered(o.view.meta.Desc, o.view.records().Proposed) {
 		return placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, nil
 	}
-	version := placementpb.Version2
+	version := feature.Planner.Since()
 	if r.Settings.HasBackupFields() {
-		version = placementpb.Version3
+		version = feature.ScheduledBackups.Since()
 	}
 	switch ok, blockers := o.upgrade.Require(version, 0); {
 	case ok:

@@ -3,6 +3,7 @@ package control
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -60,7 +61,7 @@ func (r *reconciler) counted() bool { return r.unsettled != nil }
 
 // awaitsScan reports whether a scan will make counted true.
 func (r *reconciler) awaitsScan() bool {
-	return !r.counted() && r.view.records().CommittedVersion >= placementpb.Version2
+	return !r.counted() && feature.Planner.In(r.view.records().CommittedVersion)
 }
 
 // account changes the members' usage, now and on top of the running scan's result.

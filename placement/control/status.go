@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/rangesize"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -86,7 +87,7 @@ func (s *snapshot) jobs() (jobs jobList) {
 			jobs = append(jobs, job)
 		}
 	}
-	if s.records().ProposedVersion < placementpb.Version2 {
+	if !feature.Planner.In(s.records().ProposedVersion) {
 		return nil
 	}
 	if s.rebalancing() {
@@ -200,7 +201,7 @@ func (v *view) mergeJob(x, y *rangeState) *placementpb.PlacementJob {
 
 // memberJobs lists the members whose replicas still have to change.
 func memberJobs(s *snapshot) (jobs []*placementpb.Job) {
-	if s.records().CommittedVersion < placementpb.Version2 {
+	if !feature.Planner.In(s.records().CommittedVersion) {
 		return nil
 	}
 	counts := countUnsettled(s)

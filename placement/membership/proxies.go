@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -19,7 +20,7 @@ func (m *View) AdmitProxy(id uint64, version *Version) error {
 	case members.Get(id) != nil || members.Removed(id):
 		return errors.New("its id is that of a member; restart the proxy")
 	// Before the first cut, only the data directory tells the version.
-	case version.Current() == placementpb.Version1, placementpb.VersionOf(version.Stored()) < placementpb.Version2:
+	case version.Current() == placementpb.Version1, !feature.Proxies.In(placementpb.VersionOf(version.Stored())):
 		return ErrProxyVersion
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -136,7 +137,7 @@ func (s *state) step(t *background.Task, tenants *placementpb.TenantSet) (pause 
 	return pause, cmp.Or(s.raise(t, now, due, floors.Lowest(tenants) > compacted), err)
 }
 
-func (s *state) hasVersion5() bool { return s.Version != nil && s.Version() >= placementpb.Version5 }
+func (s *state) hasVersion5() bool { return s.Version != nil && feature.Timeline.In(s.Version()) }
 
 // store adds a sample to the meta group's timeline, if one is due.
 func (s *state) store(now time.Duration, wall time.Time, newest int64, spacing, maxGap time.Duration) {

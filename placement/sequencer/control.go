@@ -3,6 +3,7 @@ package sequencer
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -25,7 +26,7 @@ func (s *Sequencer) MetaReconfigured() { s.control.ReconcileSoon() }
 // of ranges that may no longer be fast (R13).
 func (s *Sequencer) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) MetaStep {
 	step := s.control.Reconcile(progress, busy)
-	if len(s.membership.committed) == 0 || len(progress) == 0 || s.version.committed.Number() < placementpb.Version3 {
+	if len(s.membership.committed) == 0 || len(progress) == 0 || !feature.FastRanges.In(s.version.committed.Number()) {
 		return step
 	}
 	s.speech.voters = metaVotersOf(s.membership.committedList(), progress)

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -182,7 +183,7 @@ func (f *following) change(n *node, id uint64, c *placementpb.FollowChange) {
 		f.refuseForGood(n, id, reason)
 		return
 	}
-	if ok, blockers := s.control.Upgrade.Require(placementpb.Version3, 0); !ok {
+	if ok, blockers := s.control.Upgrade.Require(feature.Following.Since(), 0); !ok {
 		r := &placementpb.FollowResult{Id: id, Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, Blockers: blockers}
 		if len(blockers) > 0 {
 			r.Reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -24,12 +25,12 @@ func versionForUsers(users *auth.State) (lowest placementpb.Version) {
 		return 0
 	}
 	if slices.ContainsFunc(users.Tenants().All(), func(t *placementpb.Tenant) bool { return len(t.LeaseSecret) > 0 || t.Departure != nil }) {
-		return placementpb.Version5
+		return feature.WideLeaseIDs.Since()
 	}
-	lowest = placementpb.Version4
+	lowest = feature.Tenants.Since()
 	users.Users(func(u *auth.User) {
 		if u.ReadOnly {
-			lowest = placementpb.Version5
+			lowest = feature.ReadOnlyUsers.Since()
 		}
 	})
 	return lowest
@@ -79,7 +80,7 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 	}
 	if users != nil {
 		cmd.Auth = users.Snapshot()
-		if s.version.proposed.Number() >= placementpb.Version5 {
+		if feature.TenantHistory.In(s.version.proposed.Number()) {
 			cmd.FormerFloors = tenantfloors.Vanished(s.authentication.proposed.Tenants(), users.Tenants(), f.revision)
 		}
 		for _, left := range cmd.FormerFloors {
@@ -131,7 +132,7 @@ func (f *following) judgeIngest(in *placementpb.Ingest) placementpb.RefusalReaso
 	case in.Through != 0 && in.After != f.revision, in.Through > math.MaxInt64/2, slices.ContainsFunc(in.Leases, badLease),
 		in.IncompleteUntil != 0 && f.committed.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING:
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
-	case s.version.proposed.Number() < placementpb.Version5 && slices.ContainsFunc(in.Leases, func(l *placementpb.MetaLease) bool { return l.Tenant != 0 }):
+	case !feature.WideLeaseIDs.In(s.version.proposed.Number()) && slices.ContainsFunc(in.Leases, func(l *placementpb.MetaLease) bool { return l.Tenant != 0 }):
 		return placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
 	case in.Compact > max(f.revision, in.Through):
 		return placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION
@@ -195,7 +196,7 @@ func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCo
 		}
 	}
 	var presumed leaseowner.Records
-	if f.s.version.proposed.Number() >= placementpb.Version5 {
+	if feature.WideLeaseIDs.In(f.s.version.proposed.Number()) {
 		for _, u := range in.LeaseUses {
 			presumed.Set(u.Lease, leaseowner.Presumed(f.s.authentication.proposed.Tenants(), u.Lease, u.Prefix))
 		}

@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -26,7 +27,7 @@ func (o *leaseOwners) judge(q *placementpb.LeaseGrant) placementpb.RefusalReason
 		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
 	case o.fenced(leaseowner.Of(q.Lease, q.Tenant)): // its server finds the fence (R20)
 		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
-	case q.Tenant != 0 && o.version.proposed.Number() < placementpb.Version5: // a restored cluster, which is about to raise it
+	case q.Tenant != 0 && !feature.WideLeaseIDs.In(o.version.proposed.Number()): // a restored cluster, which is about to raise it
 		return placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
 	}
 	return 0

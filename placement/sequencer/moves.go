@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/movestate"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -65,7 +66,7 @@ func (m *moves) change(n *node, r *placementpb.FollowRequest) placementpb.Refusa
 	t := s.authentication.proposed.Tenants().ByID(r.Tenant)
 	switch {
 	case t == nil || next == nil || len(next.Detail) > placementpb.MaxFollowDetailBytes,
-		s.following.readOnly() || s.version.proposed.Number() < placementpb.Version5:
+		s.following.readOnly() || !feature.TenantMoves.In(s.version.proposed.Number()):
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	case next.Version != old.GetVersion():
 		return placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT

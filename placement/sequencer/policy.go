@@ -3,6 +3,7 @@ package sequencer
 import (
 	"errors"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -39,7 +40,7 @@ func (p *policy) asked(r *placementpb.PlacementRequest, users *authentication, u
 		}
 		return result
 	}
-	if ok, blockers := upgrade.Require(placementpb.Version3, 0); !ok {
+	if ok, blockers := upgrade.Require(feature.Policies.Since(), 0); !ok {
 		result.Refused, result.Reason, result.Blockers = true, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, blockers
 		if len(blockers) > 0 {
 			result.Reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION

@@ -3,6 +3,7 @@ package sequencer
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -16,7 +17,7 @@ import (
 // revoke leases.
 func (s *Sequencer) isProxy(n *node) bool {
 	members := s.membership.proposedList()
-	return s.version.committed.Number() >= placementpb.Version2 && !n.revokes && members.Get(n.id) == nil && !members.Removed(n.id)
+	return feature.Proxies.In(s.version.committed.Number()) && !n.revokes && members.Get(n.id) == nil && !members.Removed(n.id)
 }
 
 // DropProxies ends the sessions of the proxies that are not connected, so that none of their

@@ -3,6 +3,7 @@ package sequencer
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -20,7 +21,7 @@ type proxyCloses struct {
 
 // watches reports whether the closes of a node end with its silence.
 func (p proxyCloses) watches(n *node) bool {
-	return n != nil && !n.revokes && p.version.committed.Number() >= placementpb.Version5
+	return n != nil && !n.revokes && feature.WideWrites.In(p.version.committed.Number())
 }
 
 // abandoned reports whether the proxy that closed a lease has been silent since, for an election

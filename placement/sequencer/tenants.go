@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/departure"
+	"github.com/hawser-kv/hawser/internal/feature"
 	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
 	"github.com/hawser-kv/hawser/internal/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -17,23 +18,23 @@ import (
 // completeTenantChange returns the change to propose. A new tenant gets the newest revision, and the
 // next id to which no lease belongs. A dropped one leaves its keys compacted at the newest revision.
 func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placementpb.AuthChange, error) {
-	if s.version.proposed.Number() < placementpb.Version4 {
+	if !feature.Tenants.In(s.version.proposed.Number()) {
 		return nil, &placementpb.AuthError{
 			Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT,
 			Message: placementpb.TenantsNeedUpgrade,
 		}
 	}
-	if c.GetTenant().GetHistory() != nil && s.version.proposed.Number() < placementpb.Version5 {
+	if c.GetTenant().GetHistory() != nil && !feature.HistoryQuotas.In(s.version.proposed.Number()) {
 		return nil, &placementpb.AuthError{
 			Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT,
-			Message: "a history quota needs cluster version 5: upgrade every member, then run `hawser upgrade finish`",
+			Message: feature.HistoryQuotas.Refusal(),
 		}
 	}
-	if c.SetReadOnly && s.version.proposed.Number() < placementpb.Version5 {
-		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "read-only users need cluster version 5"}
+	if c.SetReadOnly && !feature.ReadOnlyUsers.In(s.version.proposed.Number()) {
+		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: feature.ReadOnlyUsers.Refusal()}
 	}
-	if departure.IsStep(c) && s.version.proposed.Number() < placementpb.Version5 {
-		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "a tenant's move needs cluster version 5"}
+	if departure.IsStep(c) && !feature.TenantMoves.In(s.version.proposed.Number()) {
+		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: feature.TenantMoves.Refusal()}
 	}
 	c = proto.CloneOf(c)
 	c.Floor = nil
@@ -41,13 +42,13 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 		c.Tenant.LeaseSecret = nil
 	}
 	if addsLeaseSecret(c) || isImportStep(c) {
-		if s.version.proposed.Number() < placementpb.Version5 {
+		if !feature.WideLeaseIDs.In(s.version.proposed.Number()) {
 			return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "imports and wide lease ids need cluster version 5"}
 		}
 		c.Tenant.LeaseSecret, c.Tenant.Created = s.cfg.NewSecret()[:leaseid.SecretBytes], s.bound.revision() // each step takes what it needs
 	}
 	if t := s.authentication.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil &&
-		c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL && s.version.proposed.Number() >= placementpb.Version5 {
+		c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL && feature.TenantHistory.In(s.version.proposed.Number()) {
 		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: s.bound.revision()}
 	}
 	if c.Action == placementpb.TenantChange_ACTION_CREATE && c.Tenant != nil {
@@ -125,7 +126,7 @@ func (s *Sequencer) raiseFloors(n *node, c *placementpb.CompactRequest) {
 	refuse := func(reason placementpb.RefusalReason) {
 		s.speech.refuseCompact(n, c, reason, s.bound.revision(), s.speech.rounds.needed(), s.proposals.newest)
 	}
-	if s.version.proposed.Number() < placementpb.Version4 { // a restored cluster, which is about to raise it
+	if !feature.Tenants.In(s.version.proposed.Number()) { // a restored cluster, which is about to raise it
 		refuse(placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING)
 		return
 	}

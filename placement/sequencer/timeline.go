@@ -1,6 +1,9 @@
 package sequencer
 
-import "github.com/hawser-kv/hawser/proto/placementpb"
+import (
+	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
 
 // timeline is the times of revisions, as proposed and as committed (R15). The sequencer only stores
 // them for the retention task, which acts on the sequencer's node.
@@ -8,7 +11,7 @@ type timeline struct{ proposed, committed *placementpb.Timeline }
 
 // reported proposes a timeline. One whose clock is behind was begun before the task knew the stored one.
 func (l *timeline) reported(r *placementpb.Timeline, version placementpb.Version, proposals *proposals) {
-	if version < placementpb.Version5 || len(r.GetSamples()) == 0 || r.ClockMs < l.proposed.GetClockMs() {
+	if !feature.Timeline.In(version) || len(r.GetSamples()) == 0 || r.ClockMs < l.proposed.GetClockMs() {
 		return
 	}
 	l.proposed = r

@@ -3,6 +3,7 @@ package sequencer
 import (
 	"cmp"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -51,7 +52,7 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 		s.proposals.raise(raise)
 	}
 	var p *proposal
-	if s.version.committed.Number() >= placementpb.Version5 {
+	if feature.SharedTransactions.In(s.version.committed.Number()) {
 		p = s.proposals.entryFor(t, &s.directory)
 	}
 	if p != nil {

@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -59,7 +60,7 @@ func (v *clusterVersion) raise(version placementpb.Version, newSecret func() []b
 // rotateSecret proposes a new token secret. Below version 2 there is none to replace.
 // Every node with a session or a meta replica learns the new one.
 func (v *clusterVersion) rotateSecret(newSecret func() []byte, proposals *proposals) {
-	if current := v.proposed.Number(); current >= placementpb.Version2 {
+	if current := v.proposed.Number(); feature.TokenSecret.In(current) {
 		v.propose(current, newSecret(), proposals)
 	}
 }

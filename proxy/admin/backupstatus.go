@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -15,8 +13,7 @@ import (
 // staleBackupMargin is added to three intervals, to allow for a full backup. The alert has the same.
 const staleBackupMargin = 10 * time.Minute
 
-var errBackupsNeedUpgrade = status.Error(codes.FailedPrecondition,
-	"hawser: scheduled backups need cluster version 3: upgrade every member, then run `hawser upgrade finish`")
+var errBackupsNeedUpgrade = feature.ScheduledBackups.Err()
 
 // BackupProgress is a Placement that follows scheduled backups.
 type BackupProgress interface {
@@ -50,7 +47,7 @@ func (v *clusterView) backupProblems() []*adminpb.Problem {
 			Kind: "backup-failing", NodeId: b.NodeId, Command: "hawser cluster get backup-url",
 			Message: fmt.Sprintf("The scheduled backup has failed on node %s: %s", v.nodeLabel(b.NodeId), b.Error),
 		}}
-	case b != nil && v.version != 0 && v.version < placementpb.Version3:
+	case b != nil && v.version != 0 && !feature.ScheduledBackups.In(v.version):
 		return []*adminpb.Problem{{
 			Kind: "backup-stale", Command: "hawser upgrade status",
 			Message: "Scheduled backups wait for cluster version 3, which a restored cluster reaches once each of its members has started or is removed.",
@@ -70,10 +67,10 @@ func (s *plannerService) takeBackupSettings(ctx context.Context, given *adminpb.
 	into.BackupUrl, into.BackupRecipients = given.BackupUrl, given.BackupRecipients
 	into.BackupIntervalMs, into.BackupFullIntervalMs = given.BackupIntervalMs, given.BackupFullIntervalMs
 	into.BackupRetentionMs, into.BackupHoldMs = given.BackupRetentionMs, given.BackupHoldMs
-	if !into.HasBackupFields() || s.clusterVersion == nil || s.clusterVersion.Current() >= placementpb.Version3 {
+	if !into.HasBackupFields() || s.clusterVersion == nil || feature.ScheduledBackups.In(s.clusterVersion.Current()) {
 		return nil
 	}
-	if load := s.loads(ctx)[s.leader()]; load != nil && placementpb.VersionOf(load.MaxVersion) < placementpb.Version3 {
+	if load := s.loads(ctx)[s.leader()]; load != nil && !feature.ScheduledBackups.In(placementpb.VersionOf(load.MaxVersion)) {
 		return errBackupsNeedUpgrade
 	}
 	return nil

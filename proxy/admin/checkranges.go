@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -69,8 +70,8 @@ func (s *checkService) spansToCheck(ctx context.Context, ids []uint64) (spans []
 	if err != nil {
 		return nil, err
 	}
-	if s.clusterVersion != nil && s.clusterVersion.Current() < placementpb.Version2 {
-		return nil, status.Error(codes.FailedPrecondition, "hawser: a check needs cluster version 2: upgrade every member, then run `hawser upgrade finish`")
+	if s.clusterVersion != nil && !feature.ReplicaChecks.In(s.clusterVersion.Current()) {
+		return nil, feature.ReplicaChecks.Err()
 	}
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
 		d := dir.ByID(id)

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -61,7 +62,7 @@ func (s *cluster) nodeList() *placementpb.NodeList {
 
 // hasPlanner reports whether the cluster is known to run the planner.
 func (s *cluster) hasPlanner() bool {
-	return s.placement != nil && (s.clusterVersion == nil || s.clusterVersion.Current() >= placementpb.Version2)
+	return s.placement != nil && (s.clusterVersion == nil || feature.Planner.In(s.clusterVersion.Current()))
 }
 
 // halfDeadline bounds a call whose answer is optional, so that there is time to respond without it.

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/rangesize"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -18,7 +19,7 @@ import (
 
 var (
 	errNoPlacement  = status.Error(codes.Unimplemented, "hawser: this server cannot reach the planner")
-	errNeedsUpgrade = status.Error(codes.FailedPrecondition, "hawser: the planner needs cluster version 2: upgrade every member, then run `hawser upgrade finish`")
+	errNeedsUpgrade = feature.Planner.Err()
 )
 
 // outcomeCodes are the gRPC codes of the outcomes that reject a request.
@@ -37,7 +38,7 @@ func (s *plannerService) sequencerIsOld(ctx context.Context) bool {
 		return false
 	}
 	load := s.loads(ctx)[s.leader()]
-	return load != nil && placementpb.VersionOf(load.MaxVersion) < placementpb.Version2
+	return load != nil && !feature.Planner.In(placementpb.VersionOf(load.MaxVersion))
 }
 
 // askPlanner sends one request for root. Its error is a gRPC status, and includes every outcome
@@ -64,7 +65,7 @@ func (s *plannerService) askPlanner(ctx context.Context, r *placementpb.Placemen
 		return nil, s.access.Status(err)
 	}
 	if len(result.Blockers) > 0 && r.Settings.HasBackupFields() {
-		return nil, &placementpb.UpgradeError{Version: placementpb.Version3, Blockers: result.Blockers}
+		return nil, &placementpb.UpgradeError{Version: feature.ScheduledBackups.Since(), Blockers: result.Blockers}
 	}
 	return result, s.placementError(result)
 }
@@ -212,12 +213,12 @@ func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettings
 func (s *plannerService) takeFastRanges(given *adminpb.ClusterSettings, into *placementpb.Settings) error {
 	switch {
 	case given.FastRanges == nil:
-	case s.clusterVersion == nil || s.clusterVersion.Current() >= placementpb.Version4:
+	case s.clusterVersion == nil || feature.FastRangesSetting.In(s.clusterVersion.Current()):
 		into.FastRangesOff = new(!*given.FastRanges)
 	case s.clusterVersion.Current() == 0:
 		return status.Error(codes.Unavailable, "hawser: this server has not reached the sequencer yet")
 	case !*given.FastRanges:
-		return status.Error(codes.FailedPrecondition, `hawser: fast-ranges=off needs cluster version 4; upgrade all members and run "hawser upgrade finish"`)
+		return feature.FastRangesSetting.Err()
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -17,15 +18,15 @@ import (
 // This file has the cluster settings for new tenants. They are copied at a creation, so changing
 // them leaves the existing tenants alone.
 
-// needVersion5 returns an error unless the cluster is known to have that version.
-func (s *cluster) needVersion5(what string) error {
+// require returns an error unless the cluster version is known to allow the feature.
+func (s *cluster) require(f feature.Feature) error {
 	switch {
-	case s.clusterVersion == nil || s.clusterVersion.Current() >= placementpb.Version5:
+	case s.clusterVersion == nil || f.In(s.clusterVersion.Current()):
 		return nil
 	case s.clusterVersion.Current() == 0:
 		return status.Error(codes.Unavailable, "hawser: this server has not reached the sequencer yet")
 	}
-	return status.Errorf(codes.FailedPrecondition, "hawser: %s need cluster version 5: upgrade every member, then run `hawser upgrade finish`", what)
+	return f.Err()
 }
 
 // takeTenantDefaults copies the defaults into a request. Below cluster version 5 they can only have the
@@ -40,7 +41,7 @@ func (s *plannerService) takeTenantDefaults(d *adminpb.TenantDefaults, into *pla
 	case retention < 0 || retention > placementpb.MaxRetentionSeconds:
 		return status.Error(codes.InvalidArgument, "hawser: tenant-retention must be between a second and 366 days")
 	}
-	if err := s.needVersion5("defaults for tenants"); err != nil {
+	if err := s.require(feature.TenantDefaults); err != nil {
 		if status.Code(err) == codes.FailedPrecondition && slices.Max(bounds) == 0 &&
 			cmp.Or(d.GetRetentionSeconds(), placementpb.DefaultRetentionSeconds) == placementpb.DefaultRetentionSeconds {
 			return nil
@@ -66,7 +67,7 @@ func tenantDefaults(stored *placementpb.TenantDefaults) *adminpb.TenantDefaults 
 // withDefaults returns a copy of a request with the defaults for what it leaves out, and the quota for its prefix or nil.
 // A server that does not know the cluster version yet asks for them too.
 func (s *tenantService) withDefaults(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantRequest, *placementpb.PrefixQuota, error) {
-	if s.c.placement == nil || status.Code(s.c.needVersion5("")) == codes.FailedPrecondition {
+	if s.c.placement == nil || status.Code(s.c.require(feature.TenantDefaults)) == codes.FailedPrecondition {
 		return r, nil, nil
 	}
 	current, err := s.quotas.planner.askPlanner(ctx, &placementpb.PlacementRequest{})

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -101,7 +102,7 @@ func (s *tenantService) newestFloors(t *background.Task, tenants []*placementpb.
 	for i, tenant := range tenants {
 		cutoffs[i], changes[i].Revision = history.Cutoff{Tenant: tenant, Revision: newest, Enough: math.MaxInt64}, newest
 	}
-	for again := s.c.clusterVersion != nil && s.c.clusterVersion.Current() >= placementpb.Version5; again; {
+	for again := s.c.clusterVersion != nil && feature.TenantHistory.In(s.c.clusterVersion.Current()); again; {
 		changes, err = s.c.history.LastChanges(t, cutoffs)
 		again = errors.Is(err, history.ErrNoAnswer) && t.Sleep(retryPause)
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -15,7 +16,7 @@ import (
 
 // StepImport takes one step of a tenant's import (R18). The sequencer judges the attempt, and this server the contents.
 func (s *tenantService) StepImport(ctx context.Context, r *adminpb.StepImportRequest) (*adminpb.StepImportResponse, error) {
-	if err := cmp.Or(s.mayManageTenants(ctx), s.c.needVersion5("imports")); err != nil {
+	if err := cmp.Or(s.mayManageTenants(ctx), s.c.require(feature.Imports)); err != nil {
 		return nil, err
 	}
 	var t *placementpb.Tenant

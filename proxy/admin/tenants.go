@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -58,13 +59,13 @@ func (s *tenantService) changeTenant(ctx context.Context, c *placementpb.TenantC
 		return err
 	}
 	// The sequencer checks this too, unless it is of an earlier release.
-	if v := s.c.clusterVersion; v != nil && v.Current() != 0 && v.Current() < placementpb.Version4 {
+	if v := s.c.clusterVersion; v != nil && v.Current() != 0 && !feature.Tenants.In(v.Current()) {
 		return status.Error(codes.FailedPrecondition, "hawser: "+placementpb.TenantsNeedUpgrade)
 	}
-	if v := s.c.clusterVersion; c.Tenant.History != nil && v != nil && v.Current() != 0 && v.Current() < placementpb.Version5 {
-		return status.Error(codes.FailedPrecondition, "hawser: a history quota needs cluster version 5: upgrade every member, then run `hawser upgrade finish`")
+	if v := s.c.clusterVersion; c.Tenant.History != nil && v != nil && v.Current() != 0 && !feature.HistoryQuotas.In(v.Current()) {
+		return feature.HistoryQuotas.Err()
 	}
-	if err := s.c.needVersion5("read-only users"); c.SetReadOnly && err != nil {
+	if err := s.c.require(feature.ReadOnlyUsers); c.SetReadOnly && err != nil {
 		return err
 	}
 	return s.c.access.Status(s.tenants.Change(ctx, c))
@@ -110,7 +111,7 @@ func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantReque
 
 // leaseSecret gives a tenant a secret, unless it has one, and returns it.
 func (s *tenantService) leaseSecret(ctx context.Context, name string) (*adminpb.SetTenantResponse, error) {
-	if err := cmp.Or(s.mayManageTenants(ctx), s.c.needVersion5("lease ids outside a tenant's block")); err != nil {
+	if err := cmp.Or(s.mayManageTenants(ctx), s.c.require(feature.WideLeaseIDs)); err != nil {
 		return nil, err
 	}
 	if err := s.changeTenant(ctx, leaseowner.AddSecret(&placementpb.Tenant{Name: name})); err != nil {

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/stages"
 )
@@ -33,7 +33,7 @@ type Peers interface {
 // peers returns Config.Peers once every node understands delegation and latches that do not
 // wait, and nil until then.
 func (r *Router) peers() Peers {
-	if r.cfg.Version == nil || r.cfg.Version() < placementpb.Version3 {
+	if r.cfg.Version == nil || !feature.Delegation.In(r.cfg.Version()) {
 		return nil
 	}
 	return r.cfg.Peers

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -323,7 +324,7 @@ func (m *multi) evaluateLatched() (steps [][]mvcc.Effect, err error) {
 		if steps[i], err = mvcc.CutSpans(v, steps[i], starts); err != nil {
 			return nil, err
 		}
-		if version := m.o.r.cfg.Version; version != nil && version() >= placementpb.Version3 {
+		if version := m.o.r.cfg.Version; version != nil && feature.CompressedValues.In(version()) {
 			mvcc.Compress(steps[i])
 		}
 	}

@@ -3,8 +3,8 @@ package router
 import (
 	"bytes"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -46,7 +46,7 @@ func (p *probe) send() {
 // probeSpans returns what a probe latches. A latch of nothing conflicts with nothing, and is given
 // once the leader's log is applied. Older releases reject it, so they are asked for one key.
 func (r *Router) probeSpans(d *rangepb.RangeDescriptor) []mvcc.Access {
-	if r.cfg.Version != nil && r.cfg.Version() >= placementpb.Version4 {
+	if r.cfg.Version != nil && feature.EmptyLatches.In(r.cfg.Version()) {
 		return nil
 	}
 	start := append([]byte{}, d.Start...)

@@ -24,6 +24,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/doubling"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -444,5 +445,5 @@ func (r *Router) sawRevision(rev int64) {
 }
 
 func (r *Router) env(share *Share) mvcc.Env {
-	return mvcc.Env{Response: share, SpanKeys: r.cfg.SpanKeys, Imports: r.cfg.Version != nil && r.cfg.Version() >= placementpb.Version5}
+	return mvcc.Env{Response: share, SpanKeys: r.cfg.SpanKeys, Imports: r.cfg.Version != nil && feature.Imports.In(r.cfg.Version())}
 }

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -119,7 +119,7 @@ func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error)
 			return nil, false, err
 		}
 		o.source.ChunkBytes = o.ChunkBytes
-		o.source.SpanFloors = o.s.cfg.allows(placementpb.Version5)
+		o.source.SpanFloors = o.s.cfg.allows(feature.TenantHistory)
 		endScan := o.s.cfg.Engine.BeginScan()
 		o.breaks, o.endScan = o.s.cfg.Engine.Breaks(), &endScan
 	}

@@ -10,7 +10,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -57,7 +57,7 @@ func newOvertaking(h *Host) *overtaking {
 }
 
 func (o *overtaking) enabled() bool {
-	return o.h.Eraser.cfg != nil && o.h.Snapshots.cfg.allows(placementpb.Version5)
+	return o.h.Eraser.cfg != nil && o.h.Snapshots.cfg.allows(feature.OvertakingSnapshots)
 }
 
 func (o *overtaking) electionTicks() int {

@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -40,9 +41,9 @@ type SnapshotConfig struct {
 	Version func() placementpb.Version
 }
 
-// allows reports whether both the data directory and the other members have a cluster version.
-func (c *SnapshotConfig) allows(v placementpb.Version) bool {
-	return c.Engine.ClusterVersion() >= uint32(v) && (c.Version == nil || c.Version() >= v)
+// allows reports whether both the data directory and the other members allow a feature.
+func (c *SnapshotConfig) allows(f feature.Feature) bool {
+	return f.In(placementpb.Version(c.Engine.ClusterVersion())) && (c.Version == nil || f.In(c.Version()))
 }
 
 // Snapshots are those on their way from and to this node. It is what the groups are given

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -33,7 +34,7 @@ func (c *Compactions) Complete() int64 { return c.completeByKey().Lowest(nil, ni
 // CompleteByKey returns the revision of each key up to which this node will write no more versions
 // or events, unless a snapshot comes. Below cluster version 5, all keys get the lowest.
 func (c *Compactions) CompleteByKey() gc.Thresholds {
-	if c.cfg.Version() < placementpb.Version5 {
+	if !feature.TenantHistory.In(c.cfg.Version()) {
 		return gc.Uniform(c.Complete())
 	}
 	return c.completeByKey()

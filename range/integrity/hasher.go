@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -170,7 +171,7 @@ func (h *Hasher) admit(clusterID uint64) error {
 	if err := h.cfg.checkCluster(clusterID); err != nil {
 		return err
 	}
-	if h.cfg.Version() < placementpb.Version2 {
+	if !feature.ReplicaChecks.In(h.cfg.Version()) {
 		return status.Error(codes.Aborted, "the node is not at cluster version 2 yet")
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -33,7 +34,7 @@ type Index struct {
 // mayRebuild is false while an earlier release could open the directory, since it would not
 // notice an interrupted rebuild.
 func (x *Index) mayRebuild() bool {
-	return placementpb.Version(x.engine.ClusterVersion()) >= placementpb.Version2
+	return feature.IndexRebuilds.In(placementpb.Version(x.engine.ClusterVersion()))
 }
 
 // Rebuilt reports whether the index was rebuilt at this start or since.

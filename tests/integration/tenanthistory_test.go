@@ -48,7 +48,7 @@ func TestHistoryQuotaNeedsVersion5(t *testing.T) {
 	n := startForTenants(t, testcluster.Options{FS: vfs.NewMem(), Tune: func(c *node.CoreConfig) { c.MaxVersion = placementpb.Version4 }})
 	n.addTenant("a", "/a/")
 	outcome{t: t}.of(n.tenants().SetTenant(t.Context(), &adminpb.SetTenantRequest{Name: "a", HistoryQuota: &adminpb.HistoryQuota{Bytes: new(int64(1))}})).
-		is(errors.New("needs cluster version 5"))
+		is(errors.New("need cluster version 5"))
 }
 
 const megabyte = 1_000_000

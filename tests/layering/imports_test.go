@@ -87,6 +87,7 @@ internal/floors        proto/placementpb                                   !time
 
 # the lease ids of tenants, for any package; and whose a lease is, for any that may import proto/placementpb
 internal/leaseid                                                           !time !net !os !google.golang.org/grpc
+internal/feature       proto/placementpb                                   !time !net !os
 internal/leaseowner    proto/placementpb                                   !time !net !os !google.golang.org/grpc
 internal/departure     proto/placementpb                                   !time !net !os !google.golang.org/grpc
 
@@ -288,7 +289,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 	if ours == "internal/leaseid" || ours == "internal/importmark" {
 		return "", false
 	}
-	if ours == "internal/leaseowner" || ours == "internal/departure" {
+	if ours == "internal/leaseowner" || ours == "internal/departure" || ours == "internal/feature" {
 		ours = "proto/placementpb"
 	}
 	for _, a := range r.allowed {

@@ -11,7 +11,7 @@ var historyMutants = []mutant{
 	{
 		name: "lost-range-holds-all-garbage", rule: "R9", test: &unitTest{"./tests/simulation", "TestLaggingReplicaKeepsOnlyItsOwnHistory"},
 		change: "All keys of a node wait for its least complete replica.",
-		edits:  []edit{{"range/integrity/compactions.go", "if c.cfg.Version() < placementpb.Version5 {", "if c.cfg.Version() < placementpb.Version5+1 {"}},
+		edits:  []edit{{"range/integrity/compactions.go", "if !feature.TenantHistory.In(c.cfg.Version()) {", "if !feature.TenantHistory.In(0) {"}},
 	},
 	{
 		name: "scan-ignores-threshold", rule: "R9",

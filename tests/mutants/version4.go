@@ -38,7 +38,7 @@ var version4Mutants = []mutant{
 	{
 		name: "meta-compacts-before-upgrade", rule: "R12",
 		change: "Members lose their meta replicas and get heartbeats at cluster version 3.",
-		edits:  []edit{{"placement/control/compactmeta.go", "version >= placementpb.Version4", "version >= placementpb.Version3"}},
+		edits:  []edit{{"placement/control/compactmeta.go", "feature.CompactMetaGroup.In(", "feature.FastRanges.In("}},
 	},
 	{
 		name: "old-change-follows-snapshot", rule: "R12",
@@ -97,23 +97,23 @@ var version4Mutants = []mutant{
 	{
 		name: "tenant-before-upgrade", rule: "R15",
 		change: "The sequencer proposes a tenant below cluster version 4.",
-		edits: []edit{{"placement/sequencer/tenants.go", "if s.version.proposed.Number() < placementpb.Version4 {\n\t\treturn nil, &placementpb.AuthError{",
+		edits: []edit{{"placement/sequencer/tenants.go", "if !feature.Tenants.In(s.version.proposed.Number()) {\n\t\treturn nil, &placementpb.AuthError{",
 			"if false {\n\t\treturn nil, &placementpb.AuthError{"}},
 	},
 	{
 		name: "scope-before-upgrade", rule: "R6",
 		change: "A node names a scope at cluster version 3.",
-		edits:  []edit{{"cmd/node/frontend.go", "f.Version.Current() >= placementpb.Version4 &&", "f.Version.Current() >= placementpb.Version3 &&"}},
+		edits:  []edit{{"cmd/node/frontend.go", "feature.PartialCuts.In(", "feature.FastRanges.In("}},
 	},
 	{
 		name: "empty-probe-before-upgrade", rule: "promise 3",
 		change: "A probe latches no keys below cluster version 4, which earlier releases reject.",
-		edits:  []edit{{"proxy/router/probe.go", "r.cfg.Version() >= placementpb.Version4", "r.cfg.Version() >= placementpb.Version2"}},
+		edits:  []edit{{"proxy/router/probe.go", "feature.EmptyLatches.In(", "feature.Planner.In("}},
 	},
 	{
 		name: "copysets-before-upgrade", rule: "R12",
 		change: "A rebalance records the setting copysets at cluster version 3.",
-		edits:  []edit{{"placement/control/copysets.go", "records.CommittedVersion >= placementpb.Version4", "records.CommittedVersion >= placementpb.Version3"}},
+		edits:  []edit{{"placement/control/copysets.go", "feature.Copysets.In(", "feature.FastRanges.In("}},
 		test:   &unitTest{"./placement/sequencer", "TestRebalanceKeepsReplicasInCopysets"},
 	},
 }
