@@ -184,7 +184,7 @@ mutants: ## the CPU time, up to MUTANT_CPU, until random seeds catch each wrong 
 	go run ./tests/mutants -run '$(value MUTANTS)' -cpu $(MUTANT_CPU)
 
 # The commits that count as released. docs/upgrade.md gives their numbers.
-RELEASES := 904331f 23f513a 740263f 483ed28 e0529a7
+RELEASES := 904331f 23f513a 740263f 483ed28 e0529a7 05564a2
 
 .PHONY: upgrade
 upgrade: build $(RELEASES:%=bin/releases/%/hawser) ## rolling upgrade from earlier releases, and rollback, under load

@@ -35,7 +35,8 @@ var (
 	version2Release = release{"740263f", placementpb.Version2}
 	version3Release = release{"483ed28", placementpb.Version3}
 	version4Release = release{"e0529a7", placementpb.Version4}
-	releases        = []release{version1Release, version2Release, version3Release, version4Release}
+	version5Release = release{"05564a2", placementpb.Version5}
+	releases        = []release{version1Release, version2Release, version3Release, version4Release, version5Release}
 )
 
 // raisedFrom is what `hawser upgrade finish` prints.
