@@ -23,8 +23,10 @@ const (
 	Version4 Version = 4
 	// Version5 lets each tenant's compaction remove its history.
 	Version5 Version = 5
+	// Version6 allows the formats and protocol rules of release 0.7.0.
+	Version6 Version = 6
 	// MaxVersion is the highest version that this release supports.
-	MaxVersion = Version5
+	MaxVersion = Version6
 )
 
 // TokenSecretBytes is the length of ClusterVersion.TokenSecret.

@@ -9,7 +9,8 @@ const (
 	thirdVersionFormat  = 4
 	fourthVersionFormat = 5
 	fifthVersionFormat  = 6
-	newestFormat        = fifthVersionFormat
+	sixthVersionFormat  = 7
+	newestFormat        = sixthVersionFormat
 )
 
 // formatFor returns the format of a data directory at a cluster version, 0 for the newest.
