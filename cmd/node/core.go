@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/machine"
 	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/internal/scrub"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -63,6 +64,8 @@ type CoreConfig struct {
 	allowExposedKeys bool
 	// embedded is Config.Embedded.
 	embedded bool
+	// machine gives the default limits. It is zero in a simulation.
+	machine machine.Machine
 
 	Engine    engine.Config // Logger is filled in
 	MVCC      mvcc.Options

@@ -85,7 +85,7 @@ func (n *process) frontendConfig() CoreConfig {
 		MemberPolicy:  MemberPolicy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
 		Store:         store.Config{TickInterval: c.HeartbeatInterval},
 		ElectionTicks: ticksOf(c.ElectionTimeout, c.HeartbeatInterval),
-		Watch: watch.Config{ProgressInterval: c.WatchProgressNotifyInterval, Limits: watch.Limits{
+		Watch: watch.Config{ProgressInterval: c.WatchProgressNotifyInterval, Readers: n.machine.HistoryReaders(), Limits: watch.Limits{
 			BufferBytes: int(memory.WatchBuffer), StreamBytes: int(memory.WatchStream), QueuedBytes: int(memory.WatchQueues),
 		}},
 		Follow:   follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config), MoveBytes: memory.Total / 8},
@@ -108,14 +108,14 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	atLeast := func(d time.Duration) int { return ticks(d) + 1 }
 	front := n.frontendConfig()
 	return CoreConfig{
-		slack: &n.slack, allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded,
+		slack: &n.slack, allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, machine: n.machine,
 		Logger: front.Logger, MemberPolicy: front.MemberPolicy, ElectionTicks: front.ElectionTicks, Watch: front.Watch, Router: front.Router,
 		Requests: front.Requests, Ceiling: front.Ceiling, Follow: front.Follow, LogCacheBytes: n.memory.RaftLog,
 		Engine: engine.Config{
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
-			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.openFiles, NoSync: c.UnsafeNoFsync,
-			MemoryLimit: n.memory.Total, Abort: c.Abort,
+			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.machine.OpenFiles(), NoSync: c.UnsafeNoFsync,
+			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, IdleCores: (&idleCores{machine: n.machine}).exist, Abort: c.Abort,
 		},
 		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions},
 		Founding: foundingOf(cluster, c.Replicas),

@@ -24,23 +24,19 @@ const (
 	// metricsConnections are for --listen-metrics-urls alone, so that clients that
 	// hold all others do not starve health checks.
 	metricsConnections = 16
-	// maxOpenFiles is what the engine is given where the limit is large: what Pebble
-	// takes by itself.
-	maxOpenFiles = 1000
 )
 
-// shareDescriptors divides a limit of file descriptors, 0 if there is none, between
-// the engine and connections (0: any number).
-func shareDescriptors(limit uint64) (openFiles, connections int, err error) {
+// connectionLimit returns what a limit of file descriptors leaves for connections beside the engine's
+// open files. Both limits are 0 if there is none.
+func connectionLimit(limit uint64, openFiles int) (int, error) {
 	if limit == 0 {
-		return maxOpenFiles, 0, nil
+		return 0, nil
 	}
 	if limit <= reservedDescriptors {
-		return 0, 0, fmt.Errorf("the limit of file descriptors is %d, and the server keeps %d for itself: raise it (ulimit -n, LimitNOFILE)",
+		return 0, fmt.Errorf("the limit of file descriptors is %d, and the server keeps %d for itself: raise it (ulimit -n, LimitNOFILE)",
 			limit, reservedDescriptors)
 	}
-	openFiles = int(min(max(limit/4, reservedDescriptors-otherDescriptors), maxOpenFiles))
-	return openFiles, int(min(limit-uint64(openFiles+otherDescriptors), 1<<30)), nil
+	return int(min(limit-uint64(openFiles+otherDescriptors), 1<<30)), nil
 }
 
 // places are those of the connections that there may be at once. Several listeners share them.

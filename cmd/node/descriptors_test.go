@@ -5,6 +5,8 @@ import (
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/hawser-kv/hawser/internal/machine"
 )
 
 func TestDescriptorsAreShared(t *testing.T) {
@@ -12,19 +14,20 @@ func TestDescriptorsAreShared(t *testing.T) {
 		limit                  uint64
 		openFiles, connections int
 	}{
-		{0, maxOpenFiles, 0},
+		{0, 1000, 0},
 		{151, 74, 1},
 		{256, 74, 106},
 		{1024, 256, 692},
-		{65536, 1000, 64460},
-		{1 << 63, 1000, 1 << 30},
+		{65536, 16384, 49076},
+		{1 << 63, 65536, 1 << 30},
 	} {
-		openFiles, connections, err := shareDescriptors(tc.limit)
+		openFiles := machine.Machine{Descriptors: tc.limit}.OpenFiles()
+		connections, err := connectionLimit(tc.limit, openFiles)
 		if err != nil || openFiles != tc.openFiles || connections != tc.connections {
 			t.Errorf("%d: %d, %d, %v, want %d, %d", tc.limit, openFiles, connections, err, tc.openFiles, tc.connections)
 		}
 	}
-	if _, _, err := shareDescriptors(150); err == nil {
+	if _, err := connectionLimit(150, 74); err == nil {
 		t.Error("150 are enough")
 	}
 }

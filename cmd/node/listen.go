@@ -40,11 +40,10 @@ func isLeftBehind(path string) bool {
 }
 
 func (n *process) listen() error {
-	openFiles, connections, err := shareDescriptors(descriptorLimit())
+	connections, err := connectionLimit(descriptorLimit(), n.machine.OpenFiles())
 	if err != nil {
 		return err
 	}
-	n.openFiles = openFiles
 	secure, err := n.clientTLS()
 	if err != nil {
 		return err

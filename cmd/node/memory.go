@@ -2,7 +2,6 @@ package node
 
 import (
 	"cmp"
-	"os"
 
 	"go.uber.org/zap"
 
@@ -14,12 +13,13 @@ import (
 // requestsInBudget is how many requests of the largest size fit at least.
 const requestsInBudget = 4
 
-// divideMemory sets the process's budget. A size that the configuration names is kept.
+// divideMemory sets the process's budget, and logs the limits. A size that the configuration names is kept.
 func (n *process) divideMemory(hasEngine bool) {
 	c := &n.cfg
-	limit := cmp.Or(c.MemoryLimitBytes, engine.MemoryLimit(os.DirFS("/")))
+	limit := n.machine.MemoryBytes
 	var cache int64
 	if hasEngine {
+		logDefaults(n.log, n.machine)
 		cache = engine.CacheBytes(engine.Config{CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MemoryLimit: limit})
 	}
 	b := budget.Divide(limit, cache)

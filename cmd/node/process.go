@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/machine"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
@@ -26,8 +27,9 @@ type process struct {
 	cfg   Config
 	log   *zap.Logger
 	front *Frontend
-	// memory is set before anything is opened.
-	memory budget.Budget
+	// machine and memory are set before anything is opened.
+	machine machine.Machine
+	memory  budget.Budget
 
 	server  *proxy.Server
 	metrics *proxy.Metrics
@@ -43,8 +45,6 @@ type process struct {
 	peerTLS transport.TLSInfo
 	expiry  certificateExpiry
 	slack   writeSlack
-	// openFiles is how many file descriptors the engine may use for its tables.
-	openFiles int
 	// tasks is the background work, and running the goroutines that serve the network.
 	tasks   *background.Group
 	running sync.WaitGroup
@@ -73,7 +73,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 		cfg.FS = vfs.Default
 	}
 	n := &process{
-		cfg: cfg, log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
+		cfg: cfg, machine: machineOf(&cfg), log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
 		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
 	}
 	n.metrics.Registry().MustRegister(&n.expiry)

@@ -56,6 +56,11 @@ type Config struct {
 	// MemoryLimit, if positive, is the memory that the process may use. Then a CacheBytes or
 	// MemTableBytes of 0 follows from it and from the size of the store, provided that Tend runs.
 	MemoryLimit int64
+	// Cores is how many the process may use, which bounds the concurrent LSM compactions. 0 means two.
+	Cores int
+	// IdleCores reports whether CPU is so plentiful that flushes and LSM compactions need no rests. It
+	// is called a few times a second, never concurrently. May be nil.
+	IdleCores func() bool
 	// NoSync never waits for the disk (--unsafe-no-fsync): a power failure loses
 	// what was acknowledged, and may damage the rest.
 	NoSync bool

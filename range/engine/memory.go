@@ -1,11 +1,13 @@
 package engine
 
+import (
+	"runtime"
+
+	"github.com/hawser-kv/hawser/internal/machine"
+)
+
 const (
-	// maxAutoCacheBytes, with the caches of mvcc and Go's heap, keeps a node under 1 GiB.
-	maxAutoCacheBytes = 256 << 20
 	minAutoCacheBytes = 32 << 20
-	// limitPerCacheByte leaves most of a memory limit to the heap and the page cache.
-	limitPerCacheByte = 4
 
 	maxAutoMemTableBytes = 64 << 20
 	minMemTableBytes     = 256 << 10
@@ -14,6 +16,12 @@ const (
 	// A store is given a memtable and cached blocks in these proportions to its files.
 	storePerMemTableByte = 16
 	storePerBlockByte    = 2
+	// Beyond smallBlockBytes, the cached blocks grow by largeStorePerBlockByte.
+	smallBlockBytes        = machine.SmallCacheBytes * 2 / 3 / heapCost
+	largeStorePerBlockByte = 4
+	// blockBytesPerCore lets each shard of the cache hold a Bloom filter. Pebble makes four shards for
+	// each core, and caches no block that exceeds its shard's part.
+	blockBytesPerCore = 6 << 20
 	// minBlockBytes is what the default cache leaves beside two default memtables.
 	minBlockBytes = DefaultCacheBytes - 2*DefaultMemTableBytes
 
@@ -28,6 +36,12 @@ const (
 type memory struct {
 	cache, memTable         int64
 	autoCache, autoMemTable bool
+	// shardBytes is the space for blocks that the cache's shards need together.
+	shardBytes int64
+}
+
+func (c Config) machine() machine.Machine {
+	return machine.Machine{Cores: c.Cores, MemoryBytes: c.MemoryLimit}
 }
 
 // memoryFor fills in the sizes that a configuration leaves open.
@@ -43,12 +57,15 @@ func memoryFor(c Config) memory {
 		return m
 	}
 	if m.autoCache = m.cache == 0; m.autoCache {
-		m.cache = min(c.MemoryLimit/limitPerCacheByte, maxAutoCacheBytes) / heapCost
+		m.cache = c.machine().CacheBytes() / heapCost
 		m.cache = max(m.cache, minAutoCacheBytes+2*m.memTable)
+		m.shardBytes = shardBytes(m.cache, runtime.GOMAXPROCS(0))
 	}
 	if m.autoMemTable = m.memTable == 0; m.autoMemTable {
 		m.memTable = min(m.cache/cachePerMemTableByte, maxAutoMemTableBytes)
-		if !m.autoCache {
+		if m.autoCache {
+			m.memTable = min(m.memTable, max(c.machine().MemTableBytes()/heapCost, minAutoCacheBytes/cachePerMemTableByte))
+		} else {
 			m.memTable = max(m.memTable, min(DefaultMemTableBytes, m.cache/2))
 		}
 		// A cache too small for any memtable only means that no blocks are cached.
@@ -57,6 +74,14 @@ func memoryFor(c Config) memory {
 		}
 	}
 	return m
+}
+
+// shardBytes returns memory.shardBytes. A cache below 16 MiB a core has only four shards.
+func shardBytes(cache int64, cores int) int64 {
+	if cache < int64(cores)*16<<20 {
+		return blockBytesPerCore
+	}
+	return int64(cores) * blockBytesPerCore
 }
 
 // CacheIsOnHeap says whether the cache and the memtables are on Go's heap.
@@ -89,7 +114,10 @@ func (m memory) withheld(storeBytes int64) int64 {
 	if !m.autoCache {
 		return 0
 	}
-	return max(m.cache-2*m.memTable-max(storeBytes/storePerBlockByte, minBlockBytes), 0)
+	blocks := max(min(storeBytes/storePerBlockByte, smallBlockBytes), storeBytes/largeStorePerBlockByte, min(minBlockBytes, smallBlockBytes))
+	// A store that is smaller than the shards' needs has small filters.
+	blocks = max(blocks, min(m.shardBytes, 4*storeBytes))
+	return max(m.cache-2*m.memTable-blocks, 0)
 }
 
 // idleWithheld returns the part of the given space for blocks that an idle node does not get.

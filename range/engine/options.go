@@ -20,6 +20,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	}
 	e.spare = newSpareFS(fs, e.dir.path, c.Logger)
 	e.pace = newPacer()
+	e.pace.idleCores = c.IdleCores
 	if c.Simulated {
 		e.pace.sleep = func(time.Duration) {}
 	}
@@ -46,6 +47,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	}
 	o.CacheSize, o.MaxOpenFiles = c.CacheBytes, c.MaxOpenFiles
 	o.MemTableSize, o.MemTableStopWritesThreshold = uint64(c.MemTableBytes), maxMemTables
+	setConcurrency(o, c.machine().LSMCompactions())
 	o.Cleaner = newCleaner(pebble.ArchiveCleaner.Clean, e.logs)
 	o.DisableWAL = false
 	if !c.NoSync {
@@ -60,6 +62,14 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 		c.Tune(o)
 	}
 	return o, nil
+}
+
+// setConcurrency allows so many LSM compactions at once. Pebble adds one for each step of level 0's
+// depth or of its debt. With its default steps, writers would be throttled before a third began.
+func setConcurrency(o *pebble.Options, most int) {
+	o.CompactionConcurrencyRange = func() (lower, upper int) { return 1, most }
+	o.Experimental.L0CompactionConcurrency = max(maxCalmSublevels/(most-1), 1)
+	o.Experimental.CompactionDebtConcurrency = uint64(1 << 30 / (most - 1))
 }
 
 // noteSyncs begins to note how far the logs are synced. Where that cannot be

@@ -43,7 +43,7 @@ const (
 
 // pacer has flushes and merges rest after every few blocks that they write. Without, each
 // takes a core and the disk for some tenths of a second, which everybody feels who writes or reads
-// meanwhile. They work without a rest when the engine falls behind, and when somebody waits for them.
+// meanwhile. They work without a rest when the engine falls behind, when cores are idle, and when somebody waits for them.
 type pacer struct {
 	// behind says whether flushes, and merges, are behind; nil until the engine is open.
 	behind atomic.Pointer[func() (flushes, merges bool)]
@@ -51,12 +51,15 @@ type pacer struct {
 	waiting atomic.Int32
 	// wanted says whether there is another reason to hurry; nil if there is none.
 	wanted atomic.Pointer[func() bool]
-	now    func() time.Time
-	sleep  func(time.Duration)
-	mu     struct {
+	// idleCores is Config.IdleCores.
+	idleCores func() bool
+	now       func() time.Time
+	sleep     func(time.Duration)
+	mu        struct {
 		sync.Mutex
 		looked          time.Time
 		flushes, merges bool
+		idleCores       bool
 	}
 }
 
@@ -93,7 +96,11 @@ func (p *pacer) mayRest(c vfs.DiskWriteCategory) bool {
 	defer p.mu.Unlock()
 	if now := p.now(); now.Sub(p.mu.looked) >= lookInterval {
 		p.mu.flushes, p.mu.merges = (*behind)()
+		p.mu.idleCores = p.idleCores != nil && p.idleCores()
 		p.mu.looked = now
+	}
+	if p.mu.idleCores {
+		return false
 	}
 	if c == flushCategory {
 		return !p.mu.flushes

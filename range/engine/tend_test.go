@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/internal/machine"
 )
 
 const mib = 1 << 20
@@ -43,8 +45,8 @@ func TestMemoryFollowsTheLimitAndTheStore(t *testing.T) {
 			t.Errorf("limit %d: %+v", limit, m)
 		}
 	}
-	m := memory{cache: maxAutoCacheBytes, memTable: maxAutoCacheBytes / cachePerMemTableByte, autoCache: true, autoMemTable: true}
-	if at, blocks := m.flushAt(10*mib), m.cache-2*m.memTable-m.withheld(10*mib); at == 0 || at > DefaultMemTableBytes || blocks != minBlockBytes {
+	m := memory{cache: machine.SmallCacheBytes, memTable: machine.SmallCacheBytes / cachePerMemTableByte, autoCache: true, autoMemTable: true}
+	if at, blocks := m.flushAt(10*mib), m.cache-2*m.memTable-m.withheld(10*mib); at == 0 || at > DefaultMemTableBytes || blocks != min(minBlockBytes, smallBlockBytes) {
 		t.Errorf("a small store is flushed at %d, and caches %d bytes of blocks", at, blocks)
 	}
 	if at, withheld := m.flushAt(2048*mib), m.withheld(2048*mib); at != 0 || withheld != 0 {
@@ -56,6 +58,41 @@ func TestMemoryFollowsTheLimitAndTheStore(t *testing.T) {
 	given := memoryFor(Config{MemoryLimit: math.MaxInt64, CacheBytes: 1024 * mib, MemTableBytes: 200 * mib})
 	if given != (memory{cache: 1024 * mib, memTable: 200 * mib}) || given.flushAt(0) != 0 || given.withheld(0) != 0 {
 		t.Errorf("given sizes became %+v", given)
+	}
+}
+
+func TestOnlyALargeStoreGetsTheCacheOfALargeMachine(t *testing.T) {
+	blocks := func(limit, store int64, cores int) int64 {
+		m := memoryFor(Config{MemoryLimit: limit * mib, Cores: cores})
+		m.shardBytes = shardBytes(m.cache, cores)
+		return (m.cache - 2*m.memTable - m.withheld(store*mib)) / mib
+	}
+	for _, store := range []int64{0, 10, 100, 300} {
+		if small, large := blocks(1024, store, 2), blocks(256<<10, store, 8); small != large {
+			t.Errorf("a store of %d MiB caches %d MiB on a small machine, and %d on a large one", store, small, large)
+		}
+	}
+	if got := blocks(24<<10, 8000, 2); got != 2000 {
+		t.Errorf("a store of 8,000 MiB caches %d MiB", got)
+	}
+	if got := blocks(256<<10, 100, 64); got < 256 {
+		t.Errorf("256 shards have %d MiB", got)
+	}
+}
+
+func TestFlushesRestOnlyWhileCPUIsShort(t *testing.T) {
+	for _, idle := range []bool{false, true} {
+		e, err := Open(Config{
+			FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, Cores: 8, IdleCores: func() bool { return idle },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, most := e.Options.CompactionConcurrencyRange()
+		if rests := e.pace.mayRest(flushCategory); rests == idle || most != 4 {
+			t.Errorf("idle cores: %t; rests: %t; %d LSM compactions", idle, rests, most)
+		}
+		(&blobStore{Engine: e, t: t}).close()
 	}
 }
 

@@ -58,6 +58,8 @@ type Config struct {
 	KeepEntries, MaxLogBytes uint64
 	// LogCacheBytes bounds the entries that all logs cache for followers. 0: 64 MiB.
 	LogCacheBytes int64
+	// Prefetchers is the number of cold reads in flight. 0: 16.
+	Prefetchers int
 	// LogLimit is that of replica.Config. May be nil.
 	LogLimit func(rangeID uint64) uint64
 	// ElectionTicks is Raft's election timeout; 0: raftgroup's default.

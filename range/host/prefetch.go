@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,7 +13,7 @@ import (
 )
 
 const (
-	// prefetchers is the number of cold reads in flight. They mostly wait for the disk.
+	// prefetchers is the default of Config.Prefetchers.
 	prefetchers = 16
 	// maxPrefetches wait for them. Further writes go straight to the worker.
 	maxPrefetches = 4096
@@ -90,7 +91,7 @@ func (h *Host) enqueueIfCold(rangeID uint64, w *replica.Write) bool {
 	if last := len(q.idle) - 1; last >= 0 {
 		q.idle[last].Notify()
 		q.idle = q.idle[:last]
-	} else if q.tasks < prefetchers {
+	} else if q.tasks < cmp.Or(h.cfg.Prefetchers, prefetchers) {
 		q.tasks++
 		g.Go(h.prefetchQueued)
 	}

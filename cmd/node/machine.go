@@ -1,0 +1,51 @@
+package node
+
+import (
+	"cmp"
+	"os"
+	"runtime"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/machine"
+	"github.com/hawser-kv/hawser/range/engine"
+)
+
+// machineOf returns what a server may use. GOMAXPROCS follows the cgroup's CPU quota.
+func machineOf(c *Config) machine.Machine {
+	m := machine.Machine{
+		Cores:       min(runtime.GOMAXPROCS(0), runtime.NumCPU()),
+		MemoryBytes: cmp.Or(c.MemoryLimitBytes, engine.MemoryLimit(os.DirFS("/"))),
+		Descriptors: descriptorLimit(),
+	}
+	if c.Embedded {
+		return m.Shared()
+	}
+	return m
+}
+
+func logDefaults(log *zap.Logger, m machine.Machine) {
+	fields := []zap.Field{zap.Int("cores", m.Cores)}
+	for _, l := range m.Limits() {
+		fields = append(fields, zap.Int64(l.Name, l.Value))
+	}
+	log.Info("derived default limits from the machine", fields...)
+}
+
+// idleCores implements engine.Config.IdleCores.
+type idleCores struct {
+	machine machine.Machine
+	// used was the CPU time of the process at the last call.
+	at   time.Time
+	used time.Duration
+}
+
+// exist reports whether the process has left cores idle since the last call.
+func (c *idleCores) exist() bool {
+	now, used := time.Now(), cpuTime()
+	known := c.used > 0
+	busy := float64(used-c.used) / float64(now.Sub(c.at))
+	c.at, c.used = now, used
+	return known && c.machine.HasIdleCores(busy)
+}

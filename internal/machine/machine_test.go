@@ -1,0 +1,51 @@
+package machine
+
+import (
+	"math"
+	"testing"
+)
+
+func TestLimitsFollowTheMachine(t *testing.T) {
+	machines := [...]Machine{
+		{},
+		{2, 256 * mib, 1024},
+		{2, 2 * gib, 1024},
+		{2, 4 * gib, 65536},
+		{8, 24 * gib, 65536},
+		{64, 256 * gib, 1 << 20},
+		{64, 256 * mib, 151},
+		{8, math.MaxInt64, math.MaxUint64},
+		Machine{64, 512 * mib, 1 << 20}.Shared(),
+	}
+	const small = SmallCacheBytes / 6
+	want := map[string][len(machines)]int64{
+		"engine-cache-bytes":    {256 * mib, 64 * mib, 256 * mib, 768 * mib, 5888 * mib, 65280 * mib, 64 * mib, 256 * mib, 128 * mib},
+		"engine-memtable-bytes": {small, small / 4, small, small, 64 * mib, 64 * mib, small / 4, small, small / 2},
+		"lsm-compactions":       {2, 2, 2, 2, 4, 16, 16, 4, 2},
+		"open-files":            {1000, 256, 256, 16384, 16384, 65536, 74, 65536, 1000},
+		"prefetchers":           {16, 16, 16, 16, 32, 256, 256, 32, 16},
+		"history-readers":       {2, 2, 2, 2, 4, 16, 2, 4, 2},
+	}
+	for i, m := range machines {
+		if len(m.Limits()) != len(want) {
+			t.Fatalf("%d limits, and %d in the table", len(m.Limits()), len(want))
+		}
+		for _, l := range m.Limits() {
+			if l.Value != want[l.Name][i] {
+				t.Errorf("%+v: %s is %d, want %d", m, l.Name, l.Value, want[l.Name][i])
+			}
+		}
+	}
+}
+
+func TestOnlyIdleCoresEndTheRests(t *testing.T) {
+	for _, c := range []struct {
+		cores int
+		busy  float64
+		want  bool
+	}{{0, 0, false}, {2, 0, false}, {4, 1.5, true}, {4, 2.5, false}, {64, 47, true}, {64, 49, false}} {
+		if got := (Machine{Cores: c.cores}).HasIdleCores(c.busy); got != c.want {
+			t.Errorf("%+v: %t", c, got)
+		}
+	}
+}
