@@ -1475,7 +1475,9 @@ type NodeStatus struct {
 	CatchingUp bool `protobuf:"varint,13,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
 	// unfit_reason is empty unless the node answers but makes no progress: "disk-stalled",
 	// "snapshots-fail", "unreachable" or "lagging". A problem of the kind "node-unfit" has the details.
-	UnfitReason   string `protobuf:"bytes,14,opt,name=unfit_reason,json=unfitReason,proto3" json:"unfit_reason,omitempty"`
+	UnfitReason string `protobuf:"bytes,14,opt,name=unfit_reason,json=unfitReason,proto3" json:"unfit_reason,omitempty"`
+	// clock_skew_ms is how far its wall clock is ahead of the cluster's date, or behind it if negative.
+	ClockSkewMs   *int64 `protobuf:"zigzag64,15,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1606,6 +1608,13 @@ func (x *NodeStatus) GetUnfitReason() string {
 		return x.UnfitReason
 	}
 	return ""
+}
+
+func (x *NodeStatus) GetClockSkewMs() int64 {
+	if x != nil && x.ClockSkewMs != nil {
+		return *x.ClockSkewMs
+	}
+	return 0
 }
 
 // Problem is something that an operator should look at.
@@ -1866,7 +1875,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\vFenceStatus\x12*\n" +
 	"\x11sequencer_node_id\x18\x01 \x01(\x04R\x0fsequencerNodeId\x12.\n" +
 	"\x13predecessor_node_id\x18\x02 \x01(\x04R\x11predecessorNodeId\x12\x1b\n" +
-	"\trange_ids\x18\x03 \x03(\x04R\brangeIds\"\xea\x03\n" +
+	"\trange_ids\x18\x03 \x03(\x04R\brangeIds\"\xa5\x04\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
@@ -1884,7 +1893,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\tdisk_free\x18\f \x01(\x04H\x04R\bdiskFree\x88\x01\x01\x12\x1f\n" +
 	"\vcatching_up\x18\r \x01(\bR\n" +
 	"catchingUp\x12!\n" +
-	"\funfit_reason\x18\x0e \x01(\tR\vunfitReasonB\b\n" +
+	"\funfit_reason\x18\x0e \x01(\tR\vunfitReason\x12'\n" +
+	"\rclock_skew_ms\x18\x0f \x01(\x12H\x05R\vclockSkewMs\x88\x01\x01B\b\n" +
 	"\x06_bytesB\x14\n" +
 	"\x12_writes_per_secondB\n" +
 	"\n" +
@@ -1892,7 +1902,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
 	"_disk_usedB\f\n" +
 	"\n" +
-	"_disk_free\"\xd6\x01\n" +
+	"_disk_freeB\x10\n" +
+	"\x0e_clock_skew_ms\"\xd6\x01\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bcritical\x18\x02 \x01(\bR\bcritical\x12\x18\n" +

@@ -295,10 +295,12 @@ func (x *MeasureResponse) GetLarge() []*UsageEntry {
 
 // SampleRequest has either top or heat_map, with defaults filled in.
 type SampleRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Top           *TopRequest            `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
-	HeatMap       *HeatMapRequest        `protobuf:"bytes,3,opt,name=heat_map,json=heatMap,proto3" json:"heat_map,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Top       *TopRequest            `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
+	HeatMap   *HeatMapRequest        `protobuf:"bytes,3,opt,name=heat_map,json=heatMap,proto3" json:"heat_map,omitempty"`
+	// unix_ms is the caller's time, to which the periods are shifted. Releases up to 0.6.0 omit it.
+	UnixMs        int64 `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -352,6 +354,13 @@ func (x *SampleRequest) GetHeatMap() *HeatMapRequest {
 		return x.HeatMap
 	}
 	return nil
+}
+
+func (x *SampleRequest) GetUnixMs() int64 {
+	if x != nil {
+		return x.UnixMs
+	}
+	return 0
 }
 
 type SampleResponse struct {
@@ -651,12 +660,13 @@ const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\x0fMeasureResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x03(\x04R\arefused\x124\n" +
 	"\aentries\x18\x02 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\aentries\x120\n" +
-	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\x97\x01\n" +
+	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xb0\x01\n" +
 	"\rSampleRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12,\n" +
 	"\x03top\x18\x02 \x01(\v2\x1a.hawser.adminpb.TopRequestR\x03top\x129\n" +
-	"\bheat_map\x18\x03 \x01(\v2\x1e.hawser.adminpb.HeatMapRequestR\aheatMap\"H\n" +
+	"\bheat_map\x18\x03 \x01(\v2\x1e.hawser.adminpb.HeatMapRequestR\aheatMap\x12\x17\n" +
+	"\aunix_ms\x18\x04 \x01(\x03R\x06unixMs\"H\n" +
 	"\x0eSampleResponse\x126\n" +
 	"\aservers\x18\x01 \x03(\v2\x1c.hawser.adminpb.ServerSampleR\aservers\"\xa9\x01\n" +
 	"\fServerSample\x124\n" +

@@ -659,6 +659,8 @@ type ToSequencer struct {
 	// probe, if not 0, numbers the probe that the node sent to the other voters after the request
 	// arrived (R1).
 	Probe uint64 `protobuf:"varint,14,opt,name=probe,proto3" json:"probe,omitempty"`
+	// clock asks for the time.
+	Clock *ClockReading `protobuf:"bytes,180,opt,name=clock,proto3" json:"clock,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*ToSequencer_Subscribe
@@ -758,6 +760,13 @@ func (x *ToSequencer) GetProbe() uint64 {
 		return x.Probe
 	}
 	return 0
+}
+
+func (x *ToSequencer) GetClock() *ClockReading {
+	if x != nil {
+		return x.Clock
+	}
+	return nil
 }
 
 func (x *ToSequencer) GetBody() isToSequencer_Body {
@@ -1408,6 +1417,8 @@ type FromSequencer struct {
 	// message once quorum has witnessed that probe (R1). quorum alone invites the node to probe.
 	Probe  uint64  `protobuf:"varint,62,opt,name=probe,proto3" json:"probe,omitempty"`
 	Quorum *Quorum `protobuf:"bytes,63,opt,name=quorum,proto3" json:"quorum,omitempty"`
+	// clock answers the last one that the node has sent.
+	Clock *ClockReading `protobuf:"bytes,180,opt,name=clock,proto3" json:"clock,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*FromSequencer_Cut
@@ -1518,6 +1529,13 @@ func (x *FromSequencer) GetProbe() uint64 {
 func (x *FromSequencer) GetQuorum() *Quorum {
 	if x != nil {
 		return x.Quorum
+	}
+	return nil
+}
+
+func (x *FromSequencer) GetClock() *ClockReading {
+	if x != nil {
+		return x.Clock
 	}
 	return nil
 }
@@ -10365,13 +10383,14 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xf3\x12\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a\x1dproto/placementpb/clock.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xac\x13\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x04R\asession\x12\x14\n" +
-	"\x05probe\x18\x0e \x01(\x04R\x05probe\x12=\n" +
+	"\x05probe\x18\x0e \x01(\x04R\x05probe\x127\n" +
+	"\x05clock\x18\xb4\x01 \x01(\v2 .hawser.placementpb.ClockReadingR\x05clock\x12=\n" +
 	"\tsubscribe\x18\x04 \x01(\v2\x1d.hawser.placementpb.SubscribeH\x00R\tsubscribe\x12:\n" +
 	"\bregister\x18\x05 \x01(\v2\x1c.hawser.placementpb.RegisterH\x00R\bregister\x128\n" +
 	"\x05grant\x18\x06 \x01(\v2 .hawser.placementpb.GrantRequestH\x00R\x05grant\x121\n" +
@@ -10422,7 +10441,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x12\n" +
-	"\x04over\x18\x04 \x01(\bR\x04over\"\xff\x0e\n" +
+	"\x04over\x18\x04 \x01(\bR\x04over\"\xb8\x0f\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -10432,7 +10451,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"check_term\x18< \x01(\bR\tcheckTerm\x12\x1c\n" +
 	"\tdismissed\x18= \x01(\bR\tdismissed\x12\x14\n" +
 	"\x05probe\x18> \x01(\x04R\x05probe\x122\n" +
-	"\x06quorum\x18? \x01(\v2\x1a.hawser.placementpb.QuorumR\x06quorum\x12+\n" +
+	"\x06quorum\x18? \x01(\v2\x1a.hawser.placementpb.QuorumR\x06quorum\x127\n" +
+	"\x05clock\x18\xb4\x01 \x01(\v2 .hawser.placementpb.ClockReadingR\x05clock\x12+\n" +
 	"\x03cut\x18\x04 \x01(\v2\x17.hawser.placementpb.CutH\x00R\x03cut\x12@\n" +
 	"\n" +
 	"registered\x18\x05 \x01(\v2\x1e.hawser.placementpb.RegisteredH\x00R\n" +
@@ -11323,283 +11343,286 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*Founding)(nil),                // 118: hawser.placementpb.Founding
 	(*FoundingAgreement)(nil),       // 119: hawser.placementpb.FoundingAgreement
 	(*FoundingMember)(nil),          // 120: hawser.placementpb.FoundingMember
-	(*VersionReport)(nil),           // 121: hawser.placementpb.VersionReport
-	(*PlacementRequest)(nil),        // 122: hawser.placementpb.PlacementRequest
-	(*StoreReport)(nil),             // 123: hawser.placementpb.StoreReport
-	(*HeartbeatAck)(nil),            // 124: hawser.placementpb.HeartbeatAck
-	(*ReplicaPosition)(nil),         // 125: hawser.placementpb.ReplicaPosition
-	(*Probe)(nil),                   // 126: hawser.placementpb.Probe
-	(*RangeTerm)(nil),               // 127: hawser.placementpb.RangeTerm
-	(*BackupReport)(nil),            // 128: hawser.placementpb.BackupReport
-	(*HoldRequest)(nil),             // 129: hawser.placementpb.HoldRequest
-	(*Timeline)(nil),                // 130: hawser.placementpb.Timeline
-	(*Quorum)(nil),                  // 131: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 132: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 133: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 134: hawser.placementpb.Confirmed
-	(*Heartbeat)(nil),               // 135: hawser.placementpb.Heartbeat
-	(*rangepb.RangeDescriptor)(nil), // 136: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 137: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 138: hawser.placementpb.UpgradeStep
-	(*BackupState)(nil),             // 139: hawser.placementpb.BackupState
-	(*Holds)(nil),                   // 140: hawser.placementpb.Holds
-	(*Policy)(nil),                  // 141: hawser.placementpb.Policy
-	(*Floor)(nil),                   // 142: hawser.placementpb.Floor
-	(*FollowState)(nil),             // 143: hawser.placementpb.FollowState
-	(*Merge)(nil),                   // 144: hawser.placementpb.Merge
-	(*RaiseFloors)(nil),             // 145: hawser.placementpb.RaiseFloors
-	(*UpgradeBlocker)(nil),          // 146: hawser.placementpb.UpgradeBlocker
-	(*TenantChange)(nil),            // 147: hawser.placementpb.TenantChange
-	(*Tenant)(nil),                  // 148: hawser.placementpb.Tenant
-	(*Settings)(nil),                // 149: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 150: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 151: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 152: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 153: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 154: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 155: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 156: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 157: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 158: hawser.placementpb.PolicyChange
+	(*ClockReading)(nil),            // 121: hawser.placementpb.ClockReading
+	(*VersionReport)(nil),           // 122: hawser.placementpb.VersionReport
+	(*PlacementRequest)(nil),        // 123: hawser.placementpb.PlacementRequest
+	(*StoreReport)(nil),             // 124: hawser.placementpb.StoreReport
+	(*HeartbeatAck)(nil),            // 125: hawser.placementpb.HeartbeatAck
+	(*ReplicaPosition)(nil),         // 126: hawser.placementpb.ReplicaPosition
+	(*Probe)(nil),                   // 127: hawser.placementpb.Probe
+	(*RangeTerm)(nil),               // 128: hawser.placementpb.RangeTerm
+	(*BackupReport)(nil),            // 129: hawser.placementpb.BackupReport
+	(*HoldRequest)(nil),             // 130: hawser.placementpb.HoldRequest
+	(*Timeline)(nil),                // 131: hawser.placementpb.Timeline
+	(*Quorum)(nil),                  // 132: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 133: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 134: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 135: hawser.placementpb.Confirmed
+	(*Heartbeat)(nil),               // 136: hawser.placementpb.Heartbeat
+	(*rangepb.RangeDescriptor)(nil), // 137: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 138: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 139: hawser.placementpb.UpgradeStep
+	(*BackupState)(nil),             // 140: hawser.placementpb.BackupState
+	(*Holds)(nil),                   // 141: hawser.placementpb.Holds
+	(*Policy)(nil),                  // 142: hawser.placementpb.Policy
+	(*Floor)(nil),                   // 143: hawser.placementpb.Floor
+	(*FollowState)(nil),             // 144: hawser.placementpb.FollowState
+	(*Merge)(nil),                   // 145: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 146: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 147: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 148: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 149: hawser.placementpb.Tenant
+	(*Settings)(nil),                // 150: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 151: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 152: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 153: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 154: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 155: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 156: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 157: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 158: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 159: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
-	13,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
-	17,  // 1: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
-	19,  // 2: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
-	22,  // 3: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
-	27,  // 4: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
-	28,  // 5: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
-	34,  // 6: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
-	35,  // 7: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
-	38,  // 8: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
-	40,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
-	44,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
-	42,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	121, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
-	67,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
-	84,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
-	85,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
-	86,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
-	87,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
-	88,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
-	89,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
-	82,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
-	75,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
-	80,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
-	122, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
-	123, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
-	11,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
-	124, // 26: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
-	12,  // 27: hawser.placementpb.ToSequencer.cut_scope:type_name -> hawser.placementpb.CutScope
-	125, // 28: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	126, // 29: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
-	127, // 30: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
-	128, // 31: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
-	129, // 32: hawser.placementpb.ToSequencer.hold:type_name -> hawser.placementpb.HoldRequest
-	130, // 33: hawser.placementpb.ToSequencer.timeline:type_name -> hawser.placementpb.Timeline
-	94,  // 34: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
-	9,   // 35: hawser.placementpb.ToSequencer.deferral:type_name -> hawser.placementpb.Deferral
-	131, // 36: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
-	14,  // 37: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	18,  // 38: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	20,  // 39: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	23,  // 40: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	29,  // 41: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	30,  // 42: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	33,  // 43: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	36,  // 44: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	37,  // 45: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	39,  // 46: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	41,  // 47: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	45,  // 48: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	43,  // 49: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	68,  // 50: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	90,  // 51: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	92,  // 52: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	93,  // 53: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	83,  // 54: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	76,  // 55: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	79,  // 56: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	74,  // 57: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	132, // 58: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	125, // 59: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	133, // 60: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	134, // 61: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	135, // 62: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
-	127, // 63: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
-	97,  // 64: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
-	15,  // 65: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	136, // 66: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	12,  // 67: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
-	59,  // 68: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	46,  // 69: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	137, // 70: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	138, // 71: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	66,  // 72: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	71,  // 73: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	130, // 74: hawser.placementpb.Cut.timeline:type_name -> hawser.placementpb.Timeline
-	139, // 75: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
-	140, // 76: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
-	141, // 77: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	142, // 78: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
-	143, // 79: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
-	143, // 80: hawser.placementpb.Cut.moves:type_name -> hawser.placementpb.FollowState
-	30,  // 81: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 82: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	21,  // 83: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 84: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	16,  // 85: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 86: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	136, // 87: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	25,  // 88: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	26,  // 89: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 90: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 91: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	26,  // 92: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 93: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 94: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	31,  // 95: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	32,  // 96: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	144, // 97: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	26,  // 98: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	25,  // 99: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	136, // 100: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	136, // 101: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	26,  // 102: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 103: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	136, // 104: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	136, // 105: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	145, // 106: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 107: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 108: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 109: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	46,  // 110: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 111: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 112: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	47,  // 113: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	48,  // 114: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	49,  // 115: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	50,  // 116: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	51,  // 117: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	52,  // 118: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	53,  // 119: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	54,  // 120: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	55,  // 121: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	56,  // 122: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	57,  // 123: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	147, // 124: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	58,  // 125: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 126: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	58,  // 127: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	60,  // 128: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	63,  // 129: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	64,  // 130: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	61,  // 131: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	148, // 132: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	73,  // 133: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	62,  // 134: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	62,  // 135: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
-	58,  // 136: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 137: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	65,  // 138: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 139: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	65,  // 140: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 141: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	66,  // 142: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	65,  // 143: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 144: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	70,  // 145: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	72,  // 146: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	149, // 147: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	149, // 148: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	141, // 149: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 150: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 151: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	150, // 152: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	151, // 153: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	151, // 154: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	152, // 155: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 156: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 157: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	71,  // 158: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	77,  // 159: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	146, // 160: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 161: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	153, // 162: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	78,  // 163: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	136, // 164: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	154, // 165: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	136, // 166: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	78,  // 167: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	70,  // 168: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 169: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	71,  // 170: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	26,  // 171: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 172: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 173: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	91,  // 174: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 175: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	155, // 176: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	95,  // 177: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	24,  // 178: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	113, // 179: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	59,  // 180: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	96,  // 181: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
-	0,   // 182: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	146, // 183: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	143, // 184: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	143, // 185: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	105, // 186: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	113, // 187: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	59,  // 188: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	142, // 189: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	100, // 190: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	101, // 191: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	102, // 192: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	103, // 193: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	104, // 194: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	105, // 195: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	106, // 196: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	107, // 197: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	108, // 198: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	46,  // 199: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	137, // 200: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	69,  // 201: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	109, // 202: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	110, // 203: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	111, // 204: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	70,  // 205: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	71,  // 206: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	81,  // 207: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	144, // 208: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	156, // 209: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	157, // 210: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	130, // 211: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	139, // 212: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	140, // 213: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	158, // 214: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	98,  // 215: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	145, // 216: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	136, // 217: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	70,  // 218: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	26,  // 219: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 220: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	136, // 221: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	136, // 222: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	107, // 223: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
-	113, // 224: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	114, // 225: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	112, // 226: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	136, // 227: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	78,  // 228: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	120, // 229: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	71,  // 230: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	119, // 231: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	232, // [232:232] is the sub-list for method output_type
-	232, // [232:232] is the sub-list for method input_type
-	232, // [232:232] is the sub-list for extension type_name
-	232, // [232:232] is the sub-list for extension extendee
-	0,   // [0:232] is the sub-list for field type_name
+	121, // 0: hawser.placementpb.ToSequencer.clock:type_name -> hawser.placementpb.ClockReading
+	13,  // 1: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
+	17,  // 2: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
+	19,  // 3: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
+	22,  // 4: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
+	27,  // 5: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
+	28,  // 6: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
+	34,  // 7: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
+	35,  // 8: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
+	38,  // 9: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
+	40,  // 10: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
+	44,  // 11: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
+	42,  // 12: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
+	122, // 13: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	67,  // 14: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
+	84,  // 15: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
+	85,  // 16: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
+	86,  // 17: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
+	87,  // 18: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
+	88,  // 19: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
+	89,  // 20: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
+	82,  // 21: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
+	75,  // 22: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
+	80,  // 23: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
+	123, // 24: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
+	124, // 25: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
+	11,  // 26: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
+	125, // 27: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
+	12,  // 28: hawser.placementpb.ToSequencer.cut_scope:type_name -> hawser.placementpb.CutScope
+	126, // 29: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	127, // 30: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
+	128, // 31: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
+	129, // 32: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
+	130, // 33: hawser.placementpb.ToSequencer.hold:type_name -> hawser.placementpb.HoldRequest
+	131, // 34: hawser.placementpb.ToSequencer.timeline:type_name -> hawser.placementpb.Timeline
+	94,  // 35: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
+	9,   // 36: hawser.placementpb.ToSequencer.deferral:type_name -> hawser.placementpb.Deferral
+	132, // 37: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	121, // 38: hawser.placementpb.FromSequencer.clock:type_name -> hawser.placementpb.ClockReading
+	14,  // 39: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	18,  // 40: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	20,  // 41: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	23,  // 42: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	29,  // 43: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	30,  // 44: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	33,  // 45: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	36,  // 46: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	37,  // 47: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	39,  // 48: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	41,  // 49: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	45,  // 50: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	43,  // 51: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	68,  // 52: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	90,  // 53: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	92,  // 54: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	93,  // 55: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	83,  // 56: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	76,  // 57: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	79,  // 58: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	74,  // 59: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	133, // 60: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	126, // 61: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	134, // 62: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	135, // 63: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	136, // 64: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
+	128, // 65: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	97,  // 66: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
+	15,  // 67: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	137, // 68: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	12,  // 69: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
+	59,  // 70: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	46,  // 71: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	138, // 72: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	139, // 73: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	66,  // 74: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	71,  // 75: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	131, // 76: hawser.placementpb.Cut.timeline:type_name -> hawser.placementpb.Timeline
+	140, // 77: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
+	141, // 78: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
+	142, // 79: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	143, // 80: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
+	144, // 81: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
+	144, // 82: hawser.placementpb.Cut.moves:type_name -> hawser.placementpb.FollowState
+	30,  // 83: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 84: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	21,  // 85: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 86: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	16,  // 87: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 88: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	137, // 89: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	25,  // 90: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	26,  // 91: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 92: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 93: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	26,  // 94: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 95: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 96: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	31,  // 97: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	32,  // 98: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	145, // 99: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	26,  // 100: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	25,  // 101: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	137, // 102: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	137, // 103: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	26,  // 104: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 105: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	137, // 106: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	137, // 107: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	146, // 108: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 109: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 110: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	147, // 111: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	46,  // 112: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 113: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 114: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	47,  // 115: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	48,  // 116: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	49,  // 117: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	50,  // 118: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	51,  // 119: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	52,  // 120: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	53,  // 121: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	54,  // 122: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	55,  // 123: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	56,  // 124: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	57,  // 125: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	148, // 126: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	58,  // 127: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 128: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	58,  // 129: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	60,  // 130: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	63,  // 131: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	64,  // 132: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	61,  // 133: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	149, // 134: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	73,  // 135: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	62,  // 136: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	62,  // 137: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
+	58,  // 138: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 139: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	65,  // 140: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 141: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	65,  // 142: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 143: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	66,  // 144: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	65,  // 145: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 146: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	70,  // 147: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	72,  // 148: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	150, // 149: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	150, // 150: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	142, // 151: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 152: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	147, // 153: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	151, // 154: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	152, // 155: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	152, // 156: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	153, // 157: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 158: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 159: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	71,  // 160: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	77,  // 161: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	147, // 162: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 163: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	154, // 164: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	78,  // 165: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	137, // 166: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	155, // 167: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	137, // 168: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	78,  // 169: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	70,  // 170: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 171: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	71,  // 172: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	26,  // 173: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 174: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 175: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	91,  // 176: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 177: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	156, // 178: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	95,  // 179: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	24,  // 180: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	113, // 181: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	59,  // 182: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	96,  // 183: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 184: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	147, // 185: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	144, // 186: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	144, // 187: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	105, // 188: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	113, // 189: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	59,  // 190: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	143, // 191: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	100, // 192: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	101, // 193: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	102, // 194: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	103, // 195: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	104, // 196: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	105, // 197: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	106, // 198: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	107, // 199: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	108, // 200: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	46,  // 201: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	138, // 202: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	69,  // 203: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	109, // 204: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	110, // 205: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	111, // 206: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	70,  // 207: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	71,  // 208: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	81,  // 209: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	145, // 210: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	157, // 211: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	158, // 212: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	131, // 213: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	140, // 214: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	141, // 215: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	159, // 216: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	98,  // 217: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	146, // 218: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	137, // 219: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	70,  // 220: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	26,  // 221: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 222: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	137, // 223: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	137, // 224: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	107, // 225: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
+	113, // 226: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	114, // 227: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	112, // 228: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	137, // 229: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	78,  // 230: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	120, // 231: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	71,  // 232: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	119, // 233: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	234, // [234:234] is the sub-list for method output_type
+	234, // [234:234] is the sub-list for method input_type
+	234, // [234:234] is the sub-list for extension type_name
+	234, // [234:234] is the sub-list for extension extendee
+	0,   // [0:234] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -11608,6 +11631,7 @@ func file_proto_placementpb_placement_proto_init() {
 		return
 	}
 	file_proto_placementpb_backup_proto_init()
+	file_proto_placementpb_clock_proto_init()
 	file_proto_placementpb_confirmation_proto_init()
 	file_proto_placementpb_follow_proto_init()
 	file_proto_placementpb_heartbeat_proto_init()
