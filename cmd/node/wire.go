@@ -156,6 +156,7 @@ func (c *Core) hostConfig() host.Config {
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
 	hc.Meta, hc.Pressure, hc.LogCacheBytes = c.metaMember, c.WritePressure, c.cfg.LogCacheBytes
+	hc.Prefetchers = c.cfg.machine.Prefetchers()
 	hc.Imports = func() bool { return feature.Imports.In(c.Version.Current()) }
 	hc.Compresses = func() bool { return feature.CompressedValues.In(c.Version.Current()) }
 	if c.cfg.MaxLogBytes == 0 {

@@ -42,6 +42,7 @@ internal/invariants                                                        !time
 
 # the shares of clients in a server's budgets
 internal/mismatch                                                          !time !net !os
+internal/machine                                                           !time !net !os
 internal/pacing                                                            !net !os
 internal/doubling                                                          !time !net !os
 internal/fairshare                                                         !time !net !os
@@ -120,7 +121,7 @@ range/transport        loglimit range/peernet/...                               
 range/snapshot         internal/outline internal/tablefile internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 internal/scrub         durable range/keys proto/rangepb                    !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/integrity        internal/scrub loglimit range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
-range/stats            internal/history range/cgroup mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+range/stats            durable internal/history range/cgroup mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/compactor        range/shortage                                      !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/materialiser     mvcc range/shortage                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
@@ -283,7 +284,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 		}
 		return "", false
 	}
-	if ours == "stages" || ours == "internal/invariants" || ours == "internal/gc" || ours == "internal/doubling" || ours == "internal/pacing" || ours == "internal/mismatch" || ours == "background" && !slices.Contains(r.forbidden, "time") {
+	if ours == "stages" || ours == "internal/invariants" || ours == "internal/gc" || ours == "internal/doubling" || ours == "internal/pacing" || ours == "internal/machine" || ours == "internal/mismatch" || ours == "background" && !slices.Contains(r.forbidden, "time") {
 		return "", false
 	}
 	if ours == "internal/leaseid" || ours == "internal/importmark" {
