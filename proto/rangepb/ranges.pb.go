@@ -1343,7 +1343,13 @@ type ReadOp struct {
 	// count asks for the number of live keys instead of rows.
 	Count bool `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	// plain asks for a scan that does not skip keys by the counts.
-	Plain         bool `protobuf:"varint,5,opt,name=plain,proto3" json:"plain,omitempty"`
+	Plain bool `protobuf:"varint,5,opt,name=plain,proto3" json:"plain,omitempty"`
+	// descending asks for the last rows first. Releases up to 0.6.0 ignore this and the next two fields.
+	Descending bool `protobuf:"varint,6,opt,name=descending,proto3" json:"descending,omitempty"`
+	// select_range and select_compare let the replica omit rows: see mvcc.Selection. They are an encoded
+	// RangeRequest and Compare of etcd.
+	SelectRange   []byte `protobuf:"bytes,7,opt,name=select_range,json=selectRange,proto3" json:"select_range,omitempty"`
+	SelectCompare []byte `protobuf:"bytes,8,opt,name=select_compare,json=selectCompare,proto3" json:"select_compare,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1411,6 +1417,27 @@ func (x *ReadOp) GetPlain() bool {
 		return x.Plain
 	}
 	return false
+}
+
+func (x *ReadOp) GetDescending() bool {
+	if x != nil {
+		return x.Descending
+	}
+	return false
+}
+
+func (x *ReadOp) GetSelectRange() []byte {
+	if x != nil {
+		return x.SelectRange
+	}
+	return nil
+}
+
+func (x *ReadOp) GetSelectCompare() []byte {
+	if x != nil {
+		return x.SelectCompare
+	}
+	return nil
 }
 
 type ReadRequest struct {
@@ -1563,7 +1590,13 @@ type ReadResult struct {
 	// count of the rows, or of the live keys if that was asked for.
 	Count int64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	// more: there are rows behind the last one that the limit allows.
-	More          bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	More bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	// descending confirms that the keys of the rows descend.
+	Descending bool `protobuf:"varint,4,opt,name=descending,proto3" json:"descending,omitempty"`
+	// omitted_rows and omitted_bytes were scanned and not selected. The last scanned row is never
+	// omitted, so the next read continues after it.
+	OmittedRows   int64 `protobuf:"varint,5,opt,name=omitted_rows,json=omittedRows,proto3" json:"omitted_rows,omitempty"`
+	OmittedBytes  int64 `protobuf:"varint,6,opt,name=omitted_bytes,json=omittedBytes,proto3" json:"omitted_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1617,6 +1650,27 @@ func (x *ReadResult) GetMore() bool {
 		return x.More
 	}
 	return false
+}
+
+func (x *ReadResult) GetDescending() bool {
+	if x != nil {
+		return x.Descending
+	}
+	return false
+}
+
+func (x *ReadResult) GetOmittedRows() int64 {
+	if x != nil {
+		return x.OmittedRows
+	}
+	return 0
+}
+
+func (x *ReadResult) GetOmittedBytes() int64 {
+	if x != nil {
+		return x.OmittedBytes
+	}
+	return 0
 }
 
 type HashRequest struct {
@@ -3109,13 +3163,18 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\"B\n" +
 	"\rAwaitResponse\x121\n" +
-	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\"\x94\x01\n" +
+	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\"\xfe\x01\n" +
 	"\x06ReadOp\x12+\n" +
 	"\x04span\x18\x01 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x03R\x05limit\x12\x1b\n" +
 	"\tkeys_only\x18\x03 \x01(\bR\bkeysOnly\x12\x14\n" +
 	"\x05count\x18\x04 \x01(\bR\x05count\x12\x14\n" +
-	"\x05plain\x18\x05 \x01(\bR\x05plain\"\xbf\x01\n" +
+	"\x05plain\x18\x05 \x01(\bR\x05plain\x12\x1e\n" +
+	"\n" +
+	"descending\x18\x06 \x01(\bR\n" +
+	"descending\x12!\n" +
+	"\fselect_range\x18\a \x01(\fR\vselectRange\x12%\n" +
+	"\x0eselect_compare\x18\b \x01(\fR\rselectCompare\"\xbf\x01\n" +
 	"\vReadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +
@@ -3126,12 +3185,17 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\fReadResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x124\n" +
 	"\aresults\x18\x02 \x03(\v2\x1a.hawser.rangepb.ReadResultR\aresults\x12\x1a\n" +
-	"\bresolved\x18\x03 \x01(\x03R\bresolved\"J\n" +
+	"\bresolved\x18\x03 \x01(\x03R\bresolved\"\xb2\x01\n" +
 	"\n" +
 	"ReadResult\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\fR\x04rows\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"\xbb\x02\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1e\n" +
+	"\n" +
+	"descending\x18\x04 \x01(\bR\n" +
+	"descending\x12!\n" +
+	"\fomitted_rows\x18\x05 \x01(\x03R\vomittedRows\x12#\n" +
+	"\romitted_bytes\x18\x06 \x01(\x03R\fomittedBytes\"\xbb\x02\n" +
 	"\vHashRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +
