@@ -96,8 +96,8 @@ var ErrPageFull = errors.New("mvcc: the page is full")
 
 // Holder is asked before an evaluation keeps a key-value for its response, and ends
 // it with its error: responses can be larger than what can be sent, or than there is
-// room for. It counts what is kept, also what a sort or a filter drops at last; what
-// a scan only looks at is a Budget's.
+// room for. It counts what is kept, and for a sort with a limit the most that is kept at once;
+// what a scan only looks at is a Budget's.
 type Holder interface {
 	Hold(kv *mvccpb.KeyValue) error
 }

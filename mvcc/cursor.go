@@ -219,13 +219,25 @@ func (c *cursor) scanBelow(rev int64, fn func(r row, sub uint32) (more bool, err
 	return nil
 }
 
-// scanKeyValues is scan with key-values made for the caller.
+// scanKeyValues is scan with key-values made for the caller. Rows that fail the filters of the
+// selection come without their values.
 func (c *cursor) scanKeyValues(rev int64, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	need := withValue
-	if opt.KeysOnly {
+	filtered := !opt.KeysOnly && opt.Select.hasFilters()
+	if opt.KeysOnly || filtered {
 		need = withoutValue
 	}
-	return c.scan(rev, opt, need, func(r row) (bool, error) {
+	return c.scan(rev, opt, need, func(r row) (_ bool, err error) {
+		switch {
+		case !filtered:
+		case !revisionsPass(r.createRevision, r.modRevision, opt.Select.Range):
+			r.value = nil
+			r.compressed = false
+		case c.partial:
+			if r.version, err = c.readVersion(r.prefix, c.hint.at, withValue); err != nil {
+				return false, fmt.Errorf("mvcc: scan at %s: %w", formatKey(c.it.Key()), err)
+			}
+		}
 		kv, err := c.arena.keyValue(r, opt)
 		if err != nil {
 			return false, err

@@ -286,6 +286,8 @@ type evaluator struct {
 
 	imported []importmark.Numbers // for the next puts of an import (R18)
 
+	credit credit // left by the sorts so far
+
 	lastKey  []byte // last key read by baseHead, nil if none
 	lastHead head
 }

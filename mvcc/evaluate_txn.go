@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/internal/leaseid"
 )
 
@@ -204,6 +205,7 @@ func (e *evaluator) putOp(p *pb.PutRequest) (*pb.ResponseOp, error) {
 	return &r.op, nil
 }
 
+// rangeOp reads a range of a transaction, on the state that its earlier operations have left.
 func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {
 	r := &rangeOpResult{}
 	r.op.Response, r.oneof.ResponseRange, r.response.Header = &r.oneof, &r.response, &r.header
@@ -218,7 +220,9 @@ func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {
 	}
 	own := len(e.result.own)
 	p.rowsFilteredLater = len(e.result.Effects) > 0 && p.Revision == 0
+	p.credit = e.credit
 	piece, err := p.readAll(v)
+	e.credit = p.credit
 	if err != nil {
 		return nil, err
 	}
@@ -255,30 +259,30 @@ func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 	start, end := interval(c.GetKey(), c.GetRangeEnd())
 	holds, found, undecided := true, false, false
 	pacer := pacerOf(e.env.Response)
-	err := v.Scan(start, end, ScanOptions{KeysOnly: c.GetTarget() != pb.Compare_VALUE, Budget: e.env.Budget, Pacer: pacer, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
-		if pacer != nil {
-			if err := pacer.Scanned(kv); err != nil {
-				return false, err
-			}
-		}
-		if undecided = importmark.Undecided(c, kv.CreateRevision, kv.ModRevision); undecided {
-			return false, nil
-		}
+	opt := ScanOptions{KeysOnly: c.GetTarget() != pb.Compare_VALUE, Budget: e.env.Budget, Pacer: pacer, Plain: true, Select: &Selection{Compare: c}}
+	err := v.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 		found = true
-		if c.GetTarget() == pb.Compare_VALUE {
-			holds = compares(bytes.Compare(kv.Value, c.GetValue()), c.GetResult())
-		} else {
-			holds = compareHead(headOf(kv), c)
-		}
-		return holds, nil
+		holds, undecided = compareRow(kv, c)
+		return holds && !undecided, pace(pacer, kv)
 	})
 	if err == nil && undecided { // As the scan's error, it would ask for a newer view.
 		err = ErrCompacted
+	}
+	if invariants.Enabled && err == nil && holds {
+		verifyCompare(v, c)
 	}
 	if err != nil || found {
 		return err == nil && holds, err
 	}
 	return c.GetTarget() != pb.Compare_VALUE && compareHead(head{}, c), nil
+}
+
+// compareRow evaluates a compare for one live key. undecided is as for importmark.Undecided.
+func compareRow(kv *mvccpb.KeyValue, c *pb.Compare) (holds, undecided bool) {
+	if c.GetTarget() == pb.Compare_VALUE {
+		return compares(bytes.Compare(kv.Value, c.GetValue()), c.GetResult()), false
+	}
+	return compareHead(headOf(kv), c), importmark.Undecided(c, kv.CreateRevision, kv.ModRevision)
 }
 
 // compareHead compares with what the request gives for the target; a target

@@ -58,13 +58,17 @@ func (p plainState) verifyCount(start, end []byte, got *int64, err *error) {
 
 // verifyScan makes fn compare each row. The function that it returns checks the end of the scan.
 func (p plainState) verifyScan(start, end []byte, opt ScanOptions, fn *func(*mvccpb.KeyValue) (bool, error)) func(*error) {
+	if opt.Descending || opt.Select.hasKeys() { // see verifySelected
+		return func(*error) {}
+	}
 	r := p.open(start, end, withValue)
 	if r == nil {
 		return func(*error) {}
 	}
 	expect := func(got *mvccpb.KeyValue) {
 		r.allowance++
-		if want := r.next().kv; !equalKeyValues(got, want, opt.KeysOnly) && r.conclusive() {
+		keysOnly := opt.KeysOnly || got != nil && opt.Select.hasFilters() && !passes(got, opt.Select.Range)
+		if want := r.next().kv; !equalKeyValues(got, want, keysOnly) && r.conclusive() {
 			invariants.Failf("scan of [%q, %q) at %v returns %s next; the versions have %s", start, end, p, formatKeyValue(got), formatKeyValue(want))
 		}
 	}

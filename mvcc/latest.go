@@ -60,6 +60,12 @@ func (l *Latest) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyVal
 	if emptyInterval(start, end) {
 		return nil
 	}
+	switch {
+	case opt.Select.hasKeys():
+		return scanKeys(l, start, end, opt, fn)
+	case opt.Descending:
+		return scanDescending(l.s, l, start, end, opt, fn)
+	}
 	lower, upper := VersionSpan(start, end)
 	at := counts.Reading{Revision: l.rev, Resets: l.s.counts.index.Resets(), Thresholds: &l.s.reader.gaps}
 	c, err := l.s.reader.openAt(l.rev, lower, upper, false)

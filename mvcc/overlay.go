@@ -206,6 +206,31 @@ func (v *overlayView) atOrAfter(pivot overlayItem) (found overlayItem, ok bool) 
 	return found, ok
 }
 
+// firstIn is atOrAfter for the keys before end.
+func (v *overlayView) firstIn(pivot overlayItem, end []byte) (overlayItem, bool) {
+	it, ok := v.atOrAfter(pivot)
+	return it, ok && (end == nil || bytes.Compare(it.key, end) < 0)
+}
+
+// lastIn returns the newest visible item of the last key in [start, end) that has one. It ignores
+// sorted writes.
+func (v *overlayView) lastIn(start, end []byte) (found overlayItem, ok bool) {
+	visit := func(it overlayItem) bool {
+		found = it
+		ok = it.rev <= v.rev
+		return !ok
+	}
+	if end == nil {
+		v.o.items.Descend(visit)
+	} else {
+		v.o.items.DescendLessOrEqual(overlayItem{key: end, rev: math.MaxInt64, sub: math.MaxUint32}, visit)
+	}
+	if !ok || bytes.Compare(found.key, start) < 0 {
+		return found, false
+	}
+	return v.atOrAfter(overlayItem{key: found.key, rev: v.rev, sub: math.MaxUint32})
+}
+
 // ended says whether a version of key that was made at rev is dead, for its span
 // was deleted.
 func (v *overlayView) ended(key []byte, rev int64) bool {
@@ -309,19 +334,27 @@ func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.K
 	if v.o.allItems().Len() == 0 && len(v.o.spans) == 0 {
 		return v.base.Scan(start, end, opt, fn)
 	}
-	next := func(pivot overlayItem) (overlayItem, bool) {
-		it, ok := v.atOrAfter(pivot)
-		return it, ok && (end == nil || bytes.Compare(it.key, end) < 0)
+	if opt.Select != nil && v.o.Touches(start, end) {
+		opt.Select = opt.Select.perRow()
 	}
 	// it is the overlay's next key, if ok.
-	it, ok := next(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32})
+	it, ok := v.firstIn(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32}, end)
+	ahead := -1 // how a key compares with one that is visited later
+	if opt.Descending {
+		it, ok = v.lastIn(start, end)
+		ahead = 1
+	}
 	take := func() (more bool, err error) {
 		if err := opt.step(); err != nil {
 			return false, err
 		}
 		e, rev := it.eff, it.rev
 		dead := e.Tombstone || v.ended(it.key, rev)
-		it, ok = next(overlayItem{key: it.key, rev: -1})
+		if opt.Descending {
+			it, ok = v.lastIn(start, it.key)
+		} else {
+			it, ok = v.firstIn(overlayItem{key: it.key, rev: -1}, end)
+		}
 		if dead {
 			return true, opt.dead()
 		}
@@ -331,7 +364,7 @@ func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.K
 	}
 	stopped := false
 	err = v.base.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
-		for ok && bytes.Compare(it.key, kv.Key) < 0 {
+		for ok && bytes.Compare(it.key, kv.Key) == ahead {
 			if more, err := take(); err != nil || !more {
 				stopped = true
 				return false, err

@@ -1,11 +1,9 @@
 package mvcc
 
 import (
-	"bytes"
 	"errors"
 	"math"
 	"slices"
-	"sort"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -39,6 +37,7 @@ type RangePlan struct {
 	rowsFilteredLater bool
 	budget            *Budget
 	response          Holder
+	credit            credit
 
 	req *pb.RangeRequest
 }
@@ -48,6 +47,10 @@ type RangePiece struct {
 	Kvs   []*mvccpb.KeyValue // in key order, filtered
 	Count int64              // live keys of the piece, whatever limit and filters
 	Short bool               // the Holder ended the page after Kvs
+
+	// sorted says that Kvs are in the order of the response instead, and more that rows beyond the
+	// limit were dropped. Only the piece of a whole interval has these.
+	sorted, more bool
 }
 
 // IsPage reports whether a request asks for a limited number of keys in key order. Its client can
@@ -149,6 +152,11 @@ func (p *RangePlan) count(v View, start, end []byte) (int64, error) {
 func (p *RangePlan) readAll(v View) (piece RangePiece, err error) {
 	if len(p.req.GetRangeEnd()) != 0 {
 		scan := *p // Read moves its plan to the heap
+		if p.isSelective() {
+			piece, err = scan.readSelected(v)
+			p.credit = scan.credit
+			return piece, err
+		}
 		return scan.Read(v, p.Start, p.End, p.Remaining(0))
 	}
 	kv, err := v.Get(p.req.GetKey())
@@ -188,6 +196,7 @@ func (p *RangePlan) Assemble(pieces ...RangePiece) *pb.RangeResponse {
 	return &both.resp
 }
 
+// assemble joins, sorts and limits the rows of the pieces.
 func (p *RangePlan) assemble(resp *pb.RangeResponse, pieces []RangePiece) {
 	var kvs []*mvccpb.KeyValue
 	for i := range pieces {
@@ -202,7 +211,11 @@ func (p *RangePlan) assemble(resp *pb.RangeResponse, pieces []RangePiece) {
 	if p.Limit > 0 && int64(len(kvs)) > p.Limit {
 		kvs = kvs[:p.Limit] // pieces read side by side
 	}
-	sortRows(kvs, p.req)
+	if len(pieces) == 1 && pieces[0].sorted {
+		resp.More = resp.More || pieces[0].more
+	} else {
+		sortRows(kvs, p.req)
+	}
 	if limit := p.req.GetLimit(); limit > 0 && int64(len(kvs)) > limit {
 		kvs = kvs[:limit:limit]
 		resp.More = true
@@ -261,46 +274,11 @@ func hasFilters(r *pb.RangeRequest) bool {
 // passes says whether a row passes the filters; their bounds are included, 0 is
 // no bound (etcd/R8).
 func passes(kv *mvccpb.KeyValue, r *pb.RangeRequest) bool {
+	return revisionsPass(kv.CreateRevision, kv.ModRevision, r)
+}
+
+func revisionsPass(create, mod int64, r *pb.RangeRequest) bool {
 	within := func(rev, lo, hi int64) bool { return (lo == 0 || rev >= lo) && (hi == 0 || rev <= hi) }
-	return within(kv.ModRevision, r.GetMinModRevision(), r.GetMaxModRevision()) &&
-		within(kv.CreateRevision, r.GetMinCreateRevision(), r.GetMaxCreateRevision())
+	return within(mod, r.GetMinModRevision(), r.GetMaxModRevision()) &&
+		within(create, r.GetMinCreateRevision(), r.GetMaxCreateRevision())
 }
-
-// sortRows sorts as etcd does, with the same algorithm on rows in the same
-// order: so rows that compare equal end up in the same places, too (etcd/R9).
-func sortRows(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) {
-	target, order := r.GetSortTarget(), r.GetSortOrder()
-	if target != pb.RangeRequest_KEY && order == pb.RangeRequest_NONE {
-		order = pb.RangeRequest_ASCEND
-	}
-	if isKeyOrder(target, order) {
-		return
-	}
-	rows := rowsBy{kvs: kvs}
-	switch target {
-	case pb.RangeRequest_KEY:
-		rows.less = func(a, b *mvccpb.KeyValue) bool { return bytes.Compare(a.Key, b.Key) < 0 }
-	case pb.RangeRequest_VERSION:
-		rows.less = func(a, b *mvccpb.KeyValue) bool { return a.Version < b.Version }
-	case pb.RangeRequest_CREATE:
-		rows.less = func(a, b *mvccpb.KeyValue) bool { return a.CreateRevision < b.CreateRevision }
-	case pb.RangeRequest_MOD:
-		rows.less = func(a, b *mvccpb.KeyValue) bool { return a.ModRevision < b.ModRevision }
-	case pb.RangeRequest_VALUE:
-		rows.less = func(a, b *mvccpb.KeyValue) bool { return bytes.Compare(a.Value, b.Value) < 0 }
-	}
-	if order == pb.RangeRequest_ASCEND {
-		sort.Sort(rows)
-	} else {
-		sort.Sort(sort.Reverse(rows))
-	}
-}
-
-type rowsBy struct {
-	kvs  []*mvccpb.KeyValue
-	less func(a, b *mvccpb.KeyValue) bool
-}
-
-func (s rowsBy) Len() int           { return len(s.kvs) }
-func (s rowsBy) Less(i, j int) bool { return s.less(s.kvs[i], s.kvs[j]) }
-func (s rowsBy) Swap(i, j int)      { s.kvs[i], s.kvs[j] = s.kvs[j], s.kvs[i] }

@@ -68,6 +68,11 @@ func wastefulRange(rng *rand.Rand) *pb.RangeRequest {
 	}
 	if rng.IntN(2) == 0 {
 		r.Limit = rng.Int64N(40)
+		r.SortOrder = pb.RangeRequest_SortOrder(rng.IntN(3))
+		r.SortTarget = pb.RangeRequest_SortTarget(rng.IntN(2) * rng.IntN(5))
+	}
+	if rng.IntN(5) == 0 {
+		r.MinModRevision = rng.Int64N(400)
 	}
 	return r
 }

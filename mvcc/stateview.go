@@ -183,6 +183,12 @@ func (n *StateView) seek(key []byte, need detail) (v version, modRevision int64,
 
 // Scan implements View.
 func (n *StateView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) (err error) {
+	switch {
+	case opt.Select.hasKeys():
+		return scanKeys(n, start, end, opt, fn)
+	case opt.Descending:
+		return scanDescending(n.s, n, start, end, opt, fn)
+	}
 	if invariants.Enabled {
 		defer n.plain().verifyScan(start, end, opt, &fn)(&err)
 	}

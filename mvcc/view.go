@@ -19,7 +19,7 @@ type View interface {
 	Revision() int64
 	// Get returns the key-value of a key, nil if the key is not live.
 	Get(key []byte) (*mvccpb.KeyValue, error)
-	// Scan visits the live keys of [start, end) in ascending order until fn
+	// Scan visits the live keys of [start, end) in key order until fn
 	// returns false or an error; a nil end is the end of the keyspace. fn may
 	// use the view.
 	Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (more bool, err error)) error
@@ -58,6 +58,10 @@ type ScanOptions struct {
 	// Plain reads the versions instead of skipping keys by the counts. A scan that decides what is
 	// written sets it. It uses the counts only after about a million dead keys (plainDeadRuns).
 	Plain bool
+	// Descending visits the last key first.
+	Descending bool
+	// Select, if not nil, says which rows the caller needs.
+	Select *Selection
 }
 
 // step charges for a key, before it is known to live.

@@ -152,7 +152,9 @@ func (g gate) enterKeys(ctx context.Context, user string, req *mvcc.Request) (co
 	}
 	p := pass{ticket: t, scanner: t.Scanner(ctx)}
 	if l := req.Range; l != nil {
-		p.scanner.KeepsLittle = l.MinModRevision|l.MaxModRevision|l.MinCreateRevision|l.MaxCreateRevision != 0
+		filters := l.MinModRevision|l.MaxModRevision|l.MinCreateRevision|l.MaxCreateRevision != 0
+		ranks := l.Limit > 0 && l.SortTarget != pb.RangeRequest_KEY && l.SortOrder != pb.RangeRequest_NONE
+		p.scanner.KeepsLittle = filters || ranks
 	}
 	return router.WithPacer(ctx, p.scanner), p, nil
 }

@@ -75,9 +75,10 @@ func (w *writeWork) delete(r *pb.DeleteRangeRequest, resp *pb.DeleteRangeRespons
 	}
 }
 
+// get counts the rows of a range: all of them if it may have scanned more than it returns.
 func (w *writeWork) get(r *pb.RangeRequest, resp *pb.RangeResponse) {
 	filters := r.GetMinModRevision()|r.GetMaxModRevision()|r.GetMinCreateRevision()|r.GetMaxCreateRevision() != 0
-	if filters || r.GetSortTarget() != pb.RangeRequest_KEY || r.GetSortOrder() == pb.RangeRequest_DESCEND {
+	if filters || r.GetSortTarget() != pb.RangeRequest_KEY {
 		w.rows += resp.GetCount()
 	} else {
 		w.rows += int64(len(resp.GetKvs()))

@@ -54,6 +54,13 @@ func (s *Scanner) Scanned(kv *mvccpb.KeyValue) error {
 	return s.nextTurn()
 }
 
+// Omitted counts rows that another node has scanned for this read and not sent.
+func (s *Scanner) Omitted(rows, bytes int64) {
+	s.Rows += rows
+	s.Bytes += bytes
+	s.read += rows*rowCost + bytes
+}
+
 // slice returns the request for the next slice in a lane.
 func (s *Scanner) slice(l Lane) Request {
 	r := Request{Client: s.first.Client, lane: l, cost: sliceBytes, begun: s.begun}

@@ -20,6 +20,8 @@ const (
 	prefetchBytes = 16 << 20
 	// headReads are in flight at once for Heads.
 	headReads = 32
+	// valueReads are in flight at once for scanKeys. Each holds up to a chunk.
+	valueReads = 16
 )
 
 // pointBatch is keys of one piece that are read at one revision, in one message.
@@ -119,6 +121,61 @@ func (v *view) Prefetch(spans []mvcc.Access) {
 			v.points[string(b.keys[j])] = kv
 		}
 	}
+}
+
+// scanKeys visits those of the keys, which ascend, that are live. Remote ones are read in batches.
+func (v *view) scanKeys(keys [][]byte, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
+	remote := slices.DeleteFunc(slices.Clone(keys), func(key []byte) bool { return v.remotePart(key) == nil })
+	batches := v.batchesOf(remote, len(remote))
+	for _, key := range keys {
+		var kv *mvccpb.KeyValue
+		var err error
+		if len(batches) == 0 || !bytes.Equal(batches[0].keys[0], key) {
+			kv, err = v.Get(key)
+		} else {
+			kv, err = v.takeFirst(batches, opt.Pacer)
+			if len(batches[0].keys) == 0 {
+				batches = batches[1:]
+			}
+		}
+		if err != nil {
+			return err
+		}
+		if kv == nil {
+			continue
+		}
+		if opt.KeysOnly {
+			kv.Value = nil
+		}
+		if more, err := fn(kv); err != nil || !more {
+			return err
+		}
+	}
+	return nil
+}
+
+// takeFirst removes the first key from the first batch and returns its version. If that needs a read,
+// the next batches are read with it. pacer may be nil.
+func (v *view) takeFirst(batches []*pointBatch, pacer mvcc.Pacer) (*mvccpb.KeyValue, error) {
+	b := batches[0]
+	if len(b.versions) == 0 {
+		if pacer != nil {
+			pacer.Pause()
+		}
+		err := v.r.parallel(min(len(batches), valueReads), valueReads, func(i int) (err error) {
+			if len(batches[i].versions) == 0 {
+				_, err = batches[i].read(v.ctx, v.r)
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	kv := b.versions[0]
+	b.keys = b.keys[1:]
+	b.versions = b.versions[1:]
+	return kv, nil
 }
 
 var _ mvcc.HeadsReader = (*view)(nil)

@@ -1,8 +1,8 @@
 package remote
 
 import (
-	"bytes"
 	"context"
+	"slices"
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -19,6 +19,9 @@ func (v *view) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 	span := rangepb.Span{Start: start, End: end}
 	if span.IsEmpty() {
 		return nil
+	}
+	if opt.Select != nil && opt.Select.Keys != nil {
+		return v.scanKeys(opt.Select.KeysIn(start, end), opt, fn)
 	}
 	return v.scanParts(v.over(span), span, opt, fn)
 }
@@ -41,7 +44,7 @@ func (v *view) ScanSpans(spans []mvcc.Access, opt mvcc.ScanOptions, fn func(*mvc
 // scanParts visits the rows that the parts have in a span.
 func (v *view) scanParts(parts []part, span rangepb.Span, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	ctx, cancel := context.WithCancel(v.ctx)
-	s := &scan{v: v, ctx: ctx, span: span, keysOnly: opt.KeysOnly, plain: opt.Plain, left: opt.Limit, bounded: opt.Limit > 0}
+	s := &scan{v: v, ctx: ctx, span: span, opt: opt, left: opt.Limit, bounded: opt.Limit > 0}
 	s.pacer, _ = opt.Pacer.(fetchPacer)
 	defer s.fetches.Wait()
 	defer cancel()
@@ -49,9 +52,13 @@ func (v *view) scanParts(parts []part, span rangepb.Span, opt mvcc.ScanOptions, 
 		s.width = 1 // most often the first part has enough
 	}
 	s.parts = parts
+	if opt.Descending {
+		s.parts = slices.Clone(parts)
+		slices.Reverse(s.parts)
+	}
 	s.first = make([]*fetch, len(s.parts))
 	for i := range s.parts {
-		more, err := s.visit(i, opt, fn)
+		more, err := s.visit(i, fn)
 		if err != nil || !more {
 			return err
 		}
@@ -62,15 +69,15 @@ func (v *view) scanParts(parts []part, span rangepb.Span, opt mvcc.ScanOptions, 
 // fetchPacer is a mvcc.Pacer that also limits the chunks in flight. See admission.Scanner.
 type fetchPacer interface {
 	Fetch() func(ctx context.Context, read func() (bytes int)) error
+	Omitted(rows, bytes int64)
 }
 
 // scan is where a scan stands.
 type scan struct {
-	v        *view
-	ctx      context.Context
-	span     rangepb.Span
-	keysOnly bool
-	plain    bool
+	v    *view
+	ctx  context.Context
+	span rangepb.Span
+	opt  mvcc.ScanOptions
 	// pacer may be nil.
 	pacer fetchPacer
 	// left is how many rows the caller may still take, if that is bounded.
@@ -88,10 +95,8 @@ type scan struct {
 // fetch is a chunk that is under way.
 type fetch struct {
 	done chan struct{}
-	rows []*mvccpb.KeyValue
-	size int
-	more bool
-	err  error
+	scanChunk
+	err error
 }
 
 // await returns when the chunk has come. pacer may be nil.
@@ -106,26 +111,21 @@ func (f *fetch) await(pacer mvcc.Pacer) {
 	}
 }
 
-// begin asks for the rows of a part from a key on. The chunks of later parts are not paced, so that
+// begin asks for the rows of a part in a span. The chunks of later parts are not paced, so that
 // a list of many small ranges does not wait once for each.
-func (s *scan) begin(p *part, from []byte, end []byte, maxBytes uint32, paced bool) *fetch {
+func (s *scan) begin(p *part, span rangepb.Span, maxBytes uint32, paced bool) *fetch {
 	f := &fetch{done: make(chan struct{})}
-	op := &rangepb.ReadOp{Span: &rangepb.KeySpan{Start: from, End: end}, KeysOnly: s.keysOnly, Plain: s.plain}
+	op := &rangepb.ReadOp{
+		Span:     &rangepb.KeySpan{Start: span.Start, End: span.End},
+		KeysOnly: s.opt.KeysOnly, Plain: s.opt.Plain, Descending: s.opt.Descending,
+	}
+	rangewire.SetSelection(op, s.opt.Select)
 	if s.bounded {
 		op.Limit = s.left
 	}
 	read := func() int {
-		out, err := s.v.r.readAtMost(s.ctx, &p.piece, s.v.rev, []*rangepb.ReadOp{op}, maxBytes)
-		if err != nil {
-			f.err = err
-			return 0
-		}
-		f.more, f.size = out.Results[0].GetMore(), len(out.Results[0].GetRows())
-		f.rows, err = rowsOf(out.Results[0], rangepb.Span{Start: from, End: end})
-		if err != nil {
-			f.err = failed(rangepb.Unresolved, p.piece.RangeID, err)
-		}
-		return f.size
+		f.scanChunk, f.err = s.v.readChunk(s.ctx, &p.piece, op, maxBytes)
+		return f.size + int(f.omittedBytes)
 	}
 	var inTurn func(context.Context, func() int) error
 	if paced && s.pacer != nil {
@@ -152,8 +152,7 @@ func (s *scan) ahead(i int) {
 			maxBytes = smallBytes
 		}
 		if p := &s.parts[j]; !p.local && s.first[j] == nil {
-			clip := p.piece.Span().Clip(s.span)
-			s.first[j] = s.begin(p, clip.Start, clip.End, maxBytes, j == i)
+			s.first[j] = s.begin(p, p.piece.Span().Clip(s.span), maxBytes, j == i)
 		}
 	}
 }
@@ -165,8 +164,21 @@ func (s *scan) widen(size int) {
 	}
 }
 
+// noteOmitted reports the rows that a replica has scanned and not sent.
+func (s *scan) noteOmitted(c *scanChunk) {
+	if c.omittedRows == 0 {
+		return
+	}
+	if s.pacer != nil {
+		s.pacer.Omitted(c.omittedRows, c.omittedBytes)
+	}
+	if s.opt.Select != nil && s.opt.Select.Omitted != nil {
+		s.opt.Select.Omitted()
+	}
+}
+
 // visit visits the rows of part i and reports whether the scan goes on behind it.
-func (s *scan) visit(i int, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) (more bool, err error) {
+func (s *scan) visit(i int, fn func(*mvccpb.KeyValue) (bool, error)) (more bool, err error) {
 	if s.left <= 0 {
 		s.bounded = false // the caller goes on behind what it said
 	}
@@ -175,7 +187,7 @@ func (s *scan) visit(i int, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (boo
 	clip := p.piece.Span().Clip(s.span)
 	if p.local {
 		more = true
-		err = s.v.here.Scan(clip.Start, clip.End, opt, func(kv *mvccpb.KeyValue) (bool, error) {
+		err = s.v.here.Scan(clip.Start, clip.End, s.opt, func(kv *mvccpb.KeyValue) (bool, error) {
 			s.left--
 			var err error
 			more, err = fn(kv)
@@ -189,20 +201,15 @@ func (s *scan) visit(i int, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (boo
 	for next != nil {
 		f := next
 		next = nil
-		f.await(opt.Pacer)
+		f.await(s.opt.Pacer)
 		if f.err != nil {
 			return false, f.err
 		}
-		n := len(f.rows)
-		size += f.size
-		if f.more && n == 0 { // there is no place to go on from
-			return false, failed(rangepb.Unresolved, p.piece.RangeID, rangewire.ErrMalformed)
-		}
-		if f.more && (!s.bounded || s.left > int64(n)) {
-			s.left -= int64(n)
-			next = s.begin(p, append(bytes.Clone(f.rows[n-1].Key), 0), clip.End, s.v.r.cfg.ChunkBytes, true)
-		} else {
-			s.left -= int64(n)
+		s.noteOmitted(&f.scanChunk)
+		size += f.size + int(f.omittedBytes)
+		s.left -= int64(len(f.rows))
+		if f.more && (!s.bounded || s.left > 0) {
+			next = s.begin(p, f.rest(clip), s.v.r.cfg.ChunkBytes, true)
 		}
 		for _, kv := range f.rows {
 			if more, err := fn(kv); err != nil || !more {
@@ -212,7 +219,7 @@ func (s *scan) visit(i int, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (boo
 		if s.bounded && s.left <= 0 && f.more {
 			// The caller has taken all that it said, and wants more.
 			s.bounded = false
-			next = s.begin(p, append(bytes.Clone(f.rows[n-1].Key), 0), clip.End, s.v.r.cfg.ChunkBytes, true)
+			next = s.begin(p, f.rest(clip), s.v.r.cfg.ChunkBytes, true)
 		}
 	}
 	s.widen(size)

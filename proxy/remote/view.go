@@ -253,14 +253,18 @@ func (v *view) remember(p *rangepb.Piece, span rangepb.Span, keys int64) {
 	v.counted[p.RangeID] = spanCount{rangepb.Span{Start: bytes.Clone(clip.Start), End: bytes.Clone(clip.End)}, keys}
 }
 
-// rowsOf returns the rows of a result: they ascend and lie in the span, or it is malformed.
+// rowsOf returns the rows of a result: they are in its order and lie in the span, or it is malformed.
 func rowsOf(res *rangepb.ReadResult, span rangepb.Span) ([]*mvccpb.KeyValue, error) {
 	rows, err := rangewire.DecodeRows(res.GetRows())
 	if err != nil {
 		return nil, err
 	}
+	order := -1
+	if res.GetDescending() {
+		order = 1
+	}
 	for i, kv := range rows {
-		if !span.Contains(kv.Key) || i > 0 && bytes.Compare(rows[i-1].Key, kv.Key) >= 0 {
+		if !span.Contains(kv.Key) || i > 0 && bytes.Compare(rows[i-1].Key, kv.Key) != order {
 			return nil, fmt.Errorf("%w: row %q among those of %v", rangewire.ErrMalformed, kv.Key, span)
 		}
 	}

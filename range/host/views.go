@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"slices"
+	"sort"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -160,13 +162,12 @@ func keyOf(e *mvcc.KeyError) []byte {
 
 // rangeOf returns the range of the pieces that has the key.
 func (g guard) rangeOf(key []byte) uint64 {
-	at := g.pieces[0].RangeID
-	for _, p := range g.pieces[1:] {
-		if bytes.Compare(p.Start, key) <= 0 {
-			at = p.RangeID
-		}
-	}
-	return at
+	return g.pieces[g.pieceOf(key)].RangeID
+}
+
+// pieceOf returns the index of the last piece that starts at or before a key, or 0.
+func (g guard) pieceOf(key []byte) int {
+	return sort.Search(len(g.pieces)-1, func(i int) bool { return bytes.Compare(g.pieces[i+1].Start, key) > 0 })
 }
 
 // guardedView is a view that looks for damage in what it reads.
@@ -203,7 +204,38 @@ func (v *guardedView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	return kv, v.check(key, err)
 }
 
+// Scan implements mvcc.View. In a scan that descends or jumps, the last row does not tell which range
+// is corrupt, so such a scan reads one range at a time.
 func (v *guardedView) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
+	jumps := opt.Select != nil && opt.Select.Keys != nil
+	if len(v.pieces) < 2 || !opt.Descending && !jumps {
+		return v.scan(start, end, opt, fn)
+	}
+	span := rangepb.Span{Start: start, End: end}
+	pieces := v.pieces[v.pieceOf(start):]
+	if end != nil {
+		pieces = pieces[:sort.Search(len(pieces), func(i int) bool { return bytes.Compare(pieces[i].Start, end) >= 0 })]
+	}
+	order := slices.All(pieces)
+	if opt.Descending {
+		order = slices.Backward(pieces)
+	}
+	more := true
+	for _, p := range order {
+		clip := p.Span().Clip(span)
+		err := v.scan(clip.Start, clip.End, opt, func(kv *mvccpb.KeyValue) (_ bool, err error) {
+			more, err = fn(kv)
+			return more, err
+		})
+		if err != nil || !more {
+			return err
+		}
+	}
+	return nil
+}
+
+// scan attributes corruption to the range of the last row.
+func (v *guardedView) scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	at, size := start, 0
 	err := v.View.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 		at = kv.Key

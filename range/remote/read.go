@@ -112,7 +112,7 @@ func (r *reading) do(op *rangepb.ReadOp) (*rangepb.ReadResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	res := &rangepb.ReadResult{}
+	res := &rangepb.ReadResult{Descending: op.GetDescending()}
 	if op.GetCount() {
 		res.Count, err = r.view.Count(span.Start, span.End)
 		return res, err
@@ -124,12 +124,16 @@ func (r *reading) do(op *rangepb.ReadOp) (*rangepb.ReadResult, error) {
 		}
 		return res, err
 	}
-	opt := mvcc.ScanOptions{KeysOnly: op.GetKeysOnly(), Limit: op.GetLimit(), Plain: op.GetPlain()}
+	opt := mvcc.ScanOptions{KeysOnly: op.GetKeysOnly(), Limit: op.GetLimit(), Plain: op.GetPlain(), Descending: op.GetDescending()}
+	if opt.Select, err = rangewire.SelectionOf(op); err != nil {
+		return nil, err
+	}
+	if opt.Select != nil {
+		return res, r.scanSelected(res, span, opt)
+	}
 	err = r.view.Scan(span.Start, span.End, opt, func(kv *mvccpb.KeyValue) (bool, error) {
-		if r.rows++; r.rows%rowsWithoutLook == 0 {
-			if err := r.ctx.Err(); err != nil {
-				return false, err
-			}
+		if err := r.step(); err != nil {
+			return false, err
 		}
 		if res.Count > 0 && r.room <= 0 || op.GetLimit() > 0 && res.Count == op.GetLimit() {
 			res.More = true
@@ -139,6 +143,45 @@ func (r *reading) do(op *rangepb.ReadOp) (*rangepb.ReadResult, error) {
 		return true, nil
 	})
 	return res, err
+}
+
+// scannedRowBytes is about what a packed row has beside its key and value.
+const scannedRowBytes = 16
+
+// scanSelected returns the rows that a selection needs. Omitted rows use up the room too, so that
+// a read takes no longer than one that returns them all.
+func (r *reading) scanSelected(res *rangepb.ReadResult, span rangepb.Span, opt mvcc.ScanOptions) error {
+	sieve := mvcc.NewSieve(opt.Select)
+	full := false
+	err := r.view.Scan(span.Start, span.End, opt, func(kv *mvccpb.KeyValue) (bool, error) {
+		if full {
+			res.More = true
+			return false, nil
+		}
+		size := len(kv.Key) + len(kv.Value)
+		res.OmittedRows++
+		res.OmittedBytes += int64(size)
+		r.room -= size + scannedRowBytes
+		more := sieve.Add(kv)
+		full = !more || r.room <= 0 || opt.Limit > 0 && int64(sieve.Len()) == opt.Limit
+		return true, r.step()
+	})
+	for _, kv := range sieve.Rows() {
+		res.Rows = rangewire.AppendRow(res.Rows, kv, opt.KeysOnly)
+		res.Count++
+		res.OmittedRows--
+		res.OmittedBytes -= int64(len(kv.Key) + len(kv.Value))
+	}
+	return err
+}
+
+// step counts a scanned row, and now and then returns the error of a caller that has left.
+func (r *reading) step() error {
+	r.rows++
+	if r.rows%rowsWithoutLook != 0 {
+		return nil
+	}
+	return r.ctx.Err()
 }
 
 func (r *reading) add(res *rangepb.ReadResult, kv *mvccpb.KeyValue, keysOnly bool) {

@@ -55,8 +55,12 @@ func (r *run) askEtcd(op compat.Op) proto.Message {
 	return reply.Response()
 }
 
+// compare fails the test unless a member's reply is etcd's.
 func (r *run) compare(op compat.Op, s *server, want, got compat.Reply) {
 	r.stats.Replies++
+	if (op.Kind == compat.Range || op.Kind == compat.Txn) && want.Code() == codes.OK && got.Code() == codes.OK {
+		allowTiesByKey(op.Request, want.Response(), got.Response())
+	}
 	if lines := compat.DiffReplies(op.Request, want, got); len(lines) > 0 {
 		r.t.Fatalf("at revision %d, the answers differ (etcd | %s):\n%s\nrequest: %s",
 			r.history.current, s.member.Name, strings.Join(lines, "\n"), op)

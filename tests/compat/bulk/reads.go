@@ -15,7 +15,12 @@ func (r *run) readSome() {
 	}
 }
 
+// readOnce compares one read of any shape.
 func (r *run) readOnce() {
+	if r.chance(1) {
+		r.compareRanking()
+		return
+	}
 	if r.chance(10) {
 		r.read(compat.Txn, r.drawReadTxn())
 		return
@@ -42,7 +47,8 @@ func (r *run) countToEdge(p place) {
 	r.read(compat.Range, &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Limit: 1, CountOnly: r.chance(50)})
 }
 
-// drawRange returns a count or a page of any span, or a request that reads all of a narrower one.
+// drawRange returns a count or a page of any span, or a request for which etcd reads all of its
+// span, which is mostly a narrower one.
 func (r *run) drawRange(revision int64) *pb.RangeRequest {
 	s, narrow := r.drawSpan(), r.drawBlock(r.drawWidth()).span()
 	request := &pb.RangeRequest{Revision: revision, KeysOnly: r.chance(30), Limit: oneOf[int64](r.rng, 1, 1, 2, 10, 100, 500)}
@@ -54,13 +60,14 @@ func (r *run) drawRange(revision int64) *pb.RangeRequest {
 	case 4:
 		s, request.Limit = narrow, oneOf[int64](r.rng, 0, runKeys, spanDeletionKeys)
 	case 5:
-		s = narrow
-		request.SortOrder = oneOf(r.rng, pb.RangeRequest_ASCEND, pb.RangeRequest_DESCEND)
-		request.SortTarget = pb.RangeRequest_SortTarget(r.rng.IntN(len(pb.RangeRequest_SortTarget_name)))
+		s = oneOf(r.rng, narrow, narrow, narrow, s)
+		r.drawSort(request)
 	case 6:
-		s = narrow
-		filter := oneOf(r.rng, &request.MinModRevision, &request.MaxModRevision, &request.MinCreateRevision, &request.MaxCreateRevision)
-		*filter = r.drawRevision()
+		s = oneOf(r.rng, narrow, narrow, narrow, s)
+		r.drawFilter(request)
+	case 7:
+		s = oneOf(r.rng, narrow, narrow, narrow, s)
+		request.SortOrder = pb.RangeRequest_DESCEND
 	}
 	request.Key, request.RangeEnd = s.key, s.end
 	return request

@@ -1,0 +1,43 @@
+package counts
+
+import (
+	"bytes"
+	"slices"
+)
+
+// LastRunStart returns where the last run of [start, end) begins that may have live keys at rev, or
+// start if that is later or there is none. The span is not empty. The result is only a hint: unlike
+// NextPart, it does not check that the runs describe what a reader sees.
+func (x *Index) LastRunStart(start, end []byte, rev int64) []byte {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	d := &x.mu.dir
+	last := len(d.pages) - 1
+	if end != nil {
+		last = d.page(end)
+	}
+	for _, p := range slices.Backward(d.pages[d.page(start) : last+1]) {
+		if r := p.lastLiveRun(end, max(rev, x.mu.forgotten)); r != nil {
+			return span{start, end}.within(r.start, end).start
+		}
+	}
+	return start
+}
+
+// lastLiveRun returns the last run that begins before end and may have live keys at rev, or nil.
+func (p *page) lastLiveRun(end []byte, rev int64) *run {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.distrusted && p.count == 0 && p.asOf <= rev {
+		return nil
+	}
+	for _, r := range slices.Backward(p.runs) {
+		if end != nil && bytes.Compare(r.start, end) >= 0 {
+			continue
+		}
+		if r.distrusted() || r.lacks(rev) || r.countAt(rev) > 0 {
+			return r
+		}
+	}
+	return nil
+}

@@ -1,0 +1,163 @@
+package mvcc
+
+import (
+	"errors"
+	"math"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/invariants"
+)
+
+// isSelective reports whether a filter, or a limit after a sort, drops rows that Read would keep or read.
+func (p *RangePlan) isSelective() bool {
+	return !p.CountOnly && p.Limit == 0 && (p.req.GetLimit() > 0 || hasFilters(p.req))
+}
+
+// readSelected reads the whole interval of a selective plan, in memory that follows the response.
+func (p *RangePlan) readSelected(v View) (piece RangePiece, err error) {
+	if p.req.Limit > 0 && p.req.SortTarget != pb.RangeRequest_KEY {
+		piece, err = p.readRanked(v)
+	} else {
+		piece, err = p.readByKey(v)
+	}
+	if invariants.Enabled && err == nil {
+		p.verifySelected(v, piece)
+	}
+	return piece, err
+}
+
+// errAscends reports a View from outside this module that does not know ScanOptions.Descending.
+var errAscends = errors.New("mvcc: a descending scan ascends")
+
+// readByKey reads the rows that pass the filters. With a limit, it scans in the requested order of
+// keys and stops at the first row beyond the limit.
+func (p *RangePlan) readByKey(v View) (piece RangePiece, err error) {
+	pacer := pacerOf(p.response)
+	opt := ScanOptions{KeysOnly: p.KeysOnly, Budget: p.budget, Pacer: pacer}
+	left := int64(math.MaxInt64)
+	if p.req.Limit > 0 {
+		left = p.req.Limit
+		opt.Limit = min(left, math.MaxInt64-1) + 1
+		opt.Descending = p.req.SortOrder == pb.RangeRequest_DESCEND
+		piece.sorted = true
+	}
+	omitted := false
+	if hasFilters(p.req) {
+		opt.Select = &Selection{Range: filtersOf(p.req), Omitted: func() { omitted = true }}
+	}
+	err = v.Scan(p.Start, p.End, opt, func(kv *mvccpb.KeyValue) (bool, error) {
+		piece.Count++
+		if err := pace(pacer, kv); err != nil {
+			return false, err
+		}
+		switch {
+		case opt.Descending && len(piece.Kvs) == 1 && byKey(piece.Kvs[0], kv) < 0:
+			return false, errAscends
+		case p.filtersLater(kv):
+		case !passes(kv, p.req):
+			return true, nil
+		case left == 0:
+			piece.more = true
+			return false, nil
+		default:
+			left--
+		}
+		if dropped := piece.Count - 1 - int64(len(piece.Kvs)); dropped > 0 {
+			kv = detach(kv, nil)
+		}
+		if err := hold(p.response, kv); err != nil {
+			return false, err
+		}
+		piece.Kvs = append(piece.Kvs, kv)
+		return true, nil
+	})
+	switch {
+	case errors.Is(err, errAscends):
+		return p.Read(v, p.Start, p.End, 0)
+	case errors.Is(err, ErrPageFull):
+		piece.Short = true
+		err = nil
+	}
+	if err == nil && (omitted || piece.more || piece.Short) {
+		piece.Count, err = p.countAfterScan(v)
+	}
+	return piece, err
+}
+
+// filtersLater reports whether the filters need the revision that a row's transaction has yet to get.
+func (p *RangePlan) filtersLater(kv *mvccpb.KeyValue) bool {
+	return kv.ModRevision == ownRevision && hasFilters(p.req)
+}
+
+// countAfterScan counts the interval of a scan that has not seen every row.
+func (p *RangePlan) countAfterScan(v View) (int64, error) {
+	if pacer := pacerOf(p.response); pacer != nil {
+		pacer.Pause() // a count is quick, unless another node makes it
+	}
+	return p.count(v, p.Start, p.End)
+}
+
+// pace tells a pacer, which may be nil, of a row.
+func pace(pacer Pacer, kv *mvccpb.KeyValue) error {
+	if pacer == nil {
+		return nil
+	}
+	return pacer.Scanned(kv)
+}
+
+// maxVerifiedBytes bounds the rows that verifySelected and verifyCompare read.
+const maxVerifiedBytes = 16 << 20
+
+// verifySelected compares a piece with a filter and a sort of all rows. It leaves out the newest
+// state, which may change between two reads.
+func (p *RangePlan) verifySelected(v View, piece RangePiece) {
+	if v.Revision() == latestRevision || p.rowsFilteredLater || piece.Short {
+		return
+	}
+	var all []*mvccpb.KeyValue
+	size := 0
+	err := v.Scan(p.Start, p.End, ScanOptions{KeysOnly: p.KeysOnly}, func(kv *mvccpb.KeyValue) (bool, error) {
+		if passes(kv, p.req) {
+			all = append(all, kv)
+		}
+		size += rowMemory(kv)
+		return size < maxVerifiedBytes, nil
+	})
+	if err != nil || size >= maxVerifiedBytes {
+		return
+	}
+	kept := len(all)
+	if piece.sorted {
+		kept = int(min(int64(kept), p.req.Limit))
+		sortRows(all, p.req)
+	}
+	same := func(a, b *mvccpb.KeyValue) bool { return equalKeyValues(a, b, p.KeysOnly) }
+	large := len(all) > fullSortRows || size > fullSortBytes
+	if large && piece.more && !slices.EqualFunc(piece.Kvs, all[:kept], same) {
+		slices.SortFunc(all, orderOf(p.req).thenByKey())
+	}
+	if !slices.EqualFunc(piece.Kvs, all[:kept], same) || piece.more != (kept < len(all)) {
+		invariants.Failf("selection {%v} at %d returns %d rows, more=%t; they are not the first %d of the %d that pass",
+			p.req, v.Revision(), len(piece.Kvs), piece.more, kept, len(all))
+	}
+}
+
+// verifyCompare checks a compare that has held for the selected rows against all rows.
+func verifyCompare(v View, c *pb.Compare) {
+	if v.Revision() == latestRevision {
+		return
+	}
+	size := 0
+	start, end := interval(c.Key, c.RangeEnd)
+	opt := ScanOptions{KeysOnly: c.Target != pb.Compare_VALUE, Plain: true}
+	_ = v.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) { // an error only ends the check
+		if holds, _ := compareRow(kv, c); !holds {
+			invariants.Failf("selection of {%v} at %d has omitted %s", c, v.Revision(), formatKeyValue(kv))
+		}
+		size += rowMemory(kv)
+		return size < maxVerifiedBytes, nil
+	})
+}
