@@ -57,38 +57,6 @@ func TestSorterKeepsTheReserveFree(t *testing.T) {
 	}
 }
 
-func TestSorterDetectsADamagedFile(t *testing.T) {
-	for _, offset := range []int64{3, 7, 14} {
-		s := NewSorter(Space{Dir: t.TempDir()}, 4<<10)
-		defer s.Close()
-		if err := fill(s, 100); err != nil {
-			t.Fatal(err)
-		}
-		if err := s.runs.flush(); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := s.runs.file.WriteAt([]byte{0xff}, offset); err != nil {
-			t.Fatal(err)
-		}
-		if err := s.Each(func(_, _ []byte) error { return nil }); !errors.Is(err, errDamaged) {
-			t.Errorf("offset %d: got %v", offset, err)
-		}
-	}
-}
-
-func TestSorterReportsAFailedWrite(t *testing.T) {
-	for _, beside := range []bool{false, true} {
-		s := NewSorter(Space{Dir: t.TempDir(), BesideServer: beside}, 4<<10)
-		defer s.Close()
-		if err := errors.Join(fill(s, 100), s.runs.wait(), s.runs.file.Close()); err != nil {
-			t.Fatal(err)
-		}
-		if err := fill(s, 2000); !errors.Is(err, os.ErrClosed) {
-			t.Errorf("beside a server: %t: got %v", beside, err)
-		}
-	}
-}
-
 func TestWritebackSparesASmallFileAndCatchesUp(t *testing.T) {
 	space := Space{Dir: t.TempDir(), BesideServer: true}
 	file, err := space.Create()
