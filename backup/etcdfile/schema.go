@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -127,21 +128,42 @@ func decodePlace(key []byte) (p mvcc.Place, tombstone bool, err error) {
 
 // RowEncoder encodes versions as rows of the key bucket. Their keys sort in revision order.
 type RowEncoder struct {
-	kv         mvccpb.KeyValue
 	key, value []byte
 }
 
 // Encode returns the row of a version, valid until the next call.
 func (e *RowEncoder) Encode(v *mvcc.Version) (key, value []byte, err error) {
-	e.kv.Reset()
-	v.KeyValue(&e.kv)
-	v.Origin.Mark(&e.kv)
-	if v.Tombstone {
-		e.kv.ModRevision = 0 // etcd stores only the key.
-	}
 	e.key = appendPlace(e.key[:0], v.Place, v.Tombstone)
-	e.value, err = proto.MarshalOptions{}.MarshalAppend(e.value[:0], &e.kv)
-	return e.key, e.value, err
+	// The fields of mvccpb.KeyValue. Of a tombstone, etcd stores only the key.
+	value = appendBytesField(e.value[:0], 1, v.Key)
+	if !v.Tombstone {
+		value = appendNumberField(value, 2, v.CreateRevision)
+		value = appendNumberField(value, 3, v.Revision)
+		value = appendNumberField(value, 4, v.Number)
+		value = appendBytesField(value, 5, v.Value)
+		value = appendNumberField(value, 6, v.Lease)
+	}
+	if v.Origin != importmark.Ordinary {
+		var mark mvccpb.KeyValue
+		v.Origin.Mark(&mark)
+		value, err = proto.MarshalOptions{}.MarshalAppend(value, &mark)
+	}
+	e.value = value
+	return e.key, value, err
+}
+
+func appendBytesField(dst []byte, field protowire.Number, b []byte) []byte {
+	if len(b) == 0 {
+		return dst
+	}
+	return protowire.AppendBytes(protowire.AppendTag(dst, field, protowire.BytesType), b)
+}
+
+func appendNumberField(dst []byte, field protowire.Number, n int64) []byte {
+	if n == 0 {
+		return dst
+	}
+	return protowire.AppendVarint(protowire.AppendTag(dst, field, protowire.VarintType), uint64(n))
 }
 
 func appendLease(dst []byte, l Lease) []byte {

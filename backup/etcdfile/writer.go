@@ -1,8 +1,10 @@
 package etcdfile
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"os"
 
 	"go.etcd.io/bbolt"
@@ -25,7 +27,8 @@ const (
 // Writer builds an etcd database in a scratch file.
 type Writer struct {
 	space scratch.Space
-	// file belongs to db, which closes it.
+	// keys writes the key bucket. Finish then opens file as db, which closes it.
+	keys      *bulkLoader
 	file      *os.File
 	writeback *scratch.Writeback
 	db        *bbolt.DB
@@ -35,10 +38,8 @@ type Writer struct {
 	bucket     *bbolt.Bucket
 	bucketName string
 
-	// values holds rows of tx. It is reused after the commit.
-	values []byte
-
 	uncommitted  int
+	lastKey      []byte
 	lastRevision int64
 	size         int64
 }
@@ -49,22 +50,12 @@ func NewWriter(space scratch.Space, rowBytes int64) (*Writer, error) {
 	for pageBytes < largePageBytes && int64(pageBytes) < rowsPerPage*rowBytes {
 		pageBytes *= 2
 	}
-	w := &Writer{space: space}
-	var err error
-	w.db, err = bbolt.Open("snapshot", 0o600, &bbolt.Options{
-		PageSize: pageBytes, NoSync: true, NoGrowSync: true,
-		OpenFile: func(string, int, os.FileMode) (_ *os.File, err error) {
-			w.file, err = space.Create()
-			return w.file, err
-		},
-	})
+	file, err := space.Create()
 	if err != nil {
 		return nil, err
 	}
-	w.writeback = space.Writeback(w.file)
-	if w.tx, err = w.db.Begin(true); err != nil {
-		return nil, errors.Join(err, w.db.Close())
-	}
+	w := &Writer{space: space, file: file, writeback: space.Writeback(file)}
+	w.keys = newBulkLoader(file, space, w.writeback, pageBytes)
 	return w, nil
 }
 
@@ -74,13 +65,30 @@ func (w *Writer) AddRow(key, value []byte) error {
 	if err != nil {
 		return err
 	}
-	w.lastRevision = place.Revision
-	if len(w.values)+len(value) > cap(w.values) && len(w.values) > commitBytes/16 {
-		w.values = make([]byte, 0, commitBytes+len(value)) // One step leaves less garbage.
+	switch bytes.Compare(key, w.lastKey) {
+	case -1:
+		return fmt.Errorf("revision %d.%d is out of order", place.Revision, place.Sub)
+	case 0: // etcd has one row for each place
+		w.keys.dropLast()
 	}
-	at := len(w.values)
-	w.values = append(w.values, value...)
-	return w.put(keyBucket, key, w.values[at:])
+	w.lastKey = append(w.lastKey[:0], key...)
+	w.lastRevision = place.Revision
+	return w.keys.add(key, value)
+}
+
+// open completes the key bucket, and begins a transaction for the others.
+func (w *Writer) open() (err error) {
+	if err := w.keys.finish(); err != nil {
+		return err
+	}
+	w.db, err = bbolt.Open("snapshot", 0o600, &bbolt.Options{
+		NoSync: true, NoGrowSync: true,
+		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return w.file, nil },
+	})
+	if err == nil {
+		w.tx, err = w.db.Begin(true)
+	}
+	return err
 }
 
 // put adds a row. bbolt keeps value until the commit.
@@ -109,7 +117,6 @@ func (w *Writer) commit() (err error) {
 	if err := tx.Commit(); err != nil {
 		return err
 	}
-	w.values = w.values[:0]
 	if w.tx, err = w.db.Begin(true); err != nil {
 		return err
 	}
@@ -122,16 +129,19 @@ func (w *Writer) Finish(s *State) error {
 	// revision is higher. If nothing was written at s.Revision, a tombstone of the empty key, which
 	// no request can name, keeps the revision from moving back.
 	if s.Revision > max(w.lastRevision, 1) {
-		if err := w.put(keyBucket, appendPlace(nil, mvcc.Place{Revision: s.Revision}, true), []byte{}); err != nil {
+		if err := w.AddRow(appendPlace(nil, mvcc.Place{Revision: s.Revision}, true), nil); err != nil {
 			return err
 		}
+	}
+	if err := w.open(); err != nil {
+		return err
 	}
 	for _, step := range []func(*State) error{w.putMeta, w.putLeases, w.putAuth} {
 		if err := step(s); err != nil {
 			return err
 		}
 	}
-	for _, name := range []string{keyBucket, leaseBucket, userBucket, roleBucket, memberBucket, removedBucket, clusterBucket, alarmBucket} {
+	for _, name := range []string{leaseBucket, userBucket, roleBucket, memberBucket, removedBucket, clusterBucket, alarmBucket} {
 		if _, err := w.tx.CreateBucketIfNotExists([]byte(name)); err != nil {
 			return err
 		}
@@ -199,6 +209,9 @@ func (w *Writer) ReadAt(p []byte, offset int64) (int, error) { return w.file.Rea
 
 // Close discards the database and frees its space.
 func (w *Writer) Close() error {
+	if w.db == nil {
+		return w.file.Close()
+	}
 	var err error
 	if w.tx != nil {
 		err = w.tx.Rollback()

@@ -1,0 +1,94 @@
+package etcdfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+func bulkKey(i int) []byte { return appendPlace(nil, mvcc.Place{Revision: int64(i + 2)}, i%7 == 0) }
+
+// The sizes are around those at which the tree gains a branch or a level: a leaf has two rows of
+// 1,500 bytes, and a branch up to 120 children.
+func TestBboltChecksReadsAndEmptiesABulkLoad(t *testing.T) {
+	for _, c := range []struct{ rows, valueBytes int }{
+		{0, 0}, {1, 0}, {3, 1500}, {240, 1500}, {241, 1500}, {243, 1500}, {479, 1500}, {50, 70_000}, {10_000, 20},
+	} {
+		value := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, c.valueBytes+i%9) }
+		dir := t.TempDir()
+		w, err := NewWriter(scratch.Space{Dir: dir}, 0)
+		for i := 0; i < c.rows && err == nil; i++ {
+			if i%50 == 49 {
+				err = w.AddRow(bulkKey(i), value(i+1))
+			}
+			err = errors.Join(err, w.AddRow(bulkKey(i), value(i)))
+		}
+		if err := errors.Join(err, w.Finish(&State{Compacted: -1})); err != nil {
+			t.Fatal(err)
+		}
+		file, err := io.ReadAll(io.NewSectionReader(w, 0, w.Size()))
+		path := filepath.Join(dir, "db")
+		if err := errors.Join(err, w.Close(), os.WriteFile(path, file, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+		db, err := bbolt.Open(path, 0o600, &bbolt.Options{NoSync: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for left := c.rows; left >= 0 && err == nil; {
+			err = db.Update(func(tx *bbolt.Tx) (err error) {
+				for problem := range tx.Check() {
+					err = errors.Join(err, problem)
+				}
+				keys := tx.Bucket([]byte(keyBucket))
+				if n := keys.Stats().KeyN; n != left {
+					return fmt.Errorf("%d rows, want %d", n, left)
+				}
+				for range c.rows - left + 1 { // 1, 2, 4 and so on, from the end
+					left--
+					if left >= 0 && !bytes.Equal(keys.Get(bulkKey(left)), value(left)) {
+						return fmt.Errorf("row %d differs", left)
+					}
+					err = errors.Join(err, keys.Delete(bulkKey(left)))
+				}
+				return err
+			})
+		}
+		if err := errors.Join(err, db.Close()); err != nil {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestWriterAllocatesPerPageAndRejectsDisorder(t *testing.T) {
+	w, err := NewWriter(scratch.Space{Dir: t.TempDir()}, 100)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	var key []byte
+	var place mvcc.Place
+	value := make([]byte, 100)
+	allocations := testing.AllocsPerRun(10, func() {
+		for range 1000 {
+			place.Revision++
+			key = appendPlace(key[:0], place, false)
+			err = errors.Join(err, w.AddRow(key, value))
+		}
+	})
+	if err != nil || allocations > 100 {
+		t.Errorf("%.0f allocations for 1,000 rows, error %v", allocations, err)
+	}
+	if w.AddRow(bulkKey(0), nil) == nil {
+		t.Error("an earlier revision was accepted")
+	}
+}

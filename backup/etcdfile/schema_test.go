@@ -1,0 +1,35 @@
+package etcdfile
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+func TestRowsAreEncodedAsProtobufDoes(t *testing.T) {
+	var encoder RowEncoder
+	for _, v := range []mvcc.Version{
+		{CreateRevision: 2, Number: 300, Value: make([]byte, 200), Lease: -7, Origin: importmark.Replaced},
+		{CreateRevision: 1 << 40, Number: 1},
+		{Tombstone: true},
+	} {
+		v.Key = []byte("key")
+		v.Revision = 1 << 40
+		kv := &mvccpb.KeyValue{Key: v.Key}
+		if !v.Tombstone {
+			v.KeyValue(kv)
+			v.Origin.Mark(kv)
+		}
+		want, wantErr := proto.Marshal(kv)
+		_, got, err := encoder.Encode(&v)
+		if err := errors.Join(err, wantErr); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("%v: got %x, want %x, error %v", kv, got, want, err)
+		}
+	}
+}
