@@ -12,7 +12,7 @@ const (
 	// compactionHashStep is the number of versions that one Step hashes.
 	compactionHashStep = 4096
 	// A hash reads the whole store, while a compaction alone reads only what was written since
-	// the last one. Stores beyond etcd's default quota, or beyond one walk of a Hasher, skip it.
+	// the last one. Stores beyond etcd's default quota, or with more keys than a Hasher holds, skip it.
 	MaxCompactionHashBytes = 2 << 30
 	maxCompactionHashKeys  = DefaultHashEntries
 )
@@ -30,6 +30,9 @@ type CompactionHash struct {
 // does: HashKV at such a revision gives the same answer before and after the compaction. It is
 // safe for concurrent use, but only one caller at a time may Step.
 type CompactionHashes struct {
+	// NewSorter, if it is set before the first Step, limits a long history to two walks.
+	NewSorter func() Sorter
+
 	store *Store
 	// walk is the hash in progress, or nil. Only Step uses it.
 	walk *compactionWalk
@@ -48,6 +51,7 @@ type CompactionHashes struct {
 type compactionWalk struct {
 	of           CompactionHash
 	hasher       *Hasher
+	sorter       Sorter // nil in the first walk
 	next         []byte // the key at which the next step starts
 	replacements int64  // of the store when the walk began
 }
@@ -94,10 +98,11 @@ func (c *CompactionHashes) Get(rev int64) (h *CompactionHash, pending bool) {
 func (c *CompactionHashes) Step(rev int64, whole func() bool) (more bool) {
 	next, ok := c.oldestPending(rev)
 	if !ok {
-		c.walk = nil
+		c.dropWalk()
 		return false
 	}
 	if c.walk == nil || c.walk.of != next {
+		c.dropWalk()
 		c.walk = &compactionWalk{of: next, hasher: NewHasher(0), replacements: c.store.replacements.Load()}
 		if !c.store.smallEnoughToHash() {
 			return c.finish(rev, false)
@@ -115,10 +120,25 @@ func (c *CompactionHashes) Step(rev int64, whole func() bool) (more bool) {
 	for _, e := range part.entries {
 		w.hasher.Add(e)
 	}
-	if w.next = part.next; w.next != nil || w.hasher.EndWalk() {
+	w.next = part.next
+	if w.next != nil {
 		return true
 	}
-	return c.finish(rev, true)
+	if !w.hasher.EndWalk() {
+		return c.finish(rev, true)
+	}
+	if w.sorter == nil && c.NewSorter != nil {
+		w.sorter = c.NewSorter()
+		w.hasher.Sorter = w.sorter
+	}
+	return true
+}
+
+func (c *CompactionHashes) dropWalk() {
+	if c.walk != nil && c.walk.sorter != nil {
+		_ = c.walk.sorter.Close() // Its content is discarded.
+	}
+	c.walk = nil
 }
 
 // compactionPart is a part of the walk for the compaction at rev.
@@ -146,7 +166,7 @@ func (c *CompactionHashes) oldestPending(upTo int64) (h CompactionHash, ok bool)
 // finish ends the walk and reports whether another hash up to rev is pending.
 func (c *CompactionHashes) finish(rev int64, computed bool) (more bool) {
 	w := c.walk
-	c.walk = nil
+	c.dropWalk()
 	c.mu.Lock()
 	if len(c.mu.pending) > 0 && c.mu.pending[0] == w.of { // or newer ones have displaced it
 		c.mu.pending = c.mu.pending[1:]

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"cmp"
+	"encoding/binary"
 	"hash/crc32"
 	"math"
 	"slices"
@@ -23,12 +24,15 @@ const DefaultHashEntries = 2 << 20
 //	}
 //	sum := h.Sum()
 //
-// A Hasher belongs to one goroutine.
+// With a Sorter, one walk is enough. A Hasher belongs to one goroutine.
 type Hasher struct {
 	// Pause, if not nil, is called now and then during a walk, which ends with its
 	// error: the walk is long and waits for nothing, so whoever makes it lets others
 	// run there, and looks whether anybody wants the hash still.
 	Pause func() error
+	// Sorter, if it is set before a walk, orders all remaining versions. If it fails, as on a
+	// full disk, further walks do without it. The caller closes it.
+	Sorter Sorter
 
 	limit   int
 	entries []HashEntry
@@ -41,7 +45,22 @@ type Hasher struct {
 	walks int
 	live  bool
 	steps int
+	// sortErr is the Sorter's first error.
+	sortErr error
+	record  [hashRecordBytes]byte
 }
+
+// Sorter is an external sort of records by key.
+type Sorter interface {
+	// Add copies a record.
+	Add(key, value []byte) error
+	// Each visits the records in order.
+	Each(visit func(key, value []byte) error) error
+	Close() error
+}
+
+// In a Sorter, a HashEntry has the key revision (8) | sub (4), and the value CRC (4) | Len (4) | OnlyIfEmpty (1).
+const hashKeyBytes, hashRecordBytes = 12, 21
 
 // hashPlace is the place of a version in the order.
 type hashPlace struct {
@@ -104,6 +123,10 @@ func (h *Hasher) Add(e HashEntry) {
 	if at := e.place(); at.compare(h.after) <= 0 || at.compare(h.upTo) > 0 || e.OnlyIfEmpty && h.live {
 		return
 	}
+	if h.Sorter != nil {
+		h.addToSorter(e)
+		return
+	}
 	if len(h.entries) == h.limit {
 		h.makeRoom()
 		if e.place().compare(h.upTo) > 0 {
@@ -114,6 +137,42 @@ func (h *Hasher) Add(e HashEntry) {
 		h.entries = make([]HashEntry, 0, min(h.limit, 1024))
 	}
 	h.entries = append(h.entries, e)
+}
+
+func (h *Hasher) addToSorter(e HashEntry) {
+	if h.sortErr != nil {
+		return
+	}
+	r := binary.BigEndian.AppendUint64(h.record[:0], uint64(e.Revision))
+	r = binary.BigEndian.AppendUint32(r, e.Sub)
+	r = binary.BigEndian.AppendUint32(r, e.CRC)
+	r = binary.BigEndian.AppendUint32(r, e.Len)
+	if e.OnlyIfEmpty {
+		r = append(r, 1)
+	} else {
+		r = append(r, 0)
+	}
+	h.sortErr = h.Sorter.Add(r[:hashKeyBytes], r[hashKeyBytes:])
+}
+
+// sumSorted computes the hash from the Sorter, which is not used again. A failure leaves the sum unchanged.
+func (h *Hasher) sumSorted() error {
+	sorter := h.Sorter
+	h.Sorter = nil
+	if h.sortErr != nil {
+		return h.sortErr
+	}
+	crc := h.crc
+	err := sorter.Each(func(_, value []byte) error {
+		if onlyIfEmpty := value[8] == 1; !onlyIfEmpty || !h.live {
+			crc = h.shifted(crc, binary.BigEndian.Uint32(value[4:])) ^ binary.BigEndian.Uint32(value)
+		}
+		return h.step()
+	})
+	if err == nil {
+		h.crc = crc
+	}
+	return err
 }
 
 // makeRoom drops what does not count after all, and if that is little the upper
@@ -141,23 +200,37 @@ func (h *Hasher) sort() {
 // EndWalk ends a walk over all spans. It reports whether there must be another.
 func (h *Hasher) EndWalk() (again bool) {
 	h.walks++
+	if h.Sorter != nil {
+		return h.sumSorted() != nil // the next walk meets an error of Pause again
+	}
 	h.dropDead()
 	h.sort()
 	for i := range h.entries {
 		e := &h.entries[i]
-		shift, ok := h.shifts[e.Len]
-		if !ok {
-			shift = crcShift(e.Len)
-			if len(h.shifts) < maxHashShifts {
-				h.shifts[e.Len] = shift
-			}
-		}
-		h.crc = crcMultiply(shift, h.crc) ^ e.CRC
+		h.crc = h.shifted(h.crc, e.Len) ^ e.CRC
 	}
 	h.entries = h.entries[:0]
 	again = h.upTo != lastHashPlace
 	h.after, h.upTo = h.upTo, lastHashPlace
 	return again
+}
+
+// crcZeros shift a CRC faster than a multiplication does.
+var crcZeros [1024]byte
+
+// shifted returns crc * x^(8*n).
+func (h *Hasher) shifted(crc, n uint32) uint32 {
+	if n <= uint32(len(crcZeros)) {
+		return ^crc32.Update(^crc, castagnoli, crcZeros[:n])
+	}
+	shift, ok := h.shifts[n]
+	if !ok {
+		shift = crcShift(n)
+		if len(h.shifts) < maxHashShifts {
+			h.shifts[n] = shift
+		}
+	}
+	return crcMultiply(shift, crc)
 }
 
 // maxHashShifts bounds the shifts that are kept, one for each length of a row.
