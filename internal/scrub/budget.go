@@ -11,9 +11,8 @@ import (
 const (
 	// slice is how long a scan works before it rests, at its next opportunity.
 	slice = 500 * time.Microsecond
-	// stretch is the time that passes for each unit of work. It gives 1.6% of a core, and leaves the
-	// rest of 2% to wake-ups and garbage collection.
-	stretch = 62
+	// minShare of a core leaves the rest of 2% to wake-ups and garbage collection.
+	minShare = 1.0 / 62
 	// waitDiscount is how much less a wait for the disk, or for a core, costs than work does.
 	waitDiscount = 8
 	// maxCost keeps a disk stall or a suspended process from stopping the scrub for long.
@@ -37,6 +36,8 @@ type Budget struct {
 		// paidAt is when the work so far is paid for.
 		paidAt time.Time
 		spent  time.Duration
+		// share of a core counts if it is above minShare.
+		share float64
 	}
 }
 
@@ -47,6 +48,12 @@ func (b *Budget) Spent() time.Duration {
 	return b.mu.spent
 }
 
+func (b *Budget) setShare(share float64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.share = share
+}
+
 // charge books work that began at some time, and returns when its scan may go on.
 func (b *Budget) charge(began time.Time, cost time.Duration) time.Time {
 	b.mu.Lock()
@@ -55,7 +62,7 @@ func (b *Budget) charge(began time.Time, cost time.Duration) time.Time {
 		b.mu.paidAt = began
 	}
 	b.mu.spent += cost
-	b.mu.paidAt = b.mu.paidAt.Add(stretch * cost)
+	b.mu.paidAt = b.mu.paidAt.Add(time.Duration(float64(cost) / max(b.mu.share, minShare)))
 	return b.mu.paidAt
 }
 

@@ -10,6 +10,8 @@ import "sync/atomic"
 type Budget struct {
 	// TailBytes is for entries in memory, RowBytes for rows of entries.
 	TailBytes, RowBytes uint64
+	// RowLimit, unless nil, may raise RowBytes. It is given the bytes in use.
+	RowLimit func(used uint64) uint64
 
 	tail, rows atomic.Int64
 }
@@ -27,7 +29,13 @@ func (b *Budget) Used() (tail, rows uint64) {
 func (b *Budget) TailFree() bool { return b == nil || uint64(b.tail.Load()) < b.TailBytes }
 
 // RowsFree: see TailFree.
-func (b *Budget) RowsFree() bool { return b == nil || uint64(b.rows.Load()) < b.RowBytes }
+func (b *Budget) RowsFree() bool {
+	if b == nil {
+		return true
+	}
+	used := uint64(b.rows.Load())
+	return used < b.RowBytes || b.RowLimit != nil && used < b.RowLimit(used)
+}
 
 // UseBudget makes the log count what it keeps in b, until Close.
 func (l *Log) UseBudget(b *Budget) {
