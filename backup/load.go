@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/extsort"
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/outline"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -32,6 +33,8 @@ func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
 		}
 		l.tables, l.derived = newTables(target, r.space), scratch.NewSorter(r.space, scratch.DefaultSortBytes)
 		l.deriver = target.Store.NewDeriver()
+		l.outline.Create = l.createScratch
+		defer l.outline.Close()
 		defer func() { err = errors.Join(err, l.tables.discard(), l.derived.Close()) }()
 	}
 	step := r.stage(ctx, Loading, r.versionBytes)
@@ -99,6 +102,8 @@ func (l *loader) add(key, row []byte) error {
 	l.outline.Add(key, row)
 	return l.tables.set(key, row)
 }
+
+func (l *loader) createScratch() (extsort.File, error) { return l.space.Create() }
 
 // floorOf returns the revision at which a key is compacted.
 func (l *loader) floorOf(key []byte) int64 {
@@ -171,6 +176,7 @@ func (l *loader) endRange(end []byte) error {
 		return err
 	}
 	versions := l.outline
-	l.outline = outline.Outline{}
+	defer versions.Close()
+	l.outline = outline.Outline{Create: l.createScratch}
 	return l.tables.target.Store.LoadedAs(l.rangeStart, end, &versions)
 }

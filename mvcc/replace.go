@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/internal/outline"
+	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // Replacement is what must happen around a replacement of the versions of a span by those
@@ -31,6 +33,16 @@ type Replacement struct {
 	Rest func()
 	// Outline, if it is complete, has all new versions, and Finish does not read them.
 	Outline *outline.Outline
+	// Index, if it is set, writes the revision index and the lease index for Finish.
+	Index IndexWriter
+}
+
+// IndexWriter adds rows to the engine in bulk.
+type IndexWriter interface {
+	// Set copies a row. Rows come in any order, and each key once.
+	Set(key, value []byte) error
+	// Flush makes all rows visible. They must survive any crash that a later write survives.
+	Flush() error
 }
 
 // Replace returns the replacement of the versions of [start, end), end empty for the end of
@@ -102,28 +114,70 @@ func (r *Replacement) deriveRows() (err error) {
 	b := r.s.db.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
 	d := r.s.NewDeriver()
-	set := func(key, value []byte) error { return b.Set(key, value, nil) }
+	filter := eventFilter{floor: r.floor, next: func(key, value []byte) error {
+		if r.Index != nil && !IsHeadKey(key) {
+			return r.Index.Set(key, value)
+		}
+		return b.Set(key, value, nil)
+	}}
+	versions := 0
 	err = r.eachVersion(func(key, row []byte, rowBytes int) error {
-		if isVersion, err := d.rows(key, row, rowBytes, set); err != nil {
+		if isVersion, err := d.rows(key, row, rowBytes, filter.set); err != nil {
 			return err
 		} else if !isVersion {
 			return fmt.Errorf("%w: version key %x", errCorruptRow, key)
 		}
-		if b.Len() >= replaceBatchBytes {
+		versions++
+		full := b.Len() >= replaceBatchBytes
+		if full {
 			if err := b.Commit(pebble.NoSync); err != nil {
 				return err
 			}
 			b.Reset()
-			if r.Rest != nil {
-				r.Rest()
-			}
+		}
+		if r.Rest != nil && (full || versions%restEveryChanges == 0) {
+			r.Rest()
 		}
 		return nil
 	})
-	if err != nil || b.Empty() {
+	if err == nil && !b.Empty() {
+		err = b.Commit(pebble.NoSync)
+	}
+	if err != nil || r.Index == nil {
 		return err
 	}
-	return b.Commit(pebble.NoSync)
+	return r.Index.Flush()
+}
+
+// eventFilter passes on the rows of a Deriver, except the events that a compaction would only look up
+// and delete: those of puts below the GC threshold that supersede no version.
+type eventFilter struct {
+	floor int64
+	next  func(key, value []byte) error
+	// heldKey, unless empty, is an event that is needed only if its key has an older version.
+	heldKey, heldValue []byte
+}
+
+func (f *eventFilter) set(key, value []byte) error {
+	if key[0] != keys.EventPrefix {
+		return f.next(key, value)
+	}
+	if len(f.heldKey) > 0 && bytes.Equal(f.heldKey[eventKeyHeaderLen:], key[eventKeyHeaderLen:]) {
+		if err := f.next(f.heldKey, f.heldValue); err != nil {
+			return err
+		}
+	}
+	f.heldKey = f.heldKey[:0]
+	rev, _, _, err := splitEventKey(key)
+	if err != nil || rev >= f.floor {
+		return f.next(key, value)
+	}
+	if event, err := decodeEventValue(value, rev); err != nil || event.kind == eventDelete {
+		return f.next(key, value)
+	}
+	f.heldKey = append(f.heldKey, key...)
+	f.heldValue = append(f.heldValue[:0], value...)
+	return nil
 }
 
 // eachVersion visits the new versions in the engine's order. Their values may be cut off.

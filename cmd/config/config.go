@@ -56,7 +56,7 @@ const (
 	// What the engine gives a small store; etcd has none like these.
 	DefaultEngineCacheBytes = 128 << 20
 	// Of a cluster; etcd has none like these.
-	DefaultSnapshotRateBytes   = 64 << 20
+	DefaultSnapshotRateBytes   = 96 << 20
 	DefaultEngineMemTableBytes = 16 << 20
 )
 

@@ -100,6 +100,7 @@ func (p *peering) sendSnapshot(o *host.OutgoingSnapshot) {
 		case <-ctx.Done():
 		}
 		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Paused: &o.Paused, Announce: feature.UrgentSnapshots.In(p.core.Version.Current())}
+		urgency.Repair = !isMove(p.core, o)
 		err := p.transport.SendSnapshotWith(ctx, node, urgency, yielding(ctx, p.core, o))
 		if p.repeats.ended(to, time.Now()) {
 			p.n.log.Warn("replica made no progress after repeated snapshots; backing off",

@@ -22,6 +22,14 @@ const (
 // should halve their rate with each step. It is 0 unless Tend runs. Safe for concurrent use.
 func (e *Engine) Pressure() int { return int(e.pressure.Load()) }
 
+// YieldToPressure pauses briefly if the engine is under pressure. Whoever ingests tables calls it
+// between steps, or clients would be throttled in its place.
+func (e *Engine) YieldToPressure() {
+	if e.Pressure() > 0 {
+		e.pace.sleep(maxRest)
+	}
+}
+
 // pressureOf reaches MaxPressure before Pebble stalls all writers, which would stall Raft too.
 func pressureOf(depth, memTables int) int {
 	p := depth - pressedSublevels + 1

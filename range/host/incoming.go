@@ -1,9 +1,11 @@
 package host
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
+	"runtime"
 
 	"go.uber.org/zap"
 
@@ -21,6 +23,8 @@ type IncomingSnapshot struct {
 	// is heard, or the range is merged away, before this one has ended. Its carrier should then Abort it. It must
 	// not block. Who carries it may set it before the first Take.
 	Superseded func()
+	// SortBytes, if the carrier sets it, replaces that of snapshot.Incoming.
+	SortBytes int
 
 	s  *Snapshots
 	in *snapshot.Incoming
@@ -28,6 +32,8 @@ type IncomingSnapshot struct {
 	breaks *engine.Breaks
 	// urgent: a quorum waits for it, so it takes no breaks.
 	urgent bool
+	// catchingUp is SnapshotConfig.CatchingUp as of its start.
+	catchingUp bool
 	// reserved: its range has no other snapshot here.
 	reserved bool
 	// overtakes, unless nil, has the keys that stale replicas may lose to it. It reserves its span only then.
@@ -63,6 +69,7 @@ func (s *Snapshots) Take() (*IncomingSnapshot, error) {
 		return nil, err
 	}
 	i := &IncomingSnapshot{s: s, in: in, breaks: s.cfg.Engine.Breaks()}
+	i.catchingUp = s.cfg.CatchingUp != nil && s.cfg.CatchingUp()
 	in.Rest, in.ClipAt = i.rest, s.h.overtaking.clipAt
 	return i, nil
 }
@@ -70,8 +77,15 @@ func (s *Snapshots) Take() (*IncomingSnapshot, error) {
 // Expedite says that a quorum of the group waits for the snapshot.
 func (i *IncomingSnapshot) Expedite() { i.urgent = true }
 
+// rest gives way to the engine's backlog and to the node's clients, unless the snapshot is urgent.
 func (i *IncomingSnapshot) rest() {
-	if !i.urgent {
+	if i.urgent {
+		return
+	}
+	i.s.cfg.Engine.YieldToPressure()
+	if i.catchingUp {
+		runtime.Gosched() // its replicas may vote already
+	} else {
 		i.breaks.Rest()
 	}
 }
@@ -223,6 +237,7 @@ func (i *IncomingSnapshot) reserve(h *snapshot.Header) error {
 // It must not block.
 func (i *IncomingSnapshot) Received(done func(error)) {
 	i.done = done
+	i.in.SortBytes = cmp.Or(i.SortBytes, i.in.SortBytes)
 	if !i.in.Done() {
 		i.end(fmt.Errorf("%w: it ends too early", snapshot.ErrStream))
 		return

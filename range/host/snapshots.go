@@ -20,8 +20,8 @@ import (
 	"github.com/hawser-kv/hawser/range/store"
 )
 
-// SnapshotConfig says how the snapshots of a node's groups are carried. All fields but
-// Installing are required.
+// SnapshotConfig says how the snapshots of a node's groups are carried. Fields are required
+// unless they say otherwise.
 type SnapshotConfig struct {
 	// Engine is the one of Config.DB. What is received lies in its SnapshotDir, which is
 	// cleared of earlier snapshots first.
@@ -37,6 +37,8 @@ type SnapshotConfig struct {
 	Installed func()
 	// Background runs what blocks for as long as the engine needs, beside the workers.
 	Background func(func())
+	// CatchingUp reports that the node is not ready for clients, so it receives without rests. May be nil.
+	CatchingUp func() bool
 	// Version returns the cluster version, which may be below the Engine's. Default: the Engine's.
 	Version func() placementpb.Version
 }

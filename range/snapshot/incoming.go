@@ -10,21 +10,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/internal/outline"
-	"github.com/hawser-kv/hawser/internal/tablefile"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
-
-// tableBytes is the size at which a table is closed. One table is written at a time, in
-// blocks: what an Incoming has in memory is bounded.
-const tableBytes = 64 << 20
-
-// bytesPerSync is how much of a table is written before the system begins to put it on the disk,
-// as for the engine's own tables: all at its end would hold up everybody's syncs.
-const bytesPerSync = 512 << 10
 
 // maxGroupRows bounds a range's own rows, which are kept in memory until the install. The meta
 // group has no bound: its rows include decided transactions of up to 1 GiB each, every replica
@@ -50,6 +41,8 @@ type Incoming struct {
 	// ClipAt, if it is set, is given the stream's descriptor. If it returns a key of that span, the
 	// replica is installed clipped there (R11), and the header's span ends there from then on.
 	ClipAt func(*rangepb.RangeDescriptor) (end []byte, err error)
+	// SortBytes is the memory for sorting the indexes. NewIncoming sets it.
+	SortBytes int
 
 	fs   vfs.FS
 	dir  string
@@ -72,9 +65,8 @@ type Incoming struct {
 	// onStep is told of each step of an install; for tests.
 	onStep func(step string)
 
-	table      *sstable.Writer
-	tableBytes int
-	tables     []string
+	versions     tableSet
+	scratchFiles int
 	// outline is that of the versions in the tables.
 	outline outline.Outline
 }
@@ -87,7 +79,11 @@ func NewIncoming(db *pebble.DB, opts *pebble.Options, excises ExciseChecker, dir
 	}
 	opts = opts.Clone()
 	opts.EnsureDefaults()
-	return &Incoming{fs: opts.FS, dir: dir, excises: excises, opts: opts.MakeWriterOptions(len(opts.Levels)-1, db.TableFormat())}, nil
+	in := &Incoming{fs: opts.FS, dir: dir, excises: excises, opts: opts.MakeWriterOptions(len(opts.Levels)-1, db.TableFormat())}
+	in.SortBytes = int(min(opts.MemTableSize, maxSortBytes))
+	in.versions = tableSet{fs: in.fs, prefix: in.fs.PathJoin(dir, "versions"), opts: in.opts}
+	in.outline.Create = in.createScratch
+	return in, nil
 }
 
 // Header is what the stream says of itself, nil before its first chunk. Who takes a
@@ -195,45 +191,10 @@ func (in *Incoming) addGroupRow(key, value []byte) error {
 }
 
 func (in *Incoming) addVersion(key, value []byte) error {
-	if in.table == nil {
-		var err error
-		if in.table, err = in.newTable(); err != nil {
-			return err
-		}
-	}
-	if err := in.table.Set(key, value); err != nil {
-		return fmt.Errorf("snapshot: write table: %w", err)
-	}
 	if !mvcc.IsHeadKey(key) {
 		in.outline.Add(key, value)
 	}
-	if in.tableBytes += len(key) + len(value); in.tableBytes >= tableBytes {
-		return in.closeTable()
-	}
-	return nil
-}
-
-func (in *Incoming) newTable() (*sstable.Writer, error) {
-	path := in.fs.PathJoin(in.dir, fmt.Sprintf("%06d.sst", len(in.tables)))
-	file, err := in.fs.Create(path, "snapshot")
-	if err != nil {
-		return nil, fmt.Errorf("snapshot: %w", err)
-	}
-	in.tables = append(in.tables, path)
-	return tablefile.NewWriter(file, bytesPerSync, in.opts), nil
-}
-
-// closeTable ends a table: it is synced then.
-func (in *Incoming) closeTable() error {
-	w := in.table
-	in.table, in.tableBytes = nil, 0
-	if w == nil {
-		return nil
-	}
-	if err := w.Close(); err != nil {
-		return fmt.Errorf("snapshot: write table: %w", err)
-	}
-	return nil
+	return in.versions.add(key, value)
 }
 
 func (in *Incoming) end(body []byte) error {
@@ -252,7 +213,7 @@ func (in *Incoming) end(body []byte) error {
 	if !has(keys.KindApplied) || !has(keys.KindConfState) || in.descriptor != in.header.HasData {
 		return fmt.Errorf("%w: rows of the group are missing", ErrStream)
 	}
-	if err := in.closeTable(); err != nil {
+	if err := in.versions.closeTable(); err != nil {
 		return err
 	}
 	in.done = true
@@ -262,5 +223,6 @@ func (in *Incoming) end(body []byte) error {
 // Discard removes what was written. After Install there is nothing left to remove but the
 // directory.
 func (in *Incoming) Discard() error {
-	return errors.Join(in.closeTable(), in.fs.RemoveAll(in.dir))
+	in.outline.Close()
+	return errors.Join(in.versions.closeTable(), in.fs.RemoveAll(in.dir))
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 
 	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/internal/outline"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -108,7 +107,7 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 	}
 	in.step("ingested")
 	if in.header.HasData {
-		if err := finish(db, store, in.header.Group, span, floor, &in.outline, in.Rest); err != nil {
+		if err := in.derive(db, store.Replace(span.Start, span.End, floor)); err != nil {
 			return err
 		}
 	}
@@ -123,7 +122,7 @@ func (in *Incoming) ingest(db *pebble.DB, groupTable string, span rangepb.Span) 
 	case in.ExciseGroup:
 		err = in.exciseBoth(db, groupTable, versions)
 	case in.header.HasData:
-		err = in.excise(db, versions, append([]string{groupTable}, in.tables...)...)
+		err = in.excise(db, versions, append([]string{groupTable}, in.versions.paths...)...)
 	default:
 		err = db.Ingest(context.Background(), []string{groupTable})
 	}
@@ -191,10 +190,25 @@ func (in *Incoming) writeGroupTable(groups []uint64, rows []raftlog.Row) (path s
 	return path, errors.Join(err, w.Close())
 }
 
-// finish makes what belongs to the versions, and removes the mark. versions and rest may be nil.
-func finish(db *pebble.DB, store *mvcc.Store, group uint64, span rangepb.Span, floor int64, versions *outline.Outline, rest func()) error {
-	r := store.Replace(span.Start, span.End, floor)
-	r.Outline, r.Rest = versions, rest
+// derive finishes a replacement from the outline. That needs scratch files, so after a failure it
+// tries again without any, as Recover does.
+func (in *Incoming) derive(db *pebble.DB, r *mvcc.Replacement) error {
+	r.Rest = in.Rest
+	index := newIndexWriter(in, db)
+	fast := *r
+	fast.Outline = &in.outline
+	fast.Index = index
+	err := finish(db, in.header.Group, &fast)
+	_ = index.sorter.Close() // Its directory is removed next.
+	in.outline.Close()
+	if err == nil {
+		return nil
+	}
+	return finish(db, in.header.Group, r)
+}
+
+// finish derives what belongs to the versions, and removes the mark.
+func finish(db *pebble.DB, group uint64, r *mvcc.Replacement) error {
 	if err := r.Finish(); err != nil {
 		return err
 	}
@@ -222,7 +236,8 @@ func Recover(db *pebble.DB, store *mvcc.Store, groups []uint64) (recovered []uin
 		if err != nil {
 			return recovered, err
 		}
-		if err := finish(db, store, id, saved.Descriptor.Span(), floor, nil, nil); err != nil {
+		span := saved.Descriptor.Span()
+		if err := finish(db, id, store.Replace(span.Start, span.End, floor)); err != nil {
 			return recovered, fmt.Errorf("snapshot: range %d: %w", id, err)
 		}
 		recovered = append(recovered, id)

@@ -244,8 +244,8 @@ func TestStreamNeedsLittleMemory(t *testing.T) {
 	if most > before+24<<20 {
 		t.Errorf("%d MiB of memory for a stream of %d MiB", (most-before)>>20, values*size>>20)
 	}
-	if len(in.tables) < 2 {
-		t.Errorf("%d tables", len(in.tables))
+	if len(in.versions.paths) < 2 {
+		t.Errorf("%d tables", len(in.versions.paths))
 	}
 	must(t, in.Install(b.db, b.store, b.ownRows(in)))
 	if got, err := b.store.Latest().Count(nil, nil); err != nil || got != values {

@@ -16,14 +16,22 @@ func TestPaceGivesWayOnABusyMachine(t *testing.T) {
 				p.wokeUp(0)
 			}
 		}
-		first := p.reserve(now, 1000)
-		return p.reserve(now, 0).Sub(first)
+		first := p.reserve(now, 1000, false)
+		return p.reserve(now, 0, false).Sub(first)
 	}
 	if got := timeFor1000(10); got != maxSlowness*time.Second {
 		t.Errorf("with every tenth wake-up late: %s", got)
 	}
 	if got := timeFor1000(300); got != time.Second {
 		t.Errorf("with rare late wake-ups: %s", got)
+	}
+}
+
+func TestRepairKeepsItsRateOnABusyMachine(t *testing.T) {
+	p, now := &pace{perSecond: 1000, slowness: maxSlowness}, time.Unix(0, 0)
+	p.reserve(now, 1000, true)
+	if got := p.reserve(now, 1, true).Sub(now); got != time.Second {
+		t.Errorf("1,000 bytes take %v", got)
 	}
 }
 
@@ -37,8 +45,8 @@ func TestPaceLimitsItsExtraWait(t *testing.T) {
 		{4000, 4*time.Second + maxExtraWait},
 	} {
 		p, now := &pace{perSecond: 1000, slowness: maxSlowness}, time.Unix(0, 0)
-		p.reserve(now, c.bytes)
-		if got := p.reserve(now, 1).Sub(now); got != c.want {
+		p.reserve(now, c.bytes, false)
+		if got := p.reserve(now, 1, false).Sub(now); got != c.want {
 			t.Errorf("after %d bytes the next chunk waits %v, want %v", c.bytes, got, c.want)
 		}
 	}

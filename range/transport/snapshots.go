@@ -42,8 +42,9 @@ const (
 	maxSnapshotReceives = 4
 	// snapshotSilence without a chunk ends a stream: its sender hangs.
 	snapshotSilence = time.Minute
-	// DefaultSnapshotRate is in bytes a second, over all snapshots that a node sends.
-	DefaultSnapshotRate = 64 << 20
+	// DefaultSnapshotRate is in bytes a second, over all snapshots that a node sends. It leaves
+	// a sixth of a gigabit link.
+	DefaultSnapshotRate = 96 << 20
 )
 
 // ErrTooManySnapshots refuses a snapshot while as many as may are being received.
@@ -167,7 +168,7 @@ func (t *Transport) awaitTurn(ctx context.Context, p *peer, u Urgency, n, sent i
 	if err := t.precedence.giveWay(ctx, u.Begun); err != nil {
 		return err
 	}
-	return t.pace.waitUnless(ctx, n, u.Begun)
+	return t.pace.waitUnless(ctx, n, u)
 }
 
 // answer waits for what the receiver says, which tells more than that sending failed.

@@ -16,6 +16,8 @@ type Urgency struct {
 	// Demanded is closed, after Begun, when writes wait for it. The sender's other urgent snapshots
 	// for the same node then give way too.
 	Demanded <-chan struct{}
+	// Repair says that the range lacks a replica. The snapshot then keeps its rate on a busy machine.
+	Repair bool
 	// Announce allows the empty chunk that tells the receiver. It needs cluster version 4.
 	Announce bool
 	// Paused, unless it is nil, is set while the sender reads a chunk or waits for its turn.

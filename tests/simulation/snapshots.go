@@ -203,6 +203,7 @@ func (t *transfer) take(chunk []byte) (err error) {
 		if t.in, err = t.to.core.Ranges.Snapshots.Take(); err != nil {
 			return err
 		}
+		t.in.SortBytes = 16 * t.out.ChunkBytes // so that some indexes are sorted in files and ingested
 		t.in.Superseded = func() {
 			t.w.time.after(0, func() {
 				if t.in != nil { // otherwise it has arrived in full

@@ -1,0 +1,65 @@
+package snapshot
+
+import (
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/internal/tablefile"
+)
+
+const (
+	// tableBytes is the uncompressed size at which a table is closed.
+	tableBytes = 64 << 20
+	// bytesPerSync is how much of a table is handed to the disk at a time. All at its end would
+	// delay the WAL's syncs.
+	bytesPerSync = 512 << 10
+)
+
+// tableSet writes ascending rows to the SSTables of one ingest.
+type tableSet struct {
+	fs vfs.FS
+	// prefix begins the paths.
+	prefix string
+	opts   sstable.WriterOptions
+
+	paths []string
+	// writer is that of the last path, or nil. It has taken so many bytes.
+	writer *sstable.Writer
+	bytes  int
+}
+
+func (t *tableSet) add(key, value []byte) error {
+	if t.writer == nil {
+		path := fmt.Sprintf("%s%06d.sst", t.prefix, len(t.paths))
+		file, err := t.fs.Create(path, "snapshot")
+		if err != nil {
+			return fmt.Errorf("snapshot: %w", err)
+		}
+		t.paths = append(t.paths, path)
+		t.writer = tablefile.NewWriter(file, bytesPerSync, t.opts)
+	}
+	if err := t.writer.Set(key, value); err != nil {
+		return fmt.Errorf("snapshot: write table: %w", err)
+	}
+	t.bytes += len(key) + len(value)
+	if t.bytes >= tableBytes {
+		return t.closeTable()
+	}
+	return nil
+}
+
+// closeTable completes and syncs the current table, if there is one.
+func (t *tableSet) closeTable() error {
+	w := t.writer
+	if w == nil {
+		return nil
+	}
+	t.writer = nil
+	t.bytes = 0
+	if err := w.Close(); err != nil {
+		return fmt.Errorf("snapshot: write table: %w", err)
+	}
+	return nil
+}
