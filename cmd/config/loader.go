@@ -1,9 +1,11 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
+	"strconv"
 	"strings"
 )
 
@@ -19,6 +21,9 @@ func (s setting) label(name string) string {
 	if strings.Contains(name, "password") || name == "discovery-user" {
 		return s.source
 	}
+	if !isVisible(s.text) {
+		return s.source + s.separator + strconv.Quote(s.text)
+	}
 	return s.source + s.separator + s.text
 }
 
@@ -29,6 +34,34 @@ type loader struct {
 	problems []error
 	// bootstrapProblems matter only if the data directory is not initialized.
 	bootstrapProblems []error
+	// carriageReturns names the settings whose values end in one.
+	carriageReturns []string
+}
+
+// result returns what Source.Load does. It points out carriage returns even without a problem, because a
+// name, path or token that ends in one is valid, but hardly what was meant.
+func (l *loader) result() (Config, []string, error) {
+	err := errors.Join(l.problems...)
+	if len(l.carriageReturns) > 0 {
+		hint := "a carriage return ends the value of " + strings.Join(l.carriageReturns, ", ") + "; was its file saved with Windows line endings?"
+		l.warnings = append(l.warnings, hint)
+		if err != nil {
+			err = fmt.Errorf("%w\n%s", err, hint)
+		}
+	}
+	for i, warning := range l.warnings {
+		l.warnings[i] = escapeInvisible(warning)
+	}
+	if err != nil {
+		err = plainError{err}
+	}
+	return l.config, l.warnings, err
+}
+
+func (l *loader) checkLineEnding(s setting) {
+	if strings.HasSuffix(s.text, "\r") {
+		l.carriageReturns = append(l.carriageReturns, s.source)
+	}
 }
 
 func (l *loader) warnf(format string, args ...any) {
@@ -39,11 +72,13 @@ func (l *loader) warnf(format string, args ...any) {
 func (l *loader) apply(lookup func(name string, k kind) (setting, bool)) {
 	for _, o := range foreignOptions {
 		if s, ok := lookup(o.name, o.kind); ok {
+			l.checkLineEnding(s)
 			l.foreign(o, s.label(o.name), s.text)
 		}
 	}
 	for _, o := range options {
 		if s, ok := lookup(o.name, o.kind); ok {
+			l.checkLineEnding(s)
 			if err := l.set(o, s.label(o.name), s.text); err != nil {
 				l.problems = append(l.problems, fmt.Errorf("%s: %w", s.label(o.name), err))
 			}

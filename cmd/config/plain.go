@@ -1,7 +1,9 @@
 package config
 
 import (
+	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"go.uber.org/zap/zapcore"
 )
@@ -11,19 +13,46 @@ import (
 const carrier = "<corruption detail carrier>"
 
 // PlainText returns the text of an error as people read it: without what only
-// carries details for programs, and without empty lines.
+// carries details for programs, and without empty lines. Characters that are invisible or
+// control a terminal are escaped, except line feeds and tabs.
 func PlainText(text string) string {
-	if !strings.ContainsAny(text, "\n\r") && !strings.Contains(text, carrier) {
+	text = escapeInvisible(text)
+	if !strings.Contains(text, "\n") && !strings.Contains(text, carrier) {
 		return text
 	}
 	var lines []string
 	for line := range strings.Lines(strings.ReplaceAll(text, "\n"+carrier, "")) {
-		if line = strings.TrimRight(strings.ReplaceAll(line, carrier, ""), " \r\n"); line != "" {
+		if line = strings.TrimRight(strings.ReplaceAll(line, carrier, ""), " \n"); line != "" {
 			lines = append(lines, line)
 		}
 	}
 	return strings.Join(lines, "\n")
 }
+
+// isVisible reports whether all of a text shows on one line of a terminal.
+func isVisible(text string) bool {
+	return utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsGraphic(r) })
+}
+
+func escapeInvisible(text string) string {
+	if isVisible(text) {
+		return text
+	}
+	var escaped strings.Builder
+	for char := range strings.SplitSeq(text, "") {
+		if char != "\n" && char != "\t" && !isVisible(char) {
+			char = strings.Trim(strconv.Quote(char), `"`)
+		}
+		escaped.WriteString(char)
+	}
+	return escaped.String()
+}
+
+// plainError is an error whose text is plain.
+type plainError struct{ error }
+
+func (e plainError) Error() string { return escapeInvisible(e.error.Error()) }
+func (e plainError) Unwrap() error { return e.error }
 
 // plainCore makes the texts of a log plain, whoever writes them.
 type plainCore struct{ zapcore.Core }

@@ -2,18 +2,21 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 )
 
 func TestPlainTextHasNoEmptyLinesAndNoCarrier(t *testing.T) {
 	for text, want := range map[string]string{
-		"":      "",
-		"plain": "plain",
+		"":                           "",
+		"plain":                      "plain",
+		"é\x1b[2J\xff\ufeff\u202e\r": `é\x1b[2J\xff\ufeff\u202e\r`,
 		"pebble: table is damaged\n<corruption detail carrier>":       "pebble: table is damaged",
 		"pebble: table\n<corruption detail carrier>: while reading x": "pebble: table: while reading x",
 		"unknown command \"rnge\"\n\nDid you mean this?\n\trange\n":   "unknown command \"rnge\"\nDid you mean this?\n\trange",
@@ -50,5 +53,19 @@ func TestLogHasPlainErrors(t *testing.T) {
 	}
 	if n := strings.Count(string(log), "\n"); n != 1 || strings.Contains(string(log), "carrier") {
 		t.Errorf("%d lines: %s", n, log)
+	}
+}
+
+func TestCarriageReturnInAnyVariableIsNamedAndNeverPrinted(t *testing.T) {
+	for _, o := range options {
+		variable := variableOf(o.name)
+		_, warnings, err := NewSource(pflag.NewFlagSet("", pflag.ContinueOnError)).Load([]string{variable + "=1\r"})
+		shown := fmt.Sprint(warnings)
+		if err != nil {
+			shown = err.Error()
+		}
+		if strings.Contains(shown, "\r") || !strings.Contains(shown, "a carriage return ends the value of "+variable) {
+			t.Errorf("%s: %q", variable, shown)
+		}
 	}
 }

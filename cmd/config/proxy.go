@@ -83,15 +83,16 @@ func (p *ProxySource) Load(environ []string) (Config, []string, error) {
 		l.problems = append(l.problems, err)
 	}
 	if len(l.problems) > 0 {
-		return Config{}, nil, errors.Join(l.problems...)
+		return l.result()
 	}
 	s.loadFlagsAndEnvironment(l, env)
 	c := &l.config
 	c.AdvertiseClientURLs = mustParseURLs(DefaultClientURL) // never published, but Validate wants some
 	c.EnsureDefaults()
-	err := errors.Join(append(l.problems, c.Validate())...)
+	l.problems = append(l.problems, c.Validate())
 	c.Name, c.DataDir = "proxy", ""
-	return *c, append(l.warnings, c.Warnings()...), err
+	l.warnings = append(l.warnings, c.Warnings()...)
+	return l.result()
 }
 
 // loadJoin takes --join, or its variable out of env.

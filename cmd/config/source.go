@@ -94,7 +94,8 @@ func (s *Source) Load(environ []string) (Config, []string, error) {
 		s.loadFlagsAndEnvironment(l, env)
 	}
 	if s.Partial {
-		return l.config, l.warnings, errors.Join(append(l.problems, l.bootstrapProblems...)...)
+		l.problems = append(l.problems, l.bootstrapProblems...)
+		return l.result()
 	}
 	defaultDir := l.config.DataDir == ""
 	l.config.EnsureDefaults()
@@ -110,7 +111,8 @@ func (s *Source) Load(environ []string) (Config, []string, error) {
 	} else {
 		l.problems = append(l.problems, err)
 	}
-	return l.config, append(l.warnings, l.config.Warnings()...), errors.Join(l.problems...)
+	l.warnings = append(l.warnings, l.config.Warnings()...)
+	return l.result()
 }
 
 func variableOf(flag string) string {

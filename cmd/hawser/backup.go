@@ -133,7 +133,7 @@ func (a *app) verifyBackups(ctx context.Context, url string, identityFiles []str
 func (a *app) writeBackups(catalog *archive.Catalog, format outputFormat) error {
 	list := backupsJSON{Strays: append([]string{}, catalog.Strays...)}
 	if newest, err := catalog.Newest(); err != nil {
-		fmt.Fprintf(a.stderr, "Warning: %v.\n", err)
+		warn(a.stderr, err.Error()+".")
 	} else {
 		list.Newest = newest.ID
 	}

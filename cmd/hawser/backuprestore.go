@@ -193,7 +193,7 @@ func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point)
 		return err
 	}
 	for _, warning := range done.Warnings {
-		fmt.Fprintln(r.stderr, "Warning:", warning)
+		warn(r.stderr, warning)
 	}
 	r.warnOfUnknownLeases(done.UnknownLeases)
 	if r.format == outputJSON {
@@ -230,7 +230,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
 	bar.end(err == nil)
 	for _, warning := range warnings {
-		fmt.Fprintln(r.stderr, "Warning:", warning)
+		warn(r.stderr, warning)
 	}
 	if r.warnOfUnknownLeases(unknown); err != nil {
 		full := errors.Is(err, rpctypes.ErrGRPCNoSpace)

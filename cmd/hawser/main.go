@@ -80,6 +80,9 @@ func main() {
 
 func (a *app) printError(err error) { fmt.Fprintln(a.stderr, "Error:", config.PlainText(err.Error())) }
 
+// warn prints a warning, which may repeat what a user or a server has said.
+func warn(stderr io.Writer, text string) { fmt.Fprintln(stderr, "Warning:", config.PlainText(text)) }
+
 // run executes one command line and returns the exit code.
 func (a *app) run(args []string) int {
 	root := a.rootCommand()

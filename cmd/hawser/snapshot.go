@@ -193,7 +193,7 @@ func (a *app) restoreSnapshot(ctx context.Context, path string, cfg node.Restore
 		return err
 	}
 	for _, warning := range r.Warnings {
-		fmt.Fprintln(a.stderr, "Warning:", warning)
+		warn(a.stderr, warning)
 	}
 	if r.UnleasedKeys > 0 {
 		fmt.Fprintf(a.stderr, "Warning: %d keys have a lease that is not in the snapshot. As in etcd, they do not expire.\n", r.UnleasedKeys)

@@ -45,7 +45,7 @@ func (a *app) transferLeader(ctx context.Context, conn *connection, id uint64, n
 	if _, err := call(ctx, srv, srv.TransferLeader, &adminpb.TransferLeaderRequest{RangeId: id, NodeId: to}); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(a.stdout, "node %s leads range %d\n", node, id)
+	_, err = fmt.Fprintf(a.stdout, "node %s leads range %d\n", printable(node), id)
 	return err
 }
 
