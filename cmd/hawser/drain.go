@@ -20,8 +20,10 @@ func (a *app) nodeDrainCommand(conn *connection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move all ranges off a node",
-		Long: `Returns when NODE, a name or ID from "hawser node list", holds no range. It stays a member,
-serves clients, and receives no range until "hawser node undrain".`,
+		Long: `Returns when NODE, a name or ID from "hawser node list", holds no range and has given up its
+meta vote, if another member can take that. Fails if the cluster would lose its quorum without
+the drained nodes. NODE stays a member, serves clients, and receives no range until
+"hawser node undrain".`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.withFollower(cmd.Context(), conn, opt, func(ctx context.Context, f *follower) error {

@@ -197,6 +197,9 @@ func (f *follower) wait(ctx context.Context, job jobCall) error {
 		switch {
 		case err == nil && progress.State == adminpb.JobProgress_STATE_DONE:
 			f.result.State = "done"
+			if progress.Message != "" {
+				meter.notify("Note: " + printable(progress.Message) + ".")
+			}
 			return nil
 		case err == nil && progress.State == adminpb.JobProgress_STATE_CANCELLED:
 			f.result.State = "cancelled"

@@ -142,13 +142,15 @@ func (a *app) clusterGetCommand(conn *connection) *cobra.Command {
 
 func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
 	var format outputFormat
+	var noWait bool
 	cmd := &cobra.Command{
 		Use:   "set NAME=VALUE...",
 		Short: "Change cluster settings, all or none",
 		Long: `Settings are replicated, apply to the whole cluster at once, and survive restarts.
 
   replicas=N|auto            voting replicas of each range; auto is one per member, up to five;
-                             a lower number deletes the extra replicas at once
+                             a lower number deletes the extra replicas at once, and
+                             the command waits for those of a higher one
   range-max-bytes=SIZE       a larger range is split; for example 64MiB
   merge-after=DURATION|off   how long two small ranges are idle before they are merged
   repair-after=DURATION|off  how long a node is down before its replicas are rebuilt elsewhere
@@ -172,10 +174,14 @@ func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
 				if err == nil && settings.FastRanges != nil && !*settings.FastRanges && settingsOf(resp.Settings).FastRanges {
 					err = failf(exitFailed, "the server runs a release without the setting fast-ranges, and has ignored it; upgrade it")
 				}
+				if err == nil && settings.Replicas != nil && !noWait {
+					err = a.finishReplicas(cmd.Context(), srv)
+				}
 				return resp, err
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for new replicas")
 	format.addFlag(cmd)
 	return cmd
 }

@@ -280,14 +280,7 @@ func (o *Operator) ruleOnMerge(r *placementpb.PlacementRequest) ruling {
 }
 
 func (o *Operator) ruleOnDrain(r *placementpb.PlacementRequest, found *findings) ruling {
-	progress := func(s *snapshot, result *placementpb.PlacementResult) {
-		if h := holdingsOf(s, r.NodeId); h.onlyLost() {
-			result.Outcome = outcomeImpossible
-			result.Message = fmt.Sprintf("node %s stays draining, and is empty except for %s; %s", s.label(r.NodeId), h.describeLost(), lostRemedy)
-		} else if result.Job = s.drainJob(r.NodeId); result.Job != nil {
-			result.Outcome = outcomePending
-		}
-	}
+	progress := func(s *snapshot, result *placementpb.PlacementResult) { reportDrain(s, r.NodeId, result) }
 	switch m := o.view.records().Proposed.Get(r.NodeId); {
 	case m == nil:
 		return noSuchNode(r.NodeId)

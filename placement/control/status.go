@@ -135,10 +135,6 @@ func (s *snapshot) shrinkJob() *placementpb.PlacementJob {
 	return job
 }
 
-func (s *snapshot) drainJob(nodeID uint64) *placementpb.PlacementJob {
-	return s.evacuation("drain", placementpb.PlacementJob_KIND_DRAIN, rangepb.MoveReason_MOVE_REASON_DRAIN, nodeID)
-}
-
 // evacuation returns the job of moving all replicas off a node, or nil if it has none.
 func (s *snapshot) evacuation(name string, kind placementpb.PlacementJob_Kind, reason rangepb.MoveReason, nodeID uint64) *placementpb.PlacementJob {
 	job := &placementpb.PlacementJob{Id: nodeJobID(name, nodeID), Kind: kind, NodeId: nodeID, Reason: reason}

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -17,22 +18,23 @@ func MetaLayout(members []Member) Layout { return MetaLayoutOf(members, nil, Max
 
 // MetaLayoutOf returns the layout of the meta group, of which every member holds a replica. Its
 // voters are those that survive the most failures: a lost member keeps its vote only to fill an odd
-// number of seats. A draining member gives its vote up if five others can vote.
+// number of seats. A draining member votes only in a seat that no other can take.
 //
 // With three members left there are three seats, unless ranges have more replicas than that. These
 // would not survive a failure anyway, and five seats let any three members restore the quorum.
 func MetaLayoutOf(members []Member, group *rangepb.RangeDescriptor, replicas int) Layout {
-	var up, staying, seated int
+	var up, seated int
 	for _, m := range members {
 		if m.Role == roleVoter && !m.Lost {
-			up, staying = up+count(!m.Down), staying+count(!m.Down && !m.Draining)
-			seated += count(!m.Down && !m.Unfit || group.HasVoterOn(m.NodeID))
+			up += count(!m.Down)
+			seated += count(fillsSeat(m, group))
 		}
 	}
 	vacant := MaxMetaVoters - seated
 	if seated <= minMetaVoters && replicas <= minMetaVoters {
 		vacant = minMetaVoters - seated
 	}
+	needed := drainingVoters(members, group)
 	members = slices.Clone(members)
 	var electable []uint64
 	for i := range members {
@@ -44,7 +46,7 @@ func MetaLayoutOf(members []Member, group *rangepb.RangeDescriptor, replicas int
 		case m.Role != roleVoter, m.Lost && group == nil && up < MaxMetaVoters:
 		case m.Lost && vacant > 0 && group.HasVoterOn(m.NodeID):
 			vacant--
-		case m.Lost, m.Draining && staying >= MaxMetaVoters:
+		case m.Lost, m.Draining && !slices.Contains(needed, m.NodeID):
 			m.Role = placementpb.MemberRole_MEMBER_ROLE_LEARNER
 		}
 		m.Lost, m.Draining = false, false
@@ -52,4 +54,36 @@ func MetaLayoutOf(members []Member, group *rangepb.RangeDescriptor, replicas int
 	l := newLayout(members, MaxMetaVoters, math.MaxInt)
 	l.meta, l.electable = true, electable
 	return l
+}
+
+// fillsSeat reports whether a member has a meta vote or could take one now.
+func fillsSeat(m Member, group *rangepb.RangeDescriptor) bool {
+	return !m.Down && !m.Unfit || group.HasVoterOn(m.NodeID)
+}
+
+// drainingVoters returns the draining members that fill the seats which the others leave. Those that
+// have a vote come first, and then those that are up.
+func drainingVoters(members []Member, group *rangepb.RangeDescriptor) (ids []uint64) {
+	var draining []Member
+	seats := MaxMetaVoters
+	for _, m := range members {
+		switch {
+		case m.Role != roleVoter || m.Lost:
+		case m.Draining:
+			draining = append(draining, m)
+		case fillsSeat(m, group) && seats > 0:
+			seats--
+		}
+	}
+	slices.SortStableFunc(draining, func(a, b Member) int {
+		return cmp.Or(
+			count(group.HasVoterOn(b.NodeID))-count(group.HasVoterOn(a.NodeID)),
+			count(a.Down)-count(b.Down),
+			count(a.Unfit)-count(b.Unfit),
+		)
+	})
+	for _, m := range draining[:min(seats, len(draining))] {
+		ids = append(ids, m.NodeID)
+	}
+	return ids
 }

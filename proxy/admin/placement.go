@@ -95,7 +95,7 @@ func (s *plannerService) progress(ctx context.Context, r *placementpb.PlacementR
 	}
 	switch result.Outcome {
 	case placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE:
-		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_DONE}, nil
+		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_DONE, Message: result.Message}, nil
 	case placementpb.PlacementOutcome_PLACEMENT_OUTCOME_PENDING:
 		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_RUNNING, Job: plannerJob(result.Job)}, nil
 	case placementpb.PlacementOutcome_PLACEMENT_OUTCOME_CANCELLED:
