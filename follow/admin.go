@@ -50,7 +50,7 @@ func (a *Admin) update(t *background.Task, edit func(*draft) error) (*adminpb.Fo
 	case err != nil:
 		return nil, err
 	}
-	status := StatusOf(after.State, after.Revision, t.Now())
+	status := StatusOf(after.State, after.Revision, a.cfg.date(t))
 	if a.cfg.into != nil {
 		a.cfg.into.describe(status, after.State)
 	}
@@ -137,7 +137,7 @@ func (a *Admin) Stop(t *background.Task) (*adminpb.FollowStatus, error) {
 	}
 	return a.update(t, func(d *draft) error {
 		if a.cfg.into != nil {
-			return a.cfg.into.abandon(t, d)
+			return a.cfg.into.abandon(t, d, a.cfg.date(t))
 		}
 		switch d.state.Mode {
 		case modeNone, modeFenced:
@@ -148,7 +148,7 @@ func (a *Admin) Stop(t *background.Task) (*adminpb.FollowStatus, error) {
 		if midReload(d.state, d.record) {
 			return refuse("a load is changing this copy, which a stop would leave unusable; the load needs no source, so wait for its end")
 		}
-		d.failPromotion("following was stopped", t.Now())
+		d.failPromotion("following was stopped", a.cfg.date(t))
 		d.record.Halted, d.record.Suspect = "", false
 		d.leave(modeStopped)
 		return nil

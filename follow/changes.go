@@ -22,8 +22,8 @@ const stallTimeout = time.Minute
 // does not apply with forwarding, where every write waits for its batch.
 const batchInterval = 25 * time.Millisecond
 
-// No etcd commits more revisions per second than maxEtcdRate. clockSlack allows for the clocks of two
-// of the follower's nodes.
+// No etcd commits more revisions per second than maxEtcdRate. clockSlack allows for a date that was
+// set back between two sessions.
 const (
 	maxEtcdRate = 100_000
 	clockSlack  = time.Minute
@@ -146,7 +146,7 @@ func (s *session) wasBumped(compacted int64, now time.Time) bool {
 	if s.identity.Hawser {
 		return false // Its restore changes the cluster ID. An import or a forced promotion jumps within one history.
 	}
-	elapsed := max(now.Sub(time.UnixMilli(s.record.Report.CompleteUnixMs)), 0) + clockSlack
+	elapsed := now.Sub(s.wasComplete) + clockSlack
 	return (compacted-s.writer.Revision())/maxEtcdRate > int64(elapsed/time.Second)
 }
 
@@ -188,7 +188,7 @@ func (s *session) load(t *background.Task, reason error) error {
 		snapshot.Skipped = load.Skipped{After: p.Revision, Through: p.BumpedTo}
 	}
 	if err := s.update(t, func(d *draft) error {
-		d.failPromotion("the source has compacted past this copy", t.Now())
+		d.failPromotion("the source has compacted past this copy", s.date(t))
 		d.state.Mode, d.record.Loaded = modeLoading, false
 		s.fillReport(t, d)
 		return nil

@@ -139,7 +139,7 @@ func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) error {
 func (s *session) checkSample(t *background.Task, revision int64) error {
 	// A count takes time that grows with the store. While requests are held, it adds little to the
 	// comparison of all keys, if that is recent.
-	if p := s.record.Promotion; p.GetStep() != stepSwitching || t.Now().Sub(time.UnixMilli(p.HeldUnixMs)) > catchUpTimeout {
+	if p := s.record.Promotion; p.GetStep() != stepSwitching || s.date(t).Sub(time.UnixMilli(p.HeldUnixMs)).Abs() > catchUpTimeout {
 		if err := s.checkCount(t, revision); err != nil {
 			return err
 		}

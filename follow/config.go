@@ -2,6 +2,7 @@ package follow
 
 import (
 	"fmt"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
@@ -9,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/clusterclock"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -51,6 +53,8 @@ type Config struct {
 	HasAuth func() bool
 	// Users returns this node's auth state, which is current after a call of Cluster. nil means no users.
 	Users func() *auth.State
+	// Date converts a time of this server to the date on which the cluster agrees. nil: the wall clock.
+	Date func(time.Time) time.Time
 	// ClientURLs, unless nil, returns those that the members advertise.
 	ClientURLs func() []string
 	Logger     *zap.Logger
@@ -58,6 +62,9 @@ type Config struct {
 	// into is nil unless the follower is a tenant. Cluster then has that tenant's state.
 	into *target
 }
+
+// date returns the time for the follow state, which other servers and later sessions read.
+func (c *Config) date(t *background.Task) time.Time { return clusterclock.Convert(c.Date, t.Now()) }
 
 // connect returns an identified source, which the caller closes.
 func (c *Config) connect(t *background.Task, settings *adminpb.FollowSource) (Source, Identity, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/wallclock"
 )
 
 func TestLag(t *testing.T) {
@@ -52,7 +53,7 @@ func TestSamplesStayBoundedAndNeverUnderstateTheLag(t *testing.T) {
 		t.Errorf("%d samples", len(p.pending))
 	}
 	for _, applied := range []int64{10, samples / 2, samples - 1} {
-		r, _ := p.report(time.UnixMilli(samples), applied)
+		r, _ := p.report(time.UnixMilli(samples), time.UnixMilli(samples), applied)
 		if r.CompleteUnixMs > applied || r.LagRevisions != samples-1-applied || r.LagRevisions == 0 && r.CompleteUnixMs != applied {
 			t.Errorf("at revision %d: %v", applied, r)
 		}
@@ -144,6 +145,19 @@ func TestEveryDifferenceIsFound(t *testing.T) {
 	for _, other := range others {
 		if !errors.Is(compareKeys(keys(), other, 3), errDiffers) || !errors.Is(compareKeys(other, keys(), 3), errDiffers) {
 			t.Errorf("%v passes for %v", other, keys())
+		}
+	}
+}
+
+func TestReportsKeepTheirDistancesWhenTheDateJumps(t *testing.T) {
+	const reported = 1_700_000_000_000
+	began := wallclock.At(time.UnixMilli(reported), 0)
+	for _, step := range []time.Duration{-time.Hour, time.Hour} {
+		var p progress
+		p.resume(&adminpb.FollowReport{UnixMs: reported, CompleteUnixMs: reported - 500, HeardUnixMs: reported - 100}, began.Round(0), began)
+		now := wallclock.At(began.Add(time.Second+step), time.Second)
+		if r, _ := p.report(now.Round(0), now, 1); r.UnixMs != now.UnixMilli() || r.UnixMs-r.CompleteUnixMs != 1500 || r.UnixMs-r.HeardUnixMs != 1100 {
+			t.Errorf("after a step of %v: %v", step, r)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func (a *Admin) force(t *background.Task, bump int64, allowExposed bool) (*admin
 		if err := checkForcible(d.state, d.record); err != nil {
 			return err
 		}
-		p := &adminpb.FollowPromotion{Attempt: last.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: d.revision, EndedUnixMs: t.Now().UnixMilli()}
+		p := &adminpb.FollowPromotion{Attempt: last.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: d.revision, EndedUnixMs: a.cfg.date(t).UnixMilli()}
 		if d.state.Mode == modeStopped {
 			if !allowExposed {
 				if err := a.checkExposure(t, d.record, d.revision); err != nil {
@@ -79,7 +79,7 @@ func checkForcible(state *placementpb.FollowState, record *adminpb.FollowRecord)
 // stopIfSourceIsGone keeps a mistaken --force from making two writers. Either this node or that of the
 // follower task may be the only one that is cut off, so both must find the source silent.
 func (a *Admin) stopIfSourceIsGone(t *background.Task, allowExposed bool) error {
-	began := t.Now()
+	began := a.cfg.date(t)
 	current, err := a.cfg.Cluster.Read(t)
 	if err != nil || !active(current.State.GetMode()) {
 		return err
@@ -116,7 +116,7 @@ func (a *Admin) stopIfSourceIsGone(t *background.Task, allowExposed bool) error 
 				}
 				return tooEarly
 			}
-			d.failPromotion("a forced promotion has replaced it", t.Now())
+			d.failPromotion("a forced promotion has replaced it", a.cfg.date(t))
 			d.leave(modeStopped)
 			return nil
 		})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/clusterclock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -35,17 +36,19 @@ const (
 
 // sample is a revision that the source had reached at or after a time.
 type sample struct {
-	unixMs, revision int64
+	asked    time.Time
+	revision int64
 }
 
-// progress collects what the tasks of a session report. It is safe for concurrent use.
+// progress collects what the tasks of a session report. It is safe for concurrent use. Its times are
+// on the task's clock, so the differences within a report hold even if the date has jumped.
 type progress struct {
 	mu sync.Mutex
 	// pending are the samples that the copy has not reached, oldest first.
 	pending        []sample
 	sourceRevision int64
-	completeUnixMs int64
-	heardUnixMs    int64
+	completeAt     time.Time
+	heardAt        time.Time
 	load           *adminpb.FollowLoad
 	errors         [jobs]string
 	comparedKeys   int64
@@ -54,9 +57,18 @@ type progress struct {
 }
 
 // resume continues from the last report of an earlier session.
-func (p *progress) resume(last *adminpb.FollowReport) {
-	p.sourceRevision, p.completeUnixMs, p.errors[jobChanges] = last.SourceRevision, last.CompleteUnixMs, last.Error
-	p.heardUnixMs = last.HeardUnixMs
+func (p *progress) resume(last *adminpb.FollowReport, date, now time.Time) {
+	reported := clusterclock.Local(time.UnixMilli(last.UnixMs), date, now)
+	local := func(unixMs int64) time.Time {
+		if unixMs == 0 {
+			return time.Time{}
+		}
+		return clusterclock.Local(time.UnixMilli(unixMs), time.UnixMilli(last.UnixMs), reported)
+	}
+	p.completeAt = local(last.CompleteUnixMs)
+	p.heardAt = local(last.HeardUnixMs)
+	p.sourceRevision = last.SourceRevision
+	p.errors[jobChanges] = last.Error
 	p.reachedSize = sizeSample{compacted: last.SourceCompacted, usedBytes: last.SourceUsedBytes}
 }
 
@@ -64,7 +76,7 @@ func (p *progress) resume(last *adminpb.FollowReport) {
 func (p *progress) heard(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.heardUnixMs = now.UnixMilli()
+	p.heardAt = now
 }
 
 func (p *progress) sawSource(asked time.Time, revision int64) {
@@ -76,7 +88,7 @@ func (p *progress) sawSource(asked time.Time, revision int64) {
 		}
 		p.pending = p.pending[:maxSamples/2]
 	}
-	p.pending = append(p.pending, sample{asked.UnixMilli(), revision})
+	p.pending = append(p.pending, sample{asked, revision})
 	p.sourceRevision = max(p.sourceRevision, revision)
 }
 
@@ -125,26 +137,33 @@ func (p *progress) setCompared(keys int64) {
 }
 
 // report returns the state of a copy that has reached a revision.
-func (p *progress) report(now time.Time, applied int64) (_ *adminpb.FollowReport, comparedKeys int64) {
+func (p *progress) report(date, now time.Time, applied int64) (_ *adminpb.FollowReport, comparedKeys int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	reached := 0
 	for ; reached < len(p.pending) && p.pending[reached].revision <= applied; reached++ {
-		if p.errors[jobFences] == "" {
-			p.completeUnixMs = max(p.completeUnixMs, p.pending[reached].unixMs)
+		if asked := p.pending[reached].asked; p.errors[jobFences] == "" && asked.After(p.completeAt) {
+			p.completeAt = asked
 		}
 	}
 	p.pending = slices.Delete(p.pending, 0, reached)
+	unixMs := func(local time.Time) int64 {
+		if local.IsZero() {
+			return 0
+		}
+		return date.Add(local.Sub(now)).Round(time.Millisecond).UnixMilli()
+	}
 	return &adminpb.FollowReport{
-		UnixMs: now.UnixMilli(), SourceRevision: max(p.sourceRevision, applied), LagRevisions: max(p.sourceRevision-applied, 0),
-		CompleteUnixMs: p.completeUnixMs, Load: p.load, Error: cmp.Or(p.errors[:]...), HeardUnixMs: p.heardUnixMs,
+		UnixMs: unixMs(now), SourceRevision: max(p.sourceRevision, applied), LagRevisions: max(p.sourceRevision-applied, 0),
+		CompleteUnixMs: unixMs(p.completeAt), Load: p.load, Error: cmp.Or(p.errors[:]...), HeardUnixMs: unixMs(p.heardAt),
 		SourceUsedBytes: p.reachedSize.usedBytes, SourceCompacted: p.reachedSize.compacted,
 	}, p.comparedKeys
 }
 
 // fillReport puts the session's progress in a draft.
 func (s *session) fillReport(t *background.Task, d *draft) {
-	report, comparedKeys := s.progress.report(t.Now(), s.writer.Revision())
+	now := t.Now()
+	report, comparedKeys := s.progress.report(clusterclock.Convert(s.Date, now), now, s.writer.Revision())
 	d.record.Report, report.NodeId = report, s.NodeID
 	if s.tenant != nil {
 		d.state.Copied, d.state.CopiedAt = s.tenant.Checkpoint()

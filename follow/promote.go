@@ -34,7 +34,7 @@ func (s *session) promote(t *background.Task, p *adminpb.FollowPromotion) error 
 	// The promotion may have committed after all. It has then deposed this writer, and the update fails.
 	var record *adminpb.FollowRecord
 	if err := s.update(t, func(d *draft) error {
-		d.failPromotion(cause.Error(), t.Now())
+		d.failPromotion(cause.Error(), s.date(t))
 		record = d.record
 		return nil
 	}); err != nil {
@@ -61,7 +61,7 @@ func (s *session) attempt(t *background.Task, p *adminpb.FollowPromotion) error 
 			return err
 		}
 		if err := s.advance(t, p, func(d *draft, p *adminpb.FollowPromotion) {
-			d.state.Mode, p.Step, p.ComparedKeys, p.HeldUnixMs = modePromoting, stepSwitching, compared, t.Now().UnixMilli()
+			d.state.Mode, p.Step, p.ComparedKeys, p.HeldUnixMs = modePromoting, stepSwitching, compared, s.date(t).UnixMilli()
 		}); err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ func (s *session) attempt(t *background.Task, p *adminpb.FollowPromotion) error 
 	if err := s.advance(t, p, func(d *draft, p *adminpb.FollowPromotion) {
 		d.leave(modeNone)
 		p.Step, p.Revision, p.SourceRevision, p.FenceToken, p.FenceRemains = stepDone, final, final, token, false
-		p.EndedUnixMs = t.Now().UnixMilli()
+		p.EndedUnixMs = s.date(t).UnixMilli()
 		p.PauseMs = max(p.EndedUnixMs-p.HeldUnixMs, 0)
 	}); err != nil {
 		return err

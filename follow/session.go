@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/clusterclock"
 	"github.com/hawser-kv/hawser/internal/mirror"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -38,7 +39,9 @@ type session struct {
 	// first and record are as of the takeover.
 	first  ingest.Status
 	record *adminpb.FollowRecord
-	source Source
+	// wasComplete is when the copy last had all of the source's changes, as of the takeover.
+	wasComplete time.Time
+	source      Source
 	// identity is set before any task but the first starts, and stream before live.
 	identity Identity
 	stream   Stream
@@ -70,10 +73,13 @@ type session struct {
 	sleepers, awaiters waiters
 }
 
-func newSession(cfg *Config, writer *ingest.Writer, first ingest.Status, wake *background.Signal, b *backoffs) *session {
+func newSession(t *background.Task, cfg *Config, writer *ingest.Writer, first ingest.Status, wake *background.Signal, b *backoffs) *session {
 	s := &session{Config: cfg, writer: writer, whole: writer, first: first, record: RecordOf(first.State), wake: wake, backoffs: b}
 	s.order.blind.Store(s.record.AuthBlind)
-	s.progress.resume(s.record.Report)
+	now := t.Now()
+	date := clusterclock.Convert(s.Date, now)
+	s.wasComplete = clusterclock.Local(time.UnixMilli(s.record.Report.CompleteUnixMs), date, now)
+	s.progress.resume(s.record.Report, date, now)
 	if s.into != nil {
 		s.copyIntoTenant()
 	}
@@ -126,7 +132,7 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 	_ = s.update(t, func(d *draft) error {
 		s.fillReport(t, d)
 		fenceRemains = d.state.Mode == modePromoting
-		d.failPromotion(cause.Error(), t.Now())
+		d.failPromotion(cause.Error(), s.date(t))
 		if errors.Is(cause, mirror.ErrReload) {
 			d.state.Mode, d.record.Loaded = modeLoading, false
 		}

@@ -108,7 +108,7 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 		}
 		d.record.Source, d.record.Halted = settings, ""
 		d.record.SourceClusterId, d.record.SourceIsHawser, d.record.SourceVersion = id.ClusterID, id.Hawser, storable(id.Version)
-		now := t.Now().UnixMilli()
+		now := a.cfg.date(t).UnixMilli()
 		d.record.Report = &adminpb.FollowReport{
 			UnixMs: now, SourceRevision: revision, LagRevisions: max(revision-d.revision, 0), CompleteUnixMs: cmp.Or(d.record.Report.CompleteUnixMs, now),
 			HeardUnixMs: now, SourceUsedBytes: d.record.Report.SourceUsedBytes, SourceCompacted: d.record.Report.SourceCompacted,

@@ -106,7 +106,7 @@ func (g *target) mayPromote(d *draft) error {
 }
 
 // abandon ends a move, and leaves the import open. The state still says whether clients may have come here.
-func (g *target) abandon(t *background.Task, d *draft) error {
+func (g *target) abandon(t *background.Task, d *draft, date time.Time) error {
 	switch mode := d.state.Mode; {
 	case mode == modePromoting:
 		return errTenantPromoting
@@ -116,7 +116,7 @@ func (g *target) abandon(t *background.Task, d *draft) error {
 		return errUnchanged
 	}
 	forwarded := d.state.Forward
-	d.failPromotion("the move was abandoned", t.Now())
+	d.failPromotion("the move was abandoned", date)
 	d.leave(modeNone)
 	d.state.Forward, d.record.Halted = forwarded, ""
 	return nil

@@ -75,7 +75,7 @@ func (f *follower) runSession(t *background.Task) {
 	if err != nil {
 		return
 	}
-	s := newSession(&f.Config, writer, current, &f.changed, &f.backoffs)
+	s := newSession(t, &f.Config, writer, current, &f.changed, &f.backoffs)
 	began := t.Now()
 	err = s.run(t)
 	if s.live.Load() && t.Now().Sub(began) > maxRetryPause {

@@ -41,6 +41,8 @@ type Config struct {
 	// TaskDelay, if not nil, says how long each task of Start waits after its snapshot. In the
 	// simulation, where computing takes no time, it stands for the task's duration.
 	TaskDelay func() time.Duration
+	// Clock answers the servers that ask for the time. May be nil.
+	Clock Clock
 	// Logger gets transitions. Default: none.
 	Logger *zap.Logger
 }
@@ -92,6 +94,7 @@ type link struct {
 	spare   []*placementpb.FromSequencer
 	// delivering: a goroutine delivers the queue; others only add to it.
 	delivering bool
+	question   timeQuestion
 }
 
 // Open loads the meta state from the engine. Errors are those of meta.Load.
@@ -165,6 +168,7 @@ func (s *Service) Receive(m *placementpb.ToSequencer) {
 		s.cfg.ExpectEntry(proto.Size(ingest))
 	}
 	s.mu.Lock()
+	s.noteTimeLocked(m)
 	s.mu.seq.Receive(m)
 	if s.mu.departure.phase == dismissing {
 		s.mu.wanted = true // it may be the last node that the departure waits for
@@ -294,6 +298,7 @@ func (s *Service) enqueueLocked(l *link, m *placementpb.FromSequencer) {
 	if len(l.queue) == 0 && !l.delivering {
 		s.mu.dirty = append(s.mu.dirty, l)
 	}
+	s.answerTimeLocked(l, m)
 	l.queue = append(l.queue, m)
 }
 

@@ -199,6 +199,8 @@ type Config struct {
 	Limiter *userlimit.Limiter
 	// History measures and compacts the history of tenants. May be nil.
 	History *history.Cluster
+	// Now returns the date on which the cluster agrees. nil: the wall clock.
+	Now func() time.Time
 	// NodeLoads asks all nodes how busy they are, and returns what those say that answer
 	// before ctx ends, by id. nil: none is asked.
 	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad

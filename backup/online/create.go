@@ -1,6 +1,7 @@
 package online
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,7 +96,7 @@ func Create(ctx context.Context, path string, opts Options) error {
 		pause := opts.Interval
 		switch err := j.update(ctx); {
 		case err == nil:
-			expiry.poll(ctx, j.head.File.ClusterID)
+			expiry.poll(ctx, j.head.File.ClusterID, j.date())
 			if succeeded = true; !opts.Follow {
 				expiry.wait(ctx)
 				return nil
@@ -146,7 +147,23 @@ type job struct {
 	holder string
 	// head is nil until it is read from the directory.
 	head *archive.Head
+	// serverDate is what the server's clock said at dateRead on this machine's.
+	serverDate, dateRead time.Time
 }
+
+// readDate learns the date from the server, because that dates the files. Releases up to 0.6.0 tell it only
+// to tenants.
+func (j *job) readDate(ctx context.Context) error {
+	info, err := call(ctx, j.cluster, adminpb.NewAdminClient(j.cluster.Conn).ServerInfo, &adminpb.ServerInfoRequest{})
+	if err != nil {
+		return err
+	}
+	j.dateRead = time.Now()
+	j.serverDate = time.Unix(0, cmp.Or(info.UnixNanos, j.dateRead.UnixNano()))
+	return nil
+}
+
+func (j *job) date() time.Time { return j.serverDate.Add(time.Since(j.dateRead)) }
 
 // update adds the changes, or a full backup.
 func (j *job) update(ctx context.Context) (err error) {
@@ -156,6 +173,11 @@ func (j *job) update(ctx context.Context) (err error) {
 		}
 	}
 	j.cluster.Holder = j.holder
+	if j.FullInterval > 0 || j.Retention > 0 {
+		if err := j.readDate(ctx); err != nil {
+			return err
+		}
+	}
 	err = j.addChanges(ctx)
 	if broken := new(breakError); errors.As(err, &broken) {
 		j.Observer.StartingFull(broken.text)
@@ -181,7 +203,7 @@ func (j *job) addChanges(ctx context.Context) error {
 		return &breakError{Requested, "--full was given"}
 	case !j.dir.SameRecipients(j.head):
 		return &breakError{OtherRecipients, "the last one is not encrypted to the same recipients"}
-	case j.FullInterval > 0 && time.Since(j.head.Started) >= j.FullInterval:
+	case j.FullInterval > 0 && j.date().Sub(j.head.Started).Abs() >= j.FullInterval:
 		return &breakError{Aged, fmt.Sprintf("the last one is older than %v", j.FullInterval)}
 	}
 	in := newIncrement(j.dir.NewIncrement(j.head), last.ClusterID, last.Revision)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/clusterclock"
 )
 
 // maxPrunePause is the longest time between two prunings of a follower.
@@ -18,6 +19,7 @@ type pruner struct {
 	report    func(removed []string, err error)
 
 	started time.Time
+	expiry  clusterclock.Expiry
 	// running is nil while there is no pruning.
 	running chan pruned
 }
@@ -27,8 +29,8 @@ type pruned struct {
 	err     error
 }
 
-// poll reports a pruning that has ended, and starts one if that is due.
-func (p *pruner) poll(ctx context.Context, clusterID uint64) {
+// poll reports a pruning that has ended, and starts one if that is due. date is the cluster's.
+func (p *pruner) poll(ctx context.Context, clusterID uint64, date time.Time) {
 	if len(p.running) > 0 {
 		p.wait(ctx)
 	}
@@ -39,7 +41,7 @@ func (p *pruner) poll(ctx context.Context, clusterID uint64) {
 	go func(result chan<- pruned, before time.Time) {
 		removed, err := p.dir.Prune(before, clusterID)
 		result <- pruned{removed, err}
-	}(p.running, p.started.Add(-p.retention))
+	}(p.running, p.expiry.Cutoff(date, p.started, p.retention))
 }
 
 func (p *pruner) wait(ctx context.Context) {

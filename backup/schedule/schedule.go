@@ -18,6 +18,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/clusterclock"
 	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -64,6 +65,8 @@ type Config struct {
 	Policy   func() placementpb.BackupPolicy
 	// Leads reports whether this node is the sequencer's, at cluster version 3 or later.
 	Leads func() bool
+	// Date converts a time of this server to the date on which the cluster agrees. nil: the wall clock.
+	Date func(time.Time) time.Time
 	// Report sends a report to the sequencer. It may be lost.
 	Report func(*placementpb.BackupReport)
 	// Holds keeps the history of the next increment from the floors of tenants (R17). If it is nil, so
@@ -103,6 +106,7 @@ type term struct {
 	prunable bool
 	pruned   time.Time
 	pruneErr string
+	expiry   clusterclock.Expiry
 }
 
 // attempt is a backup or a pruning, in a task of its own.
@@ -198,14 +202,15 @@ func (s *scheduler) follow(policy placementpb.BackupPolicy, now time.Time) {
 		return
 	}
 	state := s.cfg.Progress.State().Of(policy.URL)
+	date := clusterclock.Convert(s.cfg.Date, now)
 	s.term = &term{
 		writer:   &writer{url: policy.URL, recipients: policy.Recipients, access: s.cfg.Access, log: s.cfg.Logger},
-		report:   &placementpb.BackupReport{Url: policy.URL, UnixMs: now.UnixMilli()},
+		report:   &placementpb.BackupReport{Url: policy.URL, UnixMs: date.UnixMilli()},
 		revision: state.GetRevision(), file: state.GetFile(), promised: time.Duration(state.GetIntervalMs()) * time.Millisecond,
 	}
-	// A new writer keeps its predecessor's rhythm, unless that one's clock was ahead.
-	if last := time.UnixMilli(state.GetSuccessUnixMs()); old == nil && state.GetError() == "" && !last.After(now) {
-		s.term.began = last
+	// A new writer keeps its predecessor's rhythm, unless the date was set back.
+	if last := time.UnixMilli(state.GetSuccessUnixMs()); old == nil && state.GetError() == "" && !last.After(date) {
+		s.term.began = clusterclock.Local(last, date, now)
 	}
 }
 
@@ -239,11 +244,12 @@ func (s *scheduler) start(t *background.Task, run func(context.Context, *backgro
 func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) {
 	m, began, own := s.term, t.Now(), s.term.file
 	m.began, m.prunable = began, false
+	date := clusterclock.Convert(s.cfg.Date, began)
 	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
-		file, err := m.writer.backUp(ctx, t, policy, own)
+		file, err := m.writer.backUp(ctx, t, policy, own, date)
 		return func(now time.Time) {
 			previous := m.report.Error
-			m.report = &placementpb.BackupReport{Url: policy.URL, UnixMs: began.UnixMilli()}
+			m.report = &placementpb.BackupReport{Url: policy.URL, UnixMs: date.UnixMilli()}
 			if policy.Retention == 0 {
 				m.pruneErr = ""
 			}
@@ -264,8 +270,9 @@ func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) 
 func (s *scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
 	m, began := s.term, t.Now()
 	m.pruned, m.prunable = began, false
+	before := m.expiry.Cutoff(clusterclock.Convert(s.cfg.Date, began), began, policy.Retention)
 	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
-		err := m.writer.prune(ctx, t, began.Add(-policy.Retention))
+		err := m.writer.prune(ctx, t, before)
 		return func(time.Time) {
 			if m.pruneErr = ""; err != nil {
 				m.pruneErr = "cannot remove expired backups: " + errorText(err)

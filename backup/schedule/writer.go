@@ -63,7 +63,7 @@ func (o *otherCluster) Error() string {
 }
 
 // backUp adds a file and returns it. own is the last file that this cluster is known to have written.
-func (w *writer) backUp(ctx context.Context, t *background.Task, policy placementpb.BackupPolicy, own string) (*archive.File, error) {
+func (w *writer) backUp(ctx context.Context, t *background.Task, policy placementpb.BackupPolicy, own string, date time.Time) (*archive.File, error) {
 	now := t.Now()
 	err := w.access.open(ctx, t, w.url, w.recipients, func(cluster online.Cluster, location archive.Location) error {
 		if err := w.awaitOther(location.Store, now); err != nil {
@@ -84,7 +84,7 @@ func (w *writer) backUp(ctx context.Context, t *background.Task, policy placemen
 			return err
 		}
 		cluster.Holder = holder
-		return update{w, dir, cluster, policy, now}.run(ctx, seen, own)
+		return update{w, dir, cluster, policy, now, date}.run(ctx, seen, own)
 	})
 	if err == nil {
 		w.other, w.wantsFull = nil, false
@@ -154,7 +154,8 @@ type update struct {
 	dir     *archive.Dir
 	cluster online.Cluster
 	policy  placementpb.BackupPolicy
-	now     time.Time
+	// now is on the task's clock, and date on that of the files.
+	now, date time.Time
 }
 
 func (u update) run(ctx context.Context, seen tail, own string) error {
@@ -174,7 +175,7 @@ func (u update) run(ctx context.Context, seen tail, own string) error {
 		reason = online.Damaged
 	case !u.dir.SameRecipients(parent):
 		reason = online.OtherRecipients
-	case u.now.Sub(parent.Started) >= u.policy.FullInterval || parent.File.Sequence >= maxIncrements:
+	case u.date.Sub(parent.Started).Abs() >= u.policy.FullInterval || parent.File.Sequence >= maxIncrements:
 		reason = online.Aged
 	default:
 		head, err := u.cluster.AddIncrement(ctx, u.dir, parent)

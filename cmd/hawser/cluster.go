@@ -86,6 +86,7 @@ type (
 		WritesPerSecond *float32 `json:"writes_per_second"`
 		DiskUsedBytes   *uint64  `json:"disk_used_bytes"`
 		DiskFreeBytes   *uint64  `json:"disk_free_bytes"`
+		ClockSkewMs     *int64   `json:"clock_skew_ms"`
 	}
 	fenceJSON struct {
 		SequencerNodeID   uint64   `json:"sequencer_node_id"`
@@ -133,6 +134,7 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{
 			ID: n.NodeId, Name: n.Name, Zone: n.Zone, Role: n.Role, Draining: n.Draining, Alive: n.Alive, Replicas: n.Replicas, UnfitReason: n.UnfitReason,
 			CatchingUp: n.CatchingUp, Leaders: n.Leaders, Bytes: n.Bytes, WritesPerSecond: n.WritesPerSecond, DiskUsedBytes: n.DiskUsed, DiskFreeBytes: n.DiskFree,
+			ClockSkewMs: n.ClockSkewMs,
 		})
 	}
 	for _, p := range r.Problems {

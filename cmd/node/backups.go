@@ -80,7 +80,7 @@ func startBackups(c *Core, g *background.Group) {
 	}
 	schedule.Start(g, schedule.Config{
 		NodeID: c.NodeID, Access: *c.cfg.Backups, Progress: &c.BackupProgress, Policy: c.backupPolicy, Logger: c.log,
-		Holds: c.Holds, HighestFloor: c.highestFloor, SpaceIsShort: c.reclaimer.Urgent,
+		Holds: c.Holds, HighestFloor: c.highestFloor, SpaceIsShort: c.reclaimer.Urgent, Date: c.clock.Date,
 		Leads: func() bool { return c.Meta.Leader() == c.NodeID && feature.ScheduledBackups.In(c.Version.Current()) },
 		Report: func(r *placementpb.BackupReport) {
 			c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_BackupReport{BackupReport: r}})
@@ -129,7 +129,7 @@ func (c *backupCollector) state(url string) *placementpb.BackupState {
 		return state
 	}
 	if c.unattempted.Of(url) == nil {
-		c.unattempted = &placementpb.BackupState{Url: url, SinceUnixMs: time.Now().UnixMilli()}
+		c.unattempted = &placementpb.BackupState{Url: url, SinceUnixMs: c.front.clock.Now().UnixMilli()}
 	}
 	return c.unattempted
 }
@@ -146,7 +146,7 @@ func (c *backupCollector) Collect(metrics chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, value float64) {
 		metrics <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value)
 	}
-	gauge(descBackupAge, state.Age(time.Now()).Seconds())
+	gauge(descBackupAge, state.Age(c.front.clock.Now()).Seconds())
 	gauge(descBackupInterval, policy.Interval.Seconds())
 	gauge(descBackupSuccess, float64(state.SuccessUnixMs)/1000)
 	gauge(descBackupRevision, float64(state.Revision))

@@ -74,6 +74,8 @@ type CoreConfig struct {
 	Limits    replica.Limits
 	// Clock times the stages of the requests of other nodes. May be nil.
 	Clock stages.Clock
+	// Now is the server's own clock, from which the cluster's time is derived. nil: time.Now.
+	Now func() time.Time
 	// PlanningDelay is placement.Config.TaskDelay.
 	PlanningDelay func() time.Duration
 	// KeepEntries and MaxLogBytes bound what the Raft groups keep of their logs: see

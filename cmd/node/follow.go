@@ -26,7 +26,7 @@ const followStatusTimeout = 2 * time.Second
 // followConfig needs the keyspace.
 func (f *Frontend) followConfig() follow.Config {
 	return follow.Config{
-		Options: f.cfg.Follow, ClusterID: f.ClusterID, NodeID: f.NodeID, Cluster: f.Follow, Logger: f.log,
+		Options: f.cfg.Follow, ClusterID: f.ClusterID, NodeID: f.NodeID, Cluster: f.Follow, Date: f.clock.Date, Logger: f.log,
 		Leads:       func() bool { return f.Meta.Leader() == f.NodeID },
 		Revision:    f.Router.LocalRevision,
 		Changed:     f.changedBetween,
@@ -80,7 +80,9 @@ func startFollower(c *Core, g *background.Group) {
 }
 
 // FollowStatus returns the status as this node knows it. It does not block.
-func (f *Frontend) FollowStatus() *adminpb.FollowStatus { return f.FollowAdmin.LocalStatus(time.Now()) }
+func (f *Frontend) FollowStatus() *adminpb.FollowStatus {
+	return f.FollowAdmin.LocalStatus(f.clock.Now())
+}
 
 // followCalls implements admin.Follower.
 type followCalls struct {

@@ -76,7 +76,7 @@ func (c followChecker) readFollowing(t *background.Task, facts *preflight.Facts)
 	if err != nil {
 		return err
 	}
-	facts.Status = follow.StatusOf(current.State, current.Revision, t.Now())
+	facts.Status = follow.StatusOf(current.State, current.Revision, c.front.clock.Now())
 	switch facts.Status.Phase {
 	case adminpb.FollowPhase_FOLLOW_PHASE_NONE, adminpb.FollowPhase_FOLLOW_PHASE_STOPPED, adminpb.FollowPhase_FOLLOW_PHASE_FENCED:
 		return errNoSourceToCheck

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"time"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -14,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/clusterclock"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -72,6 +74,7 @@ type Frontend struct {
 	peers *Peers // nil: the node is alone and cannot grow
 	local localData
 	gates moveGates
+	clock *clusterclock.Clock
 	// record is nil on a standalone proxy.
 	record *membership.Record
 }
@@ -92,6 +95,9 @@ func (c *CoreConfig) ensureDefaults() {
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
 	}
+	if c.Now == nil {
+		c.Now = time.Now
+	}
 	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
 	c.Store.TickInterval = cmp.Or(c.Store.TickInterval, config.DefaultHeartbeatInterval)
 	c.MaxVersion = cmp.Or(c.MaxVersion, placementpb.MaxVersion)
@@ -104,6 +110,7 @@ func (c *CoreConfig) ensureDefaults() {
 // A member opens its own parts in between. dir is nil on a proxy.
 func newFrontend(cfg CoreConfig, clusterID, nodeID uint64, dir membership.Directory) *Frontend {
 	f := &Frontend{ClusterID: clusterID, NodeID: nodeID, Auth: auth.NewCopy(), log: cfg.Logger, cfg: cfg}
+	f.clock = newClusterClock(f)
 	f.Policy = newPolicy(f)
 	f.Holds = newHolds(f)
 	f.Standby = newStandbyGate(f)
@@ -130,9 +137,10 @@ func (f *Frontend) followMeta() {
 	f.Meta.MetaStatus, f.Meta.nodeID = membership.NewMetaStatus(status), f.NodeID
 }
 
-// openSession makes the sequencer's client, and fills in the ids and versions of cc.
+// openSession makes the sequencer's client, and fills in the ids, versions and clock of cc.
 func (f *Frontend) openSession(cc client.Config) (err error) {
 	cc.ClusterID, cc.NodeID = f.ClusterID, f.NodeID
+	cc.Clock = f.clock
 	cc.MaxVersion, cc.StoredVersion = f.Version.Supported(), f.Version.Stored
 	if f.Client, err = client.New(cc); err != nil {
 		return err

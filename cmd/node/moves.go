@@ -90,7 +90,7 @@ func (c moveCollector) Collect(metrics chan<- prometheus.Metric) {
 		if !state.ReadOnly() {
 			continue
 		}
-		st := follow.StatusOf(state, state.Copied, time.Now())
+		st := follow.StatusOf(state, state.Copied, c.front.clock.Now())
 		metrics <- prometheus.MustNewConstMetric(descMoveState, prometheus.GaugeValue, 1, t.Name, strings.ToLower(strings.TrimPrefix(st.Phase.String(), "FOLLOW_PHASE_")))
 		metrics <- prometheus.MustNewConstMetric(descMoveFailing, prometheus.GaugeValue, float64(min(len(st.Error), 1)), t.Name)
 		if st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING {

@@ -16,7 +16,7 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	free, unreadable := c.engine.FreeBytes()
 	behind, lagging := c.catchUp.Lagging()
 	return &placementpb.NodeLoad{
-		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(),
+		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), ClockSkewMs: new(c.clock.Skew().Milliseconds()),
 		CatchingUp: behind, LaggingRanges: lagging, Unreported: unreportedReplicaSets(c),
 		StalledReplicas: stalledReplicas(c), CorruptReplicas: c.Ranges.Eraser.Corrupt(), Fence: c.Placement.Fence(),
 		Leads: c.Ranges.Leads(), DiskUsed: uint64(used), DiskFree: free, Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c),

@@ -72,7 +72,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Meta: own.Meta, Storage: own.Storage, Replicas: own.Replicas, Stats: own.Stats, BusiestRanges: own.BusiestRanges,
 		AwaitFloors: own.AwaitFloors,
 		QuotaBytes:  own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
-		Alarms: c.Alarms, Awaited: c.awaited, Metrics: n.metrics, Ready: ready,
+		Alarms: c.Alarms, Awaited: c.awaited, Metrics: n.metrics, Ready: ready, Now: c.clock.Now,
 		Follower:  followChecker{followCalls{front: c, stopping: n.draining}, n},
 		Placement: placementAdmin{c}, NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Keyspace.Ranges}.Transfer,
 		MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps,
@@ -98,7 +98,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		return err
 	}
 	n.server = server
-	n.metrics.Registry().MustRegister(policyCollector{c.Policy}, followCollector{c}, moveCollector{c}, outageCollector{c.Outages})
+	n.metrics.Registry().MustRegister(policyCollector{c.Policy}, followCollector{c}, moveCollector{c}, outageCollector{c.Outages}, clockSkewGauge(c.clock))
 	clients := server.Serve
 	if len(n.webListeners) > 0 {
 		clients = server.ServeGRPC

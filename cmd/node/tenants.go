@@ -42,7 +42,7 @@ var _ proxy.TenantSnapshotter = (*Core)(nil)
 func startRetention(g *background.Group, c *Core) {
 	history := c.Policy.History
 	task := retention.Task{
-		Floors: &c.Floors, Timeout: c.cfg.Router.RequestTimeout, Logger: c.log,
+		Floors: &c.Floors, Timeout: c.cfg.Router.RequestTimeout, Date: c.clock.Date, Logger: c.log,
 		Tenants: c.tenants, Revision: c.Frontier.Revision, Version: c.Version.Current, LastChanges: history.LastChanges,
 		Window: c.cfg.AutoCompactionWindow, Compact: autoCompactor{g, c.Frontend}.compact,
 		Leads: func() bool { return c.Meta.Leader() == c.NodeID },

@@ -89,7 +89,7 @@ func (c *Core) wirePlacement() (err error) {
 		sc.Bootstrap = c.founding.FirstRanges(c.ClusterID, c.cfg.Boundaries)
 	}
 	c.Placement, err = placement.Open(c.DB, placement.Config{
-		Sequencer: sc, ElectionTicks: c.cfg.ElectionTicks, TaskDelay: c.cfg.PlanningDelay, Logger: c.log,
+		Sequencer: sc, ElectionTicks: c.cfg.ElectionTicks, TaskDelay: c.cfg.PlanningDelay, Clock: c.clock, Logger: c.log,
 		Wake:        func() { c.Store.Load(keys.MetaGroupID) },
 		ExpectEntry: func(bytes int) { c.Store.ExpectEntry(bytes) },
 		NodeID:      c.NodeID, Follows: func() uint64 { return c.Client.Follows() },

@@ -80,6 +80,13 @@ groups:
         annotations:
           summary: 'Member {{ $labels.node }} answers but makes no progress: {{ $labels.reason }}.'
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#unfit-nodes
+      - alert: HawserClockSkew
+        expr: abs(hawser_clock_skew_seconds{job=~"hawser.*"}) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The server's clock differs from the cluster's by more than a second.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/operations.md#clocks
       - alert: HawserJobBlocked
         expr: hawser_cluster_jobs_blocked{job=~"hawser.*"} > 0
         for: 15m

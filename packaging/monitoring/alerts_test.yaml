@@ -147,6 +147,19 @@ tests:
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#a-link-between-two-nodes-fails
   - interval: 1m
     input_series:
+      - {series: 'hawser_clock_skew_seconds{job="hawser", instance="n1"}', values: 0+0x10 -360+0x60}
+      - {series: 'hawser_clock_skew_seconds{job="hawser", instance="n2"}', values: 0.5+0x70}
+    alert_rule_test:
+      - {alertname: HawserClockSkew, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserClockSkew
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: The server's clock differs from the cluster's by more than a second.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/operations.md#clocks
+  - interval: 1m
+    input_series:
       - {series: 'hawser_cluster_jobs_blocked{job="hawser", instance="n1"}', values: 0+0x10 1+0x60}
     alert_rule_test:
       - {alertname: HawserJobBlocked, eval_time: 11m, exp_alerts: []}

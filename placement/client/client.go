@@ -86,6 +86,8 @@ type Config struct {
 	SplitOrdered func(*placementpb.SplitOrder)
 	// Heartbeat takes the heartbeats of the sequencer of an epoch, which the client answers. May be nil.
 	Heartbeat func(epoch uint64, h *placementpb.Heartbeat)
+	// Clock learns the cluster's time through the session. May be nil.
+	Clock Clock
 	// MaxCalls bounds the requests that wait for S. Default 100,000.
 	MaxCalls int
 }
@@ -309,6 +311,7 @@ func (c *Client) unlockAndSubscribe() {
 			RevokesLeases: c.cfg.LeasesExpired != nil, Incarnation: c.cfg.Incarnation, MetaReplica: c.cfg.MetaReplica}},
 	}
 	c.mu.Unlock()
+	c.askTime(m)
 	c.cfg.Link.Receive(m)
 	for _, k := range failed {
 		k.done(nil, ErrSessionOver)

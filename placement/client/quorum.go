@@ -163,6 +163,7 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 	if m.ClusterId != c.cfg.ClusterID {
 		return
 	}
+	c.learnTime(m)
 	ownVote := m.Probe != 0 && c.votesFor(m.Epoch)
 	c.mu.Lock()
 	q, current, now := &c.mu.quorum, m.Session == c.mu.session, false

@@ -12,6 +12,7 @@ type Recaller interface {
 // transmit gives the message of a call to the link.
 func (c *Client) transmit(k *call, m *placementpb.ToSequencer) {
 	c.probe(m)
+	c.askTime(m)
 	link, ok := c.cfg.Link.(Recaller)
 	if !ok {
 		c.cfg.Link.Receive(m)

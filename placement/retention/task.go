@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/clusterclock"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -47,6 +48,8 @@ type Task struct {
 
 	// Version returns the cluster version. The remaining fields are used from version 5 on. May be nil.
 	Version func() placementpb.Version
+	// Date converts a time of this server to the date on which the cluster agrees. nil: the wall clock.
+	Date func(time.Time) time.Time
 	// Store sends a timeline to the sequencer.
 	Store func(*placementpb.Timeline)
 	// LastChanges is that of history.Cluster.
@@ -124,7 +127,7 @@ func (s *state) step(t *background.Task, tenants *placementpb.TenantSet) (pause 
 	}
 	var err error
 	if s.hasVersion5() && longest > 0 {
-		s.store(now, t.Now(), newest, min(shortest/steps, maxSpacing), longest/2)
+		s.store(now, clusterclock.Convert(s.Date, t.Now()), newest, min(shortest/steps, maxSpacing), longest/2)
 		err = s.compactByWindow(t, now, max(floors.Of(nil), compacted, 1))
 	}
 	maps.DeleteFunc(s.examined, func(id uint64, _ attempt) bool { return id != 0 && tenants.ByID(id) == nil })

@@ -45,13 +45,13 @@ func (l timeline) at(then time.Duration) int64 {
 
 // storedTimeline is the meta group's timeline, as the sequencer's node continues it. Its clock runs
 // with the node's monotonic one. Only the time since the last report of a predecessor comes from
-// wall clocks.
+// the cluster's date.
 type storedTimeline struct {
 	samples timeline
 	// offset is its clock less the task's.
 	offset time.Duration
-	// outdated says that the stored wall time would mislead a successor.
-	outdated bool
+	// zero is the date at which its clock read 0, as a successor would conclude from what is stored.
+	zero time.Time
 }
 
 // resume continues a timeline, which may be nil. It believes at most maxGap of what the wall clocks say.
@@ -61,7 +61,7 @@ func resume(stored *placementpb.Timeline, now time.Duration, wall time.Time, max
 	}
 	gap := wall.Sub(time.UnixMilli(stored.UnixMs))
 	believed := min(max(gap, 0), maxGap)
-	l := storedTimeline{offset: time.Duration(stored.ClockMs)*time.Millisecond + believed - now, outdated: believed != gap}
+	l := storedTimeline{offset: time.Duration(stored.ClockMs)*time.Millisecond + believed - now, zero: time.UnixMilli(stored.UnixMs - stored.ClockMs)}
 	for _, s := range stored.Samples {
 		l.samples = append(l.samples, sample{time.Duration(s.ClockMs) * time.Millisecond, s.Revision})
 	}
@@ -69,14 +69,15 @@ func resume(stored *placementpb.Timeline, now time.Duration, wall time.Time, max
 }
 
 // add notes a new revision, unless the last sample is younger than spacing. It returns what to store, or nil.
+// It also stores again if the date has jumped, which would mislead a successor.
 func (l *storedTimeline) add(now time.Duration, wall time.Time, revision int64, spacing time.Duration) *placementpb.Timeline {
 	clock, n := now+l.offset, len(l.samples)
 	if n == 0 && revision > 1 || n > 0 && revision > l.samples[n-1].revision && clock-l.samples[n-1].time >= spacing {
 		l.samples.add(clock, revision)
-	} else if !l.outdated {
+	} else if n == 0 || wall.Add(-clock).Sub(l.zero).Abs() <= max(spacing, time.Second) {
 		return nil
 	}
-	l.outdated = false
+	l.zero = wall.Add(-clock)
 	stored := &placementpb.Timeline{ClockMs: clock.Milliseconds(), UnixMs: wall.UnixMilli()}
 	for _, s := range l.samples {
 		stored.Samples = append(stored.Samples, &placementpb.RevisionSample{ClockMs: s.time.Milliseconds(), Revision: s.revision})

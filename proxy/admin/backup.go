@@ -60,6 +60,7 @@ type backupService struct {
 	backups   Backups
 	clusterID uint64
 	draining  <-chan struct{}
+	now       func() time.Time
 	// tenants is Config.TenantBackups.
 	tenants func(context.Context) (Backups, uint64, error)
 }
@@ -87,7 +88,7 @@ func (s *backupService) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_Ba
 		return status.Error(codes.InvalidArgument, "hawser: after_revision must not be negative")
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
-	out := &backupStream{Backups: backups, ctx: ctx, stream: stream, clusterID: clusterID, pause: backups.Pacer()}
+	out := &backupStream{Backups: backups, ctx: ctx, stream: stream, clusterID: clusterID, now: s.now, pause: backups.Pacer()}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	defer cancel(nil)
@@ -109,6 +110,7 @@ type backupStream struct {
 	Backups
 	ctx       context.Context
 	clusterID uint64
+	now       func() time.Time
 	restarts  int
 
 	sending sync.Mutex
@@ -173,7 +175,7 @@ func grantsAfter(auth *placementpb.AuthSnapshot, revision int64) bool {
 // sendHeader returns errUsersNewer only while restarts remain. After that, the restore judges the dates.
 // The stream has all history from complete on, whatever the floors of source, which may be nil.
 func (b *backupStream) sendHeader(at router.Point, source floored, complete int64) error {
-	header := &adminpb.BackupHeader{ClusterId: b.clusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: time.Now().UnixNano()}
+	header := &adminpb.BackupHeader{ClusterId: b.clusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: b.now().UnixNano()}
 	if source != nil {
 		floors := source.Floors(at)
 		header.Floors, header.Compacted = floors, min(floors.Highest(at.Compacted), complete)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"testing"
+	"time"
 
 	"github.com/hawser-kv/hawser/internal/retained"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -45,7 +46,7 @@ func (b *droppingBackups) Send(m *adminpb.BackupResponse) error {
 
 func TestFullBackupRecordsTheFloorsOfItsPin(t *testing.T) {
 	b := &droppingBackups{pin: emptyPin{floors: retained.Floors{0: -1, 1: 10}}}
-	out := &backupStream{Backups: b, stream: b, ctx: t.Context()}
+	out := &backupStream{Backups: b, stream: b, ctx: t.Context(), now: time.Now}
 	if err := out.sendAfter(0); err != nil || b.header.GetCompacted() != 10 || !maps.Equal(b.header.GetFloors(), b.pin.floors) {
 		t.Errorf("the header is %v, want the floors %v: %v", b.header, b.pin.floors, err)
 	}

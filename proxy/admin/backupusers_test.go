@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -38,7 +39,7 @@ func TestBackupRestartsForNewerGrants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for granted, want := range map[int64]int64{1: 1, 3: 3, 99: 1 + backupRestarts} {
 			b := &advancingBackups{granted: granted}
-			out := &backupStream{Backups: b, stream: b, ctx: t.Context()}
+			out := &backupStream{Backups: b, stream: b, ctx: t.Context(), now: time.Now}
 			if err := out.sendAfter(1); err != nil || !slices.Equal(b.sent, []int64{want}) {
 				t.Errorf("a grant at %d gives headers at %v, want %d: %v", granted, b.sent, want, err)
 			}

@@ -26,6 +26,7 @@ type cluster struct {
 	members        Members
 	placement      Placement
 	clusterVersion ClusterVersion
+	now            func() time.Time
 	leader         func() uint64
 	history        *history.Cluster
 	nodeLoads      func(context.Context) map[uint64]*placementpb.NodeLoad

@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -96,7 +95,7 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 		return nil, err
 	}
 	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.placement.Nodes(), s.placement.MetaVoters(), s.alarms()
-	v.backup = backupStatusOf(s.placement, time.Now())
+	v.backup = backupStatusOf(s.placement, s.now())
 	v.follow = followStatusOf(s.placement, v.quorum)
 	if v.quorum {
 		v.sequencer = s.leader()
@@ -192,6 +191,7 @@ func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 		if load := v.loads[m.NodeId]; load != nil {
 			n.Alive, n.Leaders, n.DiskUsed, n.DiskFree = true, new(uint64(len(load.Leads))), &load.DiskUsed, &load.DiskFree
 			n.CatchingUp = load.CatchingUp
+			n.ClockSkewMs = load.ClockSkewMs
 		}
 		if store := v.store(m.NodeId); store != nil {
 			n.Bytes, n.WritesPerSecond, n.UnfitReason = &store.Bytes, &store.WritesPerSecond, store.UnfitReason

@@ -43,6 +43,8 @@ type Config struct {
 	Follower       Follower
 	Inspector      *inspect.Inspector
 	History        *history.Cluster
+	// Now returns the date on which the cluster agrees. nil: the wall clock.
+	Now func() time.Time
 	// NodeLoads returns the loads of the nodes that answer before ctx ends.
 	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad
 	// TransferLeader returns when the node leads the range.

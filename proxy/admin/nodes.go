@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -56,10 +55,10 @@ func (s *nodeService) ServerInfo(ctx context.Context, _ *adminpb.ServerInfoReque
 	if own, id, err := s.backups.ofTenant(ctx); err != nil {
 		return nil, err
 	} else if own != nil {
-		return &adminpb.ServerInfoResponse{ClusterId: id, OfTenant: true, UnixNanos: time.Now().UnixNano()}, nil
+		return &adminpb.ServerInfoResponse{ClusterId: id, OfTenant: true, UnixNanos: s.now().UnixNano()}, nil
 	}
 	resp := &adminpb.ServerInfoResponse{
-		Version: s.version, ClusterId: s.clusterID, NodeId: s.memberID,
+		Version: s.version, ClusterId: s.clusterID, NodeId: s.memberID, UnixNanos: s.now().UnixNano(),
 		LoadedReplicas: uint64(len(s.replicas.Loaded())),
 	}
 	if d := s.router.Directory(); d != nil {

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/availability"
+	"github.com/hawser-kv/hawser/internal/clusterclock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/space"
@@ -44,6 +45,11 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 			Kind: "job-blocked", NodeId: j.NodeId, Message: fmt.Sprintf("Job %s is blocked: %s", j.Id, j.Blocked), Command: "hawser job list",
 		})
 	}
+	if v.dependsOnDrained() {
+		found = append(found, &adminpb.Problem{
+			Kind: "quorum-on-drained", Command: "hawser job list", Message: "The quorum of the meta group depends on drained nodes. Do not stop them.",
+		})
+	}
 	found = append(found, v.backupProblems()...)
 	found = append(found, v.followProblems()...)
 	if !st.Settings.GetPlanner() {
@@ -58,6 +64,21 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 	}
 	slices.SortStableFunc(found, func(a, b *adminpb.Problem) int { return cmp.Compare(urgency(b), urgency(a)) })
 	return found
+}
+
+// dependsOnDrained reports whether the meta group would lose its quorum if the draining members stopped.
+func (v *clusterView) dependsOnDrained() bool {
+	var draining, others int
+	for _, id := range v.metaVoters {
+		switch {
+		case v.loads[id] == nil:
+		case v.nodes.Get(id).GetDraining():
+			draining++
+		default:
+			others++
+		}
+	}
+	return v.quorum && draining > 0 && others <= len(v.metaVoters)/2
 }
 
 // upgradeCommand returns the command that finishes an upgrade or, if that would be refused, the one
@@ -148,6 +169,13 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 		add("disk-low", "hawser node list", "has less than %d MiB of free disk space and rejects the puts of its clients. Free space; see docs/disk-space.md.", space.Reserve>>20)
 	} else if store.GetFull() {
 		add("disk-full", "hawser rebalance --dry-run", "has too little space to receive replicas. Enlarge its disk or quota, or add a node.")
+	}
+	if skew := time.Duration(n.GetClockSkewMs()) * time.Millisecond; skew.Abs() > clusterclock.MaxSkew {
+		direction := "ahead of"
+		if skew < 0 {
+			direction = "behind"
+		}
+		add("clock-skew", "hawser cluster status", "has a clock that is %v %s the cluster's. Check its time synchronization.", skew.Abs().Round(time.Second), direction)
 	}
 	corrupt := store.GetCorrupt()
 	if store == nil {

@@ -3,7 +3,11 @@
 // sequencer, the router and the other nodes. Each job has its own type, and Service combines them.
 package admin
 
-import "github.com/hawser-kv/hawser/proto/adminpb"
+import (
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
 
 // Service implements adminpb.AdminServer.
 type Service struct {
@@ -29,13 +33,16 @@ type unimplemented struct {
 
 // New returns the service.
 func New(cfg Config) *Service {
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
 	c := &cluster{
 		clusterID: cfg.ClusterID, memberID: cfg.MemberID, requestTimeout: cfg.RequestTimeout, draining: cfg.Draining,
 		access: cfg.Access, router: cfg.Router, replicas: cfg.Replicas, members: cfg.Members, placement: cfg.Placement,
-		clusterVersion: cfg.ClusterVersion, leader: cfg.Leader, nodeLoads: cfg.NodeLoads, history: cfg.History,
+		clusterVersion: cfg.ClusterVersion, leader: cfg.Leader, nodeLoads: cfg.NodeLoads, history: cfg.History, now: cfg.Now,
 	}
 	quotas := &policyService{planner: &plannerService{c}, policy: cfg.Policy}
-	backups := &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining, cfg.TenantBackups}
+	backups := &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining, cfg.Now, cfg.TenantBackups}
 	return &Service{
 		rangeService:   &rangeService{c, cfg.TransferLeader},
 		nodeService:    &nodeService{c, cfg.Version, cfg.Diagnose, backups},

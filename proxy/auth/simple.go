@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/clusterclock"
 )
 
 // simple are tokens that this process keeps. A token ends when it was not used for the
@@ -24,6 +26,8 @@ import (
 type simple struct {
 	ttl time.Duration
 	now func() time.Time
+	// steady is Clocks.Steady.
+	steady func(time.Time) time.Time
 	// users is nil if there are no other nodes' tokens.
 	users  Users
 	ended  ended
@@ -70,8 +74,14 @@ type simpleToken struct {
 	// secret is the one that signed it.
 	secret     *secret
 	issuedHere bool
-	// used is when it was used last, in Unix nanoseconds.
+	// kept is when this server first saw it, and used the nanoseconds from then to its last use.
+	kept time.Time
 	used atomic.Int64
+}
+
+// idle returns the time since the last use, on the monotonic clock.
+func (t *simpleToken) idle(now time.Time) time.Duration {
+	return now.Sub(t.kept) - time.Duration(t.used.Load())
 }
 
 func newSimple(ttl time.Duration, now func() time.Time) *simple {
@@ -148,7 +158,7 @@ func (s *simple) Assign(user string, revision uint64) (string, error) {
 		key = []byte(rand.Text()) // good on this node alone
 	}
 	now := s.now()
-	claim := newClaim(claim{now, revision, user})
+	claim := newClaim(claim{clusterclock.Convert(s.steady, now), revision, user})
 	token := sign(key, claim) + "." + claim
 	s.keep(token, &simpleToken{user: user, secret: secret, issuedHere: true}, now)
 	return token, nil
@@ -156,7 +166,7 @@ func (s *simple) Assign(user string, revision uint64) (string, error) {
 
 // keep remembers a token, and forgets some that are over.
 func (s *simple) keep(token string, t *simpleToken, now time.Time) {
-	t.used.Store(now.UnixNano())
+	t.kept = now
 	shard := s.shard(token)
 	shard.Lock()
 	defer shard.Unlock()
@@ -190,7 +200,8 @@ func (s *simple) recognize(token string) (user string, ok bool) {
 	now := s.now()
 	secret := s.secret.Load()
 	key := s.key(c.user, secret)
-	if len(key) == 0 || now.Sub(c.issued).Abs() > s.ttl || s.ended.has(c) || !hmac.Equal([]byte(sign(key, text)), []byte(signature)) {
+	age := clusterclock.Convert(s.steady, now).Sub(c.issued)
+	if len(key) == 0 || age.Abs() > s.ttl || s.ended.has(c) || !hmac.Equal([]byte(sign(key, text)), []byte(signature)) {
 		return "", false
 	}
 	s.keep(token, &simpleToken{user: c.user, secret: secret}, now)
@@ -203,7 +214,7 @@ func (s *simple) recognize(token string) (user string, ok bool) {
 }
 
 func (s *simple) over(t *simpleToken, now time.Time) bool {
-	return now.UnixNano()-t.used.Load() > int64(s.ttl)
+	return t.idle(now) > s.ttl
 }
 
 // Identify says whose the token is; it is of the current revision always, and lives
@@ -229,8 +240,8 @@ func (s *simple) identify(token string, revision uint64, onStream bool) (Identit
 		return Identity{}, false
 	}
 	// A token that many connections share is not written by each request.
-	if nanos := now.UnixNano(); nanos-t.used.Load() > int64(s.ttl)/64 {
-		t.used.Store(nanos)
+	if t.idle(now) > s.ttl/64 {
+		t.used.Store(int64(now.Sub(t.kept)))
 	}
 	return Identity{User: t.user, Revision: revision}, true
 }

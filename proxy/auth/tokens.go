@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/clusterclock"
 )
 
 // Identity is who a token says its owner is.
@@ -79,15 +81,31 @@ func ParseSpec(text string) (Spec, error) {
 	return s, nil
 }
 
-// NewTokens returns what --auth-token and --auth-token-ttl ask for. It reads the files
-// of keys.
+// Clocks are the times by which tokens expire.
+type Clocks struct {
+	// Now is the server's own clock. Only its monotonic reading counts, unless a conversion is nil.
+	Now func() time.Time
+	// Steady and Date convert its times to ones that all servers share. Steady is never set, and dates
+	// simple tokens. Date dates JWTs, which other programs may issue or verify.
+	Steady, Date func(time.Time) time.Time
+}
+
+// NewTokens is NewTokensWithClocks on the wall clock.
 func NewTokens(spec string, ttl time.Duration, log *zap.Logger) (Tokens, error) {
+	return NewTokensWithClocks(spec, ttl, Clocks{Now: time.Now}, log)
+}
+
+// NewTokensWithClocks returns what --auth-token and --auth-token-ttl ask for. It reads the files
+// of keys, and no clock yet.
+func NewTokensWithClocks(spec string, ttl time.Duration, clocks Clocks, log *zap.Logger) (Tokens, error) {
 	s, err := ParseSpec(spec)
 	if err != nil {
 		return nil, err
 	}
 	if s.Kind == kindJWT {
-		return newJWT(s.Options, time.Now, log)
+		return newJWT(s.Options, func() time.Time { return clusterclock.Convert(clocks.Date, clocks.Now()) }, log)
 	}
-	return newSimple(ttl, time.Now), nil
+	tokens := newSimple(ttl, clocks.Now)
+	tokens.steady = clocks.Steady
+	return tokens, nil
 }

@@ -130,7 +130,7 @@ func (x *Inspector) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*ad
 	}
 	r = proto.CloneOf(r)
 	r.MaxRows, r.WindowSeconds = cmp.Or(r.MaxRows, 48), cmp.Or(r.WindowSeconds, 600)
-	return traffic.MergeHeat(r, x.gather(ctx, &adminpb.SampleRequest{HeatMap: r}), time.Now()), nil
+	return traffic.MergeHeat(r, x.gather(ctx, &adminpb.SampleRequest{HeatMap: r, UnixMs: time.Now().UnixMilli()}), time.Now()), nil
 }
 
 // gather returns one sample for each server, members first.
@@ -195,7 +195,8 @@ func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 		s.Top = x.Sampler.Top(top, time.Now())
 	}
 	if heat := r.GetHeatMap(); heat != nil {
-		s.Periods = x.Sampler.Heat(heat, time.Now())
+		now := time.Now()
+		s.Periods = x.Sampler.HeatFor(heat, now, time.UnixMilli(cmp.Or(r.UnixMs, now.UnixMilli())))
 	}
 	return s
 }

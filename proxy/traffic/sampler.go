@@ -92,6 +92,7 @@ type tick struct {
 // that it takes to stay doubles. So light traffic is counted exactly, and heavy traffic costs one
 // random number per operation. A Sampler is safe for concurrent use.
 type Sampler struct {
+	began time.Time
 	// thresholds repeats those of the current tick, as float32 bits.
 	thresholds [kinds]atomic.Uint32
 
@@ -106,7 +107,7 @@ type Sampler struct {
 
 // NewSampler returns a Sampler whose first tick starts now.
 func NewSampler(now time.Time) *Sampler {
-	s := &Sampler{}
+	s := &Sampler{began: now}
 	s.mu.ticks = []*tick{{start: now}}
 	return s
 }
@@ -151,6 +152,7 @@ func shortName(name string) string {
 
 // Tick starts the next tick. One goroutine calls it, about every second.
 func (s *Sampler) Tick(now time.Time) {
+	now = s.steady(now)
 	s.mu.Lock()
 	ended := s.mu.ticks
 	s.mu.ticks = append(slices.Clone(ended[max(len(ended)-MaxWindowSeconds, 0):]), &tick{start: now})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/wallclock"
 )
 
 // server is a sampler with a manual clock.
@@ -153,6 +154,22 @@ func TestHeatMap(t *testing.T) {
 		within(t, "reads of leases", c.Reads[7], leases, 0.01)
 		within(t, "bytes of leases", c.Bytes[7], 7*leases, 0.01)
 	}
+}
+
+func TestHeatMapIncludesAServerWithAnotherClock(t *testing.T) {
+	began := wallclock.At(time.Unix(1_000_000, 0), 0)
+	s := &server{NewSampler(began), began}
+	for range 10 {
+		s.do(Write, "k", "", 0)
+		s.tick()
+		s.now = wallclock.At(s.now.Add(time.Hour), s.now.Sub(began))
+	}
+	r, caller := &adminpb.HeatMapRequest{WindowSeconds: 20, MaxRows: 1}, time.Unix(5000, 0)
+	got := MergeHeat(r, []*adminpb.ServerSample{{Periods: s.HeatFor(r, s.now, caller)}}, caller)
+	if len(got.RowStarts) != 1 {
+		t.Fatalf("no traffic: %v", got)
+	}
+	within(t, "writes", got.Columns[0].Writes[0], 1, 0.01)
 }
 
 func TestSamplesAreBounded(t *testing.T) {

@@ -134,7 +134,7 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 	if err != nil {
 		return err
 	}
-	out.Header = &adminpb.BackupHeader{ClusterId: c.core.ClusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: c.t.Now().UnixNano()}
+	out.Header = &adminpb.BackupHeader{ClusterId: c.core.ClusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: c.core.Clocks().Date(c.t.Now()).UnixNano()}
 	_, floors := c.core.BackupSource().Floors(at)
 	out.Header.Floors, out.Header.Compacted = floors, min(floors.Highest(at.Compacted), cmp.Or(after, at.Revision))
 	out.Header.Auth, err = proto.MarshalOptions{Deterministic: true}.Marshal(c.core.Auth.View().Snapshot())

@@ -57,7 +57,7 @@ func (w *world) checkNow() error {
 		}
 	}
 	if w.checker.calm {
-		if err := w.checker.asleep(w); err != nil {
+		if err := errors.Join(w.checker.asleep(w), w.checkSteadyTime()); err != nil {
 			return err
 		}
 	}

@@ -53,6 +53,9 @@ type clock struct {
 	rate int64
 }
 
+// elapsed returns how much it has counted since the world began.
+func (c clock) elapsed() time.Duration { return c.line.now * time.Duration(c.rate) / 1000 }
+
 // after calls f when d has passed on this clock, unless stopped.
 func (c clock) after(d time.Duration, f func()) (stop func()) {
 	// A task that waits for the last nanosecond before its deadline must see time pass.

@@ -181,6 +181,9 @@ func (d drawing) storage(o *Options) {
 }
 
 func (d drawing) faults(o *Options) {
+	if d.has(wrongClocks) {
+		o.ClockSteps = oneOf(d.Case, "clock steps", 2*time.Second, 20*time.Second, time.Hour)
+	}
 	o.FaultWeights = map[Feature]int{}
 	for _, f := range d.features {
 		if ruleOf(f).fault {

@@ -63,6 +63,7 @@ const (
 	fills          Feature = "fills"
 	scrubs         Feature = "scrubs"
 	derivedDamage  Feature = "derived-damage"
+	wrongClocks    Feature = "wrong-clocks"
 
 	crashes       Feature = "crashes"
 	blackouts     Feature = "blackouts"
@@ -156,6 +157,7 @@ var featureRules = []featureRule{
 	{feature: derivedDamage, percent: 25, needs: []Feature{scrubs}, local: true, excludes: []Feature{
 		followSource, lateFounder, divergence, recoveries, backupSchedule, readErrors, wipes,
 	}},
+	{feature: wrongClocks, percent: 40, excludes: []Feature{derivedDamage}, local: true},
 
 	{feature: crashes, percent: 70, fault: true, local: true},
 	{feature: blackouts, percent: 40, fault: true},

@@ -100,7 +100,7 @@ func (n *simNode) start() error {
 		n.peers = newPeers(n)
 	}
 	life := n.life
-	n.tasks = newTaskRuntime(n.clock, func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) })
+	n.tasks = n.newTasks(life)
 	n.tasks.delay = n.w.schedulingDelay
 	cfg := n.config()
 	if n.ticket != nil {

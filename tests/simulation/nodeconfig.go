@@ -76,6 +76,7 @@ func (n *simNode) config() node.CoreConfig {
 		Backups:          w.backups.access(n),
 		Follow:           w.followOptions(n),
 
+		Now:    n.now,
 		Seed:   w.opt.Seed,
 		Logger: n.logger(),
 		Random: rand.NewChaCha8([32]byte{byte(w.opt.Seed), byte(n.index), byte(n.life), byte(w.opt.Variant)}),

@@ -110,6 +110,8 @@ type Options struct {
 	Network NetworkOptions
 	// Drift is by how many thousandths the nodes' clocks may be fast or slow.
 	Drift int
+	// ClockSteps, if not 0, makes the wall clocks wrong, and is the time between two jumps of each.
+	ClockSteps time.Duration
 	// Compactions lets the engines flush and compact.
 	Compactions bool
 	// Faults lets nodes crash, disks fail and fill up.

@@ -95,7 +95,7 @@ func (n *simNode) startProxy() {
 	n.asked, n.mistakes, n.peers = 0, newMistakes(), newPeers(n)
 	n.proxy = &simProxy{id: uint64(n.index)<<32 | uint64(n.life)}
 	life := n.life
-	n.tasks = newTaskRuntime(n.clock, func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) })
+	n.tasks = n.newTasks(life)
 	n.tasks.group.Go(func(t *background.Task) {
 		cfg := n.config()
 		n.w.tuneWritePath(&cfg)

@@ -17,6 +17,7 @@ var startTime = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
 // of the world, so the seed decides what happens between two waits of a task.
 type taskRuntime struct {
 	clock clock
+	now   func() time.Time
 	// after sets a timer that waits while the process is paused and dies with it.
 	after func(d time.Duration, f func()) (stop func())
 	// delay returns how long a task that can run waits for a core. Nil: not at all.
@@ -26,14 +27,19 @@ type taskRuntime struct {
 }
 
 func newTaskRuntime(c clock, after func(time.Duration, func()) (stop func())) *taskRuntime {
-	r := &taskRuntime{clock: c, after: after}
+	r := &taskRuntime{clock: c, now: func() time.Time { return startTime.Add(c.elapsed()) }, after: after}
 	r.group = background.NewGroup(r)
 	return r
 }
 
-func (r *taskRuntime) Now() time.Time {
-	return startTime.Add(r.clock.line.now * time.Duration(r.clock.rate) / 1000)
+// newTasks returns the runtime of one life of a node, with its wall clock.
+func (n *simNode) newTasks(life int) *taskRuntime {
+	r := newTaskRuntime(n.clock, func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) })
+	r.now = n.now
+	return r
 }
+
+func (r *taskRuntime) Now() time.Time { return r.now() }
 
 func (r *taskRuntime) After(d time.Duration, f func()) (stop func()) { return r.after(d, f) }
 

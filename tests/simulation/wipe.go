@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
@@ -49,7 +48,7 @@ func (n *simNode) startWiped() error {
 	n.life++
 	n.disk, n.peers = newDisk(), newPeers(n)
 	life := n.life
-	n.tasks = newTaskRuntime(n.clock, func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) })
+	n.tasks = n.newTasks(life)
 	core, err := node.OpenCore(n.config())
 	if err != nil {
 		return fmt.Errorf("start of node %d on an empty disk: %w", n.index, err)

@@ -1,0 +1,39 @@
+package node
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/hawser-kv/hawser/internal/clusterclock"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/auth"
+)
+
+func newClusterClock(f *Frontend) *clusterclock.Clock {
+	return clusterclock.New(clusterclock.Config{
+		NodeID: f.NodeID, Now: f.cfg.Now, Logger: f.log,
+		Members: func() []*placementpb.Node { return f.Members.Known() },
+	})
+}
+
+// Clocks returns this server's own clock, and its conversions to the cluster's times.
+func (f *Frontend) Clocks() auth.Clocks {
+	return auth.Clocks{Now: f.cfg.Now, Steady: f.clock.Steady, Date: f.clock.Date}
+}
+
+// tokenClocksOf is Frontend.Clocks for a process that will have its frontend before the first login.
+func tokenClocksOf(n *process) auth.Clocks {
+	return auth.Clocks{
+		Now:    func() time.Time { return n.front.cfg.Now() },
+		Steady: func(now time.Time) time.Time { return n.front.clock.Steady(now) },
+		Date:   func(now time.Time) time.Time { return n.front.clock.Date(now) },
+	}
+}
+
+func clockSkewGauge(clock *clusterclock.Clock) prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "hawser_clock_skew_seconds",
+		Help: "How far this server's wall clock is ahead of the cluster's date. Negative if it is behind.",
+	}, func() float64 { return clock.Skew().Round(time.Millisecond).Seconds() })
+}
