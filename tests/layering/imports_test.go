@@ -58,6 +58,9 @@ internal/fields                                                            !time
 internal/kvcodec       internal/fields                                     !time !net !os
 internal/querycodec    internal/fields proto/placementpb                   !time !net !os
 
+# the time on which servers agree, for any package that may use the placement messages
+internal/clusterclock                proto/placementpb                     !net !os
+
 # the syntax of durations in flags and settings
 internal/durations                                                         !net !os
 
@@ -291,7 +294,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 	if ours == "internal/leaseid" || ours == "internal/importmark" {
 		return "", false
 	}
-	if ours == "internal/leaseowner" || ours == "internal/departure" || ours == "internal/feature" {
+	if ours == "internal/leaseowner" || ours == "internal/departure" || ours == "internal/clusterclock" || ours == "internal/feature" {
 		ours = "proto/placementpb"
 	}
 	for _, a := range r.allowed {
