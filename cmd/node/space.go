@@ -20,9 +20,10 @@ func wireSpace(c *Core) {
 			defer c.Statistics.Settle(ctx)
 			return c.engine.Flush(ctx)
 		},
-		Collect: func(done func(error)) func() { return c.Compactor.Flush(done) },
-		Reclaim: reclaimCollected(c),
-		Alarms:  set, Logger: c.log,
+		Collect:        func(done func(error)) func() { return c.Compactor.Flush(done) },
+		RequestReclaim: func(done func()) { c.reclaimer.Request(done) },
+		Hurry:          c.engine.Hurry,
+		Alarms:         set, Logger: c.log,
 	})
 	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
 	c.Policy.Meter, c.Policy.History.Meter = prefixquota.NewMeter(meteredData{c}), newHistoryMeter(c)
@@ -34,25 +35,6 @@ func wireSpace(c *Core) {
 		LowDisk:  c.LowSpace, OverQuota: c.Quota.Exceeded, Alarmed: set.NoSpace,
 		Fault: c.Err, Logger: c.log,
 	})
-}
-
-// reclaimCollected returns a function that runs an LSM compaction if history was removed since its
-// last one. Pebble's estimate of deleted bytes lags behind a flush, and misses rows in level 0.
-// A nearly full disk is left to c.reclaimer, because a second compaction would need more space.
-func reclaimCollected(c *Core) func(context.Context) {
-	var reclaimed int64
-	return func(ctx context.Context) {
-		collections := c.collections.Load()
-		if collections == reclaimed || c.LowSpace() {
-			return
-		}
-		reclaimed = collections
-		defer c.engine.Hurry()()
-		// Merge sees only SSTables, and a collection may have ended since the put's flush.
-		if c.engine.Flush(ctx) == nil {
-			_ = c.engine.Merge(ctx) // what is left counts against the quota, until c.reclaimer frees it
-		}
-	}
 }
 
 // enforceQuota starts the task that raises NOSPACE for writes that entered at other nodes.

@@ -71,7 +71,7 @@ func (e *Engine) mergeTables(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, p := range pieces(levels) {
+	for _, p := range pieces(levels, bytes.Compare) {
 		if err := e.Fault.Write(func() error { return e.DB.Compact(ctx, p.start, p.end, false) }); err != nil {
 			return err
 		}
@@ -84,7 +84,7 @@ type piece struct{ start, end []byte }
 
 // pieces returns what to merge: all keys, cut where tables of the lowest level
 // begin, without the pieces in which no table has a deletion.
-func pieces(levels [][]pebble.SSTableInfo) (out []piece) {
+func pieces(levels [][]pebble.SSTableInfo, compare pebble.Compare) (out []piece) {
 	bounds := [][]byte{{0}}
 	var size uint64
 	for _, t := range levels[len(levels)-1] {
@@ -95,19 +95,31 @@ func pieces(levels [][]pebble.SSTableInfo) (out []piece) {
 		size += t.Size
 	}
 	bounds = append(bounds, []byte{0xff})
+	pieceOf := func(key []byte) int {
+		i, found := slices.BinarySearchFunc(bounds[1:len(bounds)-1], key, compare)
+		if found {
+			return i + 1
+		}
+		return i
+	}
+	// change is a difference array of the number of tables with deletions that overlap each piece.
+	change := make([]int, len(bounds))
+	for _, level := range levels {
+		for _, t := range level {
+			if t.Properties.NumDeletions > 0 {
+				change[pieceOf(t.Smallest.UserKey)]++
+				change[pieceOf(t.Largest.UserKey)+1]--
+			}
+		}
+	}
+	overlapping := 0
 	for i := range len(bounds) - 1 {
-		p := piece{bounds[i], bounds[i+1]}
-		if slices.ContainsFunc(levels, func(level []pebble.SSTableInfo) bool { return slices.ContainsFunc(level, p.hasDeletions) }) {
-			out = append(out, p)
+		overlapping += change[i]
+		if overlapping > 0 {
+			out = append(out, piece{bounds[i], bounds[i+1]})
 		}
 	}
 	return out
-}
-
-// hasDeletions says whether a table has deletions and keys in the piece.
-func (p piece) hasDeletions(t pebble.SSTableInfo) bool {
-	return t.Properties.NumDeletions > 0 &&
-		bytes.Compare(t.Smallest.UserKey, p.end) < 0 && bytes.Compare(t.Largest.UserKey, p.start) >= 0
 }
 
 // Defragment does what Merge does, of what is in memory, too, and without rests. It

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"bytes"
+	"fmt"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -20,7 +21,7 @@ func TestMergeLeavesOutWhatHasNoDeletions(t *testing.T) {
 		{table("a", "z", 10, 0)},
 		{table("a", "c", pieceBytes, 0), table("d", "g", pieceBytes, 0), table("h", "k", pieceBytes/2, 0), table("l", "o", pieceBytes, 0), table("p", "z", 10, 0)},
 	}
-	got := pieces(levels)
+	got := pieces(levels, bytes.Compare)
 	want := []piece{{[]byte("d"), []byte("h")}, {[]byte("h"), []byte("p")}}
 	if len(got) != len(want) {
 		t.Fatalf("got %q, want %q", got, want)
@@ -30,7 +31,27 @@ func TestMergeLeavesOutWhatHasNoDeletions(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	if got := pieces(make([][]pebble.SSTableInfo, 7)); len(got) != 0 {
+	if got := pieces(make([][]pebble.SSTableInfo, 7), bytes.Compare); len(got) != 0 {
 		t.Errorf("an empty engine is merged: %q", got)
+	}
+}
+
+func TestPlanningAMergeTakesFewComparisonsPerTable(t *testing.T) {
+	const tables = 4096
+	level := make([]pebble.SSTableInfo, tables)
+	for i := range level {
+		level[i].Smallest.UserKey = fmt.Appendf(nil, "%05da", i)
+		level[i].Largest.UserKey = fmt.Appendf(nil, "%05dz", i)
+		level[i].Size = pieceBytes
+		level[i].Properties = &sstable.Properties{CommonProperties: sstable.CommonProperties{NumDeletions: uint64(i % 2)}}
+	}
+	comparisons := 0
+	got := pieces([][]pebble.SSTableInfo{level}, func(a, b []byte) int {
+		comparisons++
+		return bytes.Compare(a, b)
+	})
+	t.Logf("%d pieces after %d comparisons", len(got), comparisons)
+	if len(got) != tables/2 || comparisons > 16*tables {
+		t.Errorf("want %d pieces after at most %d", tables/2, 16*tables)
 	}
 }

@@ -111,6 +111,10 @@ func (r *Reclaimer) WantsMerge(s Size, low bool) bool {
 	return low && r.flushed > r.merged && r.rest <= 0
 }
 
+// HasMerged reports whether a merge has covered all that was removed up to a compaction. It is
+// false before the first merge, because an earlier process may have left garbage.
+func (r *Reclaimer) HasMerged(removed int64) bool { return r.merged >= removed }
+
 // Merged notes what is left after a merge that began after the last flush, and how
 // many looks it took. A merge that is made because room is short, which may free
 // little, leaves as much time to others.

@@ -17,8 +17,8 @@ type Enforcement struct {
 }
 
 // Start starts the task that raises NOSPACE when writes that entered at other nodes have filled
-// this one. After a disarm it waits for the next write, as etcd does. Another task frees space for
-// puts that do not fit.
+// this one. After a disarm it waits for the next write, as etcd does. Another task calls
+// Config.Reclaim, if that is set.
 func (q *Quota) Start(g *background.Group, e Enforcement) {
 	if q.cfg.Bytes == 0 {
 		return

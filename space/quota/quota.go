@@ -31,8 +31,12 @@ type Config struct {
 	Flush func(context.Context) error
 	// Collect removes the garbage of compactions that is still there, and then calls done. May be nil.
 	Collect func(done func(error)) (cancel func())
-	// Reclaim frees the space of that garbage, part of which InUse counts until then. A task of Start
-	// calls it. May be nil.
+	// RequestReclaim has another task free the space of that garbage, part of which InUse counts until
+	// then, and call done. May be nil.
+	RequestReclaim func(done func())
+	// Hurry suspends the pacing of that work while a put waits for it. May be nil.
+	Hurry func() (done func())
+	// Reclaim is a blocking alternative to RequestReclaim, which a task of Start calls. May be nil.
 	Reclaim func(context.Context)
 	Alarms  Alarms
 	Logger  *zap.Logger
@@ -60,7 +64,11 @@ type Quota struct {
 // New returns a quota that counts nothing as used until the first Poll.
 func New(cfg Config) *Quota {
 	cfg.Bytes = max(cfg.Bytes, 0)
-	return &Quota{cfg: cfg}
+	q := &Quota{cfg: cfg}
+	if cfg.RequestReclaim == nil && cfg.Reclaim != nil {
+		q.cfg.RequestReclaim = func(func()) { q.reclaimer.wanted.Notify() }
+	}
+	return q
 }
 
 // Poll measures what is in use. A node calls it once per tick, as it costs too much for each put.
@@ -175,8 +183,11 @@ func (q *Quota) flushAndAdmit(t *background.Task, left func() time.Duration, byt
 	}
 	_ = q.cfg.Flush(ctx) // the engine's writers report its failure
 	q.Poll()
-	if fits = q.TryAdmit(bytes); !fits && q.cfg.Reclaim != nil && !q.cfg.Alarms.NoSpace() {
-		q.reclaimer.await(t, left()/2)
+	if fits = q.TryAdmit(bytes); !fits && q.cfg.RequestReclaim != nil && !q.cfg.Alarms.NoSpace() {
+		if q.cfg.Hurry != nil {
+			defer q.cfg.Hurry()()
+		}
+		q.reclaimer.await(t, left()/2, q.cfg.RequestReclaim)
 		q.Poll()
 		fits = q.TryAdmit(bytes)
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/hawser-kv/hawser/background"
 )
 
-// reclaimPatience is how long all puts together wait for one call of Config.Reclaim.
+// reclaimPatience is how long all puts together wait for one call of Config.RequestReclaim.
 const reclaimPatience = 2 * time.Second
 
-// reclaimer calls Config.Reclaim in a task of its own, so that no put's deadline interrupts it.
+// reclaimer lets puts share one request to free space, which none of their deadlines interrupts.
 type reclaimer struct {
 	running      atomic.Bool
 	wanted, done background.Signal
@@ -19,20 +19,24 @@ type reclaimer struct {
 	deadline time.Time
 }
 
-// run calls reclaim whenever await asks for it, until the task stops.
+// run calls reclaim whenever wanted is notified, until the task stops.
 func (r *reclaimer) run(t *background.Task, reclaim func(context.Context)) {
 	for t.Wait(&r.wanted, background.Forever) {
 		reclaim(t.Context())
-		r.running.Store(false)
-		r.done.Notify()
+		r.finish()
 	}
 }
 
+func (r *reclaimer) finish() {
+	r.running.Store(false)
+	r.done.Notify()
+}
+
 // await begins a call unless one is running, and waits for its end, its deadline or the timeout.
-func (r *reclaimer) await(t *background.Task, timeout time.Duration) {
+func (r *reclaimer) await(t *background.Task, timeout time.Duration, request func(done func())) {
 	if r.running.CompareAndSwap(false, true) {
 		r.deadline = t.Now().Add(reclaimPatience)
-		r.wanted.Notify()
+		request(r.finish)
 	}
 	left := t.Countdown(min(timeout, r.deadline.Sub(t.Now())))
 	for r.running.Load() {

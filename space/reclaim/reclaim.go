@@ -4,6 +4,7 @@
 package reclaim
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -42,8 +43,11 @@ type Config struct {
 	Logger *zap.Logger
 }
 
-// Disk runs the flushes and LSM compactions that an engine.Reclaimer asks for.
-type Disk struct{ cfg Config }
+// Disk runs the flushes and LSM compactions that an engine.Reclaimer or the quota asks for, one at a time.
+type Disk struct {
+	cfg      Config
+	requests requests
+}
 
 // NewDisk returns a Disk that does nothing before Start.
 func NewDisk(cfg Config) *Disk { return &Disk{cfg: cfg} }
@@ -55,11 +59,21 @@ func (d *Disk) Urgent() bool { return d.cfg.LowDisk() || d.cfg.OverQuota() || d.
 // Start starts the task that frees disk space.
 func (d *Disk) Start(g *background.Group) {
 	policy := engine.NewReclaimer(d.cfg.QuotaBytes)
-	var failing background.Episode
-	g.Every(interval, func(t *background.Task) {
-		// Nothing depends on a step, and without free space it can fail. The next one retries.
-		if err := d.step(t, policy); failing.Begins(err) && !t.Stopped() && d.cfg.Fault() == nil {
-			d.cfg.Logger.Warn("LSM compaction failed to reclaim disk space", zap.Error(err))
+	g.Go(func(t *background.Task) {
+		var failing background.Episode
+		nextStep := t.Now().Add(interval)
+		for t.Wait(&d.requests.arrived, max(d.requests.due(nextStep).Sub(t.Now()), 0)) {
+			err := d.serveRequests(t, policy)
+			if now := t.Now(); !now.Before(nextStep) {
+				nextStep = now.Add(interval)
+				err = cmp.Or(err, d.step(t, policy))
+			} else if err == nil {
+				continue
+			}
+			// Without free space the work can fail. It is retried.
+			if failing.Begins(err) && !t.Stopped() && d.cfg.Fault() == nil {
+				d.cfg.Logger.Warn("LSM compaction failed to reclaim disk space", zap.Error(err))
+			}
 		}
 	})
 }
@@ -74,10 +88,9 @@ func (d *Disk) step(t *background.Task, policy *engine.Reclaimer) error {
 	}
 	urgent := d.Urgent()
 	if removed := d.cfg.Removed(); policy.WantsFlush(e.Size(), removed, urgent) {
-		if err := e.Flush(ctx); err != nil {
+		if err := d.flush(t, policy, removed); err != nil {
 			return err
 		}
-		policy.Flushed(removed)
 	}
 	size := e.Size()
 	if policy.WantsTrim(size) {
@@ -91,8 +104,23 @@ func (d *Disk) step(t *background.Task, policy *engine.Reclaimer) error {
 	if !policy.WantsMerge(size, urgent) {
 		return nil
 	}
+	return d.merge(t, policy, size)
+}
+
+// flush moves the deletions up to a compaction into SSTables, where merge finds them.
+func (d *Disk) flush(t *background.Task, policy *engine.Reclaimer, removed int64) error {
+	if err := d.cfg.Engine.Flush(t.Context()); err != nil {
+		return err
+	}
+	policy.Flushed(removed)
+	return nil
+}
+
+// merge runs and logs an LSM compaction of an engine of the given size.
+func (d *Disk) merge(t *background.Task, policy *engine.Reclaimer, size engine.Size) error {
+	e := d.cfg.Engine
 	began := t.Now()
-	if err := e.Merge(ctx); err != nil {
+	if err := e.Merge(t.Context()); err != nil {
 		return err
 	}
 	after, took := e.Size(), t.Now().Sub(began)
