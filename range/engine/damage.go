@@ -15,8 +15,8 @@ import (
 
 // Errors of a data directory that cannot be used. Nothing in it is changed.
 var (
-	// ErrInUse: another process has the directory.
-	ErrInUse = errors.New("the data directory is in use by another process: stop that one, or choose another --data-dir")
+	// ErrInUse: another server or command, possibly in this process, has the directory.
+	ErrInUse = errors.New("the data directory is in use by another process or embedded server: stop that one, or choose another --data-dir")
 	// ErrNewerFormat: a newer release wrote it.
 	ErrNewerFormat = errors.New("the data directory was written by a newer release of hawser: run that release or a later one")
 	// ErrEtcdData: it belongs to an etcd.

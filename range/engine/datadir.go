@@ -53,9 +53,48 @@ func openDataDir(fs vfs.FS, path string, log *zap.Logger, newID func() Identity)
 	if err := makeDir(fs, path); err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", path, err)
 	}
+	path = resolveLinks(fs, path)
 	if err := makePrivate(fs, path, log); err != nil {
 		return nil, err
 	}
+	// A directory that is refused gets no lock file. If it has one, a restore may still be running.
+	entries, err := listDataDir(fs, path, zap.NewNop())
+	if err != nil && !slices.Contains(entries, lockFile) {
+		return nil, err
+	}
+	lock, err := lockDataDir(fs, path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, lock.Close())
+		}
+	}()
+	// The last holder of the lock may have filled the directory meanwhile.
+	names, err := listDataDir(fs, path, log)
+	if err != nil {
+		return nil, err
+	}
+	d := &dataDir{fs: fs, path: path, lock: lock, log: log, isNew: slices.Contains(names, newFile)}
+	if slices.Contains(names, identityFile) {
+		if d.id, err = readIdentity(fs, path); err != nil {
+			return nil, err
+		}
+		return d, d.check()
+	}
+	if newID == nil {
+		return nil, fmt.Errorf("%s: %w", path, ErrNoData)
+	}
+	d.created = &creation{fs: fs, path: path, existed: existed, entries: entries}
+	d.id = newID().sealed()
+	d.isNew = true
+	return d, errors.Join(replaceFile(fs, path, newFile, nil), writeIdentity(fs, path, d.id))
+}
+
+// listDataDir returns the entries of a data directory, and an error too if they rule out a start.
+// It logs those that it does not recognize.
+func listDataDir(fs vfs.FS, path string, log *zap.Logger) ([]string, error) {
 	names, err := fs.List(path)
 	if err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", path, err)
@@ -64,15 +103,14 @@ func openDataDir(fs vfs.FS, path string, log *zap.Logger, newID func() Identity)
 	for _, n := range names {
 		has[strings.TrimSuffix(n, "/")] = true
 	}
-	known, isNew := has[identityFile], has[newFile]
 	switch {
-	case known:
+	case has[identityFile]:
 	case has[stagingDir] && !has[etcdDir]:
-		return nil, fmt.Errorf("%s: %w", path, ErrRestoreInterrupted)
+		return names, fmt.Errorf("%s: %w", path, ErrRestoreInterrupted)
 	case has[etcdDir]:
-		return nil, fmt.Errorf("%s: %w", path, ErrEtcdData)
+		return names, fmt.Errorf("%s: %w", path, ErrEtcdData)
 	case has[engineDir]:
-		return nil, fmt.Errorf("%s: the file %s is missing: %w", path, identityFile, ErrDamaged)
+		return names, fmt.Errorf("%s: the file %s is missing: %w", path, identityFile, ErrDamaged)
 	}
 	if has[importedFile] {
 		delete(has, etcdDir)
@@ -84,31 +122,7 @@ func openDataDir(fs vfs.FS, path string, log *zap.Logger, newID func() Identity)
 	for _, n := range slices.Sorted(maps.Keys(has)) {
 		log.Warn("found an unrecognized file in the data directory", zap.String("data-dir", path), zap.String("name", n))
 	}
-	lock, err := fs.Lock(fs.PathJoin(path, lockFile))
-	if err != nil {
-		return nil, lockError(path, err)
-	}
-	d := &dataDir{fs: fs, path: path, lock: lock, log: log, isNew: isNew}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, lock.Close())
-		}
-	}()
-	if known {
-		if d.id, err = readIdentity(fs, path); err != nil {
-			return nil, err
-		}
-		return d, d.check()
-	}
-	if newID == nil {
-		return nil, fmt.Errorf("%s: %w", path, ErrNoData)
-	}
-	if !pathExists(fs, d.enginePath()) { // The listing preceded the lock.
-		d.created = &creation{fs: fs, path: path, existed: existed, entries: names}
-	}
-	d.id = newID().sealed()
-	d.isNew = true
-	return d, errors.Join(replaceFile(fs, path, newFile, nil), writeIdentity(fs, path, d.id))
+	return names, nil
 }
 
 // check refuses a directory whose engine is not what was written.

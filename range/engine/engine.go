@@ -106,6 +106,7 @@ type Engine struct {
 	spare  *spareFS
 	pace   *pacer
 
+	scheduler  scheduler
 	separation separation
 	memory     memory
 	cache      *pebble.Cache
@@ -143,7 +144,7 @@ func Open(cfg Config) (_ *Engine, err error) {
 	e.halter.abort = cfg.Abort
 	e.halter.survived = func(err error) { e.Fault.Set(err) }
 	e.cuts.halter, e.cuts.needs = &e.halter, e.cutNeeds
-	dir.fs = haltFS{cfg.FS, &e.halter}
+	dir.fs = haltFS{withEngineLock(cfg.FS), &e.halter}
 	cfg.FS = cutFS{dir.fs, &e.cuts}
 	e.setFormat(dir.id.Format)
 	if err := e.Fault.Write(func() error { return e.open(cfg) }); err != nil {
@@ -163,11 +164,13 @@ func (e *Engine) open(cfg Config) error {
 	e.cache = pebble.NewCache(opts.CacheSize)
 	defer e.cache.Unref()
 	opts.Cache = e.cache
+	opts.Experimental.CompactionScheduler = &e.scheduler
 	db, err := pebble.Open(e.dir.enginePath(), opts)
 	if lacksFile(err) {
 		err = fmt.Errorf("%w: %w", pebble.ErrCorruption, err)
 	}
 	if err != nil {
+		e.scheduler.Unregister()
 		return explain(e.dir.path, "open the engine", err)
 	}
 	e.DB = db

@@ -56,9 +56,9 @@ func SetAsidePath(fs vfs.FS, dir string) string { return fs.PathJoin(dir, etcdDi
 // The caller has checked that the database is the imported one. After a crash or an error, call it
 // again.
 func FinishImport(fs vfs.FS, dir string) (err error) {
-	lock, err := fs.Lock(fs.PathJoin(dir, lockFile))
+	lock, err := lockDataDir(fs, dir)
 	if err != nil {
-		return lockError(dir, err)
+		return err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	imported, err := ReadImport(fs, dir)

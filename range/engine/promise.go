@@ -26,9 +26,9 @@ func LockPromise(fs vfs.FS, path string) (*PromiseFile, error) {
 	if err := makeDir(fs, path); err != nil {
 		return nil, fmt.Errorf("data directory %s: %w", path, err)
 	}
-	lock, err := fs.Lock(fs.PathJoin(path, lockFile))
+	lock, err := lockDataDir(fs, path)
 	if err != nil {
-		return nil, lockError(path, err)
+		return nil, err
 	}
 	return &PromiseFile{fs: fs, path: path, Close: sync.OnceValue(lock.Close)}, nil
 }

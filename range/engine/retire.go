@@ -13,9 +13,9 @@ const retiredDir = "before-rejoin"
 // Retire moves a stopped node's data into the subdirectory kept, in place of what an earlier call
 // left there. The directory then has no data, and DiscardIncomplete makes it ready for new data.
 func Retire(fs vfs.FS, path string) (kept string, err error) {
-	lock, err := fs.Lock(fs.PathJoin(path, lockFile))
+	lock, err := lockDataDir(fs, path)
 	if err != nil {
-		return "", lockError(path, err)
+		return "", err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	id, err := readIdentity(fs, path)
@@ -54,9 +54,9 @@ func DiscardIncomplete(fs vfs.FS, path string) (err error) {
 		}
 		return nil
 	}
-	lock, err := fs.Lock(fs.PathJoin(path, lockFile))
+	lock, err := lockDataDir(fs, path)
 	if err != nil {
-		return lockError(path, err)
+		return err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	if HasData(fs, path) {

@@ -68,8 +68,8 @@ func beginStaging(fs vfs.FS, path string, inTheWay func(name string) bool) (*Sta
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if s.lock, err = fs.Lock(fs.PathJoin(path, lockFile)); err != nil {
-		return nil, lockError(path, err)
+	if s.lock, err = lockDataDir(fs, path); err != nil {
+		return nil, err
 	}
 	// Another process may have filled the directory before the lock was taken.
 	if err := check(); err != nil {

@@ -36,8 +36,8 @@ func OpenStopped(fs vfs.FS, path string) (_ *Stopped, err error) {
 		return nil, fmt.Errorf("%s is not the data directory of a Hawser node: check the path", path)
 	}
 	d := &dataDir{fs: fs, path: path, log: zap.NewNop()}
-	if d.lock, err = fs.Lock(fs.PathJoin(path, lockFile)); err != nil {
-		return nil, lockError(path, err)
+	if d.lock, err = lockDataDir(fs, path); err != nil {
+		return nil, err
 	}
 	s := &Stopped{dir: d}
 	if err := Guard(s.open); err != nil {
@@ -65,7 +65,7 @@ func (s *Stopped) open() (err error) {
 		return err
 	}
 	log := newLogger(d.log)
-	opts := mvcc.EngineOptions(&blobFS{FS: d.fs, log: log})
+	opts := mvcc.EngineOptions(&blobFS{FS: withEngineLock(d.fs), log: log})
 	opts.ReadOnly, opts.CacheSize, opts.Logger = true, stoppedCacheBytes, log
 	// The reader gets the error. Pebble's default would end the process.
 	opts.EventListener = &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}
@@ -125,9 +125,9 @@ func FinishReplace(fs vfs.FS, path string) error {
 	if !pathExists(fs, fs.PathJoin(path, replacementDir)) {
 		return nil
 	}
-	lock, err := fs.Lock(fs.PathJoin(path, lockFile))
+	lock, err := lockDataDir(fs, path)
 	if err != nil {
-		return lockError(path, err)
+		return err
 	}
 	return errors.Join(finishReplace(fs, path), lock.Close())
 }
