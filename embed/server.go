@@ -61,7 +61,8 @@ type Server struct {
 // Start starts a server and returns when it serves. That needs a quorum, so start the members of a
 // new cluster concurrently. ctx limits only the start. After an error nothing is running, listening,
 // registered or locked. A failed first start also removes its data, unless that was imported or
-// restored, or the member may have voted or joined.
+// restored, or the member may have voted or joined. Relative paths refer to the working directory
+// at the time of the call.
 func Start(ctx context.Context, cfg *Config) (*Server, error) {
 	if cfg == nil {
 		return nil, errors.New("embed: the configuration is nil")
@@ -70,6 +71,9 @@ func Start(ctx context.Context, cfg *Config) (*Server, error) {
 		return nil, err
 	}
 	c, warnings, err := cfg.resolve()
+	if err == nil {
+		err = c.ResolvePaths()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("embed: invalid configuration: %w", err)
 	}

@@ -157,6 +157,7 @@ var unsafeOptions = []option{
 func pathOption(name, usage string, field func(*Config) *string) option {
 	o := textOption(name, usage, field, checkPath)
 	o.kind = filePath
+	o.path = field
 	return o
 }
 

@@ -20,6 +20,8 @@ type option struct {
 	set   func(c *Config, text string) error
 	get   func(c *Config) string
 	kind  kind
+	// path is the field of an option that names a file or directory, and otherwise nil.
+	path func(c *Config) *string
 	// substitute returns what to use, with a warning, for a value that etcd starts with and set
 	// rejects. If it is nil or returns "", the value is an error.
 	substitute func(text string) string

@@ -19,6 +19,7 @@ func (n *process) peerNetwork() peernet.Config {
 	return peernet.Config{
 		ElectionTimeout: n.cfg.ElectionTimeout,
 		Slack:           n.slack.left,
+		SocketPath:      n.socketPath,
 		ClientTLS: func() (*tls.Config, error) {
 			config, err := n.peerTLS.ClientConfig()
 			if err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +28,8 @@ type process struct {
 	cfg   Config
 	log   *zap.Logger
 	front *Frontend
+	// startDir is the working directory at the start of an embedded server, and otherwise empty.
+	startDir string
 	// machine and memory are set before anything is opened.
 	machine machine.Machine
 	memory  budget.Budget
@@ -75,6 +78,9 @@ func newProcess(cfg Config) (_ *process, err error) {
 	n := &process{
 		cfg: cfg, machine: machineOf(&cfg), log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
 		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
+	}
+	if cfg.Embedded {
+		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}
 	n.metrics.Registry().MustRegister(&n.expiry)
 	// Its keys first: what is asked for and cannot be had is found before the data is

@@ -3,6 +3,9 @@ package node
 import (
 	"net"
 	"net/url"
+	"path/filepath"
+	"strings"
+	"syscall"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
@@ -11,8 +14,31 @@ import (
 
 // bind opens a listener without TLS, with the configured socket options.
 func (n *process) bind(u url.URL) (net.Listener, error) {
-	if network, address := config.ListenAddress(u); network == "tcp" && !n.cfg.SocketOpts.Empty() {
+	network, address := config.ListenAddress(u)
+	if network == "unix" {
+		return n.bindSocketFile(n.socketPath(address))
+	}
+	if !n.cfg.SocketOpts.Empty() {
 		return transport.NewListenerWithOpts(address, "http", transport.WithSocketOpts(&n.cfg.SocketOpts))
 	}
 	return listenOn(u)
+}
+
+// bindSocketFile listens on a Unix socket. An embedded server does not remove one with a relative
+// path when it stops, because the path may name another file by then.
+func (n *process) bindSocketFile(path string) (net.Listener, error) {
+	l, err := listenOn(url.URL{Scheme: "unix", Path: path})
+	if socket, ok := l.(*net.UnixListener); ok && n.cfg.Embedded {
+		socket.SetUnlinkOnClose(filepath.IsAbs(path))
+	}
+	return l, err
+}
+
+// socketPath makes the path of an embedded server's Unix socket absolute, if that fits in an address.
+func (n *process) socketPath(path string) string {
+	absolute := n.startDir + "/" + path
+	if n.startDir == "" || filepath.IsAbs(path) || strings.HasPrefix(path, "@") || len(absolute) >= len(syscall.RawSockaddrUnix{}.Path) {
+		return path
+	}
+	return absolute
 }

@@ -107,6 +107,8 @@ func (n *Node) Kill() error {
 	return err
 }
 
+// stopCore ends all work, waits for everything that may use the engine, and closes it. The clients'
+// server has stopped.
 func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	c := n.core
 	handOver = handOver && !c.Members.WasRemoved()
@@ -137,7 +139,7 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	n.running.Wait()
 	n.tasks.Wait()
 	<-drainDelegated(c.Router) // they may have views of the engine
-	if c.Members.WasRemoved() {
+	if c.Members.WasRemoved() || c.engine.WasDeleted() {
 		c.engine.Abandon() // its directory may be deleted at this moment
 	} else if handOver && c.Err() == nil {
 		n.flush(ctx)

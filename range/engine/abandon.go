@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"errors"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -12,6 +14,12 @@ import (
 // directory can be deleted meanwhile. The data stays intact. Only Close may follow, because
 // anything that waits for a flush would wait for ever.
 func (e *Engine) Abandon() { e.abandoned.Store(true) }
+
+// WasDeleted reports whether the engine's directory is gone. A flush would then be a fatal error.
+func (e *Engine) WasDeleted() bool {
+	_, err := e.dir.fs.Stat(e.dir.enginePath())
+	return errors.Is(err, os.ErrNotExist)
+}
 
 // abandonedRetryPause slows down Pebble, which retries at once until it is closed.
 const abandonedRetryPause = 5 * time.Millisecond

@@ -91,6 +91,9 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint) (net.Conn, 
 
 // dialOne resolves the endpoint's host name anew, connects, and completes the TLS handshake.
 func (n *Network) dialOne(ctx context.Context, a attempt) (conn net.Conn, err error) {
+	if a.network == "unix" && n.cfg.SocketPath != nil {
+		a.address = n.cfg.SocketPath(a.address)
+	}
 	if a.proxy != nil {
 		conn, err = n.dialProxy(ctx, a.proxy, a.address)
 	} else {

@@ -49,6 +49,8 @@ type Config struct {
 	ServerTLS func() (*tls.Config, error)
 	// Dial opens a socket. The default resolves names through [DNS].
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// SocketPath returns the path to dial for that of a unix:// URL. May be nil.
+	SocketPath func(string) string
 	// Proxy selects the proxy for a peer URL. Default http.ProxyFromEnvironment.
 	Proxy func(*http.Request) (*url.URL, error)
 	// Misdirected is told of a refused connection that was meant for another node. May be nil.
