@@ -86,15 +86,31 @@ func notLoaded(readers *replica.Readers, id uint64, err error) error {
 
 // Receive takes what another node says to a replica of a group: a Raft message, or a
 // snapshot. If the replica has not begun here, a replica.Blank answers. A leader's heartbeat ends
-// its predecessor's transfer, whose span would block merges, removals and other snapshots.
+// its predecessor's transfer, whose span would block merges, removals and other snapshots. Campaigns of
+// removed replicas are dropped.
 func (h *Host) Receive(group, to uint64, ev any) {
 	if group != keys.MetaGroupID {
+		m, ok := ev.(*raftpb.Message)
+		if ok && h.isRemovedCandidate(group, m) {
+			return
+		}
 		h.roster.call(group, to)
-		if m, ok := ev.(*raftpb.Message); ok && m.GetType() == raftpb.MsgHeartbeat {
+		if ok && m.GetType() == raftpb.MsgHeartbeat {
 			h.Snapshots.supersede(group, m.GetTerm())
 		}
 	}
 	h.Store.Post(group, ev)
+}
+
+// isRemovedCandidate reports whether a message asks for a vote for a replica whose removal is applied
+// here. It campaigns until its node hears of that, and would load and wake the range each time. Ids
+// are never reused (R12), and one that this node has not heard of yet is not below NextReplicaId.
+func (h *Host) isRemovedCandidate(rangeID uint64, m *raftpb.Message) bool {
+	if m.GetType() != raftpb.MsgPreVote && m.GetType() != raftpb.MsgVote {
+		return false
+	}
+	d := h.Readers.Known(rangeID)
+	return m.GetFrom() < d.GetNextReplicaId() && d.Replica(m.GetFrom()) == nil
 }
 
 func (h *Host) replicaConfig(id uint64) replica.Config {
