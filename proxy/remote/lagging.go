@@ -63,9 +63,7 @@ func (f *Feeds) serveElsewhere(d *rangepb.RangeDescriptor, rev int64) {
 		f.followLocked(d)
 	}
 	f.mu.Unlock()
-	if r.cfg.RetryReads != nil {
-		r.cfg.RetryReads(d.RangeId)
-	}
+	r.retryReads(d.RangeId)
 }
 
 // fallBehind makes a range arriving until its replica has resolved rev. It reports false if the

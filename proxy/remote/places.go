@@ -72,11 +72,26 @@ func (p *places) open(cfg *Config) {
 	}
 }
 
-// cut applies the descriptors of a cut.
+// cut applies the descriptors of a cut, and reroutes the reads of ranges that are no longer here.
 func (p *places) cut(c *placementpb.Cut) {
 	if p.cfg.Local == nil || !c.First && len(c.Descriptors) == 0 && len(c.Removed) == 0 {
 		return
 	}
+	for _, id := range p.applyDescriptors(c) {
+		p.retryReads(id)
+	}
+}
+
+// retryReads must follow when a range stops being here. Reads may wait for a replica that a split
+// was to create, and nothing else would end that wait. The caller must not hold the lock.
+func (p *places) retryReads(rangeID uint64) {
+	if p.cfg.RetryReads != nil {
+		p.cfg.RetryReads(rangeID)
+	}
+}
+
+// applyDescriptors returns the shared ranges that were here before the cut, and are elsewhere now.
+func (p *places) applyDescriptors(c *placementpb.Cut) (departed []uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	// The ranges that the cut replaces or removes.
@@ -92,12 +107,18 @@ func (p *places) cut(c *placementpb.Cut) {
 	}
 	away := awaySpans(old)
 	for _, d := range c.Descriptors {
-		p.setLocked(d.RangeId, p.next(old[d.RangeId], d, away))
+		before := old[d.RangeId]
+		after := p.next(before, d, away)
+		if before != nil && before.presence == here && after != nil && after.presence != here {
+			departed = append(departed, d.RangeId)
+		}
+		p.setLocked(d.RangeId, after)
 		delete(old, d.RangeId)
 	}
 	for id := range old { // in any order
 		p.setLocked(id, nil)
 	}
+	return departed
 }
 
 // awaySpans returns the spans of the ranges that are not here, in key order.

@@ -278,8 +278,8 @@ func (t *outages) ageLocked(s *serviceState, work []func()) []func() {
 			work = append(work, func() { t.r.cfg.Ranges.Nudge(s.id.rangeID) })
 		}
 	}
-	// A probe of the leader may be stuck at a node that no longer leads.
-	if s.silence >= probeTicks && (!s.probing || !s.id.reads && s.silence%outageTicks == probeTicks) {
+	// A probe may be stuck at a node that no longer leads the range, or no longer holds it.
+	if s.silence >= probeTicks && (!s.probing || s.silence%outageTicks == probeTicks) {
 		work = append(work, t.newProbeLocked(s).send)
 	}
 	return work

@@ -39,6 +39,7 @@ var faultFinders = map[string]Case{
 	"recovery during a change of meta voters":  {Seed: 352995522377},
 	"compaction beside a series of snapshots":  {Seed: 424800595212},
 	"repair of a range that lost its leader":   {Seed: 899611668551, With: []Feature{tenantMoves}},
+	"read at a replica that never began":       {Seed: 879971570429},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
