@@ -99,7 +99,7 @@ func (candidateServer) Join(context.Context, *placementpb.JoinRequest) (*placeme
 // serveCandidate serves the open peer port until stop is called.
 func (l *lobby) serveCandidate(c *join.Candidate) (stop func()) {
 	cfg := l.peerNetwork()
-	cfg.ProbedByStranger = c.SawMember
+	cfg.ProbedBy = c.DialledBy
 	network := peernet.New(cfg)
 	// Callers take Unimplemented for a running member of another release.
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {

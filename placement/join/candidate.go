@@ -46,6 +46,9 @@ type CandidateConfig struct {
 	MaxVersion   placementpb.Version
 	Now          func() time.Time
 	Logger       *zap.Logger
+	// AwaitWitnesses keeps the candidate from taking a voter's place until DialledBy has named a
+	// majority of the voters.
+	AwaitWitnesses bool
 }
 
 // Ticket is a candidate's place in a cluster: what it needs to create its data directory.
@@ -64,6 +67,8 @@ type Candidate struct {
 	// belongs to Run.
 	ballot *placementpb.JoinBallot
 
+	witnesses *witnesses
+
 	mu struct {
 		sync.Mutex
 		// quietSince is the last sign of an existing cluster, or the start. disturbed: there was one.
@@ -81,6 +86,7 @@ type Candidate struct {
 // NewCandidate returns a candidate that has asked nobody yet. Its peer port must be open.
 func NewCandidate(cfg CandidateConfig) *Candidate {
 	c := &Candidate{cfg: cfg}
+	c.witnesses = newWitnesses(c.joinTimeout())
 	c.mu.quietSince, c.mu.reason = cfg.Now(), "asking the nodes of --join"
 	c.mu.promise = &placementpb.JoinPromise{}
 	// At other URLs the directory is not that of the node that promised.
@@ -106,6 +112,12 @@ func (c *Candidate) SawMember() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.quietSince, c.mu.disturbed = c.cfg.Now(), true
+}
+
+// DialledBy is SawMember for a member that has dialled one of its peers and reached this node.
+func (c *Candidate) DialledBy(clusterID, nodeID uint64) {
+	c.SawMember()
+	c.witnesses.add(witness{clusterID, nodeID}, c.cfg.Now())
 }
 
 // Answer answers a probe.
@@ -278,10 +290,7 @@ func (c *Candidate) join(t *background.Task, members []answer) (Ticket, error) {
 	var refusals []string
 	incompatible := true
 	for _, m := range members {
-		request := &placementpb.JoinRequest{Caller: c.cfg.caller(), ClusterId: m.ClusterId, MaxVersion: uint32(c.cfg.MaxVersion)}
-		resp, err := background.Await(t, c.joinTimeout(), func(done func(*placementpb.JoinResponse, error)) func() {
-			return c.cfg.Network.Join([]string{m.seed}, request, done)
-		})
+		resp, err := c.askToJoin(t, m)
 		if err == nil && resp.Refusal != "" {
 			err = errors.New(resp.Refusal)
 		}
@@ -295,4 +304,17 @@ func (c *Candidate) join(t *background.Task, members []answer) (Ticket, error) {
 		refusals = append(refusals, fmt.Sprintf("%s: %v", m.seed, err))
 	}
 	return Ticket{}, waitError{fmt.Errorf("cannot join cluster %x: %s", members[0].ClusterId, strings.Join(refusals, "; ")), incompatible}
+}
+
+// askToJoin asks one member for a place, unless that would replace a voter without enough witnesses.
+func (c *Candidate) askToJoin(t *background.Task, member answer) (*placementpb.JoinResponse, error) {
+	if c.cfg.AwaitWitnesses {
+		if err := c.witnesses.check(member.JoinStatus, c.cfg.Self.PeerUrls, c.cfg.Now()); err != nil {
+			return nil, err
+		}
+	}
+	request := &placementpb.JoinRequest{Caller: c.cfg.caller(), ClusterId: member.ClusterId, MaxVersion: uint32(c.cfg.MaxVersion)}
+	return background.Await(t, c.joinTimeout(), func(done func(*placementpb.JoinResponse, error)) func() {
+		return c.cfg.Network.Join([]string{member.seed}, request, done)
+	})
 }

@@ -128,8 +128,8 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 	}
 	from, err := n.caller(h)
 	if err != nil || h.Cluster != n.cfg.ClusterID || h.Purpose != purposeRelay && h.To != n.cfg.NodeID {
-		if h.Purpose == purposeProbe && h.Cluster != 0 && n.cfg.ProbedByStranger != nil {
-			n.cfg.ProbedByStranger()
+		if h.Purpose == purposeProbe && h.Cluster != 0 {
+			n.reportStranger(h)
 		}
 		return nil, reply(conn, refusedStranger)
 	}
@@ -180,4 +180,14 @@ func readHello(conn net.Conn) (h hello, plain net.Conn, err error) {
 	}
 	_, err = binary.Decode(b, binary.BigEndian, &h)
 	return h, nil, errors.Join(err, conn.SetDeadline(time.Time{}))
+}
+
+// reportStranger tells of a probe that a member has meant for another node.
+func (n *Network) reportStranger(h hello) {
+	if n.cfg.ProbedByStranger != nil {
+		n.cfg.ProbedByStranger()
+	}
+	if n.cfg.ProbedBy != nil {
+		n.cfg.ProbedBy(h.Cluster, h.From)
+	}
 }

@@ -57,6 +57,8 @@ type Config struct {
 	Misdirected func(from net.Addr, why WrongNodeError)
 	// ProbedByStranger is told when a member of some cluster takes this node for its peer. May be nil.
 	ProbedByStranger func()
+	// ProbedBy is ProbedByStranger with the identity of that member. May be nil.
+	ProbedBy func(clusterID, nodeID uint64)
 	// Logger may be nil.
 	Logger *zap.Logger
 }

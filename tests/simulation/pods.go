@@ -35,6 +35,8 @@ type pods struct {
 	// twin, if not nil, is a second process with the first pod's URL, which the third pod reaches. It ends
 	// when it has a ticket, or the faults do.
 	twin *pod
+	// twinStays keeps the twin running in a script without faults.
+	twinStays bool
 }
 
 // pod is a peer URL with a disk.
@@ -105,7 +107,7 @@ func (p *pod) start() {
 	p.candidate = join.NewCandidate(join.CandidateConfig{
 		Node: s.joinNode(p.url, s.newID(), podNetwork{p}), Replicas: w.opt.Replicas,
 		Promise: p.promise, StorePromise: func(promise *placementpb.JoinPromise) error { p.promise = promise; return nil },
-		MaxVersion: placementpb.MaxVersion, Now: p.tasks.Now, Logger: zap.NewNop(),
+		MaxVersion: placementpb.MaxVersion, Now: p.tasks.Now, Logger: zap.NewNop(), AwaitWitnesses: true,
 	})
 	p.tasks.group.GoChecked(func(t *background.Task) error {
 		ticket, err := p.candidate.Run(t)
@@ -187,15 +189,6 @@ func (p *pod) isVoter() bool {
 	return m.Started() && m.Role == placementpb.MemberRole_MEMBER_ROLE_VOTER
 }
 
-// isReplaced reports whether any pod knows that this one's member is leaving. A twin can cause that while the
-// member is cut off, and it then counts as a lost disk.
-func (p *pod) isReplaced() bool {
-	return slices.ContainsFunc(p.set.all, func(other *pod) bool {
-		n := other.node
-		return n != nil && !n.down && n.core.Members.List().Get(p.node.id()).GetRole() == placementpb.MemberRole_MEMBER_ROLE_LEAVING
-	})
-}
-
 // complete reports whether the pods are the members, and all vote. One that was replaced while it was
 // away does not know that at first, so all must agree.
 func (s *pods) complete() bool {
@@ -209,23 +202,40 @@ func (s *pods) complete() bool {
 func (s *pods) tick() {
 	w := s.w
 	w.time.after(tickInterval, s.tick)
-	if s.twin != nil && !w.opt.Faults && (s.clusterID != 0 || !w.playing) {
+	if s.twin != nil && !s.twinStays && !w.opt.Faults && (s.clusterID != 0 || !w.playing) {
 		s.twin.stopCandidate()
 	}
 	for _, p := range s.all {
 		for _, n := range w.nodes {
-			switch {
-			case p.isolated() && p.node != nil && n != p.node:
+			if p.isolated() && p.node != nil && n != p.node {
 				w.net.isolate(p.node.index, n.index)
-			case p.candidate != nil && !p.isolated() && n.up() && !n.pod.isolated() &&
-				slices.ContainsFunc(n.core.Members.Known(), func(m *placementpb.Node) bool { return m.PeerUrls[0] == p.url }):
-				p.candidate.SawMember()
 			}
+			s.dial(n, p)
 		}
 	}
 	if w.opt.Faults && w.rng.IntN(12) == 0 {
 		s.fault(s.all[w.rng.IntN(len(s.all))])
 	}
+}
+
+// dial has a member dial a pod's URL, if that is a peer's, and tells a candidate that it reaches.
+func (s *pods) dial(n *simNode, p *pod) {
+	if !n.up() || n.pod.isolated() {
+		return
+	}
+	to := s.behind(p, n.pod)
+	if to.candidate != nil && !to.isolated() &&
+		slices.ContainsFunc(n.core.Members.Known(), func(m *placementpb.Node) bool { return m.PeerUrls[0] == p.url }) {
+		to.candidate.DialledBy(s.clusterID, n.id())
+	}
+}
+
+// behind returns whom a caller finds at a pod's URL: the pod, or its twin.
+func (s *pods) behind(p, caller *pod) *pod {
+	if p == s.all[0] && s.twin != nil && s.twin.candidate != nil && caller == s.all[2] {
+		return s.twin
+	}
+	return p
 }
 
 func (s *pods) fault(p *pod) {
@@ -287,7 +297,7 @@ func (s *pods) mayLose(p *pod) bool {
 		return slices.ContainsFunc(s.all[:seedPods], func(other *pod) bool { return other != p && other.node != nil })
 	}
 	for i, other := range s.all {
-		if (i < seedPods || other.wasMember) && (!other.isVoter() || other.isReplaced()) {
+		if (i < seedPods || other.wasMember) && !other.isVoter() {
 			return false
 		}
 	}
@@ -316,7 +326,7 @@ func (s *pods) finish() error {
 	}
 	defer func(faults bool) { s.w.opt.Faults = faults }(s.w.opt.Faults)
 	settled := s.w.time.now
-	if s.twin != nil { // its last request may still have a member replaced
+	if s.twin != nil { // its last request may still have a learner replaced
 		settled += maxLate + 2*time.Second
 	}
 	if err := s.w.quiesce(func() bool { return s.w.time.now >= settled && s.complete() }); err != nil {
@@ -357,7 +367,7 @@ func (n podNetwork) exchange(url string, silent func(), serve func(to *pod, repl
 	to := s.all[slices.IndexFunc(s.all, func(p *pod) bool { return p.url == url })]
 	if w.opt.Faults && to.staleUntil > w.time.now {
 		to = to.stale
-	} else if to == s.all[0] && s.twin != nil && s.twin.candidate != nil && n.from == s.all[2] {
+	} else if s.behind(to, n.from) == s.twin {
 		to = s.twin
 		w.stats.Sightings[twinProbed]++
 	}
