@@ -24,6 +24,8 @@ func (a adminTenants) Current() (*placementpb.TenantSet, uint64) {
 	return tenantsOf(v), v.Permit()
 }
 
+// Describe returns the tenants that overlap a prefix. After a revision bump, the cluster's compacted
+// revision is above their floors.
 func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 	v := a.guard.auth.View()
 	tenants := tenantsOf(v)
@@ -49,7 +51,7 @@ func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 			d.HistoryQuota = &adminpb.HistoryQuota{Bytes: h.Bytes, Refuse: h.Refuse}
 		}
 		if floors, ok := a.guard.auth.(Floors); ok {
-			d.Compacted = max(floors.Floor(tenants, t.Prefix, t.End()), 0)
+			d.Compacted = max(floors.Floor(tenants, t.Prefix, t.End()), a.router.LocalCompacted(), 0)
 		}
 		all = append(all, d)
 	}

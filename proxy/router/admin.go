@@ -175,3 +175,12 @@ func (r *Router) HalfKey(ctx context.Context, permit, rangeID uint64) ([]byte, e
 	}
 	return half, nil
 }
+
+// LocalCompacted is the cluster's compacted revision as of the newest cut, or -1 if there is none.
+func (r *Router) LocalCompacted() int64 {
+	if r.cfg.Frontier == nil {
+		return -1
+	}
+	_, compacted := r.cfg.Frontier.Revision()
+	return compactedOf(compacted)
+}

@@ -105,6 +105,11 @@ func TestTenantsSurviveRestoresAndRecovery(t *testing.T) {
 		if leases := must(a.Leases(ctx))(t).Leases; len(list) != tenants || list[1].RetentionSeconds != 777 || len(leases) != 1 || !errors.Is(err, rpctypes.ErrCompacted) {
 			t.Errorf("after %s: tenants %v, leases %v, and a read before the tenant: %v", after, list, leases, err)
 		}
+		_, at := a.Get(ctx, "key", clientv3.WithRev(list[0].Compacted))
+		_, below := a.Get(ctx, "key", clientv3.WithRev(list[0].Compacted-1))
+		if at != nil || !errors.Is(below, rpctypes.ErrCompacted) {
+			t.Errorf("after %s: a read at the listed compacted revision %d: %v; below it: %v", after, list[0].Compacted, at, below)
+		}
 		must(a.Compact(ctx, must(a.Put(ctx, "key", "v"))(t).Header.Revision))(t)
 	}
 	fromBackup, fromPoint, fromSnapshot, recovered := newHawser(t, 1, 0), newHawser(t, 1, 0), newHawser(t, 1, 0), newHawser(t, 1, 0)
@@ -114,6 +119,9 @@ func TestTenantsSurviveRestoresAndRecovery(t *testing.T) {
 	wantKept("a restore of an earlier revision", fromPoint, 2)
 	fromSnapshot.restore(snapshot, 0)
 	wantKept("a restore of a snapshot", fromSnapshot, 2)
+	bumped := newHawser(t, 1, 0)
+	bumped.restore(snapshot, 1000)
+	wantKept("a bumped restore", bumped, 2)
 	w.Close()
 	plan := must(datadir.PlanRecovery(ctx, []string{w.Dir()}, recovery.Options{}))(t)
 	cfg := recovered.restoreConfig(0)
