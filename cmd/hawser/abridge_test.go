@@ -32,3 +32,16 @@ func TestStatusOfAHundredNodesFitsAScreen(t *testing.T) {
 		t.Errorf("--all leaves something out:\n%s", all)
 	}
 }
+
+func TestStatusExplainsWhyIdleRangesHaveNoLeader(t *testing.T) {
+	for _, c := range []struct {
+		leaders, unavailable uint64
+		quorum, idle         bool
+	}{{0, 0, true, true}, {2, 0, true, false}, {1, 1, true, false}, {0, 0, false, false}} {
+		st := clusterStatusJSON{Quorum: c.quorum, Ranges: 2, UnavailableRanges: c.unavailable, Nodes: []nodeStatusJSON{{Leaders: &c.leaders}, {}}}
+		var b strings.Builder
+		if err := writeClusterStatus(&b, st, false); err != nil || strings.Contains(b.String(), "idle range") != c.idle {
+			t.Errorf("%+v: %v\n%s", c, err, &b)
+		}
+	}
+}

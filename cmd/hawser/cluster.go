@@ -167,6 +167,21 @@ func nodeState(role string, draining bool, replicas uint64) string {
 	return orDash(role)
 }
 
+// leadersText sums up the leaders. After a start or a restore all ranges are idle, and a bare 0 would
+// look like an outage.
+func (st clusterStatusJSON) leadersText() string {
+	var leaders uint64
+	for _, n := range st.Nodes {
+		if n.Leaders != nil {
+			leaders += *n.Leaders
+		}
+	}
+	if !st.Quorum || leaders+st.UnavailableRanges >= st.Ranges {
+		return decimal(leaders)
+	}
+	return decimal(leaders) + " (an idle range needs none until its next write)"
+}
+
 // writeClusterStatus prints the status as tables. Without all, that of a large cluster is abridged.
 func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 	names, up := make(map[uint64]string), 0
@@ -220,6 +235,7 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 		{"Nodes", fmt.Sprintf("%d of %d up, %s", up, len(st.Nodes), sequencer)},
 		{"Survives", survives},
 		{"Ranges", fmt.Sprintf("%d (%d unavailable, %d under-replicated), replicas=%s", st.Ranges, st.UnavailableRanges, st.UnderReplicatedRanges, replicas)},
+		{"Leaders", st.leadersText()},
 		{"Size", known(st.Bytes, "unknown", func(n uint64) string { return sizeText(n) + " before replication" })},
 		{"Balance", known(st.Imbalance, "unknown", func(f float64) string { return fmt.Sprintf("every node within %.0f%% of the mean", 100*f) })},
 		{"Jobs", known(st.Jobs, "unknown", decimal)},

@@ -34,6 +34,9 @@ type Version struct {
 	cfg VersionConfig
 	// record is nil before the first cut.
 	record atomic.Pointer[placementpb.ClusterVersion]
+	// warningDeferred says that Tick is to warn of weak tokens, and weakTicks for how long that has been so.
+	warningDeferred atomic.Bool
+	weakTicks       atomic.Int64
 
 	// The rest belongs to the goroutine that delivers cuts.
 
@@ -41,8 +44,8 @@ type Version struct {
 	useSecret func(secret []byte)
 	// localSecret signs tokens while no other node needs to verify them.
 	localSecret []byte
-	// hashOnly: tokens are signed with the password hash alone. warned: the log says so.
-	hashOnly, warned bool
+	// hashOnly: tokens are signed with the password hash alone. weak: authentication is on, too.
+	hashOnly, weak bool
 }
 
 // NewVersion returns a version that is unknown until the first cut.
@@ -72,14 +75,36 @@ func (v *Version) SignTokens(useSecret func(secret []byte)) {
 	useSecret(v.localSecret)
 }
 
-// WarnOfWeakTokens logs once each time authentication is on while tokens lack a secret.
+// WarnOfWeakTokens logs once each time authentication is on while tokens lack a secret. A new or restored
+// cluster gets one when its last member starts, so with a raised directory the warning is left to Tick.
 func (v *Version) WarnOfWeakTokens(authEnabled bool) {
 	weak := v.hashOnly && authEnabled
-	if weak && !v.warned {
-		v.cfg.Logger.Warn("authentication is enabled at cluster version 1, where anyone who knows a user's password hash can forge " +
-			"that user's token; upgrade every member, then run 'hawser upgrade finish' (a new cluster needs only all its members to start)")
+	if weak == v.weak {
+		return
 	}
-	v.warned = weak
+	v.weak = weak
+	deferred := weak && placementpb.VersionOf(v.Stored()) > placementpb.Version1
+	v.warningDeferred.Store(deferred)
+	if weak && !deferred {
+		v.logWeakTokens()
+	}
+}
+
+// startTimeouts is how many election timeouts the initial members get to start.
+const startTimeouts = 30
+
+// Tick passes one heartbeat interval, and logs a deferred warning whose cause has lasted.
+func (v *Version) Tick(electionTicks int) {
+	if !v.warningDeferred.Load() {
+		v.weakTicks.Store(0)
+	} else if v.weakTicks.Add(1) == int64(startTimeouts*electionTicks) {
+		v.logWeakTokens()
+	}
+}
+
+func (v *Version) logWeakTokens() {
+	v.cfg.Logger.Warn("authentication is enabled at cluster version 1, where anyone who knows a user's password hash can forge " +
+		"that user's token; upgrade every member, then run 'hawser upgrade finish' (a new cluster needs only all its members to start)")
 }
 
 // Cut takes the version of a cut, and answers a step of an upgrade.

@@ -145,6 +145,8 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 			"Sizes, balance and jobs are unknown without a quorum.",
 			"Members, ranges and settings are the last that this server has seen. If it is cut off, the other nodes may be working.",
 		}
+	case v.version == placementpb.Version1 && v.isStarting():
+		resp.Unknown = []string{"Sizes and balance are unknown, and ranges are not repaired, until each initial member has started once."}
 	case v.version == placementpb.Version1:
 		resp.Unknown = []string{"Sizes and balance are unknown until the cluster version is 2."}
 	case resp.Jobs == nil:

@@ -147,6 +147,30 @@ func TestStatusAdvisesNoCommandThatWouldBeRefused(t *testing.T) {
 	want("a member is down", command(v, "upgrade-unfinished", 0), "hawser upgrade status")
 }
 
+func TestStartingClusterIsNoUnfinishedUpgrade(t *testing.T) {
+	v := healthyView(3, 3, []uint64{1, 2, 3})
+	v.version = placementpb.Version1
+	want := func(when, kinds string) {
+		t.Helper()
+		var got []string
+		for _, p := range v.status().Problems {
+			got = append(got, p.Kind)
+		}
+		if fmt.Sprint(got) != kinds {
+			t.Errorf("%s: %v, want %s", when, got, kinds)
+		}
+	}
+	want("old directories", "[upgrade-unfinished]")
+	for _, load := range v.loads {
+		load.StoredVersion = uint32(placementpb.MaxVersion)
+	}
+	want("new directories", "[]")
+	delete(v.loads, 3)
+	want("an unknown directory", "[node-down ranges-under-replicated upgrade-unfinished]")
+	v.nodes.Get(3).Incarnation = nil
+	want("a member is late", "[node-not-started ranges-under-replicated]")
+}
+
 func TestImbalanceLeavesOutDrainingNodes(t *testing.T) {
 	v := healthyView(4, 3)
 	v.planner.Stores[0].Bytes, v.planner.Stores[1].Bytes, v.planner.Stores[3].Bytes = 75, 125, 0

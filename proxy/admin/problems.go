@@ -57,7 +57,7 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 			Kind: "planner-off", Message: "The planner is off, so ranges are not repaired, split or balanced.", Command: "hawser cluster set planner=on",
 		})
 	}
-	if v.version == placementpb.Version1 {
+	if v.version == placementpb.Version1 && !v.isStarting() {
 		found = append(found, &adminpb.Problem{
 			Kind: "upgrade-unfinished", Message: "The cluster version is 1, so ranges are not repaired, split or balanced.", Command: v.upgradeCommand(),
 		})
@@ -79,6 +79,18 @@ func (v *clusterView) dependsOnDrained() bool {
 		}
 	}
 	return v.quorum && draining > 0 && others <= len(v.metaVoters)/2
+}
+
+// isStarting reports whether the cluster version will rise without an upgrade, as it does in a new or
+// restored cluster once all its members have started.
+func (v *clusterView) isStarting() bool {
+	for _, n := range v.nodes.GetNodes() {
+		load := v.loads[n.NodeId]
+		if load == nil && n.Started() || load != nil && placementpb.VersionOf(load.StoredVersion) == placementpb.Version1 {
+			return false
+		}
+	}
+	return len(v.loads) > 0
 }
 
 // upgradeCommand returns the command that finishes an upgrade or, if that would be refused, the one
