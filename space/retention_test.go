@@ -21,3 +21,11 @@ func TestLogRetentionLeavesTheDiskAlone(t *testing.T) {
 		}
 	}
 }
+
+func TestNodeLogLimitDoesNotShrinkAsTheLogsGrow(t *testing.T) {
+	for _, c := range []struct{ free, logs, want uint64 }{{800, 0, 100}, {700, 100, 100}, {60, 100, 20}, {math.MaxUint64, 100, 0}} {
+		if got := NodeLogLimit(c.free, c.logs); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}

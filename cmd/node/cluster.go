@@ -3,6 +3,7 @@ package node
 import (
 	"sync/atomic"
 
+	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -28,6 +29,9 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 	here := history{host: c.Ranges, ranges: c.Ranges.History, missed: x.missed, lost: x.loseHistory}
 	x.history.Here, x.history.HereEvents, x.history.HerePrevious = here, here.events, here.previous
 	c.cfg.Router.Slack = c.cfg.slack.left
+	newSorter := func() mvcc.Sorter { return scratch.NewSorter(scratchSpaceOf(c), scratch.DefaultSortBytes) }
+	c.cfg.Router.NewHashSorter = newSorter
+	c.MVCC.CompactionHashes.NewSorter = newSorter
 	c.cfg.Router.ReadLatest = func(pieces []rangepb.Piece, read func(mvcc.View) error) error {
 		return c.Ranges.Readers.Steady(pieces, func() error { return read(c.MVCC.Latest()) }, nil)
 	}

@@ -27,6 +27,16 @@ func scrubOf(c *Core) scrub.Schedule {
 	}
 }
 
+func scrubGovernorOf(c *Core) *scrub.Governor {
+	local := &c.Integrity.Scrub
+	return &scrub.Governor{
+		Budget: &local.Budget, Interval: c.cfg.ScrubInterval, MaxShare: float64(c.cfg.machine.ScrubPercent()) / 100, Logger: c.log,
+		CheckedBytes:        local.Bytes.Load,
+		StoredBytes:         func() int64 { return c.engine.Uncompressed().InUse },
+		OldestPassUnixMilli: func() int64 { return local.Summary.Load().GetOldestUnixMs() },
+	}
+}
+
 // scrubbedReplicas adds to the figures of the local replicas when they last passed.
 type scrubbedReplicas struct {
 	*host.Host

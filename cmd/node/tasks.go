@@ -73,6 +73,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 func (c *Core) StartMemberTasks(g *background.Group) {
 	periodicCheckOf(c).Start(g)
 	scrubOf(c).Start(g)
+	scrubGovernorOf(c).Start(g)
 	startAutoCompaction(g, c)
 	startRetention(g, c)
 	startBackups(c, g)

@@ -160,6 +160,9 @@ func (c *Core) hostConfig() host.Config {
 	hc.Imports = func() bool { return feature.Imports.In(c.Version.Current()) }
 	hc.Compresses = func() bool { return feature.CompressedValues.In(c.Version.Current()) }
 	if c.cfg.MaxLogBytes == 0 {
+		hc.NodeLogLimit = func(used uint64) uint64 {
+			return min(space.NodeLogLimit(c.Store.FreeBytes(), used), uint64(c.cfg.machine.RaftLogBytes()))
+		}
 		hc.LogLimit = func(id uint64) uint64 {
 			size, measured := c.Statistics.Bytes(id)
 			return space.LogLimit(c.Store.FreeBytes(), size, measured)
@@ -181,6 +184,7 @@ func (c *Core) hostConfig() host.Config {
 		hc.Snapshots = &host.SnapshotConfig{
 			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
 			Version:    presumedVersion(c.Version.Version),
+			CatchingUp: func() bool { return c.catchUp.State().Behind },
 			Installing: c.installing,
 			Installed:  func() { c.Compactor.Again() },
 		}

@@ -85,6 +85,18 @@ func (m Machine) HistoryReaders() int {
 	return max(readers, 2)
 }
 
+// RaftLogBytes is the most that a node with enough disk keeps for absent replicas. Each entry takes four
+// bytes of memory, so the smallest entries need a few percent of it.
+func (m Machine) RaftLogBytes() int64 {
+	if m.MemoryBytes == math.MaxInt64 {
+		return smallMemoryBytes
+	}
+	return max(m.MemoryBytes, smallMemoryBytes)
+}
+
+// ScrubPercent is the most of one core that the scrub of a large store gets.
+func (m Machine) ScrubPercent() int { return min(10*max(m.Cores, smallCores), 80) }
+
 // Limit is a default, with its name in the log.
 type Limit struct {
 	Name  string
@@ -99,6 +111,8 @@ func (m Machine) Limits() []Limit {
 		{"lsm-compactions", int64(m.LSMCompactions())},
 		{"open-files", int64(m.OpenFiles())},
 		{"prefetchers", int64(m.Prefetchers())},
+		{"raft-log-bytes", m.RaftLogBytes()},
+		{"scrub-percent", int64(m.ScrubPercent())},
 		{"history-readers", int64(m.HistoryReaders())},
 	}
 }

@@ -24,6 +24,8 @@ func TestLimitsFollowTheMachine(t *testing.T) {
 		"lsm-compactions":       {2, 2, 2, 2, 4, 16, 16, 4, 2},
 		"open-files":            {1000, 256, 256, 16384, 16384, 65536, 74, 65536, 1000},
 		"prefetchers":           {16, 16, 16, 16, 32, 256, 256, 32, 16},
+		"raft-log-bytes":        {2 * gib, 2 * gib, 2 * gib, 4 * gib, 24 * gib, 256 * gib, 2 * gib, 2 * gib, 2 * gib},
+		"scrub-percent":         {20, 20, 20, 20, 80, 80, 80, 80, 20},
 		"history-readers":       {2, 2, 2, 2, 4, 16, 2, 4, 2},
 	}
 	for i, m := range machines {

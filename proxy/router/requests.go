@@ -239,6 +239,10 @@ func (r *Router) hashKV(ctx context.Context, permit uint64, rev int64, serializa
 				return nil
 			}
 			sum := mvcc.NewHasher(0)
+			if r.cfg.NewHashSorter != nil {
+				sum.Sorter = r.cfg.NewHashSorter()
+				defer sum.Sorter.Close()
+			}
 			sum.Pause = func() error {
 				// On a machine with few cores all requests would queue behind it.
 				runtime.Gosched()

@@ -51,6 +51,8 @@ type Config struct {
 	// Fenced reports whether the cluster is fenced or follows another. Other nodes then read for
 	// themselves, which tells them so. May be nil.
 	Fenced func() bool
+	// NewHashSorter lets HashKV scan a large keyspace only once. May be nil.
+	NewHashSorter func() mvcc.Sorter
 	// Floors returns revisions that no GC threshold is above, apart from the compacted revision. May be nil.
 	Floors func() gc.Thresholds
 	// Go runs f apart from its caller, never inline, for the requests of other nodes. nil: on the router's goroutines.

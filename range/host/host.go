@@ -60,6 +60,8 @@ type Config struct {
 	LogCacheBytes int64
 	// Prefetchers is the number of cold reads in flight. 0: 16.
 	Prefetchers int
+	// NodeLogLimit is the RowLimit of the node's replica.LogBudget. May be nil.
+	NodeLogLimit func(used uint64) uint64
 	// LogLimit is that of replica.Config. May be nil.
 	LogLimit func(rangeID uint64) uint64
 	// ElectionTicks is Raft's election timeout; 0: raftgroup's default.
@@ -135,6 +137,7 @@ func New(cfg Config) *Host {
 		cfg: cfg, log: cfg.Logger, logBudget: replica.NewLogBudget(), roster: newRoster(),
 	}
 	h.logBudget.TailBytes = cmp.Or(uint64(cfg.LogCacheBytes), h.logBudget.TailBytes)
+	h.logBudget.RowLimit = cfg.NodeLogLimit
 	h.Waves = &replica.Waves{}
 	h.History = History{h}
 	h.Leaders = Leaders{h}

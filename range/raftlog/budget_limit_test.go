@@ -1,0 +1,17 @@
+package raftlog
+
+import "testing"
+
+func TestRowLimitOnlyRaisesTheBudget(t *testing.T) {
+	for _, c := range []struct {
+		used  int64
+		limit uint64
+		free  bool
+	}{{99, 0, true}, {100, 0, false}, {799, 800, true}, {800, 800, false}} {
+		b := Budget{RowBytes: 100, RowLimit: func(uint64) uint64 { return c.limit }}
+		b.rows.Store(c.used)
+		if b.RowsFree() != c.free {
+			t.Errorf("%+v: got the opposite", c)
+		}
+	}
+}
