@@ -62,7 +62,8 @@ type Config struct {
 	BatchLimit int
 	// Pause is the least between two steps, so that writers are not held up:
 	// twice as long as the step took if that is more, which leaves them two
-	// thirds of a core at least. Default 10 ms, negative for none at all.
+	// thirds of a core. Default 10 ms, negative for none at all. A large backlog
+	// shortens the pauses, but not below a Pause other than the default.
 	Pause time.Duration
 	// Spread is how long a compaction with much to do should take: what it
 	// removes goes through the engine's flushes and merges, which are felt less
@@ -124,7 +125,7 @@ func New(cfg Config) *Compactor {
 		cfg.BatchLimit = 1000
 	}
 	if cfg.Pause == 0 {
-		cfg.Pause = 10 * time.Millisecond
+		cfg.Pause = defaultPause
 	}
 	if cfg.Spread == 0 {
 		cfg.Spread = time.Minute

@@ -203,7 +203,8 @@ func TestMuchToDoIsSpread(t *testing.T) {
 		{10, true, false, 100 * time.Millisecond, 110 * time.Millisecond},
 		{10, false, true, 100 * time.Millisecond, 110 * time.Millisecond},
 		{1000, false, false, 58 * time.Second, 61 * time.Second},
-		{100_000, false, false, 11 * 99_999 * time.Millisecond, 11 * 100_001 * time.Millisecond},
+		{10_000, false, false, 11 * 9_999 * time.Millisecond, 11 * 10_001 * time.Millisecond},
+		{100_000, false, false, 3 * time.Minute, 4 * time.Minute}, // the backlog shortens the pauses
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &longStore{slowStore{step: time.Millisecond}, c.steps, make(chan struct{})}

@@ -10,8 +10,17 @@ import (
 	"github.com/hawser-kv/hawser/range/shortage"
 )
 
-// maxPause bounds the pause between steps that are spread.
-const maxPause = 100 * time.Millisecond
+const (
+	// defaultPause is the default of Config.Pause.
+	defaultPause = 10 * time.Millisecond
+	// maxPause bounds the pause between steps that are spread.
+	maxPause = 100 * time.Millisecond
+	// A pass that would take n times longPass divides its pauses by n. So removal speeds up until it
+	// matches the writes, or fills a core.
+	longPass = time.Minute
+	// A pass that has lasted n times overduePass also divides by n what it yields to requests.
+	overduePass = 5 * time.Minute
+)
 
 // pause is how long to rest after a step that took so long, if what is left of
 // the compaction should take so long.
@@ -20,16 +29,25 @@ func (c *Compactor) pause(took, left time.Duration) time.Duration {
 		return 0
 	}
 	pause := max(c.cfg.Pause, 2*took)
-	if c.urgent() || c.preparing.Load() {
+	if c.preparing.Load() {
+		return pause
+	}
+	steps := c.cfg.Store.Backlog()/int64(c.cfg.BatchLimit) + 1
+	elapsed := c.cfg.Spread - left
+	expectedSeconds := elapsed.Seconds() + float64(steps)*(took+pause).Seconds()
+	pause /= time.Duration(max(expectedSeconds/max(c.cfg.Spread, longPass).Seconds(), 1))
+	if c.cfg.Pause != defaultPause {
+		pause = max(pause, c.cfg.Pause)
+	}
+	if c.urgent() {
 		return pause
 	}
 	if c.cfg.Yield != nil {
-		pause = max(pause, c.cfg.Yield(took))
+		pause = max(pause, c.cfg.Yield(took)/max(elapsed/overduePass, 1))
 	}
 	if c.hasWaiter((*waiter).partial) {
 		return pause
 	}
-	steps := c.cfg.Store.Backlog()/int64(c.cfg.BatchLimit) + 1
 	return max(pause, min(left/time.Duration(steps)-took, maxPause))
 }
 
