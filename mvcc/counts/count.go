@@ -7,16 +7,25 @@ import (
 
 // Count returns the number of keys in [start, end) that are live at rev; end nil
 // is the end of the keyspace. All changes up to rev have been applied. It looks
-// at the keys of one run at most at each edge, later ones at those of a step. It also reads, once, each run
-// that has changed between rev and the start. ErrForgotten if rev is below the forgotten revision.
+// at the keys of one run at most at each edge, later ones at those of a step. History that is not in memory
+// comes from chunks or, failing that, from the keys. ErrForgotten if rev is below the forgotten revision.
 func (x *Index) Count(start, end []byte, rev int64, scan Scanner) (int64, error) {
 	if end != nil && bytes.Compare(start, end) >= 0 {
 		return 0, nil
 	}
-	n, edges, err := x.sum(start, end, rev)
-	if err != nil {
-		return 0, err
+	var n int64
+	var edges []edge
+	for more := true; more; more = endBefore(start, end) {
+		var m int64
+		var err error
+		m, edges, start, err = x.sum(span{start, end}, rev, edges)
+		if err != nil {
+			return 0, err
+		}
+		n += m
 	}
+	recalled, edges := x.countRecalled(edges, rev)
+	n += recalled
 	for _, e := range edges {
 		x.maybeRecall(e, scan)
 		m, err := x.look(e, rev, scan)
@@ -28,18 +37,22 @@ func (x *Index) Count(start, end []byte, rev int64, scan Scanner) (int64, error)
 	return n, nil
 }
 
-// sum adds up the runs that lie in [start, end) and returns the spans that are
-// left to count.
-func (x *Index) sum(start, end []byte, rev int64) (n int64, edges []edge, err error) {
+// sumPages bounds the pages of a count for which a split of a run, and with it Apply, may have to wait.
+const sumPages = 32
+
+// sum adds up the runs in the first pages of all, up to the key next. It appends the spans that are
+// left to count to edges.
+func (x *Index) sum(all span, rev int64, edges []edge) (n int64, _ []edge, next []byte, err error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if rev < x.mu.forgotten {
-		return 0, nil, fmt.Errorf("%w: %d is below %d", ErrForgotten, rev, x.mu.forgotten)
+		return 0, nil, nil, fmt.Errorf("%w: %d is below %d", ErrForgotten, rev, x.mu.forgotten)
 	}
-	pieces := []span{{start, end}}
+	head := x.mu.dir.head(all, sumPages)
+	pieces := []span{head}
 	if len(x.mu.invalid.open) > 0 {
 		var invalid []span
-		pieces, invalid = x.mu.invalid.cut(span{start, end})
+		pieces, invalid = x.mu.invalid.cut(head)
 		for _, s := range invalid {
 			edges = append(edges, edge{span: s})
 		}
@@ -49,7 +62,7 @@ func (x *Index) sum(start, end []byte, rev int64) (n int64, edges []edge, err er
 		m, edges = x.mu.dir.sum(s, rev, edges)
 		n += m
 	}
-	return n, edges, nil
+	return n, edges, head.end, nil
 }
 
 // sum adds up the trusted runs that lie in s and appends what is left of the others to edges.
@@ -63,7 +76,7 @@ func (d *directory) sum(s span, rev int64, edges []edge) (int64, []edge) {
 		}
 		whole := s.covers(span{first, d.pageEnd(pi)})
 		p.mu.Lock()
-		if whole && !p.distrusted && rev >= p.loaded {
+		if whole && !p.distrusted && !p.lacks(rev) {
 			n += p.countAt(rev)
 		} else {
 			for i := p.find(s.start); i < len(p.runs); i++ {
@@ -75,7 +88,7 @@ func (d *directory) sum(s span, rev int64, edges []edge) (int64, []edge) {
 				if r.distrusted() || r.lacks(rev) {
 					e := edge{span: s.within(r.start, end)}
 					if !r.distrusted() && s.covers(span{r.start, end}) {
-						e.recall, e.loaded = r, r.loaded
+						e.recall = r.recall()
 					}
 					edges = append(edges, e)
 					continue

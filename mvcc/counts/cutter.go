@@ -84,6 +84,7 @@ func (c cutter) runOf(p part) *run {
 		}
 	}
 	r.settled = r.asOf
+	r.vacant = r.count == 0
 	if n := len(p.changes); n > 0 {
 		r.minKey = slices.Clone(p.changes[0].key)
 		r.maxKey = slices.Clone(p.changes[n-1].key)
@@ -98,12 +99,19 @@ func (c cutter) fold(r *run) {
 	if r.loaded > noHistory {
 		oldest = r.loaded
 	}
+	if c.forgotten > 0 && r.loaded > max(c.forgotten, noHistory) {
+		r.removed = max(r.removed, r.weight-r.count) // memory does not say when its keys died
+	}
 	if oldest == 0 || oldest > c.forgotten {
 		return
 	}
 	var created int64
 	r.hist, created = r.hist.folded(c.forgotten)
-	r.weight = r.count - r.hist.sum + created
+	weight := r.count - r.hist.sum + created
+	r.removed += max(r.weight-weight, 0)
+	r.weight = weight
+	r.emptiedAt = min(r.emptiedAt, weight)
+	r.chunks.current = false
 	r.splitAt = c.runKeys + 1
 	r.steps = nil // so that they do not become more with every key that comes and goes
 	r.loaded = min(r.loaded, noHistory)

@@ -46,6 +46,18 @@ func (d *directory) find(key []byte) location {
 	return location{pi, d.pages[pi].find(key)}
 }
 
+// last returns the place of the run that holds what is just before end, which is nil or not empty.
+func (d *directory) last(end []byte) location {
+	if end == nil {
+		return d.previous(location{page: len(d.pages)})
+	}
+	at := d.find(end)
+	if bytes.Equal(d.at(at).start, end) {
+		return d.previous(at)
+	}
+	return at
+}
+
 func (d *directory) at(at location) *run { return d.pages[at.page].runs[at.run] }
 
 // next returns the following place. After the last run, its page is len(d.pages).
@@ -82,6 +94,12 @@ func (d *directory) pageEnd(pi int) []byte {
 		return nil
 	}
 	return d.pages[pi+1].runs[0].start
+}
+
+// head returns the part of s that lies in its first so many pages.
+func (d *directory) head(s span, pages int) span {
+	last := min(d.page(s.start)+pages, len(d.pages)) - 1
+	return s.within(nil, d.pageEnd(last))
 }
 
 // runEnd returns where a run ends, nil for the end of the keyspace.
@@ -185,8 +203,43 @@ func (d *directory) eachPart(s span, fn func(p *page, r *run, part span)) {
 	})
 }
 
-// merge puts neighbours together that have no more than the weight small together, in the pages of s
-// and those beside them. It cuts these pages anew if there are too many. Boundaries and distrusted runs stay.
+// mergeable reports whether r and the run before it have at most the weight small together, with their
+// removed keys. Boundaries and distrusted runs stay.
+func mergeable(before, r mergeState, small int64) bool {
+	return !r.boundary && !before.pinned && !r.pinned && before.weight+r.weight <= small
+}
+
+// mergeState is what decides whether a run is merged.
+type mergeState struct {
+	weight           int64
+	boundary, pinned bool
+}
+
+func (r *run) mergeState() mergeState {
+	// A merged run stores only the history that is in memory.
+	evicted := r.loaded > noHistory && r.chunks.reach(r.loaded-1)
+	return mergeState{r.weight + r.removed, r.boundary, r.split != nil || r.distrusted() || evicted}
+}
+
+// canMerge reports whether a run that overlaps s can be merged with a neighbour. The shared lock is enough.
+func (d *directory) canMerge(s span, small int64) (can bool) {
+	if at := d.find(s.start); at != (location{}) {
+		s.start = d.at(d.previous(at)).start
+	}
+	if _, hi := d.around(s.start, s.end); hi != nil {
+		s.end = d.runEnd(d.find(hi))
+	}
+	before := mergeState{pinned: true}
+	d.each(s, func(_ *page, r *run, _ []byte) {
+		state := r.mergeState()
+		can = can || mergeable(before, state, small)
+		before = state
+	})
+	return can
+}
+
+// merge joins the mergeable runs in the pages of s and those beside them. It cuts these pages anew if
+// there are too many.
 func (d *directory) merge(s span, small int64) {
 	from, to := max(d.page(s.start)-1, 0), len(d.pages)
 	if s.end != nil {
@@ -196,7 +249,7 @@ func (d *directory) merge(s span, small int64) {
 	out := runs[:1]
 	for _, r := range runs[1:] {
 		last := out[len(out)-1]
-		if r.boundary || last.weight+r.weight > small || last.split != nil || r.split != nil || last.distrusted() || r.distrusted() {
+		if !mergeable(last.mergeState(), r.mergeState(), small) {
 			out = append(out, r)
 			continue
 		}

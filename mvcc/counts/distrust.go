@@ -30,6 +30,7 @@ func (x *Index) distrustLocked(p *page, r *run, rev int64, detail string) {
 	}
 	r.doubt = max(r.doubt, r.asOf, rev, 1)
 	r.steps, r.dirty = nil, true
+	r.chunks.current = false
 	r.lists.dropAll()
 	p.sum()
 }
@@ -88,6 +89,7 @@ func (x *Index) DamageForTesting(key []byte, variant int) bool {
 		r.count--
 	case 2:
 		r.count, r.hist, r.minKey, r.maxKey, r.loaded = 0, history{}, nil, nil, 0
+		r.chunks.current = false
 	case 3:
 		r.steps = steps{{start: r.start, count: r.count + 1, asOf: r.asOf}}
 	case 4:

@@ -19,27 +19,40 @@ func (x *Index) Forget(rev int64) {
 // index's locks. By then the Scanner reports these thresholds, and the caller refuses counts below them.
 func (x *Index) ForgetSpan(start, end []byte, lowest func(start, end []byte) int64) {
 	// Page by page, so that nobody waits for the whole.
-	for next := x.foldPage(span{start, end}, lowest); endBefore(next, end); {
-		next = x.foldPage(span{next, end}, lowest)
+	for {
+		x.mu.RLock()
+		s := x.mu.dir.head(span{start, end}, 1)
+		x.mu.RUnlock()
+		if x.host != nil {
+			x.releaseTombstoned(s)
+		}
+		if x.foldRuns(s, lowest) {
+			x.mu.Lock()
+			x.mu.dir.merge(s, x.runKeys/2)
+			x.mu.Unlock()
+		}
+		if !endBefore(s.end, end) {
+			return
+		}
+		start = s.end
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.mu.dir.merge(span{start, end}, x.runKeys/2)
 }
 
-// foldPage folds the runs of the first page of s that overlap s, and returns the page's end.
-func (x *Index) foldPage(s span, lowest func(start, end []byte) int64) (next []byte) {
+// foldRuns folds the runs that overlap s, and reports whether some can be merged.
+func (x *Index) foldRuns(s span, lowest func(start, end []byte) int64) (canMerge bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	d := &x.mu.dir
-	next = d.pageEnd(d.page(s.start))
-	d.each(s.within(nil, next), func(_ *page, r *run, end []byte) {
+	x.mu.dir.each(s, func(p *page, r *run, end []byte) {
 		r.lists.dropAll() // the history that made them worthwhile is about to go
 		if r.hist.oldest() != 0 || r.loaded > noHistory || r.settled < r.asOf {
 			cutter{runKeys: x.runKeys, forgotten: lowest(r.start, end)}.fold(r)
 		}
+		if x.host == nil {
+			r.removed = 0
+		}
+		p.removed = p.removed || r.removed > 0
 	})
-	return next
+	return x.mu.dir.canMerge(s, x.runKeys/2)
 }
 
 // Forgotten returns the revision up to which the history of all keys is folded.

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sort"
 )
 
 // blockEntries is the number of entries after which a history notes where it
@@ -36,6 +37,9 @@ type history struct {
 	tailDelta int64
 }
 
+// entry is the change of a count at a revision.
+type entry struct{ rev, delta int64 }
+
 type mark struct {
 	offset int   // into packed
 	rev    int64 // revision of the entry before
@@ -66,16 +70,7 @@ func (h *history) packTail() {
 	} else if h.entries%blockEntries == 0 {
 		h.marks = append(h.marks, mark{offset: len(h.packed), rev: h.packedRev, sum: h.sum - h.tailDelta})
 	}
-	diff := uint64(h.tailRev-h.packedRev) << 2
-	switch h.tailDelta {
-	case 1:
-		h.packed = binary.AppendUvarint(h.packed, diff)
-	case -1:
-		h.packed = binary.AppendUvarint(h.packed, diff|1)
-	default:
-		h.packed = binary.AppendUvarint(h.packed, diff|2)
-		h.packed = binary.AppendVarint(h.packed, h.tailDelta)
-	}
+	h.packed = pack(h.packed, h.tailRev-h.packedRev, h.tailDelta)
 	h.packedRev = h.tailRev
 	h.entries++
 	h.tailRev, h.tailDelta = 0, 0
@@ -97,18 +92,8 @@ func (h *history) after(rev int64) int64 {
 	if rev >= h.packedRev {
 		return h.tailDelta
 	}
-	offset, at, upTo := 0, h.origin, int64(0)
-	// The last mark whose entry before is at or below rev.
-	i, _ := slices.BinarySearchFunc(h.marks, rev, func(m mark, rev int64) int {
-		if m.rev <= rev {
-			return -1
-		}
-		return 1
-	})
-	if i > 0 {
-		m := h.marks[i-1]
-		offset, at, upTo = m.offset, m.rev, m.sum
-	}
+	m := h.markAt(rev)
+	offset, at, upTo := m.offset, m.rev, m.sum
 	for offset < len(h.packed) {
 		d, n, ok := unpack(h.packed[offset:], &at)
 		if !ok {
@@ -121,6 +106,69 @@ func (h *history) after(rev int64) int64 {
 		offset += n
 	}
 	return h.sum - upTo
+}
+
+// markAt returns the last mark that precedes all entries after rev.
+func (h *history) markAt(rev int64) mark {
+	i := sort.Search(len(h.marks), func(i int) bool { return h.marks[i].rev > rev })
+	if i == 0 {
+		return mark{rev: h.origin}
+	}
+	return h.marks[i-1]
+}
+
+// appendAfter appends the entries after rev that change the count.
+func (h *history) appendAfter(dst []entry, rev int64) []entry {
+	m := h.markAt(rev)
+	for p := h.packed[m.offset:]; len(p) > 0; {
+		delta, n, ok := unpack(p, &m.rev)
+		if !ok {
+			panic("counts: unreadable history in memory")
+		}
+		if m.rev > rev {
+			dst = append(dst, entry{m.rev, delta})
+		}
+		p = p[n:]
+	}
+	if h.tailRev > rev && h.tailDelta != 0 {
+		dst = append(dst, entry{h.tailRev, h.tailDelta})
+	}
+	return dst
+}
+
+// pack appends an entry whose revision is distance above that of the previous one.
+func pack(dst []byte, distance, delta int64) []byte {
+	shifted := uint64(distance) << 2
+	switch delta {
+	case 1:
+		return binary.AppendUvarint(dst, shifted)
+	case -1:
+		return binary.AppendUvarint(dst, shifted|1)
+	}
+	return binary.AppendVarint(binary.AppendUvarint(dst, shifted|2), delta)
+}
+
+// packEntries appends ascending entries above the revision after.
+func packEntries(dst []byte, after int64, entries []entry) []byte {
+	for _, e := range entries {
+		dst = pack(dst, e.rev-after, e.delta)
+		after = e.rev
+	}
+	return dst
+}
+
+// unpackEntries visits what packEntries wrote. It fails on other bytes, and on a revision above last.
+func unpackEntries(p []byte, after, last int64, fn func(rev, delta int64)) bool {
+	for len(p) > 0 {
+		previous := after
+		delta, n, ok := unpack(p, &after)
+		if !ok || after == previous || after > last {
+			return false
+		}
+		fn(after, delta)
+		p = p[n:]
+	}
+	return true
 }
 
 // unpack reads one packed entry, moves at to its revision and returns its
@@ -193,7 +241,6 @@ func (h *history) folded(rev int64) (history, int64) {
 
 // merged returns the history of two runs taken together.
 func merged(a, b *history) history {
-	type entry struct{ rev, delta int64 }
 	var list []entry
 	collect := func(rev, delta int64) { list = append(list, entry{rev, delta}) }
 	a.each(collect)
@@ -216,7 +263,6 @@ func merged(a, b *history) history {
 
 // equal says whether two histories say the same.
 func (h *history) equal(o *history) bool {
-	type entry struct{ rev, delta int64 }
 	var a, b []entry
 	h.each(func(rev, delta int64) { a = append(a, entry{rev, delta}) })
 	o.each(func(rev, delta int64) { b = append(b, entry{rev, delta}) })

@@ -45,7 +45,22 @@ type Options struct {
 	// ListRoomBytes is how many bytes of keys may be created or deleted before their key list is
 	// dropped. Default 4 KiB.
 	ListRoomBytes int
+	// HistoryBytes is the memory that the runs share for history that is also stored. 0: no limit.
+	HistoryBytes int64
 }
+
+// Host tells an Index about its engine.
+type Host interface {
+	// StoresHistory reports whether rows may hold history, which releases up to 0.6.0 cannot read.
+	// It is called under the index's locks.
+	StoresHistory() bool
+	// HasTombstones reports whether a scan of [start, end) steps over many more rows than so many keys explain.
+	HasTombstones(start, end []byte, keys int64) bool
+}
+
+// SetHost is called before the index is used. Without a host, the index stores no history, and assumes
+// that a compaction leaves no LSM tombstones.
+func (x *Index) SetHost(h Host) { x.host = h }
 
 // Scanner looks at the keys themselves. It sees at least everything that was
 // committed to the engine when it is called.
@@ -84,6 +99,7 @@ type Index struct {
 	opts    Options
 	report  func(start, end []byte, detail string) // may be nil
 	engine  *pebble.DB                             // nil unless the index was loaded from one
+	host    Host                                   // may be nil
 
 	restructureMu sync.Mutex
 
@@ -96,10 +112,14 @@ type Index struct {
 		// foreignRows says that the engine may have counts that are not those of this index.
 		foreignRows bool
 		hasDecoy    bool
+		// corruptRows says that Load has skipped rows. lostIDs are the runs that they belonged to.
+		corruptRows bool
+		lostIDs     []uint64
 	}
 
-	splits splitQueue
-	resets atomic.Int64 // written with mu held exclusively
+	splits  splitQueue
+	emptied splitQueue   // runs that may be vacant
+	resets  atomic.Int64 // written with mu held exclusively
 	// listedBytes is the size of the key lists of all runs. It grows only with mu held exclusively.
 	listedBytes atomic.Int64
 }
@@ -161,6 +181,9 @@ func (x *Index) applyOne(c Change, rev int64) (done bool) {
 	p, r := x.mu.dir.run(c.Key)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if c.Delta > 0 {
+		r.vacant = false
+	}
 	if r.knows(rev) {
 		return true
 	}
@@ -182,6 +205,7 @@ func (x *Index) applyOne(c Change, rev int64) (done bool) {
 	p.count += int64(c.Delta)
 	p.asOf = max(p.asOf, rev)
 	x.maybeQueueSplit(r)
+	x.maybeQueueEmptied(r)
 	return true
 }
 

@@ -1,6 +1,8 @@
 package counts
 
 import (
+	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -15,18 +17,20 @@ import (
 // No event needs to be replayed, so replayFrom is math.MaxInt64. If the engine is a DB, the index
 // commits to it what no batch of Apply carries.
 //
-// With an error of corruption, such as ErrCorrupt, the index is usable too: Recover counts all keys.
+// With an error of corruption, such as ErrCorrupt, the index is usable too: Recover counts the keys
+// of the runs that are affected, or all keys if the rows do not say which those are.
 func Load(engine pebble.Reader, forgotten int64, opts Options) (x *Index, replayFrom int64, err error) {
 	x = New(opts)
 	x.mu.forgotten = forgotten
 	x.engine, _ = engine.(*pebble.DB)
 	intact, found, err := checkDecoy(engine)
-	var runs []*run
+	var l loader
 	var invalid []span
 	switch {
 	case err != nil:
 	case intact:
-		if runs, err = loadRuns(engine); err == nil {
+		err = l.load(engine)
+		if err == nil {
 			invalid, err = loadInvalid(engine)
 		}
 	case !found:
@@ -37,11 +41,14 @@ func Load(engine pebble.Reader, forgotten int64, opts Options) (x *Index, replay
 	}
 	if err != nil || !intact {
 		x.mu.foreignRows = found || err != nil
-		runs, invalid = []*run{{doubt: 1}}, nil
+		l.runs, invalid = []*run{{doubt: 1}}, nil
 	} else {
 		x.mu.foreignRows, x.mu.hasDecoy = false, true
+		x.mu.corruptRows = l.corruption != nil
+		x.mu.lostIDs = l.lostIDs
+		err = l.corruption
 	}
-	x.adopt(runs, invalid)
+	x.adopt(l.runs, invalid)
 	return x, math.MaxInt64, err
 }
 
@@ -57,7 +64,12 @@ func (x *Index) adopt(runs []*run, invalid []span) {
 		for _, r := range p.runs {
 			x.mu.lastID = max(x.mu.lastID, r.id)
 			r.ignoreUpTo, r.settled, r.splitAt = r.asOf, r.asOf, x.runKeys+1
-			if r.asOf != 0 || r.count != 0 {
+			switch {
+			case r.asOf == 0 && r.count == 0:
+				r.chunks.current = false
+			case r.chunks.current:
+				r.loaded = max(r.chunks.sealed, noHistory)
+			default:
 				r.loaded = max(r.asOf, noHistory)
 			}
 			x.cutterLocked().fold(r)
@@ -67,34 +79,89 @@ func (x *Index) adopt(runs []*run, invalid []span) {
 	}
 }
 
-// loadRuns reads the runs in key order. One without a count row is distrusted.
-func loadRuns(engine pebble.Reader) (runs []*run, err error) {
-	byCountKey := map[string]*run{}
-	err = visit(engine, keys.MVCCMeta(startPrefix), func(start, row []byte) error {
-		var boundary, id int64
-		ok := decodeRow(row, &boundary, &id)
-		key := string(appendCountKey(nil, uint64(id))[1+len(countPrefix):])
-		if !ok || boundary > 1 || id == 0 || byCountKey[key] != nil {
-			return fmt.Errorf("%w: run %q: %x", ErrCorrupt, start, row)
-		}
-		r := &run{start: slices.Clone(start), boundary: boundary == 1, doubt: 1}
-		r.id, byCountKey[key], runs = uint64(id), r, append(runs, r)
-		return nil
-	})
-	if err != nil {
-		return nil, err
+// loader reads the runs in key order. A run is distrusted if it has no readable count row, or if the
+// start row after it is unreadable, whose keys it takes over.
+type loader struct {
+	runs []*run
+	byID map[uint64]*run
+	// widened are the runs before unreadable start rows.
+	widened []*run
+	// lostIDs are the runs of which only one row is readable.
+	lostIDs []uint64
+	// corruption is the first that was skipped.
+	corruption error
+}
+
+// load returns an error of corruption only if it cannot tell which runs are affected.
+func (l *loader) load(engine pebble.Reader) error {
+	l.byID = map[uint64]*run{}
+	if err := salvage(engine, keys.MVCCMeta(startPrefix), l.addStart, l.skipStart); err != nil {
+		return err
 	}
-	if len(runs) == 0 || len(runs[0].start) != 0 {
-		return nil, fmt.Errorf("%w: the first run is missing", ErrCorrupt)
+	if len(l.runs) == 0 || len(l.runs[0].start) != 0 {
+		return fmt.Errorf("%w: the first run is missing", ErrCorrupt)
 	}
-	return runs, visit(engine, keys.MVCCMeta(countPrefix), func(id, row []byte) error {
-		r := byCountKey[string(id)]
-		if r == nil || !decodeRow(row, &r.asOf, &r.count, &r.weight) {
-			return fmt.Errorf("%w: count %x: %x", ErrCorrupt, id, row)
+	if err := salvage(engine, keys.MVCCMeta(countPrefix), l.addCount, l.skip); err != nil {
+		return err
+	}
+	if len(l.lostIDs) > 0 && len(l.widened) == 0 {
+		return fmt.Errorf("%w: run %d has no start", ErrCorrupt, l.lostIDs[0])
+	}
+	for _, r := range l.runs {
+		if r.distrusted() && l.corruption != nil {
+			l.lostIDs = append(l.lostIDs, r.id)
 		}
-		r.doubt = 0
-		return nil
-	})
+	}
+	for _, r := range l.widened {
+		r.doubt = 1
+	}
+	return nil
+}
+
+func (l *loader) skip(err error) { l.corruption = cmp.Or(l.corruption, err) }
+
+func (l *loader) skipStart(err error) {
+	l.skip(err)
+	if len(l.runs) == 0 {
+		l.runs = []*run{{}}
+	}
+	l.widened = append(l.widened, l.runs[len(l.runs)-1])
+}
+
+func (l *loader) addStart(start, row []byte) {
+	var boundary, id int64
+	ok := decodeRow(row, &boundary, &id)
+	twin := l.byID[uint64(id)]
+	if twin != nil {
+		l.widened = append(l.widened, twin) // either of the two may be wrong
+	}
+	if !ok || boundary > 1 || id == 0 || twin != nil || len(start) == 0 && len(l.runs) > 0 {
+		l.skipStart(fmt.Errorf("%w: run %q: %x", ErrCorrupt, start, row))
+		return
+	}
+	r := &run{start: slices.Clone(start), boundary: boundary == 1, doubt: 1}
+	r.id = uint64(id)
+	l.byID[r.id] = r
+	l.runs = append(l.runs, r)
+}
+
+func (l *loader) addCount(name, row []byte) {
+	id, n := binary.Uvarint(name)
+	if n != len(name) || id == 0 || id > math.MaxInt64 || name[n-1] == 0 {
+		l.skip(fmt.Errorf("%w: count %x", ErrCorrupt, name))
+		return
+	}
+	r := l.byID[id]
+	if r == nil {
+		l.lostIDs = append(l.lostIDs, id)
+		return
+	}
+	rest, ok := cutRow(row, &r.asOf, &r.count, &r.weight)
+	if !ok || len(rest) > 0 && !r.loadHistory(rest) {
+		l.skip(fmt.Errorf("%w: count %x: %x", ErrCorrupt, name, row))
+		return
+	}
+	r.doubt = 0
 }
 
 func loadInvalid(engine pebble.Reader) (invalid []span, err error) {

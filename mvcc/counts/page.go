@@ -23,6 +23,8 @@ type page struct {
 	loaded int64
 	// distrusted says that a run is, so count is of no use.
 	distrusted bool
+	// removed says that a run may have removed keys.
+	removed bool
 }
 
 // paged cuts runs into pages that have room to grow.
@@ -55,12 +57,19 @@ func (p *page) find(key []byte) int {
 // sum computes the page's fields from its runs.
 func (p *page) sum() {
 	p.count, p.asOf, p.loaded, p.distrusted = 0, 0, 0, false
+	p.removed = false
 	for _, r := range p.runs {
 		p.count += r.count
 		p.asOf = max(p.asOf, r.asOf)
 		p.distrusted = p.distrusted || r.distrusted()
 		p.loaded = max(p.loaded, r.loaded)
+		p.removed = p.removed || r.removed > 0
 	}
+}
+
+// lacks reports whether a run may lack the history for a count at rev.
+func (p *page) lacks(rev int64) bool {
+	return rev < p.loaded && slices.ContainsFunc(p.runs, func(r *run) bool { return r.lacks(rev) })
 }
 
 func (p *page) countAt(rev int64) int64 {

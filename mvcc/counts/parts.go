@@ -74,6 +74,8 @@ type Reading struct {
 	Thresholds interface {
 		Hides(revision int64, start, end []byte) bool
 	}
+	// Confirmed skips only runs whose emptiness does not rest on their count alone.
+	Confirmed bool
 }
 
 // Part is a span [Start, End) of keys. A nil End is the end of the keyspace.
@@ -107,11 +109,31 @@ func (s span) overlaps(o span) bool {
 // key between start and the part is live. ok is false if no key is live at all. The part lies in
 // one run, unless the index cannot describe the span. Then it is the whole span.
 func (x *Index) NextPart(start, end []byte, at Reading) (part Part, ok bool) {
+	reader := chunkReader{x: x}
+	defer reader.close()
+	for {
+		part, lacking, ok := x.nextCandidate(start, end, at)
+		if lacking == nil {
+			return part, ok
+		}
+		if n, known := reader.countAt(lacking, at.Revision); n > 0 || !known {
+			return part, true
+		}
+		if !endBefore(part.End, end) {
+			return Part{}, false
+		}
+		start = part.End
+	}
+}
+
+// nextCandidate is NextPart by the history in memory. lacking is set if that does not say whether the
+// part has live keys.
+func (x *Index) nextCandidate(start, end []byte, at Reading) (part Part, lacking *recall, ok bool) {
 	s := span{start, end}
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if !x.describesLocked(s, at) {
-		return Part{Start: start, End: end}, true
+		return Part{Start: start, End: end}, nil, true
 	}
 	d := &x.mu.dir
 	for pi := d.page(start); pi < len(d.pages); pi++ {
@@ -120,13 +142,22 @@ func (x *Index) NextPart(start, end []byte, at Reading) (part Part, ok bool) {
 			break
 		}
 		p.mu.Lock()
-		if p.distrusted || p.count > 0 || p.asOf > at.Revision {
+		if at.Confirmed || p.distrusted || p.count > 0 || p.asOf > at.Revision {
 			for i := p.find(start); i < len(p.runs) && !ok; i++ {
 				r := p.runs[i]
 				if end != nil && bytes.Compare(r.start, end) >= 0 {
 					break
 				}
-				if ok = r.distrusted() || r.lacks(at.Revision) || r.countAt(at.Revision) > 0; ok {
+				switch {
+				case at.Confirmed || r.distrusted():
+					ok = !r.vacantAt(at.Revision)
+				case r.lacks(at.Revision):
+					ok = true
+					lacking = r.recall()
+				default:
+					ok = r.countAt(at.Revision) > 0
+				}
+				if ok {
 					part = r.lists.first(s.within(r.start, d.runEnd(location{pi, i})), at.Revision)
 				}
 			}
@@ -137,9 +168,9 @@ func (x *Index) NextPart(start, end []byte, at Reading) (part Part, ok bool) {
 		}
 	}
 	if !x.describesLocked(s, at) { // a page may have been folded meanwhile
-		return Part{Start: start, End: end}, true
+		return Part{Start: start, End: end}, nil, true
 	}
-	return part, ok
+	return part, lacking, ok
 }
 
 // first returns the beginning of s, up to where it changes between listed and not listed.

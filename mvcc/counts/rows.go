@@ -12,19 +12,22 @@ import (
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
-// The rows of this package, under keys.MVCCMetaPrefix. All numbers are uvarints.
+// The rows of this package, under keys.MVCCMetaPrefix. Numbers without a size are uvarints.
 //
 //	"runs.s" | start                                       -> format, boundary (0 or 1), run ID
-//	"runs.c" | run ID                                      -> format, asOf, count, weight
+//	"runs.c" | run ID                                      -> format, asOf, count, weight [, from, sealed, first, next, entries]
+//	"runs.h" | run ID (8) | chunk number (8)               -> format, revision before, last revision, entries
 //	"runs.i" | length of start | start | 0 or (1 | end)    -> format
 //
 // The start rows divide the keyspace. A count row is rewritten by every batch that changes its run,
-// so it is named by an ID and holds neither keys nor history. A start counts the keys of each run that
+// so it is named by an ID and holds no keys. From cluster version 6 it ends with history (chunks.go).
+// A start counts the keys of each run that
 // has no count row, or that overlaps the span of an invalid row.
 const (
 	rowsPrefix    = "runs."
 	startPrefix   = rowsPrefix + "s"
 	countPrefix   = rowsPrefix + "c"
+	chunkPrefix   = rowsPrefix + "h"
 	invalidPrefix = rowsPrefix + "i"
 
 	rowFormat byte = 2
@@ -69,7 +72,10 @@ func decodeSpan(p []byte) (span, bool) {
 }
 
 func appendRow(dst []byte, fields ...int64) []byte {
-	dst = append(dst, rowFormat)
+	return appendFields(append(dst, rowFormat), fields...)
+}
+
+func appendFields(dst []byte, fields ...int64) []byte {
 	for _, f := range fields {
 		dst = binary.AppendUvarint(dst, uint64(f))
 	}
@@ -78,18 +84,27 @@ func appendRow(dst []byte, fields ...int64) []byte {
 
 // decodeRow reads what appendRow wrote.
 func decodeRow(row []byte, fields ...*int64) (ok bool) {
+	rest, ok := cutRow(row, fields...)
+	return ok && len(rest) == 0
+}
+
+// cutRow is decodeRow for a row that may go on.
+func cutRow(row []byte, fields ...*int64) (rest []byte, ok bool) {
 	if len(row) == 0 || row[0] != rowFormat {
-		return false
+		return nil, false
 	}
-	row = row[1:]
+	return cutFields(row[1:], fields...)
+}
+
+func cutFields(p []byte, fields ...*int64) (rest []byte, ok bool) {
 	for _, f := range fields {
-		u, n := binary.Uvarint(row)
+		u, n := binary.Uvarint(p)
 		if n <= 0 || u > math.MaxInt64 {
-			return false
+			return nil, false
 		}
-		*f, row = int64(u), row[n:]
+		*f, p = int64(u), p[n:]
 	}
-	return len(row) == 0
+	return p, true
 }
 
 // stageStart writes the start row of r.
@@ -101,14 +116,28 @@ func (r *run) stageStart(b *pebble.Batch) error {
 	return b.Set(startKey(r.start), appendRow(nil, boundary, int64(r.id)), nil)
 }
 
-// stageCount writes the count row of r, or removes it if r is distrusted.
-func (r *run) stageCount(b *pebble.Batch) error {
+// stageCountLocked writes the count row and the chunks of r, or removes them if r is distrusted.
+func (x *Index) stageCountLocked(b *pebble.Batch, p *page, r *run) (err error) {
 	r.dirty = false
-	if r.distrusted() {
-		return b.Delete(appendCountKey(nil, r.id), nil)
+	withHistory := x.storesHistory()
+	if !r.chunks.current || r.distrusted() || !withHistory {
+		if err := r.chunks.stageRemoval(b, r.id); err != nil {
+			return err
+		}
 	}
-	var keyRoom, rowRoom [1 + 3*binary.MaxVarintLen64]byte
-	key, row := appendCountKey(keyRoom[:0], r.id), appendRow(rowRoom[:0], r.asOf, r.count, r.weight)
+	var keyRoom [32]byte
+	key := appendCountKey(keyRoom[:0], r.id)
+	if r.distrusted() {
+		return b.Delete(slices.Clone(key), nil)
+	}
+	var rowRoom [160]byte
+	row := appendRow(rowRoom[:0], r.asOf, r.count, r.weight)
+	if withHistory {
+		row, err = x.stageHistoryLocked(b, p, r, row)
+		if err != nil {
+			return err
+		}
+	}
 	op := b.SetDeferred(len(key), len(row))
 	copy(op.Key, key)
 	copy(op.Value, row)
@@ -133,6 +162,36 @@ func visit(engine pebble.Reader, prefix []byte, fn func(rest, row []byte) error)
 		}
 	}
 	return it.Error()
+}
+
+// salvage is visit for rows among which a block may be corrupt. It reads up to the corruption from both
+// ends, and calls gap in place of the rows in between.
+func salvage(engine pebble.Reader, prefix []byte, fn func(rest, row []byte), gap func(error)) error {
+	lower := slices.Clone(prefix)
+	err := visit(engine, prefix, func(rest, row []byte) error {
+		lower = append(append(lower[:len(prefix)], rest...), 0)
+		fn(rest, row)
+		return nil
+	})
+	if !pebble.IsCorruptionError(err) {
+		return err
+	}
+	gap(err)
+	it, err := engine.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: prefixEnd(prefix)})
+	if err != nil {
+		return err
+	}
+	var rows [][2][]byte
+	for ok := it.Last(); ok; ok = it.Prev() {
+		rows = append(rows, [2][]byte{slices.Clone(it.Key()[len(prefix):]), slices.Clone(it.Value())})
+	}
+	if err := it.Close(); err != nil && !pebble.IsCorruptionError(err) {
+		return err
+	}
+	for _, r := range slices.Backward(rows) {
+		fn(r[0], r[1])
+	}
+	return nil
 }
 
 // prefixEnd returns the first key above all with the prefix, which does not end with 0xff.

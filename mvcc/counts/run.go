@@ -22,8 +22,8 @@ type run struct {
 	// settled is a revision up to which the run's changes are committed. A Scanner cannot show
 	// that at or below a GC threshold.
 	settled int64
-	// loaded is 0, or says that the run comes from a row. It then lacks the history up to this
-	// revision, and minKey and maxKey bound only the keys of later changes.
+	// loaded is 0, or says that the run comes from a row or has evicted history. Memory then lacks the
+	// history up to this revision, and minKey and maxKey bound only the keys of changes above ignoreUpTo.
 	loaded int64
 	// minKey and maxKey bound the keys that the count or the history knows of;
 	// nil if there are none.
@@ -31,15 +31,20 @@ type run struct {
 	// weight is the live keys at the forgotten revision plus the creations
 	// since: about the number of keys that a look at the run meets.
 	weight int64
-	hist   history
-	steps  steps
-	lists  keyLists
+	// removed estimates the keys that compactions have turned into LSM tombstones (tombstones.go).
+	removed int64
+	// emptiedAt is the weight at which the run was last queued as emptied.
+	emptiedAt int64
+	hist      history
+	steps     steps
+	lists     keyLists
 	// doubt, unless 0, is the revision up to which the run is not trusted (distrust.go).
 	doubt int64
 	// boundary: a range begins here, so the run is never merged with the one
 	// before it.
 	boundary bool
 	gone     bool // no longer part of the index
+	vacant   bool // see vacant.go
 	storage
 
 	splitAt int64 // weight from which a split is wanted
@@ -118,6 +123,8 @@ func (r *run) takeOver(o *run) {
 	}
 	r.count += o.count
 	r.weight += o.weight
+	r.removed += o.removed
+	r.vacant = r.vacant && o.vacant
 	r.steps = nil
 	r.lists.dropAll()
 	if o.asOf > r.asOf {

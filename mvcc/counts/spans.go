@@ -79,6 +79,7 @@ func (x *Index) endSpans(changes []Change, rev int64, edges []dyingPart) (done b
 		p    *page
 		r    *run
 		dies int64
+		span span // of the deletion
 	}
 	var endings []ending
 	n := 0
@@ -87,9 +88,9 @@ func (x *Index) endSpans(changes []Change, rev int64, edges []dyingPart) (done b
 		switch {
 		case r.knows(rev):
 		case part.start == nil:
-			endings = append(endings, ending{p, r, r.count})
+			endings = append(endings, ending{p, r, r.count, span{c.Key, c.End}})
 		case n < len(edges) && edges[n].of == c && edges[n].equal(part):
-			endings = append(endings, ending{p, r, edges[n].live})
+			endings = append(endings, ending{p, r, edges[n].live, span{c.Key, c.End}})
 			n++
 		default:
 			same = false
@@ -108,6 +109,8 @@ func (x *Index) endSpans(changes []Change, rev int64, edges []dyingPart) (done b
 			continue
 		}
 		r.end(rev, e.dies)
+		_, end, _ := x.mu.dir.locate(r)
+		r.vacant = e.span.covers(span{r.start, end})
 		p.count -= e.dies
 		p.asOf = max(p.asOf, rev)
 	}

@@ -13,9 +13,9 @@ var ErrUnsettled = errors.New("counts: applied changes are not committed")
 // runs that turn out to be unsettled.
 const maxSplitAttempts = 2
 
-// NeedsMaintenance says, at the price of one atomic load, whether Maintain has
+// NeedsMaintenance says, at the price of two atomic loads, whether Maintain has
 // something to do.
-func (x *Index) NeedsMaintenance() bool { return x.splits.len() > 0 }
+func (x *Index) NeedsMaintenance() bool { return x.splits.len()+x.emptied.len() > 0 }
 
 // maybeQueueSplit asks for a split of r if it is too large.
 func (x *Index) maybeQueueSplit(r *run) {
@@ -25,12 +25,16 @@ func (x *Index) maybeQueueSplit(r *run) {
 	}
 }
 
-// Maintain splits at most limit runs that have become too large. Counts are
+// Maintain splits at most limit runs that have become too large, and confirms as many that
+// have become empty. Counts are
 // exact without it, but the edges of a count cost more. It may be called at any
 // time; a run with changes that are not committed yet stays as it is and is
 // tried again by a later call. So does one whose keys scan cannot read: the error
 // is the scan's, and the index is as exact as before.
 func (x *Index) Maintain(scan Scanner, limit int) error {
+	if err := x.confirmEmptied(scan, limit); err != nil {
+		return err
+	}
 	for attempts := 0; limit > 0 && attempts < maxSplitAttempts; {
 		r := x.splits.pop()
 		if r == nil {
@@ -129,6 +133,7 @@ func (x *Index) splitRun(r *run, at []byte, committed bool, scan Scanner) (done 
 		n := cut.runOf(part)
 		// A part has seen only its own changes: beyond a range boundary, revisions say nothing of it.
 		n.ignoreUpTo, n.settled = min(n.asOf, r.ignoreUpTo), min(n.asOf, from)
+		n.removed = r.removed / int64(len(parts))
 		runs = append(runs, n)
 	}
 	runs[0].start, runs[0].boundary = r.start, r.boundary

@@ -35,9 +35,8 @@ const unknownCount = -1
 type edge struct {
 	span
 	learn *run // the run, if it does not know yet what the look will show
-	// recall is the run, if it is here only because it lacks its history up to loaded.
-	recall *run
-	loaded int64
+	// recall is set if the edge is a whole run, and is here only because its history is not in memory.
+	recall *recall
 }
 
 // find returns the index of the step that holds key.

@@ -15,13 +15,16 @@ import (
 // Runs are split and merged at any time, but only in memory. The rows of before stay true until one of
 // their keys changes, and the batch of that change replaces them.
 
-// storage is how a run relates to the rows. dirty is guarded by the page's lock, and the rest by
+// storage is how a run relates to the rows. dirty and chunks are guarded by the page's lock, and the rest by
 // Index.mu.
 type storage struct {
 	// id names the run's rows. It is 0 for a run that a split or merge has made since.
 	id uint64
 	// dirty says that the count row differs from the run.
-	dirty bool
+	dirty  bool
+	chunks chunks
+	// hasHistoryRow says that the count row has the format with history. It is guarded like chunks.
+	hasHistoryRow bool
 	// tied says that the run and its predecessor come from one stored run, so they are stored together.
 	tied bool
 	// obsolete are the stored runs that go when this one is stored.
@@ -29,8 +32,9 @@ type storage struct {
 }
 
 type storedRun struct {
-	start []byte
-	id    uint64
+	start  []byte
+	id     uint64
+	chunks chunks
 }
 
 // inheritRows makes the rows of o, which may be r itself, obsolete when r is stored.
@@ -39,7 +43,9 @@ func (r *run) inheritRows(o *run) {
 		r.obsolete, o.obsolete = append(r.obsolete, o.obsolete...), nil
 	}
 	if o.id != 0 {
-		r.obsolete, o.id = append(r.obsolete, storedRun{o.start, o.id}), 0
+		r.obsolete = append(r.obsolete, storedRun{o.start, o.id, o.chunks})
+		o.id = 0
+		o.chunks = chunks{}
 	}
 }
 
@@ -77,7 +83,7 @@ func (x *Index) stageRun(b *pebble.Batch, c *Change, key []byte) (end []byte, er
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if r.dirty && err == nil {
-			err = r.stageCount(b)
+			err = x.stageCountLocked(b, p, r)
 		}
 		return d.runEnd(at), err
 	}
@@ -105,13 +111,13 @@ func (x *Index) stageTiedLocked(b *pebble.Batch, at location) (err error) {
 	for _, r := range runs {
 		r.inheritRows(r)
 		for _, old := range r.obsolete {
-			err = errors.Join(err, b.Delete(startKey(old.start), nil), b.Delete(appendCountKey(nil, old.id), nil))
+			err = errors.Join(err, b.Delete(startKey(old.start), nil), b.Delete(appendCountKey(nil, old.id), nil), old.chunks.stageRemoval(b, old.id))
 		}
 	}
 	for _, r := range runs {
 		x.mu.lastID++
 		r.storage = storage{id: x.mu.lastID}
-		err = errors.Join(err, r.stageStart(b), r.stageCount(b))
+		err = errors.Join(err, r.stageStart(b), x.stageCountLocked(b, d.pages[d.page(r.start)], r))
 	}
 	return err
 }
@@ -128,6 +134,9 @@ func (x *Index) stageAllLocked(b *pebble.Batch) (err error) {
 		}
 		d.each(span{}, func(_ *page, r *run, _ []byte) { r.storage = storage{} })
 	}
+	if x.mu.corruptRows {
+		err = errors.Join(err, x.stageOverCorruptionLocked(b))
+	}
 	if !x.mu.hasDecoy {
 		err = errors.Join(err, stageDecoy(b))
 	}
@@ -135,10 +144,30 @@ func (x *Index) stageAllLocked(b *pebble.Batch) (err error) {
 	for at := (location{}); at.page < len(d.pages) && err == nil; at = d.next(at) {
 		if r := d.at(at); r.id == 0 {
 			err = x.stageTiedLocked(b, at)
-		} else if r.dirty {
-			err = r.stageCount(b)
+		} else if r.dirty || x.storesHistory() && r.historyNeverStored() {
+			err = x.stageCountLocked(b, d.pages[at.page], r)
 		}
 	}
+	return err
+}
+
+// stageOverCorruptionLocked removes all start and count rows, of which some are corrupt, and has the
+// intact runs written again. They keep their IDs and chunks. All other chunks go.
+func (x *Index) stageOverCorruptionLocked(b *pebble.Batch) (err error) {
+	x.mu.corruptRows = false
+	for _, prefix := range [][]byte{keys.MVCCMeta(startPrefix), keys.MVCCMeta(countPrefix)} {
+		err = errors.Join(err, b.DeleteRange(prefix, prefixEnd(prefix), nil))
+	}
+	for _, id := range x.mu.lostIDs {
+		err = errors.Join(err, b.DeleteRange(chunkKey(id, 0), chunkKey(id+1, 0), nil))
+	}
+	x.mu.lostIDs = nil
+	x.mu.dir.each(span{}, func(_ *page, r *run, _ []byte) {
+		if r.id != 0 {
+			r.dirty = true
+			err = errors.Join(err, r.stageStart(b))
+		}
+	})
 	return err
 }
 

@@ -287,6 +287,8 @@ func FuzzLoad(f *testing.F) {
 	f.Add([]byte("sm"), []byte{rowFormat, 1, 1})
 	f.Add([]byte("sm"), []byte{rowFormat, 1, 9})
 	f.Add([]byte("c\x09"), []byte{rowFormat, 1, 1, 1})
+	f.Add([]byte("c\x01"), []byte{rowFormat, 9, 1, 1, 0, 4, 0, 2, 8})
+	f.Add([]byte("c\x01"), []byte{rowFormat, 9, 1, 1, 0, 4, 0, 99})
 	f.Add([]byte("i\x05ab"), invalidRow)
 	f.Add([]byte("i\x01z\x01a"), invalidRow)
 	f.Fuzz(func(t *testing.T, key, row []byte) {

@@ -19,13 +19,14 @@ func (x *Index) Verify(key []byte, rev int64, scan Scanner) (end []byte, differe
 	x.mu.RLock()
 	_, r := x.mu.dir.run(key)
 	x.mu.RUnlock()
+	x.recallAll(r)
 	return x.verify(r, rev, scan)
 }
 
-// maybeRecall restores the history that the run of an edge lacks, so that later counts need no look.
+// maybeRecall restores the history that the run of an edge lacks from its keys, so that later counts need no look.
 func (x *Index) maybeRecall(e edge, scan Scanner) {
-	if e.recall != nil {
-		_, _, _ = x.verify(e.recall, e.loaded, scan) // the count reads the same keys, and meets their errors
+	if e.recall != nil && e.recall.committed != 0 {
+		_, _, _ = x.verify(e.recall.run, e.recall.committed, scan) // the count reads the same keys, and meets their errors
 	}
 }
 
@@ -97,8 +98,13 @@ func (x *Index) reconcile(r *run, f *found, rev int64, at Reading, scan Scanner)
 	p := x.mu.dir.pages[loc.page]
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	defer x.maybeEvictLocked(p, r)
 	// Up to the floor, the keys do not show which changes they have.
-	if rev < min(max(f.floor, r.loaded), r.asOf) || x.floorLocked(scan, f.span) != f.floor {
+	needed := f.floor
+	if r.loaded != 0 {
+		needed = max(needed, r.loaded, r.ignoreUpTo)
+	}
+	if rev < min(needed, r.asOf) || x.floorLocked(scan, f.span) != f.floor {
 		return false, ErrUnsettled
 	}
 	if !r.distrusted() {
@@ -180,6 +186,11 @@ func (x *Index) rebuildLocked(r *run, f *found) {
 		later, created := r.hist.folded(f.upTo)
 		n.takeOver(&run{count: later.sum, weight: created, hist: later, asOf: r.asOf, anchor: r.anchor, minKey: r.minKey, maxKey: r.maxKey})
 	}
+	own, _ := r.hist.folded(cut.forgotten)
+	if r.loaded > max(cut.forgotten, noHistory) || n.asOf != r.asOf || !own.equal(&n.hist) {
+		r.chunks.current = false
+	}
+	r.vacant = n.vacant
 	r.count, r.hist, r.weight, r.minKey, r.maxKey = n.count, n.hist, n.weight, n.minKey, n.maxKey
 	r.asOf, r.anchor, r.ignoreUpTo = n.asOf, n.anchor, min(r.ignoreUpTo, n.asOf)
 	r.doubt, r.loaded, r.settled, r.dirty = 0, 0, n.settled, true

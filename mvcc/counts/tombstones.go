@@ -1,0 +1,109 @@
+package counts
+
+import "bytes"
+
+// A compaction turns dead keys into LSM tombstones. An iterator steps over those inside one call, where a
+// scan can neither count them nor stop. So a run remembers how many keys it has lost that way, and stays
+// apart from its neighbours until the engine has dropped the tombstones.
+
+const (
+	// tombstoneFraction is the part of a full run from which removed keys matter.
+	tombstoneFraction = 16
+	// lookaheadPages bounds the work of CleanUntil.
+	lookaheadPages = 4
+)
+
+// tombstoned reports whether r may hold mostly LSM tombstones.
+func (x *Index) tombstoned(r *run) bool {
+	return r.removed > max(r.count, x.runKeys/tombstoneFraction)
+}
+
+// CleanUntil returns where a scan of [start, end) should turn to NextPart at the latest, because many
+// LSM tombstones may follow. ok is false if it need not.
+func (x *Index) CleanUntil(start, end []byte) (key []byte, ok bool) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	d := &x.mu.dir
+	for i, p := range d.pages[d.page(start):] {
+		first := p.runs[0].start
+		if end != nil && bytes.Compare(first, end) >= 0 {
+			break
+		}
+		if i == lookaheadPages {
+			return first, true
+		}
+		if r := x.firstTombstoned(p, span{start, end}); r != nil {
+			return span{start, end}.within(r.start, nil).start, true
+		}
+	}
+	return nil, false
+}
+
+// firstTombstoned returns the first tombstoned run of p that overlaps s, or nil.
+func (x *Index) firstTombstoned(p *page, s span) *run {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.removed {
+		return nil
+	}
+	for _, r := range p.runs[p.find(s.start):] {
+		if s.end != nil && bytes.Compare(r.start, s.end) >= 0 {
+			break
+		}
+		if x.tombstoned(r) {
+			return r
+		}
+	}
+	return nil
+}
+
+// CleanFrom is CleanUntil for a descending scan: it may iterate from end down to key. ok is false if
+// many LSM tombstones may lie just before end.
+func (x *Index) CleanFrom(start, end []byte) (key []byte, ok bool) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	at := x.mu.dir.last(end)
+	p := x.mu.dir.pages[at.page]
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	first := at.run + 1
+	for first > 0 && !x.tombstoned(p.runs[first-1]) {
+		first--
+	}
+	if first > at.run {
+		return nil, false
+	}
+	return span{start, end}.within(p.runs[first].start, nil).start, true
+}
+
+// probe is a tombstoned run with its span and weight.
+type probe struct {
+	run *run
+	span
+	weight int64
+}
+
+// releaseTombstoned lets those runs of s be merged whose tombstones are gone. s lies in one page. It stops at the first
+// run that still has them, since neighbours share SSTables.
+func (x *Index) releaseTombstoned(s span) {
+	var probes []probe
+	x.mu.RLock()
+	x.mu.dir.each(s, func(_ *page, r *run, end []byte) {
+		if x.tombstoned(r) && r.weight <= x.runKeys/2 {
+			probes = append(probes, probe{r, span{r.start, end}, r.weight})
+		}
+	})
+	x.mu.RUnlock()
+	for _, pr := range probes {
+		if x.host.HasTombstones(pr.start, pr.end, pr.weight) {
+			return
+		}
+		x.mu.RLock()
+		x.mu.dir.each(pr.span, func(_ *page, r *run, _ []byte) {
+			if r == pr.run {
+				r.removed = 0
+			}
+		})
+		x.mu.RUnlock()
+	}
+}
