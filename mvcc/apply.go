@@ -24,7 +24,7 @@ func (s *Store) Apply(b *pebble.Batch, rev int64, effs []Effect) error {
 	if rev <= 0 {
 		panic(fmt.Sprintf("mvcc: apply at revision %d", rev))
 	}
-	s.counts.tend()
+	s.counts.tend(len(effs))
 	var few [4]counts.Change
 	changes := few[:0]
 	var spans []dyingSpan
@@ -89,6 +89,7 @@ func (s *Store) stagePoint(b *pebble.Batch, rev int64, e *Effect) error {
 		return nil
 	}
 	s.pending.attaching(rev, e)
+	s.leases.apply(b, rev, e)
 	return stageLease(b, e)
 }
 

@@ -28,8 +28,9 @@ import (
 // removing twice is harmless. Steps need no sync: the WAL keeps their order, so an index row is never
 // gone while its garbage has come back.
 type compaction struct {
-	reader *reader
-	counts *liveCounts
+	reader        *reader
+	counts        *liveCounts
+	indexComplete func() int64 // may be nil
 	// done is what Removed returns. It changes under the mutex.
 	done    atomic.Pointer[gc.Thresholds]
 	removed atomic.Uint64 // versions, since the start
@@ -59,6 +60,8 @@ func (c *compaction) again(start, end []byte) {
 	if p := c.pass; p != nil && p.rowByRow {
 		p.to, p.trim = gc.Min(p.to, others), 0
 		p.window = slices.DeleteFunc(p.window, func(e namedVersion) bool { return others.At(e.key) == 0 })
+		p.spent = slices.DeleteFunc(p.spent, func(r spentRow) bool { return others.At(r.key) == 0 })
+		p.complete = 0
 	} else if p != nil {
 		c.pass, c.abandoned = nil, true
 	}
@@ -66,6 +69,10 @@ func (c *compaction) again(start, end []byte) {
 
 // BeginPass returns ErrPending while a deletion at or below the target of its keys is not written out.
 func (c *compaction) BeginPass(to gc.Thresholds) error {
+	var complete int64
+	if c.indexComplete != nil {
+		complete = c.indexComplete()
+	}
 	c.Lock()
 	defer c.Unlock()
 	if list := c.reader.pending.list.Load(); list != nil {
@@ -86,6 +93,7 @@ func (c *compaction) BeginPass(to gc.Thresholds) error {
 			c.counts.forget(s.Start, s.End, lowest)
 		}
 	}
+	p.complete = complete
 	p.rowByRow = p.rowByRow || c.abandoned
 	c.pass, c.abandoned = p, false
 	return nil
@@ -102,7 +110,10 @@ func (c *compaction) StepPass(maxEvents int) (gc.Pass, error) {
 		return p.Pass, nil
 	}
 	err := c.collect(p, maxEvents)
-	if err == nil && len(p.window)+len(p.unread) == 0 {
+	if err == nil && len(p.window) == 0 && len(p.spent) > 0 {
+		err = c.removeSpent(p, max(maxEvents, 1))
+	}
+	if err == nil && len(p.spent) == 0 && len(p.window)+len(p.unread) == 0 {
 		err = c.finish(p)
 	}
 	if err != nil {
@@ -111,9 +122,9 @@ func (c *compaction) StepPass(maxEvents int) (gc.Pass, error) {
 	return p.Pass, nil
 }
 
-// collect does one step through the window, after it has read the next one if none is left.
+// collect does one step through the window, after it has read the next one if nothing of the last is left.
 func (c *compaction) collect(p *pass, maxEvents int) (err error) {
-	if len(p.window) == 0 && len(p.unread) > 0 {
+	if len(p.window)+len(p.spent) == 0 && len(p.unread) > 0 {
 		if err := p.readWindow(c.reader.db, c.windowEvents); err != nil {
 			return err
 		}

@@ -16,6 +16,8 @@ const (
 	maxWindowKeyBytes = 8 << 20
 	// skippedPerEvent is how many rows of other spans take as long to read as an event of a window.
 	skippedPerEvent = 4
+	// maxBacklog keeps estimates from overflowing after a jump of the revision.
+	maxBacklog = 1 << 32
 )
 
 // pass is one walk over the revision index, for all spans whose garbage is due.
@@ -25,9 +27,12 @@ type pass struct {
 	to gc.Thresholds
 	// trim is the revision below which no key needs an index row once the pass is complete.
 	trim int64
-	// rowByRow: the steps delete the rows that they collect, as they must if a target is above trim. They delete
-	// all or none: a later pass takes the rows that it finds of a key for consecutive events.
+	// rowByRow: the steps delete the rows that they collect, as they must if a target is above trim.
 	rowByRow bool
+	// spent are these rows of the current window, in the order of the index.
+	spent []spentRow
+	// complete is the revision up to which the index gets no further rows.
+	complete int64
 	// unread are the revisions that are still to be read, ascending and apart. next, if set, is the
 	// event key at which the first of them goes on.
 	unread []revisions
@@ -78,11 +83,15 @@ func newPass(done, to gc.Thresholds) *pass {
 	return p
 }
 
-// backlog estimates the events that are left: most revisions have one.
+// backlog estimates the events that are left, by how many each revision has had so far.
 func (p *pass) backlog() int64 {
 	n := int64(len(p.window))
+	perRevision := 1.0
+	if len(p.unread) > 0 && p.first != 0 && p.unread[0].from > p.first {
+		perRevision = float64(p.Collected+n) / float64(p.unread[0].from-p.first)
+	}
 	for _, r := range p.unread {
-		n += r.to - r.from + 1
+		n += int64(min(perRevision*float64(r.to-r.from+1), maxBacklog))
 	}
 	return n
 }
@@ -100,6 +109,8 @@ func (p *pass) readWindow(db *pebble.DB, events int) (err error) {
 	}
 	defer func() { err = errors.Join(err, index.Close()) }()
 	var window []namedVersion
+	var spent []spentRow
+	adjacent := false
 	var names []byte // the bytes of the keys
 	skipped, first := 0, p.first
 	ok := index.First()
@@ -108,7 +119,10 @@ func (p *pass) readWindow(db *pebble.DB, events int) (err error) {
 		if err != nil {
 			return err
 		}
-		if first = cmp.Or(first, rev); rev > p.to.At(key) {
+		first = cmp.Or(first, rev)
+		target := p.to.At(key)
+		if rev > target {
+			adjacent = false
 			skipped++
 			continue
 		}
@@ -119,6 +133,10 @@ func (p *pass) readWindow(db *pebble.DB, events int) (err error) {
 		n := len(names)
 		names = append(names, key...)
 		window = append(window, namedVersion{names[n:len(names):len(names)], rev, sub, event})
+		if p.rowByRow && rev < target {
+			spent = append(spent, spentRow{names[n:], Place{rev, sub}, adjacent})
+		}
+		adjacent = rev < target
 	}
 	if err := index.Error(); err != nil {
 		return err
@@ -136,6 +154,7 @@ func (p *pass) readWindow(db *pebble.DB, events int) (err error) {
 		return cmp.Or(bytes.Compare(a.key, b.key), cmp.Compare(a.rev, b.rev), cmp.Compare(a.sub, b.sub))
 	})
 	p.window, p.first = window, first
+	p.spent = spent
 	p.Skipped += int64(skipped)
 	return nil
 }

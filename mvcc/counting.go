@@ -15,25 +15,30 @@ import (
 )
 
 const (
-	// maintainEvery is the number of Apply calls from one look for runs to be
-	// split to the next, and maintainRuns the number of runs that one looks at:
-	// about a millisecond each.
-	maintainEvery = 32
-	maintainRuns  = 4
+	// maintainEvery is the number of effects from one look for runs to be split to the next, and
+	// maintainRuns the number of runs that one looks at: about a millisecond each. A call of Apply
+	// counts as at least minCallEffects. So splits keep up with transactions of any size.
+	maintainEvery  = 512
+	minCallEffects = 16
+	maintainRuns   = 4
 )
 
 // liveCounts is the count index with its looks at the keys. The index is ahead of the engine by
 // what is staged and not committed.
 type liveCounts struct {
-	index  *counts.Index
-	db     *pebble.DB
-	reader *reader
+	index         *counts.Index
+	db            *pebble.DB
+	reader        *reader
+	storesHistory func() bool // may be nil
 
 	maintaining sync.Mutex
-	calls       atomic.Int64 // of Apply, while runs wait for a split
+	effects     atomic.Int64 // applied since the last look, while runs wait for a split
 }
 
-// load reads the count index. It counts all keys if its rows are corrupt or of an earlier release.
+// StoresHistory implements counts.Host.
+func (c *liveCounts) StoresHistory() bool { return c.storesHistory != nil && c.storesHistory() }
+
+// load reads the count index. It counts the keys of corrupt rows, and all keys if the rows are of an earlier release.
 func (c *liveCounts) load(opts counts.Options, mismatches mismatchReporter) error {
 	x, _, err := counts.Load(c.db, c.reader.forgotten.Load(), opts)
 	if pebble.IsCorruptionError(err) {
@@ -44,6 +49,7 @@ func (c *liveCounts) load(opts counts.Options, mismatches mismatchReporter) erro
 	x.OnMismatch(func(start, end []byte, detail string) {
 		mismatches.report(mismatch.Report{Kind: mismatch.Counts, Start: start, End: end, Detail: detail})
 	})
+	x.SetHost(c)
 	c.index = x
 	return c.commitNotes(func(b *pebble.Batch) error { return x.Recover(b, c.keys()) })
 }
@@ -67,16 +73,16 @@ func (c *liveCounts) commitNotes(f func(b *pebble.Batch) error) (err error) {
 	return b.Commit(pebble.NoSync)
 }
 
-// tend splits runs that grew too large. It is called before Apply stages anything: so mostly the
+// tend splits runs that grew too large. It is called before Apply stages so many effects: so mostly the
 // batches before are committed.
-func (c *liveCounts) tend() {
-	if c.index.NeedsMaintenance() && c.calls.Add(1)%maintainEvery == 0 && c.maintaining.TryLock() {
+func (c *liveCounts) tend(effects int) {
+	if c.index.NeedsMaintenance() && c.effects.Add(int64(max(effects, minCallEffects))) >= maintainEvery && c.maintaining.TryLock() {
 		defer c.maintaining.Unlock()
 		// An error says that the keys of a run, which may belong to any range, cannot be
 		// read: for damage, or for a shortage, as of file descriptors. It must not stop
 		// what is applied now. The run stays whole, which is slower and as exact, until
 		// a later look; whoever needs its keys meets the error.
-		_ = c.index.Maintain(c.keys(), maintainRuns)
+		_ = c.index.Maintain(c.keys(), int(c.effects.Swap(0))*maintainRuns/maintainEvery)
 	}
 }
 

@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"math"
@@ -28,6 +27,8 @@ type cursor struct {
 	// waste is what history has cost scans; they end at the cost maxWaste, unless that is 0.
 	waste    waste
 	maxWaste int64
+	// compacted is a revision up to which a version has no older ones to pass.
+	compacted int64
 	// Buffers of a skippingScan: the keys of a part and where each ends, and a recent version.
 	names, copied []byte
 	nameEnds      []int
@@ -164,15 +165,11 @@ func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (mor
 				return err
 			}
 		}
-		// Most keys have one version: one step, and only if that meets an
-		// older version of the same key, a jump over the rest.
-		c.prefix = append(c.prefix[:0], r.prefix...)
-		if ok = c.it.Next(); ok && bytes.HasPrefix(c.it.Key(), c.prefix) {
-			if !opt.Plain && r.version.version >= chainVersions {
-				c.waste.chains++
-			}
-			ok = c.it.NextPrefix()
+		if !opt.Plain && r.version.version >= chainVersions && r.modRevision > c.compacted {
+			c.waste.chains++
 		}
+		// Next would step over the LSM tombstones of all removed versions. This tries one step, then seeks.
+		ok = c.it.NextPrefix()
 	}
 	if err := c.it.Error(); err != nil {
 		return fmt.Errorf("mvcc: scan: %w", err)

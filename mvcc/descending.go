@@ -39,13 +39,14 @@ func scanDescending(store *Store, v View, start, end []byte, opt ScanOptions, fn
 	var dead int64 // beyond the live keys, as in waste
 	for s.end == nil || bytes.Compare(s.start, s.end) < 0 {
 		var from []byte
-		sparse := dead >= store.counts.index.RunKeys()/2
+		cleanFrom, clean := store.counts.index.CleanFrom(s.start, s.end)
+		sparse := !clean || dead >= store.counts.index.RunKeys()/2
 		if sparse {
 			from = store.counts.index.LastRunStart(s.start, s.end, v.Revision())
 		} else {
 			var passed int64
 			var err error
-			if from, passed, err = s.stepBack(keys); err != nil {
+			if from, passed, err = s.stepBack(cleanFrom, keys); err != nil {
 				return err
 			}
 			dead += passed
@@ -65,9 +66,10 @@ func scanDescending(store *Store, v View, start, end []byte, opt ScanOptions, fn
 	return nil
 }
 
-// stepBack returns the start of a window of at most so many keys, and how many it has. It reads no value.
-func (s *descendingScan) stepBack(keys int64) (from []byte, passed int64, err error) {
-	lower, upper := VersionSpan(s.start, s.end)
+// stepBack returns the start of a window of at most so many keys from start on, and how many it has.
+// It reads no value.
+func (s *descendingScan) stepBack(start []byte, keys int64) (from []byte, passed int64, err error) {
+	lower, upper := VersionSpan(start, s.end)
 	c, err := s.store.reader.openCursor(lower, upper, false)
 	if err != nil {
 		return nil, 0, err
@@ -92,7 +94,7 @@ func (s *descendingScan) stepBack(keys int64) (from []byte, passed int64, err er
 	if err := c.it.Error(); err != nil {
 		return nil, 0, fmt.Errorf("mvcc: descending scan: %w", err)
 	}
-	return s.start, passed, nil
+	return start, passed, nil
 }
 
 // previousKey moves to the last row before those of c.prefix.

@@ -30,17 +30,9 @@ func (g *garbage) close() error {
 
 // ofKey stages the removal of what the events of one key in a step, oldest first, make garbage: all
 // their versions but the newest, that too if it is a tombstone below the target, and what was before
-// the oldest. Their index rows go in the same batch, unless the pass's range deletion will take them.
+// the oldest.
 func (g *garbage) ofKey(events []namedVersion) error {
 	target := g.pass.to.At(events[0].key)
-	for _, e := range events {
-		if g.pass.rowByRow && e.rev < target {
-			g.key = appendEventKey(g.key[:0], e.rev, e.sub, e.key)
-			if err := g.batch.Delete(g.key, nil); err != nil {
-				return err
-			}
-		}
-	}
 	for i, e := range events {
 		if last := i == len(events)-1; last && !(e.kind == eventDelete && e.rev < target) {
 			break

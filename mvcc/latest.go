@@ -73,7 +73,7 @@ func (l *Latest) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyVal
 		return err
 	}
 	s := skippingScan{c: c, store: l.s, at: at, opt: opt, fn: fn}
-	return l.s.reader.releaseAfter(c, s.run(end))
+	return l.s.reader.releaseAfter(c, s.run(start, end))
 }
 
 // Count implements View.

@@ -54,23 +54,43 @@ func LeaseKeys(v View, lease int64, start, end []byte, limit int) (keys [][]byte
 	return attached, next, nil
 }
 
+// leaseCandidates reads the lease index or, after that has proved costly, its cache.
 func (l *Latest) leaseCandidates(lease int64, start, end []byte, limit int) (found [][]byte, err error) {
 	if l.rev != latestRevision {
 		return nil, fmt.Errorf("mvcc: keys of a lease at revision %d", l.rev)
 	}
+	if found, ok := l.s.leases.lookUp(lease, start, end, limit); ok {
+		return found, nil
+	}
+	hidden, err := visitLeaseRows(l.s.db, lease, start, end, func(key []byte) bool {
+		found = append(found, key)
+		return len(found) != limit
+	})
+	if hidden >= minHiddenRows+int64(len(found)) {
+		l.s.leases.track(lease)
+	}
+	return found, err
+}
+
+// visitLeaseRows visits the keys of [start, end) that the index has for a lease, until fn returns false.
+// They belong to fn. It returns the hiddenRows among them.
+func visitLeaseRows(db *pebble.DB, lease int64, start, end []byte, fn func(key []byte) bool) (hidden int64, err error) {
 	lower, upper := leaseSpan(lease)
 	lower = append(lower, start...)
 	if end != nil {
 		upper = appendLeaseKey(nil, lease, end)
 	}
-	it, err := l.s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
-		return nil, fmt.Errorf("mvcc: keys of a lease: %w", err)
+		return 0, fmt.Errorf("mvcc: keys of a lease: %w", err)
 	}
-	for ok := it.First(); ok && (limit <= 0 || len(found) < limit); ok = it.Next() {
-		found = append(found, bytes.Clone(it.Key()[leaseKeyHeaderLen:]))
+	for ok := it.First(); ok; ok = it.Next() {
+		if !fn(bytes.Clone(it.Key()[leaseKeyHeaderLen:])) {
+			break
+		}
 	}
-	return found, errors.Join(it.Error(), it.Close())
+	hidden = hiddenRows(it)
+	return hidden, errors.Join(it.Error(), it.Close())
 }
 
 func (v *overlayView) leaseCandidates(lease int64, start, end []byte, _ int) ([][]byte, error) {

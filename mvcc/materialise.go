@@ -157,7 +157,7 @@ func (s *Store) Blocked(upTo int64) (b Blocked, found bool) {
 // commit makes the step seen.
 func (m *materialising) commit() (did Materialised, err error) {
 	s := m.s
-	if err := s.pending.leases.commit(m.b, m.leases); err != nil {
+	if err := s.pending.leases.commit(m.b, m.leases, &s.leases); err != nil {
 		return Materialised{}, err
 	}
 	// The recent versions are changed before the list: until the list shrinks, readers do

@@ -178,7 +178,7 @@ func TestDamageInARunThatIsCutConcernsNoOtherRange(t *testing.T) {
 		h.put(key, "1")
 	}
 	h.damage(key, h.rev) // in the run of the greatest keys, which grew
-	for i := range 4 * maintainEvery {
+	for i := range 4 * maintainEvery / minCallEffects {
 		h.put("z", fmt.Sprint(i)) // fails the test if it cannot be applied
 	}
 	if !h.s.counts.index.NeedsMaintenance() {
@@ -210,7 +210,7 @@ func TestShortageWhileARunIsCut(t *testing.T) {
 		t.Fatal(err)
 	}
 	change := func() {
-		for i := range 4 * maintainEvery {
+		for i := range 4 * maintainEvery / minCallEffects {
 			h.rev++
 			h.apply(h.rev, []Effect{{Key: []byte("z"), Value: []byte("2"), Version: int64(i) + 2, CreateRevision: created}})
 		}

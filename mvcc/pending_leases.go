@@ -37,14 +37,15 @@ func (p *pendings) attaching(rev int64, e *Effect) {
 }
 
 // commit commits a step that removes rows, but for those that were staged again. What
-// is staged from now on is committed later, so it stays.
-func (l *pendingLeases) commit(b *pebble.Batch, rows [][]byte) error {
+// is staged from now on is committed later, so it stays. The cache follows under the same lock.
+func (l *pendingLeases) commit(b *pebble.Batch, rows [][]byte, cache *leaseCache) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, row := range rows {
 		if _, again := l.attached[string(row)]; again {
 			continue
 		}
+		cache.removeRow(row)
 		if err := b.Delete(row, nil); err != nil {
 			return err
 		}

@@ -66,6 +66,7 @@ func (r *Replacement) Begin(b *pebble.Batch) error {
 		return err
 	}
 	s.compaction.again(r.start, r.end)
+	s.leases.replacing(r.start, r.end)
 	// A scrub that does not see the replacement begin must find the counts invalid.
 	err := s.counts.index.Invalidate(b, r.start, r.end)
 	s.replacements.Add(1)

@@ -24,8 +24,8 @@ const (
 	freeMisses = 2
 	// runFraction sets when a scan turns to the counts: after the waste of this part of a dead run.
 	runFraction = 16
-	// plainDeadRuns is the same for a plain scan, in whole runs. Without a limit, a delete over the
-	// tombstones of a huge one would outlast its latches until the next compaction.
+	// plainDeadRuns is how many runs of dead keys a plain scan reads before it trusts a count alone.
+	// Without a limit, a delete over the tombstones of a huge one could outlast its latches.
 	plainDeadRuns = 1024
 )
 
@@ -42,8 +42,8 @@ func (w waste) cost() int64 { return w.dead + chainCost*w.chains }
 // errWasteful ends cursor.scan at cursor.maxWaste. The iterator is at a key that was not visited.
 var errWasteful = errors.New("mvcc: scan has reached its limit of waste")
 
-// skippingScan is a scan that uses the counts to avoid history. It starts as a plain scan, so one
-// that meets little history never consults them. Then it goes on run by run: it skips runs without
+// skippingScan is a scan that uses the counts to avoid history. It starts by iterating, so one
+// that meets little history never relies on them. Then it goes on run by run: it skips runs without
 // live keys, and looks up the keys that an earlier scan has listed instead of iterating.
 type skippingScan struct {
 	c     *cursor
@@ -54,39 +54,53 @@ type skippingScan struct {
 	opt     ScanOptions
 	fn      func(*mvccpb.KeyValue) (bool, error)
 
-	stopped bool // fn has ended the scan
+	stopped bool  // fn has ended the scan
+	dead    int64 // the dead keys of the parts so far
 }
 
-// run scans up to end. The cursor's bounds are those of the whole scan.
-func (s *skippingScan) run(end []byte) error {
-	c := s.c
-	c.waste, c.maxWaste = waste{}, s.minWaste()
-	if s.opt.Plain {
-		c.maxWaste = plainDeadRuns * s.store.counts.index.RunKeys()
-	}
-	err := c.scanKeyValues(s.at.Revision, s.opt, s.fn)
-	c.maxWaste = 0
-	if !errors.Is(err, errWasteful) {
-		return err
-	}
-	k := c.it.Key()
-	start, err := appendUserKey(nil, k[:splitKey(k)])
-	for err == nil {
-		part, ok := s.store.counts.index.NextPart(start, end, s.at)
+// run scans [start, end), which are the cursor's bounds.
+func (s *skippingScan) run(start, end []byte) error {
+	index := s.store.counts.index
+	s.c.compacted = s.store.reader.gaps.byKey().At(start)
+	start, more, err := s.scanClean(start, end)
+	for more && err == nil {
+		s.at.Confirmed = s.opt.Plain && s.dead < plainDeadRuns*index.RunKeys()
+		part, ok := index.NextPart(start, end, s.at)
 		if !ok {
 			break
 		}
-		if part.Listed && s.settled {
+		useLists := s.settled && !s.at.Confirmed
+		if part.Listed && useLists {
 			err = s.lookUp(part)
 		} else {
-			err = s.iterate(part.Start, part.End, s.settled && !s.store.counts.index.ListsFull())
+			err = s.iterate(part.Start, part.End, useLists && !index.ListsFull())
 		}
-		if s.stopped || part.End == nil || bytes.Equal(part.End, end) {
-			break
-		}
+		more = !s.stopped && part.End != nil && !bytes.Equal(part.End, end)
 		start = part.End
 	}
 	return err
+}
+
+// scanClean iterates until history has cost too much, or many LSM tombstones may follow. If more is
+// true, the scan must go on from next.
+func (s *skippingScan) scanClean(start, end []byte) (next []byte, more bool, err error) {
+	c := s.c
+	next, more = s.store.counts.index.CleanUntil(start, end)
+	if more {
+		if bytes.Equal(next, start) {
+			return start, true, nil
+		}
+		c.it.SetBounds(VersionSpan(start, next))
+	}
+	c.waste, c.maxWaste = waste{}, s.minWaste()
+	err = c.scanKeyValues(s.at.Revision, s.opt, s.visit)
+	c.maxWaste = 0
+	if !errors.Is(err, errWasteful) {
+		return next, more && !s.stopped, err
+	}
+	k := c.it.Key()
+	next, err = appendUserKey(nil, k[:splitKey(k)])
+	return next, true, err
 }
 
 func (s *skippingScan) minWaste() int64 { return max(s.store.counts.index.RunKeys()/runFraction, 1) }
@@ -97,18 +111,30 @@ func (s *skippingScan) visit(kv *mvccpb.KeyValue) (more bool, err error) {
 	return more, err
 }
 
-// iterate scans [start, end), and may have the index remember its keys if that was wasteful.
+// iterate scans [start, end), and tells the index if it is empty. With listing, the index remembers
+// its keys if that was wasteful.
 func (s *skippingScan) iterate(start, end []byte, listing bool) error {
 	c := s.c
 	c.it.SetBounds(VersionSpan(start, end))
 	c.waste, c.names, c.nameEnds = waste{}, c.names[:0], c.nameEnds[:0]
+	hidden := -hiddenRows(c.it)
+	empty := true
 	err := c.scanKeyValues(s.at.Revision, s.opt, func(kv *mvccpb.KeyValue) (bool, error) {
+		empty = false
 		if listing = listing && len(c.names)+len(kv.Key) <= counts.MaxListBytes; listing {
 			c.names = append(c.names, kv.Key...)
 			c.nameEnds = append(c.nameEnds, len(c.names))
 		}
 		return s.visit(kv)
 	})
+	hidden += hiddenRows(c.it)
+	if hidden >= minHiddenRows {
+		c.waste.dead += hidden / removedKeyRows
+	}
+	s.dead += c.waste.dead
+	if err == nil && empty && s.at.Confirmed {
+		s.store.counts.index.ConfirmEmpty(start, end, s.at)
+	}
 	live := int64(len(c.nameEnds))
 	if err != nil || !listing || c.waste.cost() < max(s.minWaste(), lookupCost*live) {
 		return err

@@ -144,6 +144,7 @@ func TestWritesReadRunsThatAreCountedAsEmpty(t *testing.T) {
 	d.wantDeleted(16, derivedKeys-48)
 }
 
+// After a start, only the counts say that the runs are empty. Each scan confirms those that it reads.
 func TestPlainScanSkipsOnlyAfterVeryManyDeadKeys(t *testing.T) {
 	d := newDerivedStore(t)
 	limit := plainDeadRuns * d.s.counts.index.RunKeys()
@@ -153,13 +154,18 @@ func TestPlainScanSkipsOnlyAfterVeryManyDeadKeys(t *testing.T) {
 	}
 	d.apply(d.rev+1, puts)
 	d.apply(d.rev+2, []Effect{{Key: []byte("m"), Tombstone: true, Count: 2 * limit}})
-	live, budget := 0, Budget{Rows: 4 * limit, Bytes: 1 << 30}
-	d.must(d.s.Latest().Scan(nil, nil, ScanOptions{Plain: true, Budget: &budget}, func(*mvccpb.KeyValue) (bool, error) {
-		live++
-		return true, nil
-	}))
-	if read := 4*limit - budget.Rows; live != derivedKeys || read < limit || read > limit+2*derivedKeys {
-		t.Errorf("read %d rows to find %d keys, want about %d and %d", read, live, limit, derivedKeys)
+	var err error
+	d.s, err = Open(d.s.db, d.opts)
+	d.must(err)
+	for _, want := range []int64{limit, limit, 0} {
+		live, budget := 0, Budget{Rows: 4 * limit, Bytes: 1 << 30}
+		d.must(d.s.Latest().Scan(nil, nil, ScanOptions{Plain: true, Budget: &budget}, func(*mvccpb.KeyValue) (bool, error) {
+			live++
+			return true, nil
+		}))
+		if read := 4*limit - budget.Rows; live != derivedKeys || read < want || read > want+2*derivedKeys {
+			t.Errorf("read %d rows to find %d keys, want about %d and %d", read, live, want, derivedKeys)
+		}
 	}
 }
 

@@ -199,7 +199,7 @@ func (n *StateView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.Key
 		}
 		at := counts.Reading{Revision: n.rev, Resets: n.base.resets, Thresholds: &n.s.reader.gaps}
 		s := skippingScan{c: c, store: n.s, at: at, settled: settled, opt: opt, fn: fn}
-		return s.run(end)
+		return s.run(start, end)
 	})
 }
 

@@ -46,6 +46,12 @@ type Options struct {
 	// SeparatesValues reports whether the engine keeps large values in blob files. From then on
 	// the store writes head rows, which releases before cluster version 2 cannot read. May be nil.
 	SeparatesValues func() bool
+	// StoresCountHistory reports whether the rows of the counts may hold their history, which releases
+	// before cluster version 6 cannot read. May be nil.
+	StoresCountHistory func() bool
+	// IndexComplete returns the revision up to which no key will get another event, except by a
+	// Replacement that has not begun. GC.BeginPass calls it. May be nil.
+	IndexComplete func() int64
 	// OnMismatch is told of derived state that differs from the versions. It is called from any
 	// goroutine, also during Open, and must not call the store. May be nil.
 	OnMismatch func(mismatch.Report)
@@ -79,6 +85,7 @@ type Store struct {
 	compaction compaction
 	pending    *pendings // deletions of spans that are not written out
 	recent     *recent   // versions in memory
+	leases     leaseCache
 	// replacements counts those that began.
 	replacements atomic.Int64
 	mismatches   mismatchReporter
@@ -105,6 +112,9 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
 	s.counts.db, s.counts.reader = db, &s.reader
 	s.compaction.reader, s.compaction.counts, s.GC = &s.reader, &s.counts, &s.compaction
+	s.leases.s = s
+	s.counts.storesHistory = opts.StoresCountHistory
+	s.compaction.indexComplete = opts.IndexComplete
 	s.compaction.done.Store(&gc.Thresholds{})
 	s.compaction.windowEvents = cmp.Or(max(opts.CompactionWindow, 0), DefaultCompactionWindow)
 	format, err := s.readFormat()

@@ -56,7 +56,8 @@ type ScanOptions struct {
 	// Pacer, if not nil, is paused before the scan waits for another node.
 	Pacer Pacer
 	// Plain reads the versions instead of skipping keys by the counts. A scan that decides what is
-	// written sets it. It uses the counts only after about a million dead keys (plainDeadRuns).
+	// written sets it. For the first million dead keys (plainDeadRuns), it skips only runs that a span
+	// deletion or a read has shown to be empty.
 	Plain bool
 	// Descending visits the last key first.
 	Descending bool

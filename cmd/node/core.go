@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/machine"
 	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/internal/scrub"
@@ -267,6 +268,8 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 
 func (c *Core) open() (err error) {
 	c.cfg.MVCC.SeparatesValues = c.engine.SeparatesValues
+	c.cfg.MVCC.StoresCountHistory = func() bool { return feature.CountHistory.In(placementpb.Version(c.engine.ClusterVersion())) }
+	c.cfg.MVCC.IndexComplete = c.Integrity.Compactions.Complete
 	observer := c.cfg.MVCC.OnMismatch
 	c.cfg.MVCC.OnMismatch = func(m mismatch.Report) {
 		if c.Integrity.Mismatches.Note(m); observer != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -117,7 +118,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.machine.OpenFiles(), NoSync: c.UnsafeNoFsync,
 			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, IdleCores: (&idleCores{machine: n.machine}).exist, Abort: c.Abort,
 		},
-		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions},
+		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions, Counts: counts.Options{HistoryBytes: n.memory.CountHistory}},
 		Founding: foundingOf(cluster, c.Replicas),
 		Replicas: c.Replicas,
 		Connect:  n.connect,

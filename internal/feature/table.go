@@ -56,3 +56,8 @@ var (
 	RelayedProxies      = Feature{placementpb.Version5, "relays for proxies"}
 	OvertakingSnapshots = Feature{placementpb.Version5, "snapshots that overtake a split"}
 )
+
+// The features of cluster version 6.
+var (
+	CountHistory = Feature{placementpb.Version6, "stored history of key counts"}
+)
