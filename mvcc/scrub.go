@@ -126,9 +126,10 @@ func scrubEvents(r *repairs, lower, upper []byte, resolved func(key []byte) int6
 		return nil, err
 	}
 	defer func() { err = s.reader.releaseAfter(c, err) }()
-	for _, e := range rows {
+	versions := rowFinder{it: c.it}
+	for i, e := range rows {
 		c.seek = appendVersionKey(c.seek[:0], e.key, e.rev, e.sub)
-		if c.it.SeekPrefixGE(c.seek) && bytes.Equal(c.it.Key(), c.seek) {
+		if versions.find(c.seek, i > 0 && closelyFollows(e.key, rows[i-1].key)) {
 			continue
 		}
 		if err := c.it.Error(); err != nil {

@@ -18,6 +18,9 @@ type rowScrub struct {
 	versions *cursor
 	// index reads event and lease rows in the same state.
 	index *pebble.Iterator
+	// finder moves index, and lastEvent is the last event that it has looked for.
+	finder    rowFinder
+	lastEvent Place
 	// thresholds are the revisions below which compaction may have removed event rows.
 	thresholds gc.Thresholds
 	complete   int64
@@ -48,6 +51,7 @@ func scrubRows(repairs *repairs, start, end []byte, complete int64) (err error) 
 		return err
 	}
 	defer func() { err = errors.Join(err, r.index.Close()) }()
+	r.finder.it = r.index
 	if first, _ := EventSpan(0, 0); r.index.SeekGE(first) {
 		r.firstEvent = bytes.Clone(r.index.Key())
 	}
@@ -165,7 +169,7 @@ func (r *rowScrub) checkLease(v version, at Place) error {
 		return nil
 	}
 	r.scratch = appendLeaseKey(r.scratch[:0], v.lease, r.key)
-	_, found, err := r.lookUp(r.scratch)
+	_, found, err := r.lookUp(r.scratch, false)
 	if !found && err == nil {
 		r.set(mismatch.Leases, r.key, "a key is missing from the index of its lease", r.scratch, leaseRow)
 	}
@@ -184,7 +188,9 @@ func (r *rowScrub) checkEvent(prior Place) error {
 	if r.scratch = appendEventKey(r.scratch[:0], at.Revision, at.Sub, r.key); !needed && bytes.Compare(r.scratch, r.firstEvent) < 0 {
 		return nil
 	}
-	row, found, err := r.lookUp(r.scratch)
+	near := at == Place{r.lastEvent.Revision, r.lastEvent.Sub + 1} || at == Place{r.lastEvent.Revision + 1, 0}
+	r.lastEvent = at
+	row, found, err := r.lookUp(r.scratch, near)
 	if err != nil || !found && !needed {
 		return err
 	}
@@ -203,9 +209,9 @@ func (r *rowScrub) checkEvent(prior Place) error {
 	return nil
 }
 
-func (r *rowScrub) lookUp(key []byte) (row []byte, found bool, err error) {
+func (r *rowScrub) lookUp(key []byte, near bool) (row []byte, found bool, err error) {
 	r.work += scrubSeekBytes
-	if !r.index.SeekPrefixGE(key) {
+	if !r.finder.find(key, near) {
 		return nil, false, r.index.Error()
 	}
 	row, err = r.index.ValueAndErr()
