@@ -26,6 +26,12 @@ func (x *Index) Invalidate(b *pebble.Batch, start, end []byte) error {
 	s := span{slices.Clone(start), slices.Clone(end)}
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	// Reset reads all keys of the runs at its edges, and an empty one may get another snapshot meanwhile.
+	for _, edge := range [][]byte{s.start, s.end} {
+		if _, r := x.mu.dir.run(edge); r.count == 0 && !r.distrusted() && !bytes.Equal(r.start, edge) {
+			x.tryCutLocked(edge)
+		}
+	}
 	return x.mu.invalid.begin(b, s)
 }
 

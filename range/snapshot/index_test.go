@@ -104,3 +104,33 @@ func BenchmarkCopy(b *testing.B) {
 		withDefaultCounts(newNode(b, 2)).install(from, 1)
 	}
 }
+
+// A new member installs several ranges at once, and at first has one run of counts for all of them.
+func TestInstallDoesNotCountItsNeighbour(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	a.begin(descriptor(1, 1, "", "m"), 1)
+	a.begin(descriptor(2, 1, "m", ""), 1)
+	for rev := int64(2); rev < 1000; rev++ {
+		a.write(1, rev, put(fmt.Sprint("a", rev), "v", 0))
+	}
+	a.write(2, 1000, put("p", "v", 0))
+	large := b.incoming("large")
+	for _, c := range a.chunks(1) {
+		must(t, large.Take(c))
+	}
+	large.onStep = func(step string) {
+		if step != "ingested" {
+			return
+		}
+		before := b.db.Metrics().WAL.BytesIn
+		b.install(a, 2)
+		if logged := b.db.Metrics().WAL.BytesIn - before; logged > 1000 {
+			t.Errorf("the counts of one key take %d bytes", logged)
+		}
+	}
+	must(t, large.Install(b.db, b.store, b.ownRows(large)))
+	must(t, b.db.Flush())
+	b.crash()
+	same(t, a, b, 1, 998, 1000)
+	same(t, a, b, 2, 998, 1000)
+}
