@@ -8,7 +8,7 @@ import (
 func TestErrorsShowControlCharacters(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, command := range []string{
-		"--heartbeat-interval=100", "--config-file=absent", "--unknown", "proxy --join=http://127.0.0.1:1", "version -o json",
+		"--heartbeat-interval=100", "--config-file=absent", "--unknown", "proxy --join=no-url", "version -o json",
 		"snapshot status absent", "backup list absent", "recover plan absent", "cluster set planner=maybe",
 	} {
 		for raw, shown := range map[string]string{"\r": `\r`, "\x1b[2J": `\x1b[2J`} {
