@@ -251,10 +251,12 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 // LeaseKeepAlive renews the leases that the client names, and answers in their order
 // (etcd/L4).
 func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
+	var renewing inFlight // The check of permissions reads a lease's keys.
+	defer renewing.close()
 	ctx, cancel := context.WithCancel(s.guard.beginStream(stream.Context()))
 	defer cancel()
 	ended := make(chan error, 1)
-	go func() { ended <- s.keepAlive(ctx, stream) }()
+	go func() { ended <- s.keepAlive(ctx, stream, &renewing) }()
 	select {
 	case err := <-ended:
 		return err
@@ -265,8 +267,13 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	}
 }
 
-func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer) error {
+// keepAlive serves a stream, and counts its renewals in renewing.
+func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, renewing *inFlight) error {
 	return s.renewals.of(s.guard.client(ctx).Principal).serve(ctx, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
+		if !renewing.enter() {
+			return nil, rpctypes.ErrGRPCStopped
+		}
+		defer renewing.leave()
 		err = s.forward.standby.Renew(ctx, func(ctx context.Context, source *standby.Source) (err error) {
 			if forwarded := s.guard.moves.Any(); forwarded {
 				if resp, forwarded, err = (mover{s.forward}).renew(ctx, id); forwarded {

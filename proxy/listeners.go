@@ -45,13 +45,38 @@ func (s *Server) serveOn(l net.Listener, serve func(net.Listener) error) error {
 // newHTTPServer returns a server of h that gives slow clients little.
 func (s *Server) newHTTPServer(h http.Handler) *http.Server {
 	return &http.Server{
-		Handler:           dropSlow(showTLS(h), s.cfg.HeaderTimeout),
+		Handler:           dropSlow(showTLS(s.awaitedByStop(h)), s.cfg.HeaderTimeout),
 		ConnContext:       withTLS,
 		ReadHeaderTimeout: s.cfg.HeaderTimeout,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          log.New(io.Discard, "", 0), // what clients do wrong is not ours to log
 	}
+}
+
+// awaitedByStop makes Stop wait for h, which may read the engine; http.Server.Close does not. It
+// leaves out the JSON gateway, whose own gRPC server waits, and whose WebSockets outlast Close.
+func (s *Server) awaitedByStop(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasPrefix(r.URL.Path, "/v3") {
+			if !s.beginHTTP() {
+				http.Error(w, "the server is stopping", http.StatusServiceUnavailable)
+				return
+			}
+			defer s.running.Done()
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// beginHTTP counts a request as running, unless the server is stopping.
+func (s *Server) beginHTTP() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.mu.stopped {
+		s.running.Add(1)
+	}
+	return !s.mu.stopped
 }
 
 // answerTimeouts is how many header timeouts a client may take to read an

@@ -185,6 +185,7 @@ func (p *peering) begin(ctx context.Context) error {
 	c := p.core
 	p.server = grpc.NewServer(append(append(transport.ServerOptions(), p.admissionOptions()...),
 		grpc.ChainStreamInterceptor(p.greeted),
+		grpc.WaitForHandlers(true), // They read the engine, which is closed after stop.
 		grpc.MaxRecvMsgSize(max(rangewire.MaxMessageBytes, transport.MaxFrameBytes)), grpc.MaxSendMsgSize(math.MaxInt32))...)
 	p.transport.Register(p.server)
 	c.Remote.Register(p.server)
@@ -210,7 +211,7 @@ func (p *peering) begin(ctx context.Context) error {
 	return nil
 }
 
-// stop ends what goes to the others and comes from them. The store has stopped.
+// stop ends what goes to the others and comes from them, and waits for the handlers. The store has stopped.
 func (p *peering) stop() {
 	p.listening.Lock()
 	p.cancel()

@@ -36,7 +36,6 @@ type Hasher struct {
 }
 
 // Close waits for the calls of Serve, whose contexts must have ended, and rejects later ones.
-// Nothing else keeps the engine open for a peer's call.
 func (h *Hasher) Close() {
 	h.calls.Lock()
 	defer h.calls.Unlock()
