@@ -10,11 +10,15 @@ import (
 // handshakeTimeout is how long a client may take for the TLS handshake, as in etcd.
 const handshakeTimeout = 10 * time.Second
 
+// peerHandshakeTimeout allows for all members connecting at once while they are short of CPU.
+const peerHandshakeTimeout = 40 * time.Second
+
 // secureListener gives the connections of another listener when their TLS handshake is
 // done, so that nobody waits for a client that is slow, or silent (etcd/TL5).
 type secureListener struct {
 	net.Listener
 	config  *tls.Config
+	timeout time.Duration
 	refused func(*tls.Conn, error)
 	ready   chan accepted
 	// ctx ends with Close, and with it the handshakes.
@@ -27,8 +31,8 @@ type accepted struct {
 	err  error
 }
 
-func newSecureListener(l net.Listener, config *tls.Config, refused func(*tls.Conn, error)) *secureListener {
-	s := &secureListener{Listener: l, config: config, refused: refused, ready: make(chan accepted)}
+func newSecureListener(l net.Listener, config *tls.Config, timeout time.Duration, refused func(*tls.Conn, error)) *secureListener {
+	s := &secureListener{Listener: l, config: config, timeout: timeout, refused: refused, ready: make(chan accepted)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	go s.acceptAll()
 	return s
@@ -46,7 +50,7 @@ func (s *secureListener) acceptAll() {
 }
 
 func (s *secureListener) handshake(raw net.Conn) {
-	ctx, cancel := context.WithTimeout(s.ctx, handshakeTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, s.timeout)
 	defer cancel()
 	c := tls.Server(raw, s.config)
 	err := c.HandshakeContext(ctx)

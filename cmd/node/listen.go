@@ -70,7 +70,7 @@ func (n *process) listen() error {
 				l = newLimitedListener(l, group.places)
 			}
 			if config.IsSecure(u) {
-				l = newSecureListener(l, secure, refused.tell)
+				l = newSecureListener(l, secure, handshakeTimeout, refused.tell)
 			}
 			*group.to = append(*group.to, l)
 		}

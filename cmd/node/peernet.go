@@ -59,7 +59,7 @@ func (n *process) bindForPeers(u url.URL, refused *refusals) (net.Listener, erro
 	if err != nil {
 		return nil, err
 	}
-	return newSecureListener(l, secure, refused.tell), nil
+	return newSecureListener(l, secure, peerHandshakeTimeout, refused.tell), nil
 }
 
 // servePeers serves the gRPC services and the relay on all peer listeners.

@@ -240,7 +240,7 @@ func TestSilentClientsAreDropped(t *testing.T) {
 		const silent = 10_000
 		pipes := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 		refused := make(chan error, silent)
-		l := newSecureListener(pipes, &tls.Config{Certificates: []tls.Certificate{loaded}}, func(_ *tls.Conn, err error) { refused <- err })
+		l := newSecureListener(pipes, &tls.Config{Certificates: []tls.Certificate{loaded}}, handshakeTimeout, func(_ *tls.Conn, err error) { refused <- err })
 		defer func() { _ = l.Close() }() // it never fails
 		var ends []net.Conn
 		for range silent {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"sync/atomic"
 	"time"
 )
 
@@ -36,8 +37,9 @@ func (n *Network) attempts(endpoints []endpoint) ([]attempt, error) {
 
 // dialAny connects to the first endpoint that answers. An attempt starts when the previous one
 // has failed or has had a head start, so an address that drops packets delays the others little.
-// While attempts hang, they are repeated: a name may resolve to a new address by then.
-func (n *Network) dialAny(ctx context.Context, endpoints []endpoint) (net.Conn, endpoint, error) {
+// While attempts hang, they are repeated: a name may resolve to a new address by then. But one
+// that has reached its TLS handshake is not, since the peer may only be short of CPU.
+func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *patience) (net.Conn, endpoint, error) {
 	attempts, err := n.attempts(endpoints)
 	if err != nil {
 		return nil, endpoint{}, err
@@ -52,20 +54,30 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint) (net.Conn, 
 	results, returned := make(chan result), make(chan struct{})
 	defer close(returned)
 	failures := make([]error, len(attempts))
+	handshaking := make([]atomic.Bool, len(attempts))
 	next := time.NewTimer(0)
 	defer next.Stop()
 	for started, pending := 0, 0; started < len(attempts) || pending > 0; {
 		select {
 		case <-next.C:
 			i := started % len(attempts)
-			started, pending = started+1, pending+1
+			started++
 			if started < len(attempts) {
 				next.Reset(n.tick)
 			} else {
 				next.Reset(n.cfg.ElectionTimeout / 2)
 			}
+			if handshaking[i].Load() {
+				continue
+			}
+			pending++
 			go func() {
 				conn, err := n.dialOne(ctx, attempts[i])
+				if err == nil && attempts[i].secure {
+					handshaking[i].Store(true)
+					patience.handshakes.Add(1)
+					conn, err = n.secure(ctx, conn, attempts[i].endpoint)
+				}
 				select {
 				case results <- result{conn, i, err}:
 				case <-returned:
@@ -80,6 +92,7 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint) (net.Conn, 
 				return r.conn, e, nil
 			}
 			pending--
+			handshaking[r.attempt].Store(false)
 			failures[r.attempt] = fmt.Errorf("%s: %w", e.url, r.err)
 			if started < len(attempts) {
 				next.Reset(0)
@@ -89,20 +102,15 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint) (net.Conn, 
 	return nil, endpoint{}, errors.Join(failures...)
 }
 
-// dialOne resolves the endpoint's host name anew, connects, and completes the TLS handshake.
-func (n *Network) dialOne(ctx context.Context, a attempt) (conn net.Conn, err error) {
+// dialOne resolves the endpoint's host name anew and connects, without TLS.
+func (n *Network) dialOne(ctx context.Context, a attempt) (net.Conn, error) {
 	if a.network == "unix" && n.cfg.SocketPath != nil {
 		a.address = n.cfg.SocketPath(a.address)
 	}
 	if a.proxy != nil {
-		conn, err = n.dialProxy(ctx, a.proxy, a.address)
-	} else {
-		conn, err = n.cfg.Dial(ctx, a.network, a.address)
+		return n.dialProxy(ctx, a.proxy, a.address)
 	}
-	if err != nil || !a.secure {
-		return conn, err
-	}
-	return n.secure(ctx, conn, a.endpoint)
+	return n.cfg.Dial(ctx, a.network, a.address)
 }
 
 // secure runs the client's side of the TLS handshake with e. It closes conn on failure.

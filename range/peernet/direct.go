@@ -12,7 +12,9 @@ func (n *Network) DialDirect(ctx context.Context, urls []string) (net.Conn, erro
 	if err != nil {
 		return nil, err
 	}
-	conn, _, err := n.dialAny(ctx, endpoints)
+	ctx, cancel := n.unlisted.limit(ctx, n.DialTimeout())
+	defer cancel()
+	conn, _, err := n.dialAny(ctx, endpoints, &n.unlisted)
 	return conn, err
 }
 
@@ -24,6 +26,8 @@ func (n *Network) DialMember(ctx context.Context, member Identity, urls []string
 	if err != nil {
 		return nil, err
 	}
-	p := &peer{id: member.Node, cluster: member.Cluster, ctx: n.ctx, endpoints: endpoints, path: &path{ctx: n.ctx}}
+	ctx, cancel := n.unlisted.limit(ctx, n.DialTimeout())
+	defer cancel()
+	p := &peer{id: member.Node, cluster: member.Cluster, ctx: n.ctx, endpoints: endpoints, path: &path{ctx: n.ctx}, patience: &n.unlisted}
 	return n.open(ctx, p, p.path)
 }

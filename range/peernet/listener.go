@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// helloTimeout is how long a new connection may stay silent.
-	helloTimeout = 10 * time.Second
+	// helloTimeout is how long a new connection may stay silent. It outlasts a patient dialler.
+	helloTimeout = 40 * time.Second
 	// Pauses after a failed accept, and between two log lines about failures.
 	minAcceptPause, maxAcceptPause = 5 * time.Millisecond, 250 * time.Millisecond
 	acceptLogInterval              = time.Minute

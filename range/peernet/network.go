@@ -101,6 +101,8 @@ type Network struct {
 	tick                 time.Duration
 	clientTLS, serverTLS func() (*tls.Config, error)
 	warnings             loglimit.Limiter
+	// unlisted is shared by the dials of DialDirect and DialMember.
+	unlisted patience
 
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -124,6 +126,7 @@ type peer struct {
 	// due asks for the next probe; seen ends the pause before the next attempt to connect.
 	due, seen chan struct{}
 	activity  activity
+	patience  *patience
 
 	endpoints   []endpoint
 	preferred   int // index of the endpoint to try first
@@ -202,7 +205,7 @@ func (n *Network) SetPeers(urls map[uint64][]string) error {
 		p := n.peers[id]
 		switch {
 		case p == nil:
-			p = &peer{id: id, due: make(chan struct{}, 1), seen: make(chan struct{}, 1)}
+			p = &peer{id: id, patience: new(patience), due: make(chan struct{}, 1), seen: make(chan struct{}, 1)}
 			p.ctx, p.cancel = context.WithCancel(n.ctx)
 			n.peers[id] = p
 		case slices.Equal(p.endpoints, endpoints):
@@ -234,7 +237,10 @@ func (n *Network) Routes() map[uint64]route.Route {
 	return routes
 }
 
-// DialTimeout is how long a caller should allow for Dial.
+// MaxDialTimeout is how long a caller should allow for a dial, which ends by itself.
+func (n *Network) MaxDialTimeout() time.Duration { return n.DialTimeout() << maxPatience }
+
+// DialTimeout is the timeout of a dial until a TLS handshake with its peer has timed out.
 func (n *Network) DialTimeout() time.Duration { return max(2*time.Second, 2*n.cfg.ElectionTimeout) }
 
 func (n *Network) peer(id uint64) (*peer, error) {

@@ -14,12 +14,14 @@ import (
 )
 
 // Dial opens a stream to a peer, which follows the route to that peer. A stream to an older release
-// is a plain connection.
+// is a plain connection. It gives up after MaxDialTimeout at the latest.
 func (n *Network) Dial(ctx context.Context, node uint64) (net.Conn, error) {
 	p, err := n.peer(node)
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := p.patience.limit(ctx, n.DialTimeout())
+	defer cancel()
 	for {
 		path := n.pathTo(p)
 		conn, err := n.open(ctx, p, path)
@@ -81,7 +83,7 @@ func (n *Network) connect(ctx context.Context, p *peer, path *path) (net.Conn, e
 		return n.dialRelayed(ctx, p, path.via)
 	}
 	p.activity.add(route.Activity.Sent) // the dial may hang
-	conn, _, err := n.dialAny(ctx, n.endpointsOf(p))
+	conn, _, err := n.dialAny(ctx, n.endpointsOf(p), p.patience)
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +149,7 @@ func (n *Network) confirmStall(ctx context.Context, s *session, p *peer, on *pat
 }
 
 func (n *Network) resume(ctx context.Context, s *session, p *peer, path *path, h hello) error {
-	ctx, cancel := context.WithTimeout(ctx, n.DialTimeout())
+	ctx, cancel := p.patience.limit(ctx, n.DialTimeout())
 	defer cancel()
 	onPath, cancelOnPath := either(ctx, path.ctx)
 	defer cancelOnPath()

@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -112,9 +114,9 @@ func (n *Network) longer(pause time.Duration) time.Duration {
 }
 
 func (n *Network) dialProbes(ctx context.Context, p *peer) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, n.DialTimeout())
+	ctx, cancel := p.patience.limit(ctx, n.DialTimeout())
 	defer cancel()
-	conn, e, err := n.dialAny(ctx, n.endpointsOf(p))
+	conn, e, err := n.dialAny(ctx, n.endpointsOf(p), p.patience)
 	if err != nil {
 		return nil, err
 	}
@@ -145,7 +147,8 @@ func (n *Network) probe(ctx context.Context, p *peer, conn net.Conn) {
 	sending.Go(func() {
 		for ctx.Err() == nil {
 			if !waiting.Swap(true) {
-				_ = conn.SetReadDeadline(time.Now().Add(route.TicksPerElection*(n.tick+n.lag.extra()) + n.cfg.Slack())) // fails only if reading does
+				tick := n.tick<<p.patience.doublings() + n.lag.extra()
+				_ = conn.SetReadDeadline(time.Now().Add(route.TicksPerElection*tick + n.cfg.Slack())) // fails only if reading does
 			}
 			n.mu.Lock()
 			sought := n.table.Sought()
@@ -163,6 +166,9 @@ func (n *Network) probe(ctx context.Context, p *peer, conn net.Conn) {
 		reaches, err := readIDs[uint16](reader)
 		_ = conn.SetReadDeadline(time.Time{}) // fails only if reading does
 		waiting.Store(false)
+		if errors.Is(err, os.ErrDeadlineExceeded) && p.patience.handshakes.Load() > 0 {
+			p.patience.timedOut(p.patience.doublings())
+		}
 		n.mu.Lock()
 		if err != nil {
 			n.table.Disconnected(p.id)

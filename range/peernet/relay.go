@@ -16,7 +16,7 @@ func (n *Network) dialRelayed(ctx context.Context, p *peer, via uint64) (net.Con
 		return nil, err
 	}
 	target := n.endpointsOf(p)[0]
-	conn, _, err := n.dialAny(ctx, n.endpointsOf(relay))
+	conn, _, err := n.dialAny(ctx, n.endpointsOf(relay), p.patience)
 	if err == nil {
 		err = n.greet(ctx, conn, hello{Purpose: purposeRelay, To: p.id, Secure: target.secure})
 	}
@@ -60,9 +60,9 @@ func (n *Network) dialTunnel(ctx context.Context, to *peer, secure bool) (net.Co
 	if len(endpoints) == 0 {
 		return nil, refusedTarget
 	}
-	ctx, cancel := context.WithTimeout(ctx, n.DialTimeout())
+	ctx, cancel := to.patience.limit(ctx, n.DialTimeout())
 	defer cancel()
-	conn, _, err := n.dialAny(ctx, endpoints)
+	conn, _, err := n.dialAny(ctx, endpoints, to.patience)
 	if err != nil {
 		return nil, err
 	}

@@ -66,7 +66,7 @@ func (d *Direct) newClient(dialer grpc.DialOption) (*grpc.ClientConn, error) {
 		grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: d.cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: d.cfg.MaxBackoff},
-			MinConnectTimeout: d.network.DialTimeout(),
+			MinConnectTimeout: d.network.MaxDialTimeout(),
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)),

@@ -166,7 +166,7 @@ func (t *Transport) dial(node uint64, pings keepalive.ClientParameters) (_ *memb
 		grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: t.cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: t.cfg.MaxBackoff},
-			MinConnectTimeout: t.network.DialTimeout(),
+			MinConnectTimeout: t.network.MaxDialTimeout(),
 		}),
 		grpc.WithKeepaliveParams(pings),
 		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(MaxFrameBytes)),
