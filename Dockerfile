@@ -20,9 +20,10 @@ COPY packaging/licenses /usr/share/doc/hawser/licenses
 COPY proxy/console/static/uplot/LICENSE /usr/share/doc/hawser/LICENSE.uPlot
 COPY --from=build --chown=65532:65532 /out/data /var/lib/hawser
 COPY --from=build --chown=65532:65532 /out/data /var/lib/etcd
-ENV PATH=/usr/local/bin:/usr/bin
+COPY --from=build --chown=65532:65532 /out/data /etcd-data
+ENV PATH=/usr/local/bin:/usr/bin HAWSER_IMAGE_DATA_DIR=/var/lib/hawser/data
 USER 65532:65532
 VOLUME /var/lib/hawser
 EXPOSE 2379 2380
 ENTRYPOINT ["/usr/bin/hawser"]
-CMD ["--data-dir=/var/lib/hawser/data", "--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://127.0.0.1:2379"]
+CMD ["--image-defaults"]

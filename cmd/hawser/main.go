@@ -86,7 +86,7 @@ func warn(stderr io.Writer, text string) { fmt.Fprintln(stderr, "Warning:", conf
 // run executes one command line and returns the exit code.
 func (a *app) run(args []string) int {
 	root := a.rootCommand()
-	root.SetArgs(doubleDashes(root.Flags(), args))
+	root.SetArgs(doubleDashes(root.Flags(), withoutProgramName(args)))
 	err := root.Execute()
 	if err == nil {
 		return 0
@@ -121,11 +121,12 @@ here has no effect and logs a warning.`,
 	printVersion := root.Flags().Bool("version", false, "print the version and exit")
 	source := config.NewSource(root.Flags())
 	source.HasData = datadir.HasData
+	image := newImageSource(source, root.Flags())
 	root.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *printVersion {
 			return writeVersion(a.stdout, outputTable)
 		}
-		return a.serve(cmd.Context(), source)
+		return a.serve(cmd.Context(), image)
 	}
 	for _, cmd := range []*cobra.Command{a.versionCommand(), a.rangeCommand(), a.nodeCommand(), a.jobCommand(), a.clusterCommand(), a.rebalanceCommand(), a.usageCommand(), a.topCommand(), a.quotaCommand(), a.limitCommand(), a.tenantCommand(), a.debugCommand(), a.snapshotCommand(), a.recoverCommand(), a.backupCommand(), a.followCommand(), a.upgradeCommand(), a.statefulSetCommand()} {
 		refuseSecondValues(cmd)

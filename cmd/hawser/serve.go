@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/signal"
 	"syscall"
 	"time"
@@ -46,6 +47,9 @@ func (a *app) serve(ctx context.Context, source configSource) error {
 		return failf(exitUsage, "invalid configuration:\n%w", err)
 	}
 	signal.Ignore(syscall.SIGPIPE) // A server outlives the reader of its log.
+	if !hasTerminal() {
+		signal.Ignore(syscall.SIGHUP) // Its sender expects a reload, and systemd would not restart the server.
+	}
 	lg, syncLog, err := c.NewLogger()
 	if err != nil {
 		return failf(exitFailed, "%w", err)
@@ -75,6 +79,15 @@ func (a *app) serve(ctx context.Context, source configSource) error {
 		return failf(exitFailed, "cannot start: %w", err)
 	}
 	return a.serveUntilEnd(ctx, c, srv, lg)
+}
+
+// hasTerminal reports whether the process has a controlling terminal.
+func hasTerminal() bool {
+	terminal, err := os.Open("/dev/tty")
+	if err == nil {
+		_ = terminal.Close() // Nothing was written.
+	}
+	return err == nil
 }
 
 // errImpatient: another signal came before the start had ended.

@@ -103,6 +103,11 @@ func (s *Staging) Commit(source string) error {
 			return err
 		}
 	}
+	if s.fs == vfs.Default {
+		if err := giveToOwner(s.path, stagingDir, lockFile, importedFile); err != nil {
+			return err
+		}
+	}
 	// The identity file is the commit point.
 	for _, name := range []string{engineDir, identityFile} {
 		if err := s.fs.Rename(s.fs.PathJoin(s.Dir(), name), s.fs.PathJoin(s.path, name)); err != nil {
