@@ -1,0 +1,141 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
+)
+
+// The keys are in directories at random places. One transaction creates each.
+const (
+	dataPrefix    = "/data/"
+	dataEnd       = "/data0"
+	directoryKeys = 100
+	valueBytes    = 100
+	loadClients   = 16
+	// The load's rate is measured in loadParts parts. The old revision is that after oldParts of them.
+	loadParts = 10
+	oldParts  = 7
+)
+
+// moment is a revision with the number of keys that it has.
+type moment struct{ revision, keys int64 }
+
+// keyOf returns key n. Its directory is a bijective hash of n / directoryKeys.
+func keyOf(n int) []byte {
+	place := uint64(n/directoryKeys + 1)
+	for range 2 {
+		place *= 0x9e3779b97f4a7c15
+		place ^= place >> 32
+	}
+	key := append(make([]byte, 0, 32), dataPrefix...)
+	key = hex.AppendEncode(key, binary.BigEndian.AppendUint64(make([]byte, 0, 8), place))
+	return append(key, '/', '0'+byte(n/10%10), '0'+byte(n%10))
+}
+
+// valueOf returns the value of key n: that number, 40 random bytes, and zeros.
+func valueOf(n int) []byte {
+	value := binary.BigEndian.AppendUint64(make([]byte, 0, valueBytes), uint64(n))
+	random := rand.NewPCG(uint64(n), 0)
+	for range 5 {
+		value = binary.BigEndian.AppendUint64(value, random.Uint64())
+	}
+	return value[:valueBytes]
+}
+
+// isLoaded reports whether a pair is one of a load of so many keys.
+func isLoaded(kv *mvccpb.KeyValue, keys int) bool {
+	if len(kv.Value) != valueBytes {
+		return false
+	}
+	n := binary.BigEndian.Uint64(kv.Value)
+	return n < uint64(keys) && bytes.Equal(kv.Key, keyOf(int(n))) && bytes.Equal(kv.Value, valueOf(int(n)))
+}
+
+func (s *store) load(ctx context.Context) (string, error) {
+	partKeys := s.keys / loadParts
+	var parts []string
+	for part := range loadParts {
+		elapsed, cpu, err := s.timed(func() error { return s.loadKeys(ctx, part*partKeys, partKeys) })
+		if err != nil {
+			return "", err
+		}
+		parts = append(parts, fmt.Sprintf("%.0f keys/s at %v of CPU", float64(partKeys)/elapsed.Seconds(), cpu/time.Duration(partKeys)))
+		fmt.Fprintf(os.Stderr, "loaded %d keys: %s\n", (part+1)*partKeys, parts[part])
+		if part+1 == oldParts {
+			s.old = moment{revision: s.newestRevision, keys: int64(oldParts * partKeys)}
+		}
+	}
+	return fmt.Sprintf("First tenth %s; last %s; %d MB on disk", parts[0], parts[loadParts-1], s.first.DiskBytes()/1e6), nil
+}
+
+func (s *store) loadKeys(ctx context.Context, from, keys int) error {
+	var mu sync.Mutex
+	return harness.Each(ctx, loadClients, keys/directoryKeys, func(ctx context.Context, _, directory int) error {
+		puts := make([]*pb.RequestOp, directoryKeys)
+		for i := range puts {
+			n := from + directory*directoryKeys + i
+			puts[i] = harness.PutOp(keyOf(n), valueOf(n))
+		}
+		response, err := s.kv.Txn(ctx, &pb.TxnRequest{Success: puts})
+		mu.Lock()
+		defer mu.Unlock()
+		s.newestRevision = max(s.newestRevision, response.GetHeader().GetRevision())
+		return err
+	})
+}
+
+// verify checks that the newest member has exactly the loaded keys and values. It reads 256 prefixes,
+// because etcd counts the rest of the interval for each page.
+func (s *store) verify(ctx context.Context) (string, error) {
+	const readers = 3
+	members := s.cluster.Members
+	conns, err := s.cluster.Connect(members[len(members)-1:], 1)
+	if err != nil {
+		return "", err
+	}
+	var found [256]int
+	err = harness.Each(ctx, readers, len(found), func(ctx context.Context, _, i int) (err error) {
+		found[i], err = s.verifyPrefix(ctx, pb.NewKVClient(conns[0]), fmt.Sprintf("%s%02x", dataPrefix, i))
+		return err
+	})
+	total := 0
+	for _, keys := range found {
+		total += keys
+	}
+	if err == nil && total != s.keys {
+		err = fmt.Errorf("found %d of %d keys", total, s.keys)
+	}
+	return fmt.Sprintf("All %d keys are right", total), err
+}
+
+func (s *store) verifyPrefix(ctx context.Context, kv pb.KVClient, prefix string) (keys int, _ error) {
+	previous := []byte(prefix)
+	for {
+		page, err := kv.Range(ctx, &pb.RangeRequest{Key: append(bytes.Clone(previous), 0), RangeEnd: []byte(prefix + "\xff"), Limit: 10_000})
+		if err != nil {
+			return keys, err
+		}
+		for _, pair := range page.Kvs {
+			if bytes.Compare(pair.Key, previous) <= 0 || !isLoaded(pair, s.keys) {
+				return keys, fmt.Errorf("after %q comes %q with the value %x", previous, pair.Key, pair.Value)
+			}
+			previous = pair.Key
+		}
+		keys += len(page.Kvs)
+		if !page.More {
+			return keys, nil
+		}
+	}
+}
