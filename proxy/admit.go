@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net"
 	"runtime"
 	"sync/atomic"
 	"time"
@@ -34,6 +35,8 @@ type gate struct {
 	*admission.Controller
 	// probes counts the health checks under way that have bypassed admission.
 	probes *atomic.Int32
+	// embedded says that the server runs inside another program.
+	embedded bool
 }
 
 // maxProbes keeps a flood of what looks like health checks from bypassing admission.
@@ -74,8 +77,29 @@ func (c *caller) client(ctx context.Context) fairshare.Client {
 	}
 }
 
+// fromHost reports whether a call may be one of the program that embeds the server: it comes from
+// within the process, over a Unix socket or over loopback.
+func (g gate) fromHost(ctx context.Context) bool {
+	if !g.embedded {
+		return false
+	}
+	conn := connectionOf(ctx)
+	if conn == nil {
+		return clientAddress(ctx) == "internal"
+	}
+	tcp, isTCP := conn.Addr.(*net.TCPAddr)
+	return !isTCP || tcp.IP.IsLoopback()
+}
+
+// reserve counts the memory of a request that waits for something else before admission.
+func (g gate) reserve(ctx context.Context, r admission.Request) (release func(), err error) {
+	r.FromHost = g.fromHost(ctx)
+	return g.Reserve(r)
+}
+
 // enter waits until a request may start. The caller ends the ticket.
 func (g gate) enter(ctx context.Context, r admission.Request) (*admission.Ticket, error) {
+	r.FromHost = g.fromHost(ctx)
 	if deadline, ok := ctx.Deadline(); ok {
 		r.Patience = max(time.Until(deadline), time.Nanosecond)
 	}
@@ -122,14 +146,14 @@ func (g gate) reserveKeys(ctx context.Context, user string, req *mvcc.Request) (
 	if p, ok := g.bypass(ctx, req); ok {
 		return func() { p.leave(ctx, nil) }, nil
 	}
-	return g.Reserve(admission.ForKeys(clientOf(ctx, user), req))
+	return g.reserve(ctx, admission.ForKeys(clientOf(ctx, user), req))
 }
 
 // reserveCall returns the same for a call without keys.
 func (g gate) reserveCall(ctx context.Context, guard *Guard, lane admission.Lane) func() (release func(), err error) {
 	return func() (func(), error) {
 		c, _ := guard.who(ctx) // the handler reports a bad token
-		return g.Reserve(admission.ForLease(clientOf(ctx, c.principal()), lane))
+		return g.reserve(ctx, admission.ForLease(clientOf(ctx, c.principal()), lane))
 	}
 }
 
@@ -180,7 +204,10 @@ func (p pass) leave(ctx context.Context, res *mvcc.Result) {
 // enterLease admits a call of the Lease service. The caller defers what it returns.
 func (g gate) enterLease(ctx context.Context, guard *Guard, lane admission.Lane) (leave func(err *error), _ error) {
 	c, _ := guard.who(ctx) // the handler reports a bad token
-	t, err := g.enter(ctx, admission.ForLease(clientOf(ctx, c.principal()), lane))
+	r := admission.ForLease(clientOf(ctx, c.principal()), lane)
+	method, _ := grpc.Method(ctx)
+	r.Spared = method == pb.Lease_LeaseRevoke_FullMethodName // It releases the locks of a session.
+	t, err := g.enter(ctx, r)
 	if err != nil {
 		return nil, toGRPC(err)
 	}

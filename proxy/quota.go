@@ -46,7 +46,7 @@ func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request
 			}
 			user := c.principal()
 			return s.policy.Admit(ctx, req, func() (func(), error) {
-				return s.gate.Reserve(admission.ForKeys(clientOf(ctx, user), req))
+				return s.gate.reserve(ctx, admission.ForKeys(clientOf(ctx, user), req))
 			})
 		}
 		if !s.outdated(ctx, c) {

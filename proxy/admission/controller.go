@@ -26,7 +26,8 @@ type Config struct {
 	// Now returns the time since a fixed moment. After calls f once, d from now, never inline.
 	Now   func() time.Duration
 	After func(d time.Duration, f func()) (stop func())
-	// MaxBytes bounds the memory of waiting and running requests. 0: 512 MiB.
+	// MaxBytes bounds the memory of waiting and running requests. Spared ones have half as much
+	// again. 0: 512 MiB.
 	MaxBytes int64
 	// MaxWait is the longest time that a request waits. 0: 3.5 s.
 	MaxWait time.Duration
@@ -52,9 +53,11 @@ type Controller struct {
 	// active counts the admitted requests that have not ended.
 	active atomic.Int64
 
-	mu      sync.Mutex
-	lanes   [laneCount]lane
-	memory  memory
+	mu     sync.Mutex
+	lanes  [laneCount]lane
+	memory memory
+	// reserve is for the spared requests that do not fit in memory.
+	reserve memory
 	ticking bool
 	// givingWay is the last argument of GiveWay.
 	givingWay bool
@@ -80,6 +83,7 @@ func New(cfg Config) *Controller {
 	cfg.MaxBytes, cfg.MaxWait = cmp.Or(cfg.MaxBytes, 512<<20), cmp.Or(cfg.MaxWait, 3500*time.Millisecond)
 	c := &Controller{cfg: cfg}
 	c.memory.limit = cfg.MaxBytes
+	c.reserve.limit = cfg.MaxBytes / 2
 	open := func(l Lane, lowest int64, slack, stuck time.Duration) {
 		lowest = cmp.Or(cfg.Window, lowest)
 		bounds := windowBounds{lowest, slack}
@@ -112,8 +116,10 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	if previous != nil {
 		c.end(previous)
 	}
-	switch full := r.bytes > 0 && !c.memory.admits(&r); {
-	case full, !r.begun && c.tooLate(l, &r, now):
+	budget, full := c.budgetFor(&r)
+	t.memory = budget
+	switch {
+	case full, r.mayExpire() && c.tooLate(l, &r, now):
 		l.stats.Rejected++
 		r.Patience = 0 // a client's short deadline is no sign of overload
 		if full || c.tooLate(l, &r, now) {
@@ -126,12 +132,12 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 		}
 		return nil, ErrOverloaded
 	case l.queue.length == 0 && l.fits(t):
-		c.memory.add(&r, r.bytes)
+		t.memory.add(&r, r.bytes)
 		c.start(l, t, now)
 		t.immediate = true
 		return t, nil
 	}
-	c.memory.add(&r, r.bytes)
+	t.memory.add(&r, r.bytes)
 	if l.queue.length == 0 {
 		l.throughput.restart(now)
 	}
@@ -200,7 +206,7 @@ func (c *Controller) end(t *Ticket) {
 		c.active.Add(-1)
 	}
 	t.state = ended
-	c.memory.add(&t.Request, -t.bytes)
+	t.memory.add(&t.Request, -t.bytes)
 }
 
 func (l *lane) leaveWindow(t *Ticket) {
@@ -263,5 +269,5 @@ func (c *Controller) Stats() (lanes [laneCount]LaneStats, heldBytes int64) {
 		lanes[i] = l.stats
 		lanes[i].Window, lanes[i].InFlight, lanes[i].Waiting = l.window.limit, l.cost, l.queue.length
 	}
-	return lanes, c.memory.held
+	return lanes, c.memory.held + c.reserve.held
 }

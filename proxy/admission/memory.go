@@ -1,18 +1,21 @@
 package admission
 
-// freeWeight lets a lane hold that many times the free bytes. One client alone can then use three
-// quarters of the limit.
-const freeWeight = 8
+// freeWeight lets a lane hold that many times the free bytes. One connection alone can then use about
+// three quarters of the limit.
+const freeWeight = 12
 
 // keptPart divides the limit into the bytes that one principal cannot take, except for a quarter in a lane
 // where it has no more. Beside others, it gets only a third of what is left of the last quarter, so
 // several principals also leave some. One that holds nothing needs only free bytes.
 const keptPart = 16
 
+// smallPart divides the limit into the bytes that bulk writes and lists leave to small requests.
+const smallPart = 7
+
 // memory divides the bytes of waiting and running requests by dynamic thresholds: the more a lane,
 // a principal and a connection hold, the more must be free for their next request. So some room
-// always remains for whoever holds less. A principal that fills several lanes could still take all, so
-// the last part is kept for those that hold little.
+// always remains for whoever holds less. The parts that are kept for others do not count as free. A
+// fixed cap in their place would reject a principal's quiet connections along with its busy ones.
 type memory struct {
 	limit, held int64
 	principals  map[string]int64
@@ -29,21 +32,29 @@ type account struct {
 func (m *memory) admits(r *Request) bool {
 	a := &m.lanes[r.lane]
 	own, free := m.principals[r.Client.Principal]+r.bytes, m.limit-m.held-r.bytes
-	switch kept := m.limit / keptPart; {
+	kept := m.limit / keptPart
+	switch {
 	case m.held == 0:
 		return true
-	case own > m.limit-kept && a.principals[r.Client.Principal]+r.bytes > kept/4:
-		return false
 	case free < kept/4 && m.held-own > kept && own > max(r.bytes, free/2):
 		return false
 	case own <= kept/2 || own == r.bytes:
 		return free >= 0
 	}
+	if a.principals[r.Client.Principal]+r.bytes > kept/4 {
+		free -= kept
+		if r.cost >= bulkCost {
+			free -= m.limit / smallPart
+		}
+	}
 	return freeWeight*free-a.held >= a.principals[r.Client.Principal]/2+a.connections[r.Client]
 }
 
-// add counts a request's bytes, which are negative when it ends.
+// add counts a request's bytes, which are negative when it ends. A nil budget counts nothing.
 func (m *memory) add(r *Request, bytes int64) {
+	if m == nil {
+		return
+	}
 	a := &m.lanes[r.lane]
 	if a.principals == nil {
 		a.principals, a.connections = map[string]int64{}, map[Client]int64{}
@@ -65,19 +76,33 @@ func addTo[K comparable](held map[K]int64, key K, bytes int64) {
 	}
 }
 
+// budgetFor returns the budget that has room for a request, or nil if it needs none.
+func (c *Controller) budgetFor(r *Request) (_ *memory, full bool) {
+	switch {
+	case r.bytes == 0 || r.FromHost:
+		return nil, false
+	case c.memory.admits(r):
+		return &c.memory, false
+	case r.Spared && c.reserve.admits(r):
+		return &c.reserve, false
+	}
+	return nil, true
+}
+
 // Reserve counts the memory of a request that waits for something else before it asks for admission.
 // It takes no place in a window. The caller calls release once. The error is ErrOverloaded.
 func (c *Controller) Reserve(r Request) (release func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.memory.admits(&r) {
+	budget, full := c.budgetFor(&r)
+	if full {
 		c.lanes[r.lane].stats.Rejected++
 		return nil, ErrMemoryFull
 	}
-	c.memory.add(&r, r.bytes)
+	budget.add(&r, r.bytes)
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.memory.add(&r, -r.bytes)
+		budget.add(&r, -r.bytes)
 	}, nil
 }

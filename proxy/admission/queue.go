@@ -19,8 +19,11 @@ type queue struct {
 
 type flowKey struct {
 	Client
-	tier tier
+	tier   tier
+	spared bool
 }
+
+func (r *Request) flowKey() flowKey { return flowKey{r.Client, r.tier, r.Spared} }
 
 // branch is the root, a principal or a flow. Only those with waiting tickets exist.
 type branch = fairshare.Flow[backlog]
@@ -49,7 +52,7 @@ func (q *queue) push(t *Ticket) {
 	if q.flows == nil {
 		q.principals, q.flows = map[string]*branch{}, map[flowKey]*branch{}
 	}
-	key := flowKey{t.Client, t.tier}
+	key := t.flowKey()
 	flow := q.flows[key]
 	if flow == nil {
 		principal := q.principals[key.Principal]
@@ -65,7 +68,7 @@ func (q *queue) push(t *Ticket) {
 	} else {
 		t.inFlow = flow.Value.tickets.PushBack(t)
 	}
-	if !t.begun {
+	if t.mayExpire() {
 		t.inOrder = q.arrivals.PushBack(t)
 	}
 	q.length++
@@ -92,7 +95,7 @@ func (q *queue) remove(t *Ticket) {
 	q.length--
 	q.settle(flow, -t.cost)
 	if flow.Value.cost == 0 {
-		delete(q.flows, flowKey{t.Client, t.tier})
+		delete(q.flows, t.flowKey())
 	}
 	if flow.Parent().Value.cost == 0 {
 		delete(q.principals, t.Client.Principal)
@@ -125,7 +128,7 @@ func (q *queue) oldest() *Ticket {
 // ahead returns at most how much cost is served before a new request, if all flows stay backlogged.
 func (q *queue) ahead(r *Request) int64 {
 	cost := r.cost
-	if flow := q.flows[flowKey{r.Client, r.tier}]; flow != nil {
+	if flow := q.flows[r.flowKey()]; flow != nil {
 		cost += flow.Value.cost
 	}
 	if principal := q.principals[r.Client.Principal]; principal != nil {

@@ -61,6 +61,12 @@ type Request struct {
 	Client Client
 	// Patience is how long the caller will wait for its answer. 0: it has set no limit.
 	Patience time.Duration
+	// Spared marks a request whose rejection could leave a key that blocks a lock's waiters. It
+	// passes its connection's backlog, waits without a time limit, and may use reserved memory.
+	Spared bool
+	// FromHost marks a request of the program that embeds the server. It waits and is never
+	// rejected. Its memory is not counted, because it is that program's own.
+	FromHost bool
 
 	lane Lane
 	// cost is its share of a window, and bytes the memory that it holds.
@@ -79,6 +85,9 @@ func (r *Request) Lane() Lane { return r.lane }
 
 // MayScan reports whether the request is a read of more than one key, which needs a Scanner.
 func (r *Request) MayScan() bool { return r.lane == Read && r.cost > requestCost }
+
+// mayExpire reports whether the request is rejected if it would wait too long.
+func (r *Request) mayExpire() bool { return !r.begun && !r.Spared && !r.FromHost }
 
 type tier uint8
 
@@ -129,6 +138,7 @@ func ForKeys(client Client, req *mvcc.Request) Request {
 		size, extra = int64(kvcodec.Size(req.Txn)), txnCost(req.Txn)
 	}
 	r := Request{Client: client, lane: Write, cost: requestCost + size + extra, bytes: requestBytes + size}
+	r.Spared = req.MayReleaseLock() || findsPredecessor(req.Range)
 	switch {
 	case req.IsReadOnly():
 		r.lane, r.cost = Read, requestCost+extra
@@ -143,6 +153,12 @@ func ForKeys(client Client, req *mvcc.Request) Request {
 	}
 	r.class = classOf(k, r.cost)
 	return r
+}
+
+// findsPredecessor reports whether a get is that with which a waiter of a lock or an election finds
+// the key before its own. If it fails, etcd's Campaign returns without deleting the waiter's key.
+func findsPredecessor(r *pb.RangeRequest) bool {
+	return r.GetLimit() == 1 && r.MaxCreateRevision > 0 && r.SortTarget == pb.RangeRequest_CREATE
 }
 
 // ForLease describes a call that reads or writes a lease. A keep-alive needs no admission.

@@ -22,6 +22,8 @@ type Ticket struct {
 	of *Controller
 	// immediate: it never waited. It does not change after Submit.
 	immediate bool
+	// memory is the budget that counts its bytes, or nil.
+	memory *memory
 
 	// The rest is guarded by the controller's lock.
 	state state

@@ -4,6 +4,10 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // Ranges that stand still hold what they were sent after the clients have left:
@@ -66,5 +70,19 @@ func TestHeldWritesDoNotKeepALeaseFromExpiring(t *testing.T) {
 	}
 	if kvs, held := w.must(get("a", "z")).Range.Kvs, w.router.held.Load(); len(kvs) != 0 || held != limit {
 		t.Errorf("%d keys are left and %d bytes are held, want 0 and %d", len(kvs), held, limit)
+	}
+}
+
+func TestHeldWritesDoNotKeepALockFromBeingReleased(t *testing.T) {
+	w := newWorld(t, 1, "m")
+	w.sendCut()
+	w.must(put("lock", ""))
+	w.router.held.Store(w.router.cfg.MaxHeldBytes)
+	if o := w.start(put("a", "1")); !errors.Is(o.err, ErrTooManyRequests) {
+		t.Fatalf("a put ends with %v", o.err)
+	}
+	unlock := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("lock")}}
+	if deleted := w.must(unlock).DeleteRange.Deleted; deleted != 1 {
+		t.Errorf("%d keys were deleted", deleted)
 	}
 }

@@ -102,12 +102,16 @@ func requestBytes(req *mvcc.Request) int64 {
 
 // hold counts the write as held by a range or by S until letGo. False: there is
 // no room; without takes it all the same. What unavailable ranges hold does not count, up to half
-// of the limit. Nor does an expiry, which clients must not keep out; S paces those.
+// of the limit. Nor does an expiry, which clients must not keep out; S paces those. The release of a lock may
+// exceed the limit by a quarter.
 func (o *write) hold(without bool) bool {
 	if o.isExpiry() {
 		return true
 	}
 	limit := o.r.cfg.MaxHeldBytes
+	if o.revoke != nil || o.req.MayReleaseLock() {
+		limit += limit / 4
+	}
 	if over := o.r.held.Add(o.size) - limit; over <= 0 || without || over <= limit/2 && over <= o.r.outages.heldBytes() {
 		return true
 	}

@@ -19,7 +19,7 @@ const systemReserve = 256
 func (l *leader) handleLatch(latch *Latch) {
 	reserve := 0
 	if latch.Owner.GetSystem() {
-		reserve = systemReserve
+		reserve = l.releaseReserve() + systemReserve
 	}
 	if err := l.admit(latch.Epoch, reserve); err != nil {
 		latch.Refuse(err)

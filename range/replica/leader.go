@@ -229,9 +229,27 @@ func (l *leader) lose() {
 	l.wake() // another leads, or is about to
 }
 
-// handleWrite takes a write in.
+// releaseReserve is how many releases of locks a full queue takes.
+func (l *leader) releaseReserve() int { return l.limits.MaxQueued / 8 }
+
+// maxQueuedBytes returns the bytes up to which the queue takes a write. Large writes of other nodes
+// can fill it, so small ones have an eighth more.
+func (l *leader) maxQueuedBytes(q *request) int {
+	limit := l.limits.MaxQueuedBytes
+	if q.bytes <= limit/1024 {
+		return limit + limit/8
+	}
+	return limit
+}
+
+// handleWrite queues a write, or refuses it if the queue or the disk is full.
 func (l *leader) handleWrite(w *Write) {
-	if err := l.admit(w.Epoch, 0); err != nil {
+	release := w.Req.MayReleaseLock()
+	reserve := 0
+	if release {
+		reserve = l.releaseReserve()
+	}
+	if err := l.admit(w.Epoch, reserve); err != nil {
 		w.Refuse(err)
 		return
 	}
@@ -240,7 +258,7 @@ func (l *leader) handleWrite(w *Write) {
 		return
 	}
 	q := newWriteRequest(w)
-	if l.requests.live.bytes+q.bytes > l.limits.MaxQueuedBytes && l.requests.live.count > 0 {
+	if !release && l.requests.live.bytes+q.bytes > l.maxQueuedBytes(q) && l.requests.live.count > 0 {
 		w.Refuse(ErrTooManyRequests)
 		return
 	}

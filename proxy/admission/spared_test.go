@@ -1,0 +1,104 @@
+package admission
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// fill submits a request until the memory is full.
+func fill(c *Controller, r Request) {
+	for {
+		if _, err := c.Submit(r); err != nil {
+			return
+		}
+	}
+}
+
+// lockCalls are the calls of etcd's recipes whose rejection leaves a key that blocks a lock's waiters.
+func lockCalls(client Client) map[string]Request {
+	unlock := &pb.DeleteRangeRequest{Key: []byte("lock/1")}
+	resign := &pb.TxnRequest{
+		Compare: []*pb.Compare{{Key: unlock.Key, Target: pb.Compare_CREATE}},
+		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: unlock}}},
+	}
+	predecessor := &pb.RangeRequest{
+		Key: []byte("lock/"), RangeEnd: []byte("lock0"), Limit: 1, MaxCreateRevision: 7,
+		SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_DESCEND,
+	}
+	return map[string]Request{
+		"unlock":      ForKeys(client, &mvcc.Request{DeleteRange: unlock}),
+		"resign":      ForKeys(client, &mvcc.Request{Txn: resign}),
+		"predecessor": ForKeys(client, &mvcc.Request{Range: predecessor}),
+	}
+}
+
+func TestOverloadSparesTheCallsOfALock(t *testing.T) {
+	client := Client{Principal: "host"}
+	for name, call := range lockCalls(client) {
+		t.Run(name, func(t *testing.T) {
+			m := &model{}
+			c := m.node(Config{MaxBytes: 32 << 20, Window: requestCost})
+			fill(c, put("host", 0, 1))
+			fill(c, listOf("host"))
+			admitted := 0
+			for range 100 {
+				submit(t, c, call).WhenDecided(func(err error) {
+					if err != nil {
+						t.Fatal(err)
+					}
+					admitted++
+				})
+			}
+			m.run(time.Second)
+			if admitted == 0 {
+				t.Error("the calls wait behind their connection's backlog")
+			}
+			m.run(time.Minute)
+			if admitted != 100 {
+				t.Errorf("%d of 100 calls were admitted", admitted)
+			}
+		})
+	}
+}
+
+func TestAMillionUnlocksAreBounded(t *testing.T) {
+	const limit = 32 << 20
+	c := (&model{}).node(Config{MaxBytes: limit})
+	flood := lockCalls(Client{Principal: "flood"})["unlock"]
+	var open []*Ticket
+	for range 1_000_000 {
+		ticket, err := c.Submit(flood)
+		if !errors.Is(err, ErrMemoryFull) {
+			open = append(open, ticket)
+		}
+	}
+	if _, held := c.Stats(); held > limit*3/2 {
+		t.Errorf("%d bytes are held", held)
+	}
+	submit(t, c, lockCalls(Client{Principal: "quiet"})["unlock"]).Done(false)
+	for _, ticket := range open {
+		ticket.Done(false)
+	}
+	if _, held := c.Stats(); held != 0 {
+		t.Errorf("%d bytes are still held", held)
+	}
+}
+
+// A client that puts 100 keys a second has 250 in flight after a pause of 2.5 s.
+func TestBulkWorkOfTheSameHostLeavesMemoryForSmallWrites(t *testing.T) {
+	c := (&model{}).node(Config{MaxBytes: 32 << 20})
+	for _, r := range []Request{put("host", 0, 400e3), listOf("host")} {
+		for i := range uint64(2000) {
+			r.Client.Connection = 2 + i%200
+			_, _ = c.Submit(r) // Most are rejected.
+		}
+	}
+	for range 250 {
+		submit(t, c, put("host", 1, 256))
+	}
+}
