@@ -196,7 +196,7 @@ func (s *Server) register() (*etcdServices, error) {
 		limits:      mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
 		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness, policy: c.Policy, forward: forward, refusals: s.refusals, limiter: c.Limiter,
 	}
-	kv.tenants = &tenantMetrics{guard: c.Guard, leads: func() bool { return c.Meta.Leader() == c.MemberID }}
+	kv.tenants = &tenantMetrics{guard: c.Guard, compacted: c.Router.LocalCompacted, leads: func() bool { return c.Meta.Leader() == c.MemberID }}
 	s.metrics.registry.MustRegister(kv.tenants)
 	lease := gatedLeases{&leaseServer{forward: forward, limiter: c.Limiter, gate: admit, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}}
 	s.admin = s.newAdmin()

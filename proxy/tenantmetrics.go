@@ -19,6 +19,8 @@ var (
 type tenantMetrics struct {
 	guard *Guard
 	leads func() bool
+	// compacted returns the cluster's compacted revision, which may be above a tenant's floor.
+	compacted func() int64
 	// requests maps a tenant's id to an *atomic.Uint64.
 	requests sync.Map
 }
@@ -61,7 +63,8 @@ func (m *tenantMetrics) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(descTenantRequests, prometheus.CounterValue, float64(n.(*atomic.Uint64).Load()), id)
 		}
 		if reports {
-			ch <- prometheus.MustNewConstMetric(descTenantCompacted, prometheus.GaugeValue, float64(max(floors.Floor(tenants, t.Prefix, t.End()), 0)), id)
+			compacted := max(floors.Floor(tenants, t.Prefix, t.End()), m.compacted(), 0)
+			ch <- prometheus.MustNewConstMetric(descTenantCompacted, prometheus.GaugeValue, float64(compacted), id)
 		}
 	}
 }
