@@ -1,23 +1,31 @@
+//go:build unix
+
 package counts
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
+	"syscall"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// BenchmarkHundredMillionKeys measures a start, and a start with the first count at a revision five million
+// BenchmarkHundredMillionKeys measures the CPU time of a start, and of the first count at a revision five million
 // creations back. The keys came at random places. Only their counts exist.
 func BenchmarkHundredMillionKeys(b *testing.B) {
 	const runs, runKeys, back = 200_000, 500, 5_000_000
 	for _, together := range []int64{100, 1} {
 		b.Run(fmt.Sprint("keys per revision=", together), func(b *testing.B) {
-			e := openEngine(b, vfs.NewMem())
+			db, err := pebble.Open("db", &pebble.Options{FS: vfs.NewMem(), FormatMajorVersion: pebble.FormatNewest, Logger: quiet{}, MemTableSize: 1 << 30, DisableWAL: true, DisableAutomaticCompactions: true})
+			if err != nil {
+				b.Fatal(err)
+			}
+			e := &engine{db: db}
 			defer e.db.Close()
-			opts := Options{HistoryBytes: 256 << 20}
+			opts := Options{HistoryBytes: 128 << 20}
 			x := New(opts)
 			x.SetHost(historyHost{})
 			e.commit(b, stageDecoy)
@@ -31,29 +39,36 @@ func BenchmarkHundredMillionKeys(b *testing.B) {
 					r.asOf = 2 + round*runs + i
 					r.hist.add(r.asOf, together)
 				}
-				e.commit(b, r.stageStart)
-				e.commit(b, func(batch *pebble.Batch) error { return x.stageCountLocked(batch, &page{}, r) })
+				e.commit(b, func(batch *pebble.Batch) error {
+					return errors.Join(r.stageStart(batch), x.stageCountLocked(batch, &page{}, r))
+				})
 			}
-			b.Run("start", func(b *testing.B) {
-				for b.Loop() {
-					x, _ = e.load(b, 0, opts, failing{})
-				}
-				with := heapBytes()
-				runtime.KeepAlive(x)
-				x = nil
-				b.ReportMetric(float64(with-heapBytes())/(1<<20), "MiB")
-			})
-			b.Run("start and count", func(b *testing.B) {
-				const want = runs*runKeys - back
-				for b.Loop() {
-					x, _ := e.load(b, 0, opts, failing{})
+			if err := db.Flush(); err != nil {
+				b.Fatal(err)
+			}
+			for b.Loop() {
+				heap := heapBytes()
+				began := cpuMillis()
+				x, _ := e.load(b, 0, opts, failing{})
+				b.ReportMetric(cpuMillis()-began, "start-ms")
+				b.ReportMetric(float64(heapBytes()-heap)/(1<<20), "MiB")
+				for _, unit := range []string{"first-count-ms", "second-count-ms"} {
+					const want = runs*runKeys - back
+					began = cpuMillis()
 					if got := mustCount(b, x, nil, nil, 1+want/together, failing{}); got != want {
 						b.Fatalf("%d keys, want %d", got, want)
 					}
+					b.ReportMetric(cpuMillis()-began, unit)
 				}
-			})
+			}
 		})
 	}
+}
+
+func cpuMillis() float64 {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails only on bad arguments
+	return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e6
 }
 
 func heapBytes() int64 {
