@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/range/stats"
+	"github.com/hawser-kv/hawser/range/store"
 )
 
 // statistics connects the node's stats.Monitor to its other parts.
@@ -23,23 +24,47 @@ type statistics struct {
 	inspector *inspect.Inspector
 	// last is the newest report, or nil. It is immutable.
 	last *atomic.Pointer[placementpb.StoreReport]
+	// installs counts the snapshots that are being installed.
+	installs *atomic.Int32
 }
 
 // wireStatistics makes the monitor of the local replicas.
 func (c *Core) wireStatistics() {
 	c.Statistics.last = new(atomic.Pointer[placementpb.StoreReport])
+	c.Statistics.installs = new(atomic.Int32)
 	c.Statistics.Monitor = stats.New(stats.Config{
-		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants,
+		Storage: sizeStorageOf(c),
+		Data:    c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants,
 		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
 		// The quota's count of compressed values is only as new as the sizes.
 		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },
 	})
 }
 
+func sizeStorageOf(c *Core) *stats.Storage {
+	return &stats.Storage{
+		DB: c.DB, MVCC: c.MVCC,
+		Guard: func(write func() error) error {
+			if c.LowSpace() {
+				return store.ErrNoSpace
+			}
+			return c.engine.Fault.Write(write)
+		},
+		Complete: func(d *rangepb.RangeDescriptor) int64 {
+			// A replica publishes its revision before its events, which the frontier gets after the monitor.
+			resolved, _ := c.Ranges.Readers.Resolved(d.RangeId)
+			return min(c.Frontier.CompleteFor(d.RangeId, d.Span(), resolved), c.Frontier.Complete(d.Start, d.End))
+		},
+		Installing: func() bool { return c.Statistics.installs.Load() > 0 },
+	}
+}
+
 // installing prepares for a range's snapshot. done has the range measured again.
 func (c *Core) installing(rangeID uint64) (done func()) {
 	release := c.Integrity.Compactions.Installing(rangeID)
+	c.Statistics.installs.Add(1)
 	return func() {
+		defer c.Statistics.installs.Add(-1)
 		release()
 		if d := c.Ranges.Readers.Descriptor(rangeID); d != nil {
 			c.Statistics.Replaced(d.Span())

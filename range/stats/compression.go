@@ -23,13 +23,10 @@ func (m *Monitor) Compression() (c Compression) {
 	s := m.sizes
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	segment := -1
-	for _, b := range s.mu.buckets {
-		if b.pinned {
-			segment++
-		}
-		if segment >= len(s.mu.foreign) || !s.mu.foreign[segment] {
-			c.Bytes, c.Saved = c.Bytes+b.bytes, c.Saved+b.saved
+	for _, g := range s.mu.segments {
+		if !g.foreign {
+			c.Bytes += g.bytes
+			c.Saved += g.saved
 		}
 	}
 	return c

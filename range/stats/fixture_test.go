@@ -40,6 +40,10 @@ type fixture struct {
 	// scanned counts the keys that scans have visited. duringScan runs after each of them.
 	scanned    int
 	duringScan func()
+	// writes counts those of checkpoints, which fail with refusal if it is set.
+	writes     int
+	refusal    error
+	installing bool
 }
 
 type timer struct {
@@ -68,10 +72,22 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// restart replaces the monitor with one that knows nothing.
+// restart replaces the monitor as a crash does.
 func (f *fixture) restart(bucketBytes int64) {
 	f.timers, f.reported = nil, map[uint64]*placementpb.RangeStats{}
-	f.m = New(Config{Data: f, Node: f, BucketBytes: bucketBytes, After: func(d time.Duration, fn func()) func() {
+	storage := &Storage{
+		DB: f.db, MVCC: f.Store,
+		Complete:   func(*rangepb.RangeDescriptor) int64 { return f.rev },
+		Installing: func() bool { return f.installing },
+		Guard: func(write func() error) error {
+			if f.refusal != nil {
+				return f.refusal
+			}
+			f.writes++
+			return write()
+		},
+	}
+	f.m = New(Config{Storage: storage, Data: f, Node: f, BucketBytes: bucketBytes, After: func(d time.Duration, fn func()) func() {
 		f.timers = append(f.timers, timer{f.now + d, fn})
 		return func() {}
 	}})
@@ -137,6 +153,7 @@ func (f *fixture) exact(span rangepb.Span) (sum int64) {
 // checkSizes compares the reports with the store.
 func (f *fixture) checkSizes(tolerance float64) {
 	f.t.Helper()
+	f.m.sizes.verifyTotalsLocked()
 	for _, d := range f.ranges {
 		got, want := f.reported[d.RangeId], float64(f.exact(d.Span()))
 		if got.GetEpoch() != d.Epoch || float64(got.Bytes) < 0.99*want || float64(got.Bytes) > (1+tolerance)*want {

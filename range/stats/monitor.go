@@ -55,6 +55,8 @@ type Config struct {
 	Hurry func() bool
 	// Tenants returns the tenants, at whose prefixes buckets begin and end. May be nil.
 	Tenants func() *placementpb.TenantSet
+	// Storage may be nil, and then every start scans all keys.
+	Storage *Storage
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -112,9 +114,12 @@ type Monitor struct {
 	usage      Usage
 	durations  [windowTicks]time.Duration
 	reporter   reporter
+	// checkpoint is nil without Storage, and replay once it has ended.
+	checkpoint *checkpoint
+	replay     *replay
 
 	descriptors []*rangepb.RangeDescriptor // scratch
-	segments    []segment                  // scratch
+	segments    []extent                   // scratch
 }
 
 // writes is what a range applied during one tick.
@@ -125,7 +130,9 @@ type replica struct {
 	desc *rangepb.RangeDescriptor
 	// Its span consists of the segments [from, to).
 	from, to int
-	size     segment
+	size     extent
+	// complete is the highest result of Storage.Complete.
+	complete int64
 
 	load       window
 	reads      int64
@@ -135,7 +142,7 @@ type replica struct {
 	split    splitState
 }
 
-// New returns a Monitor that counts events, but does nothing else before Start.
+// New returns a Monitor with the stored sizes. It counts events, but does nothing else before Start.
 func New(cfg Config) *Monitor {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
@@ -145,6 +152,11 @@ func New(cfg Config) *Monitor {
 		rescanBudget: rescanBurst, unreadable: map[string]int{},
 	}
 	m.Buckets = m.sizes
+	if cfg.Storage != nil {
+		m.sizes.gc = cfg.Storage.MVCC.GC
+		m.checkpoint = &checkpoint{Storage: cfg.Storage, sizes: m.sizes}
+		m.replay = m.checkpoint.load()
+	}
 	m.inbox.writes, m.inbox.probes = map[uint64]*writes{}, map[uint64]*probe{}
 	return m
 }
@@ -158,13 +170,18 @@ func (m *Monitor) Start() {
 	m.wake(true)
 }
 
-// Stop waits for the step in progress, and starts no other.
+// Stop waits for the step in progress, starts no other, and completes the checkpoint.
 func (m *Monitor) Stop() {
 	m.turn.Lock()
 	defer m.turn.Unlock()
 	m.inbox.Lock()
-	defer m.inbox.Unlock()
+	wasRunning := m.inbox.running
 	m.inbox.running = false
+	m.inbox.Unlock()
+	if wasRunning && m.checkpoint != nil {
+		m.refresh()
+		m.save(true)
+	}
 }
 
 // Applied counts the events of a range, once their batch is committed.
@@ -235,6 +252,7 @@ func (m *Monitor) tick() {
 	m.refresh()
 	m.measureLoad()
 	m.report(true)
+	m.save(false)
 	if m.hasScans() {
 		m.wake(false)
 	}
@@ -280,6 +298,11 @@ func (m *Monitor) refresh() {
 	for _, s := range replaced {
 		m.sizes.invalidate(s.Start, s.End)
 		clear(m.unreadable)
+		for _, r := range m.replicas {
+			if r.desc.Span().Overlaps(s) {
+				r.complete = 0
+			}
+		}
 	}
 	m.compaction = m.cfg.Node.Compaction()
 	m.urgent, m.compacted = m.sizes.due(m.compaction)
@@ -323,10 +346,18 @@ func (m *Monitor) setReplicas(descriptors []*rangepb.RangeDescriptor) {
 }
 
 func (m *Monitor) hasScans() bool {
-	return len(m.urgent) > 0 || len(m.compacted) > 0 && m.rescanBudget > 0
+	return m.replay != nil || len(m.urgent) > 0 || len(m.compacted) > 0 && m.rescanBudget > 0
 }
 
+// scanSome does a step of the replay, or else of the scans that are due.
 func (m *Monitor) scanSome() {
+	if m.replay != nil {
+		if m.replay.step() {
+			m.replay = nil
+			m.refresh()
+		}
+		return
+	}
 	for spent := int64(0); spent < stepCost && m.hasScans(); {
 		queue := &m.urgent
 		if len(m.urgent) == 0 {

@@ -22,12 +22,12 @@ type reporter struct {
 
 // updateSizes brings the size of every replica up to date.
 func (m *Monitor) updateSizes() {
-	m.segments = m.sizes.segments(m.segments[:0])
+	m.segments = m.sizes.extents(m.segments[:0])
 	large := map[uint64]int64{}
 	for _, r := range m.replicas {
-		r.size = segment{measured: true}
+		r.size = extent{measured: true}
 		for _, s := range m.segments[r.from:r.to] {
-			r.size = segment{r.size.bytes + s.bytes, r.size.measured && s.measured}
+			r.size = extent{r.size.bytes + s.bytes, r.size.measured && s.measured}
 		}
 		if !r.size.measured {
 			large[r.desc.RangeId] = -1

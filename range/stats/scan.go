@@ -23,13 +23,14 @@ const (
 func (s *sizes) scan(old *bucket, compaction uint64) (rest *bucket, cost int64, err error) {
 	s.mu.Lock()
 	at := find(s.mu.buckets, old.start)
-	var end []byte
-	if at+1 < len(s.mu.buckets) {
-		end = s.mu.buckets[at+1].start
-	}
+	end := s.endLocked(at)
 	s.mu.scan = scanLog{bucket: old}
 	s.mu.Unlock()
 
+	var collected int64
+	if s.gc != nil {
+		collected = s.gc.Removed().Lowest(old.start, end)
+	}
 	pending := s.lastPendingDeletion(old.start, end) // before the scan, which otherwise sees its tombstones
 	found, stop, err := s.read(old.start, end)
 
@@ -45,7 +46,9 @@ func (s *sizes) scan(old *bucket, compaction uint64) (rest *bucket, cost int64, 
 			found[find(found, c.key)].add(c)
 		}
 	}
-	found[0].pinned = old.pinned
+	segment := old.segment
+	s.retireLocked(old)
+	found[0].inUnsaved = old.inUnsaved
 	cost = scanOverhead
 	for _, b := range found {
 		if log.spanDeleted != 0 {
@@ -53,14 +56,20 @@ func (s *sizes) scan(old *bucket, compaction uint64) (rest *bucket, cost int64, 
 		}
 		b.latest = max(b.latest, b.newest, pending, log.spanDeleted)
 		b.state, b.scannedCost, b.compaction = measured, b.cost(), compaction
+		b.collected = collected
 		old.bytes, old.versions = max(old.bytes-b.bytes, 0), max(old.versions-b.versions, 0)
 		old.saved = min(max(old.saved-b.saved, 0), old.bytes)
 		cost += b.cost()
 	}
 	if stop != nil {
-		rest = old
-		rest.start, rest.pinned, rest.scannedCost = stop, false, 0
+		rest = &bucket{start: stop, contents: old.contents}
+		rest.scannedCost = 0
 		found = append(found, rest)
+	}
+	for _, b := range found {
+		b.segment = segment
+		segment.count(b, 1)
+		s.changedLocked(b)
 	}
 	s.mu.buckets = slices.Replace(s.mu.buckets, at, at+1, found...)
 	return rest, cost, nil

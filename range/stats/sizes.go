@@ -2,10 +2,11 @@ package stats
 
 import (
 	"bytes"
-	"slices"
+	"cmp"
 	"sort"
 	"sync"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/mvcc"
 )
@@ -22,7 +23,16 @@ const versionCost = 128
 
 // bucket holds the totals of the keys from start up to the start of the next bucket.
 type bucket struct {
-	start           []byte
+	start []byte
+	// segment is nil once the bucket has been replaced.
+	segment *segment
+	// These say which lists of sizes have it.
+	inReview, inWasteful, inUnsaved bool
+	contents
+}
+
+// contents is what is known of the keys of a bucket.
+type contents struct {
 	bytes, versions int64
 	// saved is the part of bytes that compression saves.
 	saved int64
@@ -34,13 +44,17 @@ type bucket struct {
 	latest int64
 	// memo is nil until the bucket's history is measured.
 	memo *history.Memo
-	// pinned is set if a range or a tenant begins or ends at start.
-	pinned bool
-	state  bucketState
+	// guessed is how far bytes and saved may be off, because a replay has estimated them.
+	guessed int64
+	// firstApplied is the revision of the first applied event that it has counted, or 0.
+	firstApplied int64
+	state        bucketState
 
 	// These are as of the last scan. Events up to newest were counted by it.
 	newest, scannedCost int64
 	compaction          uint64
+	// collected is a revision up to which all garbage had been removed.
+	collected int64
 }
 
 type bucketState uint8
@@ -50,10 +64,12 @@ const (
 	unscanned bucketState = iota
 	// divided: a range boundary has cut the bucket, and its totals are a guess.
 	divided
+	// restored: the totals are from a checkpoint, and later events are being replayed.
+	restored
 	measured
 )
 
-func (b *bucket) cost() int64 { return b.bytes + versionCost*b.versions }
+func (c *contents) cost() int64 { return c.bytes + versionCost*c.versions }
 
 // change is an applied event, without its value.
 type change struct {
@@ -62,12 +78,32 @@ type change struct {
 	garbage, saved  int64
 }
 
+func changeOf(e *mvcc.Event) change {
+	c := change{key: e.Kv.Key, revision: e.Revision, bytes: e.StoredBytes(), saved: int64(e.SavedBytes)}
+	if e.Delete {
+		c.garbage = 2
+	} else if !e.Origin.Creates(e.Kv.Version) {
+		c.garbage = 1
+	}
+	return c
+}
+
+// add counts an applied change, unless a scan or a replay has seen it.
 func (b *bucket) add(c change) {
 	b.latest = max(b.latest, c.revision)
 	if c.revision > b.newest {
-		b.bytes, b.versions, b.garbage = b.bytes+c.bytes, b.versions+1, b.garbage+c.garbage
-		b.largest, b.saved = max(b.largest, c.bytes), b.saved+c.saved
+		b.firstApplied = cmp.Or(b.firstApplied, c.revision)
+		b.count(c)
 	}
+}
+
+func (b *bucket) count(c change) {
+	b.versions++
+	b.bytes += c.bytes
+	b.saved += c.saved
+	b.garbage += c.garbage
+	b.largest = max(b.largest, c.bytes)
+	b.latest = max(b.latest, c.revision)
 }
 
 // sizes knows the uncompressed size of all versions in any part of the keyspace. It divides the
@@ -79,14 +115,27 @@ type sizes struct {
 	data Data
 	// target is the cost at which a scan begins a new bucket.
 	target int64
+	// gc may be nil.
+	gc gc.Store
+	// wasteful are the buckets with much garbage. They are reviewed when compaction changes.
+	wasteful   []*bucket
+	compaction uint64
 
 	mu struct {
 		sync.Mutex
 		// buckets are in key order. The first starts at the empty key.
 		buckets []*bucket
 		scan    scanLog
-		// foreign says of each segment that it belongs to no local replica.
-		foreign []bool
+		// segments are in key order too.
+		segments []*segment
+		// review are the buckets for the next call of due.
+		review []*bucket
+		// While saving, unsaved has the starts of the buckets that differ from their rows.
+		saving        bool
+		unsaved       [][]byte
+		unsavedEvents int
+		// visited counts the buckets that ticks have looked at.
+		visited int
 	}
 }
 
@@ -100,8 +149,39 @@ type scanLog struct {
 
 func newSizes(data Data, target int64) *sizes {
 	s := &sizes{data: data, target: target}
-	s.mu.buckets = []*bucket{{start: []byte{}, pinned: true}}
+	all := &segment{totals: totals{unmeasured: 1}}
+	s.mu.segments = []*segment{all}
+	s.mu.buckets = []*bucket{{start: []byte{}, segment: all}}
+	s.reviewLocked(s.mu.buckets[0])
 	return s
+}
+
+// updateLocked changes the contents of a bucket, and the sums of its segment with them.
+func (s *sizes) updateLocked(b *bucket, update func()) {
+	b.segment.count(b, -1)
+	update()
+	b.segment.count(b, 1)
+	s.changedLocked(b)
+}
+
+func (s *sizes) changedLocked(b *bucket) {
+	s.reviewLocked(b)
+	s.markUnsavedLocked(b)
+}
+
+// retireLocked takes a bucket out of its segment. The caller removes it from the list.
+func (s *sizes) retireLocked(b *bucket) {
+	s.markUnsavedLocked(b)
+	b.segment.count(b, -1)
+	b.segment = nil
+}
+
+// endLocked returns the end of the bucket at an index, or nil for the last.
+func (s *sizes) endLocked(at int) []byte {
+	if at+1 == len(s.mu.buckets) {
+		return nil
+	}
+	return s.mu.buckets[at+1].start
 }
 
 // find returns the index of the bucket that holds key.
@@ -123,26 +203,35 @@ func (s *sizes) apply(events []mvcc.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	scan := &s.mu.scan
+	s.mu.unsavedEvents += len(events)
+	at := 0
 	for i := range events {
 		e := &events[i]
 		if e.Span {
-			for _, b := range overlapping(s.mu.buckets, e.Kv.Key, e.SpanEnd) {
-				if b.garbage, b.latest = b.versions, max(b.latest, e.Revision); b == scan.bucket {
-					scan.spanDeleted = e.Revision
-				}
-			}
+			s.deleteSpanLocked(e.Kv.Key, e.SpanEnd, e.Revision)
 			continue
 		}
-		c := change{key: e.Kv.Key, revision: e.Revision, bytes: e.StoredBytes(), saved: int64(e.SavedBytes)}
-		if e.Delete {
-			c.garbage = 2
-		} else if !e.Origin.Creates(e.Kv.Version) {
-			c.garbage = 1
+		c := changeOf(e)
+		// The keys of a transaction are often neighbours.
+		if end := s.endLocked(at); i == 0 || bytes.Compare(c.key, s.mu.buckets[at].start) < 0 || end != nil && bytes.Compare(c.key, end) >= 0 {
+			at = find(s.mu.buckets, c.key)
 		}
-		b := s.mu.buckets[find(s.mu.buckets, c.key)]
-		b.add(c)
+		b := s.mu.buckets[at]
+		s.updateLocked(b, func() { b.add(c) })
 		if b == scan.bucket {
 			scan.changes = append(scan.changes, c)
+		}
+	}
+}
+
+// deleteSpanLocked takes all versions in the buckets of a span deletion for garbage.
+func (s *sizes) deleteSpanLocked(start, end []byte, revision int64) {
+	for _, b := range overlapping(s.mu.buckets, start, end) {
+		b.garbage = b.versions
+		b.latest = max(b.latest, revision)
+		s.changedLocked(b)
+		if b == s.mu.scan.bucket {
+			s.mu.scan.spanDeleted = revision
 		}
 	}
 }
@@ -152,94 +241,6 @@ func (s *sizes) invalidate(start, end []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, b := range overlapping(s.mu.buckets, start, end) {
-		*b = bucket{start: b.start, pinned: b.pinned}
+		s.updateLocked(b, func() { b.contents = contents{} })
 	}
-}
-
-// pin makes buckets begin at the boundaries, which are sorted, distinct and begin with the empty
-// key. Earlier boundaries are released. foreign has an element for each boundary.
-func (s *sizes) pin(boundaries [][]byte, foreign []bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	old := s.mu.buckets
-	buckets := make([]*bucket, 0, len(old)+1)
-	for i, b := range old {
-		if b.pinned = len(boundaries) > 0 && bytes.Equal(boundaries[0], b.start); b.pinned {
-			boundaries = boundaries[1:]
-		}
-		buckets = append(buckets, b)
-		for len(boundaries) > 0 && (i+1 == len(old) || bytes.Compare(boundaries[0], old[i+1].start) < 0) {
-			b.bytes, b.versions, b.newest, b.state = b.bytes/2, b.versions/2, 0, min(b.state, divided)
-			b.saved /= 2
-			right := *b
-			right.start, right.pinned = boundaries[0], true
-			b, boundaries = &right, boundaries[1:]
-			buckets = append(buckets, b)
-		}
-	}
-	s.mu.buckets, s.mu.foreign = buckets, foreign
-}
-
-// segment is the size of the keys from one pinned boundary to the next.
-type segment struct {
-	bytes    int64
-	measured bool
-}
-
-// segments appends one segment for each boundary of the last call of pin.
-func (s *sizes) segments(dst []segment) []segment {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, b := range s.mu.buckets {
-		if b.pinned {
-			dst = append(dst, segment{measured: true})
-		}
-		last := &dst[len(dst)-1]
-		last.bytes += b.bytes
-		last.measured = last.measured && b.state == measured
-	}
-	return dst
-}
-
-// garbageShare is the part of a bucket, one in so many, that a compaction must have been able to
-// remove before the bucket is scanned again.
-const garbageShare = 8
-
-// due merges small neighbours and lists the buckets that need a scan, the most urgent first.
-// compacted are those that may have shrunk. compaction changes whenever garbage was removed.
-func (s *sizes) due(compaction uint64) (urgent, compacted []*bucket) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mergeLocked()
-	var grown, unknown []*bucket
-	for _, b := range s.mu.buckets {
-		switch {
-		case b.state == divided:
-			urgent = append(urgent, b)
-		case b.state == unscanned:
-			unknown = append(unknown, b)
-		case b.cost() > 2*max(s.target, b.scannedCost):
-			grown = append(grown, b)
-		case b.compaction != compaction && b.garbage > 0 && b.garbage*b.largest >= b.bytes/garbageShare:
-			compacted = append(compacted, b)
-		}
-	}
-	return slices.Concat(urgent, grown, unknown), compacted
-}
-
-func (s *sizes) mergeLocked() {
-	kept := s.mu.buckets[:1]
-	for _, b := range s.mu.buckets[1:] {
-		left := kept[len(kept)-1]
-		if b.pinned || b.state != measured || left.state != measured || left.cost()+b.cost() > s.target/2 {
-			kept = append(kept, b)
-			continue
-		}
-		left.bytes, left.versions, left.garbage = left.bytes+b.bytes, left.versions+b.versions, left.garbage+b.garbage
-		left.saved, left.latest = left.saved+b.saved, max(left.latest, b.latest)
-		left.largest, left.newest = max(left.largest, b.largest), max(left.newest, b.newest)
-		left.scannedCost, left.compaction = left.cost(), min(left.compaction, b.compaction)
-	}
-	clear(s.mu.buckets[len(kept):])
-	s.mu.buckets = kept
 }

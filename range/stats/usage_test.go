@@ -51,7 +51,7 @@ func largeMonitor(b *testing.B) (f *fixture, keys [][]byte) {
 	for i := range 50_000 {
 		key := fmt.Appendf(nil, "/registry/pods/namespace-%05d/", i)
 		keys = append(keys, key)
-		f.m.sizes.mu.buckets = append(f.m.sizes.mu.buckets, &bucket{start: key, bytes: 2 << 20, scannedCost: math.MaxInt32 << 20, state: measured})
+		f.m.sizes.mu.buckets = append(f.m.sizes.mu.buckets, &bucket{start: key, segment: f.m.sizes.mu.segments[0], contents: contents{bytes: 2 << 20, scannedCost: math.MaxInt32 << 20, state: measured}})
 		if i%5 == 4 {
 			f.ranges, start = append(f.ranges, &rangepb.RangeDescriptor{RangeId: uint64(i), Epoch: 1, Start: start, End: key}), key
 		}

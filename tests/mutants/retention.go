@@ -16,7 +16,7 @@ var retentionMutants = []mutant{
 	{
 		name: "span-deletion-is-no-change", rule: "R15",
 		change: "Retention never reaches a tenant's last change if that deleted a span.",
-		edits:  []edit{{"range/stats/sizes.go", "b.versions, max(b.latest, e.Revision);", "b.versions, b.latest;"}},
+		edits:  []edit{{"range/stats/sizes.go", "b.latest = max(b.latest, revision)", "b.latest = max(b.latest, 0)"}},
 		test:   &unitTest{"./range/stats", "TestHistoryOfTenantsEqualsTheModel"},
 	},
 	{
