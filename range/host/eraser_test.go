@@ -161,6 +161,22 @@ func TestIndexRowsOfAnErasedReplicaGo(t *testing.T) {
 	}
 }
 
+func TestAStartSweepsOnlyIfKeysWereDroppedSinceTheLastSweep(t *testing.T) {
+	left, right := descriptor(1, "", "m"), descriptor(2, "m", "")
+	r := newReceiver(t, left, right)
+	must(t, r.EnsureBoundaries([]uint64{1, 2}))
+	connect(r).cut(left, listing(right, 0, 5))
+	r.fill("a", 10, 2) // syncs the WAL
+	r = r.crash()
+	if !r.Eraser.sweeper.idle() {
+		t.Error("a start repeats a complete sweep")
+	}
+	must(t, r.await(r.remove(left, 2)))
+	if r.crash().Eraser.sweeper.idle() {
+		t.Error("a start omits the sweep for an erased replica")
+	}
+}
+
 func TestIndexRowsBeyondANarrowerSnapshotGo(t *testing.T) {
 	left, right := atEpoch(descriptor(1, "", "m"), 2), listing(atEpoch(descriptor(2, "m", ""), 2), 0, 5)
 	for _, crashes := range []bool{false, true} {

@@ -87,6 +87,7 @@ func (e *eviction) run() error {
 	if err != nil {
 		return err
 	}
+	defer h.Eraser.sweeper.mark.beginDrop(s.cfg.Engine)()
 	var t replica.Tombstone
 	if e.by.Span.Contains(d.Start) {
 		t = replica.MergedAway(d)

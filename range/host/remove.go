@@ -142,6 +142,7 @@ func (r *removal) erase() error {
 		return err
 	}
 	in.ExciseGroup = exciseGroup
+	defer h.Eraser.sweeper.mark.beginDrop(s.cfg.Engine)()
 	err = s.cfg.Engine.Fault.Write(func() error { return in.Remove(h.cfg.DB, h.cfg.MVCC, r.tombstone, span) })
 	if span != nil && errors.Is(err, snapshot.ErrPending) {
 		s.hurryDeletions(r.tombstone.RangeID, *span)

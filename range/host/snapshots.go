@@ -127,7 +127,8 @@ func (s *Snapshots) Recover(ids []uint64) error {
 	}
 	// A sweep may have been interrupted, after an erasure or a narrower snapshot.
 	tombstones, _ := replica.Tombstones(h.cfg.DB) // the next snapshot reports an error
-	h.Eraser.sweeper.wanted.Store(len(tombstones) > 0 || !h.Readers.Have([]rangepb.Span{{}}))
+	hasLostKeys := len(tombstones) > 0 || !h.Readers.Have([]rangepb.Span{{}})
+	h.Eraser.sweeper.wanted.Store(hasLostKeys && !isSwept(h.cfg.DB))
 	if err := snapshot.CheckSpans(h.Readers.Spans()); err != nil {
 		return err
 	}
@@ -169,6 +170,9 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 		}
 		old := s.h.Readers.Known(cmp.Or(i.in.Absorbs, group))
 		dropsKeys := old != nil && !i.in.Header().Span.Covers(old.Span())
+		if dropsKeys {
+			defer s.h.Eraser.sweeper.mark.beginDrop(s.cfg.Engine)()
+		}
 		err := s.h.Readers.Replacing(group)
 		if right := i.in.Absorbs; err == nil && right != 0 {
 			s.mu.Lock()

@@ -27,6 +27,8 @@ type sweeper struct {
 
 	inPass atomic.Bool
 	at     mvcc.IndexSweep
+
+	mark sweptMark
 }
 
 // tick continues the current pass in the background, or begins one.
@@ -50,16 +52,21 @@ func (s *sweeper) tick() {
 
 func (s *sweeper) idle() bool { return !s.wanted.Load() && !s.inPass.Load() }
 
+// work does some steps of a pass, and records its end.
 func (s *sweeper) work() (err error) {
 	if !s.inPass.Swap(true) {
 		s.wanted.Store(false)
 		s.at = mvcc.IndexSweep{}
+		s.mark.beginPass()
 	}
 	breaks := s.h.Snapshots.cfg.Engine.Breaks()
 	var claims snapshot.Claims
 	for range sweepStepsPerTick {
 		done := false
 		s.h.Snapshots.spans.Freeze(&claims, func() { done, err = s.step(&s.at, claims.Unclaimed) })
+		if done && err == nil {
+			err = s.mark.endPass(s.h.Snapshots.cfg.Engine)
+		}
 		if done || err != nil {
 			s.inPass.Store(false)
 			return err
