@@ -36,6 +36,10 @@ const (
 	baseFileBytes  = 32 << 20
 	fileBytes      = 64 << 20
 
+	// baseLevelBytes is the size of the level below level 0. Under random writes, every few flushes
+	// rewrite all of it, and those of small values have only some megabytes each.
+	baseLevelBytes = 64 << 20
+
 	// maxLevel0Files makes level 0 due for compaction even if its SSTables hardly overlap. Each may be
 	// in a sublevel of its own, and every iterator merges all sublevels.
 	maxLevel0Files = 64
@@ -55,7 +59,7 @@ func EngineOptions(fs vfs.FS) *pebble.Options {
 		L0CompactionThreshold:      6,
 		L0CompactionFileThreshold:  maxLevel0Files,
 		L0StopWritesThreshold:      1000,
-		LBaseMaxBytes:              256 << 20,
+		LBaseMaxBytes:              baseLevelBytes,
 		CompactionConcurrencyRange: func() (lower, upper int) { return 1, 2 },
 	}
 	opts.Experimental.ShortAttributeExtractor = ratioAttribute
