@@ -25,6 +25,9 @@ type reader struct {
 
 	lastImport lastImport
 
+	// filtersExceedCache is that of Options.
+	filtersExceedCache func() bool
+
 	// gaps has the GC thresholds, and forgotten is a revision that none is below.
 	gaps      gaps
 	forgotten atomic.Int64
@@ -60,10 +63,12 @@ func (r *reader) openKeyAt(rev int64, key []byte) (*cursor, error) {
 
 // openCursor returns a cursor over the engine's state of now. Point reads want
 // the filters of the last level, too: they spare a block for each key that does
-// not exist, which is what most first puts of a key meet.
+// not exist, which is what most first puts of a key meet. But a filter that is not cached
+// costs up to a megabyte, many times that block.
 func (r *reader) openCursor(lower, upper []byte, pointReads bool) (*cursor, error) {
 	pending := r.pending.list.Load() // before the iterator: see pendings
-	it, err := r.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, UseL6Filters: pointReads})
+	lastFilters := pointReads && (r.filtersExceedCache == nil || !r.filtersExceedCache())
+	it, err := r.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, UseL6Filters: lastFilters})
 	if err != nil {
 		return nil, fmt.Errorf("mvcc: open iterator: %w", err)
 	}

@@ -52,6 +52,8 @@ type Options struct {
 	// IndexComplete returns the revision up to which no key will get another event, except by a
 	// Replacement that has not begun. GC.BeginPass calls it. May be nil.
 	IndexComplete func() int64
+	// FiltersExceedCache reports whether the engine cannot cache all Bloom filters. May be nil.
+	FiltersExceedCache func() bool
 	// OnMismatch is told of derived state that differs from the versions. It is called from any
 	// goroutine, also during Open, and must not call the store. May be nil.
 	OnMismatch func(mismatch.Report)
@@ -109,6 +111,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	}
 	s.CompactionHashes.store, s.Scrubber.s = s, s
 	s.Sizes.store = s
+	s.reader.filtersExceedCache = opts.FiltersExceedCache
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
 	s.counts.db, s.counts.reader = db, &s.reader
 	s.compaction.reader, s.compaction.counts, s.GC = &s.reader, &s.counts, &s.compaction

@@ -116,6 +116,8 @@ type CoreConfig struct {
 	IdleInterval time.Duration
 	// MinOverloadWrites is that of stats.Config.
 	MinOverloadWrites int64
+	// BucketBytes is that of stats.Config.
+	BucketBytes int64
 	// Founding says who the nodes of a new cluster are, the same on each; nil: this one
 	// alone. A data directory with data knows its own.
 	Founding *placementpb.Founding
@@ -270,6 +272,7 @@ func (c *Core) open() (err error) {
 	c.cfg.MVCC.SeparatesValues = c.engine.SeparatesValues
 	c.cfg.MVCC.StoresCountHistory = func() bool { return feature.CountHistory.In(placementpb.Version(c.engine.ClusterVersion())) }
 	c.cfg.MVCC.IndexComplete = c.Integrity.Compactions.Complete
+	c.cfg.MVCC.FiltersExceedCache = c.engine.FiltersExceedCache
 	observer := c.cfg.MVCC.OnMismatch
 	c.cfg.MVCC.OnMismatch = func(m mismatch.Report) {
 		if c.Integrity.Mismatches.Note(m); observer != nil {

@@ -116,6 +116,8 @@ type Engine struct {
 	simulated  bool
 	// failed is set when a flush or LSM compaction fails, until Tend has seen it.
 	failed atomic.Bool
+	// filtersExceedCache is set by Tend.
+	filtersExceedCache atomic.Bool
 	// abandoned is set by Abandon.
 	abandoned atomic.Bool
 }
@@ -165,6 +167,7 @@ func (e *Engine) open(cfg Config) error {
 	defer e.cache.Unref()
 	opts.Cache = e.cache
 	opts.Experimental.CompactionScheduler = &e.scheduler
+	e.scheduler.held.Store(true)
 	db, err := pebble.Open(e.dir.enginePath(), opts)
 	if lacksFile(err) {
 		err = fmt.Errorf("%w: %w", pebble.ErrCorruption, err)
@@ -183,6 +186,8 @@ func (e *Engine) open(cfg Config) error {
 		return explain(e.dir.path, "open the engine", err)
 	}
 	e.separation.open()
+	e.scheduler.held.Store(false)
+	e.scheduler.fill()
 	return nil
 }
 

@@ -67,28 +67,38 @@ func (d *dataDir) checkLogs(min uint64) error {
 		d.log.Warn("WAL sync marks are corrupt; corruption at the end of the WAL may go undetected",
 			zap.String("file", syncedFile), zap.Int("parts", unreadable))
 	}
+	var newest logScan
+	if len(logs) > 0 {
+		if newest, err = d.scanForEvidence(logs[len(logs)-1]); err != nil {
+			return err
+		}
+	}
 	for _, note := range notes {
 		if note.number >= min {
-			if err := d.checkSynced(logs, note); err != nil {
+			if err := d.checkSynced(logs, note, newest); err != nil {
 				return err
 			}
 		}
 	}
-	if len(logs) == 0 {
-		return nil
+	if newest.proven {
+		return fmt.Errorf("%s: the WAL file %s is unreadable at byte %d, before records that were synced: %w",
+			d.path, logs[len(logs)-1].name, newest.unreadable, ErrDamaged)
 	}
-	return d.checkEvidence(logs[len(logs)-1])
+	return nil
 }
 
-// checkSynced refuses a log of which less can be read than was synced.
-func (d *dataDir) checkSynced(logs []logFile, note syncedSlot) error {
+// checkSynced refuses a log of which less can be read than was synced. newest is the scan of the last log.
+func (d *dataDir) checkSynced(logs []logFile, note syncedSlot, newest logScan) error {
 	i := slices.IndexFunc(logs, func(l logFile) bool { return l.number == note.number })
 	if i < 0 {
 		return fmt.Errorf("%s: the WAL file %06d.log is missing, but %d bytes of it were synced: %w", d.path, note.number, note.length, ErrDamaged)
 	}
-	s := logScan{number: uint32(note.number)}
-	if err := d.scanLog(logs[i], &s, func() bool { return s.bad }); err != nil {
-		return err
+	s := newest
+	if i < len(logs)-1 {
+		s = logScan{number: uint32(note.number)}
+		if err := d.scanLog(logs[i], &s, func() bool { return s.bad }); err != nil {
+			return err
+		}
 	}
 	if s.readable < int64(note.length) {
 		return fmt.Errorf("%s: the WAL file %s is unreadable at byte %d, and was synced up to byte %d: %w",
@@ -97,21 +107,16 @@ func (d *dataDir) checkSynced(logs []logFile, note syncedSlot) error {
 	return nil
 }
 
-// checkEvidence refuses the newest log if it is damaged before something that
+// scanForEvidence finds out whether the newest log is corrupt before something that
 // proves that the damaged place was synced. The engine itself knows of the part of
 // what was synced that did not fill whole blocks: under load nearly nothing. Raft
 // knows better. An entry is applied only when it is durable; so where an entry, and
 // behind it the applied state that covers it, can both be read behind an unreadable
 // place, that place was durable, too.
-func (d *dataDir) checkEvidence(log logFile) error {
+func (d *dataDir) scanForEvidence(log logFile) (logScan, error) {
 	s := logScan{number: uint32(log.number), entries: map[uint64]uint64{}}
-	if err := d.scanLog(log, &s, func() bool { return s.proven }); err != nil {
-		return err
-	}
-	if s.proven {
-		return fmt.Errorf("%s: the WAL file %s is unreadable at byte %d, before records that were synced: %w", d.path, log.name, s.unreadable, ErrDamaged)
-	}
-	return nil
+	err := d.scanLog(log, &s, func() bool { return s.proven })
+	return s, err
 }
 
 // scanLog reads a log up to its end, or until enough of it is read.

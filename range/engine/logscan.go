@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -53,7 +54,7 @@ func (s *logScan) scan(block []byte, offset int64) {
 		if kind < firstLogType || kind >= beyondSyncType || end > len(b) ||
 			binary.LittleEndian.Uint32(b[7:]) != s.number || binary.LittleEndian.Uint32(b) != masked(b[6:end]) {
 			s.unread(offset + int64(at))
-			at++ // the next chunk may be anywhere: number and checksum tell
+			at += s.skip(b)
 			continue
 		}
 		if s.bad && s.entries != nil {
@@ -62,6 +63,18 @@ func (s *logScan) scan(block []byte, offset int64) {
 		at += end
 		s.good(offset + int64(at))
 	}
+}
+
+// skip returns the distance to the next place in b that has the log's number where a chunk has it.
+// A reused file has tens of megabytes of an older log behind its end.
+func (s *logScan) skip(b []byte) int {
+	const numberAt = 7
+	var number [4]byte
+	binary.LittleEndian.PutUint32(number[:], s.number)
+	if i := bytes.Index(b[1+numberAt:], number[:]); i >= 0 {
+		return 1 + i
+	}
+	return len(b)
 }
 
 // good says that all is readable up to an offset, unless something before is not.

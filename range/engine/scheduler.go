@@ -13,10 +13,13 @@ import (
 const limitRecheck = 100 * time.Millisecond
 
 // scheduler starts as many LSM compactions as Pebble allows, like Pebble's default scheduler. It
-// exists only because that one cannot be wrapped, and a cancelled DB.Compact needs startNext.
+// exists because that one cannot be wrapped: a start needs held, and a cancelled DB.Compact startNext.
 type scheduler struct {
 	db      pebble.DBForCompaction
 	running atomic.Int64
+	// held is set while the engine opens. The flush of the replayed WAL would start the compactions
+	// that a load has left, and pebble.Open waits for those.
+	held atomic.Bool
 	// recheck calls fill.
 	recheck *time.Timer
 	// mu is held during calls of db.Schedule, so it must not be taken under Pebble's locks.
@@ -57,7 +60,11 @@ func (s *scheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 // UpdateGetAllowedWithoutPermission implements pebble.CompactionScheduler. recheck finds the new limit.
 func (*scheduler) UpdateGetAllowedWithoutPermission() {}
 
+// reserve takes a slot for a compaction, if one is free.
 func (s *scheduler) reserve() bool {
+	if s.held.Load() {
+		return false
+	}
 	if s.running.Add(1) <= int64(s.db.GetAllowedWithoutPermission()) {
 		return true
 	}

@@ -203,12 +203,12 @@ func TestIngestedValuesAreSeparatedByTheirFirstLSMCompaction(t *testing.T) {
 		s.must(w.Set(s.version(i)))
 	}
 	s.must(w.Close())
+	tender := tender{e: s.Engine}
+	tender.survey(s.DB.Metrics())
 	s.must(s.DB.Ingest(t.Context(), []string{"ingest.sst"}))
 	s.eventually("the ingested table is not noticed", func() bool {
-		levels, err := s.DB.SSTables()
-		s.must(err)
-		s.separation.survey(levels)
-		return slices.ContainsFunc(levels[6], hasInlineValues)
+		tender.survey(s.DB.Metrics())
+		return tender.census.inline
 	})
 	s.put(100)
 	s.must(s.Defragment(t.Context()))

@@ -52,6 +52,7 @@ type tender struct {
 	failedAt time.Time
 	// storeBytes is the size of the store's files at the last survey.
 	storeBytes int64
+	census     census
 	// withheld bytes of the cache are given back by release.
 	withheld int64
 	release  func()
@@ -90,15 +91,23 @@ func (t *tender) step(now time.Time) {
 		t.release()
 		t.withheld, t.release = want, e.cache.Reserve(int(want))
 	}
+	e.filtersExceedCache.Store(t.census.filterBytes > max(blockSpace-t.withheld, 0)/2)
 }
 
+// survey measures the store, and lists its SSTables if the last census is outdated.
 func (t *tender) survey(m *pebble.Metrics) {
 	e := t.e
 	t.storeBytes = int64(m.Table.Local.LiveSize + m.BlobFiles.LiveSize)
-	if !e.SeparatesValues() {
+	separates := e.SeparatesValues()
+	if !t.census.outdated(m, separates) {
 		return
 	}
-	if levels, err := e.DB.SSTables(); err == nil {
+	levels, err := e.DB.SSTables()
+	if err != nil {
+		return
+	}
+	t.census = takeCensus(levels, m, separates)
+	if separates {
 		e.separation.survey(levels)
 	}
 }
