@@ -33,8 +33,8 @@ func (c *Core) wireStatistics() {
 	c.Statistics.last = new(atomic.Pointer[placementpb.StoreReport])
 	c.Statistics.installs = new(atomic.Int32)
 	c.Statistics.Monitor = stats.New(stats.Config{
-		Storage: sizeStorageOf(c),
-		Data:    c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants,
+		Storage: sizeStorageOf(c), BucketBytes: c.cfg.BucketBytes,
+		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants,
 		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
 		// The quota's count of compressed values is only as new as the sizes.
 		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },
@@ -45,6 +45,9 @@ func sizeStorageOf(c *Core) *stats.Storage {
 	return &stats.Storage{
 		DB: c.DB, MVCC: c.MVCC,
 		Guard: func(write func() error) error {
+			if c.Members.WasRemoved() { // its directory may be deleted at any moment
+				return store.ErrStopped
+			}
 			if c.LowSpace() {
 				return store.ErrNoSpace
 			}

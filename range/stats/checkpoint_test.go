@@ -51,8 +51,13 @@ func TestAStartScansOnlyWhatItsCheckpointLacks(t *testing.T) {
 			f.putAnywhere(5000)
 			f.pass(2 * roundTime)
 		}, 0},
-		"stop before the scans of a compaction":     {func(f *fixture) { f.compact(); f.m.Stop() }, all},
-		"compaction of unsaved events":              {func(f *fixture) { f.put("new", 500<<10); f.compact() }, all + 1},
+		"stop before the scans of a compaction": {func(f *fixture) { f.compact(); f.m.Stop() }, all},
+		"compaction of unsaved events": {func(f *fixture) {
+			f.compact()
+			f.pass(2 * roundTime)
+			f.put("new", 500<<10)
+			f.compact()
+		}, all + 1},
 		"long run of a release without checkpoints": {func(f *fixture) { f.putAnywhere(replayStepRows + 100) }, all},
 		"full disk": {func(f *fixture) {
 			f.refusal = errors.New("full")

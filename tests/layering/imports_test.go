@@ -125,7 +125,8 @@ range/transport        loglimit range/peernet/...                               
 range/snapshot         internal/extsort internal/outline internal/tablefile internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 internal/scrub         durable range/keys proto/rangepb                    !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/integrity        internal/scrub loglimit range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
-range/stats            durable internal/history range/cgroup mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+range/stats/internal/sizerows  durable range/keys                          !time !net !os
+range/stats            range/stats/internal/sizerows internal/history range/cgroup mvcc proto/...  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/compactor        range/shortage                                      !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/materialiser     mvcc range/shortage                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 

@@ -20,6 +20,12 @@ var retentionMutants = []mutant{
 		test:   &unitTest{"./range/stats", "TestHistoryOfTenantsEqualsTheModel"},
 	},
 	{
+		name: "stored-sizes-skip-compacted-events", rule: "R15",
+		change: "A start trusts stored sizes although a compaction has removed the events that followed them.",
+		edits:  []edit{{"range/stats/restore.go", "thresholds.Hides(r.from, b.start, end)", "thresholds.Hides(math.MaxInt64, b.start, end)"}},
+		test:   &unitTest{"./range/stats", "TestAStartScansOnlyWhatItsCheckpointLacks"},
+	},
+	{
 		name: "timeline-is-not-inherited", rule: "R15",
 		change: "A new sequencer's node knows only the times that it has seen itself.",
 		edits:  []edit{{"placement/sequencer/cut.go", "cut.Timeline = s.timeline.committed", ""}},

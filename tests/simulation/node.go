@@ -108,6 +108,9 @@ func (n *simNode) start() error {
 		cfg.MemberPolicy.MaxLearners = 1 + int(n.w.opt.Seed/2%2)
 	}
 	n.w.tuneWritePath(&cfg)
+	if n.w.opt.Seed%4 == 3 {
+		cfg.BucketBytes = 512 // so that sizes are stored and replayed
+	}
 	if n.cpu = newCPU(&n.w.time, n.w.opt.Shards); n.w.sizer != nil {
 		cfg.Usage, cfg.MinOverloadWrites = n.cpu.usage, overloadWrites
 	}
