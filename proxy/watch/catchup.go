@@ -102,6 +102,7 @@ func (t *Task) Run(history History) TaskResult {
 	at, bytes, enough := int64(0), 0, false
 	var wanting []*watcher
 	var pack packer
+	var taken int64 // the revision of the last event
 	stop := func(revision int64) bool {
 		if revision == at || !enough && res.rows < t.limits.ReadRows {
 			return false
@@ -114,7 +115,7 @@ func (t *Task) Run(history History) TaskResult {
 	previous := func() bool { return prevKV && bytes < t.limits.ReadBytes }
 	pick := func(row mvcc.EventRow) (want, more bool) {
 		wanting = wanting[:0]
-		if stop(row.Revision) {
+		if res.rows >= t.limits.ReadRows && stop(row.Revision) {
 			return false, false
 		}
 		at = row.Revision
@@ -126,11 +127,17 @@ func (t *Task) Run(history History) TaskResult {
 				}
 			}
 		})
+		// A full task ends only at an event that it leaves out. Without one, its responses are not cut.
+		if enough && len(wanting) > 0 && at > taken {
+			res.done = at - 1
+			return false, false
+		}
 		return len(wanting) > 0, true
 	}
 	take := func(e mvcc.Event) error {
 		var ev *event
 		var place run
+		taken = e.Revision
 		if !previous() {
 			e.PrevKv = nil
 		}
@@ -369,9 +376,7 @@ func (h *Hub) advance(w *watcher, done int64) {
 		r.packed = packed{} // so it did here
 	}
 	if len(events)+r.packed.n > 0 {
-		// header.revision of catching up is the current one (etcd/W10) as of the
-		// read: what is newer has not been looked for.
-		resp := &Response{WatchID: w.id, Revision: r.upTo, Fragment: w.fragment, prevKV: w.prevKV, compacted: w.compacted, events: events, packed: r.packed}
+		resp := &Response{WatchID: w.id, Fragment: w.fragment, prevKV: w.prevKV, compacted: w.compacted, events: events, packed: r.packed}
 		if revision := w.stream.withheld(resp); revision != 0 {
 			done = revision - 1
 			if resp.endBefore(revision); resp.NumEvents() == 0 {
@@ -380,6 +385,12 @@ func (h *Hub) advance(w *watcher, done int64) {
 				return
 			}
 		}
+		// Some clients resume after the header's revision, so it runs ahead only where etcd's does (etcd/W10).
+		resp.Revision = r.upTo
+		if !h.cutsLikeEtcd(w, &r, done) {
+			resp.Revision = done
+			w.backlog = 0
+		}
 		if !w.stream.push(resp, false) {
 			return // Drained asks again
 		}
@@ -387,6 +398,13 @@ func (h *Hub) advance(w *watcher, done int64) {
 	}
 	w.pos = done
 	h.settle(w)
+}
+
+// cutsLikeEtcd reports whether etcd would also end a response after the revision done: at a full batch
+// of the watcher's backlog. etcd counts the revisions of a batch before it applies filters.
+func (h *Hub) cutsLikeEtcd(w *watcher, r *ride, done int64) bool {
+	full := r.revisions == h.limits.CatchUpRevisions && r.events[len(r.events)-1].revision <= done
+	return full && done < w.backlog && !w.noPut && !w.noDelete
 }
 
 // waitAgain puts watchers that a task did not reach back into the queue, at the place

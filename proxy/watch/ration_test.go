@@ -25,6 +25,9 @@ func TestFrozenStreamsOfATenantHoldBoundedMemory(t *testing.T) {
 					}
 					from++
 				}
+				if !r.Created && r.Revision >= from {
+					t.Fatalf("a header claims revision %d before the event of %d", r.Revision, from)
+				}
 			}
 			s.Drained()
 		}

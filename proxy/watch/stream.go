@@ -179,7 +179,7 @@ func (s *Stream) Create(r CreateRequest) {
 		id: id, stream: s, start: start, end: end,
 		prevKV: r.PrevKV, fragment: r.Fragment, progress: r.Progress,
 		noPut: r.NoPut, noDelete: r.NoDelete,
-		asked: r.StartRevision, min: r.StartRevision, compacted: r.Compacted,
+		asked: r.StartRevision, min: r.StartRevision, compacted: r.Compacted, backlog: r.Current,
 	}
 	if w.min == 0 {
 		w.min = r.Current + 1

@@ -28,6 +28,8 @@ type watcher struct {
 
 	// asked is the start revision in the request, 0 for "from now on".
 	asked int64
+	// backlog is the current revision at its creation, or 0 once a response has ended where etcd's would not.
+	backlog int64
 	// min is the first revision that is still to be sent, as far as a synced
 	// watcher is concerned: nothing below it is.
 	min int64
