@@ -29,6 +29,8 @@ type Env struct {
 	Budget *Budget
 	// Response bounds what the response keeps. Nil: no bounds.
 	Response Holder
+	// Spill, unless nil, takes the rows of the response. It excludes a Budget.
+	Spill Spill
 	// SpanKeys is how many keys the deletes of intervals may end one by one: what
 	// would go beyond becomes the deletion of a span, one effect. 0: none does.
 	SpanKeys int64
@@ -138,6 +140,9 @@ func Evaluate(v View, r *Request, env Env) (*Result, error) {
 		return e.result, err
 	case r.Txn != nil:
 		return evaluateTxn(v, r.Txn, env)
+	case r.Range != nil && env.Spill != nil:
+		resp, err := spillRange(v, r.Range, env)
+		return &Result{Range: resp}, err
 	case r.Range != nil:
 		resp, err := EvaluateRange(v, r.Range, env.Response)
 		return &Result{Range: resp}, err
@@ -241,10 +246,10 @@ func (e *evaluator) put(v View, p *pb.PutRequest, eff *Effect, resp *pb.PutRespo
 				eff.Value = kv.Value
 			}
 			if p.GetPrevKv() {
-				if err := hold(e.env.Response, kv); err != nil {
+				resp.PrevKv, err = e.env.keepPrevious(kv)
+				if err != nil {
 					return err
 				}
-				resp.PrevKv = kv
 			}
 		}
 	} else {
@@ -368,18 +373,19 @@ func (e *evaluator) deleteRange(d *pb.DeleteRangeRequest) (*pb.DeleteRangeRespon
 		e.note(resp.Header)
 		return resp, nil
 	}
-	visit := func(kv *mvccpb.KeyValue) (bool, error) {
-		if err := e.delete(kv.Key, headOf(kv)); err != nil {
+	visit := func(kv *mvccpb.KeyValue) (_ bool, err error) {
+		key := kv.Key
+		if e.env.Spill != nil {
+			key = bytes.Clone(key) // It may share its memory with the value.
+		}
+		if err := e.delete(key, headOf(kv)); err != nil {
 			return false, err
 		}
 		resp.Deleted++
 		if d.GetPrevKv() {
-			if err := hold(e.env.Response, kv); err != nil {
-				return false, err
-			}
-			resp.PrevKvs = append(resp.PrevKvs, kv)
+			resp.PrevKvs, err = e.env.keep(resp.PrevKvs, deletePrevKvsField, kv)
 		}
-		return true, nil
+		return err == nil, err
 	}
 	if len(d.GetRangeEnd()) == 0 && !d.GetPrevKv() {
 		h, err := readHead(v, start)

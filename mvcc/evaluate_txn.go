@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -217,6 +218,13 @@ func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {
 		if v, err = v.At(p.Revision); err != nil {
 			return nil, err
 		}
+	}
+	if e.env.Spill != nil {
+		if err := spillRows(v, rr, e.env, &r.response); !errors.Is(err, errFilteredLater) {
+			e.note(&r.header)
+			return &r.op, err
+		}
+		r.response = pb.RangeResponse{Header: &r.header}
 	}
 	own := len(e.result.own)
 	p.rowsFilteredLater = len(e.result.Effects) > 0 && p.Revision == 0

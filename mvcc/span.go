@@ -23,12 +23,9 @@ func (e *evaluator) isWide(v View, d *pb.DeleteRangeRequest, start, end []byte) 
 // everything older than its revision, and nothing else.
 func (e *evaluator) deleteSpan(v View, d *pb.DeleteRangeRequest, start, end []byte, resp *pb.DeleteRangeResponse) error {
 	if d.GetPrevKv() {
-		err := v.Scan(start, end, ScanOptions{Budget: e.env.Budget, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
-			if err := hold(e.env.Response, kv); err != nil {
-				return false, err
-			}
-			resp.PrevKvs = append(resp.PrevKvs, kv)
-			return true, nil
+		err := v.Scan(start, end, ScanOptions{Budget: e.env.Budget, Plain: true}, func(kv *mvccpb.KeyValue) (_ bool, err error) {
+			resp.PrevKvs, err = e.env.keep(resp.PrevKvs, deletePrevKvsField, kv)
+			return err == nil, err
 		})
 		if err != nil {
 			return err

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"net"
 	"runtime"
 	"slices"
 
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/kvcodec"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -52,6 +54,9 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 	if share == nil {
 		return c.marshalUnattached(v)
 	}
+	if spill.Bytes(v) > 0 {
+		return marshalSpilled(v.(proto.Message), share)
+	}
 	// The count is encoded last, so the last buffer is not empty.
 	if list, ok := v.(*pb.RangeResponse); ok && list.Count > 0 {
 		buffers, last, err := encodeRange(list, releasing{share})
@@ -78,6 +83,19 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 	// A connection that breaks may leave the buffer to the garbage collector.
 	runtime.AddCleanup(held, (*router.Share).Release, share)
 	return mem.BufferSlice{mem.NewBuffer(held, releasing{share})}, nil
+}
+
+// marshalSpilled encodes a response whose rows are in the share's file.
+func marshalSpilled(m proto.Message, share *router.Share) (mem.BufferSlice, error) {
+	file := share.File()
+	if file == nil { // The end of its connection has released the share.
+		return nil, net.ErrClosed
+	}
+	buffers, err := spill.Encode(m, file, share.Release)
+	if err != nil {
+		share.Release()
+	}
+	return buffers, err
 }
 
 // marshalUnattached encodes a message whose memory is not counted.

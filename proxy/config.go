@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/internal/inprocess"
@@ -265,6 +266,8 @@ type Config struct {
 	Diagnose func(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
 	// Debug serves /debug/ on the HTTP endpoints; nil for nothing there.
 	Debug http.Handler
+	// Scratch holds the responses that do not fit in memory. Without a Dir, they have no such place.
+	Scratch scratch.Space
 	// Embedded, unless nil, is served for the program that embeds the server.
 	Embedded *inprocess.Endpoint
 	// Logger may be nil.

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
@@ -93,6 +96,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 		return nil, toGRPC(err)
 	}
 	if share.Shortened() {
+		s.metrics.shortenedPages.Inc()
 		s.refusals.shortened(ctx, r, len(res.Range.Kvs))
 	}
 	s.hdr.fill(res.Range.Header)
@@ -222,7 +226,7 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 		oldest := s.oldestReadable(ctx, &c, req)
 		floored, err := s.aboveFloors(ctx, &c, req)
 		if err == nil {
-			res, share, err = s.router.DoShared(ctx, floored)
+			res, share, err = s.router.DoSpilling(ctx, floored, space)
 		}
 		if err == nil && reads && s.guard.outdated(&c) && req.IsSerializable() {
 			share.Release()
@@ -437,12 +441,16 @@ func (s *kvServer) attach(ctx context.Context, resp proto.Message, share *router
 	if !share.Large() {
 		return nil
 	}
-	if size := proto.Size(resp); size > maxSendBytes {
+	if size := proto.Size(resp) + spill.Bytes(resp); size > maxSendBytes {
 		share.Release()
 		return toGRPC(&router.ResponseTooLargeError{Bytes: int64(size), Max: maxSendBytes})
 	}
+	if share.File() != nil {
+		// gRPC would compress the whole message into memory. The error is that of a call without gRPC.
+		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
+	}
+	s.router.Responses().Attach(resp, share) // first, because Sending may release the share
 	share.Sending(ctx)
-	s.router.Responses().Attach(resp, share)
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
@@ -22,9 +23,15 @@ type packedResponse struct {
 	// share holds what the events take until gRPC has written them; nil if nothing is
 	// counted.
 	share *router.Share
+	// file, unless nil, has the events instead.
+	file      router.ScratchFile
+	fileBytes int64
 }
 
 func (p *packedResponse) buffers() mem.BufferSlice {
+	if p.file != nil {
+		return spill.Buffers(p.file, p.fileBytes, p.frame, p.share.Release)
+	}
 	out := make(mem.BufferSlice, 0, len(p.events)+1)
 	out = append(out, mem.SliceBuffer(p.frame))
 	for _, b := range p.events {
@@ -47,7 +54,7 @@ func (p *packedResponse) buffers() mem.BufferSlice {
 
 // sendPacked sends a response with the events of a large revision, which are encoded:
 // in one message, or in fragments if the watcher asked for them.
-func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream grpc.ServerStream) error {
+func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream *boundStream) error {
 	n := r.NumEvents()
 	wr := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: r.Revision}, WatchId: r.WatchID}
 	s.cfg.FillHeader(wr.Header)
@@ -63,20 +70,32 @@ func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, previou
 	return err
 }
 
-// sendPackedWhole is sendWhole.
-func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, previous watch.PreviousReader, wr *pb.WatchResponse, stream grpc.ServerStream) error {
+// sendPackedWhole sends the events in one message, from memory or else from a scratch file.
+func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, previous watch.PreviousReader, wr *pb.WatchResponse, stream *boundStream) error {
 	frame, err := proto.Marshal(wr)
 	if err != nil {
 		return err
 	}
 	p := &packedResponse{frame: frame}
 	if r.ReadsPrevious() {
-		return s.sendHeld(ctx, p, stream, func(share *router.Share) error { return s.encode(r, previous, p, share.HoldEncoded) })
+		err := s.sendHeld(ctx, p, stream, func(share *router.Share) error { return s.encode(r, previous, p, share.HoldEncoded) })
+		return s.spillIfTooLarge(ctx, err, r, r.Encoded(previous, nil), stream)
 	}
 	if err := s.encode(r, previous, p, func(int64) error { return nil }); err != nil {
 		return err
 	}
-	return s.sendEncoded(ctx, p, stream)
+	err = s.sendEncoded(ctx, p, stream)
+	return s.spillIfTooLarge(ctx, err, r, p.drain, stream)
+}
+
+// drain yields the events, and keeps none that it has yielded.
+func (p *packedResponse) drain(yield func([]byte, error) bool) {
+	for i, encoded := range p.events {
+		p.events[i] = nil
+		if !yield(encoded, nil) {
+			return
+		}
+	}
 }
 
 // sendEncoded sends a complete response when there is memory for it.

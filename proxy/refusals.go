@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/space/prefixquota"
 )
@@ -57,6 +58,7 @@ var limits = []struct {
 	{errUserRate, userRate},
 	{router.ErrTooManyLeases, limit{"the user has too many leases", "hawser limit set --leases"}},
 	{router.ErrHeadroomWithheld, limit{"the node is too busy for a list beyond the response budget", "--memory-limit-bytes"}},
+	{spill.ErrBusy, limit{"other responses hold the scratch space", responseMemory}},
 	{admission.ErrMemoryFull, limit{"waiting requests hold the memory", "--memory-limit-bytes"}},
 	{admission.ErrOverloaded, limit{"the node cannot serve the request in time", noSetting}},
 	{auth.ErrTooManyWaiting, limit{"too many password checks are waiting", "--bcrypt-cost"}},
@@ -129,7 +131,7 @@ func (l *refusalLog) received(ctx context.Context, method string, err error) {
 
 // shortened logs a page that has fewer keys than its client asked for.
 func (l *refusalLog) shortened(ctx context.Context, req *pb.RangeRequest, keys int) {
-	l.log(ctx, "shortened a page of a list", limit{"the page does not fit in memory", responseMemory},
+	l.log(ctx, "shortened a page of a list", limit{"the page fits neither in memory nor on disk", responseMemory},
 		pb.KV_Range_FullMethodName, req, zap.Int("keys", keys))
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/fields"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
@@ -86,7 +87,7 @@ func (s sampling) request(req *mvcc.Request, res *mvcc.Result) {
 }
 
 func (s sampling) read(r *pb.RangeRequest, resp *pb.RangeResponse) {
-	bytes := 0
+	bytes := spill.Bytes(resp)
 	for _, kv := range resp.GetKvs() {
 		bytes += len(kv.Key) + len(kv.Value)
 	}

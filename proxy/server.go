@@ -160,7 +160,7 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		return nil, fmt.Errorf("proxy: cluster metrics: %w", err)
 	}
 	if !cfg.NoGateway {
-		own := grpc.NewServer(calls...)
+		own := grpc.NewServer(append(calls, grpc.ChainUnaryInterceptor(s.passFileToGateway))...)
 		services.register(own)
 		if s.gateway, err = newJSONGateway(own, &s.cfg, s.refusals); err != nil {
 			return nil, fmt.Errorf("proxy: JSON gateway: %w", err)
@@ -187,6 +187,7 @@ func (s *Server) register() (*etcdServices, error) {
 	c := &s.cfg
 	hdr := &header{clusterID: c.ClusterID, memberID: c.MemberID, meta: c.Meta, revision: c.Router.LocalRevision}
 	admit := gate{Controller: c.Admission, probes: new(atomic.Int32), embedded: c.Embedded != nil}
+	s.enableSpilling()
 	c.Router.Responses().Identify = c.Guard.client
 	c.Router.Responses().OnSending(stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch)
 	forward := forwarder{standby: c.Standby, guard: c.Guard, router: c.Router, hdr: hdr, tokens: &certificateTokens{}, timeout: c.RequestTimeout}

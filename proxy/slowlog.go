@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proxy/audit"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/stages"
 )
 
@@ -37,7 +38,7 @@ func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, 
 		fields = append(fields, zap.Int("request size", proto.Size(m)))
 	}
 	if m, ok := resp.(proto.Message); ok && m.ProtoReflect().IsValid() {
-		fields = append(fields, zap.Int("response size", proto.Size(m)))
+		fields = append(fields, zap.Int("response size", proto.Size(m)+spill.Bytes(m)))
 	}
 	switch r := req.(type) {
 	case *pb.RangeRequest:

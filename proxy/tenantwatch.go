@@ -94,7 +94,15 @@ func (s *boundStream) Send(r *pb.WatchResponse) error {
 }
 
 // SendMsg is Send for a packed response.
-func (s *boundStream) SendMsg(m any) (err error) {
+func (s *boundStream) SendMsg(m any) error {
+	if err := s.prepare(m.(*packedResponse).events); err != nil {
+		return err
+	}
+	return s.Watch_WatchServer.SendMsg(m)
+}
+
+// prepare checks that the user may see some encoded events, replaces them with their translations, and charges for them.
+func (s *boundStream) prepare(events [][]byte) (err error) {
 	if err := s.checkFence(); err != nil {
 		return err
 	}
@@ -103,7 +111,7 @@ func (s *boundStream) SendMsg(m any) (err error) {
 		return errLeftTenant
 	}
 	if v := s.guard.auth.View(); owner != nil && isOutsider(v, owner) {
-		for _, encoded := range m.(*packedResponse).events {
+		for _, encoded := range events {
 			var r pb.WatchResponse
 			if err := proto.Unmarshal(encoded, &r); err != nil {
 				return err
@@ -114,17 +122,16 @@ func (s *boundStream) SendMsg(m any) (err error) {
 		}
 	}
 	if owner != nil && owner.space.ID() != 0 {
-		events := m.(*packedResponse).events
 		for i := range events {
 			if events[i], err = s.guard.newestSpace(owner).EncodedEvents(events[i]); err != nil {
 				return err
 			}
 		}
 	}
-	for _, events := range m.(*packedResponse).events {
-		s.rates.spendEvents(len(events))
+	for _, encoded := range events {
+		s.rates.spendEvents(len(encoded))
 	}
-	return s.Watch_WatchServer.SendMsg(m)
+	return nil
 }
 
 // isOutsider reports whether there are tenants, and the caller is neither root nor a user of one.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
@@ -89,7 +90,7 @@ func (u userRates) of(ctx context.Context, method string) rates {
 
 func (rs rates) size(message any) int {
 	if m, ok := message.(proto.Message); ok && slices.ContainsFunc(rs, (*userlimit.Rate).CountsBytes) {
-		return kvcodec.Size(m)
+		return kvcodec.Size(m) + spill.Bytes(m)
 	}
 	return 0
 }

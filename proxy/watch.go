@@ -321,7 +321,11 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead 
 		if err != nil {
 			return nil, err
 		}
-		if err := s.sendResponse(ctx, wr, r.Fragment, stream.Send); err != nil {
+		err = s.sendResponse(ctx, wr, r.Fragment, stream.Send)
+		if _, large := errors.AsType[*router.ResponseTooLargeError](err); large && !r.Fragment {
+			err = s.sendPacked(ctx, r, s.cfg.Previous, stream) // which can spill
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
@@ -81,7 +82,7 @@ func (w *writeWork) get(r *pb.RangeRequest, resp *pb.RangeResponse) {
 	if filters || r.GetSortTarget() != pb.RangeRequest_KEY {
 		w.rows += resp.GetCount()
 	} else {
-		w.rows += int64(len(resp.GetKvs()))
+		w.rows += spill.Count(resp.GetKvs())
 	}
 }
 

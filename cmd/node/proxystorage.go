@@ -23,7 +23,7 @@ import (
 func (p *Proxy) services() ownServices {
 	return ownServices{
 		Meta: proxyMeta{&p.front.Meta, p}, Storage: proxyStorage{p}, Replicas: noReplicas{}, Stats: p.front.watchStats,
-		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(nil),
+		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(nil), Scratch: proxyScratch(p.log),
 		LocalRead: func() error { return nil }, // a restart would not bring the cluster back
 		Leases:    func() *placementpb.LeaseListed { return nil },
 	}

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/version"
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -30,6 +31,7 @@ type ownServices struct {
 	LocalRead     func() error
 	AwaitFloors   func(context.Context, gc.Thresholds) error
 	Leases        func() *placementpb.LeaseListed
+	Scratch       scratch.Space
 }
 
 // services returns what a member's data adds to etcd's services.
@@ -40,7 +42,7 @@ func (n *Node) services() ownServices {
 		Meta: &c.Meta, Storage: c, Replicas: replicasOf(c), Stats: c.Stats, BusiestRanges: c.busiestRanges,
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Inspector: c.Statistics.inspector, Readiness: readiness{c},
 		LocalRead: func() error { return c.engine.ProbeRead(keys.Node("founding")) },
-		Leases:    c.localLeases, AwaitFloors: compacting{c}.awaitFloors,
+		Leases:    c.localLeases, AwaitFloors: compacting{c}.awaitFloors, Scratch: responseScratch(scratchSpaceOf(c)),
 	}
 }
 
@@ -70,8 +72,8 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 			Stopping:         n.draining,
 		}),
 		Meta: own.Meta, Storage: own.Storage, Replicas: own.Replicas, Stats: own.Stats, BusiestRanges: own.BusiestRanges,
-		AwaitFloors: own.AwaitFloors,
-		QuotaBytes:  own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
+		AwaitFloors: own.AwaitFloors, Scratch: own.Scratch,
+		QuotaBytes: own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
 		Alarms: c.Alarms, Awaited: c.awaited, Metrics: n.metrics, Ready: ready, Now: c.clock.Now,
 		Follower:  followChecker{followCalls{front: c, stopping: n.draining}, n},
 		Placement: placementAdmin{c}, NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Keyspace.Ranges}.Transfer,

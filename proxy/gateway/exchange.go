@@ -21,6 +21,7 @@ const jsonFactor = 4
 
 // exchange is a request and its answer, of which neither may take a client for ever.
 type exchange struct {
+	id      string
 	cfg     Config
 	request requestBody
 	answer  answerWriter
@@ -179,9 +180,24 @@ type answerWriter struct {
 	// whole: each message is written in one piece, for which the client has as long as for
 	// its parts. Some clients take a chunk of HTTP for a message (lua-resty-etcd).
 	whole bool
+	// spilled is the file of Gateway.Adopt, or nil.
+	spilled atomic.Pointer[io.ReaderAt]
 }
 
-func (w *answerWriter) Write(p []byte) (written int, err error) {
+// Write takes a whole message, and expands it if it has spilled.
+func (w *answerWriter) Write(p []byte) (int, error) {
+	file := w.spilled.Load()
+	if file == nil {
+		return w.write(p)
+	}
+	w.Header().Del("Content-Length")
+	if err := expand(writerFunc(w.write), p, *file); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+func (w *answerWriter) write(p []byte) (written int, err error) {
 	for err == nil && written < len(p) {
 		piece, patience := p[written:min(written+pieceBytes, len(p))], w.patience
 		if w.whole {

@@ -6,7 +6,10 @@ package gateway
 import (
 	"context"
 	"net/http"
+	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/websocket"
@@ -40,6 +43,9 @@ type Config struct {
 type Gateway struct {
 	cfg Config
 	mux *runtime.ServeMux
+	// exchanges has the context of each request in flight, by the id of its exchange.
+	exchanges sync.Map
+	lastID    atomic.Uint64
 }
 
 // New returns a gateway to the services behind conn.
@@ -49,6 +55,7 @@ func New(conn grpc.ClientConnInterface, cfg Config) (*Gateway, error) {
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler()),
 		runtime.WithForwardResponseRewriter(holdAnswer),
 		runtime.WithMetadata(describeClient),
+		runtime.WithMetadata(nameExchange),
 		runtime.WithErrorHandler(writeError),
 		runtime.WithStreamErrorHandler(streamError),
 	)
@@ -84,6 +91,9 @@ func (g *Gateway) serve(w http.ResponseWriter, r *http.Request) {
 	x := newExchange(g.cfg, w, r, cancel)
 	defer x.end()
 	r = r.WithContext(context.WithValue(ctx, exchangeKey{}, x))
+	x.id = strconv.FormatUint(g.lastID.Add(1), 10)
+	g.exchanges.Store(x.id, r.Context())
+	defer g.exchanges.Delete(x.id)
 	r.Body = &x.request
 	g.mux.ServeHTTP(&x.answer, r)
 }

@@ -7,11 +7,9 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// A list that outgrows the memory of responses is served if there is any way, because a client such as
-// Kubernetes repeats the same request for ever:
-//
-//   - A page ends early, but only where it would otherwise fail. Some clients take a short page for the last.
-//   - Any other list must be complete. It may use the memory that the process has free.
+// These are the last resorts for a list that outgrows the memory of responses and cannot spill, because
+// a client such as Kubernetes repeats the same request for ever. It may use the memory that the process has
+// free. Beyond that, a page ends early, although many clients take a short page for the last.
 
 type listKey struct{}
 
@@ -49,13 +47,13 @@ func (r *Responses) SetHeadroom(has func(bytes int64) bool) { r.headroom = has }
 // ErrHeadroomWithheld accompanies the ResponseTooLargeError of a list that may fit once an overload has ended.
 var ErrHeadroomWithheld = errors.New("router: an overloaded node lets no list exceed the limit")
 
-// exceed gives a share that has outgrown its ceiling free memory of the process: a list that must be complete,
+// exceed gives a share that has outgrown its ceiling free memory of the process: a list,
 // or a tenant's response that is within the limit. It first takes all of its ceiling, so no other share can
 // do the same, or only one of another tenant. An overloaded node gives none: its garbage collector needs the
 // free memory, and would otherwise run continuously and stall every client.
 func (s *Share) exceed() error {
 	ceiling := s.ceiling()
-	if s.overflow != useHeadroom && s.used > s.of.limit || s.of.headroom == nil {
+	if s.overflow == fail && s.used > s.of.limit || s.of.headroom == nil {
 		return &ResponseTooLargeError{Bytes: s.used, Max: s.of.limit}
 	}
 	if s.overloaded() {
@@ -82,16 +80,22 @@ func (s *Share) exceed() error {
 
 // settle reports whether a share that has waited in vain gets a last try.
 func (s *Share) settle() bool {
-	if s.overflow != shorten {
+	switch {
+	case s.maySpill():
+		s.spills = true
+	case s.overflow == shorten:
+		s.overflow = shortenAtOnce
+	default:
 		return false
 	}
-	s.overflow, s.room = shortenAtOnce, max(s.room, smallResponseBytes)
+	s.waited = true
+	s.room = max(s.room, smallResponseBytes)
 	return true
 }
 
-// canEndEarly reports whether the response is a page that has a row.
+// canEndEarly reports whether the response is a page that has a row, and cannot spill.
 func (s *Share) canEndEarly() bool {
-	return s.rows > 0 && (s.overflow == shorten || s.overflow == shortenAtOnce)
+	return s.rows > 0 && !s.maySpill() && (s.overflow == shorten || s.overflow == shortenAtOnce)
 }
 
 // endsPage reports whether the error of a row ends the page before that row.

@@ -82,7 +82,14 @@ func (r *Router) startQuery(req *mvcc.Request, share *Share, gated bool, exec Ex
 // response holds; the caller releases it, or has that done (Responses.Attach). After
 // an error it is nil.
 func (r *Router) DoShared(ctx context.Context, req *mvcc.Request) (*mvcc.Result, *Share, error) {
+	return r.DoSpilling(ctx, req, nil)
+}
+
+// DoSpilling is DoShared for a caller that can send rows from Share.File. Those have passed through t,
+// and the result has placeholders for them. If t is nil, nothing spills.
+func (r *Router) DoSpilling(ctx context.Context, req *mvcc.Request, t Translator) (*mvcc.Result, *Share, error) {
 	share := r.cfg.Responses.NewShare()
+	share.translator = t
 	share.belongsTo(ctx)
 	if req.Put == nil {
 		share.pacer, share.list, share.overflow = pacerFrom(ctx), req.Range != nil, overflowOf(ctx, req)
@@ -130,7 +137,10 @@ func planRange(req *mvcc.Request, share *Share, res *mvcc.Result) readPlan {
 	return readPlan{
 		spans: req.Spans(), rev: req.Range.Revision, permit: req.Permit, serializable: req.Range.Serializable, share: share,
 		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) error {
-			resp, err := mvcc.EvaluateRange(v, rng, share)
+			resp, err := evaluateRange(v, rng, share)
+			for share.takeRestart() {
+				resp, err = evaluateRange(v, rng, share)
+			}
 			if err != nil && req.Range.Revision > 0 {
 				return err // a GC threshold follows only committed compactions (R9)
 			} else if err != nil {
@@ -143,12 +153,28 @@ func planRange(req *mvcc.Request, share *Share, res *mvcc.Result) readPlan {
 	}
 }
 
+// evaluateRange reads a range into memory or into the share's file.
+func evaluateRange(v mvcc.View, req *pb.RangeRequest, share *Share) (*pb.RangeResponse, error) {
+	rows := share.spill()
+	if rows == nil {
+		return mvcc.EvaluateRange(v, req, share)
+	}
+	res, err := mvcc.Evaluate(v, &mvcc.Request{Range: req}, mvcc.Env{Response: share, Spill: rows})
+	if err != nil {
+		return nil, err
+	}
+	return res.Range, nil
+}
+
 // planTxn evaluates a transaction that only reads, at one R (etcd/T10).
 func (r *Router) planTxn(req *mvcc.Request, share *Share, res *mvcc.Result) readPlan {
 	return readPlan{
 		spans: req.Spans(), permit: req.Permit, serializable: req.IsSerializable(), share: share,
 		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) error {
 			found, err := evaluate(p, v, req, r.env(share))
+			for share.takeRestart() {
+				found, err = evaluate(p, v, req, r.env(share))
+			}
 			if err != nil {
 				return err
 			}

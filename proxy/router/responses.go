@@ -61,6 +61,9 @@ type Responses struct {
 	// Identify returns the client of a call. Set it before the first call. Without it, all
 	// responses are the server's own.
 	Identify func(context.Context) fairshare.Client
+	// CreateFile returns a scratch file that counts for a principal. Set it before the first call.
+	// Without it, no response spills.
+	CreateFile func(principal string) (ScratchFile, error)
 
 	limit int64
 	// reserve comes on top of the limit, for responses of at most half its size.
@@ -139,6 +142,7 @@ func (r *Responses) take(s *Share, n int64) bool {
 // giveUp takes back what a share holds, for good or until it is given some again,
 // and lets those have their turn that have room now. w, unless nil, joins them in the same step.
 func (r *Responses) giveUp(s *Share, forGood bool, w *roomWait) {
+	s.closeFile()
 	r.mu.Lock()
 	if s.held > 0 {
 		r.mu.released += s.held
@@ -301,6 +305,12 @@ type Share struct {
 	// overflow says what happens if the response does not fit, and shortened that it ended early.
 	overflow  overflow
 	shortened bool
+	// spills: evaluations write their rows to file. restarts: the next one needs no wait for memory.
+	// waited: the request has used up its time for such waits.
+	spills, restarts, waited bool
+	// translator is nil unless the response may spill.
+	translator Translator
+	file       atomic.Pointer[sharedFile]
 	// rows counts what Hold has accepted. encoding is the part of used that only the encoder allocates.
 	rows     int
 	encoding int64
@@ -346,7 +356,11 @@ func (s *Share) holdBytes(n, memory int64) error {
 	case s.used <= s.room:
 		return nil
 	}
-	if s.identify(); s.used > s.ceiling() {
+	s.identify()
+	if s.maySpill() && s.used > s.spillBytes() {
+		return s.restart(true)
+	}
+	if s.used > s.ceiling() {
 		err := s.exceed()
 		if s.used > s.of.limit || s.canEndEarly() || !errors.As(err, new(*ResponseTooLargeError)) {
 			return err
@@ -354,7 +368,11 @@ func (s *Share) holdBytes(n, memory int64) error {
 		s.oversize = true
 	}
 	// Some more, so that not every row asks, but no more than there is.
-	return s.grow(min(s.used+s.used/8+smallResponseBytes, s.ceiling()))
+	err := s.grow(min(s.used+s.used/8+smallResponseBytes, s.ceiling()))
+	if err != nil && s.maySpill() && s.need >= s.spillBytes() { // It would wait until it is alone.
+		return s.restart(true)
+	}
+	return err
 }
 
 // grow takes what the share lacks of room. Its error has the request wait for that.
@@ -372,18 +390,19 @@ func (s *Share) grow(room int64) error {
 	return nil
 }
 
-// again empties the share for another try and keeps what it holds.
+// again empties the share for another try and keeps its memory.
 func (s *Share) again() {
 	if s != nil {
 		s.used, s.wire, s.rows, s.encoding, s.shortened = 0, 0, 0, 0, false
+		s.closeFile()
 	}
 }
 
-// Large reports whether the share counts.
+// Large reports whether the share holds memory or a file.
 func (s *Share) Large() bool {
 	s.of.mu.Lock()
 	defer s.of.mu.Unlock()
-	return s.held > 0
+	return s.held > 0 || s.file.Load() != nil
 }
 
 // ReleaseAfter has the share released when ctx ends, if it was not before: that of
@@ -402,10 +421,14 @@ func (s *Share) ReleaseAfter(ctx context.Context) {
 func (s *Share) Release() { s.of.giveUp(s, true, nil) }
 
 // whenRoom calls f when a share that found no room was given some for another try,
-// or with ErrTooManyRequests if that takes half the time of a request. A page then
-// gets a last try instead.
+// or with ErrTooManyRequests if that takes half the time of a request. A response that can
+// spill or end early then gets a last try instead.
 func (r *Router) whenRoom(s *Share, f func(error)) {
-	if s.overflow == shortenAtOnce {
+	switch {
+	case s.takeRestart(), s.waited && s.settle():
+		f(nil)
+		return
+	case s.waited:
 		f(errWaitedForRoom)
 		return
 	}

@@ -447,5 +447,5 @@ func (r *Router) sawRevision(rev int64) {
 }
 
 func (r *Router) env(share *Share) mvcc.Env {
-	return mvcc.Env{Response: share, SpanKeys: r.cfg.SpanKeys, Imports: r.cfg.Version != nil && feature.Imports.In(r.cfg.Version())}
+	return mvcc.Env{Response: share, Spill: share.spill(), SpanKeys: r.cfg.SpanKeys, Imports: r.cfg.Version != nil && feature.Imports.In(r.cfg.Version())}
 }

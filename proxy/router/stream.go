@@ -3,6 +3,7 @@ package router
 import (
 	"bytes"
 	"context"
+	"io"
 	"math"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 )
 
 const (
@@ -33,13 +35,15 @@ const (
 func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRequest, chunkBytes int, send func(*pb.RangeResponse) error) error {
 	whole := mvcc.Request{Range: req, Permit: permit}
 	if req.GetCountOnly() || req.GetSortTarget() != pb.RangeRequest_KEY {
-		res, share, err := r.DoShared(ctx, &whole)
+		res, share, err := r.DoSpilling(ctx, &whole, storedRows{})
 		if err != nil {
 			return err
 		}
 		defer share.Release()
 		pause(share.pacer)
-		return sendWhole(res.Range, chunkBytes, send)
+		file := share.File()
+		share.Sending(ctx)
+		return sendWhole(res.Range, file, chunkBytes, send)
 	}
 	span := whole.Spans()[0]
 	s := &stream{
@@ -108,24 +112,26 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 	}
 }
 
-// sendWhole sends an answer in chunks of about chunkBytes.
-func sendWhole(resp *pb.RangeResponse, chunkBytes int, send func(*pb.RangeResponse) error) error {
-	kvs := resp.Kvs
-	for {
-		n, size := 0, 0
-		for n < len(kvs) && (n == 0 || size < chunkBytes) {
-			size += proto.Size(kvs[n])
-			n++
-		}
-		if n == len(kvs) {
-			resp.Kvs = kvs
-			return send(resp)
-		}
-		if err := send(&pb.RangeResponse{Kvs: kvs[:n:n]}); err != nil {
+// sendWhole sends an answer in chunks of about chunkBytes. file has its spilled rows, if any.
+func sendWhole(resp *pb.RangeResponse, file io.ReaderAt, chunkBytes int, send func(*pb.RangeResponse) error) error {
+	var chunk []*mvccpb.KeyValue
+	size := 0
+	for kv, err := range spill.Rows(file, resp.Kvs...) {
+		if err != nil {
 			return err
 		}
-		kvs = kvs[n:]
+		if len(chunk) > 0 && size >= chunkBytes {
+			if err := send(&pb.RangeResponse{Kvs: chunk}); err != nil {
+				return err
+			}
+			chunk = nil
+			size = 0
+		}
+		chunk = append(chunk, kv)
+		size += proto.Size(kv)
 	}
+	resp.Kvs = chunk
+	return send(resp)
 }
 
 // awaitRoom waits until a share holds a chunk of that size: what slow clients have not

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 )
 
 // Responses are translated in place, because the memory budget knows them by address. Their key-values
@@ -101,6 +102,14 @@ func (s Space) Version(v *mvcc.Version) (visible bool) {
 	return ok && !(v.Tombstone && v.Revision <= s.t.GetCreated())
 }
 
+// Row translates a row on its way to a scratch file. Result leaves its placeholder alone.
+func (s Space) Row(stored *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
+	if s.t == nil {
+		return stored, nil
+	}
+	return s.keyValue(stored)
+}
+
 func (s Space) keyValue(stored *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
 	if stored == nil {
 		return nil, nil
@@ -124,6 +133,10 @@ func (s Space) keyValues(stored []*mvccpb.KeyValue) ([]*mvccpb.KeyValue, error) 
 }
 
 func (s Space) fill(kv, stored *mvccpb.KeyValue) error {
+	if spill.IsPlaceholder(stored) {
+		proto.Merge(kv, stored)
+		return nil
+	}
 	key, ok := s.Key(stored.Key)
 	if !ok {
 		return ErrForeignKey

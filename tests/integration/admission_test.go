@@ -126,8 +126,11 @@ func (c *frozenConn) Read(b []byte) (int, error) {
 
 func TestAClientThatStopsReadingLosesItsResponses(t *testing.T) {
 	n := testcluster.Start(t, testcluster.Options{
-		Configure:  func(c *config.Config) { c.MaxResponseBytes = 16 << 20 },
-		TuneServer: func(c *proxy.Config) { c.RequestTimeout = time.Second },
+		Configure: func(c *config.Config) { c.MaxResponseBytes = 16 << 20 },
+		TuneServer: func(c *proxy.Config) {
+			c.RequestTimeout = time.Second
+			withoutScratch(c)
+		},
 	})
 	client := n.Client()
 	for i := range 12 {

@@ -24,9 +24,15 @@ import (
 func withSmallResponseBudget() testcluster.Options {
 	return testcluster.Options{
 		FS: vfs.NewMem(), Configure: func(c *config.Config) { c.BcryptCost, c.MaxResponseBytes = 4, 32<<20 },
-		TuneServer: func(c *proxy.Config) { c.RequestTimeout = time.Hour },
+		TuneServer: func(c *proxy.Config) {
+			c.RequestTimeout = time.Hour
+			withoutScratch(c)
+		},
 	}
 }
+
+// withoutScratch makes all responses compete for memory.
+func withoutScratch(c *proxy.Config) { c.Scratch.Dir = "" }
 
 // narrowConn returns a connection whose streams take only 64 KiB that nobody reads.
 func narrowConn(t *testing.T, n *testcluster.Node) *grpc.ClientConn {
@@ -129,7 +135,7 @@ func TestUnreadResponsesLeaveMemoryToOtherConnections(t *testing.T) {
 func TestTenantKeepsTheWholeBudgetOnlyWhileItReads(t *testing.T) {
 	t.Parallel()
 	options := withSmallResponseBudget()
-	options.TuneServer = nil
+	options.TuneServer = withoutScratch
 	n := startForTenants(t, options)
 	heavy, quiet := n.addTenant("a", "/a/"), n.addTenant("b", "/b/")
 	putMegabytes(t, heavy, "k", 30)

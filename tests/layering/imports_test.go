@@ -167,10 +167,12 @@ space/reclaim          range/engine                                        !net 
 
 # proxy: owns no data, so it never sees the engine
 proxy/admission        internal/kvcodec internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+backup/scratch         internal/extsort                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+proxy/internal/spill   backup/scratch internal/fairshare                   !time !net !go.etcd.io/raft/v3
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/remote           proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/router           internal/kvcodec internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/tenant           mvcc proto/placementpb                              !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/router           proxy/internal/spill internal/kvcodec internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/tenant           proxy/internal/spill mvcc proto/placementpb                              !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/userlimit        internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -181,13 +183,12 @@ proxy/audit            logfile loglimit mvcc proto/adminpb proto/electionpb prot
 proxy/tracing          loglimit                                            !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/standby          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/gateway          proxy/internal/spill proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            internal/rangesize internal/retained internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy                  internal/relay internal/fields internal/kvcodec internal/inprocess internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  backup/scratch internal/relay internal/fields internal/kvcodec internal/inprocess internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
-backup/scratch         internal/extsort                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 backup/recovery        internal/exposure placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
 backup/etcdfile        backup/scratch mvcc                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/archive/memstore backup/archive                                     !net !os

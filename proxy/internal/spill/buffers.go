@@ -1,0 +1,102 @@
+package spill
+
+import (
+	"bytes"
+	"io"
+	"runtime"
+	"sync"
+	"sync/atomic"
+
+	"google.golang.org/grpc/mem"
+)
+
+// gRPC takes a message as a list of buffers, and asks for a buffer's data only when it writes that to the
+// network. The buffers here embed a nil mem.Buffer for its unexported methods, which only a receiver calls.
+
+// source is the file of one message.
+type source struct {
+	file   io.ReaderAt
+	failed atomic.Bool
+	mu     struct {
+		sync.Mutex
+		// data is that of the last block, for which gRPC asks twice.
+		last *block
+		data []byte
+	}
+}
+
+type block struct {
+	mem.Buffer
+	source *source
+	offset int64
+	length int
+}
+
+func (s *source) blocks(r run) (out mem.BufferSlice) {
+	for done := int64(0); done < r.bytes; done += blockBytes {
+		out = append(out, &block{source: s, offset: r.offset + done, length: int(min(r.bytes-done, blockBytes))})
+	}
+	return out
+}
+
+func (b *block) ReadOnlyData() []byte {
+	s := b.source
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.last != b {
+		s.mu.last = b
+		s.mu.data = make([]byte, b.length)
+		if n, _ := s.file.ReadAt(s.mu.data, b.offset); n < b.length { // The pool reports the error.
+			s.failed.Store(true)
+			s.mu.data = malformed(b.length)
+		}
+	}
+	return s.mu.data
+}
+
+func (b *block) Len() int { return b.length }
+func (b *block) Ref()     {}
+func (b *block) Free()    {}
+
+func (b *block) Slice(start, end int) mem.Buffer { return mem.SliceBuffer(b.ReadOnlyData()[start:end]) }
+
+// malformed returns a varint that never ends.
+func malformed(length int) []byte { return bytes.Repeat([]byte{0xff}, length) }
+
+// trailer is the last buffer of a message, and begins with a field. A buffer cannot return an error, so
+// after a failed read the trailer makes the message undecodable.
+type trailer struct {
+	mem.Buffer
+	source  *source
+	fields  []byte
+	refs    atomic.Int32
+	release func()
+}
+
+func (s *source) trailer(fields []byte, release func()) *trailer {
+	t := &trailer{source: s, fields: fields, release: release}
+	t.Ref()
+	// A connection that breaks may leave its buffers to the garbage collector.
+	runtime.AddCleanup(t, func(release func()) { release() }, release)
+	return t
+}
+
+func (t *trailer) ReadOnlyData() []byte {
+	if t.source.failed.Load() {
+		return malformed(len(t.fields))
+	}
+	return t.fields
+}
+
+func (t *trailer) Len() int { return len(t.fields) }
+func (t *trailer) Ref()     { t.refs.Add(1) }
+
+func (t *trailer) Free() {
+	if t.refs.Add(-1) == 0 {
+		t.release()
+	}
+}
+
+func (t *trailer) Slice(start, end int) mem.Buffer {
+	return mem.SliceBuffer(t.ReadOnlyData()[start:end])
+}

@@ -1,0 +1,189 @@
+package router
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
+)
+
+// A response that outgrows its part of the memory, or waits for it in vain, is evaluated again into a
+// scratch file. If the disk cannot hold it either, it returns to memory under the rules of lists.go.
+
+// ScratchFile holds the rows of one response.
+type ScratchFile interface {
+	io.WriteCloser
+	io.ReaderAt
+}
+
+// Translator turns a stored row into the one that a client sees.
+type Translator interface {
+	Row(stored *mvccpb.KeyValue) (*mvccpb.KeyValue, error)
+}
+
+type storedRows struct{}
+
+func (storedRows) Row(kv *mvccpb.KeyValue) (*mvccpb.KeyValue, error) { return kv, nil }
+
+const (
+	// sortEntryBytes is the memory of a row in the index of a sort.
+	sortEntryBytes = 16
+	// inProcessCopies is how often the JSON gateway holds a response that has not spilled.
+	inProcessCopies = 4
+)
+
+// maySpill reports whether the response is in memory and can move to a file.
+func (s *Share) maySpill() bool { return s.translator != nil && !s.spills && s.of.CreateFile != nil }
+
+// spillBytes returns the memory beyond which a response spills.
+func (s *Share) spillBytes() int64 {
+	if s.client.Connection == 0 {
+		return s.ceiling() / inProcessCopies
+	}
+	return s.ceiling()
+}
+
+// restart returns the error that has the request evaluated again at once, into a file or into memory.
+func (s *Share) restart(spills bool) error {
+	s.spills = spills
+	s.restarts = true
+	pause(s.pacer)
+	return errNoRoom
+}
+
+// takeRestart reports whether the last evaluation ended with restart, and then empties the share. A read
+// repeats on its open view, because a long first evaluation may have used up its time for waiting.
+func (s *Share) takeRestart() bool {
+	if s == nil || !s.restarts {
+		return false
+	}
+	s.restarts = false
+	s.empty()
+	s.again()
+	return true
+}
+
+// CreateFile gives the share its scratch file, which it closes when it is released. call is the
+// one that the response answers.
+func (s *Share) CreateFile(call context.Context) (ScratchFile, error) {
+	s.belongsTo(call)
+	return s.createFile()
+}
+
+func (s *Share) createFile() (ScratchFile, error) {
+	if s.of.CreateFile == nil {
+		return nil, spill.ErrUnavailable
+	}
+	s.identify()
+	created, err := s.of.CreateFile(s.client.Principal)
+	if err != nil {
+		return nil, s.of.contended(err)
+	}
+	file := &sharedFile{created, s.of}
+	s.file.Store(file)
+	return file, nil
+}
+
+// sharedFile reports that other responses hold the scratch space as overload.
+type sharedFile struct {
+	ScratchFile
+	of *Responses
+}
+
+func (f *sharedFile) Write(p []byte) (int, error) {
+	n, err := f.ScratchFile.Write(p)
+	return n, f.of.contended(err)
+}
+
+// contended counts spill.ErrBusy as a wait, so that clients which do not read lose their files.
+func (r *Responses) contended(err error) error {
+	if !errors.Is(err, spill.ErrBusy) {
+		return err
+	}
+	r.waits.Add(1)
+	return fmt.Errorf("%w (%w)", ErrTooManyRequests, err)
+}
+
+// File returns the scratch file of the response, or nil if it has none or is released.
+func (s *Share) File() io.ReaderAt {
+	if file := s.file.Load(); file != nil {
+		return file
+	}
+	return nil
+}
+
+func (s *Share) closeFile() {
+	if file := s.file.Swap(nil); file != nil {
+		_ = file.Close() // Nobody needs its content.
+	}
+}
+
+// spill returns the mvcc.Spill for one evaluation, or nil if that keeps its rows in memory.
+func (s *Share) spill() mvcc.Spill {
+	if s == nil || !s.spills {
+		return nil
+	}
+	return &spilledRows{share: s}
+}
+
+// spilledRows implements mvcc.Spill. It creates the file for the first row.
+type spilledRows struct {
+	share  *Share
+	file   ScratchFile
+	writer spill.Writer
+}
+
+func (r *spilledRows) open() (err error) {
+	if r.file == nil {
+		r.file, err = r.share.createFile()
+		r.writer.File = r.file
+	}
+	return r.fallBack(err)
+}
+
+// fallBack returns the response to memory, for good, if the error says that the disk cannot hold it.
+func (r *spilledRows) fallBack(err error) error {
+	if !errors.Is(err, spill.ErrUnavailable) {
+		return err
+	}
+	r.share.translator = nil
+	return r.share.restart(false)
+}
+
+func (r *spilledRows) Append(list []*mvccpb.KeyValue, field protowire.Number, stored *mvccpb.KeyValue) ([]*mvccpb.KeyValue, error) {
+	if err := r.open(); err != nil {
+		return nil, err
+	}
+	kv, err := r.share.translator.Row(stored)
+	if err != nil {
+		return nil, err
+	}
+	before := r.writer.Size
+	list, err = r.writer.Append(list, field, kv)
+	if err != nil {
+		return nil, r.fallBack(err)
+	}
+	return list, r.share.holdBytes(r.writer.Size-before, 0)
+}
+
+func (r *spilledRows) Stage(kv *mvccpb.KeyValue) (int64, error) {
+	if err := r.open(); err != nil {
+		return 0, err
+	}
+	if err := r.share.holdBytes(0, sortEntryBytes); err != nil {
+		return 0, err
+	}
+	position := r.writer.Size
+	return position, r.fallBack(r.writer.Write(protowire.MinValidNumber, kv))
+}
+
+func (r *spilledRows) Staged(position int64) (*mvccpb.KeyValue, error) {
+	kv, err := spill.ReadRow(r.file, position)
+	return kv, r.fallBack(err)
+}

@@ -1,0 +1,100 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/watch"
+)
+
+// enableSpilling lets large responses use Config.Scratch.
+func (s *Server) enableSpilling() {
+	pool := spill.NewPool(s.cfg.Scratch, spill.MaxBytes, func(err error) {
+		s.httpLog.Warn("cannot use a scratch file for a large response", zap.Error(err))
+	})
+	spills := s.metrics.counter("hawser_responses_spilled_total", "Scratch files created for responses that did not fit in memory.")
+	s.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "hawser_responses_spilled_bytes", Help: "Disk space that the scratch files of responses hold.",
+	}, func() float64 { return float64(pool.Bytes()) }))
+	if s.cfg.Scratch.Dir == "" {
+		return
+	}
+	s.cfg.Router.Responses().CreateFile = func(principal string) (router.ScratchFile, error) {
+		file, err := pool.Create(principal)
+		if err != nil {
+			return nil, err
+		}
+		spills.Inc()
+		return file, nil
+	}
+}
+
+// passFileToGateway is an interceptor of the JSON gateway's calls. It keeps the codec from expanding a
+// spilled response, which the gateway would receive in memory.
+func (s *Server) passFileToGateway(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	resp, err := handler(ctx, req)
+	if err == nil && spill.Bytes(resp) > 0 {
+		share := s.cfg.Router.Responses().Attached(resp)
+		s.gateway.Adopt(ctx, share.File(), share.Release)
+	}
+	return resp, err
+}
+
+// spillIfTooLarge sends the encoded events of a watch response from a scratch file, if cause says that they do
+// not fit in memory. Otherwise it returns cause. A caller within the process would hold them all anyway.
+func (s *watchServer) spillIfTooLarge(ctx context.Context, cause error, r *watch.Response, events iter.Seq2[[]byte, error], stream *boundStream) error {
+	if _, large := errors.AsType[*router.ResponseTooLargeError](cause); !large || connectionOf(ctx) == nil {
+		return cause
+	}
+	wr := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: r.Revision}, WatchId: r.WatchID}
+	s.cfg.FillHeader(wr.Header)
+	frame, err := proto.Marshal(wr)
+	if err != nil {
+		return err
+	}
+	p := &packedResponse{frame: frame, share: s.cfg.Responses.NewShare()}
+	if err := p.spill(ctx, events, stream); err != nil {
+		p.share.Release()
+		if errors.Is(err, spill.ErrUnavailable) {
+			return cause
+		}
+		return err
+	}
+	p.share.ReleaseAfter(ctx)
+	return stream.SendMsg(p)
+}
+
+// spill writes events to a new scratch file, as the stream's client is to see them.
+func (p *packedResponse) spill(ctx context.Context, events iter.Seq2[[]byte, error], stream *boundStream) (err error) {
+	p.file, err = p.share.CreateFile(ctx)
+	if err != nil {
+		return err
+	}
+	for stored, err := range events {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		piece := [][]byte{stored}
+		if err := stream.prepare(piece); err != nil {
+			return err
+		}
+		p.fileBytes += int64(len(piece[0]))
+		if p.fileBytes > maxSendBytes {
+			return &router.ResponseTooLargeError{Bytes: p.fileBytes, Max: maxSendBytes}
+		}
+		if _, err := p.file.Write(piece[0]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
