@@ -214,8 +214,9 @@ bin/releases/%/hawser:
 		go build -C "$$src" -ldflags '-X $(VERSIONPKG).Version=$*' -o $(CURDIR)/$@ ./cmd/hawser
 
 .PHONY: limits
-limits: ## the limit tests at full size and on three nodes
+limits: build ## the limit tests at full size and on three nodes
 	.ci/limits $(TESTFLAGS)
+	HAWSER_BINARY=$(CURDIR)/bin/hawser go test -count=1 -v -timeout $(TEST_TIMEOUT) -run ListsLarger $(TESTFLAGS) ./tests/clients
 	HAWSER_BACKUP_DELETES=1000000 go test -count=1 -timeout $(LONG_TIMEOUT) -run ManyDeletes $(TESTFLAGS) ./tests/backup
 
 .PHONY: fuzz
@@ -262,6 +263,16 @@ patroni: build ## Patroni moves from etcd into a tenant (Debian: patroni, python
 tenant-moves: build ## a tenant moves between two shared clusters; the guides' commands; twenty etcds move in, untimed
 	HAWSER_BINARY=$(CURDIR)/bin/hawser go test -count=1 -v -run '^Test(TenantMovesBetweenSharedClusters|Guides)$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/backup ./tests/manual
 	go run ./tests/bench/tenants -parts moves -period 2s -max-slowdown 0
+
+.PHONY: seaweedfs
+seaweedfs: build ## a SeaweedFS filer lists and renames 1,000 files on a node with 256 MiB (HAWSER_WEED names the binary)
+	weed=$$(.ci/program HAWSER_WEED weed 'seaweedfs>=4.18') && HAWSER_WEED=$$weed HAWSER_BINARY=$(CURDIR)/bin/hawser \
+		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestSeaweedFS$$' $(TESTFLAGS) ./tests/clients
+
+.PHONY: coredns
+coredns: build ## CoreDNS serves records from three members, which are killed in turn (HAWSER_COREDNS names the binary)
+	coredns=$$(.ci/program HAWSER_COREDNS coredns coredns) && HAWSER_COREDNS=$$coredns HAWSER_BINARY=$(CURDIR)/bin/hawser \
+		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestCoreDNS$$' $(TESTFLAGS) ./tests/clients
 
 .PHONY: s3
 s3: build ## backups in a real object store, SeaweedFS on loopback (HAWSER_WEED names the binary)
@@ -443,7 +454,7 @@ api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's
 	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
 RELEASE_SUITES ?= ci test-alerts test-ui api sim mutants compat crash limits upgrade many-members fuzz kube kube-churn kube-lists kube-quota \
-	kube-tenants kube-migration kube-follow kube-tenant-moves patroni tenant-moves follow follow-old-etcd s3 helm embed dist-test
+	kube-tenants kube-migration kube-follow kube-tenant-moves patroni tenant-moves follow follow-old-etcd s3 seaweedfs coredns helm embed dist-test
 
 .PHONY: release-check
 release-check: ## each of RELEASE_SUITES once for this commit, then a table; resumes if interrupted; RETRY=1 repeats failures
