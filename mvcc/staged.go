@@ -48,7 +48,7 @@ func (sb *stagedBatches) forget(start, end []byte) {
 
 // all returns copies of the witnesses.
 func (sb *stagedBatches) all() (all []witness) {
-	for _, w := range sb.witnesses {
+	for _, w := range sb.witnesses { // in any order: callers only ask whether all are committed
 		all = append(all, witness{bytes.Clone(w.key), w.at})
 	}
 	return all
