@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 
@@ -9,7 +8,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/internal/outline"
-	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // Replacement is what must happen around a replacement of the versions of a span by those
@@ -110,20 +108,21 @@ func (s restingScanner) History(start, end []byte, after int64, fn func(key []by
 	})
 }
 
-// deriveRows writes the events, the head rows and the lease index of the versions.
+// deriveRows writes the events, the head rows and the lease index of the versions. Those below the
+// GC threshold get events too: old index rows remain, and compaction needs a key's events to have no gap.
 func (r *Replacement) deriveRows() (err error) {
 	b := r.s.db.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
 	d := r.s.NewDeriver()
-	filter := eventFilter{floor: r.floor, next: func(key, value []byte) error {
+	set := func(key, value []byte) error {
 		if r.Index != nil && !IsHeadKey(key) {
 			return r.Index.Set(key, value)
 		}
 		return b.Set(key, value, nil)
-	}}
+	}
 	versions := 0
 	err = r.eachVersion(func(key, row []byte, rowBytes int) error {
-		if isVersion, err := d.rows(key, row, rowBytes, filter.set); err != nil {
+		if isVersion, err := d.rows(key, row, rowBytes, set); err != nil {
 			return err
 		} else if !isVersion {
 			return fmt.Errorf("%w: version key %x", errCorruptRow, key)
@@ -148,37 +147,6 @@ func (r *Replacement) deriveRows() (err error) {
 		return err
 	}
 	return r.Index.Flush()
-}
-
-// eventFilter passes on the rows of a Deriver, except the events that a compaction would only look up
-// and delete: those of puts below the GC threshold that supersede no version.
-type eventFilter struct {
-	floor int64
-	next  func(key, value []byte) error
-	// heldKey, unless empty, is an event that is needed only if its key has an older version.
-	heldKey, heldValue []byte
-}
-
-func (f *eventFilter) set(key, value []byte) error {
-	if key[0] != keys.EventPrefix {
-		return f.next(key, value)
-	}
-	if len(f.heldKey) > 0 && bytes.Equal(f.heldKey[eventKeyHeaderLen:], key[eventKeyHeaderLen:]) {
-		if err := f.next(f.heldKey, f.heldValue); err != nil {
-			return err
-		}
-	}
-	f.heldKey = f.heldKey[:0]
-	rev, _, _, err := splitEventKey(key)
-	if err != nil || rev >= f.floor {
-		return f.next(key, value)
-	}
-	if event, err := decodeEventValue(value, rev); err != nil || event.kind == eventDelete {
-		return f.next(key, value)
-	}
-	f.heldKey = append(f.heldKey, key...)
-	f.heldValue = append(f.heldValue[:0], value...)
-	return nil
 }
 
 // eachVersion visits the new versions in the engine's order. Their values may be cut off.

@@ -99,3 +99,37 @@ func TestReplacementWithALowerFloorCanSplit(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// A replica has a key's first event and misses the others. The snapshot's sender has compacted the
+// first version, and the second is below its GC threshold.
+func TestDeletedKeyStaysDeletedAfterAReplacementAndACompaction(t *testing.T) {
+	h := newHistory(t)
+	h.put("k", "first")
+	first := h.rev
+	h.put("k", "second")
+	h.put("other", "v")
+	floor := h.rev
+	h.delete("k", "")
+	h.put("other", "v")
+
+	r := h.s.Replace(nil, nil, floor)
+	b := h.s.db.NewBatch()
+	err := errors.Join(
+		r.Begin(b),
+		b.Delete(appendVersionKey(nil, []byte("k"), first, 0), nil),
+		b.DeleteRange(appendEventKey(nil, first+1, 0, nil), appendEventKey(nil, h.rev+1, 0, nil), nil),
+		b.Commit(pebble.NoSync),
+		b.Close(),
+		r.Finish(),
+		h.s.SetForgotten(h.rev),
+	)
+	for done := false; !done && err == nil; {
+		done, err = h.s.CompactStep(100)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if kv, err := h.view(h.rev).Get([]byte("k")); kv != nil || err != nil {
+		t.Errorf("the deleted key: %v, %v", kv, err)
+	}
+}

@@ -56,12 +56,12 @@ func TestLargeInstallBypassesTheWAL(t *testing.T) {
 	}
 }
 
-func TestInstallWritesNoCompactedEvents(t *testing.T) {
+func TestInstallWritesEventsBelowTheThreshold(t *testing.T) {
 	a, b := loaded(t, 10), newNode(t, 2)
 	a.compact(11)
 	b.install(a, 1)
-	if rows := strings.Count(b.eventRows(), "\n"); rows != 100 {
-		t.Errorf("%d event rows, want those of the compacted revision", rows)
+	if rows := strings.Count(b.eventRows(), "\n"); rows != 1000 {
+		t.Errorf("%d event rows, want one for each version", rows)
 	}
 }
 
