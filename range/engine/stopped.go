@@ -92,6 +92,7 @@ func (s *Stopped) closeDB() error {
 
 // Replace has build create a new data directory, and puts that in the place of this one. The old
 // data stays whole in the subdirectory kept. DB is open during build, and closed afterwards.
+// What root creates goes to the owner of the directory.
 //
 // Moving the old engine is the commit point. After a crash or an error, FinishReplace returns to the
 // old data before that point and completes the new data after it. Until then, Open rejects the
@@ -111,6 +112,12 @@ func (s *Stopped) Replace(build func(dir string) error) (kept string, err error)
 		s.closeDB,
 		func() error { return makeDir(fs, kept) },
 		func() error { return writeIdentity(fs, kept, s.dir.id) },
+		func() error {
+			if fs != vfs.Default {
+				return nil
+			}
+			return giveToOwner(path, replacementDir, lockFile, fs.PathBase(kept))
+		},
 		func() error { return moveEntry(fs, engineDir, path, kept) },
 	} {
 		if err = step(); err != nil {
