@@ -28,6 +28,10 @@ import (
 // lookupTimeout bounds the resolution of a member's host names. A silent nameserver takes 5 s.
 const lookupTimeout = 30 * time.Second
 
+// joinRetries is how often a joining node doubles the timeout of a slow TLS handshake. It is low because
+// the peers are asked in turn, and the first may be frozen.
+const joinRetries = 2
+
 // Discover implements placementpb.NodesServer.
 func (s nodesServer) Discover(_ context.Context, r *placementpb.DiscoverRequest) (*placementpb.DiscoverResponse, error) {
 	c := s.core
@@ -83,7 +87,7 @@ func (n *process) discover(ctx context.Context, cluster config.Cluster) (found d
 	err = runTask(ctx, func(t *background.Task) (err error) {
 		j.Ask = func(urls []string, done func(discovery.Listing, error)) {
 			t.Group().Go(func(*background.Task) {
-				answer, err := n.askPeer(ctx, urls)
+				answer, err := askPeerOver(ctx, n.peerNetwork(), urls, joinRetries)
 				if err != nil {
 					done(discovery.Listing{}, err)
 					return
@@ -143,19 +147,26 @@ func resolved(ctx context.Context, texts []string) (out []string) {
 
 // askPeer asks the node at the peer URLs which cluster it belongs to.
 func (n *process) askPeer(ctx context.Context, urls []string) (*placementpb.DiscoverResponse, error) {
+	return askPeerOver(ctx, n.peerNetwork(), urls, 0)
+}
+
+// askPeerOver is askPeer with so many retries of a slow TLS handshake, each twice as long as the last.
+func askPeerOver(ctx context.Context, cfg peernet.Config, urls []string, retries int) (*placementpb.DiscoverResponse, error) {
 	const peer = 1 // its real id is not known yet
-	network := peernet.New(n.peerNetwork())
+	network := peernet.New(cfg)
 	defer network.Stop()
 	if err := network.SetPeers(map[uint64][]string{peer: urls}); err != nil {
 		return nil, err
 	}
 	conn, err := grpc.NewClient("passthrough:///peer", grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return network.Dial(ctx, peer) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return network.DialPatiently(ctx, peer, retries)
+		}))
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, network.DialTimeout())
+	ctx, cancel := context.WithTimeout(ctx, network.DialTimeout()<<(retries+1)-network.DialTimeout())
 	defer cancel()
 	found, err := placementpb.NewNodesClient(conn).Discover(ctx, &placementpb.DiscoverRequest{MaxVersion: uint32(placementpb.MaxVersion)})
 	if err != nil {

@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"sync/atomic"
+	"sync"
 	"time"
 )
+
+// errHandshaking ends a repeated attempt that has reached the same address again.
+var errHandshaking = errors.New("a TLS handshake with this address is in progress")
 
 // attempt is one way to reach a peer directly: an endpoint, with or without a proxy.
 type attempt struct {
@@ -37,8 +40,8 @@ func (n *Network) attempts(endpoints []endpoint) ([]attempt, error) {
 
 // dialAny connects to the first endpoint that answers. An attempt starts when the previous one
 // has failed or has had a head start, so an address that drops packets delays the others little.
-// While attempts hang, they are repeated: a name may resolve to a new address by then. But one
-// that has reached its TLS handshake is not, since the peer may only be short of CPU.
+// While attempts hang, they are repeated: a name may resolve to a new address by then. But a TLS
+// handshake with the same address is not, since the peer may only be short of CPU.
 func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *patience) (net.Conn, endpoint, error) {
 	attempts, err := n.attempts(endpoints)
 	if err != nil {
@@ -54,7 +57,7 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *p
 	results, returned := make(chan result), make(chan struct{})
 	defer close(returned)
 	failures := make([]error, len(attempts))
-	handshaking := make([]atomic.Bool, len(attempts))
+	handshaking := make([]sync.Map, len(attempts)) // sets of remote addresses
 	next := time.NewTimer(0)
 	defer next.Stop()
 	for started, pending := 0, 0; started < len(attempts) || pending > 0; {
@@ -67,16 +70,20 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *p
 			} else {
 				next.Reset(n.cfg.ElectionTimeout / 2)
 			}
-			if handshaking[i].Load() {
-				continue
-			}
 			pending++
 			go func() {
 				conn, err := n.dialOne(ctx, attempts[i])
 				if err == nil && attempts[i].secure {
-					handshaking[i].Store(true)
-					patience.handshakes.Add(1)
-					conn, err = n.secure(ctx, conn, attempts[i].endpoint)
+					remote := fmt.Sprint(conn.RemoteAddr())
+					if _, busy := handshaking[i].LoadOrStore(remote, nil); busy {
+						err = errors.Join(errHandshaking, conn.Close())
+					} else {
+						patience.handshakes.Add(1)
+						conn, err = n.secure(ctx, conn, attempts[i].endpoint)
+						if ctx.Err() == nil {
+							handshaking[i].Delete(remote)
+						}
+					}
 				}
 				select {
 				case results <- result{conn, i, err}:
@@ -92,8 +99,9 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *p
 				return r.conn, e, nil
 			}
 			pending--
-			handshaking[r.attempt].Store(false)
-			failures[r.attempt] = fmt.Errorf("%s: %w", e.url, r.err)
+			if !errors.Is(r.err, errHandshaking) {
+				failures[r.attempt] = fmt.Errorf("%s: %w", e.url, r.err)
+			}
 			if started < len(attempts) {
 				next.Reset(0)
 			}

@@ -2,6 +2,7 @@ package peernet
 
 import (
 	"context"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -56,6 +57,22 @@ func (p *patience) limit(ctx context.Context, base time.Duration) (context.Conte
 		cancel()
 		if !time.Now().Before(deadline) && p.handshakes.Load() > handshakes {
 			p.timedOut(doublings)
+		}
+	}
+}
+
+// DialPatiently is Dial for a caller that does not try again. It retries, at most so many times, while
+// TLS connections time out and so earn a longer timeout.
+func (n *Network) DialPatiently(ctx context.Context, node uint64, retries int) (net.Conn, error) {
+	p, err := n.peer(node)
+	if err != nil {
+		return nil, err
+	}
+	for ; ; retries-- {
+		before := p.patience.doublings()
+		conn, err := n.Dial(ctx, node)
+		if err == nil || retries == 0 || ctx.Err() != nil || p.patience.doublings() <= before {
+			return conn, err
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,13 +16,11 @@ func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {
 		"https://gone.test:1": {2, 2, 2, 2, 2, 2, 2},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var connections atomic.Int64
 			n := New(Config{NodeID: 1, Proxy: noProxy, Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
 				if address == "gone.test:1" {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}
-				connections.Add(1)
 				silent, _ := net.Pipe()
 				return silent, nil
 			}})
@@ -44,8 +41,53 @@ func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {
 				}
 				waits = append(waits, time.Since(began).Seconds())
 			}
-			if !slices.Equal(waits, want) || int(connections.Load()) > len(want) {
-				t.Errorf("%s: %d connections and waits of %v s, want %v", url, connections.Load(), waits, want)
+			if !slices.Equal(waits, want) || int(p.patience.handshakes.Load()) > len(want) {
+				t.Errorf("%s: %d handshakes and waits of %v s, want %v", url, p.patience.handshakes.Load(), waits, want)
+			}
+		})
+	}
+}
+
+// connTo is a connection with a given remote address.
+type connTo struct {
+	net.Conn
+	ip net.IP
+}
+
+func (c connTo) RemoteAddr() net.Addr { return &net.TCPAddr{IP: c.ip} }
+
+func TestAHangingHandshakeDoesNotHideANewAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		replaced := time.Now().Add(time.Second)
+		n := New(Config{NodeID: 1, Proxy: noProxy, Dial: func(context.Context, string, string) (net.Conn, error) {
+			silent, _ := net.Pipe()
+			if time.Now().Before(replaced) {
+				return connTo{silent, net.IPv4(127, 0, 0, 1)}, nil
+			}
+			return connTo{silent, net.IPv4(127, 0, 0, 2)}, nil
+		}})
+		defer n.Stop()
+		_, err := n.DialDirect(t.Context(), []string{"https://pod.test:1"})
+		if got := n.unlisted.handshakes.Load(); err == nil || got != 2 {
+			t.Errorf("%d handshakes, want one for each address: %v", got, err)
+		}
+	})
+}
+
+func TestDialPatientlyRetriesOnlySlowHandshakes(t *testing.T) {
+	for url, want := range map[string]time.Duration{"https://slow.test:1": 14 * time.Second, "http://slow.test:1": 2 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			n := New(Config{Proxy: noProxy, Dial: func(context.Context, string, string) (net.Conn, error) {
+				silent, _ := net.Pipe()
+				return silent, nil
+			}})
+			defer n.Stop()
+			if err := n.SetPeers(map[uint64][]string{2: {url}}); err != nil {
+				t.Fatal(err)
+			}
+			began := time.Now()
+			if _, err := n.DialPatiently(t.Context(), 2, 2); err == nil || time.Since(began) != want {
+				t.Errorf("%s: %v after %v, want %v", url, err, time.Since(began), want)
 			}
 		})
 	}
