@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"time"
 
@@ -13,53 +15,80 @@ import (
 // replicationPatience is how long `cluster set replicas` waits for the next range to get its replicas.
 const replicationPatience = 10 * time.Minute
 
-// replicationObstacles are the kinds of problem, besides the critical ones, that can keep a range from its target.
-var replicationObstacles = []string{"node-down", "node-not-started", "node-unfit", "disk-low", "disk-full", "job-blocked"}
+// statusPatience is how long it retries a failing call for the status.
+const statusPatience = time.Minute
 
-// awaitReplicas returns nil once every range has as many working voters as the settings ask for, and
-// otherwise why it has stopped waiting.
-func (a *app) awaitReplicas(ctx context.Context, srv *admin) error {
-	meter := newJobMeter(a.stderr)
+// replicationObstacles are the kinds of problem, besides the critical ones, that can keep a range from its target.
+var replicationObstacles = []string{"node-down", "node-not-started", "node-unfit", "disk-low", "disk-full", "job-blocked", "planner-off", "upgrade-unfinished"}
+
+// replicationObstacle returns why waiting for replicas may be in vain, or "".
+func replicationObstacle(st *adminpb.ClusterStatusResponse) string {
+	if int(st.Settings.GetReplicas()) > len(st.Nodes) {
+		return "there are fewer members than replicas"
+	}
+	for _, p := range st.Problems {
+		if p.Critical || slices.Contains(replicationObstacles, p.Kind) {
+			return "the status shows " + p.Kind
+		}
+	}
+	return ""
+}
+
+// awaitReplicas waits until every range has as many working voters as the settings ask for, or until
+// there is an obstacle.
+func awaitReplicas(ctx context.Context, progress io.Writer, status func() (*adminpb.ClusterStatusResponse, error)) (obstacle string, err error) {
+	meter := newJobMeter(progress)
 	meter.printed = time.Now() // A short wait prints no line.
 	defer meter.erase()
 	var left uint64
-	var changed time.Time
+	changed := time.Now()
+	answered := changed
 	for pause := firstPoll; ; pause = doubling.Next(pause, firstPoll, meterLineEvery) {
-		st, err := call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
-		if err != nil {
-			return err
-		}
-		if st.Quorum && st.UnderReplicatedRanges+st.UnavailableRanges == 0 {
-			return nil
-		}
-		for _, p := range st.Problems {
-			if p.Critical || slices.Contains(replicationObstacles, p.Kind) {
-				return fmt.Errorf("the status shows %s", p.Kind)
+		st, err := status()
+		var exit *exitError
+		switch {
+		case errors.As(err, &exit) && exit.code == exitNotHawser:
+			return "the server reports no status", nil
+		case err != nil:
+			if time.Since(answered) > statusPatience {
+				return "", err
 			}
+		case st.Quorum && st.UnderReplicatedRanges+st.UnavailableRanges == 0:
+			return "", nil
+		default:
+			if obstacle := replicationObstacle(st); obstacle != "" {
+				return obstacle, nil
+			}
+			answered = time.Now()
+			if st.UnderReplicatedRanges != left {
+				left = st.UnderReplicatedRanges
+				changed = answered
+			}
+			if time.Since(changed) > replicationPatience {
+				return "", failf(exitFailed, "none has finished for %v", replicationPatience)
+			}
+			meter.update(answered, &adminpb.PlannerJob{Id: "replicate", RemainingRanges: left})
 		}
-		if st.UnderReplicatedRanges != left || changed.IsZero() {
-			left = st.UnderReplicatedRanges
-			changed = time.Now()
-		}
-		if time.Since(changed) > replicationPatience {
-			return fmt.Errorf("none has finished for %v", replicationPatience)
-		}
-		meter.update(time.Now(), &adminpb.PlannerJob{Id: "replicate", RemainingRanges: left})
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return ctx.Err()
+			return "", ctx.Err()
 		}
 	}
 }
 
-// finishReplicas follows a change of the setting. An outage gives only a warning, because the setting is
-// stored, and may be meant for the time after it.
+// finishReplicas follows a change of the setting. A known obstacle gives only a warning, because the setting is
+// stored, and may be meant for the time after it. A stall without one, or a lost server, is a failure.
 func (a *app) finishReplicas(ctx context.Context, srv *admin) error {
 	const state = "the settings have changed, but some ranges may still lack replicas"
 	interrupted := false
 	err := a.untilSignal(ctx, func(ctx context.Context) error {
-		err := a.awaitReplicas(ctx, srv)
+		obstacle, err := awaitReplicas(ctx, a.stderr, func() (*adminpb.ClusterStatusResponse, error) {
+			return call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
+		})
+		if obstacle != "" {
+			warn(a.stderr, fmt.Sprintf("%s: %s. Check \"hawser cluster status\" before you stop a node.", state, obstacle))
+		}
 		interrupted = err != nil && ctx.Err() != nil
 		return err
 	})
@@ -67,7 +96,7 @@ func (a *app) finishReplicas(ctx context.Context, srv *admin) error {
 		return failf(exitInterrupted, "interrupted; %s", state)
 	}
 	if err != nil {
-		warn(a.stderr, fmt.Sprintf("%s: %v. Check \"hawser cluster status\" before you stop a node.", state, err))
+		return fmt.Errorf("%s: %w", state, err)
 	}
 	return nil
 }

@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"io"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/grpc"
 
@@ -34,6 +36,7 @@ func TestSettingReplicasWaitsForThem(t *testing.T) {
 	}{
 		{"replicas=3", "ranges-under-replicated", 0, false},
 		{"replicas=3", "node-down", 2, true},
+		{"replicas=3", "planner-off", 2, true},
 		{"replicas=3 --no-wait", "", 3, false},
 		{"planner=on", "", 3, false},
 	} {
@@ -44,5 +47,40 @@ func TestSettingReplicasWaitsForThem(t *testing.T) {
 		if code != 0 || s.left.Load() != c.left || strings.Contains(stderr, "may still lack replicas") != c.warns {
 			t.Errorf("%+v: exit code %d with %d ranges left: %s", c, code, s.left.Load(), stderr)
 		}
+	}
+}
+
+func TestWaitForReplicasRetriesAndThenFails(t *testing.T) {
+	for name, c := range map[string]struct {
+		failures, members int
+		left              uint64
+		warns, fails      bool
+	}{
+		"a short outage":  {failures: 3, members: 3},
+		"a lost server":   {failures: 1000, members: 3, fails: true},
+		"a stall":         {members: 3, left: 1, fails: true},
+		"too few members": {members: 2, left: 1, warns: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			settings, err := parseSettings([]string{"replicas=3"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			st := &adminpb.ClusterStatusResponse{Quorum: true, Settings: settings, UnderReplicatedRanges: c.left}
+			for range c.members {
+				st.Nodes = append(st.Nodes, nil)
+			}
+			calls := 0
+			obstacle, err := awaitReplicas(t.Context(), io.Discard, func() (*adminpb.ClusterStatusResponse, error) {
+				calls++
+				if calls <= c.failures {
+					return nil, failf(exitNoAnswer, "no answer")
+				}
+				return st, nil
+			})
+			if (obstacle != "") != c.warns || (err != nil) != c.fails {
+				t.Errorf("%s: obstacle %q, error %v", name, obstacle, err)
+			}
+		})
 	}
 }
