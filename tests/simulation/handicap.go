@@ -92,7 +92,12 @@ func (a *attrition) repairBeside(n *simNode, kind handicap) error {
 		err = w.stepUntil(action.String(), restWithin, func() bool { return w.mover.doing == "" })
 		return done, err
 	}
-	if drained, err := run(placementpb.PlacementRequest_ACTION_DRAIN); err != nil || !drained {
+	drained, err := run(placementpb.PlacementRequest_ACTION_DRAIN)
+	if err != nil {
+		return err
+	}
+	if !drained { // A drain that fails because the quorum depends on the node leaves it draining.
+		_, err := run(placementpb.PlacementRequest_ACTION_UNDRAIN)
 		return err
 	}
 	if err := a.awaitRepair(restWithin); err != nil {
