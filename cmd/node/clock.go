@@ -6,14 +6,18 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/internal/clusterclock"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
 )
 
+// newClusterClock needs f.Version.
 func newClusterClock(f *Frontend) *clusterclock.Clock {
+	version := presumedVersion(f.Version.Version)
 	return clusterclock.New(clusterclock.Config{
 		NodeID: f.NodeID, Now: f.cfg.Now, Logger: f.log,
 		Members: func() []*placementpb.Node { return f.Members.Known() },
+		Enabled: func() bool { return feature.ClusterClock.In(version()) },
 	})
 }
 
@@ -26,7 +30,7 @@ func (f *Frontend) Clocks() auth.Clocks {
 func tokenClocksOf(n *process) auth.Clocks {
 	return auth.Clocks{
 		Now:    func() time.Time { return n.front.cfg.Now() },
-		Steady: func(now time.Time) time.Time { return n.front.clock.Steady(now) },
+		Steady: func(now time.Time) (int64, time.Duration) { return n.front.clock.Steady(now) },
 		Date:   func(now time.Time) time.Time { return n.front.clock.Date(now) },
 	}
 }

@@ -110,7 +110,6 @@ func (c *CoreConfig) ensureDefaults() {
 // A member opens its own parts in between. dir is nil on a proxy.
 func newFrontend(cfg CoreConfig, clusterID, nodeID uint64, dir membership.Directory) *Frontend {
 	f := &Frontend{ClusterID: clusterID, NodeID: nodeID, Auth: auth.NewCopy(), log: cfg.Logger, cfg: cfg}
-	f.clock = newClusterClock(f)
 	f.Policy = newPolicy(f)
 	f.Holds = newHolds(f)
 	f.Standby = newStandbyGate(f)
@@ -119,6 +118,7 @@ func newFrontend(cfg CoreConfig, clusterID, nodeID uint64, dir membership.Direct
 		Supported: cfg.MaxVersion, Directory: dir, Logger: f.log,
 		Send: func(m *placementpb.ToSequencer) { f.Client.Send(m) },
 	})
+	f.clock = newClusterClock(f)
 	return f
 }
 

@@ -2,8 +2,7 @@
 // time that one server stores or sends for another to compare comes from here. There are two:
 //
 //   - The steady time runs with the monotonic clock of the sequencer's node. A successor continues it,
-//     and no wall clock changes it. It may be far from the date, and begins again once all servers
-//     have stopped.
+//     and no wall clock changes it. It begins again, with another origin, once all servers have stopped.
 //   - The date runs with the steady time, and moves only as far as the wall clocks of a majority of the
 //     voting members have moved.
 //
@@ -37,11 +36,13 @@ type Config struct {
 	Now func() time.Time
 	// Members must not block.
 	Members func() []*placementpb.Node
+	// Enabled reports whether all members keep these times. Earlier releases use their wall clocks.
+	Enabled func() bool
 	Logger  *zap.Logger
 }
 
-// Clock is one server's view of the cluster's time. Until a sequencer has answered, both times are those of
-// its wall clock. It is safe for concurrent use.
+// Clock is one server's view of the cluster's time. Until it is enabled and a sequencer has answered, there
+// is no steady time, and the date is that of its wall clock. It is safe for concurrent use.
 type Clock struct {
 	cfg     Config
 	started time.Time
@@ -77,13 +78,22 @@ func (c *Clock) uptime(now time.Time) time.Duration { return now.Sub(c.started) 
 // wallAtStart returns when this server started, by its wall clock as that is set now.
 func (c *Clock) wallAtStart(now time.Time) time.Time { return now.Round(0).Add(-c.uptime(now)) }
 
-// Steady returns the steady time at a reading of the server's own clock.
-func (c *Clock) Steady(now time.Time) time.Time {
-	a := c.agreed.Load()
-	if a == nil {
-		return now.Round(0)
+// current returns the agreement in force, or nil.
+func (c *Clock) current() *agreement {
+	if !c.cfg.Enabled() {
+		return nil
 	}
-	return time.Unix(0, a.origin).Add(a.elapsed + c.uptime(now))
+	return c.agreed.Load()
+}
+
+// Steady returns the steady time at a reading of the server's own clock, or zeros if there is none.
+// Only times of the same origin can be compared.
+func (c *Clock) Steady(now time.Time) (origin int64, elapsed time.Duration) {
+	a := c.current()
+	if a == nil {
+		return 0, 0
+	}
+	return a.origin, a.elapsed + c.uptime(now)
 }
 
 // Date returns the date at a reading of the server's own clock. It has no monotonic reading.
@@ -102,7 +112,7 @@ func (c *Clock) Now() time.Time { return c.Date(c.cfg.Now()) }
 func (c *Clock) Skew() time.Duration { return c.skew(c.cfg.Now()) }
 
 func (c *Clock) skew(now time.Time) time.Duration {
-	a := c.agreed.Load()
+	a := c.current()
 	if a == nil {
 		return 0
 	}
@@ -115,7 +125,7 @@ func (c *Clock) skew(now time.Time) time.Duration {
 
 func (c *Clock) reading(now time.Time, asked int64) *placementpb.ClockReading {
 	r := &placementpb.ClockReading{Asked: asked, Wall: now.UnixNano()}
-	if a := c.agreed.Load(); a != nil {
+	if a := c.current(); a != nil {
 		r.Origin = a.origin
 		r.Elapsed = int64(a.elapsed + c.uptime(now))
 		r.Date = a.date.Add(c.uptime(now)).UnixNano()
@@ -127,6 +137,9 @@ func (c *Clock) reading(now time.Time, asked int64) *placementpb.ClockReading {
 func (c *Clock) Ask(newSession bool) *placementpb.ClockReading {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if !c.cfg.Enabled() {
+		c.agreed.Store(nil) // It may have been enabled until it learned the cluster version.
+	}
 	now := c.cfg.Now()
 	if !newSession && c.uptime(now) < c.mu.nextAsk {
 		return nil
@@ -136,8 +149,12 @@ func (c *Clock) Ask(newSession bool) *placementpb.ClockReading {
 }
 
 // Learn takes the answer to a question. It was read between the question and now, and the server corrects
-// only a belief that contradicts this. So a slow answer does no harm.
+// only a belief that contradicts this. So a slow answer does no harm. A sequencer that is not enabled
+// answers without an origin.
 func (c *Clock) Learn(answer *placementpb.ClockReading) {
+	if answer.Origin == 0 || !c.cfg.Enabled() {
+		return
+	}
 	c.mu.Lock()
 	now := c.cfg.Now()
 	earliest, latest := time.Duration(answer.Asked), c.uptime(now)

@@ -17,6 +17,8 @@ type cluster struct {
 	members []*placementpb.Node
 	skews   []time.Duration
 	clocks  []*Clock
+	// disabled is the number of servers, from the first, that know of a low cluster version.
+	disabled int
 }
 
 var epoch = time.Unix(1_800_000_000, 0)
@@ -32,13 +34,16 @@ func newCluster(t *testing.T, members int, skews ...time.Duration) *cluster {
 	return c
 }
 
-func (c *cluster) now(i int) time.Time { return wallclock.At(epoch.Add(c.elapsed+c.skews[i]), c.elapsed) }
+func (c *cluster) now(i int) time.Time {
+	return wallclock.At(epoch.Add(c.elapsed+c.skews[i]), c.elapsed)
+}
 
 func (c *cluster) restart(i int) {
 	c.clocks[i] = New(Config{
 		NodeID: uint64(i), Logger: zap.NewNop(),
 		Now:     func() time.Time { return c.now(i) },
 		Members: func() []*placementpb.Node { return c.members },
+		Enabled: func() bool { return i >= c.disabled },
 	})
 }
 
@@ -66,7 +71,8 @@ func (c *cluster) want(steady, date time.Duration) {
 	c.Helper()
 	truth := epoch.Add(c.elapsed)
 	for i, clock := range c.clocks {
-		gotSteady, gotDate := clock.Steady(c.now(i)).Sub(truth), clock.Now().Sub(truth)
+		origin, elapsed := clock.Steady(c.now(i))
+		gotSteady, gotDate := time.Unix(0, origin).Add(elapsed).Sub(truth), clock.Now().Sub(truth)
 		if gotSteady != steady || gotDate != date || clock.Skew() != c.skews[i]-date {
 			c.Errorf("server %d: steady time %v, date %v, skew %v; want %v and %v", i, gotSteady, gotDate, clock.Skew(), steady, date)
 		}
@@ -125,4 +131,21 @@ func TestExpiryWaitsOutAJump(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestWallClocksCountUntilTheVersionRises(t *testing.T) {
+	c := newCluster(t, 3, 6*time.Minute, 0, 0, 0)
+	c.round(0, 0) // before anyone knows the version
+	c.disabled = 3
+	c.restart(3) // a proxy that still does not
+	c.settle(0)
+	for i, clock := range c.clocks {
+		if origin, _ := clock.Steady(c.now(i)); origin != 0 || !clock.Now().Equal(c.now(i)) {
+			t.Errorf("server %d has the origin %d and the date %v", i, origin, clock.Now())
+		}
+	}
+	c.skews[0] = 0
+	c.disabled = 0
+	c.settle(0)
+	c.want(0, 0)
 }

@@ -60,4 +60,5 @@ var (
 // The features of cluster version 6.
 var (
 	CountHistory = Feature{placementpb.Version6, "stored history of key counts"}
+	ClusterClock = Feature{placementpb.Version6, "times that all servers share"}
 )

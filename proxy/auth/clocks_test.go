@@ -25,3 +25,32 @@ func TestSettingTheClockNeitherEndsNorProlongsASimpleToken(t *testing.T) {
 		}
 	}
 }
+
+func TestSimpleTokensAcrossSteadyTimes(t *testing.T) {
+	const s, h = time.Second, time.Hour
+	hash := hashOf(t, "password")
+	// at returns a server whose steady time began when a clock showed origin.
+	at := func(origin, elapsed, date time.Duration) *simple {
+		n := nodeWith(hash, "secret")
+		n.steady = func(time.Time) (int64, time.Duration) { return int64(origin), elapsed }
+		n.date = func(now time.Time) time.Time { return now.Add(date) }
+		return n
+	}
+	for name, c := range map[string]struct {
+		from, to *simple
+		valid    bool
+	}{
+		"the date jumps":             {at(h, h, 2*h), at(h, h+s, 9*h), true},
+		"expired, date set back":     {at(h, h, 2*h), at(h, 2*h, 2*h), false},
+		"the version rises":          {at(0, 0, h), at(h, s, h+s), true},
+		"the receiver lags":          {at(h, s, h+s), at(0, 0, h+s), true},
+		"full restart":               {at(h, h, 2*h), at(2*h, s, 2*h+s), true},
+		"an older time is adopted":   {at(2*h, s, 2*h+s), at(h, h+s, 2*h+s), true},
+		"the steady time was ahead":  {at(5*h, s, h), at(5*h-s, 2*s, 5*h+s), false},
+		"the date was ahead as well": {at(5*h, h, 6*h), at(3*h, 3*h, 6*h), false},
+	} {
+		if _, ok := c.to.Identify(issue(t, c.from), 5); ok != c.valid {
+			t.Errorf("%s: valid is %t", name, ok)
+		}
+	}
+}

@@ -84,7 +84,7 @@ func TestHashThatMatchesNoPasswordSignsNothing(t *testing.T) {
 	for _, hash := range []string{"!", "*", "x", "locked", "!" + string(hashOf(t, "pw")),
 		"$2a$10$" + strings.Repeat("!", 53), "$2a$10$" + strings.Repeat("x", 53), "$2a$99$" + strings.Repeat(".", 53)} {
 		s := nodeWith([]byte(hash), "")
-		text := newClaim(claim{s.now(), 5, "u"})
+		text := newClaim(claim{s.stamp(s.now()), 5, "u"})
 		if accepts(s, sign([]byte(hash), text)+"."+text) {
 			t.Errorf("the hash %q signs a token", hash)
 		}

@@ -26,8 +26,9 @@ import (
 type simple struct {
 	ttl time.Duration
 	now func() time.Time
-	// steady is Clocks.Steady.
-	steady func(time.Time) time.Time
+	// steady and date are those of Clocks.
+	steady func(time.Time) (int64, time.Duration)
+	date   func(time.Time) time.Time
 	// users is nil if there are no other nodes' tokens.
 	users  Users
 	ended  ended
@@ -98,15 +99,17 @@ const (
 	simpleLength = 24
 )
 
-// claim is what a token says beside its signature. Its text is RANDOM.ISSUED.REVISION.USER.
+// claim is what a token says beside its signature. Its text is RANDOM_ORIGIN_ELAPSED.DATE.REVISION.USER.
+// Releases up to 0.6.0 omit the steady time, and read it as part of RANDOM.
 type claim struct {
-	issued   time.Time
+	issued   clusterclock.Stamp
 	revision uint64
 	user     string
 }
 
 func newClaim(c claim) string {
-	return fmt.Sprintf("%s.%d.%d.%s", rand.Text(), c.issued.Unix(), c.revision, base64.RawURLEncoding.EncodeToString([]byte(c.user)))
+	return fmt.Sprintf("%s_%d_%d.%d.%d.%s", rand.Text(), c.issued.Origin, c.issued.Elapsed,
+		c.issued.Date.Unix(), c.revision, base64.RawURLEncoding.EncodeToString([]byte(c.user)))
 }
 
 func parseClaim(text string) (c claim, ok bool) {
@@ -117,7 +120,13 @@ func parseClaim(text string) (c claim, ok bool) {
 	issued, err1 := strconv.ParseInt(parts[1], 10, 64)
 	revision, err2 := strconv.ParseUint(parts[2], 10, 64)
 	user, err3 := base64.RawURLEncoding.DecodeString(parts[3])
-	return claim{time.Unix(issued, 0), revision, string(user)}, err1 == nil && err2 == nil && err3 == nil
+	stamp := clusterclock.Stamp{Date: time.Unix(issued, 0)}
+	if _, steady, found := strings.Cut(parts[0], "_"); found {
+		if _, err := fmt.Sscanf(steady, "%d_%d", &stamp.Origin, &stamp.Elapsed); err != nil {
+			return c, false
+		}
+	}
+	return claim{stamp, revision, string(user)}, err1 == nil && err2 == nil && err3 == nil
 }
 
 // sign returns letters that only who has the key can know.
@@ -150,6 +159,15 @@ func (s *simple) key(user string, secret *secret) []byte {
 	return secret.signingKey(hash)
 }
 
+// stamp converts a reading of the server's own clock to the cluster's times.
+func (s *simple) stamp(now time.Time) clusterclock.Stamp {
+	stamp := clusterclock.Stamp{Date: clusterclock.Convert(s.date, now)}
+	if s.steady != nil {
+		stamp.Origin, stamp.Elapsed = s.steady(now)
+	}
+	return stamp
+}
+
 // Assign makes a token: a signature, a dot, and a claim.
 func (s *simple) Assign(user string, revision uint64) (string, error) {
 	secret := s.secret.Load()
@@ -158,7 +176,7 @@ func (s *simple) Assign(user string, revision uint64) (string, error) {
 		key = []byte(rand.Text()) // good on this node alone
 	}
 	now := s.now()
-	claim := newClaim(claim{clusterclock.Convert(s.steady, now), revision, user})
+	claim := newClaim(claim{s.stamp(now), revision, user})
 	token := sign(key, claim) + "." + claim
 	s.keep(token, &simpleToken{user: user, secret: secret, issuedHere: true}, now)
 	return token, nil
@@ -200,8 +218,7 @@ func (s *simple) recognize(token string) (user string, ok bool) {
 	now := s.now()
 	secret := s.secret.Load()
 	key := s.key(c.user, secret)
-	age := clusterclock.Convert(s.steady, now).Sub(c.issued)
-	if len(key) == 0 || age.Abs() > s.ttl || s.ended.has(c) || !hmac.Equal([]byte(sign(key, text)), []byte(signature)) {
+	if len(key) == 0 || !c.issued.Within(s.ttl, s.stamp(now)) || s.ended.has(c) || !hmac.Equal([]byte(sign(key, text)), []byte(signature)) {
 		return "", false
 	}
 	s.keep(token, &simpleToken{user: c.user, secret: secret}, now)

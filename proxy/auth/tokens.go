@@ -85,9 +85,11 @@ func ParseSpec(text string) (Spec, error) {
 type Clocks struct {
 	// Now is the server's own clock. Only its monotonic reading counts, unless a conversion is nil.
 	Now func() time.Time
-	// Steady and Date convert its times to ones that all servers share. Steady is never set, and dates
-	// simple tokens. Date dates JWTs, which other programs may issue or verify.
-	Steady, Date func(time.Time) time.Time
+	// Steady converts its times to the time since an origin that all servers share, or to zeros.
+	// Simple tokens of the same origin expire by it.
+	Steady func(time.Time) (origin int64, elapsed time.Duration)
+	// Date converts them to the cluster's date, by which JWTs and all other simple tokens expire.
+	Date func(time.Time) time.Time
 }
 
 // NewTokens is NewTokensWithClocks on the wall clock.
@@ -107,5 +109,6 @@ func NewTokensWithClocks(spec string, ttl time.Duration, clocks Clocks, log *zap
 	}
 	tokens := newSimple(ttl, clocks.Now)
 	tokens.steady = clocks.Steady
+	tokens.date = clocks.Date
 	return tokens, nil
 }

@@ -38,7 +38,11 @@ func (w *world) checkSteadyTime() error {
 			continue
 		}
 		if _, _, ok := n.front().Client.Session(); ok {
-			times = append(times, n.front().Clocks().Steady(n.now()))
+			origin, elapsed := n.front().Clocks().Steady(n.now())
+			if origin == 0 { // The cluster version is too low, or has just risen.
+				continue
+			}
+			times = append(times, time.Unix(0, origin).Add(elapsed))
 		}
 	}
 	if len(times) > 0 && slices.MaxFunc(times, time.Time.Compare).Sub(slices.MinFunc(times, time.Time.Compare)) > time.Second {
