@@ -96,8 +96,12 @@ func spillRows(v View, r *pb.RangeRequest, env Env, resp *pb.RangeResponse) (err
 		take = out.add
 		opt.Descending = descending
 	}
+	omitted := false
+	if hasFilters(r) {
+		opt.Select = &Selection{Range: filtersOf(r), Omitted: func() { omitted = true }}
+	}
 	complete := true
-	err = v.Scan(p.Start, p.End, opt, func(kv *mvccpb.KeyValue) (bool, error) {
+	err = p.visitRows(v, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 		resp.Count++
 		if err := pace(opt.Pacer, kv); err != nil {
 			return false, err
@@ -115,10 +119,23 @@ func spillRows(v View, r *pb.RangeRequest, env Env, resp *pb.RangeResponse) (err
 	if err != nil {
 		return err
 	}
-	if err := sorter.drain(out); err != nil || complete {
+	if err := sorter.drain(out); err != nil || complete && !omitted {
 		return err
 	}
 	resp.Count, err = p.countAfterScan(v)
+	return err
+}
+
+// visitRows scans the plan's interval. It reads a single key with Get, which a remote view has prefetched.
+func (p *RangePlan) visitRows(v View, opt ScanOptions, visit func(*mvccpb.KeyValue) (bool, error)) error {
+	if len(p.req.GetRangeEnd()) > 0 {
+		return v.Scan(p.Start, p.End, opt, visit)
+	}
+	kv, err := v.Get(p.req.GetKey())
+	if err != nil || kv == nil {
+		return err
+	}
+	_, err = visit(kv)
 	return err
 }
 
