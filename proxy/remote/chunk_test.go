@@ -112,6 +112,7 @@ func TestReplicasSendOnlySelectedRows(t *testing.T) {
 	}
 	deleteNewest := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("49900"), RangeEnd: []byte("49950")}}}
 	const down = pb.RangeRequest_DESCEND
+	rareMatches := get(&pb.RangeRequest{Limit: 5, SortOrder: down, MaxCreateRevision: 2})
 	cases := []struct {
 		txn  *pb.TxnRequest
 		rows int64
@@ -119,7 +120,9 @@ func TestReplicasSendOnlySelectedRows(t *testing.T) {
 		{get(&pb.RangeRequest{Limit: 1, SortOrder: down}), 2},
 		{get(&pb.RangeRequest{Limit: 45_000, SortOrder: down}), keys},
 		{get(&pb.RangeRequest{Limit: 5, MinModRevision: last}), 200},
-		{get(&pb.RangeRequest{Limit: 5, SortOrder: down, MaxCreateRevision: 2}), 200},
+		{rareMatches, 200},
+		{get(&pb.RangeRequest{Limit: 500, SortOrder: down, MinModRevision: last}), 400},
+		{get(&pb.RangeRequest{Limit: 45_000, SortOrder: down, MaxModRevision: last - 10}), keys},
 		{get(&pb.RangeRequest{Limit: 5, SortOrder: down, SortTarget: pb.RangeRequest_MOD}), 20_000},
 		{get(&pb.RangeRequest{Limit: 300, SortOrder: down, SortTarget: pb.RangeRequest_VERSION, MinModRevision: 20}), 25_000},
 		{get(&pb.RangeRequest{Limit: 5, SortOrder: down, SortTarget: pb.RangeRequest_VALUE}), 20_000},
@@ -155,6 +158,9 @@ func TestReplicasSendOnlySelectedRows(t *testing.T) {
 			}
 			if got, want := answer(v, c.txn), answer(local, c.txn); !proto.Equal(got, want) {
 				t.Errorf("old node %d: %v\ngot  %.500v\nwant %.500v", oldNode, c.txn, got, want)
+			}
+			if c.txn == rareMatches && rows.Load() > keys {
+				t.Errorf("old node %d: %d rows were sent for a filter over %d keys", oldNode, rows.Load(), keys)
 			}
 			if oldNode == 0 && rows.Load() > c.rows {
 				t.Errorf("%v: %d rows were sent, want at most %d", c.txn, rows.Load(), c.rows)
