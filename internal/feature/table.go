@@ -60,5 +60,6 @@ var (
 // The features of cluster version 6.
 var (
 	CountHistory = Feature{placementpb.Version6, "stored history of key counts"}
+	SweepRecords = Feature{placementpb.Version6, "records of completed index sweeps"}
 	ClusterClock = Feature{placementpb.Version6, "times that all servers share"}
 )

@@ -5,11 +5,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
-// sweptKey is an empty row. Releases up to 0.6.0 ignore it, and sweep at every start.
+// sweptKey is an empty row. Releases up to 0.6.0 would drop keys without deleting it.
 var sweptKey = keys.Node("swept")
 
 // sweptMark keeps that row while the node has dropped no keys since its last complete sweep began,
@@ -47,7 +49,11 @@ func (m *sweptMark) beginPass() {
 	m.dropped = false
 }
 
+// endPass writes the row, unless the pass may have missed a drop or an older release can open the directory.
 func (m *sweptMark) endPass(e *engine.Engine) error {
+	if !feature.SweepRecords.In(placementpb.Version(e.ClusterVersion())) {
+		return nil
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.dropping > 0 || m.dropped {
