@@ -10,7 +10,7 @@ import (
 const minNeighbours = 2
 
 // rowFinder looks up the rows of a scrub. The keys of a bulk load are neighbours both by key and by
-// revision. Pebble steps from one to the next in a plain seek, but searches each level again in a prefix seek.
+// revision. It steps from one to the next, because a seek searches each level again.
 type rowFinder struct {
 	it *pebble.Iterator
 	// neighbours counts the lookups in a row that were near their predecessor.
@@ -27,12 +27,20 @@ func (f *rowFinder) find(key []byte, near bool) bool {
 	}
 	if f.neighbours >= minNeighbours {
 		f.limit = append(append(f.limit[:0], key...), 0)
-		if f.it.SeekGEWithLimit(key, f.limit) == pebble.IterValid && bytes.Equal(f.it.Key(), key) {
+		// An iterator cannot step on from a prefix seek.
+		if f.neighbours > minNeighbours && f.isAt(key, f.it.NextWithLimit(f.limit)) {
+			return true
+		}
+		if f.isAt(key, f.it.SeekGEWithLimit(key, f.limit)) {
 			return true
 		}
 		f.neighbours = 0
 	}
 	return f.it.SeekPrefixGE(key) && bytes.Equal(f.it.Key(), key)
+}
+
+func (f *rowFinder) isAt(key []byte, state pebble.IterValidityState) bool {
+	return state == pebble.IterValid && bytes.Equal(f.it.Key(), key)
 }
 
 // closelyFollows reports whether key is above previous, and differs only in its last three bytes.

@@ -30,6 +30,14 @@ func TestRowFinderIsRightWhateverItsHints(t *testing.T) {
 	}
 	defer it.Close()
 	f, rng, i := rowFinder{it: it}, rand.New(rand.NewPCG(1, 1)), 0
+	for i := range 500 {
+		if exists(i) && !f.find(key(i), true) {
+			t.Fatalf("row %d is not found", i)
+		}
+	}
+	if seeks := it.Stats().ForwardSeekCount[pebble.InterfaceCall]; seeks > minNeighbours {
+		t.Errorf("%d seeks for consecutive rows", seeks)
+	}
 	for range 5000 {
 		i = (i + 499 + rng.IntN(5)) % 500
 		if found := f.find(key(i), rng.IntN(8) > 0); found != exists(i) {
