@@ -282,6 +282,7 @@ func (d drawing) operations(o *Options) {
 		case o.Follow || o.Backups:
 			o.MaxVersion = max(o.MaxVersion, placementpb.Version3)
 		}
+		o.MaxVersion = oneOf(d.Case, "latest release", o.MaxVersion, o.MaxVersion, placementpb.Version5)
 	}
 	if d.has(longOutage) { // as many seeds for each order of magnitude
 		o.OutageLasts = time.Duration(float64(longestOutage) * math.Pow(1000, -d.rng("outage length").Float64()))
