@@ -29,6 +29,7 @@ CRASH_KEYS   ?= 100000
 MUTANTS      ?=
 MUTANT_CPU   ?= 10m
 NODES        ?= 3
+KEYS         ?= 2000000
 SCALEFLAGS   ?=
 # A round-trip time between the members of test clusters, such as 2ms.
 PEER_DELAY   ?= $(HAWSER_PEER_DELAY)
@@ -362,6 +363,10 @@ bench-kube: build ## the load of a large Kubernetes cluster on etcd and on bin/h
 .PHONY: bench-scale
 bench-scale: build ## grow from three nodes to six with 6 GB, drain, kill; then 3, 6 and 9 nodes (needs 40 GB of disk)
 	go run ./tests/bench/scale $(SCALEFLAGS)
+
+.PHONY: bench-large
+bench-large: build ## the cost of each operation on a store of KEYS keys (BENCHFLAGS=-h)
+	go run ./tests/bench/large -keys $(KEYS) $(BENCHFLAGS)
 
 .PHONY: bench-catchup
 bench-catchup: build ## write pauses in a rolling restart where each member misses 400 MB (BENCHFLAGS=-h)
