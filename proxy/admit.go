@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/fairshare"
+	"github.com/hawser-kv/hawser/internal/inprocess"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -35,8 +36,8 @@ type gate struct {
 	*admission.Controller
 	// probes counts the health checks under way that have bypassed admission.
 	probes *atomic.Int32
-	// embedded says that the server runs inside another program.
-	embedded bool
+	// embedded is the endpoint of a server that runs inside another program, or nil.
+	embedded *inprocess.Endpoint
 }
 
 // maxProbes keeps a flood of what looks like health checks from bypassing admission.
@@ -77,29 +78,43 @@ func (c *caller) client(ctx context.Context) fairshare.Client {
 	}
 }
 
-// fromHost reports whether a call may be one of the program that embeds the server: it comes from
-// within the process, over a Unix socket or over loopback.
-func (g gate) fromHost(ctx context.Context) bool {
-	if !g.embedded {
-		return false
+// origin returns how near a caller is to the program that embeds the server, if any does.
+func (g gate) origin(ctx context.Context) admission.Origin {
+	if g.embedded == nil {
+		return admission.Remote
 	}
 	conn := connectionOf(ctx)
-	if conn == nil {
-		return clientAddress(ctx) == "internal"
+	switch {
+	case conn == nil && clientAddress(ctx) == "internal":
+		return admission.Local
+	case conn == nil:
+		return admission.Remote
+	case conn.Network() == g.embedded.Addr().Network():
+		return admission.InProcess
+	case conn.Network() == "unix" || net.ParseIP(conn.host).IsLoopback():
+		return admission.Local
 	}
-	tcp, isTCP := conn.Addr.(*net.TCPAddr)
-	return !isTCP || tcp.IP.IsLoopback()
+	return admission.Remote
+}
+
+// identify returns the function that names the client of a call for the router.
+func (g gate) identify(guard *Guard) func(context.Context) fairshare.Client {
+	return func(ctx context.Context) fairshare.Client {
+		client := guard.client(ctx)
+		client.Host = g.origin(ctx) == admission.InProcess
+		return client
+	}
 }
 
 // reserve counts the memory of a request that waits for something else before admission.
 func (g gate) reserve(ctx context.Context, r admission.Request) (release func(), err error) {
-	r.FromHost = g.fromHost(ctx)
+	r.Origin = g.origin(ctx)
 	return g.Reserve(r)
 }
 
 // enter waits until a request may start. The caller ends the ticket.
 func (g gate) enter(ctx context.Context, r admission.Request) (*admission.Ticket, error) {
-	r.FromHost = g.fromHost(ctx)
+	r.Origin = g.origin(ctx)
 	if deadline, ok := ctx.Deadline(); ok {
 		r.Patience = max(time.Until(deadline), time.Nanosecond)
 	}

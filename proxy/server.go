@@ -186,9 +186,9 @@ func NewServer(cfg Config) (_ *Server, err error) {
 func (s *Server) register() (*etcdServices, error) {
 	c := &s.cfg
 	hdr := &header{clusterID: c.ClusterID, memberID: c.MemberID, meta: c.Meta, revision: c.Router.LocalRevision}
-	admit := gate{Controller: c.Admission, probes: new(atomic.Int32), embedded: c.Embedded != nil}
+	admit := gate{Controller: c.Admission, probes: new(atomic.Int32), embedded: c.Embedded}
 	s.enableSpilling()
-	c.Router.Responses().Identify = c.Guard.client
+	c.Router.Responses().Identify = admit.identify(c.Guard)
 	c.Router.Responses().OnSending(stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch)
 	forward := forwarder{standby: c.Standby, guard: c.Guard, router: c.Router, hdr: hdr, tokens: &certificateTokens{}, timeout: c.RequestTimeout}
 	kv := &kvServer{

@@ -16,6 +16,8 @@ type Client struct {
 	Tenant, AmongTenants bool
 	// Events is set for a Watch stream.
 	Events bool
+	// Host is set for the program that embeds the server. Its waiting requests use its own memory.
+	Host bool
 }
 
 // Ledger has the amounts that some holders have. Its zero value is empty. It is not safe for

@@ -58,6 +58,8 @@ type Controller struct {
 	memory memory
 	// reserve is for the spared requests that do not fit in memory.
 	reserve memory
+	// local is used before memory by requests of that Origin.
+	local   memory
 	ticking bool
 	// givingWay is the last argument of GiveWay.
 	givingWay bool
@@ -76,6 +78,7 @@ type lane struct {
 	running list.List
 	cost    int64
 	stats   LaneStats
+	host    hostLimit
 }
 
 // New returns a controller.
@@ -97,6 +100,10 @@ func New(cfg Config) *Controller {
 	// Scans need only a processor, so their window is fixed.
 	open(Scan, int64(max(cfg.Cores*3/4, 1))*sliceBytes, 0, scanStuckAfter)
 	open(Fetch, 2*sliceBytes, 10*time.Millisecond, stuckAfter)
+	c.local.limit = localFactor * cfg.MaxBytes
+	for _, l := range []Lane{Write, BulkWrite} {
+		c.lanes[l].host.maxCost = min(cfg.MaxBytes/4, hostWrites*requestCost)
+	}
 	return c
 }
 
@@ -118,8 +125,7 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	}
 	budget, full := c.budgetFor(&r)
 	t.memory = budget
-	switch {
-	case full, r.mayExpire() && c.tooLate(l, &r, now):
+	if full || r.mayExpire() && c.tooLate(l, &r, now) {
 		l.stats.Rejected++
 		r.Patience = 0 // a client's short deadline is no sign of overload
 		if full || c.tooLate(l, &r, now) {
@@ -131,18 +137,21 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 			return nil, ErrMemoryFull
 		}
 		return nil, ErrOverloaded
-	case l.queue.length == 0 && l.fits(t):
-		t.memory.add(&r, r.bytes)
+	}
+	t.memory.add(&r, r.bytes)
+	inLane := l.host.enter(t)
+	if inLane && l.queue.length == 0 && l.fits(t) {
 		c.start(l, t, now)
 		t.immediate = true
 		return t, nil
 	}
-	t.memory.add(&r, r.bytes)
 	if l.queue.length == 0 {
 		l.throughput.restart(now)
 	}
 	t.since = now
-	l.queue.push(t)
+	if inLane {
+		l.queue.push(t)
+	}
 	l.stats.Delayed++
 	c.dispatch(l, now, &decided)
 	if !c.ticking {
@@ -165,6 +174,8 @@ func (c *Controller) tooLate(l *lane, r *Request, now time.Duration) bool {
 	}
 	return float64(l.queue.ahead(r))/l.throughput.perSecond > limit.Seconds()
 }
+
+func (l *lane) waiting() int { return l.queue.length + l.host.parked.Len() }
 
 func (l *lane) fits(t *Ticket) bool { return l.cost == 0 || l.cost+t.cost <= l.window.current() }
 
@@ -198,7 +209,9 @@ func (c *Controller) end(t *Ticket) {
 	case ended:
 		return
 	case waiting:
-		l.queue.remove(t)
+		if t.parked == nil {
+			l.queue.remove(t)
+		}
 	case running:
 		l.leaveWindow(t)
 		fallthrough
@@ -206,6 +219,7 @@ func (c *Controller) end(t *Ticket) {
 		c.active.Add(-1)
 	}
 	t.state = ended
+	l.host.leave(t, &l.queue)
 	t.memory.add(&t.Request, -t.bytes)
 }
 
@@ -240,7 +254,7 @@ func (c *Controller) tick() {
 			decided.add(t)
 		}
 		c.dispatch(l, now, &decided)
-		c.ticking = c.ticking || l.queue.length > 0
+		c.ticking = c.ticking || l.waiting() > 0
 	}
 	if c.ticking {
 		c.cfg.After(tick, c.tick)
@@ -267,7 +281,7 @@ func (c *Controller) Stats() (lanes [laneCount]LaneStats, heldBytes int64) {
 	for i := range c.lanes {
 		l := &c.lanes[i]
 		lanes[i] = l.stats
-		lanes[i].Window, lanes[i].InFlight, lanes[i].Waiting = l.window.limit, l.cost, l.queue.length
+		lanes[i].Window, lanes[i].InFlight, lanes[i].Waiting = l.window.limit, l.cost, l.waiting()
 	}
-	return lanes, c.memory.held + c.reserve.held
+	return lanes, c.memory.held + c.reserve.held + c.local.held
 }

@@ -258,7 +258,10 @@ func TestRandomUseLeavesNothingBehind(t *testing.T) {
 		for range 3000 {
 			switch n := rng.IntN(10); {
 			case n < 5:
-				if ticket, err := c.Submit(put(fmt.Sprint(rng.IntN(3)), rng.Uint64N(3), rng.IntN(60<<10))); err == nil {
+				r := put(fmt.Sprint(rng.IntN(3)), rng.Uint64N(3), rng.IntN(60<<10))
+				r.Origin = Origin(rng.IntN(3))
+				r.Spared = rng.IntN(8) == 0
+				if ticket, err := c.Submit(r); err == nil {
 					open = append(open, ticket)
 				}
 			case n < 9 && len(open) > 0:
@@ -275,7 +278,7 @@ func TestRandomUseLeavesNothingBehind(t *testing.T) {
 		m.run(tick)
 		stats, held := c.Stats()
 		busy := slices.ContainsFunc(stats[:], func(s LaneStats) bool { return s.InFlight != 0 || s.Waiting != 0 })
-		if busy || held != 0 || c.Active() || len(m.timers)+len(c.memory.lanes[Write].principals)+len(c.memory.lanes[BulkWrite].connections) > 0 {
+		if busy || c.lanes[BulkWrite].host.cost != 0 || held != 0 || c.Active() || len(m.timers)+len(c.memory.lanes[Write].principals)+len(c.memory.lanes[BulkWrite].connections) > 0 {
 			t.Fatalf("seed %d: %+v, %d bytes, %d timers", seed, stats, held, len(m.timers))
 		}
 	}

@@ -79,8 +79,10 @@ func addTo[K comparable](held map[K]int64, key K, bytes int64) {
 // budgetFor returns the budget that has room for a request, or nil if it needs none.
 func (c *Controller) budgetFor(r *Request) (_ *memory, full bool) {
 	switch {
-	case r.bytes == 0 || r.FromHost:
+	case r.bytes == 0 || r.Origin == InProcess:
 		return nil, false
+	case r.Origin == Local && c.local.admits(r):
+		return &c.local, false
 	case c.memory.admits(r):
 		return &c.memory, false
 	case r.Spared && c.reserve.admits(r):

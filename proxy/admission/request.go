@@ -64,9 +64,7 @@ type Request struct {
 	// Spared marks a request whose rejection could leave a key that blocks a lock's waiters. It
 	// passes its connection's backlog, waits without a time limit, and may use reserved memory.
 	Spared bool
-	// FromHost marks a request of the program that embeds the server. It waits and is never
-	// rejected. Its memory is not counted, because it is that program's own.
-	FromHost bool
+	Origin Origin
 
 	lane Lane
 	// cost is its share of a window, and bytes the memory that it holds.
@@ -87,7 +85,7 @@ func (r *Request) Lane() Lane { return r.lane }
 func (r *Request) MayScan() bool { return r.lane == Read && r.cost > requestCost }
 
 // mayExpire reports whether the request is rejected if it would wait too long.
-func (r *Request) mayExpire() bool { return !r.begun && !r.Spared && !r.FromHost }
+func (r *Request) mayExpire() bool { return !r.begun && !r.Spared && r.Origin == Remote }
 
 type tier uint8
 

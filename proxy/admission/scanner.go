@@ -63,7 +63,7 @@ func (s *Scanner) Omitted(rows, bytes int64) {
 
 // slice returns the request for the next slice in a lane.
 func (s *Scanner) slice(l Lane) Request {
-	r := Request{Client: s.first.Client, lane: l, cost: sliceBytes, begun: s.begun, Spared: s.first.Spared, FromHost: s.first.FromHost}
+	r := Request{Client: s.first.Client, lane: l, cost: sliceBytes, begun: s.begun, Spared: s.first.Spared, Origin: s.first.Origin}
 	switch {
 	case s.read >= hugeBytes && !s.KeepsLittle:
 		r.Client, r.resumed = hugeScans, s.huge

@@ -102,3 +102,35 @@ func TestBulkWorkOfTheSameHostLeavesMemoryForSmallWrites(t *testing.T) {
 		submit(t, c, put("host", 1, 256))
 	}
 }
+
+func TestWritesOfTheHostWaitOutAStall(t *testing.T) {
+	m := &model{}
+	c := m.node(Config{MaxBytes: 32 << 20})
+	r := put("host", 1, 1<<20)
+	r.Origin = InProcess
+	var started []*Ticket
+	for range 100 {
+		ticket := submit(t, c, r)
+		ticket.WhenDecided(func(err error) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			started = append(started, ticket)
+		})
+	}
+	m.run(time.Minute)
+	if len(started) > 8 {
+		t.Errorf("%d MiB are in flight", len(started))
+	}
+	other := submit(t, c, put("other", 2, 1<<20))
+	if !other.Immediate() {
+		t.Error("another client waits behind the host")
+	}
+	other.Done(true)
+	for i := 0; i < len(started); i++ {
+		started[i].Done(true)
+	}
+	if len(started) != 100 {
+		t.Errorf("%d of 100 writes have started", len(started))
+	}
+}

@@ -38,6 +38,8 @@ type Ticket struct {
 	flow    *branch
 	// inOrder is its place among the lane's arrivals or running tickets.
 	inFlow, inOrder *list.Element
+	// parked is its place in the lane's hostLimit.
+	parked *list.Element
 }
 
 // Immediate reports whether the request was admitted without waiting.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/fairshare"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/stages"
@@ -60,8 +61,10 @@ type waitingRequest struct {
 
 // wait calls done with nil when an outage is over, or at once with ErrTooManyRequests if too many
 // requests wait for it. A principal's own requests count again, so it leaves room for others of the range.
-func (t *outages) wait(e *outage, principal string, done func(error)) (cancel func()) {
+// Those of an embedded server's host always wait.
+func (t *outages) wait(e *outage, client fairshare.Client, done func(error)) (cancel func()) {
 	s := e.state
+	principal := client.Principal
 	w := &waitingRequest{state: s, principal: principal, bytes: waitingOverhead + e.bytes, done: done}
 	t.r.counters.outageWaits.Add(1)
 	t.mu.Lock()
@@ -70,7 +73,7 @@ func (t *outages) wait(e *outage, principal string, done func(error)) (cancel fu
 	if principal != "" {
 		weighed += t.waitingOf.Of(principal)
 	}
-	over, full := !s.out, t.waitingBytes > 0 && weighed > waitingWeight*free
+	over, full := !s.out, !client.Host && t.waitingBytes > 0 && weighed > waitingWeight*free
 	if over || full {
 		t.mu.Unlock()
 		if over {
@@ -118,7 +121,7 @@ func resume(all []*waitingRequest) {
 func (r *Router) suspend(e *outage, share *Share, call *sequencerCall, again func(), fail func(error)) {
 	share.empty()
 	try := call.begin()
-	call.made(try, r.outages.wait(e, "", func(err error) {
+	call.made(try, r.outages.wait(e, fairshare.Client{}, func(err error) {
 		if err != nil {
 			fail(err)
 		} else {
@@ -210,7 +213,7 @@ func (r *Router) awaitRecovery(ctx context.Context, isWrite bool, e *outage, beg
 	bounded, cancel := context.WithTimeout(ctx, left)
 	defer cancel()
 	_, err := wait(bounded, r, isWrite, func(_ Exec, done func(struct{}, error)) func() {
-		return r.outages.wait(e, r.cfg.Responses.clientOf(ctx).Principal, func(err error) { done(struct{}{}, err) })
+		return r.outages.wait(e, r.cfg.Responses.clientOf(ctx), func(err error) { done(struct{}{}, err) })
 	})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return ErrTimeout
