@@ -18,12 +18,18 @@ import (
 // loadValid reads a command line that must be valid and give no warning.
 func loadValid(t *testing.T, args ...string) config.Config {
 	t.Helper()
+	return loadValidIn(t, nil, args...)
+}
+
+// loadValidIn is loadValid with environment variables.
+func loadValidIn(t *testing.T, environ []string, args ...string) config.Config {
+	t.Helper()
 	fs := pflag.NewFlagSet("hawser", pflag.ContinueOnError)
-	source := config.NewSource(fs)
+	source := newImageSource(config.NewSource(fs), fs)
 	if err := fs.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	c, warnings, err := source.Load(nil)
+	c, warnings, err := source.Load(environ)
 	if err != nil || len(warnings) > 0 {
 		t.Fatalf("%q: warnings %q, error %v", args, warnings, err)
 	}
@@ -51,7 +57,8 @@ func TestDockerfileCommandIsValid(t *testing.T) {
 	if err := json.Unmarshal([]byte(command), &args); err != nil {
 		t.Fatal(err)
 	}
-	if c := loadValid(t, args...); !strings.HasPrefix(c.DataDir, "/var/lib/hawser/") {
+	environ := regexp.MustCompile(imageDataDirVariable+`=\S+`).FindAllString(readText(t, "../../Dockerfile"), -1)
+	if c := loadValidIn(t, environ, args...); !strings.HasPrefix(c.DataDir, "/var/lib/hawser/") {
 		t.Errorf("%s is not on the volume", c.DataDir)
 	}
 }

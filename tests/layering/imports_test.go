@@ -176,7 +176,7 @@ proxy/tenant           proxy/internal/spill mvcc proto/placementpb              
 proxy/userlimit        internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/auth             internal/durations                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/auth             internal/durations proto/placementpb                !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/check            mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/audit            logfile loglimit mvcc proto/adminpb proto/electionpb proto/lockpb proto/placementpb  !net !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
