@@ -86,16 +86,8 @@ func TestSeaweedFS(t *testing.T) {
 	wantListed := func(dir string) {
 		t.Helper()
 		wantStored(dir, files)
-		// On a slow machine the filer cancels its own request. The first list that it returns must be whole.
-		var text []byte
-		eventually(t, func() error {
-			before, err := cluster.Members[0].Usage()
-			check(t, err)
-			text, err = f.call(http.MethodGet, fmt.Sprintf("%s/?limit=%d", dir, files), nil)
-			after, _ := cluster.Members[0].Usage()
-			t.Logf("the list of %s took %v of Hawser's CPU; error: %v", dir, after.CPU-before.CPU, err)
-			return err
-		})
+		text, err := f.call(http.MethodGet, fmt.Sprintf("%s/?limit=%d", dir, files), nil)
+		check(t, err)
 		var list struct {
 			Entries []struct {
 				FullPath string
