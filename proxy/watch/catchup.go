@@ -62,6 +62,16 @@ type ride struct {
 	revisions int
 	bytes     int
 	packed    packed
+	// more says that the task has left out one of its events, and complete that a lookahead has found none.
+	more, complete bool
+}
+
+// lastRevision returns that of the last event, or 0.
+func (r *ride) lastRevision() int64 {
+	if r.packed.n > 0 || len(r.events) == 0 {
+		return r.packed.revision
+	}
+	return r.events[len(r.events)-1].revision
 }
 
 // riding are the watchers of one span that ride in the task.
@@ -103,10 +113,15 @@ func (t *Task) Run(history History) TaskResult {
 	var wanting []*watcher
 	var pack packer
 	var taken int64 // the revision of the last event
+	ahead := lookahead{task: t}
 	stop := func(revision int64) bool {
-		if revision == at || !enough && res.rows < t.limits.ReadRows {
+		if revision == at && ahead.cut == 0 {
 			return false
 		}
+		if res.rows < t.limits.ReadRows && (!enough || ahead.fetches(revision)) {
+			return false
+		}
+		ahead.stopped = true
 		res.done = at
 		return true
 	}
@@ -129,8 +144,9 @@ func (t *Task) Run(history History) TaskResult {
 		})
 		// A full task ends only at an event that it leaves out. Without one, its responses are not cut.
 		if enough && len(wanting) > 0 && at > taken {
-			res.done = at - 1
-			return false, false
+			more = ahead.leaveOut(at, wanting)
+			wanting = wanting[:0]
+			return false, more
 		}
 		return len(wanting) > 0, true
 	}
@@ -178,9 +194,9 @@ func (t *Task) Run(history History) TaskResult {
 	}
 	if res.err != nil {
 		res.done = max(at-1, t.After)
-		if errors.Is(res.err, ErrLater) {
-			return res
-		}
+	}
+	ahead.finish(&res)
+	if res.err != nil && !errors.Is(res.err, ErrLater) {
 		if res.failed = wanting; len(wanting) == 0 {
 			res.failed = t.riders // it is the index that cannot be read
 		}
@@ -368,6 +384,9 @@ func (h *Hub) advance(w *watcher, done int64) {
 	r := w.ride
 	w.ride = ride{}
 	done = min(done, r.upTo)
+	if r.complete {
+		done = r.upTo
+	}
 	events := r.events
 	for n := len(events); n > 0 && events[n-1].revision > done; n-- {
 		events = events[:n-1] // a fault came in the middle of the revision
@@ -387,13 +406,16 @@ func (h *Hub) advance(w *watcher, done int64) {
 		}
 		// Some clients resume after the header's revision, so it runs ahead only where etcd's does (etcd/W10).
 		resp.Revision = r.upTo
-		if !h.cutsLikeEtcd(w, &r, done) {
+		if !w.cutsLikeEtcd(&r, done, &h.limits) {
 			resp.Revision = done
 			w.backlog = 0
 		}
+		// Headers never go back. A client that resumes from an earlier batch's misses these events in etcd too.
+		resp.Revision = max(resp.Revision, w.header)
 		if !w.stream.push(resp, false) {
 			return // Drained asks again
 		}
+		w.header = resp.Revision
 		w.sent = true
 	}
 	w.pos = done
@@ -402,8 +424,8 @@ func (h *Hub) advance(w *watcher, done int64) {
 
 // cutsLikeEtcd reports whether etcd would also end a response after the revision done: at a full batch
 // of the watcher's backlog. etcd counts the revisions of a batch before it applies filters.
-func (h *Hub) cutsLikeEtcd(w *watcher, r *ride, done int64) bool {
-	full := r.revisions == h.limits.CatchUpRevisions && r.events[len(r.events)-1].revision <= done
+func (w *watcher) cutsLikeEtcd(r *ride, done int64, limits *Limits) bool {
+	full := r.revisions == limits.CatchUpRevisions && r.events[len(r.events)-1].revision <= done
 	return full && done < w.backlog && !w.noPut && !w.noDelete
 }
 
