@@ -20,6 +20,9 @@ type Spill interface {
 	Stage(kv *mvccpb.KeyValue) (position int64, err error)
 	// Staged reads that row again.
 	Staged(position int64) (*mvccpb.KeyValue, error)
+	// Borrow takes memory for a ranking if it is free now, and Repay returns it.
+	Borrow(bytes int64) bool
+	Repay(bytes int64)
 }
 
 // The fields of responses that have rows.
@@ -74,6 +77,8 @@ type spilledRange struct {
 	req  *pb.RangeRequest
 	resp *pb.RangeResponse
 	rows int64
+	// values is nil unless the rows come without the values that the response needs.
+	values *lateValues
 }
 
 // spillRows fills resp from a view at the request's revision.
@@ -85,6 +90,15 @@ func spillRows(v View, r *pb.RangeRequest, env Env, resp *pb.RangeResponse) (err
 		return err
 	}
 	out := &spilledRange{env: env, req: r, resp: resp}
+	if p.isSelective() && r.Limit > 0 && r.SortTarget != pb.RangeRequest_KEY && len(r.RangeEnd) > 0 {
+		if !p.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE {
+			p.KeysOnly = true
+			out.values = &lateValues{view: v, end: p.End, env: env, resp: resp}
+		}
+		if err := out.addRanked(v, p); !errors.Is(err, errCannotBorrow) {
+			return err
+		}
+	}
 	descending := r.GetSortOrder() == pb.RangeRequest_DESCEND
 	sorter := &stagedRows{env: env, target: r.GetSortTarget(), descending: descending}
 	if p.isSelective() {
@@ -149,6 +163,9 @@ func (s *spilledRange) add(kv *mvccpb.KeyValue) (err error) {
 		kv.Value = nil
 	}
 	s.rows++
+	if s.values != nil {
+		return s.values.add(kv)
+	}
 	s.resp.Kvs, err = s.env.keep(s.resp.Kvs, rangeKvsField, kv)
 	return err
 }
@@ -249,5 +266,5 @@ func (s *stagedRows) drain(out *spilledRange) error {
 			return err
 		}
 	}
-	return nil
+	return out.values.flush()
 }

@@ -31,6 +31,9 @@ func (*tenKeyView) Get(key []byte) (*mvccpb.KeyValue, error) {
 func (v *tenKeyView) Scan(_, _ []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	for key := byte(1); key <= 10; key++ {
 		kv := &mvccpb.KeyValue{Key: []byte{key}, ModRevision: int64(key)}
+		if !opt.KeysOnly {
+			kv.Value = []byte{key}
+		}
 		if opt.Select.hasFilters() && !passes(kv, opt.Select.Range) {
 			opt.Select.Omitted()
 			continue
@@ -57,6 +60,50 @@ func TestASpilledRangeScansOnlyTheRowsThatItReturns(t *testing.T) {
 		err := spillRows(v, c.request, Env{Spill: listSpill{}}, resp)
 		if err != nil || len(resp.Kvs) != c.rows || resp.Count != c.count || v.scanned != c.scanned {
 			t.Errorf("%s: %d rows, count %d, %d scanned, %v", name, len(resp.Kvs), resp.Count, v.scanned, err)
+		}
+	}
+}
+
+// sortingSpill counts the bytes of the values that it stages.
+type sortingSpill struct {
+	listSpill
+	free       int64
+	staged     []*mvccpb.KeyValue
+	valueBytes int
+}
+
+func (s *sortingSpill) Stage(kv *mvccpb.KeyValue) (int64, error) {
+	s.staged = append(s.staged, kv)
+	s.valueBytes += len(kv.Value)
+	return int64(len(s.staged) - 1), nil
+}
+
+func (s *sortingSpill) Staged(i int64) (*mvccpb.KeyValue, error) { return s.staged[i], nil }
+func (s *sortingSpill) Repay(n int64)                            { s.free += n }
+
+func (s *sortingSpill) Borrow(n int64) bool {
+	if n > s.free {
+		return false
+	}
+	s.free -= n
+	return true
+}
+
+func TestASpilledSortStagesOnlyTheValuesOfItsWinners(t *testing.T) {
+	for _, c := range []struct {
+		target pb.RangeRequest_SortTarget
+		free   int64
+		staged int
+	}{{pb.RangeRequest_MOD, 1 << 20, 2}, {pb.RangeRequest_VALUE, 1 << 20, 0}, {pb.RangeRequest_MOD, 500, 12}} {
+		file := &sortingSpill{free: c.free}
+		resp := new(pb.RangeResponse)
+		r := &pb.RangeRequest{Key: []byte{1}, RangeEnd: []byte{11}, Limit: 2, SortTarget: c.target, SortOrder: pb.RangeRequest_DESCEND}
+		err := spillRows(new(tenKeyView), r, Env{Spill: file}, resp)
+		if err != nil || len(resp.Kvs) != 2 || resp.Kvs[0].Value[0] != 10 || resp.Kvs[1].Value[0] != 9 || !resp.More || resp.Count != 10 {
+			t.Errorf("%v: %v, %v", c, resp, err)
+		}
+		if len(file.staged) != c.staged || file.valueBytes > 2 || file.free != c.free {
+			t.Errorf("%v: %d rows and %d values are staged, and %d bytes free", c, len(file.staged), file.valueBytes, file.free)
 		}
 	}
 }

@@ -4,11 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/internal/relay"
@@ -185,17 +183,14 @@ func (w *relayedWatchers) progress(ctx context.Context, r *watch.Response) (drop
 
 // sendOwn sends those events of a twin that have followed the switch.
 func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *relay.Switch) error {
-	ahead := watch.ReadAhead{One: w.server.cfg.Previous, Many: w.server.cfg.PreviousVersions}
-	defer ahead.Release()
-	wr, err := r.WatchResponse(ahead.For(r, nil))
-	if err != nil {
-		return err
-	}
-	if wr.Events = slices.DeleteFunc(wr.Events, func(e *mvccpb.Event) bool { return e.Kv.ModRevision <= at.First }); len(wr.Events) == 0 {
+	r.DropThrough(at.First)
+	if r.NumEvents() == 0 {
 		return nil
 	}
 	delete(w.twins, r.WatchID)
-	return w.server.sendResponse(ctx, wr, r.Fragment, w.bound.Send)
+	ahead := watch.ReadAhead{One: w.server.cfg.Previous, Many: w.server.cfg.PreviousVersions}
+	defer ahead.Release()
+	return w.server.sendQueued(ctx, r, ahead.For(r, nil), w.bound)
 }
 
 // Send is boundStream.Send for events that need no translation.

@@ -85,13 +85,12 @@ func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, pr
 		return err
 	}
 	err = s.sendEncoded(ctx, p, stream)
-	return s.spillIfTooLarge(ctx, err, r, p.drain, stream)
+	return s.spillIfTooLarge(ctx, err, r, p.all, stream)
 }
 
-// drain yields the events, and keeps none that it has yielded.
-func (p *packedResponse) drain(yield func([]byte, error) bool) {
-	for i, encoded := range p.events {
-		p.events[i] = nil
+// all yields the events.
+func (p *packedResponse) all(yield func([]byte, error) bool) {
+	for _, encoded := range p.events {
 		if !yield(encoded, nil) {
 			return
 		}

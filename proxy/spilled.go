@@ -52,6 +52,7 @@ func (s *Server) passFileToGateway(ctx context.Context, req any, _ *grpc.UnarySe
 
 // spillIfTooLarge sends the encoded events of a watch response from a scratch file, if cause says that they do
 // not fit in memory. Otherwise it returns cause. A caller within the process would hold them all anyway.
+// events is read again after a wait for scratch space.
 func (s *watchServer) spillIfTooLarge(ctx context.Context, cause error, r *watch.Response, events iter.Seq2[[]byte, error], stream *boundStream) error {
 	if _, large := errors.AsType[*router.ResponseTooLargeError](cause); !large || connectionOf(ctx) == nil {
 		return cause
@@ -63,7 +64,7 @@ func (s *watchServer) spillIfTooLarge(ctx context.Context, cause error, r *watch
 		return err
 	}
 	p := &packedResponse{frame: frame, share: s.cfg.Responses.NewShare()}
-	if err := p.spill(ctx, events, stream); err != nil {
+	if err := s.cfg.Responses.Try(ctx, p.share, func() error { return p.spill(ctx, events, stream) }); err != nil {
 		p.share.Release()
 		if errors.Is(err, spill.ErrUnavailable) {
 			return cause
@@ -76,6 +77,7 @@ func (s *watchServer) spillIfTooLarge(ctx context.Context, cause error, r *watch
 
 // spill writes events to a new scratch file, as the stream's client is to see them.
 func (p *packedResponse) spill(ctx context.Context, events iter.Seq2[[]byte, error], stream *boundStream) (err error) {
+	p.fileBytes = 0
 	p.file, err = p.share.CreateFile(ctx)
 	if err != nil {
 		return err

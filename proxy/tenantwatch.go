@@ -95,13 +95,19 @@ func (s *boundStream) Send(r *pb.WatchResponse) error {
 
 // SendMsg is Send for a packed response.
 func (s *boundStream) SendMsg(m any) error {
-	if err := s.prepare(m.(*packedResponse).events); err != nil {
+	p := m.(*packedResponse)
+	if err := s.prepare(p.events); err != nil {
 		return err
 	}
+	size := int(p.fileBytes)
+	for _, encoded := range p.events {
+		size += len(encoded)
+	}
+	s.rates.spendEvents(size)
 	return s.Watch_WatchServer.SendMsg(m)
 }
 
-// prepare checks that the user may see some encoded events, replaces them with their translations, and charges for them.
+// prepare checks that the user may see some encoded events, and replaces them with their translations.
 func (s *boundStream) prepare(events [][]byte) (err error) {
 	if err := s.checkFence(); err != nil {
 		return err
@@ -127,9 +133,6 @@ func (s *boundStream) prepare(events [][]byte) (err error) {
 				return err
 			}
 		}
-	}
-	for _, encoded := range events {
-		s.rates.spendEvents(len(encoded))
 	}
 	return nil
 }

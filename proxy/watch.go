@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -87,6 +88,8 @@ func NewWatchServer(cfg WatchConfig) pb.WatchServer {
 
 // Watch serves one stream: the caller's goroutine sends, and others read and handle the requests.
 func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
+	// gRPC would compress a spilled response into memory, and a stream cannot change its encoding later.
+	_ = grpc.SetSendCompressor(stream.Context(), encoding.Identity) // The error is that of a call without gRPC.
 	served := s.cfg.Standby.Watch(stream.Context())
 	if err := context.Cause(served); err != nil {
 		return err
@@ -311,25 +314,27 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead 
 				return nil, err
 			}
 		}
-		if r.Packed() {
-			if err := s.sendPacked(ctx, r, ahead.For(r, responses[i+1:]), stream); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		wr, err := r.WatchResponse(ahead.For(r, responses[i+1:]))
-		if err != nil {
-			return nil, err
-		}
-		err = s.sendResponse(ctx, wr, r.Fragment, stream.Send)
-		if _, large := errors.AsType[*router.ResponseTooLargeError](err); large && !r.Fragment {
-			err = s.sendPacked(ctx, r, s.cfg.Previous, stream) // which can spill
-		}
-		if err != nil {
+		if err := s.sendQueued(ctx, r, ahead.For(r, responses[i+1:]), stream); err != nil {
 			return nil, err
 		}
 	}
 	return responses[n:], nil
+}
+
+// sendQueued sends a response of the watch service, from a scratch file if memory cannot hold it.
+func (s *watchServer) sendQueued(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream *boundStream) error {
+	if r.Packed() {
+		return s.sendPacked(ctx, r, previous, stream)
+	}
+	wr, err := r.WatchResponse(previous)
+	if err != nil {
+		return err
+	}
+	err = s.sendResponse(ctx, wr, r.Fragment, stream.Send)
+	if _, large := errors.AsType[*router.ResponseTooLargeError](err); large && !r.Fragment {
+		return s.sendPacked(ctx, r, s.cfg.Previous, stream)
+	}
+	return err
 }
 
 // sendResponse completes a response's header and sends it, in fragments if its watcher has asked for them.

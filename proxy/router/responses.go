@@ -77,6 +77,7 @@ type Responses struct {
 	// sending is the function of OnSending, and waits counts the responses that found no room.
 	sending atomic.Pointer[func(context.Context, *Share)]
 	waits   atomic.Uint64
+	scratch scratchQueue
 	mu      struct {
 		sync.Mutex
 		held int64
@@ -142,6 +143,9 @@ func (r *Responses) take(s *Share, n int64) bool {
 // giveUp takes back what a share holds, for good or until it is given some again,
 // and lets those have their turn that have room now. w, unless nil, joins them in the same step.
 func (r *Responses) giveUp(s *Share, forGood bool, w *roomWait) {
+	if forGood && s.file.Load() != nil {
+		defer r.scratch.released()
+	}
 	s.closeFile()
 	r.mu.Lock()
 	if s.held > 0 {
@@ -240,6 +244,12 @@ func (r *Responses) Try(ctx context.Context, s *Share, fn func() error) error {
 		if !errors.Is(err, errNoRoom) {
 			return err
 		}
+		if s.scratch.busy {
+			if err := s.awaitScratch(ctx); err != nil {
+				return err
+			}
+			continue
+		}
 		turn := make(chan struct{})
 		cancel := r.whenRoom(s, func() { close(turn) })
 		select {
@@ -311,6 +321,7 @@ type Share struct {
 	// translator is nil unless the response may spill.
 	translator Translator
 	file       atomic.Pointer[sharedFile]
+	scratch    scratchState
 	// rows counts what Hold has accepted. encoding is the part of used that only the encoder allocates.
 	rows     int
 	encoding int64
@@ -425,6 +436,9 @@ func (s *Share) Release() { s.of.giveUp(s, true, nil) }
 // spill or end early then gets a last try instead.
 func (r *Router) whenRoom(s *Share, f func(error)) {
 	switch {
+	case s.scratch.busy:
+		r.whenScratch(s, f)
+		return
 	case s.takeRestart(), s.waited && s.settle():
 		f(nil)
 		return

@@ -3,7 +3,6 @@ package router
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -70,7 +69,7 @@ func (s *Share) takeRestart() bool {
 }
 
 // CreateFile gives the share its scratch file, which it closes when it is released. call is the
-// one that the response answers.
+// one that the response answers. Within Responses.Try, it and the file's writes wait for scratch space.
 func (s *Share) CreateFile(call context.Context) (ScratchFile, error) {
 	s.belongsTo(call)
 	return s.createFile()
@@ -83,17 +82,17 @@ func (s *Share) createFile() (ScratchFile, error) {
 	s.identify()
 	created, err := s.of.CreateFile(s.client.Principal)
 	if err != nil {
-		return nil, s.of.contended(err)
+		return nil, s.contended(err)
 	}
-	file := &sharedFile{created, s.of}
+	file := &sharedFile{created, s}
 	s.file.Store(file)
 	return file, nil
 }
 
-// sharedFile reports that other responses hold the scratch space as overload.
+// sharedFile has its response wait while others hold the scratch space.
 type sharedFile struct {
 	ScratchFile
-	of *Responses
+	of *Share
 }
 
 func (f *sharedFile) Write(p []byte) (int, error) {
@@ -101,13 +100,14 @@ func (f *sharedFile) Write(p []byte) (int, error) {
 	return n, f.of.contended(err)
 }
 
-// contended counts spill.ErrBusy as a wait, so that clients which do not read lose their files.
-func (r *Responses) contended(err error) error {
+// contended turns spill.ErrBusy into the error that has the response wait, and start over.
+func (s *Share) contended(err error) error {
 	if !errors.Is(err, spill.ErrBusy) {
 		return err
 	}
-	r.waits.Add(1)
-	return fmt.Errorf("%w (%w)", ErrTooManyRequests, err)
+	s.scratch.busy = true
+	pause(s.pacer)
+	return errNoRoom
 }
 
 // File returns the scratch file of the response, or nil if it has none or is released.
@@ -187,3 +187,17 @@ func (r *spilledRows) Staged(position int64) (*mvccpb.KeyValue, error) {
 	kv, err := spill.ReadRow(r.file, position)
 	return kv, r.fallBack(err)
 }
+
+// Borrow lends at most half of the share's ceiling, which the response holds until it is sent.
+func (r *spilledRows) Borrow(bytes int64) bool {
+	s := r.share
+	s.identify()
+	used := s.used + bytes
+	if used > s.room && (used > s.ceiling()/2 || s.grow(used+smallResponseBytes) != nil) {
+		return false
+	}
+	s.used = used
+	return true
+}
+
+func (r *spilledRows) Repay(bytes int64) { r.share.used -= bytes }

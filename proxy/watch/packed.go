@@ -110,6 +110,16 @@ func (r *Response) ReadsPrevious() bool { return r.prevKV && len(r.events) > 1 }
 // NumEvents is the number of events in the response.
 func (r *Response) NumEvents() int { return len(r.events) + r.packed.n }
 
+// DropThrough removes the events up to and including a revision.
+func (r *Response) DropThrough(revision int64) {
+	for len(r.events) > 0 && r.events[0].revision <= revision {
+		r.events = r.events[1:]
+	}
+	if r.packed.revision <= revision {
+		r.packed = packed{}
+	}
+}
+
 // Encoded gives the events as they stand in an encoded WatchResponse, in order, each
 // piece with whole ones, with previous values where they were asked for. Nobody may
 // change a piece. What was given the response does not hold any more, so it can be
