@@ -180,6 +180,11 @@ crash: build ## bin/hawser killed CRASH_KILLS times under load, and CRASH_FAULTS
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_CRASH_KILLS=$(CRASH_KILLS) HAWSER_CRASH_FAULTS=$(CRASH_FAULTS) HAWSER_CRASH_KEYS=$(CRASH_KEYS) \
 		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/crash/...
 
+.PHONY: test-costs
+test-costs: ## how the cost of each operation grows with the store, in an instrumented build
+	go run ./tests/costs/instrument bin/costs
+	go test -count=1 -vet=off -overlay bin/costs/overlay.json -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/costs
+
 .PHONY: mutants
 mutants: ## the CPU time, up to MUTANT_CPU, until random seeds catch each wrong change of the product (MUTANTS is a regexp)
 	go run ./tests/mutants -run '$(value MUTANTS)' -cpu $(MUTANT_CPU)
@@ -458,7 +463,7 @@ dist-test: dist ## unpack this platform's packages and image outside the checkou
 api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's exported Go names still work
 	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
-RELEASE_SUITES ?= ci test-alerts test-ui api sim mutants compat crash limits upgrade many-members fuzz kube kube-churn kube-lists kube-quota \
+RELEASE_SUITES ?= ci test-alerts test-ui api sim mutants test-costs compat crash limits upgrade many-members fuzz kube kube-churn kube-lists kube-quota \
 	kube-tenants kube-migration kube-follow kube-tenant-moves patroni tenant-moves follow follow-old-etcd s3 seaweedfs coredns helm embed dist-test
 
 .PHONY: release-check
