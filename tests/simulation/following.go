@@ -165,9 +165,12 @@ func (f *following) observe() {
 			}
 		}
 		f.checkServed(n)
-		// The clients choose their revisions by the truth.
 		f.revision = max(f.revision, n.core.Router.LocalRevision())
-		w.clients[0].watches[0].next = f.revision + 1
+		// The clients choose their revisions by the truth. The copy of a fenced tenant can pass the
+		// promotion's revision, and they must not compact what the truth will watch from there.
+		if !f.source.tenant || !f.source.fenced() {
+			w.clients[0].watches[0].next = f.revision + 1
+		}
 		for _, d := range n.core.Router.Directory().All() {
 			if !f.ranges[d.RangeId] && f.state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_FOLLOWING {
 				w.stats.Following[splitWhileFollowing]++
@@ -207,6 +210,9 @@ func (f *following) promoted(p *adminpb.FollowPromotion) {
 	f.copyTruth(p.Revision)
 	truth := w.clients[0].watches[0]
 	truth.From = max(p.Revision, f.state.BumpedTo) + 1
+	if truth.From < truth.next {
+		w.failed(fmt.Errorf("the truth begins at %d, but clients may have compacted at %d", truth.From, truth.next-1))
+	}
 	truth.next, truth.over = truth.From, false
 	for id := int64(firstSourceLease + 1); id <= s.lastLease; id++ {
 		w.run.Leases[id] = true
