@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
@@ -51,10 +52,10 @@ func (s *Server) passFileToGateway(ctx context.Context, req any, _ *grpc.UnarySe
 }
 
 // spillIfTooLarge sends the encoded events of a watch response from a scratch file, if cause says that they do
-// not fit in memory. Otherwise it returns cause. A caller within the process would hold them all anyway.
-// events is read again after a wait for scratch space.
+// not fit in memory. Otherwise it returns cause. A caller within the process would hold them all anyway,
+// and so would the compressor of a stream. events is read again after a wait for scratch space.
 func (s *watchServer) spillIfTooLarge(ctx context.Context, cause error, r *watch.Response, events iter.Seq2[[]byte, error], stream *boundStream) error {
-	if _, large := errors.AsType[*router.ResponseTooLargeError](cause); !large || connectionOf(ctx) == nil {
+	if _, large := errors.AsType[*router.ResponseTooLargeError](cause); !large || connectionOf(ctx) == nil || isCompressed(ctx) {
 		return cause
 	}
 	wr := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: r.Revision}, WatchId: r.WatchID}
@@ -73,6 +74,12 @@ func (s *watchServer) spillIfTooLarge(ctx context.Context, cause error, r *watch
 	}
 	p.share.ReleaseAfter(ctx)
 	return stream.SendMsg(p)
+}
+
+// isCompressed reports whether gRPC compresses the responses of a stream.
+func isCompressed(ctx context.Context) bool {
+	stream, ok := grpc.ServerTransportStreamFromContext(ctx).(interface{ SendCompress() string })
+	return ok && stream.SendCompress() == gzip.Name
 }
 
 // spill writes events to a new scratch file, as the stream's client is to see them.

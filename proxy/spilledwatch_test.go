@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/encoding/gzip"
-	"google.golang.org/grpc/stats"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/internal/relay"
@@ -100,33 +99,23 @@ func TestATwinSpillsItsOwnEventsAfterAWait(t *testing.T) {
 	}
 }
 
-// compressionStats notes whether a client has received a compressed message.
-type compressionStats struct{ seen atomic.Bool }
+// compressionReporter answers a stream with Created if it is compressed.
+type compressionReporter struct{ pb.UnimplementedWatchServer }
 
-func (*compressionStats) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context { return ctx }
-func (*compressionStats) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context {
-	return ctx
-}
-func (*compressionStats) HandleConn(context.Context, stats.ConnStats) {}
-
-func (c *compressionStats) HandleRPC(_ context.Context, s stats.RPCStats) {
-	if in, ok := s.(*stats.InPayload); ok && in.CompressedLength != in.Length {
-		c.seen.Store(true)
-	}
+func (compressionReporter) Watch(stream pb.Watch_WatchServer) error {
+	return stream.Send(&pb.WatchResponse{Created: isCompressed(stream.Context())})
 }
 
-func TestAWatchIsUncompressedSoThatItCanSpill(t *testing.T) {
-	_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) { c.Watch = newEmptyWatchServer(nil) })
-	compression := new(compressionStats)
-	stream, err := pb.NewWatchClient(dial(t, addr, grpc.WithStatsHandler(compression))).Watch(t.Context(), grpc.UseCompressor(gzip.Name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	create := &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}
-	if err := stream.Send(&pb.WatchRequest{RequestUnion: create}); err != nil {
-		t.Fatal(err)
-	}
-	if r, err := stream.Recv(); err != nil || !r.Created || compression.seen.Load() {
-		t.Errorf("%v, %v; compressed: %t", r, err, compression.seen.Load())
+// isCompressed uses a method of one of gRPC's internal types.
+func TestACompressedStreamIsRecognized(t *testing.T) {
+	_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) { c.Watch = compressionReporter{} })
+	for compressor, want := range map[string]bool{gzip.Name: true, "identity": false} {
+		stream, err := pb.NewWatchClient(dial(t, addr)).Watch(t.Context(), grpc.UseCompressor(compressor))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if r, err := stream.Recv(); err != nil || r.Created != want {
+			t.Errorf("%s: %v, %v", compressor, r, err)
+		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/encoding"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -88,8 +87,6 @@ func NewWatchServer(cfg WatchConfig) pb.WatchServer {
 
 // Watch serves one stream: the caller's goroutine sends, and others read and handle the requests.
 func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
-	// gRPC would compress a spilled response into memory, and a stream cannot change its encoding later.
-	_ = grpc.SetSendCompressor(stream.Context(), encoding.Identity) // The error is that of a call without gRPC.
 	served := s.cfg.Standby.Watch(stream.Context())
 	if err := context.Cause(served); err != nil {
 		return err

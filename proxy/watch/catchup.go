@@ -410,12 +410,9 @@ func (h *Hub) advance(w *watcher, done int64) {
 			resp.Revision = done
 			w.backlog = 0
 		}
-		// Headers never go back. A client that resumes from an earlier batch's misses these events in etcd too.
-		resp.Revision = max(resp.Revision, w.header)
 		if !w.stream.push(resp, false) {
 			return // Drained asks again
 		}
-		w.header = resp.Revision
 		w.sent = true
 	}
 	w.pos = done

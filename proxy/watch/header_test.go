@@ -59,7 +59,7 @@ func (p rowPages) Scan(s *Scan) error {
 	}, s.Take)
 }
 
-func TestHeadersRiseToTheCurrentRevision(t *testing.T) {
+func TestTheLastHeaderNamesTheCurrentRevision(t *testing.T) {
 	const last = 19
 	for name, c := range map[string]struct {
 		limits  Limits
@@ -70,7 +70,7 @@ func TestHeadersRiseToTheCurrentRevision(t *testing.T) {
 		"another rider is full":  {Limits{CatchUpBytes: 12_000}, false, []string{"k11", "l"}, [][]int64{{last}, {15, 17, last}}},
 		"another rider has more": {Limits{CatchUpBytes: 12_000}, false, []string{"k17", "l"}, [][]int64{{15, last}, {15, 17, last}}},
 		"full at a page's end":   {Limits{CatchUpBytes: 12_000}, true, []string{"k16"}, [][]int64{{last}}},
-		"bytes after a batch":    {Limits{CatchUpBytes: 12_000, CatchUpRevisions: 4}, false, []string{"l"}, [][]int64{{last, last, last, last}}},
+		"bytes after a batch":    {Limits{CatchUpBytes: 12_000, CatchUpRevisions: 4}, false, []string{"l"}, [][]int64{{last, 15, 17, last}}},
 	} {
 		h, rows := oneRange(c.limits, append(putsOf(1, 10, 13), putsOf(6000, 14, last)...))
 		var history History = rows

@@ -30,8 +30,6 @@ type watcher struct {
 	asked int64
 	// backlog is the current revision at its creation, or 0 once a response has ended where etcd's would not.
 	backlog int64
-	// header is the revision that its last response from history has named.
-	header int64
 	// min is the first revision that is still to be sent, as far as a synced
 	// watcher is concerned: nothing below it is.
 	min int64
