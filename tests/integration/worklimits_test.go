@@ -37,7 +37,7 @@ func TestLimitsCountWork(t *testing.T) {
 		"deleted-keys":      {requests, 6000, clientv3.OpDelete("k", all)},
 		"compared-keys":     {requests, 6000, clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.Version("k"), ">", 0).WithPrefix()}, []clientv3.Op{clientv3.OpPut("x", "")}, nil)},
 		"keys-of-a-write":   {requests, 6000, clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpGet("k", all, none), clientv3.OpPut("x", "")}, nil)},
-		"filtered-values":   {bytes, 0, clientv3.OpGet("large", all, none)},
+		"sorted-values":     {bytes, 0, clientv3.OpGet("large", all, none, clientv3.WithLimit(1), clientv3.WithSort(clientv3.SortByValue, clientv3.SortAscend))},
 		"kept-value":        {bytes, 0, clientv3.OpPut("large", "", clientv3.WithIgnoreValue())},
 		"kept-value-in-txn": {bytes, 0, clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut("large", "", clientv3.WithIgnoreValue())}, nil)},
 	} {
