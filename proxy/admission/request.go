@@ -76,6 +76,8 @@ type Request struct {
 	// begun: it continues work that has had a turn, so it is never rejected. resumed: that turn
 	// was in the same tier, so it goes first there.
 	begun, resumed bool
+	// joinsLock: it makes its client a waiter of a lock, which expects to wait.
+	joinsLock bool
 }
 
 // Lane returns the lane in which the request waits.
@@ -85,7 +87,7 @@ func (r *Request) Lane() Lane { return r.lane }
 func (r *Request) MayScan() bool { return r.lane == Read && r.cost > requestCost }
 
 // mayExpire reports whether the request is rejected if it would wait too long.
-func (r *Request) mayExpire() bool { return !r.begun && !r.Spared && r.Origin == Remote }
+func (r *Request) mayExpire() bool { return !r.begun && !r.Spared && !r.joinsLock && r.Origin == Remote }
 
 type tier uint8
 
@@ -148,9 +150,25 @@ func ForKeys(client Client, req *mvcc.Request) Request {
 		}
 	case r.cost >= bulkCost:
 		r.lane = BulkWrite
+	case findsHolder(req.Txn):
+		// These read all waiters, one after the other. Few may be in flight, or they would time out
+		// in the range's queue, and leave their keys behind.
+		r.joinsLock = true
+		r.cost = bulkCost
+		r.tier = largeTier
 	}
 	r.class = classOf(k, r.cost)
 	return r
+}
+
+// findsHolder reports whether a transaction is that with which etcd's Mutex puts its key and gets the oldest one.
+func findsHolder(t *pb.TxnRequest) bool {
+	ops := t.GetSuccess()
+	if len(ops) != 2 || ops[0].GetRequestPut() == nil {
+		return false
+	}
+	get := ops[1].GetRequestRange()
+	return get.GetLimit() == 1 && get.SortTarget == pb.RangeRequest_CREATE
 }
 
 // findsPredecessor reports whether a get is that with which a waiter of a lock or an election finds

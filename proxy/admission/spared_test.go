@@ -134,3 +134,18 @@ func TestWritesOfTheHostWaitOutAStall(t *testing.T) {
 		t.Errorf("%d of 100 writes have started", len(started))
 	}
 }
+
+func TestWaitersOfALockEnterFewAtATime(t *testing.T) {
+	holder := &pb.RangeRequest{Key: []byte("lock/"), RangeEnd: []byte("lock0"), Limit: 1, SortTarget: pb.RangeRequest_CREATE}
+	join := ForKeys(Client{Principal: "host"}, &mvcc.Request{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{
+		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("lock/1")}}},
+		{Request: &pb.RequestOp_RequestRange{RequestRange: holder}},
+	}}})
+	m := &model{bytesPerSecond: 200 * join.cost}
+	var waiters load
+	m.loop(m.node(Config{}), join, 2000, &waiters)
+	m.run(20 * time.Second)
+	if backlog := m.free - m.now; waiters.rejected > 0 || waiters.served < 2000 || backlog > time.Second {
+		t.Errorf("%+v, and the range has work for %v", waiters, backlog)
+	}
+}
