@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -146,6 +147,14 @@ func TestAListWithoutALimitUsesTheHeadroom(t *testing.T) {
 }
 
 func TestAnOverloadedNodeKeepsItsHeadroom(t *testing.T) {
+	wantListShedUnderOverload(t, scratch.Space{}, codes.ResourceExhausted)
+}
+
+func TestAnOverloadedNodeSpillsNoUnlimitedList(t *testing.T) {
+	wantListShedUnderOverload(t, scratch.Space{Dir: t.TempDir()}, status.Code(errTooManyRequests))
+}
+
+func wantListShedUnderOverload(t *testing.T, space scratch.Space, rejection codes.Code) {
 	responses := router.NewResponses(router.MinResponseBytes)
 	responses.SetHeadroom(func(int64) bool { return true })
 	b, _, _ := serveLargeList(t, router.Config{Responses: responses, RequestTimeout: time.Minute})
@@ -156,7 +165,10 @@ func TestAnOverloadedNodeKeepsItsHeadroom(t *testing.T) {
 		After:    func(time.Duration, func()) func() { return nil },
 	})
 	core, logs := observer.New(zap.WarnLevel)
-	_, addr := startServer(t, b, func(c *Config) { c.Admission, c.Logger = gate, zap.New(core) })
+	_, addr := startServer(t, b, func(c *Config) {
+		c.Admission, c.Logger = gate, zap.New(core)
+		c.Scratch = space
+	})
 	kv := pb.NewKVClient(dial(t, addr, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))))
 	want := func(when, end string, code codes.Code) {
 		t.Helper()
@@ -177,7 +189,7 @@ func TestAnOverloadedNodeKeepsItsHeadroom(t *testing.T) {
 	for _, ticket := range flood {
 		ticket.Done(false)
 	}
-	want("after a rejection", "l", codes.ResourceExhausted)
+	want("after a rejection", "l", rejection)
 	want("after a rejection", "k10", codes.OK)
 	if logs.FilterField(zap.String("reason", "the node is too busy for a list beyond the response budget")).Len() != 1 {
 		t.Errorf("logged: %v", logs.All())

@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/fairshare"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -84,5 +85,21 @@ func TestHeldWritesDoNotKeepALockFromBeingReleased(t *testing.T) {
 	unlock := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("lock")}}
 	if deleted := w.must(unlock).DeleteRange.Deleted; deleted != 1 {
 		t.Errorf("%d keys were deleted", deleted)
+	}
+}
+
+func TestReadsOfAnUnavailableRangeLeaveRoomForSmallWrites(t *testing.T) {
+	w := newWorld(t, 1)
+	w.router.cfg.MaxHeldBytes = 32 << 20
+	fill := func(id serviceID) (waiting int) {
+		state := &serviceState{id: id, out: true, probing: true}
+		for full := false; !full; waiting++ {
+			w.router.outages.wait(&outage{state: state, bytes: 1000}, fairshare.Client{Principal: "host"}, func(error) { full = true })
+		}
+		return waiting - 1
+	}
+	fill(serviceID{reads: true})
+	if writes := fill(serviceID{}); writes < 300 || writes > 512 {
+		t.Errorf("%d small writes wait beside the reads", writes)
 	}
 }

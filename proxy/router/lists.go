@@ -44,7 +44,7 @@ func overflowOf(ctx context.Context, req *mvcc.Request) overflow {
 // so many more bytes. has may block for a garbage collection. Call it before the first request.
 func (r *Responses) SetHeadroom(has func(bytes int64) bool) { r.headroom = has }
 
-// ErrHeadroomWithheld accompanies the ResponseTooLargeError of a list that may fit once an overload has ended.
+// ErrHeadroomWithheld accompanies the error of a list that may fit once an overload has ended.
 var ErrHeadroomWithheld = errors.New("router: an overloaded node lets no list exceed the limit")
 
 // exceed gives a share that has outgrown its ceiling free memory of the process: a list,

@@ -369,7 +369,7 @@ func (s *Share) holdBytes(n, memory int64) error {
 	}
 	s.identify()
 	if s.maySpill() && s.used > s.spillBytes() {
-		return s.restart(true)
+		return s.outgrow()
 	}
 	if s.used > s.ceiling() {
 		err := s.exceed()
@@ -381,7 +381,7 @@ func (s *Share) holdBytes(n, memory int64) error {
 	// Some more, so that not every row asks, but no more than there is.
 	err := s.grow(min(s.used+s.used/8+smallResponseBytes, s.ceiling()))
 	if err != nil && s.maySpill() && s.need >= s.spillBytes() { // It would wait until it is alone.
-		return s.restart(true)
+		return s.outgrow()
 	}
 	return err
 }

@@ -48,6 +48,15 @@ func (s *Share) spillBytes() int64 {
 	return s.ceiling()
 }
 
+// outgrow spills a response that needs more memory than it can get. An overloaded node sheds a list
+// that is no page instead, because reading it twice and writing it would stall every client.
+func (s *Share) outgrow() error {
+	if s.overflow == useHeadroom && !s.client.Host && s.overloaded() {
+		return errors.Join(ErrHeadroomWithheld, ErrTooManyRequests)
+	}
+	return s.restart(true)
+}
+
 // restart returns the error that has the request evaluated again at once, into a file or into memory.
 func (s *Share) restart(spills bool) error {
 	s.spills = spills

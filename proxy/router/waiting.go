@@ -30,6 +30,8 @@ type outage struct {
 	current bool
 }
 
+func (e *outage) isSmallWrite() bool { return !e.state.id.reads && e.bytes < waitingOverhead }
+
 func (e *outage) Error() string {
 	return fmt.Sprintf("router: range %d is unavailable", e.state.id.rangeID)
 }
@@ -61,7 +63,7 @@ type waitingRequest struct {
 
 // wait calls done with nil when an outage is over, or at once with ErrTooManyRequests if too many
 // requests wait for it. A principal's own requests count again, so it leaves room for others of the range.
-// Those of an embedded server's host always wait.
+// Small writes have a reserve beside reads and large writes. Requests of an embedded server's host always wait.
 func (t *outages) wait(e *outage, client fairshare.Client, done func(error)) (cancel func()) {
 	s := e.state
 	principal := client.Principal
@@ -69,6 +71,9 @@ func (t *outages) wait(e *outage, client fairshare.Client, done func(error)) (ca
 	t.r.counters.outageWaits.Add(1)
 	t.mu.Lock()
 	free := t.r.cfg.MaxHeldBytes/2 - t.waitingBytes - w.bytes
+	if e.isSmallWrite() {
+		free += t.r.cfg.MaxHeldBytes / 4
+	}
 	weighed := s.waitingBytes
 	if principal != "" {
 		weighed += t.waitingOf.Of(principal)
