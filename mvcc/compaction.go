@@ -129,7 +129,7 @@ func (c *compaction) collect(p *pass, maxEvents int) (err error) {
 			return err
 		}
 	}
-	step := p.window[:min(max(maxEvents, 1), len(p.window))]
+	step := p.nextStep(max(maxEvents, 1))
 	g := garbage{c: c, pass: p, batch: c.reader.db.NewBatch()}
 	defer func() { err = errors.Join(err, g.close()) }()
 	for rest := step; len(rest) > 0; {
@@ -185,7 +185,7 @@ func (s *Store) SetForgotten(rev int64) error {
 	return s.GC.BeginPass(gc.Uniform(rev))
 }
 
-// CompactStep removes what the next maxEvents events made garbage, and reports whether all that the
+// CompactStep removes the garbage of at most maxEvents events, and reports whether all that the
 // forgotten revision allows to remove is gone.
 func (s *Store) CompactStep(maxEvents int) (done bool, err error) {
 	c, forgotten := &s.compaction, gc.Uniform(s.Forgotten())

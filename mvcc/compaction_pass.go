@@ -16,6 +16,10 @@ const (
 	maxWindowKeyBytes = 8 << 20
 	// skippedPerEvent is how many rows of other spans take as long to read as an event of a window.
 	skippedPerEvent = 4
+	// creationsPerEvent is how many events without garbage count as one in a step.
+	creationsPerEvent = 16
+	// smallStep is the limit up to which every event counts in full: it asks for short steps.
+	smallStep = 100
 	// maxBacklog keeps estimates from overflowing after a jump of the revision.
 	maxBacklog = 1 << 32
 )
@@ -94,6 +98,27 @@ func (p *pass) backlog() int64 {
 		n += int64(min(perRevision*float64(r.to-r.from+1), maxBacklog))
 	}
 	return n
+}
+
+// nextStep returns the first events of the window, of which at most maxEvents leave garbage. A pause
+// follows each step, so the creations of a bulk load, which need no read or write, count for less.
+func (p *pass) nextStep(maxEvents int) []namedVersion {
+	if maxEvents <= smallStep {
+		return p.window[:min(maxEvents, len(p.window))]
+	}
+	events, creations := 0, 0
+	for i, e := range p.window {
+		if events+creations/creationsPerEvent >= maxEvents {
+			return p.window[:i]
+		}
+		superseded := i+1 < len(p.window) && bytes.Equal(e.key, p.window[i+1].key)
+		if e.kind == eventCreate && !superseded && e.rev < p.to.At(e.key) {
+			creations++
+		} else {
+			events++
+		}
+	}
+	return p.window
 }
 
 // readWindow reads the next rows of the index, up to about so many events. After an error, the pass

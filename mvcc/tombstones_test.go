@@ -159,7 +159,7 @@ func TestCompactionOfASpanRemovesIndexRowsInStretches(t *testing.T) {
 	}
 	h.must(h.s.EnsureBoundary(nil, []byte("k")), h.s.GC.BeginPass(gc.Within([]byte("k"), []byte("l"), h.rev+1, 0)))
 	for late := true; ; {
-		pass, err := h.s.GC.StepPass(1000)
+		pass, err := h.s.GC.StepPass(smallStep)
 		h.must(err)
 		if pass.Ended {
 			break
