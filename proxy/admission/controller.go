@@ -56,7 +56,7 @@ type Controller struct {
 	mu     sync.Mutex
 	lanes  [laneCount]lane
 	memory memory
-	// reserve is for the spared requests that do not fit in memory.
+	// reserve is for some of the requests that do not fit in memory: see mayUseReserve.
 	reserve memory
 	// local is used before memory by requests of that Origin.
 	local   memory

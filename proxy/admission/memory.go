@@ -85,10 +85,17 @@ func (c *Controller) budgetFor(r *Request) (_ *memory, full bool) {
 		return &c.local, false
 	case c.memory.admits(r):
 		return &c.memory, false
-	case r.Spared && c.reserve.admits(r):
+	case c.mayUseReserve(r) && c.reserve.admits(r):
 		return &c.reserve, false
 	}
 	return nil, true
+}
+
+// mayUseReserve reports whether a request is spared, or a small write that other lanes have crowded
+// out. Those writes leave half of the reserve.
+func (c *Controller) mayUseReserve(r *Request) bool {
+	crowdedOut := r.lane == Write && c.memory.lanes[Write].held < c.memory.limit/3
+	return r.Spared || crowdedOut && c.reserve.held < c.reserve.limit/2
 }
 
 // Reserve counts the memory of a request that waits for something else before it asks for admission.

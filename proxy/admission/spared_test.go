@@ -89,7 +89,7 @@ func TestAMillionUnlocksAreBounded(t *testing.T) {
 	}
 }
 
-// A client that puts 100 keys a second has 250 in flight after a pause of 2.5 s.
+// A client that puts 100 keys a second has 700 in flight after a pause of a request timeout.
 func TestBulkWorkOfTheSameHostLeavesMemoryForSmallWrites(t *testing.T) {
 	c := (&model{}).node(Config{MaxBytes: 32 << 20})
 	for _, r := range []Request{put("host", 0, 400e3), listOf("host")} {
@@ -98,7 +98,7 @@ func TestBulkWorkOfTheSameHostLeavesMemoryForSmallWrites(t *testing.T) {
 			_, _ = c.Submit(r) // Most are rejected.
 		}
 	}
-	for range 250 {
+	for range 700 {
 		submit(t, c, put("host", 1, 256))
 	}
 }
