@@ -137,7 +137,9 @@ func New(cfg Config) *Host {
 		cfg: cfg, log: cfg.Logger, logBudget: replica.NewLogBudget(), roster: newRoster(),
 	}
 	h.logBudget.TailBytes = cmp.Or(uint64(cfg.LogCacheBytes), h.logBudget.TailBytes)
-	h.logBudget.RowLimit = cfg.NodeLogLimit
+	if cfg.NodeLogLimit != nil {
+		h.logBudget.RowLimit = &cfg.NodeLogLimit
+	}
 	h.Waves = &replica.Waves{}
 	h.History = History{h}
 	h.Leaders = Leaders{h}

@@ -10,8 +10,8 @@ import "sync/atomic"
 type Budget struct {
 	// TailBytes is for entries in memory, RowBytes for rows of entries.
 	TailBytes, RowBytes uint64
-	// RowLimit, unless nil, may raise RowBytes. It is given the bytes in use.
-	RowLimit func(used uint64) uint64
+	// RowLimit, unless nil, may raise RowBytes. It is given the bytes in use. A pointer keeps Budget comparable.
+	RowLimit *func(used uint64) uint64
 
 	tail, rows atomic.Int64
 }
@@ -34,7 +34,7 @@ func (b *Budget) RowsFree() bool {
 		return true
 	}
 	used := uint64(b.rows.Load())
-	return used < b.RowBytes || b.RowLimit != nil && used < b.RowLimit(used)
+	return used < b.RowBytes || b.RowLimit != nil && used < (*b.RowLimit)(used)
 }
 
 // UseBudget makes the log count what it keeps in b, until Close.
