@@ -87,7 +87,9 @@ func (r *Request) Lane() Lane { return r.lane }
 func (r *Request) MayScan() bool { return r.lane == Read && r.cost > requestCost }
 
 // mayExpire reports whether the request is rejected if it would wait too long.
-func (r *Request) mayExpire() bool { return !r.begun && !r.Spared && !r.joinsLock && r.Origin == Remote }
+func (r *Request) mayExpire() bool {
+	return !r.begun && !r.Spared && !r.joinsLock && r.Origin == Remote
+}
 
 type tier uint8
 
