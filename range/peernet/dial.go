@@ -58,41 +58,49 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *p
 	defer close(returned)
 	failures := make([]error, len(attempts))
 	handshaking := make([]sync.Map, len(attempts)) // sets of remote addresses
-	next := time.NewTimer(0)
+	try := func(i int) {
+		conn, err := n.dialOne(ctx, attempts[i])
+		if err == nil && attempts[i].secure {
+			remote := fmt.Sprint(conn.RemoteAddr())
+			if _, busy := handshaking[i].LoadOrStore(remote, nil); busy {
+				err = errors.Join(errHandshaking, conn.Close())
+			} else {
+				patience.handshakes.Add(1)
+				conn, err = n.secure(ctx, conn, attempts[i].endpoint)
+				if ctx.Err() == nil {
+					handshaking[i].Delete(remote)
+				}
+			}
+		}
+		select {
+		case results <- result{conn, i, err}:
+		case <-returned:
+			if err == nil {
+				_ = conn.Close() // another attempt won
+			}
+		}
+	}
+	// No timer is set to zero: several that expire at once crash Go 1.26's race detector under synctest.
+	next := time.NewTimer(n.tick)
 	defer next.Stop()
-	for started, pending := 0, 0; started < len(attempts) || pending > 0; {
+	started, pending := 0, 0
+	startNext := func() {
+		go try(started % len(attempts))
+		started++
+		pending++
+		if started < len(attempts) {
+			next.Reset(n.tick)
+		} else {
+			next.Reset(n.cfg.ElectionTimeout / 2)
+		}
+	}
+	if len(attempts) > 0 {
+		startNext()
+	}
+	for pending > 0 {
 		select {
 		case <-next.C:
-			i := started % len(attempts)
-			started++
-			if started < len(attempts) {
-				next.Reset(n.tick)
-			} else {
-				next.Reset(n.cfg.ElectionTimeout / 2)
-			}
-			pending++
-			go func() {
-				conn, err := n.dialOne(ctx, attempts[i])
-				if err == nil && attempts[i].secure {
-					remote := fmt.Sprint(conn.RemoteAddr())
-					if _, busy := handshaking[i].LoadOrStore(remote, nil); busy {
-						err = errors.Join(errHandshaking, conn.Close())
-					} else {
-						patience.handshakes.Add(1)
-						conn, err = n.secure(ctx, conn, attempts[i].endpoint)
-						if ctx.Err() == nil {
-							handshaking[i].Delete(remote)
-						}
-					}
-				}
-				select {
-				case results <- result{conn, i, err}:
-				case <-returned:
-					if err == nil {
-						_ = conn.Close() // another attempt won
-					}
-				}
-			}()
+			startNext()
 		case r := <-results:
 			e := attempts[r.attempt].endpoint
 			if r.err == nil {
@@ -103,7 +111,7 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *p
 				failures[r.attempt] = fmt.Errorf("%s: %w", e.url, r.err)
 			}
 			if started < len(attempts) {
-				next.Reset(0)
+				startNext()
 			}
 		}
 	}
