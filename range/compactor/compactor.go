@@ -85,6 +85,9 @@ type Config struct {
 	// Yield returns the least pause after a step that took so long, unless the work is urgent.
 	// May be nil.
 	Yield func(took time.Duration) time.Duration
+	// SpareCPU reports that work that somebody waits for needs no pauses, if Pause is the default.
+	// May be nil.
+	SpareCPU func() bool
 	// Stepped is told how long a step took, and Finished how long a compaction did,
 	// rests included. Under Run only. Both or none.
 	Stepped, Finished func(time.Duration)

@@ -168,6 +168,23 @@ func TestWritersHaveTwoThirdsOfTheTime(t *testing.T) {
 	}
 }
 
+func TestAWaiterGetsSpareCPUUnlessThePauseIsSet(t *testing.T) {
+	for _, c := range []struct {
+		pause         time.Duration
+		waiter, spare bool
+		pauses        bool
+	}{{0, true, true, false}, {0, true, false, true}, {0, false, true, true}, {time.Second, true, true, true}} {
+		comp := New(Config{Store: &slowStore{}, Complete: func() int64 { return 100 }, Pause: c.pause, SpareCPU: func() bool { return c.spare }})
+		comp.Request(10)
+		if c.waiter {
+			comp.WhenRemoved(10, func(error) {})
+		}
+		if got := comp.pause(time.Millisecond, time.Minute); (got > 0) != c.pauses {
+			t.Errorf("%+v: a pause of %v", c, got)
+		}
+	}
+}
+
 // longStore has many steps to do for each compaction, and tells when it is done.
 type longStore struct {
 	slowStore

@@ -23,7 +23,7 @@ const (
 )
 
 // pause is how long to rest after a step that took so long, if what is left of
-// the compaction should take so long.
+// the compaction should take so long. Urgent work does not rest while there is spare CPU.
 func (c *Compactor) pause(took, left time.Duration) time.Duration {
 	if c.cfg.Pause < 0 {
 		return 0
@@ -40,6 +40,9 @@ func (c *Compactor) pause(took, left time.Duration) time.Duration {
 		pause = max(pause, c.cfg.Pause)
 	}
 	if c.urgent() {
+		if c.cfg.Pause == defaultPause && c.cfg.SpareCPU != nil && c.cfg.SpareCPU() {
+			return 0
+		}
 		return pause
 	}
 	if c.cfg.Yield != nil {

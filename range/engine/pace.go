@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,9 +54,11 @@ type pacer struct {
 	wanted atomic.Pointer[func() bool]
 	// idleCores is Config.IdleCores.
 	idleCores func() bool
-	now       func() time.Time
-	sleep     func(time.Duration)
-	mu        struct {
+	// spareCPU is Config.SpareCPU.
+	spareCPU func() bool
+	now      func() time.Time
+	sleep    func(time.Duration)
+	mu       struct {
 		sync.Mutex
 		looked          time.Time
 		flushes, merges bool
@@ -111,6 +114,15 @@ func (p *pacer) mayRest(c vfs.DiskWriteCategory) bool {
 // rest sleeps in proportion to the work done.
 func (p *pacer) rest(worked time.Duration) { p.sleep(min(restShare*worked, maxRest)) }
 
+// restIfShort rests unless there is spare CPU. Then it only lets other goroutines pass.
+func (p *pacer) restIfShort(worked time.Duration) {
+	if p.spareCPU != nil && p.spareCPU() {
+		runtime.Gosched()
+		return
+	}
+	p.rest(worked)
+}
+
 // pacedFS is a file system with a pace for the tables of flushes and merges.
 type pacedFS struct {
 	vfs.FS
@@ -144,11 +156,13 @@ func (f *pacedFile) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Breaks paces a long scan or write as flushes and LSM compactions are paced. It is not safe for concurrent use.
+// Breaks paces a long scan or write while CPU is short. It is not safe for concurrent use.
 type Breaks struct{ work *pacing.Pacer }
 
 // Breaks returns the pacing for one piece of work, which begins now.
-func (e *Engine) Breaks() *Breaks { return &Breaks{pacing.New(paceWork, e.pace.now, e.pace.rest)} }
+func (e *Engine) Breaks() *Breaks {
+	return &Breaks{pacing.New(paceWork, e.pace.now, e.pace.restIfShort)}
+}
 
 // Begin says that work goes on after a wait.
 func (b *Breaks) Begin() { b.work.Begin() }

@@ -219,3 +219,14 @@ func TestBreaksFollowTheWork(t *testing.T) {
 		t.Errorf("rests %v after an hour", rests)
 	}
 }
+
+func TestScansRestOnlyWhileCPUIsShort(t *testing.T) {
+	for _, spare := range []bool{false, true} {
+		p, rested := slowPacer()
+		p.spareCPU = func() bool { return spare }
+		(&Engine{pace: p}).Breaks().Rest()
+		if got := rested.Load() > 0; got == spare {
+			t.Errorf("with spare CPU %t, a scan rests: %t", spare, got)
+		}
+	}
+}
