@@ -67,9 +67,10 @@ func (w *indexWriter) commit() error {
 	return errors.Join(err, b.Close())
 }
 
-// ingest writes the rows as tables.
+// ingest writes the rows as tables. They get no Bloom filters, because indexes are read by scans.
 func (w *indexWriter) ingest() error {
 	tables := tableSet{fs: w.in.fs, prefix: w.in.fs.PathJoin(w.in.dir, "index"), opts: w.in.opts}
+	tables.opts.FilterPolicy = nil
 	var index byte
 	err := w.each(func(key, value []byte) error {
 		if key[0] != index { // a table of both would overlap the rows between them
