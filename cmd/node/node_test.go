@@ -119,6 +119,9 @@ func TestHTTPHasItsOwnAddresses(t *testing.T) {
 			t.Errorf("%s: %d %s", path, code, body)
 		}
 	}
+	if _, body := get(n.webListeners[0], "/debug/pprof/mutex?debug=1"); !strings.Contains(body, "sampling period=5\n") {
+		t.Errorf("the mutex profile is not sampled: %.100s", body)
+	}
 	for path, want := range map[string]int{"/readyz": 200, "/debug/pprof/": 404} {
 		if code, body := get(n.metricsListeners[0], path); code != want {
 			t.Errorf("%s on the metrics address: %d %s, want %d", path, code, body, want)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"runtime"
 	"runtime/pprof"
 	"runtime/trace"
 	"strconv"
@@ -13,6 +14,16 @@ import (
 )
 
 const profilesPath = "/debug/pprof/"
+
+// mutexSampling is etcd's: the mutex profile records one in so many contentions.
+const mutexSampling = 5
+
+// enableMutexProfile leaves a rate alone that the program has set.
+func enableMutexProfile() {
+	if runtime.SetMutexProfileFraction(-1) == 0 {
+		runtime.SetMutexProfileFraction(mutexSampling)
+	}
+}
 
 // serveProfile serves /debug/pprof with the handlers of net/http/pprof, if the program imports it, and
 // otherwise only CPU profiles, traces and the runtime's named profiles. An import here would publish profiles

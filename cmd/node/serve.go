@@ -53,6 +53,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 	var debug http.Handler
 	if n.cfg.EnablePprof {
 		debug = http.HandlerFunc(serveProfile)
+		enableMutexProfile()
 	}
 	sc := proxy.Config{
 		Guard: n.guard, Passwords: n.passwords,
