@@ -20,20 +20,28 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/ports"
 )
 
-// heldRead holds the first read of a file that has a given function on its stack.
-type heldRead struct {
+// heldIO holds the first file operation of a kind that has a given function on its stack.
+type heldIO struct {
+	kind              errorfs.OpKind
 	function          string
 	armed             atomic.Bool
 	reached, released chan struct{}
 }
 
-func (h *heldRead) inject(op errorfs.Op) error {
-	if op.Kind == errorfs.OpFileReadAt && h.armed.Load() && bytes.Contains(debug.Stack(), []byte(h.function)) && h.armed.Swap(false) {
+func holdIO(kind errorfs.OpKind, function string) *heldIO {
+	return &heldIO{kind: kind, function: function, reached: make(chan struct{}), released: make(chan struct{})}
+}
+
+func (h *heldIO) fs() vfs.FS { return errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(h.inject)) }
+
+func (h *heldIO) inject(op errorfs.Op) error {
+	if op.Kind == h.kind && h.armed.Load() && bytes.Contains(debug.Stack(), []byte(h.function)) && h.armed.Swap(false) {
 		close(h.reached)
 		<-h.released
 	}
@@ -164,8 +172,8 @@ func stopDuring(t *testing.T, call func(longCall) error, function string, proxie
 	t.Parallel()
 	ctx, cancel := context.WithCancel(deadline.Context(t))
 	defer cancel()
-	read := &heldRead{function: function, reached: make(chan struct{}), released: make(chan struct{})}
-	n, lease := startCold(t, errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(read.inject)))
+	read := holdIO(errorfs.OpFileReadAt, function)
+	n, lease := startCold(t, read.fs())
 	endpoint := n.ClientAddr()
 	if proxied {
 		var cfg Config
@@ -194,14 +202,20 @@ func stopDuring(t *testing.T, call func(longCall) error, function string, proxie
 		close(read.released)
 		t.Fatalf("the call ended without a read in %s: %v", function, errors.Join(err, n.Kill()))
 	}
+	read.wantAwaited(ctx, t, n.Kill) // like a stop whose grace period has passed
+}
+
+// wantAwaited checks that a stop waits for the held operation, and ends after it.
+func (h *heldIO) wantAwaited(ctx context.Context, t *testing.T, stop func() error) {
+	t.Helper()
 	stopped := make(chan error, 1)
-	go func() { stopped <- n.Kill() }() // like a stop whose grace period has passed
+	go func() { stopped <- stop() }()
 	select {
 	case err := <-stopped:
-		t.Fatalf("the engine was closed during a read: %.80v", err)
+		t.Fatalf("the engine was closed during %s: %.80v", h.function, err)
 	case <-time.After(200 * time.Millisecond): // On a slow machine this can only miss a fault.
 	}
-	close(read.released)
+	close(h.released)
 	select {
 	case err := <-stopped:
 		if err != nil {
@@ -209,5 +223,72 @@ func stopDuring(t *testing.T, call func(longCall) error, function string, proxie
 		}
 	case <-ctx.Done():
 		t.Error("the stop does not end")
+	}
+}
+
+// addLearner starts a new member beside a node. stop ends it, whether it is ready or not.
+func addLearner(t *testing.T, n *Node, fs vfs.FS) (stop func() error) {
+	ctx, cancel := context.WithCancel(deadline.Context(t))
+	cfg := Config{FS: fs}
+	cfg.Name = "learner"
+	cfg.DataDir = t.TempDir()
+	cfg.ListenClientURLs = anyPort
+	cfg.ListenPeerURLs = []url.URL{{Scheme: "http", Host: ports.Loopback(t)}}
+	cfg.InitialAdvertisePeerURLs = cfg.ListenPeerURLs
+	cfg.InitialCluster = n.cfg.InitialCluster + ",learner=" + cfg.ListenPeerURLs[0].String()
+	cfg.InitialClusterState = config.ClusterExisting
+	client := dial(t, n)
+	for { // A new cluster takes members once it has raised its version.
+		_, err := client.MemberAddAsLearner(ctx, []string{cfg.ListenPeerURLs[0].String()})
+		if err == nil {
+			break
+		}
+		if ctx.Err() != nil {
+			t.Fatal(err)
+		}
+	}
+	ended := make(chan error, 1)
+	go func() {
+		learner, err := Start(ctx, cfg)
+		if err == nil {
+			<-ctx.Done()
+			err = learner.Kill()
+		}
+		ended <- err
+	}()
+	return func() error {
+		cancel()
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			return err
+		}
+		return nil
+	}
+}
+
+func TestAStopWaitsForTheSenderOfARaftSnapshot(t *testing.T) {
+	t.Parallel()
+	read := holdIO(errorfs.OpFileReadAt, "snapshot.(*Source).advance")
+	n, _ := startCold(t, read.fs())
+	read.armed.Store(true)
+	stopLearner := addLearner(t, n, vfs.Default)
+	deadline.Receive(t, read.reached)
+	read.wantAwaited(deadline.Context(t), t, n.Kill)
+	if err := stopLearner(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAStopWaitsForTheReceiverOfARaftSnapshot(t *testing.T) {
+	for _, function := range []string{"snapshot.(*Incoming).addVersion", "snapshot.(*Incoming).writeGroupTable"} {
+		t.Run(function, func(t *testing.T) {
+			t.Parallel()
+			n, _ := startCold(t, vfs.Default)
+			defer closeTest(t, n)
+			create := holdIO(errorfs.OpCreate, function)
+			create.armed.Store(true)
+			stopLearner := addLearner(t, n, create.fs())
+			deadline.Receive(t, create.reached)
+			create.wantAwaited(deadline.Context(t), t, stopLearner)
+		})
 	}
 }
