@@ -13,7 +13,10 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
@@ -80,6 +83,13 @@ func (s *store) load(ctx context.Context) (string, error) {
 	return fmt.Sprintf("First tenth %s; last %s; %d MB on disk", parts[0], parts[loadParts-1], s.first.DiskBytes()/1e6), nil
 }
 
+// loadCodec leaves the CPU to the server: protobuf's reflection would take a quarter of it.
+type loadCodec struct{}
+
+func (loadCodec) Name() string                    { return "proto" }
+func (loadCodec) Marshal(v any) ([]byte, error)   { return kvcodec.Marshal(v.(proto.Message)) }
+func (loadCodec) Unmarshal(b []byte, v any) error { return kvcodec.Unmarshal(b, v.(proto.Message)) }
+
 func (s *store) loadKeys(ctx context.Context, from, keys int) error {
 	var mu sync.Mutex
 	return harness.Each(ctx, loadClients, keys/directoryKeys, func(ctx context.Context, _, directory int) error {
@@ -88,7 +98,7 @@ func (s *store) loadKeys(ctx context.Context, from, keys int) error {
 			n := from + directory*directoryKeys + i
 			puts[i] = harness.PutOp(keyOf(n), valueOf(n))
 		}
-		response, err := s.kv.Txn(ctx, &pb.TxnRequest{Success: puts})
+		response, err := s.kv.Txn(ctx, &pb.TxnRequest{Success: puts}, grpc.ForceCodec(loadCodec{}))
 		mu.Lock()
 		defer mu.Unlock()
 		s.newestRevision = max(s.newestRevision, response.GetHeader().GetRevision())
