@@ -79,16 +79,16 @@ const (
 	previousShares = 8
 )
 
-// PreviousVersions is a watch.VersionsReader for ranges without a replica here. It sends one read per
+// PreviousVersions is a watch.VersionsReader. For ranges without a replica here, it sends one read per
 // revision and range, all at the same time. What it fails to read is left to Previous, which retries.
 func (h *History) PreviousVersions(wanted iter.Seq2[[]byte, int64]) map[watch.KeyAt]*mvccpb.KeyValue {
 	r := h.Feeds.r
 	if r.elsewhere.Load() == 0 {
-		return nil
+		return h.localVersions(wanted)
 	}
 	batches := h.batchesOf(wanted)
 	if len(batches) == 0 {
-		return nil
+		return h.localVersions(wanted)
 	}
 	_ = r.parallel(len(batches), previousReads, func(i int) error {
 		b := batches[i]

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
@@ -139,4 +140,40 @@ func TestPreviousVersionsOfALargeDelete(t *testing.T) {
 			t.Errorf("%d round trips, %d bytes held, %d fetched", trips, held, fetched)
 		}
 	})
+}
+
+// Each read takes as long as a round trip, as on a cold disk.
+func TestLocalPreviousVersionsAreReadInParallel(t *testing.T) {
+	for _, c := range []struct{ wanted, valueBytes, least, most, waits int }{
+		{7, 10, 0, 0, 0},
+		{256, 10, 256, 256, 256 / localReads},
+		{256, 1 << 20, 4, 4 + localReads, 2},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			value := make([]byte, c.valueBytes)
+			h := &History{Feeds: &Feeds{r: &Ranges{}}}
+			h.HerePrevious = func(key []byte, revision int64) (*mvccpb.KeyValue, error) {
+				<-time.After(roundTrip)
+				if revision == 1 {
+					return nil, mvcc.ErrCompacted
+				}
+				return &mvccpb.KeyValue{Key: key, ModRevision: revision, Value: value}, nil
+			}
+			var versions map[watch.KeyAt]*mvccpb.KeyValue
+			waits := roundTrips(func() {
+				versions = h.PreviousVersions(func(yield func([]byte, int64) bool) {
+					for i := 1; i <= c.wanted && yield(fmt.Append(nil, i), int64(i)); i++ {
+					}
+				})
+			})
+			if len(versions) < c.least || len(versions) > c.most || waits > c.waits {
+				t.Errorf("%+v: %d versions after %d waits", c, len(versions), waits)
+			}
+			for at, kv := range versions {
+				if (kv == nil) != (at.Revision == 1) || kv != nil && (string(kv.Key) != at.Key || kv.ModRevision != at.Revision) {
+					t.Errorf("%v is %.50v", at, kv)
+				}
+			}
+		})
+	}
 }

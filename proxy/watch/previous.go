@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"iter"
+	"maps"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -55,14 +56,16 @@ const (
 )
 
 // ReadAhead reads the previous versions that did not come with their events, for the responses of
-// one stream. It reads a window of them at a time, across revisions and responses, and holds only
-// that window. It is for one goroutine.
+// one stream. It reads a window of them at a time, across revisions and responses, and holds about
+// two such windows at most. It is for one goroutine.
 type ReadAhead struct {
 	// One reads a single version, and Many a window. Many may be nil.
 	One  PreviousReader
 	Many VersionsReader
 
 	window map[KeyAt]*mvccpb.KeyValue
+	// bytes is the memory of window.
+	bytes int
 	// size is the number of versions in the next window, or 0 for firstWindow.
 	size int
 }
@@ -95,7 +98,8 @@ func (a *ReadAhead) For(r *Response, later []*Response) PreviousReader {
 // Release drops the window.
 func (a *ReadAhead) Release() { a.window = nil }
 
-// fill reads the window that begins at rest, which are events of r.
+// fill reads the window that begins at rest, which are events of r. A small one is added to the
+// last, whose later versions may have taken a round trip.
 func (a *ReadAhead) fill(r *Response, rest []*event, later []*Response) {
 	window := a.Many(func(yield func([]byte, int64) bool) {
 		left := cmp.Or(a.size, firstWindow)
@@ -122,5 +126,12 @@ func (a *ReadAhead) fill(r *Response, rest []*event, later []*Response) {
 	for at, kv := range window { // in any order: summed
 		total += len(at.Key) + len(kv.GetValue()) + versionOverhead
 	}
-	a.window, a.size = window, max(windowBytes/(total/len(window)), 1)
+	a.size = max(windowBytes/(total/len(window)), 1)
+	if a.window != nil && total < windowBytes/4 && a.bytes < 2*windowBytes {
+		maps.Copy(a.window, window)
+		a.bytes += total
+		return
+	}
+	a.window = window
+	a.bytes = total
 }
