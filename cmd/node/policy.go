@@ -189,6 +189,10 @@ func (d meteredData) Resolved(s *placementpb.QuotaSpan) (int64, bool) {
 
 func (d meteredData) Replacements() int64 { return d.c.Ranges.Readers.Replacements() }
 
+func (d meteredData) upperBound(span rangepb.Span) (bytes, keys int64, ok bool) {
+	return d.c.Statistics.UpperBound(span)
+}
+
 func (d meteredData) ScanLive(start, end []byte, visit func(*mvccpb.KeyValue) bool) error {
 	view, err := d.c.MVCC.View(math.MaxInt64)
 	if err != nil {

@@ -27,6 +27,10 @@ type Data interface {
 // Meter measures the local parts of the prefixes that have quotas. It follows the applied events,
 // so it reads only what was overwritten or deleted since. It is safe for concurrent use.
 type Meter struct {
+	// UpperBound, if it is set before the first use, spares puts the wait for a long scan. It returns
+	// at least what is live in a span, with the events that the meter has got, and reads nothing.
+	UpperBound func(rangepb.Span) (bytes, keys int64, ok bool)
+
 	data    Data
 	tallies atomic.Pointer[tallies]
 	// reading is held for reading during a scan, and guards stopped.
@@ -147,7 +151,7 @@ func (m *Meter) measure(ctx context.Context, s *placementpb.QuotaSpan) (Amount, 
 		return Amount{}, false
 	}
 	y := t.all[t.policy.QuotaOf(s.Start)]
-	used, err := y.measure(ctx, untilStopped{m.data, m}, span, s.Exact)
+	used, err := m.sum(ctx, y, s)
 	if m.data.Replacements() != replacements {
 		y.invalidate(span)
 		return Amount{}, false

@@ -218,6 +218,37 @@ func TestMeterFollowsWrites(t *testing.T) {
 	}
 }
 
+func TestPutsDoNotWaitForTheScanOfALargePrefix(t *testing.T) {
+	const keys = 2000
+	s := &store{kvs: map[string]*mvccpb.KeyValue{}, during: func() {}}
+	m := NewMeter(s)
+	m.Cut(&placementpb.Cut{Policy: policyOf("a/")})
+	for i := range keys {
+		s.write(m, fmt.Sprintf("a/%04d", i), len(zeros))
+	}
+	s.untold = nil // as before a start
+	want := Amount{keys * int64(len("a/0000")+len(zeros)), keys}
+	asked := 0
+	m.UpperBound = func(rangepb.Span) (int64, int64, bool) {
+		asked++
+		return want.Bytes, want.Keys, asked > 1 // The sizes are restored meanwhile.
+	}
+	span := &placementpb.QuotaSpan{Start: []byte("a/"), End: []byte("a0"), RangeId: 1, Resolve: s.revision}
+	got, ok := m.measure(t.Context(), span)
+	if !ok || got.Bytes < want.Bytes || got.Keys < want.Keys || s.scanned > keys/3 {
+		t.Errorf("a bound of %v (%t) after reading %d keys; there are %v", got, ok, s.scanned, want)
+	}
+	span.Exact = true
+	if got, _ := m.measure(t.Context(), span); got != want {
+		t.Errorf("measured %v, want %v", got, want)
+	}
+	span.Exact = false
+	s.scanned = 0
+	if got, _ := m.measure(t.Context(), span); got != want || s.scanned > 0 {
+		t.Errorf("after a scan: measured %v by reading %d keys, want %v without any", got, s.scanned, want)
+	}
+}
+
 func BenchmarkEnter(b *testing.B) {
 	for _, quotas := range []int{0, placementpb.MaxQuotas} {
 		b.Run(fmt.Sprint(quotas, "-quotas"), func(b *testing.B) {

@@ -16,6 +16,9 @@ import (
 // chunkCost is the cost at which a scan ends a chunk. A key costs keyCost more than its size.
 const chunkCost, keyCost = 256 << 10, 256
 
+// sliceChunks are scanned in some tens of milliseconds.
+const sliceChunks = 32
+
 // chunk has the totals of the keys from start up to the start of the next chunk.
 type chunk struct {
 	start []byte
@@ -35,7 +38,7 @@ const (
 	precise
 )
 
-func (c *chunk) cost() int64 { return c.Bytes + keyCost*c.Keys }
+func (a Amount) cost() int64 { return a.Bytes + keyCost*a.Keys }
 
 // change is an applied event, without its value.
 type change struct {
@@ -54,7 +57,7 @@ func (c *chunk) add(e change) {
 
 // tally knows what one prefix holds on this node. Its chunks cover the whole keyspace.
 type tally struct {
-	// measuring is held throughout a measurement, so that each chunk is scanned once.
+	// measuring is held throughout a slice of a measurement, so that each chunk is scanned once.
 	measuring sync.Mutex
 
 	mu     sync.Mutex
@@ -132,23 +135,29 @@ func (y *tally) align(span rangepb.Span) {
 	y.chunks = slices.Delete(y.chunks, last+1, next)
 }
 
-// measure returns the totals of a span, or without exact an upper bound.
-func (y *tally) measure(ctx context.Context, data Data, span rangepb.Span, exact bool) (sum Amount, err error) {
+// measure returns the totals of a span, or without exact an upper bound. If that takes more than
+// sliceChunks scans, they are those of the keys below next.
+func (y *tally) measure(ctx context.Context, data Data, span rangepb.Span, exact bool) (sum Amount, next []byte, err error) {
 	y.measuring.Lock()
 	defer y.measuring.Unlock()
 	y.align(span)
 	y.mu.Lock()
 	defer y.mu.Unlock()
+	scans := 0
 	for at := y.find(span.Start); y.holds(at, span) && err == nil; at++ {
 		found := y.chunks[at].Amount
 		if state := y.chunks[at].state; state == unknown || exact && state == overestimated {
+			if scans == sliceChunks {
+				return sum, y.chunks[at].start, nil
+			}
+			scans++
 			if err = ctx.Err(); err == nil {
 				found, err = y.scan(data, at)
 			}
 		}
 		sum = sum.plus(found)
 	}
-	return sum, err
+	return sum, nil, err
 }
 
 // scan counts a chunk, and cuts off what exceeds chunkCost. It releases mu meanwhile.
