@@ -182,16 +182,23 @@ type answerWriter struct {
 	whole bool
 	// spilled is the file of Gateway.Adopt, or nil.
 	spilled atomic.Pointer[io.ReaderAt]
+	// list belongs at the end of the next message, or is nil.
+	list *longList
 }
 
-// Write takes a whole message, and expands it if it has spilled.
-func (w *answerWriter) Write(p []byte) (int, error) {
+// Write takes a whole message, and adds the rows that have spilled or the list that was detached.
+func (w *answerWriter) Write(p []byte) (_ int, err error) {
 	file := w.spilled.Load()
-	if file == nil {
+	if file == nil && w.list == nil {
 		return w.write(p)
 	}
 	w.Header().Del("Content-Length")
-	if err := expand(writerFunc(w.write), p, *file); err != nil {
+	if file != nil {
+		err = expand(writerFunc(w.write), p, *file)
+	} else {
+		err = w.list.writeAfter(writerFunc(w.write), p)
+	}
+	if err != nil {
 		return 0, err
 	}
 	return len(p), nil

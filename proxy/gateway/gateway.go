@@ -108,7 +108,13 @@ func RewriteOldPaths(h http.Handler) http.Handler {
 	})
 }
 
-// holdAnswer has the memory of an answer counted before it is written.
+// holdAnswer has the memory of an answer counted before it is written, except for a long list.
 func holdAnswer(ctx context.Context, m proto.Message) (any, error) {
-	return m, exchangeOf(ctx).hold(ctx, proto.Size(m))
+	x := exchangeOf(ctx)
+	list := detachLongList(m)
+	if err := x.hold(ctx, proto.Size(m)); err != nil {
+		return m, err
+	}
+	x.answer.list = list
+	return m, nil
 }

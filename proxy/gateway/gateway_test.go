@@ -66,6 +66,7 @@ func start(t *testing.T, patience time.Duration, valueBytes int) (address string
 	server := grpc.NewServer()
 	pb.RegisterKVServer(server, s)
 	pb.RegisterWatchServer(server, s)
+	pb.RegisterLeaseServer(server, leases{items: valueBytes})
 	go func() { _ = server.Serve(l) }() // until it is stopped
 	t.Cleanup(server.Stop)
 	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))

@@ -35,13 +35,15 @@ func (g *Gateway) Adopt(call context.Context, file io.ReaderAt, release func()) 
 	context.AfterFunc(ctx, release)
 }
 
+// bufferBytes gathers the items of an answer that is written one by one.
+const bufferBytes = 32 << 10
+
 // placeholderJSON cannot match within keys and values, which are in base64.
 var placeholderJSON = regexp.MustCompile(`\{[^{}]*"version": *"-[^{}]*\}`)
 
 // expand writes the JSON of a response with rows in place of its placeholders. After an error it is
 // incomplete, and so invalid.
 func expand(w io.Writer, response []byte, file io.ReaderAt) error {
-	const bufferBytes = 32 << 10
 	out := bufio.NewWriterSize(w, bufferBytes)
 	codec := newMarshaler()
 	done := 0
