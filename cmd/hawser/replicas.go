@@ -21,13 +21,19 @@ const statusPatience = time.Minute
 // replicationObstacles are the kinds of problem, besides the critical ones, that can keep a range from its target.
 var replicationObstacles = []string{"node-down", "node-not-started", "node-unfit", "disk-low", "disk-full", "job-blocked", "planner-off", "upgrade-unfinished"}
 
-// replicationObstacle returns why waiting for replicas may be in vain, or "".
+// replicationObstacle returns why waiting for replicas may be in vain, or "". The state of a drained node is no reason.
 func replicationObstacle(st *adminpb.ClusterStatusResponse) string {
-	if int(st.Settings.GetReplicas()) > len(st.Nodes) {
+	drained := map[uint64]bool{}
+	for _, n := range st.Nodes {
+		if n.GetDraining() && n.Replicas == 0 {
+			drained[n.NodeId] = true
+		}
+	}
+	if int(st.Settings.GetReplicas()) > len(st.Nodes)-len(drained) {
 		return "there are fewer members than replicas"
 	}
 	for _, p := range st.Problems {
-		if p.Critical || slices.Contains(replicationObstacles, p.Kind) {
+		if p.Critical || slices.Contains(replicationObstacles, p.Kind) && !drained[p.NodeId] {
 			return "the status shows " + p.Kind
 		}
 	}

@@ -50,6 +50,23 @@ func TestSettingReplicasWaitsForThem(t *testing.T) {
 	}
 }
 
+func TestDrainedNodesAreNoObstacleToReplicas(t *testing.T) {
+	for _, c := range []struct {
+		replicas uint32
+		down     uint64
+		obstacle bool
+	}{{2, 3, false}, {2, 2, true}, {3, 3, true}} {
+		st := &adminpb.ClusterStatusResponse{
+			Settings: &adminpb.ClusterSettings{Replicas: &c.replicas},
+			Nodes:    []*adminpb.NodeStatus{{NodeId: 1, Replicas: 1}, {NodeId: 2}, {NodeId: 3, Draining: true}},
+			Problems: []*adminpb.Problem{{Kind: "node-down", NodeId: c.down}},
+		}
+		if got := replicationObstacle(st); (got != "") != c.obstacle {
+			t.Errorf("%+v: obstacle %q", c, got)
+		}
+	}
+}
+
 func TestWaitForReplicasRetriesAndThenFails(t *testing.T) {
 	for name, c := range map[string]struct {
 		failures, members int
