@@ -51,8 +51,14 @@ UI_TEST := cd tests/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHO
 
 ##@ Build and run
 
-.PHONY: help
-help: ## list the targets
+FIRST_TARGETS := build run cluster etcdctl unit test fmt lint generate sim ci help-all
+
+.PHONY: help help-all
+help: ## list the targets that a contributor needs first
+	@for target in $(FIRST_TARGETS); do \
+		awk -F ':.*## ' -v target=$$target '$$1 == target && NF > 1 { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST); done
+
+help-all: ## list all targets, by purpose
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } \
 		/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
