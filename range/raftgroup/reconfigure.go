@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"errors"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -14,7 +15,8 @@ import (
 var ErrChangePending = errors.New("raftgroup: a configuration change is pending")
 
 // Progress returns what the leader knows of each replica of the applied configuration, in
-// the order of their ids. It returns nil on a replica that does not lead.
+// the order of their ids. It returns nil on a replica that does not lead. A learner is silent while it
+// installs a snapshot, so it is then down only with its node; the snapshot's carrier judges the rest.
 func (g *Group) Progress() []*rangepb.ReplicaProgress {
 	if g.failed != nil || g.state != raft.StateLeader {
 		return nil
@@ -28,6 +30,9 @@ func (g *Group) Progress() []*rangepb.ReplicaProgress {
 			other := g.Sleep.other(id)
 			r.Down = !g.Sleep.up(other)
 			r.Heard = other.heard && !r.Down
+			if r.Learner && p.State == tracker.StateSnapshot {
+				r.Down = slices.Contains(g.others.gone, id)
+			}
 			r.CaughtUp = p.State == tracker.StateReplicate && p.Match+nearEntries >= g.committed
 			if p.State != tracker.StateSnapshot && p.Next > 1 { // An empty replica is between two attempts at a snapshot.
 				r.Behind = g.committed - min(p.Match, g.committed)

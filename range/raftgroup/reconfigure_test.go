@@ -124,3 +124,26 @@ func TestEmptyLearnerIsNotBehindBetweenSnapshots(t *testing.T) {
 		t.Errorf("it is %d entries behind", behind)
 	}
 }
+
+// A replica sends nothing while it installs a snapshot, which can take minutes.
+func TestALearnerIsNotDownDuringItsSnapshot(t *testing.T) {
+	n := newNetwork(t, 1, 2, 3)
+	defer n.close()
+	n.elect(1)
+	n.stabilize()
+	g := n.nodes[1].g
+	must(t, g.ChangeReplica(addLearner(4), nil))
+	n.stabilize()
+	must(t, g.rn.Step(&raftpb.Message{
+		Type: raftpb.MsgAppResp.Enum(), From: new(uint64(4)), To: new(uint64(1)), Term: new(g.term),
+		Index: new(g.rn.Status().Progress[4].Next - 1), Reject: new(true),
+	}))
+	g.Sleep.other(4).silent = g.election.ticks
+	if p := g.Progress()[3]; p.Down || p.Heard {
+		t.Errorf("during the snapshot: %v", p)
+	}
+	must(t, g.ReportSnapshot(4, false))
+	if p := g.Progress()[3]; !p.Down {
+		t.Errorf("after a failed snapshot: %v", p)
+	}
+}
