@@ -21,6 +21,8 @@ const (
 	// hashTimeout allows for a paced scan of a range that was never split. A node that stops
 	// answering pings fails the call earlier.
 	hashTimeout = time.Hour
+	// sharedTimeout allows for a pass over the whole revision index of a large node as well.
+	sharedTimeout = 24 * time.Hour
 	// compactionHashTimeout bounds the wait for other members' hashes of a compaction.
 	compactionHashTimeout = 5 * time.Second
 	// retryPause is the Checker.RetryPause of a server.
@@ -86,6 +88,8 @@ func (c *Client) Hash(t *background.Task, node uint64, r *placementpb.HashReplic
 	resp, timeout := &placementpb.HashReplicaResponse{}, hashTimeout
 	if r.Verdict != placementpb.HashReplicaRequest_VERDICT_UNSPECIFIED {
 		timeout = callTimeout
+	} else if r.Shared {
+		timeout = sharedTimeout
 	}
 	return resp, c.call(t, node, placementpb.Nodes_HashReplica_FullMethodName, r, resp, timeout)
 }
