@@ -27,4 +27,8 @@ func TestUpperBoundReadsNothing(t *testing.T) {
 	if want := f.exact(span); !ok || bytes < want || bytes > want*5/4 || keys < 1001 || keys > 1250 {
 		t.Errorf("a bound of %d bytes and %d keys (%t), for %d and 1001", bytes, keys, ok, want)
 	}
+	f.m.sizes.mu.buckets[find(f.m.sizes.mu.buckets, span.Start)].guessed = 1
+	if bytes, _, ok := f.m.UpperBound(span); ok {
+		t.Errorf("a bound of %d bytes from a guess", bytes)
+	}
 }
