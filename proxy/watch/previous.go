@@ -120,7 +120,8 @@ func (a *ReadAhead) fill(r *Response, rest []*event, later []*Response) {
 		}
 	})
 	if len(window) == 0 {
-		return // the version is local, and the old window may still serve later events
+		a.size = 0 // It may have become too small to be worth a window.
+		return     // The old window may still serve later events.
 	}
 	total := 0
 	for at, kv := range window { // in any order: summed
