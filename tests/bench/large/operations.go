@@ -111,7 +111,7 @@ func (s *store) addMember(ctx context.Context) (string, error) {
 // crashAtSize kills a member once its directory has a size, and starts it again.
 func (s *store) crashAtSize(ctx context.Context, m *processes.Member, size int64) error {
 	for m.DiskBytes() < size {
-		if err := harness.Pause(ctx, 200*time.Millisecond); err != nil {
+		if err := errors.Join(harness.Pause(ctx, 200*time.Millisecond), s.cluster.Ended()); err != nil {
 			return err
 		}
 	}
