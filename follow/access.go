@@ -72,7 +72,7 @@ func (s *session) awaitUsers(t *background.Task, events []*mvccpb.Event) error {
 		return nil
 	}
 	if rest := min(o.fetchDue.Sub(t.Now()), maxBackoff); rest > 0 {
-		if _, current, err := s.authIsCurrent(t); err != nil || current {
+		if _, current, err := s.writer.authIsCurrent(t); err != nil || current {
 			return err
 		}
 		if !s.pause(t, rest) {

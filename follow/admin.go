@@ -1,7 +1,6 @@
 package follow
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
@@ -20,10 +19,14 @@ const (
 
 // Admin carries out operators' requests on any member or proxy. Each can be repeated. It does not
 // check the caller.
-type Admin struct{ cfg Config }
+type Admin struct {
+	// Discard lets Stop end a tenant's move although the tenant may have the only copy of the source's keys.
+	Discard bool
+	cfg     Config
+}
 
 // NewAdmin returns an Admin. It starts nothing.
-func NewAdmin(cfg Config) *Admin { return &Admin{cfg} }
+func NewAdmin(cfg Config) *Admin { return &Admin{cfg: cfg} }
 
 // LocalStatus returns the status as this node knows it.
 func (a *Admin) LocalStatus(now time.Time) *adminpb.FollowStatus {
@@ -51,9 +54,7 @@ func (a *Admin) update(t *background.Task, edit func(*draft) error) (*adminpb.Fo
 		return nil, err
 	}
 	status := StatusOf(after.State, after.Revision, a.cfg.date(t))
-	if a.cfg.into != nil {
-		a.cfg.into.describe(status, after.State)
-	}
+	a.cfg.target().describe(status, after.State)
 	return status, nil
 }
 
@@ -70,18 +71,14 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest) (*adminpb
 	switch {
 	case r.BumpRevision < 0 || r.BumpRevision > maxBump:
 		return nil, invalid("the revision bump must be between 1 and %d", int64(maxBump))
-	case r.Force && a.cfg.into != nil:
-		return nil, invalid("a tenant cannot be promoted by force")
 	case r.Force:
-		return a.force(t, cmp.Or(r.BumpRevision, DefaultBump), r.AllowExposedKeys)
+		return a.cfg.target().force(t, a, r)
 	case r.BumpRevision != 0:
 		return nil, invalid("only a forced promotion bumps the revision")
 	}
 	return a.update(t, func(d *draft) error {
-		if a.cfg.into != nil {
-			if err := a.cfg.into.mayPromote(d); err != nil {
-				return err
-			}
+		if err := a.cfg.target().mayPromote(d); err != nil {
+			return err
 		}
 		last := d.record.Promotion
 		switch mode := d.state.Mode; {
@@ -124,21 +121,27 @@ func (a *Admin) AuthOutdated(t *background.Task, revision uint64) error {
 
 // Stop ends following, and leaves a read-only copy or a closed tenant.
 func (a *Admin) Stop(t *background.Task) (*adminpb.FollowStatus, error) {
+	return a.cfg.target().stop(t, a)
+}
+
+// releaseBeforeStop is the last chance to release a fence, also a late one, because a stop erases the credentials.
+func (a *Admin) releaseBeforeStop(t *background.Task, state *placementpb.FollowState) {
+	record, mode := RecordOf(state), state.GetMode()
+	if failedAttempts(record) > 0 && (active(mode) || record.Halted != "" || mode == modeStopped && record.Promotion.FenceRemains) {
+		_ = a.cfg.releaseFailed(t, record) // The status shows a fence that is known to remain.
+	}
+}
+
+func (a *Admin) stopCluster(t *background.Task) (*adminpb.FollowStatus, error) {
 	current, err := a.cfg.Cluster.Read(t)
 	if err != nil {
 		return nil, err
 	}
-	// The stop erases the credentials, so this is the last chance to release a fence, also a late one.
-	record := RecordOf(current.State)
-	if mode := current.State.GetMode(); mode == modePromoting && a.cfg.into == nil {
+	if current.State.GetMode() == modePromoting {
 		return nil, errPromoting
-	} else if failedAttempts(record) > 0 && (active(mode) || record.Halted != "" || mode == modeStopped && record.Promotion.FenceRemains) {
-		_ = a.cfg.releaseFailed(t, record) // The status shows a fence that is known to remain.
 	}
+	a.releaseBeforeStop(t, current.State)
 	return a.update(t, func(d *draft) error {
-		if a.cfg.into != nil {
-			return a.cfg.into.abandon(t, d, a.cfg.date(t))
-		}
 		switch d.state.Mode {
 		case modeNone, modeFenced:
 			return errNotFollower
@@ -164,9 +167,10 @@ func midReload(state *placementpb.FollowState, record *adminpb.FollowRecord) boo
 
 // Fence makes this cluster read-only, or releases a follower's fence.
 func (a *Admin) Fence(t *background.Task, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
-	if a.cfg.into != nil {
-		return nil, invalid("only a cluster takes this fence")
-	}
+	return a.cfg.target().fence(t, a, r)
+}
+
+func (a *Admin) fenceCluster(t *background.Task, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
 	if r.Release && r.Token == 0 {
 		return nil, invalid("an operator's fence ends only by `hawser follow start` or `hawser follow promote --force`")
 	}

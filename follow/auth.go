@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 )
 
@@ -63,7 +64,7 @@ func (s *session) copyAuth(t *background.Task, blind bool) (fetched, changed boo
 		return false, false, errEnded
 	}
 	defer s.authTurn.Store(false)
-	known, current, err := s.authIsCurrent(t)
+	known, current, err := s.writer.authIsCurrent(t)
 	if err == nil && (!known || current) {
 		err = s.setBlind(t, !known)
 	}
@@ -74,7 +75,7 @@ func (s *session) copyAuth(t *background.Task, blind bool) (fetched, changed boo
 	if err != nil {
 		return true, false, fmt.Errorf("fetch a snapshot for the source's users: %w", err)
 	}
-	changed, err = s.storeAuth(t, auth)
+	changed, err = s.writer.storeAuth(t, auth)
 	return true, changed, err
 }
 
@@ -93,16 +94,13 @@ func (s *session) setBlind(t *background.Task, blind bool) error {
 	return err
 }
 
-// storeAuth replaces the users and roles with those of a snapshot. A tenant keeps its own.
-func (s *session) storeAuth(t *background.Task, auth load.Auth) (changed bool, err error) {
-	if s.tenant != nil {
-		return false, nil
-	}
+// replaceUsers is localCopy.storeAuth for a cluster.
+func (s *session) replaceUsers(t *background.Task, writer *ingest.Writer, auth load.Auth) (changed bool, err error) {
 	if err := s.admitUsers(t, &auth); err != nil {
 		return false, err
 	}
 	if auth.State != nil {
-		if err := s.whole.SetAuth(t, auth.State); err != nil {
+		if err := writer.SetAuth(t, auth.State); err != nil {
 			return false, fmt.Errorf("copy the source's users: %w", err)
 		}
 	}
@@ -118,11 +116,8 @@ func (s *session) storeAuth(t *background.Task, auth load.Auth) (changed bool, e
 	return changed, err
 }
 
-// authIsCurrent reports whether the source can tell, and if so whether the copy has its users. A tenant needs none.
-func (s *session) authIsCurrent(t *background.Task) (known, current bool, err error) {
-	if s.tenant != nil {
-		return true, true, nil
-	}
+// hasSourceUsers is localCopy.authIsCurrent for a cluster.
+func (s *session) hasSourceUsers(t *background.Task) (known, current bool, err error) {
 	status, err := s.source.Auth(t)
 	if err != nil {
 		return false, false, fmt.Errorf("read the source's auth revision: %w", err)

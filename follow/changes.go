@@ -55,6 +55,7 @@ func (s *session) copyChanges(t *background.Task) (err error) {
 	// The stream repeats the last applied revision. Its events witness that the history is the same,
 	// and old versions of etcd lose the deletes of a watch's first revision if that is compacted.
 	from := s.writer.Revision()
+	s.writer.saw(from, Changes{})
 	if s.stream, err = s.source.Watch(t, from); err != nil {
 		return fmt.Errorf("watch the source: %w", err)
 	}
@@ -107,10 +108,8 @@ func (s *session) sourceRevision(t *background.Task) (int64, error) {
 // prepare makes the copy one that the source's stream can continue. witnessed means that the
 // stream's first revision needs no check.
 func (s *session) prepare(t *background.Task) (witnessed bool, err error) {
-	if s.tenant != nil {
-		if err := s.tenant.Open(t, s.source); err != nil {
-			return false, err
-		}
+	if err := s.writer.open(t); err != nil {
+		return false, err
 	}
 	if s.first.State.Mode == modeLoading {
 		return true, s.load(t, nil)
@@ -158,7 +157,7 @@ func (s *session) load(t *background.Task, reason error) error {
 		return err
 	}
 	s.progress.setError(jobChanges, reason)
-	endTurn, err := s.awaitLoadTurn(t)
+	endTurn, err := s.writer.awaitLoadTurn(t)
 	if err != nil {
 		return err
 	}
@@ -181,8 +180,8 @@ func (s *session) load(t *background.Task, reason error) error {
 		return fmt.Errorf("fetch a snapshot: %w", err)
 	}
 	defer snapshot.Close() // Only scratch space is at stake.
-	if s.tenant != nil {   // It keeps its own users.
-		snapshot.Auth = load.Auth{}
+	if err := s.writer.takeSnapshot(snapshot); err != nil {
+		return err
 	}
 	if p := s.identity.promotedFrom(s.ClusterID); p.GetForced() {
 		snapshot.Skipped = load.Skipped{After: p.Revision, Through: p.BumpedTo}
@@ -198,12 +197,7 @@ func (s *session) load(t *background.Task, reason error) error {
 	if err := s.admitUsers(t, &snapshot.Auth); err != nil {
 		return err
 	}
-	if s.tenant != nil {
-		err = s.tenant.Load(t, snapshot, opts)
-	} else {
-		err = load.Load(t, s.Cluster, s.whole, snapshot, opts)
-	}
-	if err != nil {
+	if err := s.writer.load(t, snapshot, opts); err != nil {
 		return fmt.Errorf("load the snapshot: %w", err)
 	}
 	s.order.usersStored(snapshot.Auth)
@@ -212,6 +206,7 @@ func (s *session) load(t *background.Task, reason error) error {
 	s.progress.setError(jobChanges, nil)
 	if err := s.update(t, func(d *draft) error {
 		d.state.Mode, d.record.Loaded, d.record.EverLoaded, d.record.Suspect = modeFollowing, true, true, false
+		d.record.Diverged = false
 		d.setAuth(snapshot.Auth)
 		s.fillReport(t, d)
 		return nil
@@ -222,6 +217,16 @@ func (s *session) load(t *background.Task, reason error) error {
 	return nil
 }
 
+// download fetches the source's snapshot at the copy's pace.
+func (s *session) download(t *background.Task, opts load.Options) (*load.Snapshot, error) {
+	report, rest := opts.Progress, s.writer.pacer(t)
+	opts.Progress = func(p load.Progress) {
+		report(p)
+		rest()
+	}
+	return s.source.Snapshot(t, opts)
+}
+
 // applyStream applies everything that has arrived as one batch, so batches grow with the rate.
 func (s *session) applyStream(t *background.Task, from int64, witnessed bool) error {
 	last, heard := from, t.Now()
@@ -230,6 +235,7 @@ func (s *session) applyStream(t *background.Task, from int64, witnessed bool) er
 		if err != nil {
 			return fmt.Errorf("watch the source: %w", err)
 		}
+		s.writer.saw(from, changes)
 		applied, events := s.writer.Revision(), changes.Events
 		if len(events) > 0 || changes.Through > applied {
 			s.progress.heard(t.Now()) // An overloaded source can commit while its reads time out.
@@ -261,11 +267,7 @@ func (s *session) applyStream(t *background.Task, from int64, witnessed bool) er
 		if err := s.apply(t, events, max(changes.Through, applied)); err != nil {
 			return err
 		}
-		if s.tenant != nil {
-			s.gather(t, heard)
-		} else if !s.first.State.Forward {
-			s.pause(t, batchInterval-t.Now().Sub(heard))
-		}
+		s.writer.gather(t, heard)
 	}
 	return nil
 }

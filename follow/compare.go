@@ -44,7 +44,7 @@ type page struct {
 func (s *session) compareAll(t *background.Task) (keys int64, err error) {
 	maxKeys := cmp.Or(s.PageKeys, defaultPageKeys)
 	start, limit, attempts := firstKey, min(sampleKeys, maxKeys), 0
-	for rest := s.paced(t); start != nil; rest() {
+	for rest := s.writer.pacer(t); start != nil; rest() {
 		s.progress.setCompared(keys)
 		p, err := s.comparePage(t, start, limit, s.writer.Revision())
 		if err != nil {
@@ -63,7 +63,7 @@ func (s *session) compareAll(t *background.Task) (keys int64, err error) {
 // comparePage asks the source only for the span of the local page, because etcd visits every key of
 // a span whatever the limit.
 func (s *session) comparePage(t *background.Task, start []byte, limit, revision int64) (p page, err error) {
-	ours, err := s.Range(t, &pb.RangeRequest{Key: start, RangeEnd: firstKey, Limit: limit, Revision: revision})
+	ours, err := s.writer.Range(t, &pb.RangeRequest{Key: start, RangeEnd: firstKey, Limit: limit, Revision: revision})
 	if err != nil {
 		return p, fmt.Errorf("read this cluster's keys: %w", err)
 	}
@@ -105,7 +105,7 @@ func firstUnmatched(a, b []*mvccpb.KeyValue) []byte {
 // list but not from a get. It returns the difference, or else an error that is worth a retry.
 func (s *session) confirmUnmatched(t *background.Task, key []byte, revision int64) error {
 	get := &pb.RangeRequest{Key: key, Revision: revision}
-	ours, err := s.Range(t, get)
+	ours, err := s.writer.Range(t, get)
 	if err != nil {
 		return fmt.Errorf("read this cluster's keys: %w", err)
 	}
@@ -116,7 +116,7 @@ func (s *session) confirmUnmatched(t *background.Task, key []byte, revision int6
 	return cmp.Or(compareKeys(ours.Kvs, theirs.Kvs, revision), fmt.Errorf("a list omitted the key %.100q; run 'hawser range check'", key))
 }
 
-// compareKeys returns the first difference between two ascending lists. A tenant's copy has no mod revisions.
+// compareKeys returns the first difference between two ascending lists. A tenant's copy may have no mod revisions.
 func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) error {
 	for i := range max(len(ours), len(theirs)) {
 		switch {
@@ -152,7 +152,7 @@ func (s *session) checkSample(t *background.Task, revision int64) error {
 // themselves can confirm a difference and halt the follower.
 func (s *session) checkCount(t *background.Task, revision int64) error {
 	count := &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true, Revision: revision}
-	ours, err := s.Range(t, count)
+	ours, err := s.writer.Range(t, count)
 	if err != nil {
 		return fmt.Errorf("count this cluster's keys: %w", err)
 	}
@@ -170,7 +170,7 @@ func (s *session) checkCount(t *background.Task, revision int64) error {
 // checkEvent compares the last event of an applied revision with the copy.
 func (s *session) checkEvent(t *background.Task, e *mvccpb.Event) error {
 	revision := e.Kv.ModRevision
-	ours, err := s.Range(t, &pb.RangeRequest{Key: e.Kv.Key, Revision: revision})
+	ours, err := s.writer.Range(t, &pb.RangeRequest{Key: e.Kv.Key, Revision: revision})
 	if err != nil {
 		return fmt.Errorf("read this cluster's keys: %w", err)
 	}

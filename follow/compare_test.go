@@ -30,7 +30,8 @@ func (c countedKeys) Range(_ *background.Task, r *pb.RangeRequest) (*pb.RangeRes
 
 func TestOnlyKeysConfirmADifferentCount(t *testing.T) {
 	ours := countedKeys{keys: []string{"a"}, count: 1}
-	s := &session{Config: &Config{Range: ours.Range}, writer: &ingest.Writer{}}
+	s := &session{Config: &Config{Range: ours.Range}}
+	s.writer = clusterCopy{&ingest.Writer{}, s}
 	background.Run(t.Context(), func(task *background.Task) {
 		s.source = countedKeys{keys: []string{"a"}, count: 2}
 		if err := s.checkCount(task, 0); err != nil {

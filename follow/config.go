@@ -59,8 +59,16 @@ type Config struct {
 	ClientURLs func() []string
 	Logger     *zap.Logger
 
-	// into is nil unless the follower is a tenant. Cluster then has that tenant's state.
-	into *target
+	// tenant is nil unless the follower is one. Cluster then has that tenant's state.
+	tenant *tenantTarget
+}
+
+// target returns what follows the source.
+func (c *Config) target() target {
+	if c.tenant != nil {
+		return c.tenant
+	}
+	return clusterTarget{}
 }
 
 // date returns the time for the follow state, which other servers and later sessions read.

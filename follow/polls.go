@@ -37,7 +37,7 @@ func (s *session) pollRevision(t *background.Task) error {
 // startPolls copies the state that no watch reports.
 func (s *session) startPolls(t *background.Task) {
 	s.spawn(t, s.report)
-	if s.identity.Host != 0 && s.first.State.Forward && s.tenant == nil {
+	if s.identity.Host != 0 && s.writer.servesReads() {
 		s.spawn(t, s.paceProgress)
 	}
 	s.poll(t, jobLeases, func(t *background.Task) (time.Duration, error) {
@@ -54,7 +54,7 @@ func (s *session) startPolls(t *background.Task) {
 	compacted := s.first.Compacted
 	s.poll(t, jobUpkeep, func(t *background.Task) (time.Duration, error) {
 		var err error
-		if compacted, err = s.copyCompaction(t, compacted); err != nil {
+		if compacted, err = s.writer.compact(t, compacted); err != nil {
 			return 0, err
 		}
 		return 0, s.checkBacklog(t, compacted)
@@ -87,7 +87,7 @@ func (s *session) poll(t *background.Task, j job, step func(*background.Task) (t
 
 // copyCompaction compacts as far as the source has, each tenant by itself, and returns the last revision
 // at which it has compacted all keys.
-func (s *session) copyCompaction(t *background.Task, compacted int64) (int64, error) {
+func (s *session) copyCompaction(t *background.Task, writer *ingest.Writer, compacted int64) (int64, error) {
 	revision, held, err := s.sourceCompacted(t, max(compacted, 0))
 	if err != nil {
 		return compacted, err
@@ -98,7 +98,7 @@ func (s *session) copyCompaction(t *background.Task, compacted int64) (int64, er
 	if revision = min(revision, s.writer.Revision()); revision <= max(compacted, 0) {
 		return compacted, nil
 	}
-	if err := s.writer.Compact(t, revision); err != nil {
+	if err := writer.Compact(t, revision); err != nil {
 		return compacted, fmt.Errorf("compact at revision %d: %w", revision, err)
 	}
 	return revision, nil

@@ -165,9 +165,7 @@ func (s *session) fillReport(t *background.Task, d *draft) {
 	now := t.Now()
 	report, comparedKeys := s.progress.report(clusterclock.Convert(s.Date, now), now, s.writer.Revision())
 	d.record.Report, report.NodeId = report, s.NodeID
-	if s.tenant != nil {
-		d.state.Copied, d.state.CopiedAt = s.tenant.Checkpoint()
-	}
+	s.writer.report(d)
 	if p := d.record.Promotion; p.GetStep() == stepComparing {
 		p.ComparedKeys = comparedKeys
 	}
@@ -192,6 +190,7 @@ func (s *session) report(t *background.Task) error {
 func (s *session) keepReporting(t *background.Task) error {
 	for s.pause(t, reportInterval) {
 		_ = s.report(t) // A missing report shows in the status, and the next one replaces it.
+		s.writer.reported(t)
 	}
 	return nil
 }

@@ -83,6 +83,7 @@ func (s *session) attempt(t *background.Task, p *adminpb.FollowPromotion) error 
 	checked := t.Now()
 	if err := s.advance(t, p, func(d *draft, p *adminpb.FollowPromotion) {
 		d.leave(modeNone)
+		s.writer.promoted(d, final)
 		p.Step, p.Revision, p.SourceRevision, p.FenceToken, p.FenceRemains = stepDone, final, final, token, false
 		p.EndedUnixMs = s.date(t).UnixMilli()
 		p.PauseMs = max(p.EndedUnixMs-p.HeldUnixMs, 0)
@@ -124,6 +125,9 @@ func (s *session) compareWhileServing(t *background.Task, token uint64) (keys in
 		return 0, err
 	}
 	if err := s.checkConsent(t); err != nil {
+		return 0, err
+	}
+	if err := s.writer.checkSource(t); err != nil {
 		return 0, err
 	}
 	if err := s.catchUp(t); err != nil {
@@ -190,7 +194,7 @@ func (s *session) compareFenced(t *background.Task, token uint64, final int64, l
 	if err := s.copyFinalLeases(t, leases); err != nil {
 		return err
 	}
-	if known, current, err := s.authIsCurrent(t); err != nil {
+	if known, current, err := s.writer.authIsCurrent(t); err != nil {
 		return err
 	} else if known && !current {
 		return errors.New("the source's users or roles changed during the promotion")

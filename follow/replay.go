@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -31,7 +32,7 @@ func (s *session) replaySnapshot(t *background.Task) error {
 	}
 	opts.Progress(load.Progress{})
 	defer s.progress.setLoad(load.Progress{})
-	endTurn, err := s.awaitLoadTurn(t)
+	endTurn, err := s.writer.awaitLoadTurn(t)
 	if err != nil {
 		return err
 	}
@@ -111,7 +112,7 @@ func (s *session) beginReplay(t *background.Task, snapshot *load.Snapshot, witne
 			return err
 		}
 	}
-	if _, err := s.storeAuth(t, snapshot.Auth); err != nil {
+	if _, err := s.writer.storeAuth(t, snapshot.Auth); err != nil {
 		return err
 	}
 	return s.writer.SetLeases(t, snapshot.Leases)
@@ -125,5 +126,6 @@ func eventOf(v *mvcc.Version) *mvccpb.Event {
 	}
 	kv.Value, kv.CreateRevision, kv.Version, kv.Lease = bytes.Clone(v.Value), v.CreateRevision, v.Number, v.Lease
 	v.Origin.Mark(kv)
+	importmark.SetSource(kv, v.SourceRevision)
 	return &mvccpb.Event{Kv: kv}
 }

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
@@ -18,24 +16,11 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// copier is the part of ingest.Writer that a tenant has too.
-type copier interface {
-	Revision() int64
-	Apply(t *background.Task, events []*mvccpb.Event, through int64) error
-	Compact(t *background.Task, revision int64) error
-	Leases(t *background.Task) (all []ingest.Lease, asOf int64, err error)
-	SetLeases(t *background.Task, leases []ingest.Lease) error
-	DropLeases(t *background.Task, ids []int64, asOf int64) error
-}
-
 // session is the work under one writer token and one connection. Its tasks end together, and the
 // next session starts from the replicated state alone.
 type session struct {
 	*Config
-	// writer is whole or, if the follower is a tenant, tenant. The other is nil.
-	writer copier
-	whole  *ingest.Writer
-	tenant *mirror.Copy
+	writer localCopy
 	// first and record are as of the takeover.
 	first  ingest.Status
 	record *adminpb.FollowRecord
@@ -74,15 +59,13 @@ type session struct {
 }
 
 func newSession(t *background.Task, cfg *Config, writer *ingest.Writer, first ingest.Status, wake *background.Signal, b *backoffs) *session {
-	s := &session{Config: cfg, writer: writer, whole: writer, first: first, record: RecordOf(first.State), wake: wake, backoffs: b}
+	s := &session{Config: cfg, first: first, record: RecordOf(first.State), wake: wake, backoffs: b}
 	s.order.blind.Store(s.record.AuthBlind)
 	now := t.Now()
 	date := clusterclock.Convert(s.Date, now)
 	s.wasComplete = clusterclock.Local(time.UnixMilli(s.record.Report.CompleteUnixMs), date, now)
 	s.progress.resume(s.record.Report, date, now)
-	if s.into != nil {
-		s.copyIntoTenant()
-	}
+	s.writer = cfg.target().newCopy(s, writer)
 	return s
 }
 
@@ -137,24 +120,14 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 			d.state.Mode, d.record.Loaded = modeLoading, false
 		}
 		if halts(cause) {
-			d.state.Mode, d.state.Writer, d.record.Halted = modeStopped, 0, s.haltReason(cause)
+			d.state.Mode, d.state.Writer = modeStopped, 0
+			s.writer.halt(d, cause)
 			// Samples could miss the difference, so following can resume only with a load.
 			d.record.Loaded, d.record.Suspect = false, true
 		}
 		return nil
 	})
 	return fenceRemains
-}
-
-func (s *session) haltReason(cause error) string {
-	if s.tenant != nil {
-		return storable(cause.Error()) + s.into.advice()
-	}
-	if errors.Is(cause, load.ErrLostWrites) || errors.Is(cause, ingest.ErrTooLarge) { // They name their own way out.
-		return storable(cause.Error())
-	}
-	return storable(cause.Error()) + "; this copy is kept: follow the source from an empty cluster, " +
-		"or accept the copy with `hawser follow stop` and promote it with --force"
 }
 
 // update edits the replicated state unless another writer has taken over.

@@ -81,6 +81,8 @@ type Identity struct {
 	Status *adminpb.FollowStatus
 	// StorageVersion is that of etcd's snapshots. It is empty for Hawser, and before etcd 3.6.
 	StorageVersion string
+	// HasTenantRoles is true for an etcd that was restored from root's snapshot of a cluster with tenants.
+	HasTenantRoles bool
 	// Proxy is true for etcd's gRPC proxy.
 	Proxy bool
 	// WantsCertificate is true if the source has asked for the follower's client certificate.

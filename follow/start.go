@@ -50,7 +50,9 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 		return nil, err
 	}
 	settings := proto.CloneOf(cmp.Or(r.Source, new(adminpb.FollowSource)))
-	settings.ClusterId, settings.PreviousValues, settings.SmallBuffers = 0, false, a.cfg.into != nil
+	settings.ClusterId, settings.PreviousValues = 0, false
+	target := a.cfg.target()
+	target.configure(settings)
 	if mode := before.State.GetMode(); mode != modeNone && mode != modeFenced && before.Revision != emptyRevision {
 		settings.ClusterId = RecordOf(before.State).SourceClusterId
 	}
@@ -67,8 +69,8 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 	if err := id.checkWritable(); err != nil {
 		return nil, refuse("%v", err)
 	}
-	if err := a.checkAccess(id, r); err != nil {
-		return nil, err
+	if id.Proxy {
+		return nil, errProxy
 	}
 	settings.ClusterId, settings.RefuseAnonymous = id.ClusterID, id.WantsCertificate && !r.AllowAnonymous
 	settings.HostClusterId = id.Host
@@ -76,29 +78,15 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 	if err != nil {
 		return nil, refuse("read the source's revision: %v", err)
 	}
-	if a.cfg.into != nil {
-		release, err := a.cfg.into.moves.reserve(a.cfg.into.id)
-		if err != nil {
-			return nil, err
-		}
-		defer release()
-		err = a.cfg.into.checkSource(t, source)
-		if forwards := before.State.ReadOnly() && before.State.Forward; err == nil && r.Forward && !forwards {
-			err = checkUnfenced(t, source)
-		}
-		if err != nil {
-			return nil, err
-		}
+	c := &candidate{Identity: id, source: source, request: r, revision: revision, before: before}
+	release, err := target.checkStart(t, a, c)
+	if err != nil {
+		return nil, err
 	}
+	defer release()
 	return a.update(t, func(d *draft) error {
-		if a.cfg.into != nil {
-			if err := a.admitTenant(t, d, id, revision, before.Revision); err != nil {
-				return err
-			}
-		} else if err := a.admit(t, d, id, r); err != nil {
+		if err := target.admit(t, a, d, c); err != nil {
 			return err
-		} else if revision < before.Revision {
-			return refuse("%v", restored(revision, before.Revision))
 		}
 		d.state.Mode, d.state.Writer, d.state.Forward, d.state.FenceToken = modeLoading, 0, r.Forward, 0
 		if d.record.Loaded && d.state.IncompleteUntil == 0 {
@@ -166,14 +154,8 @@ func (a *Admin) checkNoLostWrites(t *background.Task, copied, revision int64) er
 	return err
 }
 
-// checkAccess refuses a source that cannot be followed, or that forwarding would expose.
+// checkAccess refuses a source that forwarding would expose.
 func (a *Admin) checkAccess(id Identity, r *adminpb.StartFollowingRequest) error {
-	if id.Proxy {
-		return errProxy
-	}
-	if a.cfg.into != nil { // Only its users reach the source.
-		return nil
-	}
 	if id.Host != 0 {
 		return a.checkOwnUsers(r)
 	}

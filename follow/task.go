@@ -45,7 +45,7 @@ func (f *follower) run(t *background.Task) {
 		// A halted follower keeps its credentials, so it can still release its fence.
 		mustRelease := record.Promotion.GetFenceRemains() && (active(state.GetMode()) || record.Halted != "")
 		switch {
-		case f.into != nil && state.GetMode() == modeNone:
+		case f.target().retired(state):
 			return
 		case !active(state.GetMode()) && !mustRelease:
 			f.pause = 0

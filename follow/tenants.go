@@ -18,7 +18,7 @@ import (
 )
 
 // tenantPageKeys keeps the comparisons of many tenants small.
-const tenantPageKeys = 256
+const tenantPageKeys = 1024
 
 // bytesPerMove is the window of a move's stream, its queue, and the batch that it writes.
 const bytesPerMove = 3 << 20
@@ -163,13 +163,13 @@ func (m *Tenants) claimIdle(opts Options) (idle []*tenantFollower) {
 func (m *Tenants) configOf(tenant *placementpb.Tenant) Config {
 	return Config{
 		Options: m.cfg.Options, ClusterID: m.cfg.ClusterID, NodeID: m.cfg.NodeID, ClientURLs: m.cfg.ClientURLs,
-		Cluster: m.node.State(tenant.Id), into: &target{m.node, tenant.Id, m}, Logger: m.cfg.Logger.With(zap.String("tenant", tenant.Name)),
+		Cluster: m.node.State(tenant.Id), tenant: &tenantTarget{m.node, tenant.Id, m}, Logger: m.cfg.Logger.With(zap.String("tenant", tenant.Name)),
 		Leads:    func() bool { return m.cfg.Leads() && !m.cfg.Cluster.State().ReadOnly() },
 		Revision: func() int64 { return m.State(tenant.Id).GetCopied() },
 	}
 }
 
-// Admin returns the Admin of a tenant, for one request. Its Stop abandons the move. It can neither fence nor force.
+// Admin returns the Admin of a tenant, for one request. Its Stop abandons the move. It cannot fence.
 func (m *Tenants) Admin(t *background.Task, name string) (*Admin, error) {
 	cluster, err := m.cfg.Cluster.Read(t) // The node then knows the tenant.
 	if err != nil {

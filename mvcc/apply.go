@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -110,6 +111,7 @@ func (e *Effect) check(rev int64) {
 		ok = ok && e.Version == 0 && e.CreateRevision == 0 && e.Lease == 0 && len(e.Value) == 0
 	} else {
 		ok = ok && e.Version >= 1 && e.CreateRevision >= 0 && e.CreateRevision <= rev
+		ok = ok && e.Origin.AllowsSource(e.SourceRevision, cmp.Or(e.CreateRevision, rev), e.Version, rev)
 	}
 	if e.IsSpan() {
 		ok = ok && e.Tombstone && e.Count > 0 && e.OldLease == 0 && e.Prior == Place{} && !emptyInterval(e.Key, e.End)
@@ -126,6 +128,7 @@ func (e *Effect) check(rev int64) {
 // version returns the version that the effect is at rev.
 func (e *Effect) version(rev int64) version {
 	v := version{createRevision: e.CreateRevision, version: e.Version, lease: e.Lease, tombstone: e.Tombstone, origin: e.Origin, value: e.Value}
+	v.sourceRevision = e.SourceRevision
 	if e.compressed != nil {
 		v.value, v.compressed = e.compressed, true
 	}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/importmark"
 )
 
 // cursor reads versions through one engine iterator. It is for one goroutine.
@@ -101,6 +103,7 @@ func newKeyValue(key []byte, v *version, modRevision int64) (*mvccpb.KeyValue, e
 	if len(data) > n {
 		kv.Value = data[n:]
 	}
+	importmark.SetSource(kv, v.sourceRevision)
 	return kv, nil
 }
 
@@ -227,7 +230,7 @@ func (c *cursor) scanKeyValues(rev int64, opt ScanOptions, fn func(*mvccpb.KeyVa
 	return c.scan(rev, opt, need, func(r row) (_ bool, err error) {
 		switch {
 		case !filtered:
-		case !revisionsPass(r.createRevision, r.modRevision, opt.Select.Range):
+		case !revisionsPass(r.createRevision, chooseModRevision(opt.Select.Range, r.modRevision, r.sourceRevision), opt.Select.Range):
 			r.value = nil
 			r.compressed = false
 		case c.partial:
@@ -292,5 +295,6 @@ func (a *arena) keyValue(r row, opt ScanOptions) (*mvccpb.KeyValue, error) {
 	}
 	a.data = data
 	kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease = r.createRevision, r.modRevision, r.version.version, r.lease
+	importmark.SetSource(kv, r.sourceRevision)
 	return kv, nil
 }

@@ -28,6 +28,8 @@ type Effect struct {
 	Tombstone      bool
 	// Origin is set in the puts of an import (R18).
 	Origin importmark.Origin
+	// SourceRevision is the mod revision that such a put had at its source, or 0 if the import does not keep it.
+	SourceRevision int64
 	// Prior is the version that the change supersedes: what a compaction removes.
 	// None for a creation, or if the evaluation did not learn it.
 	Prior Place
@@ -81,7 +83,9 @@ type Place struct {
 // Format 1 knew no prior, format 2 no spans. Effects without a span are written in
 // format 2. Format 4 is format 2 in which values may be compressed; beside a span, none is.
 // Format 5 allows both, and each version is followed by its origin. Only imports need it.
+// In format 6, the source revision follows the origin.
 const (
+	sourceEffectsFormat     byte = 6
 	importEffectsFormat     byte = 5
 	compressedEffectsFormat byte = 4
 	spanEffectsFormat       byte = 3
@@ -114,7 +118,7 @@ var ErrCorruptEffects = errors.New("mvcc: corrupt effects")
 func EffectsSize(effs []Effect) int {
 	n := 1 + binary.MaxVarintLen64
 	for i := range effs {
-		n += 2 + 3*binary.MaxVarintLen32 + 6*binary.MaxVarintLen64 + len(effs[i].Key) + len(effs[i].Value) + len(effs[i].End)
+		n += 2 + 3*binary.MaxVarintLen32 + 7*binary.MaxVarintLen64 + len(effs[i].Key) + len(effs[i].Value) + len(effs[i].End)
 	}
 	return n
 }
@@ -124,6 +128,9 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 	format := effectsFormat
 	if slices.ContainsFunc(effs, func(e Effect) bool { return e.Origin != importmark.Ordinary }) {
 		format = importEffectsFormat
+		if slices.ContainsFunc(effs, func(e Effect) bool { return e.SourceRevision != 0 }) {
+			format = sourceEffectsFormat
+		}
 	} else if HasSpan(effs) {
 		format = spanEffectsFormat
 	} else if slices.ContainsFunc(effs, func(e Effect) bool { return e.compressed != nil }) {
@@ -176,8 +183,11 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 		}
 		if !e.Tombstone {
 			dst = binary.AppendUvarint(dst, uint64(e.Version))
-			if format == importEffectsFormat {
+			if format >= importEffectsFormat {
 				dst = append(dst, byte(e.Origin))
+			}
+			if format == sourceEffectsFormat {
+				dst = binary.AppendUvarint(dst, uint64(e.SourceRevision))
 			}
 		}
 		if e.Lease != 0 {
@@ -220,8 +230,9 @@ func (e *Effect) appendSpan(dst []byte) []byte {
 func DecodeEffects(b []byte) ([]Effect, error) {
 	d := effectDecoder{rest: b, known: knownEffectFlags}
 	format := d.byte()
-	if !d.bad && format > importEffectsFormat {
-		return nil, &durable.NewerFormatError{What: "effects", Format: uint32(format), Known: uint32(importEffectsFormat)}
+	d.format = format
+	if !d.bad && format > sourceEffectsFormat {
+		return nil, &durable.NewerFormatError{What: "effects", Format: uint32(format), Known: uint32(sourceEffectsFormat)}
 	}
 	if d.bad || format < effectsFormatBefore {
 		return nil, fmt.Errorf("%w: format %d of %d bytes", ErrCorruptEffects, format, len(b))
@@ -233,8 +244,8 @@ func DecodeEffects(b []byte) ([]Effect, error) {
 		d.known &^= spanEffectFlags
 	case compressedEffectsFormat:
 		d.known = d.known&^spanEffectFlags | effectCompressed
-	case importEffectsFormat:
-		d.known, d.origins = d.known|effectCompressed, true
+	case importEffectsFormat, sourceEffectsFormat:
+		d.known |= effectCompressed
 	}
 	n := d.uvarint()
 	if d.bad || n > uint64(len(d.rest)/minEffectBytes) {
@@ -256,7 +267,7 @@ func DecodeEffects(b []byte) ([]Effect, error) {
 // effects that DecodeEffects rejects, it counts those before the fault.
 func EncodedWeight(b []byte) (weight int64) {
 	d := effectDecoder{rest: b, known: knownEffectFlags | effectCompressed, leaveCompressed: true}
-	d.origins = d.byte() == importEffectsFormat
+	d.format = d.byte()
 	for n := d.uvarint(); n > 0; n-- {
 		var e Effect
 		if d.effect(&e); d.bad {
@@ -272,11 +283,10 @@ func EncodedWeight(b []byte) (weight int64) {
 
 // effectDecoder reads from rest; after the first fault bad stays set.
 type effectDecoder struct {
-	rest  []byte
-	known byte // flags of the format
-	bad   bool
-	// origins: the format has them.
-	origins bool
+	rest   []byte
+	known  byte // flags of the format
+	bad    bool
+	format byte
 	// leaveCompressed leaves the compressed form in an effect's Value.
 	leaveCompressed bool
 }
@@ -298,8 +308,12 @@ func (d *effectDecoder) effect(e *Effect) {
 	}
 	if !e.Tombstone {
 		e.Version = d.nonZero()
-		if d.origins {
+		if d.format >= importEffectsFormat {
 			e.Origin = importmark.Origin(d.byte())
+		}
+		if d.format == sourceEffectsFormat {
+			e.SourceRevision = int64(d.uvarint())
+			d.bad = d.bad || e.SourceRevision < 0 || !e.Origin.AllowsSource(e.SourceRevision, e.CreateRevision, e.Version, math.MaxInt64)
 		}
 		d.bad = d.bad || e.Version < 0 || e.Origin > importmark.Replaced
 	}

@@ -72,7 +72,7 @@ func TestDamagedEffectsAreAnError(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := DecodeEffects(append([]byte{importEffectsFormat + 1}, good[1:]...)); !durable.IsNewer(err) || errors.Is(err, ErrCorruptEffects) {
+	if _, err := DecodeEffects(append([]byte{sourceEffectsFormat + 1}, good[1:]...)); !durable.IsNewer(err) || errors.Is(err, ErrCorruptEffects) {
 		t.Errorf("effects of a newer release: %v", err)
 	}
 }

@@ -70,6 +70,9 @@ const (
 
 	// The other two bits are a put's origin, from data format 6 on.
 	originShift = 2
+	// originWithSource takes the origin's place from data format 7 on, if the version has a source revision. A
+	// number then follows the lease: see version.sourceNumber.
+	originWithSource importmark.Origin = 3
 )
 
 // eventKind says what an event did to the live keys.
@@ -179,6 +182,7 @@ type version struct {
 	tombstone      bool
 	compressed     bool
 	origin         importmark.Origin
+	sourceRevision int64
 	value          []byte // as stored; aliases the row
 }
 
@@ -194,11 +198,18 @@ func appendVersionValue(dst []byte, v *version, rev int64) []byte {
 	if v.lease != 0 {
 		head |= flagLease
 	}
-	dst = append(dst, head|byte(v.origin)<<originShift)
+	origin := v.origin
+	if v.sourceRevision != 0 {
+		origin = originWithSource
+	}
+	dst = append(dst, head|byte(origin)<<originShift)
 	dst = binary.AppendUvarint(dst, uint64(rev-v.createRevision))
 	dst = binary.AppendUvarint(dst, uint64(v.version))
 	if v.lease != 0 {
 		dst = binary.AppendUvarint(dst, uint64(v.lease))
+	}
+	if v.sourceRevision != 0 {
+		dst = binary.AppendUvarint(dst, v.sourceNumber())
 	}
 	return append(dst, v.value...)
 }
@@ -211,6 +222,9 @@ func versionValueLen(v *version, rev int64) int {
 	n := 1 + uvarintLen(uint64(rev-v.createRevision)) + uvarintLen(uint64(v.version)) + len(v.value)
 	if v.lease != 0 {
 		n += uvarintLen(uint64(v.lease))
+	}
+	if v.sourceRevision != 0 {
+		n += uvarintLen(v.sourceNumber())
 	}
 	return n
 }
@@ -225,7 +239,7 @@ func decodeVersionValue(row []byte, rev int64) (v version, err error) {
 	head := row[0]
 	v.compressed = head>>4 == compressedFormat
 	v.origin = importmark.Origin(head & 0xf >> originShift)
-	if head>>4 != rowFormat && !v.compressed || v.origin > importmark.Replaced {
+	if head>>4 != rowFormat && !v.compressed {
 		return v, fmt.Errorf("%w: version row starts with 0x%02x", errCorruptRow, head)
 	}
 	if head&flagTombstone != 0 {
@@ -256,6 +270,13 @@ func decodeVersionValue(row []byte, rev int64) (v version, err error) {
 	}
 	v.createRevision = rev - int64(age)
 	v.version = int64(ver)
+	if v.origin == originWithSource {
+		source, n := binary.Uvarint(rest)
+		if n <= 0 || !v.takeSourceNumber(source, rev) {
+			return v, fmt.Errorf("%w: source revision of a version at %d", errCorruptRow, rev)
+		}
+		rest = rest[n:]
+	}
 	v.value = rest
 	return v, nil
 }

@@ -273,6 +273,7 @@ func (e *evaluator) put(v View, p *pb.PutRequest, eff *Effect, resp *pb.PutRespo
 	if h.version > 0 && h.createRevision != ownRevision {
 		eff.CreateRevision = h.createRevision
 	}
+	e.replaced = h
 	return nil
 }
 
@@ -290,6 +291,7 @@ type evaluator struct {
 	ownSynced int          // effects that own has
 
 	imported []importmark.Numbers // for the next puts of an import (R18)
+	replaced head                 // by the last put
 
 	credit credit // left by the sorts so far
 

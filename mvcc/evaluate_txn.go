@@ -187,7 +187,7 @@ func (e *evaluator) putOp(p *pb.PutRequest) (*pb.ResponseOp, error) {
 		return nil, err
 	}
 	if len(e.imported) > 0 {
-		changes := eff.adopt(e.imported[0])
+		changes := eff.adopt(e.imported[0], e.replaced)
 		if e.imported = e.imported[1:]; !changes {
 			e.note(&r.header)
 			return &r.op, nil
@@ -246,8 +246,8 @@ func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {
 
 // compareHolds evaluates a compare, which must hold for every key of its
 // interval. Without a key it compares with zeros, but a value is never equal,
-// unequal or anything to that of a missing key (etcd/T4). One that needs the mod revision that an
-// imported key had at its source gets ErrCompacted (R18).
+// unequal or anything to that of a missing key (etcd/T4). One that needs a mod revision that an
+// import has not kept gets ErrCompacted (R18).
 func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 	if len(c.GetRangeEnd()) == 0 {
 		if c.GetTarget() == pb.Compare_VALUE {
@@ -301,7 +301,7 @@ func compareHead(h head, c *pb.Compare) bool {
 	case pb.Compare_CREATE:
 		order = cmp.Compare(h.createRevision, c.GetCreateRevision())
 	case pb.Compare_MOD:
-		order = cmp.Compare(h.modRevision, c.GetModRevision())
+		order = cmp.Compare(chooseModRevision(c, h.modRevision, h.sourceRevision), c.GetModRevision())
 	case pb.Compare_VERSION:
 		order = cmp.Compare(h.version, c.GetVersion())
 	case pb.Compare_LEASE:

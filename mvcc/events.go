@@ -21,7 +21,7 @@ type Event struct {
 	// one and it is not forgotten (etcd/W12).
 	PrevKv *mvccpb.KeyValue
 	Delete bool
-	// Origin is set in the puts of an import (R18). Kv is then marked with it.
+	// Origin is set in the puts of an import (R18). Kv is then marked with it, and with any source revision.
 	Origin   importmark.Origin
 	Revision int64
 	Sub      uint32
@@ -47,6 +47,7 @@ func EventOf(eff Effect, rev int64) Event {
 		ModRevision: rev, Version: eff.Version, Lease: eff.Lease,
 	}
 	ev.Origin.Mark(ev.Kv)
+	importmark.SetSource(ev.Kv, eff.SourceRevision)
 	ev.SavedBytes = int32(eff.savedBytes())
 	if ev.Kv.CreateRevision == 0 {
 		ev.Kv.CreateRevision = rev

@@ -8,6 +8,9 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc/keys"
@@ -79,9 +82,49 @@ func (c *cursor) stepToCreation(v version, at Place, after int64) (_ int64, err 
 	return at.Revision, nil
 }
 
-// adopt gives the effect of an import's put the source's numbers, and reports whether the key lacks them.
-func (e *Effect) adopt(n importmark.Numbers) (changes bool) {
-	had := importmark.Numbers{CreateRevision: e.CreateRevision, Version: e.Version - 1}
+// adopt gives the effect of an import's put the source's numbers, and reports whether the key lacks them. old is
+// the key's head.
+func (e *Effect) adopt(n importmark.Numbers, old head) (changes bool) {
+	had := importmark.Numbers{CreateRevision: old.createRevision, SourceRevision: old.sourceRevision, Version: old.version}
 	e.Origin, e.CreateRevision, e.Version = importmark.Over(had.Version > 0), n.CreateRevision, n.Version
+	e.SourceRevision = n.SourceRevision
 	return had != n
+}
+
+// sourceNumber returns twice the distance from the create revision to the source revision, plus 1 if the origin
+// is Replaced.
+func (v *version) sourceNumber() uint64 {
+	return uint64(v.sourceRevision-v.createRevision)<<1 | uint64(v.origin-importmark.Added)
+}
+
+// takeSourceNumber is the inverse of sourceNumber for a version at rev. It reports whether the number is valid.
+func (v *version) takeSourceNumber(n uint64, rev int64) bool {
+	v.origin = importmark.Added + importmark.Origin(n&1)
+	v.sourceRevision = v.createRevision + int64(n>>1)
+	return n>>1 <= uint64(rev-v.createRevision)
+}
+
+// modRevisionFor returns the mod revision of a row by which a request filters and sorts.
+func modRevisionFor(r *pb.RangeRequest, kv *mvccpb.KeyValue) int64 {
+	if importmark.UsesShown(r) {
+		return importmark.Shown(kv)
+	}
+	return kv.ModRevision
+}
+
+// chooseModRevision returns the mod revision that a range or a compare applies to, of a version's own and its
+// source revision.
+func chooseModRevision(request proto.Message, own, source int64) int64 {
+	if source != 0 && importmark.UsesShown(request) {
+		return source
+	}
+	return own
+}
+
+// copyShown makes a new request apply to the same mod revisions as another.
+func copyShown(to, from *pb.RangeRequest) *pb.RangeRequest {
+	if importmark.UsesShown(from) {
+		importmark.UseShown(to)
+	}
+	return to
 }

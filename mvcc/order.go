@@ -8,6 +8,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/importmark"
 )
 
 // rowOrder is negative if a comes before b, and 0 for a tie.
@@ -25,6 +27,9 @@ func orderOf(r *pb.RangeRequest) rowOrder {
 		ascending = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) }
 	case pb.RangeRequest_MOD:
 		ascending = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) }
+		if importmark.UsesShown(r) {
+			ascending = func(a, b *mvccpb.KeyValue) int { return cmp.Compare(importmark.Shown(a), importmark.Shown(b)) }
+		}
 	case pb.RangeRequest_VALUE:
 		ascending = func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Value, b.Value) }
 	}

@@ -313,7 +313,7 @@ func (v *overlayView) head(key []byte) (h head, err error) {
 	case e.Tombstone:
 		return head{}, nil
 	}
-	h = head{e.CreateRevision, rev, e.Version, e.Lease, Place{rev, e.Sub}}
+	h = head{e.CreateRevision, rev, e.Version, e.Lease, Place{rev, e.Sub}, e.SourceRevision}
 	if h.createRevision == 0 {
 		h.createRevision = rev
 	}

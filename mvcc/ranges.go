@@ -274,7 +274,11 @@ func hasFilters(r *pb.RangeRequest) bool {
 // passes says whether a row passes the filters; their bounds are included, 0 is
 // no bound (etcd/R8).
 func passes(kv *mvccpb.KeyValue, r *pb.RangeRequest) bool {
-	return revisionsPass(kv.CreateRevision, kv.ModRevision, r)
+	mod := kv.ModRevision
+	if r.GetMinModRevision() != 0 || r.GetMaxModRevision() != 0 {
+		mod = modRevisionFor(r, kv)
+	}
+	return revisionsPass(kv.CreateRevision, mod, r)
 }
 
 func revisionsPass(create, mod int64, r *pb.RangeRequest) bool {

@@ -8,6 +8,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/importmark"
 )
 
 const (
@@ -123,7 +125,7 @@ func (r *ranking) maybePrune() {
 	heap.Init(&r.best)
 	r.pruned = true
 
-	narrowed := cmp.Or(filtersOf(req), &pb.RangeRequest{})
+	narrowed := cmp.Or(filtersOf(req), copyShown(&pb.RangeRequest{}, req))
 	narrowed.SortTarget = req.SortTarget
 	narrowed.SortOrder = req.SortOrder
 	narrowed.Limit = req.Limit
@@ -208,6 +210,7 @@ func detach(kv, spare *mvccpb.KeyValue) *mvccpb.KeyValue {
 		Key: overwrite(spare.Key, kv.Key), Value: overwrite(spare.Value, kv.Value),
 		CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version, Lease: kv.Lease,
 	}
+	importmark.SetSource(spare, importmark.SourceOf(kv))
 	return spare
 }
 

@@ -50,8 +50,9 @@ const (
 	// maxRecentBytes bounds an entry: large values are copied from the engine's
 	// blocks, whose look-up costs little beside the copy.
 	maxRecentBytes = 8 << 10
-	// recentHeadBytes is enough for all of a row but the value.
-	recentHeadBytes = 1 + 3*binary.MaxVarintLen64
+	// recentHeadBytes is enough for all of a row but the value. The longest is that of an imported version,
+	// whose version number and source revision take up to 8 bytes each (importmark.MaxNumber).
+	recentHeadBytes = 1 + (binary.MaxVarintLen64 - 1) + 8 + binary.MaxVarintLen64 + 8
 	// minLivePercent of a ring must be live for it to grow.
 	minLivePercent = 60
 	// minRingChunks keeps dropped behind the views in use, which could otherwise offer nothing.

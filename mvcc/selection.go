@@ -51,10 +51,10 @@ func filtersOf(r *pb.RangeRequest) *pb.RangeRequest {
 	if !hasFilters(r) {
 		return nil
 	}
-	return &pb.RangeRequest{
+	return copyShown(&pb.RangeRequest{
 		MinModRevision: r.MinModRevision, MaxModRevision: r.MaxModRevision,
 		MinCreateRevision: r.MinCreateRevision, MaxCreateRevision: r.MaxCreateRevision,
-	}
+	}, r)
 }
 
 // scanKeys answers a scan that names its keys with point reads.

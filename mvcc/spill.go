@@ -100,7 +100,7 @@ func spillRows(v View, r *pb.RangeRequest, env Env, resp *pb.RangeResponse) (err
 		}
 	}
 	descending := r.GetSortOrder() == pb.RangeRequest_DESCEND
-	sorter := &stagedRows{env: env, target: r.GetSortTarget(), descending: descending}
+	sorter := &stagedRows{env: env, req: r, target: r.GetSortTarget(), descending: descending}
 	if p.isSelective() {
 		sorter.limit = r.GetLimit()
 	}
@@ -174,6 +174,7 @@ func (s *spilledRange) add(kv *mvccpb.KeyValue) (err error) {
 // rows leaves equal ones in etcd's order (etcd/R9).
 type stagedRows struct {
 	env        Env
+	req        *pb.RangeRequest
 	target     pb.RangeRequest_SortTarget
 	descending bool
 	// limit, if positive, and sortBytes decide whether ties are in key order instead, as in a ranking (D8).
@@ -213,7 +214,7 @@ func (s *stagedRows) rank(kv *mvccpb.KeyValue) uint64 {
 	case pb.RangeRequest_CREATE:
 		return uint64(kv.CreateRevision)
 	case pb.RangeRequest_MOD:
-		return uint64(kv.ModRevision)
+		return uint64(modRevisionFor(s.req, kv))
 	}
 	var prefix [8]byte
 	copy(prefix[:], kv.Value)

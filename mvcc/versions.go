@@ -19,6 +19,8 @@ type Version struct {
 	CreateRevision, Number, Lease int64
 	// Origin is set in the puts of an import (R18). Every copy must keep it.
 	Origin importmark.Origin
+	// SourceRevision is that of Effect. Every copy must keep it too.
+	SourceRevision int64
 }
 
 // KeyValue fills kv with the fields of the version. Key and value are shared.
@@ -30,6 +32,7 @@ func (v *Version) KeyValue(kv *mvccpb.KeyValue) {
 // AppendRow appends the version's engine key to key and its engine value to row.
 func (v *Version) AppendRow(key, row []byte) (_, _ []byte) {
 	stored := version{createRevision: v.CreateRevision, version: v.Number, lease: v.Lease, tombstone: v.Tombstone, origin: v.Origin, value: v.Value}
+	stored.sourceRevision = v.SourceRevision
 	return appendVersionKey(key, v.Key, v.Revision, v.Sub), appendVersionValue(row, &stored, v.Revision)
 }
 
@@ -50,7 +53,7 @@ func (v *Version) DecodeRow(key, row []byte) error {
 	}
 	*v = Version{
 		Place: Place{rev, sub}, Tombstone: stored.tombstone, Key: userKey, Value: value,
-		CreateRevision: stored.createRevision, Number: stored.version, Lease: stored.lease, Origin: stored.origin,
+		CreateRevision: stored.createRevision, Number: stored.version, Lease: stored.lease, Origin: stored.origin, SourceRevision: stored.sourceRevision,
 	}
 	return err
 }

@@ -4,6 +4,8 @@ import (
 	"math"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/importmark"
 )
 
 // latestRevision is the revision of a view of the newest state.
@@ -97,6 +99,8 @@ type head struct {
 	// place of the version, if the view knows it: views that make key-values only
 	// do not.
 	place Place
+	// sourceRevision is that of Effect.
+	sourceRevision int64
 }
 
 // headReader is a View that can tell the head of a key without making a
@@ -119,9 +123,9 @@ func readHead(v View, key []byte) (head, error) {
 
 // head of a live version at a place.
 func (v *version) head(at Place) head {
-	return head{v.createRevision, at.Revision, v.version, v.lease, at}
+	return head{v.createRevision, at.Revision, v.version, v.lease, at, v.sourceRevision}
 }
 
 func headOf(kv *mvccpb.KeyValue) head {
-	return head{createRevision: kv.CreateRevision, modRevision: kv.ModRevision, version: kv.Version, lease: kv.Lease}
+	return head{createRevision: kv.CreateRevision, modRevision: kv.ModRevision, version: kv.Version, lease: kv.Lease, sourceRevision: importmark.SourceOf(kv)}
 }

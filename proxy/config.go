@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"iter"
 	"math"
 	"net/http"
 	"time"
@@ -212,6 +213,8 @@ type Config struct {
 	Placement admin.Placement
 	// Follower may be nil: the calls of adminpb.Follow fail.
 	Follower admin.Follower
+	// OpenMoves is that of admin.Config, and may be nil.
+	OpenMoves iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]
 	// Stats is called for a scrape of the metrics. nil: they are left out.
 	Stats func() Stats
 	// BusiestRanges returns the ranges that have metrics of their own, if they are

@@ -20,7 +20,8 @@ import (
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-// forwarder sends a follower's requests to its source, which checks their callers' permissions unless authorize does.
+// forwarder sends requests to the source of a follower, which checks their callers' permissions unless authorize does,
+// or to that of a moving tenant (moving.go).
 type forwarder struct {
 	standby *standby.Gate
 	guard   *Guard
@@ -89,14 +90,17 @@ type response interface {
 	GetHeader() *pb.ResponseHeader
 }
 
-// call forwards a unary call. The response keeps the source's revision, and names this member.
-func (f forwarder) call(ctx context.Context, source *standby.Source, method string, req any, resp response) error {
+// call forwards a unary call of a follower's client.
+func (f forwarder) call(ctx context.Context, source *standby.Source, method string, req proto.Message, resp response) error {
 	if err := f.authorize(ctx, source, req); err != nil {
 		return err
 	}
-	// A response is in memory twice, decoded and encoded.
-	limit := grpc.MaxCallRecvMsgSize(int(min(f.router.Responses().Limit(), maxSendBytes) / 2))
-	if err := f.asCaller(ctx, source, func(s standby.Session) error { return s.Call(ctx, method, req, resp, limit) }); err != nil {
+	return f.asCaller(ctx, source, func(s standby.Session) error { return f.invoke(ctx, s, method, req, resp) })
+}
+
+// invoke makes a unary call at the source. The response keeps the source's revision, and names this member.
+func (f forwarder) invoke(ctx context.Context, s standby.Session, method string, req proto.Message, resp response) error {
+	if err := s.Call(ctx, method, req, resp, grpc.MaxCallRecvMsgSize(f.maxResponse())); err != nil {
 		return err
 	}
 	if resp.GetHeader() == nil {
@@ -105,6 +109,20 @@ func (f forwarder) call(ctx context.Context, source *standby.Source, method stri
 	f.hdr.fillWithoutRevision(resp.GetHeader())
 	return nil
 }
+
+// renew is invoke for the renewal of a lease.
+func (f forwarder) renew(ctx context.Context, s standby.Session, id int64) (*pb.LeaseKeepAliveResponse, error) {
+	theirs, err := s.KeepAlive(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{Revision: theirs.GetHeader().GetRevision()}, ID: id, TTL: theirs.TTL}
+	f.hdr.fillWithoutRevision(resp.Header)
+	return resp, nil
+}
+
+// maxResponse allows for a response being in memory twice, decoded and encoded.
+func (f forwarder) maxResponse() int { return int(min(f.router.Responses().Limit(), maxSendBytes) / 2) }
 
 // callOf returns the call that makes a request of the KV service, and a result that has its response.
 func callOf(req *mvcc.Request) (_ *mvcc.Result, method string, message proto.Message, _ response) {
@@ -183,9 +201,9 @@ func (f forwarder) keepAlive(ctx context.Context, source *standby.Source, id int
 	if err := f.authorize(ctx, source, &pb.LeaseKeepAliveRequest{ID: id}); err != nil {
 		return nil, err
 	}
-	var theirs *pb.LeaseKeepAliveResponse
+	var resp *pb.LeaseKeepAliveResponse
 	err := f.asCaller(ctx, source, func(s standby.Session) (err error) {
-		theirs, err = s.KeepAlive(ctx, id)
+		resp, err = f.renew(ctx, s, id)
 		return err
 	})
 	if err != nil {
@@ -194,7 +212,6 @@ func (f forwarder) keepAlive(ctx context.Context, source *standby.Source, id int
 	if _, err := f.router.Confirm(ctx, placementpb.Unchecked); err != nil {
 		return nil, err
 	}
-	resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{Revision: theirs.GetHeader().GetRevision()}, ID: id, TTL: theirs.TTL}
 	f.hdr.fill(resp.Header)
 	return resp, nil
 }

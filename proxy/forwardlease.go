@@ -23,7 +23,7 @@ func leaseCall[Req proto.Message, Resp response](ctx context.Context, s gatedLea
 	attempt := func(ctx context.Context, source *standby.Source) (err error) {
 		if s.guard.moves.Any() {
 			resp = resp.ProtoReflect().Type().New().Interface().(Resp)
-			if forwarded, err := (mover{s.forward}).unary(ctx, movingCall{writes: lane == admission.Write, reserve: reserve}, method, req, resp); forwarded {
+			if forwarded, err := s.forward.moveUnary(ctx, movingCall{writes: lane == admission.Write, reserve: reserve}, method, req, resp); forwarded {
 				return err
 			}
 		}

@@ -349,7 +349,7 @@ func (s *kvServer) admitted(ctx context.Context, c caller, req *mvcc.Request, so
 	s.tenants.count(c.space.ID())
 	moving := s.guard.moveOf(&c) != nil
 	if moving {
-		if c, res, share, err = (mover{s.forward}).keys(ctx, s.gate, c, req); res != nil || err != nil {
+		if c, res, share, err = s.forward.moveKeys(ctx, s.gate, c, req); res != nil || err != nil {
 			return res, share, err
 		}
 	}
@@ -467,7 +467,7 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 	reserve := s.gate.reserveCall(ctx, s.guard, admission.Write)
 	err = s.forward.standby.Write(ctx, reserve, func(ctx context.Context, source *standby.Source) (err error) {
 		resp = &pb.CompactionResponse{}
-		if forwarded, err := (mover{s.forward}).unary(ctx, movingCall{writes: true, reserve: reserve}, pb.KV_Compact_FullMethodName, r, resp); forwarded {
+		if forwarded, err := s.forward.moveUnary(ctx, movingCall{writes: true, reserve: reserve}, pb.KV_Compact_FullMethodName, r, resp); forwarded {
 			return err
 		}
 		if source == nil {

@@ -276,7 +276,7 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAl
 		defer renewing.leave()
 		err = s.forward.standby.Renew(ctx, func(ctx context.Context, source *standby.Source) (err error) {
 			if forwarded := s.guard.moves.Any(); forwarded {
-				if resp, forwarded, err = (mover{s.forward}).renew(ctx, id); forwarded {
+				if resp, forwarded, err = s.forward.moveRenewal(ctx, id); forwarded {
 					return err
 				}
 			}

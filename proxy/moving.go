@@ -6,7 +6,6 @@ import (
 	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/relay"
@@ -16,8 +15,8 @@ import (
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-// This file forwards the calls of a tenant that is moving in (R19). The tenant is closed meanwhile, so a call
-// that is not forwarded is rejected.
+// This file decides which calls of a tenant that is moving in the forwarder takes (R19). They run under the move's own
+// login, so the caller is checked here. The tenant is closed meanwhile, so a call that is not forwarded is rejected.
 
 // moveOf returns the move of the caller's tenant, if that forwards or has just been promoted.
 func (g *Guard) moveOf(c *caller) *relay.Move {
@@ -55,19 +54,16 @@ type movingCall struct {
 	attempt                      func(context.Context, standby.Session) error
 }
 
-// mover forwards calls under the move's own login, so it checks the caller itself.
-type mover struct{ forwarder }
-
-// pass reports false if the call is for this cluster, and then leaves c current.
-func (m mover) pass(ctx context.Context, c *caller, call movingCall) (forwarded bool, err error) {
-	move, err := m.admit(ctx, c, call)
+// passMove reports false if the call is for this cluster, and then leaves c current.
+func (f forwarder) passMove(ctx context.Context, c *caller, call movingCall) (forwarded bool, err error) {
+	move, err := f.admitToMove(ctx, c, call)
 	if move == nil {
 		return err != nil, err
 	}
 	local := false
 	attempt := func(ctx context.Context, source *standby.Source) (err error) {
 		if local = source == nil; local {
-			*c, err = m.guard.who(ctx)
+			*c, err = f.guard.who(ctx)
 			return err
 		}
 		return call.attempt(ctx, source.As(""))
@@ -83,30 +79,30 @@ func (m mover) pass(ctx context.Context, c *caller, call movingCall) (forwarded 
 	return !local || err != nil, err
 }
 
-// admit returns the move whose gate a call must pass, or nil. etcd answers behind its fence, so the sequencer must
-// confirm that the promotion had not been committed when the call began: that makes the caller's permit stale.
-func (m mover) admit(ctx context.Context, c *caller, call movingCall) (_ *relay.Move, err error) {
-	for c.closed() && m.standby.State().Mode == standby.Primary {
+// admitToMove returns the move whose gate a call must pass, or nil. etcd answers behind its fence, so the sequencer must
+// confirmMove that the promotion had not been committed when the call began: that makes the caller's permit stale.
+func (f forwarder) admitToMove(ctx context.Context, c *caller, call movingCall) (_ *relay.Move, err error) {
+	for c.closed() && f.standby.State().Mode == standby.Primary {
 		if !call.serializable {
-			err = m.confirm(ctx, c, call)
+			err = f.confirmMove(ctx, c, call)
 		}
-		if m.guard.again(ctx, c, err) {
-			if *c, err = m.guard.who(ctx); err != nil {
+		if f.guard.again(ctx, c, err) {
+			if *c, err = f.guard.who(ctx); err != nil {
 				return nil, err
 			}
 			continue
 		}
 		denied := c.view.Allows(c.User, c.Revision, c.space.Tenant().Prefix, nil, call.writes)
-		if err = cmp.Or(err, m.guard.count(m.guard.unlessMoving(c, denied))); err != nil {
+		if err = cmp.Or(err, f.guard.count(f.guard.unlessMoving(c, denied))); err != nil {
 			return nil, err
 		}
-		return m.guard.moveOf(c), nil
+		return f.guard.moveOf(c), nil
 	}
 	return nil, nil
 }
 
-// confirm waits for the sequencer as long as the call would if it were served here, and counts its memory meanwhile.
-func (m mover) confirm(ctx context.Context, c *caller, call movingCall) error {
+// confirmMove waits for the sequencer as long as the call would if it were served here, and counts its memory meanwhile.
+func (f forwarder) confirmMove(ctx context.Context, c *caller, call movingCall) error {
 	if call.reserve != nil {
 		release, err := call.reserve()
 		if err != nil {
@@ -116,53 +112,46 @@ func (m mover) confirm(ctx context.Context, c *caller, call movingCall) error {
 	}
 	if call.writes {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, m.timeout, router.ErrTimeout)
+		ctx, cancel = context.WithTimeoutCause(ctx, f.timeout, router.ErrTimeout)
 		defer cancel()
 	}
-	_, err := m.router.Confirm(ctx, m.guard.permit(c, false))
+	_, err := f.router.Confirm(ctx, f.guard.permit(c, false))
 	return cmp.Or(context.Cause(ctx), err)
 }
 
-// invoke makes a unary call. The response keeps the source's revision, and names this member.
-func (m mover) invoke(ctx context.Context, s standby.Session, method string, req proto.Message, resp response) error {
-	if len(req.ProtoReflect().GetUnknown()) > 0 { // Hawser's own fields are for root.
+// withoutMarks returns a request without Hawser's own fields, which are for root.
+func withoutMarks(req proto.Message) proto.Message {
+	if len(req.ProtoReflect().GetUnknown()) > 0 {
 		req = proto.Clone(req)
 		req.ProtoReflect().SetUnknown(nil)
 	}
-	if err := s.Call(ctx, method, req, resp, grpc.MaxCallRecvMsgSize(m.maxResponse())); err != nil {
-		return err
-	}
-	if resp.GetHeader() == nil {
-		return errNoHeader
-	}
-	m.hdr.fillWithoutRevision(resp.GetHeader())
-	return nil
+	return req
 }
 
-// unary is pass for a call without keys.
-func (m mover) unary(ctx context.Context, call movingCall, method string, req proto.Message, resp response) (forwarded bool, _ error) {
-	c, _ := m.guard.who(ctx) // the handler reports a bad token
-	call.attempt = func(ctx context.Context, s standby.Session) error { return m.invoke(ctx, s, method, req, resp) }
-	return m.pass(ctx, &c, call)
+// moveUnary is passMove for a call without keys.
+func (f forwarder) moveUnary(ctx context.Context, call movingCall, method string, req proto.Message, resp response) (forwarded bool, _ error) {
+	c, _ := f.guard.who(ctx) // the handler reports a bad token
+	call.attempt = func(ctx context.Context, s standby.Session) error {
+		return f.invoke(ctx, s, method, withoutMarks(req), resp)
+	}
+	return f.passMove(ctx, &c, call)
 }
 
-// renew is pass for the renewal of a lease.
-func (m mover) renew(ctx context.Context, id int64) (resp *pb.LeaseKeepAliveResponse, forwarded bool, err error) {
-	c, _ := m.guard.who(ctx) // the handler reports a bad token
-	forwarded, err = m.pass(ctx, &c, movingCall{writes: true, renews: true, attempt: func(ctx context.Context, s standby.Session) error {
-		theirs, err := s.KeepAlive(ctx, id)
-		resp = &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{Revision: theirs.GetHeader().GetRevision()}, ID: id, TTL: theirs.GetTTL()}
-		m.hdr.fillWithoutRevision(resp.Header)
+// moveRenewal is passMove for the renewal of a lease.
+func (f forwarder) moveRenewal(ctx context.Context, id int64) (resp *pb.LeaseKeepAliveResponse, forwarded bool, err error) {
+	c, _ := f.guard.who(ctx) // the handler reports a bad token
+	forwarded, err = f.passMove(ctx, &c, movingCall{writes: true, renews: true, attempt: func(ctx context.Context, s standby.Session) (err error) {
+		resp, err = f.renew(ctx, s, id)
 		return err
 	}})
 	return resp, forwarded, err
 }
 
-// keys is pass for a request of the KV service. Without a result or an error, the request is for this cluster, as
+// moveKeys is passMove for a request of the KV service. Without a result or an error, the request is for this cluster, as
 // the returned caller.
-func (m mover) keys(ctx context.Context, admit gate, c caller, req *mvcc.Request) (_ caller, _ *mvcc.Result, share *router.Share, _ error) {
+func (f forwarder) moveKeys(ctx context.Context, admit gate, c caller, req *mvcc.Request) (_ caller, _ *mvcc.Result, share *router.Share, _ error) {
 	res, method, message, resp := callOf(req)
-	user, move := c.principal(), m.guard.moveOf(&c)
+	user, move := c.principal(), f.guard.moveOf(&c)
 	if move == nil {
 		return c, nil, nil, nil
 	}
@@ -180,21 +169,21 @@ func (m mover) keys(ctx context.Context, admit gate, c caller, req *mvcc.Request
 			share.Release()
 		}
 		if share = nil; err == nil {
-			share, err = m.count(ctx, res.Response())
+			share, err = f.count(ctx, res.Response())
 		}
 		return err
 	}
-	forwarded, err := m.pass(ctx, &c, movingCall{
+	forwarded, err := f.passMove(ctx, &c, movingCall{
 		writes: !req.IsReadOnly(), serializable: req.IsSerializable(),
 		reserve: func() (func(), error) { return admit.reserveKeys(ctx, user, req) },
 		attempt: func(ctx context.Context, s standby.Session) error {
-			return fetch(ctx, func() error { return m.invoke(ctx, s, method, message, resp) })
+			return fetch(ctx, func() error { return f.invoke(ctx, s, method, withoutMarks(message), resp) })
 		},
 	})
-	if !forwarded && move.Switch().Follows(req) && m.guard.moveOf(&c) == move && c.mayRead(c.space.Tenant().Prefix, nil) == nil {
+	if !forwarded && move.Switch().Follows(req) && f.guard.moveOf(&c) == move && c.mayRead(c.space.Tenant().Prefix, nil) == nil {
 		// After a failure, the revision is compacted.
 		forwarded = nil == fetch(ctx, func() (err error) {
-			res, err = m.readEarlier(ctx, move, req)
+			res, err = f.readEarlier(ctx, move, req)
 			return err
 		})
 	}
@@ -208,22 +197,19 @@ func (m mover) keys(ctx context.Context, admit gate, c caller, req *mvcc.Request
 }
 
 // readEarlier reads revisions of the source after the switch. As in any read of history, the header has the current revision.
-func (m mover) readEarlier(ctx context.Context, move *relay.Move, req *mvcc.Request) (_ *mvcc.Result, err error) {
-	current := max(m.router.LocalRevision(), move.Switch().First)
+func (f forwarder) readEarlier(ctx context.Context, move *relay.Move, req *mvcc.Request) (_ *mvcc.Result, err error) {
+	current := max(f.router.LocalRevision(), move.Switch().First)
 	if !req.IsSerializable() {
-		if current, err = m.router.Confirm(ctx, placementpb.Unchecked); err != nil {
+		if current, err = f.router.Confirm(ctx, placementpb.Unchecked); err != nil {
 			return nil, err
 		}
 	}
-	return move.History.ReadEarlier(ctx, req, current, m.maxResponse())
+	return move.History.ReadEarlier(ctx, req, current, f.maxResponse())
 }
-
-// maxResponse allows for a response being in memory twice, decoded and encoded.
-func (m mover) maxResponse() int { return int(min(m.router.Responses().Limit(), maxSendBytes) / 2) }
 
 // streamMoving answers a RangeStream from the source, which may not know that call, in one chunk.
 func (s *kvServer) streamMoving(c *caller, r *pb.RangeRequest, stream pb.KV_RangeStreamServer) (forwarded bool, _ error) {
-	current, res, share, err := mover{s.forward}.keys(stream.Context(), s.gate, *c, &mvcc.Request{Range: r})
+	current, res, share, err := s.forward.moveKeys(stream.Context(), s.gate, *c, &mvcc.Request{Range: r})
 	if *c = current; res == nil {
 		return err != nil, err
 	}

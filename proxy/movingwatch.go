@@ -4,14 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/hawser-kv/hawser/internal/cutover"
 	"github.com/hawser-kv/hawser/internal/relay"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
@@ -41,6 +46,8 @@ type expectedWatcher struct {
 	request *pb.WatchCreateRequest
 	// revision is the current one, as the client is told.
 	revision int64
+	// last is for a watcher without a move. It has the events of the source's last change, which precede the twin's.
+	last []*mvccpb.Event
 }
 
 // expect takes every watcher that is about to be created, and makes it a twin if it must be relayed.
@@ -48,8 +55,19 @@ type expectedWatcher struct {
 func (w *relayedWatchers) expect(ctx context.Context, c *caller, r *pb.WatchCreateRequest, twin *watch.CreateRequest, sourceRevision *int64) (err error) {
 	w.requested++
 	e := expectedWatcher{move: c.move, request: r, revision: twin.Current}
-	switch t := c.space.Tenant(); {
-	case e.move == nil || twin.Denied != "" || r.StartRevision < 0:
+	t := c.space.Tenant()
+	switch keys, continues := cutover.Watch(t, r.StartRevision); {
+	case twin.Denied != "" || r.StartRevision < 0:
+		return nil
+	case continues:
+		e.move = nil
+		if e.last, err = w.lastChange(ctx, c.space, r, keys); errors.Is(err, mvcc.ErrCompacted) {
+			twin.StartRevision = 1 // That is below the floor too, and before any change.
+			return nil
+		} else if len(e.last) == 0 {
+			return err
+		}
+	case e.move == nil:
 		return nil
 	case c.closed():
 		if *sourceRevision == 0 {
@@ -102,9 +120,9 @@ func (w *relayedWatchers) next(ctx context.Context, client *watch.Client) ([]*wa
 // have changed its revision.
 func (w *relayedWatchers) take(ctx context.Context, r *watch.Response) (taken bool, _ error) {
 	if r.Created {
-		w.created(r)
+		return w.created(ctx, r)
 	}
-	if r.Created || w.stream == nil {
+	if w.stream == nil {
 		return false, nil
 	}
 	// A server learns of the switch before any event or progress that follows it.
@@ -126,23 +144,66 @@ func (w *relayedWatchers) take(ctx context.Context, r *watch.Response) (taken bo
 	return false, nil
 }
 
-func (w *relayedWatchers) created(r *watch.Response) {
+// created is take for the answer to a request for a watcher.
+func (w *relayedWatchers) created(ctx context.Context, r *watch.Response) (taken bool, _ error) {
 	w.answered++
 	w.mu.Lock()
 	e, ok := w.expected[w.answered]
 	delete(w.expected, w.answered)
 	w.mu.Unlock()
 	if !ok {
-		return
+		return false, nil
 	}
 	if r.Revision = e.revision; r.Canceled {
-		return
+		return false, nil
+	}
+	if e.move == nil {
+		if err := w.server.sendQueued(ctx, r, w.server.cfg.Previous, w.bound); err != nil {
+			return true, err
+		}
+		last := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: e.request.StartRevision}, WatchId: r.WatchID, Events: e.last}
+		return true, w.Send(ctx, last, e.request.Fragment)
 	}
 	if w.stream == nil {
 		w.move, w.stream, w.twins = e.move, e.move.NewStream(w), map[int64]bool{}
 	}
 	w.twins[r.WatchID] = true
 	w.stream.Add(r.WatchID, e.request, cmp.Or(e.request.StartRevision, e.revision+1))
+	return false, nil
+}
+
+// lastChange returns a watcher's events of the source's last change, which has changed keys (R18). As after a
+// compaction at that revision, they have no previous values.
+func (w *relayedWatchers) lastChange(ctx context.Context, space tenant.Space, r *pb.WatchCreateRequest, keys [][]byte) (events []*mvccpb.Event, _ error) {
+	first, _ := tenant.Space{}.WatchInterval(r.Key, nil)
+	watched := (&mvcc.Request{Range: &pb.RangeRequest{Key: first, RangeEnd: r.RangeEnd}}).Spans()
+	gets := new(pb.TxnRequest)
+	for _, key := range keys {
+		if len(watched) > 0 && (rangepb.Span{Start: watched[0].Start, End: watched[0].End}).Contains(key) {
+			gets.Success = append(gets.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, Revision: r.StartRevision}}})
+		}
+	}
+	if len(gets.Success) == 0 {
+		return nil, nil
+	}
+	res, err := w.server.cfg.Router.Do(ctx, space.Request(&mvcc.Request{Txn: gets, Permit: placementpb.Unchecked}))
+	if err == nil {
+		err = space.Result(res)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i, op := range res.Txn.Responses {
+		e := &mvccpb.Event{Type: mvccpb.Event_DELETE, Kv: &mvccpb.KeyValue{Key: gets.Success[i].GetRequestRange().Key, ModRevision: r.StartRevision}}
+		filter := pb.WatchCreateRequest_NODELETE
+		if found := op.GetResponseRange().GetKvs(); len(found) > 0 {
+			e, filter = &mvccpb.Event{Kv: found[0]}, pb.WatchCreateRequest_NOPUT
+		}
+		if !slices.Contains(r.Filters, filter) {
+			events = append(events, e)
+		}
+	}
+	return events, nil
 }
 
 func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *relay.Switch) (taken bool, _ error) {

@@ -76,6 +76,7 @@ func (e *rangeEncoder) row(kv *mvccpb.KeyValue) {
 		e.bytes(valueField, kv.Value)
 	}
 	e.number(leaseField, kv.Lease)
+	e.chunk = append(e.chunk, kv.ProtoReflect().GetUnknown()...)
 }
 
 func (e *rangeEncoder) flush() {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/cutover"
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -17,11 +18,13 @@ func isImport(txn *pb.TxnRequest) bool {
 	return marked
 }
 
-// importsAhead reports whether an import names a create revision that the cluster has not reached. A standby that
+// importsAhead reports whether an import names a revision that the cluster has not reached. A standby that
 // was promoted by force may have a tenant's ceiling without its jump.
 func importsAhead(txn *pb.TxnRequest, cluster interface{ LocalRevision() int64 }) bool {
 	_, puts, _ := importmark.Of(txn)
-	return slices.ContainsFunc(puts, func(n importmark.Numbers) bool { return n.CreateRevision > cluster.LocalRevision() })
+	return slices.ContainsFunc(puts, func(n importmark.Numbers) bool {
+		return max(n.CreateRevision, n.SourceRevision) > cluster.LocalRevision()
+	})
 }
 
 // mayImport accepts a transaction with an import's mark only from root, and only for the tenant that this attempt
@@ -32,7 +35,7 @@ func (c *caller) mayImport(txn *pb.TxnRequest) error {
 	}
 	err := importmark.ErrOver
 	if t := soleTenant(tenantsOf(c.view), txn.Success); t.GetImport().GetLoading() {
-		err = importmark.Check(txn, t.Import.Attempt, t.ImportCeiling)
+		err = cutover.Target(t).Check(txn)
 	}
 	if err != nil {
 		return status.Errorf(codes.FailedPrecondition, "hawser: %v", err)

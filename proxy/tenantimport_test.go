@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/internal/importmark"
-	"github.com/hawser-kv/hawser/internal/leaseid"
 )
 
 type clusterAt int64
@@ -12,7 +11,7 @@ type clusterAt int64
 func (c clusterAt) LocalRevision() int64 { return int64(c) }
 
 func TestImportCannotNameAFutureCreateRevision(t *testing.T) {
-	txn := importmark.Txn(1, []byte("t/"), leaseid.Mapping{}, []importmark.Change{
+	txn := importmark.Target{Attempt: 1, Prefix: []byte("t/")}.Txn([]importmark.Change{
 		{Key: []byte("a"), CreateRevision: 3, Version: 1}, {Key: []byte("b"), CreateRevision: 9, Version: 1},
 	})
 	for revision, want := range map[clusterAt]bool{8: true, 9: false} {

@@ -251,8 +251,18 @@ func (s *State) apply(changes []byte) (ended map[int64]int64, ok bool) {
 	return ended, !d.failed
 }
 
+// sourceFollows is the bit of a sub-revision that announces a source revision.
+const sourceFollows = 1 << 34
+
 func appendVersion(dst []byte, v *mvcc.Version) []byte {
-	if dst = appendNumbers(appendBytes(dst, v.Key), v.Revision, int64(v.Origin)<<32|int64(v.Sub)); v.Tombstone {
+	sub := int64(v.Origin)<<32 | int64(v.Sub)
+	dst = appendBytes(dst, v.Key)
+	if v.SourceRevision == 0 {
+		dst = appendNumbers(dst, v.Revision, sub)
+	} else {
+		dst = appendNumbers(dst, v.Revision, sub|sourceFollows, v.SourceRevision)
+	}
+	if v.Tombstone {
 		return appendNumbers(dst, 0)
 	}
 	return appendBytes(appendNumbers(dst, v.Number, v.CreateRevision, v.Lease), v.Value)
@@ -260,8 +270,13 @@ func appendVersion(dst []byte, v *mvcc.Version) []byte {
 
 // version decodes the next version and reports whether it is valid. v aliases the input.
 func (d *decoder) version(v *mvcc.Version) bool {
-	key, revision, sub, number := d.bytes(), d.number(), d.number(), d.number()
-	*v = mvcc.Version{Key: key, Place: mvcc.Place{Revision: revision, Sub: uint32(sub)}, Number: number, Tombstone: number == 0}
+	key, revision, sub := d.bytes(), d.number(), d.number()
+	var source int64
+	if sub&sourceFollows != 0 {
+		sub, source = sub&^sourceFollows, d.number()
+	}
+	number := d.number()
+	*v = mvcc.Version{Key: key, Place: mvcc.Place{Revision: revision, Sub: uint32(sub)}, Number: number, Tombstone: number == 0, SourceRevision: source}
 	if !v.Tombstone {
 		v.CreateRevision, v.Lease, v.Value = d.number(), d.number(), d.bytes()
 	}
@@ -271,7 +286,8 @@ func (d *decoder) version(v *mvcc.Version) bool {
 }
 
 func validVersion(v *mvcc.Version) bool {
-	return len(v.Key) > 0 && v.Revision > 1 && (v.Tombstone && v.Origin == importmark.Ordinary || v.Origin.Allows(v.CreateRevision, v.Number, v.Revision))
+	return len(v.Key) > 0 && v.Revision > 1 && v.Origin.AllowsSource(v.SourceRevision, v.CreateRevision, v.Number, v.Revision) &&
+		(v.Tombstone && v.Origin == importmark.Ordinary || v.Origin.Allows(v.CreateRevision, v.Number, v.Revision))
 }
 
 func appendNumbers(dst []byte, numbers ...int64) []byte {

@@ -300,12 +300,15 @@ func decodeVersion(v *mvcc.Version, key, value []byte) (err error) {
 			v.Lease = int64(number)
 		case importmark.Field:
 			v.Origin, _ = importmark.Decode(number)
+		case importmark.SourceField:
+			v.SourceRevision = int64(number)
 		}
 	})
 	if v.Tombstone {
 		*v = mvcc.Version{Place: v.Place, Tombstone: true, Key: v.Key}
 	} else {
 		ok = ok && modRevision == v.Revision && v.Origin.Allows(v.CreateRevision, v.Number, v.Revision)
+		ok = ok && v.Origin.AllowsSource(v.SourceRevision, v.CreateRevision, v.Number, v.Revision)
 	}
 	if !ok || len(v.Key) == 0 || v.Revision < 2 {
 		return damaged("the key-value at revision %d.%d is invalid", v.Revision, v.Sub)

@@ -146,6 +146,7 @@ func (e *RowEncoder) Encode(v *mvcc.Version) (key, value []byte, err error) {
 	if v.Origin != importmark.Ordinary {
 		var mark mvccpb.KeyValue
 		v.Origin.Mark(&mark)
+		importmark.SetSource(&mark, v.SourceRevision)
 		value, err = proto.MarshalOptions{}.MarshalAppend(value, &mark)
 	}
 	e.value = value

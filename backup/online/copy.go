@@ -22,6 +22,7 @@ func (d *draft) add(v *adminpb.BackupVersion) error {
 	return d.Add(&mvcc.Version{
 		Place: mvcc.Place{Revision: v.GetRevision(), Sub: v.GetSubRevision()}, Tombstone: v.GetTombstone(), Key: v.GetKey(), Value: v.GetValue(),
 		CreateRevision: v.GetCreateRevision(), Number: v.GetVersion(), Lease: v.GetLease(), Origin: importmark.Origin(min(v.GetOrigin(), uint32(importmark.Replaced))),
+		SourceRevision: v.GetSourceRevision(),
 	})
 }
 

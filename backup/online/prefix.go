@@ -8,25 +8,20 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/bulkload"
 	"github.com/hawser-kv/hawser/internal/exposure"
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-const (
-	// A transaction has at most txnKeys keys, and at most txnBytes unless it has only one.
-	txnKeys, txnBytes = 100, 512 << 10
-	// pageKeys existing keys are listed at a time.
-	pageKeys = 1000
-)
+// txnKeys leaves room under etcd's default --max-txn-ops for the nested transactions of Keep.
+const txnKeys = 100
 
 // Existing says what a restore does with the keys that the cluster has under the prefix.
 type Existing string
@@ -78,7 +73,7 @@ type PrefixResult struct {
 // many transactions. It writes nothing unless all files of the point are intact, and the keys get
 // no new readers without consent.
 func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions) (PrefixResult, error) {
-	w := &prefixWriter{cluster: c, kv: pb.NewKVClient(c.Conn), existing: opts.Existing, leases: make(map[int64]bool)}
+	w := &prefixWriter{cluster: c, kv: pb.NewKVClient(c.Conn), existing: opts.Existing, leases: map[int64]lease{}, present: map[int64]bool{}}
 	m, err := newMove(ctx, c, opts)
 	if err == nil && p.Files[0].OfTenant && !c.OfTenant && opts.ToTenant == "" {
 		err = m.checkSparesTenants(ctx, c)
@@ -89,9 +84,12 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	if opts.Warn == nil {
 		opts.Warn = func(string) {}
 	}
-	w.next, w.end = prefixSpan(m.to)
+	first, end := prefixSpan(m.to)
+	list := func(from []byte, limit int64) (*pb.RangeResponse, error) {
+		return call(ctx, c, w.kv.Range, &pb.RangeRequest{Key: from, RangeEnd: end, KeysOnly: true, Limit: limit})
+	}
 	if opts.Existing == Fail {
-		found, err := call(ctx, c, w.kv.Range, &pb.RangeRequest{Key: w.next, RangeEnd: w.end, KeysOnly: true, Limit: 1})
+		found, err := list(first, 1)
 		if err != nil {
 			return PrefixResult{}, err
 		} else if found.Count > 0 || len(found.Kvs) > 0 {
@@ -130,26 +128,25 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 			opts.GrantedUnknown(id)
 		}
 	}
+	loader := &bulkload.Loader{MaxKeys: txnKeys, TooLarge: bulkload.ExceedsLimits, Commit: func(changes []importmark.Change) error { return w.commit(ctx, changes) }}
+	if opts.Existing == Replace {
+		loader.Existing = bulkload.NewListing(first, list)
+	}
 	err = sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
 		key := m.key(v.Key)
 		if len(key) == 0 {
 			opts.Warn(fmt.Sprintf("Key %.200q was left out, because nothing remains of it without the prefix", v.Key))
 			return nil
 		}
-		if err := w.deleteUpTo(ctx, key); err != nil {
-			return err
-		}
 		l, err := ids.of(ctx, key, v.Lease, ttl)
 		if err != nil {
 			return err
 		}
-		return w.add(ctx, change{key: key, value: bytes.Clone(v.Value), lease: l})
+		w.leases[l.id] = l
+		return loader.Add(importmark.Change{Key: key, Value: v.Value, Version: v.Number, Lease: l.id})
 	})
 	if err == nil {
-		err = w.deleteUpTo(ctx, nil)
-	}
-	if err == nil {
-		err = w.commit(ctx, w.batch)
+		err = loader.Finish()
 	}
 	return w.result, err
 }
@@ -167,135 +164,68 @@ func prefixSpan(prefix []byte) (key, end []byte) {
 	return key, []byte{0}
 }
 
-// change is a put or a delete of one key.
-type change struct {
-	key, value []byte
-	lease      lease
-	delete     bool
+func putOf(c importmark.Change) *pb.PutRequest {
+	return &pb.PutRequest{Key: c.Key, Value: c.Value, Lease: c.Lease}
 }
 
-func (c change) put() *pb.PutRequest {
-	return &pb.PutRequest{Key: c.key, Value: c.value, Lease: c.lease.id}
-}
-
+// prefixWriter commits changes as ordinary puts and deletes, which get new numbers.
 type prefixWriter struct {
 	cluster  Cluster
 	kv       pb.KVClient
 	existing Existing
 	result   PrefixResult
 
-	batch      []change
-	batchBytes int
-	// leases are known to have existed during the restore.
-	leases map[int64]bool
+	// leases are those of the changes. The present ones are known to have existed during the restore.
+	leases  map[int64]lease
+	present map[int64]bool
 	// granted is told each lease that the restore grants.
 	granted func(id int64)
-
-	// page holds listed keys of the cluster. The listing continues at next, unless that is nil.
-	page      []*mvccpb.KeyValue
-	next, end []byte
 }
 
-// deleteUpTo deletes the existing keys between the preceding key of the backup and key, which is
-// nil after the last one.
-func (w *prefixWriter) deleteUpTo(ctx context.Context, key []byte) error {
-	for w.existing == Replace {
-		if len(w.page) == 0 && w.next != nil {
-			found, err := call(ctx, w.cluster, w.kv.Range, &pb.RangeRequest{Key: w.next, RangeEnd: w.end, KeysOnly: true, Limit: pageKeys})
-			if err != nil {
-				return err
-			}
-			if w.page, w.next = found.Kvs, nil; found.More && len(w.page) > 0 {
-				w.next = append(bytes.Clone(w.page[len(w.page)-1].Key), 0)
-			}
-		}
-		if len(w.page) == 0 || key != nil && bytes.Compare(w.page[0].Key, key) > 0 {
-			break
-		}
-		listed := w.page[0].Key
-		if w.page = w.page[1:]; bytes.Equal(listed, key) {
-			break
-		}
-		if err := w.add(ctx, change{key: listed, delete: true}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (w *prefixWriter) add(ctx context.Context, c change) error {
-	size := 2*len(c.key) + len(c.value)
-	if len(w.batch) == txnKeys || w.batchBytes+size > txnBytes {
-		if err := w.commit(ctx, w.batch); err != nil {
-			return err
-		}
-		w.batch, w.batchBytes = w.batch[:0], 0
-	}
-	w.batch, w.batchBytes = append(w.batch, c), w.batchBytes+size
-	return nil
-}
-
-// commit writes changes in one transaction, or in several requests if the server's limits are lower.
-func (w *prefixWriter) commit(ctx context.Context, changes []change) error {
-	if len(changes) == 0 {
-		return nil
-	}
+// commit writes changes in one transaction, or a large one by itself.
+func (w *prefixWriter) commit(ctx context.Context, changes []importmark.Change) error {
 	err := w.withLeases(ctx, changes, func() error { return w.sendTxn(ctx, changes) })
-	if isTooLarge(err) && len(changes) == 1 {
-		err = w.withLeases(ctx, changes, func() error { return w.sendAlone(ctx, changes[0]) })
-	}
-	switch {
-	case !isTooLarge(err):
-		return err
-	case len(changes) == 1:
-		return fmt.Errorf("key %.200q is too large for the cluster; raise its --max-request-bytes: %v", changes[0].key, err)
-	}
-	if err := w.commit(ctx, changes[:len(changes)/2]); err != nil {
+	if len(changes) > 1 || !bulkload.ExceedsLimits(err) {
 		return err
 	}
-	return w.commit(ctx, changes[len(changes)/2:])
-}
-
-func isTooLarge(err error) bool {
-	switch known := rpctypes.Error(err); known {
-	case rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge:
-		return true
-	default: // gRPC's own limit has the code of etcd's NOSPACE.
-		return status.Code(err) == codes.ResourceExhausted && !errors.As(known, new(rpctypes.EtcdError))
+	err = w.withLeases(ctx, changes, func() error { return w.sendAlone(ctx, changes[0]) })
+	if bulkload.ExceedsLimits(err) {
+		return fmt.Errorf("key %.200q is too large for the cluster; raise its --max-request-bytes: %v", changes[0].Key, err)
 	}
+	return err
 }
 
 // withLeases grants the leases of changes and calls send, again if a lease has expired in between.
-func (w *prefixWriter) withLeases(ctx context.Context, changes []change, send func() error) error {
+func (w *prefixWriter) withLeases(ctx context.Context, changes []importmark.Change, send func() error) error {
 	w.result.Begun = true
 	for try := 1; ; try++ {
 		for _, c := range changes {
-			if err := w.ensureLease(ctx, c.lease); err != nil {
+			if err := w.ensureLease(ctx, w.leases[c.Lease]); err != nil {
 				return err
 			}
 		}
 		if err := send(); try == attempts || rpctypes.Error(err) != rpctypes.ErrLeaseNotFound {
 			return err
 		}
-		clear(w.leases)
+		clear(w.present)
 	}
 }
 
 // sendAlone writes a change that fits in no transaction: that is larger than the put which the
 // server once accepted, and its comparison repeats the key. The test for absence is not atomic here.
-func (w *prefixWriter) sendAlone(ctx context.Context, c change) error {
-	if c.delete {
-		done, err := call(ctx, w.cluster, w.kv.DeleteRange, &pb.DeleteRangeRequest{Key: c.key})
+func (w *prefixWriter) sendAlone(ctx context.Context, c importmark.Change) error {
+	if c.Version == 0 {
+		done, err := call(ctx, w.cluster, w.kv.DeleteRange, &pb.DeleteRangeRequest{Key: c.Key})
 		w.result.Deleted += done.GetDeleted()
 		return err
 	}
 	if !w.overwrites() {
-		found, err := call(ctx, w.cluster, w.kv.Range, &pb.RangeRequest{Key: c.key, CountOnly: true})
+		found, err := call(ctx, w.cluster, w.kv.Range, &pb.RangeRequest{Key: c.Key, CountOnly: true})
 		if w.result.Kept += found.GetCount(); err != nil || found.Count > 0 {
 			return err
 		}
 	}
-	_, err := call(ctx, w.cluster, w.kv.Put, c.put())
+	_, err := call(ctx, w.cluster, w.kv.Put, putOf(c))
 	if err == nil {
 		w.result.Written++
 	}
@@ -304,7 +234,7 @@ func (w *prefixWriter) sendAlone(ctx context.Context, c change) error {
 
 func (w *prefixWriter) overwrites() bool { return w.existing == Overwrite || w.existing == Replace }
 
-func (w *prefixWriter) sendTxn(ctx context.Context, changes []change) error {
+func (w *prefixWriter) sendTxn(ctx context.Context, changes []importmark.Change) error {
 	txn := &pb.TxnRequest{}
 	for _, c := range changes {
 		txn.Success = append(txn.Success, w.operation(c))
@@ -323,22 +253,22 @@ func (w *prefixWriter) sendTxn(ctx context.Context, changes []change) error {
 	return err
 }
 
-func (w *prefixWriter) operation(c change) *pb.RequestOp {
-	if c.delete {
-		return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: c.key}}}
+func (w *prefixWriter) operation(c importmark.Change) *pb.RequestOp {
+	if c.Version == 0 {
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: c.Key}}}
 	}
-	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: c.put()}}
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: putOf(c)}}
 	if w.overwrites() {
 		return put
 	}
-	absent := &pb.Compare{Key: c.key, Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}}
+	absent := &pb.Compare{Key: c.Key, Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}}
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Compare: []*pb.Compare{absent}, Success: []*pb.RequestOp{put}}}}
 }
 
 // ensureLease grants a lease unless the cluster has one with that ID.
 func (w *prefixWriter) ensureLease(ctx context.Context, l lease) error {
 	id := l.id
-	if id == 0 || w.leases[id] {
+	if id == 0 || w.present[id] {
 		return nil
 	}
 	_, err := call(ctx, w.cluster, pb.NewLeaseClient(w.cluster.Conn).LeaseGrant, leaseowner.With(&pb.LeaseGrantRequest{ID: id, TTL: l.ttl}, l.record))
@@ -348,6 +278,6 @@ func (w *prefixWriter) ensureLease(ctx context.Context, l lease) error {
 	} else if rpctypes.Error(err) != rpctypes.ErrLeaseExist {
 		return err
 	}
-	w.leases[id] = true
+	w.present[id] = true
 	return nil
 }

@@ -48,6 +48,7 @@ func (c Cluster) streamSnapshot(ctx context.Context, begin func(*adminpb.BackupH
 		return cmp.Or(ctx.Err(), visit(&adminpb.BackupVersion{
 			Key: v.Key, Value: v.Value, Revision: v.Revision, SubRevision: v.Sub,
 			Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease, Origin: uint32(v.Origin),
+			SourceRevision: v.SourceRevision,
 		}))
 	})
 }

@@ -22,7 +22,7 @@ func (c *changes) add(revision int64, encoded []byte) error {
 			c.spans = append(c.spans, mvcc.SpanDeletion{Revision: revision, Start: e.Key, End: e.End})
 			continue
 		}
-		v := mvcc.Version{Place: mvcc.Place{Revision: revision, Sub: e.Sub}, Key: e.Key, Tombstone: e.Tombstone, Origin: e.Origin}
+		v := mvcc.Version{Place: mvcc.Place{Revision: revision, Sub: e.Sub}, Key: e.Key, Tombstone: e.Tombstone, Origin: e.Origin, SourceRevision: e.SourceRevision}
 		if !e.Tombstone {
 			v.Value, v.CreateRevision, v.Number, v.Lease = e.Value, cmp.Or(e.CreateRevision, revision), e.Version, e.Lease
 		}

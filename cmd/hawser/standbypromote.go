@@ -16,6 +16,9 @@ import (
 // releaseWait is how long a failed promotion is given to lift its fence before the command warns.
 const releaseWait = 10 * time.Second
 
+// tenantBump is the server's default for a tenant's forced promotion.
+const tenantBump = 10_000_000
+
 func (c *standbyCommands) promoteCommand() *cobra.Command {
 	var r adminpb.PromoteRequest
 	cmd := &cobra.Command{
@@ -48,12 +51,15 @@ source. "hawser follow status" shows how far behind the copy is.`,
 			})
 		},
 	}
-	if c.addRetryFlag(cmd); c.isTenant {
-		return cmd
+	c.addRetryFlag(cmd)
+	bump := int64(follow.DefaultBump)
+	if c.isTenant {
+		bump = tenantBump
+	} else {
+		addExposureFlag(cmd, &r.AllowExposedKeys)
 	}
 	cmd.Flags().BoolVar(&r.Force, "force", false, "promote without the source, and lose what has not arrived")
-	cmd.Flags().Int64Var(&r.BumpRevision, "bump-revision", 1_000_000_000, "with --force, add this to the revision; it must exceed the number of lost revisions")
-	addExposureFlag(cmd, &r.AllowExposedKeys)
+	cmd.Flags().Int64Var(&r.BumpRevision, "bump-revision", bump, "with --force, add this to the revision; it must exceed the number of lost revisions")
 	return cmd
 }
 
@@ -119,6 +125,12 @@ func promotedText(st followStatusJSON) string {
 			p.Revision, counted(uint64(p.ComparedKeys), "key"), p.PauseMs)
 	}
 	lines := []string{fmt.Sprintf("Promoted by force at revision %d. The revision is now %d, and watchers must list again.", p.Revision, p.BumpedTo)}
+	lines = append(lines, lossLines(p)...)
+	return strings.Join(append(lines, `This has not fenced the other cluster. If it returns, stop it, or run "hawser follow fence" there.`), "\n")
+}
+
+// lossLines say what a forced promotion has lost.
+func lossLines(p *promotionJSON) (lines []string) {
 	if lost := p.SourceRevision - p.Revision; lost > 0 {
 		lines = append(lines, fmt.Sprintf("Lost: the source had reached revision %d, %d more than this copy.", p.SourceRevision, lost))
 	}
@@ -127,7 +139,7 @@ func promotedText(st followStatusJSON) string {
 	} else {
 		lines = append(lines, fmt.Sprintf("May be lost: whatever another cluster accepted after revision %d.", p.Revision))
 	}
-	return strings.Join(append(lines, `This has not fenced the other cluster. If it returns, stop it, or run "hawser follow fence" there.`), "\n")
+	return lines
 }
 
 // fenceAdvice says how to lift a fence that a failed promotion may have left.

@@ -28,7 +28,7 @@ if it finds an error, and 0 if it finds only warnings.`
 	start.Use, start.Short = "follow NAME --source ENDPOINTS", "Begin to move a running etcd into an empty tenant"
 	start.Long = `Copy the source's keys and leases into the tenant, and keep them current until "hawser tenant promote".
 The source is etcd 3.4 to 3.7, Hawser, or a tenant of another cluster. Its users are not copied.
-This cluster's revision rises to a billion above the source's, unless it is higher already.
+This cluster's revision rises above the source's, unless it is higher already.
 
 With --forward, the requests of the tenant's users go to the source, so clients can move one at a time.
 Otherwise the tenant is closed until the promotion.
@@ -43,7 +43,10 @@ with all its flags, to change them or --forward, or to resume after a halt.`
 	promote.Use, promote.Short = "promote NAME", "Fence a tenant's source, and accept writes in its place"
 	promote.Long = `Print the warnings of "hawser tenant check", and compare all keys with the source. Then hold the tenant's
 requests, fence the source, receive its last writes, and serve. If a step fails, the source is released
-and stays the only writer, and the exit code is 7.`
+and stays the only writer, and the exit code is 7.
+
+--force is for a source that is gone, or has lost its data. Writes that have not arrived are LOST, and
+nothing fences the source. "hawser tenant status" shows how far behind the copy is.`
 
 	all := []*cobra.Command{check, start, status, promote, c.abandonCommand()}
 	for _, sub := range all {
@@ -59,7 +62,8 @@ func (c *standbyCommands) abandonCommand() *cobra.Command {
 		Use:   "abandon NAME",
 		Short: "End a tenant's move, and delete what it has copied",
 		Long: `Stop following and forwarding, erase the source's credentials, and empty the tenant. The source stays
-the writer. If the command is interrupted, run it again.
+the writer. If the command is interrupted, run it again. If the source does not answer or has another
+history, the tenant may have the only copy, and the command needs --discard.
 
 After --forward the tenant stays closed, because a client that still comes here would take it for an
 empty etcd. "hawser tenant follow" can fill it again, and --open opens it.`,
@@ -84,6 +88,7 @@ empty etcd. "hawser tenant follow" can fill it again, and --open opens it.`,
 		},
 	}
 	cmd.Flags().BoolVar(&open, "open", false, "open the empty tenant although it has forwarded")
+	cmd.Flags().BoolVar(&c.discard, "discard", false, "delete the copy although the source may have lost its keys")
 	return cmd
 }
 
@@ -91,6 +96,8 @@ empty etcd. "hawser tenant follow" can fill it again, and --open opens it.`,
 type subject struct {
 	isTenant bool
 	tenant   string
+	// discard is that of adminpb.MoveRequest.
+	discard bool
 }
 
 // command returns the subject's form of `hawser follow check` or `hawser follow status`, in quotes.
@@ -104,7 +111,7 @@ func (s subject) command(verb string) string {
 // through returns the connection for the subject's calls of adminpb.Follow and adminpb.Preflight.
 func (s subject) through(srv *admin) grpc.ClientConnInterface {
 	if s.isTenant {
-		return moveConn{srv.conn, s.tenant}
+		return moveConn{srv.conn, s}
 	}
 	return srv.conn
 }
@@ -112,7 +119,7 @@ func (s subject) through(srv *admin) grpc.ClientConnInterface {
 // moveConn turns those calls into the calls of adminpb.TenantMoves, which have the same responses.
 type moveConn struct {
 	grpc.ClientConnInterface
-	tenant string
+	subject
 }
 
 func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
@@ -125,9 +132,9 @@ func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts
 	case *adminpb.GetFollowStatusRequest:
 		method = adminpb.TenantMoves_GetMoveStatus_FullMethodName
 	case *adminpb.PromoteRequest:
-		method = adminpb.TenantMoves_PromoteMove_FullMethodName
+		method, move.Promote = adminpb.TenantMoves_PromoteMove_FullMethodName, r
 	case *adminpb.StopFollowingRequest:
-		method = adminpb.TenantMoves_StopMove_FullMethodName
+		method, move.Discard = adminpb.TenantMoves_StopMove_FullMethodName, c.discard
 	default:
 		return fmt.Errorf("a tenant has no call %s", strings.TrimPrefix(method, "/"))
 	}
@@ -135,6 +142,13 @@ func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts
 }
 
 func tenantPromotedText(p *promotionJSON) string {
+	if p.Forced {
+		lines := []string{fmt.Sprintf("Promoted by force at the source's revision %d. The tenant continues at revision %d, and watchers must list again.", p.Revision, p.BumpedTo)}
+		if lines = append(lines, lossLines(p)...); p.Error != "" {
+			lines = append(lines, "Warning: "+printable(p.Error)+".")
+		}
+		return strings.Join(append(lines, "This has not fenced the source. If it runs or returns, stop it."), "\n")
+	}
 	return fmt.Sprintf("Promoted at the source's revision %d, after comparing %s. Requests were held for %d ms.\n"+
 		"The tenant continues at revision %d. The source is fenced; stop it in a minute, when no client needs its history.",
 		p.Revision, counted(uint64(p.ComparedKeys), "key"), p.PauseMs, p.BumpedTo)

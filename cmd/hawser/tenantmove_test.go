@@ -16,7 +16,7 @@ func TestTenantMoveCommands(t *testing.T) {
 	}
 	source := testcluster.StartCluster(t, 1, testcluster.Options{}).Nodes[0]
 	n := testcluster.StartCluster(t, 1, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}).Nodes[0]
-	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
+	testcluster.Wait(t, func() string { return "cluster version 6" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version6 })
 	c, ctx := n.Client(), t.Context()
 	failed := func(_ any, err error) error { return err }
 	if err := errors.Join(
@@ -45,7 +45,8 @@ func TestTenantMoveCommands(t *testing.T) {
 		{"tenant abandon a --open -o json", 0, `"state": "none"`},
 		{"tenant abandon a", 0, "abandoned before"},
 		{"tenant follow a --wait" + from, 0, "Writes are rejected"},
-		{"tenant promote a --force", exitUsage, "--force"},
+		{"tenant promote a --bump-revision 5", exitUsage, "needs --force"},
+		{"tenant promote a --force", exitPrecondition, "still answers"},
 		{"tenant promote a", 0, "Promoted at the source's revision 2, after comparing 1 key"},
 		{"tenant promote a -o json", 0, `"step": "done"`},
 		{"tenant follow a" + from, exitPrecondition, "not empty"},

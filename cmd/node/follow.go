@@ -91,6 +91,8 @@ type followCalls struct {
 	stopping <-chan struct{}
 	// tenant, unless nil, names the follower.
 	tenant *string
+	// discard is follow.Admin.Discard.
+	discard bool
 }
 
 func (c followCalls) run(ctx context.Context, call func(*follow.Admin, *background.Task) (*adminpb.FollowStatus, error)) (result *adminpb.FollowStatus, err error) {
@@ -109,6 +111,7 @@ func (c followCalls) run(ctx context.Context, call func(*follow.Admin, *backgrou
 			if admin, err = c.front.Moves.Admin(t, *c.tenant); err != nil {
 				return err
 			}
+			admin.Discard = c.discard
 		}
 		result, err = call(admin, t)
 		return err

@@ -30,9 +30,9 @@ type followChecker struct {
 	process *process
 }
 
-// ForTenant returns the same calls for a tenant (R19).
-func (c followChecker) ForTenant(name string) admin.Follower {
-	c.tenant = &name
+// ForTenant returns the same calls for the tenant that a request names (R19).
+func (c followChecker) ForTenant(r *adminpb.MoveRequest) admin.Follower {
+	c.tenant, c.discard = &r.Name, r.Discard
 	return c
 }
 
@@ -111,7 +111,7 @@ func (c followChecker) cluster() preflight.Cluster {
 	if _, ownSecret := c.process.tokens.(auth.SecretTokens); !ownSecret {
 		own.SampleToken, _ = c.process.tokens.Assign(sampleUser, 1) // There is none without a private key.
 	}
-	own.Tenant = c.tenant != nil
+	own.Tenant, own.Revision = c.tenant != nil, c.front.Router.LocalRevision()
 	for _, q := range policy.GetQuotas() {
 		if own.Tenant && !bytes.HasPrefix(c.front.tenants().ByName(*c.tenant).GetPrefix(), q.Prefix) {
 			continue

@@ -229,7 +229,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 		f.Standby.set(f.Follow.State())
 	}
 	for _, tenant := range f.Moves.Cut(cut) {
-		f.gates.set(tenant, f.Moves.State(tenant), f.Auth.View().Tenants().ByID(tenant).GetImport() != nil)
+		f.gates.set(tenant, f.Moves.State(tenant), f.Auth.View().Tenants().ByID(tenant))
 	}
 	if err := f.Keyspace.Cut(cut); err != nil {
 		// The sequencer (S) would have to be wrong: serving on would break the order of

@@ -2,6 +2,8 @@ package node
 
 import (
 	"cmp"
+	"iter"
+	"strconv"
 	"strings"
 	"time"
 
@@ -30,42 +32,62 @@ func newMoves(f *Frontend) *follow.Tenants {
 type moveGates struct {
 	relay.Moves
 	// newLink is nil in the simulation, which forwards nothing.
-	newLink func() *sourceLink
+	newLink func(tenant uint64) *sourceLink
 	links   map[uint64]*sourceLink
 }
 
 func (g *moveGates) open(n *process, f *Frontend) {
 	g.Timeout, g.Stopping, g.links = f.standbyTimeout(), n.stopping, map[uint64]*sourceLink{}
-	g.newLink = func() *sourceLink {
-		return &sourceLink{log: n.log, timeout: g.Timeout, stopping: n.stopping, ownLogin: true}
+	g.newLink = func(tenant uint64) *sourceLink {
+		copied := func() int64 { return f.Moves.State(tenant).GetCopied() }
+		return &sourceLink{log: n.log, timeout: g.Timeout, stopping: n.stopping, ownLogin: true, copied: copied}
 	}
 }
 
 // set must come after the copy of the auth state has taken the cut with the state, and before the keyspace does.
-// A move that is loading or has halted forwards too, because its source is the writer. That of an open tenant
-// does not: a standby has ended its import, and this cluster has followed that standby.
-func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, closed bool) {
+// A move that is loading or has halted forwards too while its source is the writer, but not to one that has another
+// history or tenants. Nor does that of an open tenant: a standby has ended its import, and this cluster has followed
+// that standby. t is nil after the tenant's removal.
+func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placementpb.Tenant) {
 	if g.newLink == nil {
 		return
 	}
-	record, link := follow.RecordOf(state), cmp.Or(g.links[tenant], g.newLink())
+	record, link := follow.RecordOf(state), cmp.Or(g.links[tenant], g.newLink(tenant))
 	next := relay.State{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
-	if state.ReadOnly() && state.Forward && closed {
+	if state.ReadOnly() && state.Forward && t.GetImport() != nil && !record.Diverged && !record.Shared {
 		g.links[tenant], next.Source = link, link.to(record.Source, record.SourceIsHawser)
-		next.Dial = func() (follow.Source, error) {
-			settings := proto.CloneOf(record.Source)
-			settings.PreviousValues = true
-			return grpcsource.Open(settings)
-		}
-		next.SourceID = record.SourceClusterId
+		next.Dial = func() (relay.Source, error) { return dialRelay(record.Source) }
+		next.SourceID, next.Copied = record.SourceClusterId, state.Copied
 	} else {
 		link.to(nil, false)
 		delete(g.links, tenant)
 	}
-	if p := record.Promotion; p.GetStep() == adminpb.FollowPromotion_STEP_DONE {
-		next.Switch = &relay.Switch{Final: p.Revision, First: state.BumpedTo}
+	if p := record.Promotion; p.GetStep() == adminpb.FollowPromotion_STEP_DONE && !p.Forced {
+		next.Switch = &relay.Switch{Final: p.Revision, First: state.BumpedTo, Cutover: t.GetCutover()}
 	}
 	g.Set(tenant, next)
+}
+
+// dialRelay adapts the released result of grpcsource.Open.
+func dialRelay(settings *adminpb.FollowSource) (relay.Source, error) {
+	settings = proto.CloneOf(settings)
+	settings.PreviousValues = true
+	source, err := grpcsource.Open(settings)
+	if err != nil {
+		return nil, err
+	}
+	return source.(relay.Source), nil
+}
+
+// openMoves returns this server's copy of the status of each tenant that follows a source.
+func (f *Frontend) openMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus] {
+	return func(yield func(*placementpb.Tenant, *adminpb.FollowStatus) bool) {
+		for _, t := range f.Auth.View().Tenants().All() {
+			if state := f.Moves.State(t.Id); state.ReadOnly() && !yield(t, follow.StatusOf(state, state.Copied, f.clock.Now())) {
+				return
+			}
+		}
+	}
 }
 
 var (
@@ -74,7 +96,7 @@ var (
 	descMoveLag     = prometheus.NewDesc("hawser_tenant_move_lag_seconds", "Time since the tenant last had all of its source's changes.", []string{"tenant"}, nil)
 )
 
-// moveCollector exports the open moves, on the sequencer's node.
+// moveCollector exports the open moves, on the sequencer's node. It labels them by id, because metrics need no login.
 type moveCollector struct{ front *Frontend }
 
 // Describe sends nothing, because the series exist only during a move.
@@ -85,16 +107,12 @@ func (c moveCollector) Collect(metrics chan<- prometheus.Metric) {
 	if !c.front.Policy.reports() {
 		return
 	}
-	for _, t := range c.front.Auth.View().Tenants().All() {
-		state := c.front.Moves.State(t.Id)
-		if !state.ReadOnly() {
-			continue
-		}
-		st := follow.StatusOf(state, state.Copied, c.front.clock.Now())
-		metrics <- prometheus.MustNewConstMetric(descMoveState, prometheus.GaugeValue, 1, t.Name, strings.ToLower(strings.TrimPrefix(st.Phase.String(), "FOLLOW_PHASE_")))
-		metrics <- prometheus.MustNewConstMetric(descMoveFailing, prometheus.GaugeValue, float64(min(len(st.Error), 1)), t.Name)
+	for t, st := range c.front.openMoves() {
+		id := strconv.FormatUint(t.Id, 10)
+		metrics <- prometheus.MustNewConstMetric(descMoveState, prometheus.GaugeValue, 1, id, strings.ToLower(strings.TrimPrefix(st.Phase.String(), "FOLLOW_PHASE_")))
+		metrics <- prometheus.MustNewConstMetric(descMoveFailing, prometheus.GaugeValue, float64(min(len(st.Error), 1)), id)
 		if st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING {
-			metrics <- prometheus.MustNewConstMetric(descMoveLag, prometheus.GaugeValue, float64(st.LagMs)/1000, t.Name)
+			metrics <- prometheus.MustNewConstMetric(descMoveLag, prometheus.GaugeValue, float64(st.LagMs)/1000, id)
 		}
 	}
 }

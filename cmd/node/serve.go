@@ -77,6 +77,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		QuotaBytes: own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
 		Alarms: c.Alarms, Awaited: c.awaited, Metrics: n.metrics, Ready: ready, Now: c.clock.Now,
 		Follower:  followChecker{followCalls{front: c, stopping: n.draining}, n},
+		OpenMoves: c.openMoves(),
 		Placement: placementAdmin{c}, NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Keyspace.Ranges}.Transfer,
 		MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps,
 		MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,

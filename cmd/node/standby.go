@@ -81,6 +81,8 @@ type sourceLink struct {
 	authOutdated func(ctx context.Context, revision uint64)
 	// ownLogin forwards as the follower's user, whatever the source.
 	ownLogin bool
+	// copied returns a revision that the source has had.
+	copied func() int64
 
 	settings *adminpb.FollowSource
 	source   *standby.Source
@@ -90,7 +92,7 @@ type sourceLink struct {
 
 func (n *process) newSourceLink(f *Frontend) *sourceLink {
 	return &sourceLink{
-		log: n.log, timeout: f.standbyTimeout(), stopping: n.stopping, open: f.cfg.Follow.OpenURL != "",
+		log: n.log, timeout: f.standbyTimeout(), stopping: n.stopping, open: f.cfg.Follow.OpenURL != "", copied: ownCluster{f}.LocalRevision,
 		authOutdated: func(ctx context.Context, revision uint64) {
 			// The next rejected call reports it again.
 			_ = runTask(ctx, func(t *background.Task) error { return f.FollowAdmin.AuthOutdated(t, revision) })
@@ -131,7 +133,7 @@ func (l *sourceLink) to(settings *adminpb.FollowSource, isHawser bool) *standby.
 func (l *sourceLink) dial(isHawser bool) error {
 	cfg := standby.SourceConfig{
 		Timeout: l.timeout, RefuseAnonymous: l.open && l.settings.RefuseAnonymous, AuthOutdated: l.authOutdated,
-		OwnLogin: l.ownLogin || l.settings.HostClusterId != 0,
+		OwnLogin: l.ownLogin || l.settings.HostClusterId != 0, Copied: l.copied,
 		IsFenced: func(err error) bool { return grpcsource.IsFenced(err, isHawser) },
 	}
 	members, closeAll, err := grpcsource.DialMembers(l.settings)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -110,7 +111,8 @@ func (m *member) identifyServer(ctx context.Context) (id follow.Identity, err er
 }
 
 func (m *member) identifyEtcd(ctx context.Context) (id follow.Identity, err error) {
-	if _, err := pb.NewAuthClient(m.conn).RoleList(ctx, &pb.AuthRoleListRequest{}); err != nil {
+	roles, err := pb.NewAuthClient(m.conn).RoleList(ctx, &pb.AuthRoleListRequest{})
+	if err != nil {
 		return id, err
 	}
 	st, err := pb.NewMaintenanceClient(m.conn).Status(ctx, &pb.StatusRequest{})
@@ -122,6 +124,7 @@ func (m *member) identifyEtcd(ctx context.Context) (id follow.Identity, err erro
 		return id, fmt.Errorf("it runs etcd %.20q, and the source must be etcd 3.4 or later", st.Version)
 	}
 	id = follow.Identity{ClusterID: st.Header.GetClusterId(), Version: st.Version, StorageVersion: st.StorageVersion}
+	id.HasTenantRoles = slices.ContainsFunc(roles.Roles, func(role string) bool { return strings.HasPrefix(role, "tenant:") })
 	id.Proxy, err = m.isProxy(ctx)
 	return id, err
 }

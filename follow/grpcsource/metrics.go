@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -21,6 +22,9 @@ import (
 
 // maxMetricsBytes bounds a page of metrics. etcd's has about 200 KB.
 const maxMetricsBytes = 16 << 20
+
+// maxRescrapes bounds the further samples that look for a moment without a forwarded renewal.
+const maxRescrapes = 16
 
 // sampleMetrics reads the metrics at one endpoint of the source. It fills in those of clients only if
 // asked to, which takes a second sample.
@@ -56,11 +60,30 @@ func sampleMetrics(ctx context.Context, settings *adminpb.FollowSource, endpoint
 		return nil, fmt.Errorf("%s: %w", &page, err)
 	}
 	m.Calls, m.WatchStreams = max(second.clientCalls()-first.clientCalls(), 0), min(first.watchStreams(), second.watchStreams())
-	// A forwarded renewal is a short stream, so the open ones are known to be clients' only if none has begun.
-	if started := second.started("LeaseKeepAlive"); started == first.started("LeaseKeepAlive") {
-		m.KeepAliveStreams = max(started-second.sum("grpc_server_handled_total", ofMethod("LeaseKeepAlive")), 0)
+	if second[requestsMetric] == nil || second[startedMetric] == nil {
+		return nil, fmt.Errorf("%s counts no calls", &page)
 	}
+	streams := keepAliveStreams{most: math.MaxInt64}
+	for i := 0; !streams.add(first, second) && i < maxRescrapes; i++ {
+		first = second
+		if second, err = scrape(ctx, transport, page.String()); err != nil {
+			break
+		}
+	}
+	m.KeepAliveStreams, m.MaybeKeepAliveStreams = streams.least, streams.most-streams.least
 	return m, nil
+}
+
+// keepAliveStreams bounds the number of those that stay open. A forwarded renewal is a short stream, which the metrics
+// do not tell from a client's. The counters of one page are not read at one moment, so each bound takes two pages.
+type keepAliveStreams struct{ least, most int64 }
+
+// add takes two consecutive samples, and reports whether the bounds have met.
+func (k *keepAliveStreams) add(earlier, later sample) (exact bool) {
+	const method = "LeaseKeepAlive"
+	k.most = max(min(k.most, later.started(method)-earlier.handled(method)), 0)
+	k.least = min(max(k.least, earlier.started(method)-later.handled(method)), k.most)
+	return k.least == k.most
 }
 
 // sample is a page of metrics by name.
@@ -88,7 +111,11 @@ func scrape(ctx context.Context, transport http.RoundTripper, page string) (samp
 	return families, nil
 }
 
-const watchStreamsMetric = "etcd_debugging_mvcc_watch_stream_total"
+const (
+	watchStreamsMetric = "etcd_debugging_mvcc_watch_stream_total"
+	requestsMetric     = "etcd_server_client_requests_total"
+	startedMetric      = "grpc_server_started_total"
+)
 
 // sum adds the series of a counter or gauge that have a selected label, or all if selected is nil.
 func (s sample) sum(name string, selected func(*dto.LabelPair) bool) (total int64) {
@@ -105,14 +132,18 @@ func ofMethod(method string) func(*dto.LabelPair) bool {
 }
 
 func (s sample) started(method string) int64 {
-	return s.sum("grpc_server_started_total", ofMethod(method))
+	return s.sum(startedMetric, ofMethod(method))
+}
+
+func (s sample) handled(method string) int64 {
+	return s.sum("grpc_server_handled_total", ofMethod(method))
 }
 
 func (s sample) watchStreams() int64 { return s.sum(watchStreamsMetric, nil) }
 
 // clientCalls counts the calls that no follower has made or forwarded.
 func (s sample) clientCalls() int64 {
-	return s.sum("etcd_server_client_requests_total", func(l *dto.LabelPair) bool {
+	return s.sum(requestsMetric, func(l *dto.LabelPair) bool {
 		return l.GetName() == "client_api_version" && l.GetValue() != clientLabel
 	})
 }

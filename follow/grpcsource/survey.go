@@ -114,6 +114,7 @@ func (s *survey) askState(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.facts.Revision = st.Header.GetRevision()
 	s.facts.UsedBytes, s.facts.NoQuota = st.DbSizeInUse, s.facts.Hawser && st.DbSizeQuota <= 0
 	_, err = pb.NewKVClient(s.conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true, Revision: 1})
 	if s.facts.Compacted = hasText(err, rpctypes.ErrCompacted); s.facts.Compacted {

@@ -58,18 +58,28 @@ func cancellation(resp *pb.WatchResponse) error {
 }
 
 func (s *source) Watch(t *background.Task, from int64) (follow.Stream, error) {
+	return s.watch(t, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: from}, s.hawser)
+}
+
+// WatchKeys is Watch for the keys of an interval, as etcd names it. The stream takes the answers to RequestProgress
+// from etcd too, so the caller must know that its version sends them in order.
+func (s *source) WatchKeys(t *background.Task, key, rangeEnd []byte, from int64) (follow.Stream, error) {
+	return s.watch(t, &pb.WatchCreateRequest{Key: key, RangeEnd: rangeEnd, StartRevision: from}, true)
+}
+
+func (s *source) watch(t *background.Task, request *pb.WatchCreateRequest, takesProgress bool) (follow.Stream, error) {
 	if _, err := s.Revision(t); err != nil { // for a fresh token
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(asFollower(t.Context()))
 	// etcd takes quadratic time to cut a large revision into fragments.
-	request := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: from, Fragment: s.hawser, PrevKv: s.previousValues}
+	request.Fragment, request.PrevKv = s.hawser, s.previousValues
 	watch, err := s.openWatch(ctx, request, grpc.ForceCodecV2(rawCodec{}))
 	if err != nil {
 		cancel()
 		return nil, s.explain(err)
 	}
-	w := &stream{member: s.member, hawser: s.hawser, watch: watch, queue: newQueue(), cancel: cancel, progress: make(chan struct{}, 1)}
+	w := &stream{member: s.member, takesProgress: takesProgress, watch: watch, queue: newQueue(), cancel: cancel, progress: make(chan struct{}, 1)}
 	if s.smallBuffers {
 		w.queue.limit = smallBuffer
 	}
@@ -81,11 +91,11 @@ func (s *source) Watch(t *background.Task, from int64) (follow.Stream, error) {
 // stream implements follow.Stream.
 type stream struct {
 	*member
-	hawser   bool
-	watch    pb.Watch_WatchClient
-	queue    *queue
-	cancel   context.CancelFunc
-	progress chan struct{}
+	takesProgress bool
+	watch         pb.Watch_WatchClient
+	queue         *queue
+	cancel        context.CancelFunc
+	progress      chan struct{}
 }
 
 func (w *stream) Close() { w.cancel() }
@@ -146,7 +156,7 @@ func (w *stream) receive(ctx context.Context) error {
 		case resp.Created:
 			created = true
 			continue
-		case w.hawser && created && !inFragments && resp.WatchId == progressID:
+		case w.takesProgress && created && !inFragments && resp.WatchId == progressID:
 			through = resp.Header.GetRevision()
 		default:
 			continue

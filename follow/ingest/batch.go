@@ -81,7 +81,10 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 				if !feature.Imports.In(b.w.cluster.cfg.Version()) {
 					return errImportNeedsUpgrade
 				}
-				e.Origin = importmark.Over(old.number != 0)
+				if v.SourceRevision != 0 && !feature.SourceRevisions.In(b.w.cluster.cfg.Version()) {
+					return fmt.Errorf("the source has imported keys: %s", feature.SourceRevisions.Refusal())
+				}
+				e.Origin, e.SourceRevision = importmark.Over(old.number != 0), v.SourceRevision
 			}
 			now = head{v.CreateRevision, v.Number, v.Lease}
 		}
@@ -117,6 +120,8 @@ func (b *batch) follows(v *mvcc.Version, old head) bool {
 	switch {
 	case v.Tombstone:
 		return old.number != 0
+	case !v.Origin.AllowsSource(v.SourceRevision, v.CreateRevision, v.Number, v.Revision):
+		return false
 	case v.Origin != importmark.Ordinary:
 		return b.sparse || v.Origin == importmark.Over(old.number != 0)
 	case v.Number == 1:

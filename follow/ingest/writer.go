@@ -60,7 +60,7 @@ func (w *Writer) Apply(t *background.Task, events []*mvccpb.Event, through int64
 		v.Place, v.Key, v.Tombstone = w.next, kv.GetKey(), e.GetType() == mvccpb.DELETE
 		if !v.Tombstone {
 			v.Value, v.CreateRevision, v.Number, v.Lease = kv.GetValue(), kv.GetCreateRevision(), kv.GetVersion(), kv.GetLease()
-			v.Origin = importmark.OriginOf(kv)
+			v.Origin, v.SourceRevision = importmark.OriginOf(kv), importmark.SourceOf(kv)
 		}
 		w.next.Sub++
 	}

@@ -2,6 +2,7 @@ package preflight
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -10,15 +11,18 @@ import (
 // SampleInterval is the time between the two samples of the source's metrics.
 const SampleInterval = time.Second
 
-// checkClients says whether clients still use the source directly. Before a start they all do.
+// checkClients says whether clients still use the source directly. Before a start they all do. It reports that
+// there are none only if every member's metrics show that.
 func (r *report) checkClients() {
 	if r.Status == nil {
 		return
 	}
 	if r.Source.Host != 0 {
 		r.add(note, "unchecked", "cannot tell whether clients still use the tenant; a promotion rejects their requests", "")
+		return
 	}
 	var total Metrics
+	var doubts []string
 	seen := map[uint64]bool{}
 	for _, e := range r.Source.Endpoints {
 		if e.MetricsErr != nil {
@@ -29,27 +33,40 @@ func (r *report) checkClients() {
 			total.Calls += m.Calls
 			total.WatchStreams += m.WatchStreams
 			total.KeepAliveStreams += m.KeepAliveStreams
+			total.MaybeKeepAliveStreams += m.MaybeKeepAliveStreams
 		}
 	}
-	if r.Status.Load == nil && r.Status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_HALTED {
-		total.WatchStreams = max(total.WatchStreams-1, 0) // this cluster's own
+	if members := max(r.Source.Members, 1); len(seen) < members {
+		doubts = append(doubts, fmt.Sprintf("it has the metrics of %d of %d members", len(seen), members))
 	}
+	if total.MaybeKeepAliveStreams > 0 {
+		doubts = append(doubts, fmt.Sprintf("%d keep-alive streams may be theirs, or forwarded renewals", total.MaybeKeepAliveStreams))
+	}
+	if total.WatchStreams > 0 && r.Status.Load == nil && r.Status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_HALTED {
+		total.WatchStreams-- // this cluster's own
+		if r.Status.Error != "" {
+			doubts = append(doubts, "one watch stream may be theirs, or that of this follower, which is failing")
+		}
+	}
+	var relayed int64
 	if r.Cluster.Tenant && r.Forward && total.WatchStreams > 0 {
-		r.add(note, "watch-streams", fmt.Sprintf("the source has %d other watch streams; each server that has relayed a watch accounts for one", total.WatchStreams), "")
-		if total.WatchStreams = 0; total == (Metrics{}) {
-			return
-		}
+		relayed, total.WatchStreams = total.WatchStreams, 0
+		r.add(note, "watch-streams", fmt.Sprintf("the source has %d other watch streams; each server that has relayed a watch accounts for one, "+
+			"and any more are clients that have not moved", relayed), "")
+	}
+	effect := "a promotion rejects their writes, lets their leases and locks expire here, and leaves their reads and watches on outdated data"
+	if r.Source.Hawser {
+		effect = "a promotion rejects their requests"
 	}
 	switch {
-	case total != Metrics{}:
-		effect := "a promotion rejects their writes, and leaves their reads and watches on outdated data"
-		if r.Source.Hawser {
-			effect = "a promotion rejects their requests"
-		}
+	case total.Calls+total.WatchStreams+total.KeepAliveStreams > 0:
 		r.add(warning, "direct-clients", fmt.Sprintf("clients still use the source (watch streams: %d, keep-alive streams: %d, calls in %v: %d); %s",
 			total.WatchStreams, total.KeepAliveStreams, SampleInterval, total.Calls, effect),
 			"Move them to this cluster. Health checks over gRPC and the watches of other followers count too.")
-	case len(seen) > 0:
+	case len(doubts) > 0:
+		r.add(warning, "clients-unknown", fmt.Sprintf("the check cannot tell whether clients still use the source: %s; %s", strings.Join(doubts, ", and "), effect),
+			"Check the connections of the source's members, or block their client port for all but this cluster.")
+	case relayed == 0:
 		r.add(note, "no-direct-clients", fmt.Sprintf("the metrics of %d of the source's %d members show no other client's stream, and no call in %v",
 			len(seen), max(r.Source.Members, len(seen)), SampleInterval), "")
 	}

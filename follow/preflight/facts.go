@@ -24,7 +24,8 @@ type Facts struct {
 // Cluster describes the follower. Its flags are those of the server that runs the check.
 type Cluster struct {
 	// Tenant is set if the follower is one of its tenants. Quotas then has only that tenant's.
-	Tenant bool
+	Tenant   bool
+	Revision int64
 	// OpenURL is an address at which clients need no certificate, or empty.
 	OpenURL string
 	// CertificateUsers is --client-cert-auth.
@@ -67,6 +68,7 @@ type Source struct {
 	// Compacted is true if it has ever been.
 	Compacted bool
 	UsedBytes int64
+	Revision  int64
 	// NoQuota is true for a Hawser that has none. Its Metrics.QuotaBytes then has the size of the disk.
 	NoQuota bool
 	// Policies are empty for etcd.
@@ -97,4 +99,6 @@ type Metrics struct {
 	Calls int64
 	// WatchStreams include a follower's. Both kinds of stream were open at both samples.
 	WatchStreams, KeepAliveStreams int64
+	// MaybeKeepAliveStreams are further ones, which may also be forwarded renewals.
+	MaybeKeepAliveStreams int64
 }

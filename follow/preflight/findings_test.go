@@ -27,10 +27,15 @@ func TestFindings(t *testing.T) {
 		"certificate users": {func(f *Facts) { f.Source.AuthEnabled, f.Source.WantsCertificate = true, true }, []string{"certificate-users-unknown"}},
 		"no metrics": {func(f *Facts) {
 			f.Status, f.Source.Compacted, f.Source.Endpoints[0] = new(adminpb.FollowStatus), true, Endpoint{MetricsErr: errors.New("404")}
-		}, []string{"unchecked"}},
+		}, []string{"clients-unknown", "unchecked"}},
+		"no clients": {func(f *Facts) { f.Status = new(adminpb.FollowStatus) }, []string{"no-direct-clients"}},
+		"a member without metrics": {func(f *Facts) { f.Status, f.Source.Members = new(adminpb.FollowStatus), 2 }, []string{"members-missing", "clients-unknown"}},
+		"streams of unknown origin": {func(f *Facts) {
+			f.Status, f.Source.Endpoints[0].Metrics.MaybeKeepAliveStreams = new(adminpb.FollowStatus), 1
+		}, []string{"clients-unknown"}},
 		"only a proxy, and an error": {func(f *Facts) {
 			f.Status, f.Source.Proxy, f.Source.Endpoints[0] = &adminpb.FollowStatus{Error: "full"}, true, Endpoint{Proxy: true}
-		}, []string{"grpc-proxy", "failing"}},
+		}, []string{"grpc-proxy", "failing", "clients-unknown"}},
 	} {
 		facts := Facts{
 			Cluster: Cluster{Policies: Policies{ScheduledBackups: true}},

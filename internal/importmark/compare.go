@@ -2,6 +2,8 @@ package importmark
 
 import pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+// This file has the rules for an import that has not kept the source's mod revisions.
+
 // OfSource reports whether a revision in a tenant's request may come from the source of its import. Clients
 // often add one to a revision.
 func OfSource(revision, ceiling int64) bool {
@@ -12,14 +14,14 @@ func OfSource(revision, ceiling int64) bool {
 // raised the mod revisions above the ceiling.
 func MarkCompare(c *pb.Compare, ceiling, ended int64) {
 	if holdsIfRaised(c) && OfSource(c.GetModRevision(), ceiling) {
-		setNumber(c, uint64(ended))
+		addNumber(c, Field, uint64(ended))
 	}
 }
 
 // Undecided reports whether a compare needs the mod revision that a live key had at the source. All that is known
 // of it is that it was not below the create revision.
 func Undecided(c *pb.Compare, createRevision, modRevision int64) bool {
-	return holdsIfRaised(c) && createRevision <= c.GetModRevision() && modRevision <= int64(number(c))
+	return holdsIfRaised(c) && createRevision <= c.GetModRevision() && modRevision <= int64(number(c, Field))
 }
 
 func holdsIfRaised(c *pb.Compare) bool {

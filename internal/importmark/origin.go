@@ -41,13 +41,18 @@ func (o Origin) Allows(createRevision, version, revision int64) bool {
 
 // Mark records the origin in a new key-value of an event or a snapshot, for those who copy it.
 func (o Origin) Mark(kv *mvccpb.KeyValue) {
-	if o != Ordinary {
-		setNumber(kv, uint64(o))
+	if o == Ordinary {
+		return
 	}
+	// Release 0.6.0 looks for the origin only in the first field.
+	source := SourceOf(kv)
+	kv.ProtoReflect().SetUnknown(nil)
+	addNumber(kv, Field, uint64(o))
+	SetSource(kv, source)
 }
 
 // OriginOf is the inverse of Mark.
 func OriginOf(kv *mvccpb.KeyValue) Origin {
-	o, _ := Decode(number(kv))
+	o, _ := Decode(number(kv, Field))
 	return o
 }

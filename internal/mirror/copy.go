@@ -15,8 +15,9 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/bulkload"
+	"github.com/hawser-kv/hawser/internal/cutover"
 	"github.com/hawser-kv/hawser/internal/importmark"
-	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -25,10 +26,12 @@ import (
 )
 
 const (
-	// A transaction ends at txnKeys keys, or once it has txnBytes.
-	txnKeys, txnBytes = 256, 64 << 10
+	// txnKeys bounds a transaction, which a worker of the store evaluates without a pause.
+	txnKeys = 512
 	// keptCheckpoints covers the batches that may be applied while a reader waits for its turn.
 	keptCheckpoints = 64
+	// The copy is compacted once it has written trimBytes. A change counts changeBytes more than its size.
+	trimBytes, changeBytes = 1 << 20, 256
 )
 
 // Source is what a copy asks of its source.
@@ -43,12 +46,16 @@ type checkpoint struct{ source, local int64 }
 // Copy is one attempt at a tenant's import. Its keys, lease ids and revisions are the source's. It is safe for
 // concurrent use. A write that has failed may still be applied, so the copy then takes no more.
 type Copy struct {
-	node            *Node
-	state           *ingest.Cluster
+	node  *Node
+	state *ingest.Cluster
+	// known returns the node's copy of the tenant's state.
+	known           func() *placementpb.FollowState
 	tenant, attempt uint64
 	// onFailure is told of the first failed write.
 	onFailure func(error)
 	applied   atomic.Int64
+	// untrimmed is about the size of the history that Trim would remove.
+	untrimmed atomic.Int64
 
 	mu          sync.Mutex
 	checkpoints []checkpoint
@@ -66,8 +73,8 @@ type Copy struct {
 }
 
 // NewCopy returns the copy of the writer that has just taken over a tenant's state. Open must precede any read or write.
-func (n *Node) NewCopy(state *ingest.Cluster, taken *placementpb.FollowState, onFailure func(error)) *Copy {
-	c := &Copy{node: n, state: state, tenant: taken.Tenant, attempt: taken.Writer, onFailure: onFailure, written: taken.CopiedAt}
+func (n *Node) NewCopy(state *ingest.Cluster, known func() *placementpb.FollowState, taken *placementpb.FollowState, onFailure func(error)) *Copy {
+	c := &Copy{node: n, state: state, known: known, tenant: taken.Tenant, attempt: taken.Writer, onFailure: onFailure, written: taken.CopiedAt}
 	c.checkpoints = []checkpoint{{taken.Copied, taken.CopiedAt}}
 	c.applied.Store(max(taken.Copied, 1))
 	return c
@@ -111,7 +118,7 @@ func (c *Copy) Open(t *background.Task, source Source) error {
 
 // step takes a step of the import that a tenant has open.
 func (c *Copy) step(t *background.Task, closed *placementpb.Tenant, step *placementpb.TenantChange) error {
-	step.Tenant = &placementpb.Tenant{Id: closed.Id, Name: closed.Name, Import: closed.Import}
+	step.Tenant = &placementpb.Tenant{Id: closed.Id, Name: closed.Name, Import: closed.Import, SourceRevisions: step.Tenant.GetSourceRevisions()}
 	res, err := ask(t, func(done func(*placementpb.AuthResult, error)) func() {
 		return c.node.Sequencer.ChangeAuth(root, &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: step}}, done)
 	})
@@ -151,7 +158,7 @@ func (c *Copy) permitted(t *background.Task, f func(closed *placementpb.Tenant, 
 	for left := t.Countdown(ingest.Timeout); ; {
 		users := c.node.Users()
 		closed := users.Tenants().ByID(c.tenant)
-		if closed.GetImport().GetAttempt() != c.attempt || c.state.State().GetWriter() != c.attempt {
+		if closed.GetImport().GetAttempt() != c.attempt || c.known().GetWriter() != c.attempt {
 			return ingest.ErrDeposed
 		}
 		err := f(closed, users.Permit())
@@ -174,8 +181,8 @@ func (c *Copy) Apply(t *background.Task, events []*mvccpb.Event, through int64) 
 				complete = append(complete, importmark.ChangeOf(e.Kv))
 			}
 		}
-		if ceiling := c.node.Users().Tenants().ByID(c.tenant).GetImportCeiling(); last > ceiling {
-			return unfit("the source has jumped to revision %d, past the %d that this cluster has set aside for it", last, ceiling)
+		if err := c.cover(t, last); err != nil {
+			return err
 		}
 		if err := c.write(t, complete, last); err != nil {
 			return err
@@ -202,66 +209,107 @@ func (c *Copy) write(t *background.Task, changes []importmark.Change, revision i
 	if err := c.nameLeases(t, changes, revision); err != nil {
 		return err
 	}
-	for len(changes) > 0 {
-		n := 0
-		for size := 0; n < min(len(changes), txnKeys) && size < txnBytes; n++ {
-			size += len(changes[n].Key) + len(changes[n].Value)
+	last := make(map[string]int, len(changes))
+	for i, change := range changes {
+		last[string(change.Key)] = i
+	}
+	loader := &bulkload.Loader{MaxKeys: txnKeys, Commit: func(batch []importmark.Change) error { return c.commit(t, batch) }}
+	for i, change := range changes {
+		if last[string(change.Key)] != i {
+			continue
 		}
-		if c.node.LowSpace() {
-			return router.ErrNoSpace
+		if err := loader.Add(change); err != nil {
+			return err
 		}
-		if err := c.permitted(t, func(closed *placementpb.Tenant, permit uint64) error {
-			txn := importmark.Txn(c.attempt, closed.Prefix, leaseowner.Mapping(closed), changes[:n])
-			if err := importmark.Check(txn, c.attempt, closed.ImportCeiling); err != nil {
-				return err
-			}
-			return c.commit(t, closed, &mvcc.Request{Txn: txn, Permit: permit})
-		}); err != nil {
-			return fmt.Errorf("write the tenant's keys: %w", err)
+	}
+	return loader.Finish()
+}
+
+// commit writes one transaction, whose leases exist.
+func (c *Copy) commit(t *background.Task, changes []importmark.Change) error {
+	if c.node.LowSpace() {
+		return router.ErrNoSpace
+	}
+	if err := c.permitted(t, func(closed *placementpb.Tenant, permit uint64) error {
+		target := cutover.Target(closed)
+		txn := target.Txn(changes)
+		if err := target.Check(txn); err != nil {
+			return err
 		}
-		changes = changes[n:]
+		res, err := c.node.runAdmitted(t, closed, &mvcc.Request{Txn: txn, Permit: permit})
+		if err == nil {
+			c.written = max(c.written, res.Response().GetHeader().GetRevision())
+		}
+		return err
+	}); err != nil {
+		return fmt.Errorf("write the tenant's keys: %w", err)
+	}
+	for _, change := range changes {
+		c.untrimmed.Add(int64(len(change.Key) + len(change.Value) + changeBytes))
 	}
 	return nil
 }
 
-func (c *Copy) commit(t *background.Task, closed *placementpb.Tenant, req *mvcc.Request) error {
-	res, err := c.node.runAdmitted(t, closed, req)
-	if err == nil {
-		c.written = max(c.written, res.Response().GetHeader().GetRevision())
+// Trim compacts the tenant at the checkpoint in its committed state, once that frees enough. No client can read
+// the copy's history, and no later attempt needs what precedes that checkpoint.
+func (c *Copy) Trim(t *background.Task) error {
+	state, written := c.known(), c.untrimmed.Load()
+	if written < trimBytes || state.GetWriter() != c.attempt || state.CopiedAt == 0 {
+		return nil
 	}
-	return err
+	_, newest := c.Checkpoint()
+	res, err := background.Await(t, ingest.Timeout, func(done func(*placementpb.CompactResult, error)) func() {
+		return c.node.Router.StartCompactTenants(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Tenant: c.tenant, Revision: state.CopiedAt}, done)
+	})
+	if err == nil {
+		_, err = c.node.Router.CompactOutcome(state.CopiedAt, res)
+	}
+	if err != nil && !errors.Is(err, mvcc.ErrCompacted) {
+		return err
+	}
+	if newest == state.CopiedAt {
+		c.untrimmed.Add(-written)
+	}
+	return nil
 }
 
-// Compact does nothing, because the tenant has its own history and retention.
-func (c *Copy) Compact(*background.Task, int64) error { return nil }
-
-// Range reads the copy as of a recent result of Revision. The keys have no mod revisions.
+// Range reads the copy as of a recent result of Revision. Unless the tenant keeps the source's mod revisions, the keys have none.
 func (c *Copy) Range(t *background.Task, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
 	err = c.inTurn(t, func() error {
 		local, err := c.localRevision(r.Revision)
 		if err != nil {
 			return err
 		}
-		return c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
-			req := tenant.Of(closed).Request(&mvcc.Request{Range: r, Permit: placementpb.Unchecked})
-			req.Range.Revision = local
-			res, err := c.node.runAdmitted(t, closed, req)
-			if errors.Is(err, mvcc.ErrCompacted) {
-				return fmt.Errorf("%w: its history is compacted past its checkpoint", ErrReload)
-			} else if err != nil {
-				return err
-			}
-			resp = res.Range
-			return tenant.Of(closed).Range(resp)
-		})
+		if resp, err = c.read(t, r, local); errors.Is(err, mvcc.ErrCompacted) {
+			return fmt.Errorf("%w: its history is compacted past its checkpoint", ErrReload)
+		}
+		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	for _, kv := range resp.Kvs {
-		kv.ModRevision = 0
-	}
-	return resp, nil
+	return resp, err
+}
+
+// read is Range at a revision of the cluster, for a caller that has the turn.
+func (c *Copy) read(t *background.Task, r *pb.RangeRequest, local int64) (resp *pb.RangeResponse, err error) {
+	err = c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
+		req := tenant.Of(closed).Request(&mvcc.Request{Range: r, Permit: placementpb.Unchecked})
+		req.Range.Revision = local
+		res, err := c.node.runAdmitted(t, closed, req)
+		if err != nil {
+			return err
+		}
+		resp = res.Range
+		stored := resp.Kvs
+		if err := tenant.Of(closed).Range(resp); err != nil {
+			return err
+		}
+		for i, kv := range resp.Kvs {
+			if kv.ModRevision = importmark.SourceOf(stored[i]); kv.ModRevision == 0 && closed.SourceRevisions {
+				kv.ModRevision = -1 // An earlier move has left it, and it equals no version of the source.
+			}
+		}
+		return nil
+	})
+	return resp, err
 }
 
 // localRevision returns where the cluster has the source's keys of a revision. 0 is the current revision.

@@ -93,6 +93,16 @@ func (c *Copy) nameLeases(t *background.Task, changes []importmark.Change, revis
 	return nil
 }
 
+// otherTTLs returns the tenant's leases whose IDs the source has granted again, with another TTL.
+func (c *Copy) otherTTLs(current []ingest.Lease) (ids []int64) {
+	for _, l := range current {
+		if have, ok := c.leases[l.ID]; ok && max(have.ttl, c.node.MinTTL) != max(l.TTL, c.node.MinTTL) {
+			ids = append(ids, l.ID)
+		}
+	}
+	return ids
+}
+
 func (c *Copy) grant(t *background.Task, leases []ingest.Lease) error {
 	var missing []ingest.Lease
 	var doubtful []int64

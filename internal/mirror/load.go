@@ -4,15 +4,16 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"maps"
-	"slices"
+	"fmt"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/bulkload"
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/pacing"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -22,30 +23,51 @@ import (
 const (
 	// sortBytes is the memory of a load's sort.
 	sortBytes = 8 << 20
-	// After each slice, bulk work rests for restShare times as long, up to maxRest, and longer while clients wait.
-	slice, restShare, maxRest = time.Millisecond, 3, 100 * time.Millisecond
+	// reportBytes are loaded between two reports of the progress.
+	reportBytes = 256 << 10
+	// slice is how long bulk work runs before it looks for clients that wait.
+	slice = time.Millisecond
 )
 
 // Pacer returns the pacer for a task that downloads, loads or compares a whole source beside other tenants.
 func (n *Node) Pacer(t *background.Task) *pacing.Pacer {
 	return pacing.New(slice, t.Now, func(worked time.Duration) {
-		t.Sleep(max(min(restShare*worked, maxRest), n.Admission.Yield(worked)))
+		if rest := n.Admission.Yield(worked); rest > 0 {
+			t.Sleep(rest)
+		}
 	})
 }
 
-// Load replaces all that the tenant has with the live keys and the leases of a snapshot. It changes nothing, not
-// even the cluster's revision, if they do not fit. opts.Progress is required.
-func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options) error {
+// Circumstances say how a load has come about.
+type Circumstances struct {
+	// Unattended is set unless the operator has asked for it.
+	Unattended bool
+	// Diverged is set if the source has shown another history since the last load.
+	Diverged bool
+}
+
+// Load brings the tenant to the live keys and the leases of a snapshot, and writes only the differences. It changes
+// nothing, not even the cluster's revision, if they do not fit or contradict the copy. opts.Progress is required.
+func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options, how Circumstances) error {
+	if s.Revision < c.Revision() {
+		return load.ErrOldSnapshot
+	}
 	opts.Space.BesideServer = true
 	keys := liveKeys{scratch.NewSorter(opts.Space, min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))}
 	defer keys.Close() // Only scratch space is at stake.
 	opts.Progress(load.Progress{Stage: load.Reading})
-	size, err := keys.read(t, s, c.node.Pacer(t))
-	if err != nil {
+	if err := keys.read(t, s, c.node.Pacer(t)); err != nil {
 		return err
 	}
 	return c.change(t, func() error {
-		if err := c.clear(t, size); err != nil {
+		size, err := c.survey(t, s, keys, how)
+		if err != nil {
+			return err
+		}
+		if err := c.prepare(t, size, how); err != nil {
+			return err
+		}
+		if err := c.revoke(t, c.otherTTLs(s.Leases)); err != nil {
 			return err
 		}
 		if err := c.grant(t, s.Leases); err != nil {
@@ -60,67 +82,95 @@ func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options) err
 	})
 }
 
-// clear leaves an empty tenant that is loading, in a cluster whose revision is far above the source's.
-func (c *Copy) clear(t *background.Task, size Size) error {
-	if size.Revision < c.Revision() {
-		return load.ErrOldSnapshot
+// survey measures a snapshot, and checks that it continues the copy's history.
+func (c *Copy) survey(t *background.Task, s *load.Snapshot, keys liveKeys, how Circumstances) (Size, error) {
+	size, pacer := Size{Revision: s.Revision, Leases: int64(len(s.Leases))}, c.node.Pacer(t)
+	check := continuity{compacted: s.Compacted}
+	if check.copied, _ = c.Checkpoint(); check.copied > 0 {
+		check.copy = c.listing(t, 0)
 	}
-	if err := c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
+	if how.Diverged && check.copied > 0 && s.Compacted > check.copied {
+		return size, fmt.Errorf("%w: the source was restored or replaced, and is compacted past the tenant's revision %d", ingest.ErrDiverged, check.copied)
+	}
+	if err := keys.each(func(key importmark.Change) error {
+		pacer.Rest()
+		if key.Version > 0 {
+			size.Keys++
+			size.Bytes += int64(len(key.Key) + len(key.Value))
+		}
+		return cmp.Or(t.Context().Err(), check.next(key))
+	}); err != nil {
+		return size, err
+	}
+	return size, check.finish()
+}
+
+// prepare leaves a tenant that is loading, in a cluster whose revision is above the source's.
+func (c *Copy) prepare(t *background.Task, size Size, how Circumstances) error {
+	return c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
 		if err := cmp.Or(c.node.CheckRoom(closed, size), c.node.CheckEmpty(t, closed)); err != nil {
 			return err
 		}
-		return c.step(t, closed, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_LOAD_IMPORT, SourceRevision: size.Revision + importmark.Headroom})
-	}); err != nil {
-		return err
-	}
-	if err := c.permitted(t, func(closed *placementpb.Tenant, permit uint64) error {
-		return c.commit(t, closed, &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: closed.Prefix, RangeEnd: endOf(closed)}, Permit: permit})
-	}); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	c.checkpoints = []checkpoint{{}}
-	c.mu.Unlock()
-	return c.revoke(t, slices.Sorted(maps.Keys(c.leases)))
+		if how.Unattended && c.jumps(closed, size.Revision) {
+			return jumped(size.Revision, closed.ImportCeiling)
+		}
+		return c.raiseCeiling(t, closed, size.Revision, c.keepsRevisions(closed))
+	})
 }
 
+// fill writes the differences from a snapshot.
 func (c *Copy) fill(t *background.Task, keys liveKeys, size Size, report func(load.Progress)) error {
-	var batch []importmark.Change
-	pacer := c.node.Pacer(t)
-	progress, batchBytes := load.Progress{Stage: load.Applying, Total: size.Bytes}, int64(0)
+	loader, pacer := c.replacer(t, size.Revision), c.node.Pacer(t)
+	progress, reported := load.Progress{Stage: load.Applying, Total: size.Bytes}, int64(-reportBytes)
 	if err := keys.each(func(key importmark.Change) error {
-		key.Key, key.Value = bytes.Clone(key.Key), bytes.Clone(key.Value)
-		batch, batchBytes = append(batch, key), batchBytes+int64(len(key.Key)+len(key.Value))
-		if len(batch) < txnKeys && batchBytes < txnBytes {
+		if key.Version == 0 {
 			return nil
 		}
-		if err := c.write(t, batch, size.Revision); err != nil {
-			return err
+		if progress.Done += int64(len(key.Key) + len(key.Value)); progress.Done-reported >= reportBytes {
+			reported = progress.Done
+			report(progress)
 		}
-		progress.Done += batchBytes
-		batch, batchBytes = nil, 0
-		report(progress)
 		pacer.Rest()
-		return nil
+		return loader.Add(key)
 	}); err != nil {
 		return err
 	}
-	return c.write(t, batch, size.Revision)
+	return loader.Finish()
+}
+
+// replacer returns a loader that makes the tenant's keys those that it is given. None is above a revision.
+func (c *Copy) replacer(t *background.Task, revision int64) *bulkload.Loader {
+	return &bulkload.Loader{MaxKeys: txnKeys, Existing: c.listing(t, 0), Differences: true, Commit: func(batch []importmark.Change) error {
+		if err := c.nameLeases(t, batch, revision); err != nil {
+			return err
+		}
+		return c.commit(t, batch)
+	}}
+}
+
+// listing returns the tenant's keys at a revision of the cluster, or with 0 the current ones.
+func (c *Copy) listing(t *background.Task, local int64) *bulkload.Listing {
+	return bulkload.NewListing([]byte{0}, func(from []byte, limit int64) (*pb.RangeResponse, error) {
+		page, err := c.read(t, &pb.RangeRequest{Key: from, RangeEnd: []byte{0}, Limit: limit}, local)
+		if err == nil { // A load may write nothing, and its checkpoint must still follow all earlier writes.
+			c.written = max(c.written, page.Header.GetRevision())
+		}
+		return page, err
+	})
 }
 
 // liveKeys has a snapshot's versions by key. A record is the version's position in the snapshot, its create
-// revision, number and lease, and then its value. A tombstone has the number 0.
+// revision, revision, number and lease, and then its value. A tombstone has the number 0.
 type liveKeys struct{ *scratch.Sorter }
 
-func (k liveKeys) read(t *background.Task, s *load.Snapshot, pacer *pacing.Pacer) (Size, error) {
+func (k liveKeys) read(t *background.Task, s *load.Snapshot, pacer *pacing.Pacer) error {
 	var record []byte
 	var position int64
-	size := Size{Revision: s.Revision, Leases: int64(len(s.Leases))}
-	if err := s.Versions(func(v *mvcc.Version) error {
+	return s.Versions(func(v *mvcc.Version) error {
 		pacer.Rest()
-		numbers := [...]int64{position, v.CreateRevision, v.Number, v.Lease}
+		numbers := [...]int64{position, v.CreateRevision, v.Revision, v.Number, v.Lease}
 		if v.Tombstone {
-			clear(numbers[1:])
+			numbers = [...]int64{position, 0, v.Revision, 0, 0}
 		}
 		record, position = record[:0], position+1
 		for _, n := range numbers {
@@ -128,26 +178,20 @@ func (k liveKeys) read(t *background.Task, s *load.Snapshot, pacer *pacing.Pacer
 		}
 		record = append(record, v.Value...)
 		return cmp.Or(t.Context().Err(), k.Add(v.Key, record))
-	}); err != nil {
-		return size, err
-	}
-	err := k.each(func(key importmark.Change) error {
-		pacer.Rest()
-		size.Keys, size.Bytes = size.Keys+1, size.Bytes+int64(len(key.Key)+len(key.Value))
-		return t.Context().Err()
 	})
-	return size, err
 }
 
-// each visits the newest version of each live key. Its bytes are valid during the call.
+// each visits the newest version of each key, which may be its deletion. Its bytes are valid during the call.
 func (k liveKeys) each(visit func(importmark.Change) error) error {
 	var key, newest []byte
 	field := func(record []byte, i int) int64 { return int64(binary.BigEndian.Uint64(record[8*i:])) }
 	flush := func() error {
-		if newest == nil || field(newest, 2) == 0 {
+		if newest == nil {
 			return nil
 		}
-		return visit(importmark.Change{Key: key, CreateRevision: field(newest, 1), Version: field(newest, 2), Lease: field(newest, 3), Value: newest[8*4:]})
+		return visit(importmark.Change{
+			Key: key, CreateRevision: field(newest, 1), ModRevision: field(newest, 2), Version: field(newest, 3), Lease: field(newest, 4), Value: newest[8*5:],
+		})
 	}
 	if err := k.Each(func(next, record []byte) (err error) {
 		if newest == nil || !bytes.Equal(next, key) {

@@ -104,7 +104,7 @@ type Size struct{ Revision, Keys, Bytes, Leases int64 }
 
 // CheckRoom returns an UnfitError if a source is too large for a tenant, or its revision for the cluster.
 func (n *Node) CheckRoom(tenant *placementpb.Tenant, s Size) error {
-	if limit := int64(importmark.MaxNumber - importmark.Headroom); s.Revision > limit {
+	if limit := int64(importmark.MaxNumber - fixedHeadroom); s.Revision > limit {
 		return unfit("the source is at revision %d, and a tenant takes at most %d, so that no source uses up the cluster's revisions", s.Revision, limit)
 	}
 	check := func(what string, needed, allowed int64, bound, command string) error {

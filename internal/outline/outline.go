@@ -13,7 +13,7 @@ import (
 )
 
 // HeadBytes of each value are kept.
-const HeadBytes = 32
+const HeadBytes = 36
 
 const (
 	// blockBytes are written to the file at a time.

@@ -12,28 +12,28 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow"
 )
 
 const (
-	// recentBytes bounds the events that a History keeps besides its newest batch, and pageBytes one read of older ones.
-	recentBytes, pageBytes = 1 << 20, 4 << 20
+	// recentBytes bounds the events that a History keeps besides its newest batch.
+	recentBytes = 1 << 20
 	// eventOverhead is the memory of an event besides its keys and values.
 	eventOverhead = 384
-	// maxPages are read from one source at a time.
-	maxPages = 2
-	// progressPoll is how often a Hawser source is asked about revisions without events, while somebody waits for one.
+	// progressPoll is how often a source is asked about revisions without events, while somebody waits for one.
 	progressPoll   = 20 * time.Millisecond
 	reconnectPause = 250 * time.Millisecond
 )
 
-// History is the source's events, for all watchers of a tenant on one server. It watches all keys, so it knows
+// History is the source's recent events, for all watchers of a tenant on one server. It watches all keys, so it knows
 // exactly how far it has come. A watch of some keys would need progress notifications for that, which overtake
 // events in many versions of etcd.
 type History struct {
 	link
 	end     context.CancelFunc
 	tailing sync.Once
-	pages   Turns
+	// backfills limits the watches for older events.
+	backfills Turns
 	// awaiting counts the readers that wait for a revision which the source has.
 	awaiting atomic.Int32
 
@@ -87,7 +87,7 @@ func (e compactedError) Error() string {
 }
 
 func newHistory(sourceID uint64, timeout time.Duration) *History {
-	h := &History{link: link{sourceID: sourceID, connecting: make(Turns, 1), timeout: timeout}, pages: make(Turns, maxPages)}
+	h := &History{link: link{sourceID: sourceID, connecting: make(Turns, 1), timeout: timeout}, backfills: make(Turns, maxBackfills)}
 	h.lasts, h.end = context.WithCancel(context.Background())
 	h.unchanged, h.change = context.WithCancel(h.lasts)
 	return h
@@ -123,12 +123,18 @@ func (h *History) tail() {
 		// Watchers wait for a source that is down, and the move's status has the reason.
 		_ = h.call(h.lasts, func(t *background.Task, c *connection) error {
 			defer h.drop(c)
-			revision, err := c.Revision(t)
+			revision, err := h.revision(t, c)
 			if err != nil {
 				return err
 			}
 			h.edit(func(r *run) { *r = run{from: revision + 1, through: revision} })
-			return h.watch(t, c, revision+1, func(events []*mvccpb.Event, through int64) bool {
+			stream, err := c.Watch(t, revision+1)
+			if err != nil {
+				return err
+			}
+			awaited := func() bool { return h.awaiting.Load() > 0 }
+			return receive(t, stream, revision+1, c.hawser, awaited, func(events []*mvccpb.Event, through int64) bool {
+				h.reach(through)
 				h.edit(func(r *run) {
 					if r.bytes > recentBytes {
 						r.shrink(recentBytes / 2)
@@ -145,15 +151,14 @@ func (h *History) tail() {
 	}
 }
 
-// watch passes whole revisions to visit, for as long as that wants more.
-func (h *History) watch(t *background.Task, c *connection, from int64, visit func(events []*mvccpb.Event, through int64) (more bool)) error {
-	stream, err := c.Watch(t, from)
-	if err != nil {
-		return err
-	}
+// receive passes whole revisions to visit, for as long as that wants more, and closes the stream. If the stream
+// advances on progress notifications, it asks for them while they are awaited.
+func receive(t *background.Task, stream follow.Stream, from int64, progresses bool, awaited func() bool,
+	visit func(events []*mvccpb.Event, through int64) (more bool),
+) error {
 	defer stream.Close()
 	patience := time.Minute
-	if c.hawser {
+	if progresses {
 		patience = progressPoll
 	}
 	for pending := []*mvccpb.Event(nil); ; {
@@ -161,7 +166,7 @@ func (h *History) watch(t *background.Task, c *connection, from int64, visit fun
 		if err != nil {
 			return err
 		}
-		if c.hawser && changes.Through == 0 && h.awaiting.Load() > 0 {
+		if progresses && changes.Through == 0 && awaited() {
 			stream.RequestProgress()
 		}
 		if pending = append(pending, changes.Events...); changes.Through < from {
@@ -176,66 +181,23 @@ func (h *History) watch(t *background.Task, c *connection, from int64, visit fun
 	}
 }
 
-// read returns the events of one or more revisions, from one that the source has reached. compactedError.
-func (h *History) read(ctx context.Context, from int64) (events []*mvccpb.Event, through int64, _ error) {
-	if r, _ := h.newest(); r.from <= from && from <= r.through {
-		return r.events[before(r.events, from):], r.through, nil
-	}
+// await returns once the recent events have come up to a revision that the source has reached.
+func (h *History) await(ctx context.Context, revision int64) error {
 	ctx, cancel := context.WithTimeout(ctx, h.timeout)
 	defer cancel()
 	h.awaiting.Add(1)
 	defer h.awaiting.Add(-1)
 	for {
 		r, unchanged := h.newest()
-		if from <= r.through {
-			r, err := h.page(ctx, from)
-			return r.events[before(r.events, from):], r.through, err
+		if revision <= r.through {
+			return nil
 		}
 		select {
 		case <-unchanged.Done():
 		case <-ctx.Done():
 		}
 		if err := cmp.Or(ctx.Err(), h.lasts.Err()); err != nil {
-			return nil, 0, err
-		}
-	}
-}
-
-// page returns a run that has a revision. If that is older than the recent ones, it takes a watch of its own.
-func (h *History) page(ctx context.Context, from int64) (run, error) {
-	if r, _ := h.newest(); from < r.from {
-		end, err := h.pages.Take(ctx)
-		if err != nil {
-			return run{}, err
-		}
-		defer end()
-	}
-	recent, _ := h.newest()
-	if recent.from <= from && from <= recent.through {
-		return recent, nil
-	}
-	p := run{from: from, through: max(from-1, 1)} // Revision 1 has no event.
-	err := h.call(ctx, func(t *background.Task, c *connection) error {
-		switch compacted, err := c.Compacted(t, from); {
-		case err != nil:
 			return err
-		case compacted > from:
-			return compactedError(compacted)
-		case p.through >= from:
-			return nil
 		}
-		return h.watch(t, c, from, func(events []*mvccpb.Event, through int64) bool {
-			p.add(events, through)
-			return through+1 < recent.from && p.bytes < pageBytes
-		})
-	})
-	if err != nil && len(p.events) == 0 {
-		return run{}, err
 	}
-	h.edit(func(r *run) { // Other streams are likely to ask for the same.
-		if older := p.events[:before(p.events, r.from)]; p.from < r.from && r.from <= p.through+1 && p.bytes+r.bytes <= recentBytes {
-			r.from, r.events, r.bytes = p.from, slices.Concat(older, r.events), r.bytes+sizeOf(older)
-		}
-	})
-	return p, nil
 }

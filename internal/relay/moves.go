@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -45,9 +44,11 @@ func (all *Moves) Of(tenant uint64) *Move {
 type State struct {
 	// ID differs between the moves of one tenant. SourceID is the cluster that Dial must lead to.
 	ID, SourceID uint64
-	// Source is nil unless requests are forwarded. Dial opens the same source, with watches that have previous values.
+	// Source is nil unless requests are forwarded. Dial opens the same source.
 	Source *standby.Source
-	Dial   func() (follow.Source, error)
+	Dial   func() (Source, error)
+	// Copied is a revision that the source has had.
+	Copied int64
 	// Held is set while a promotion holds requests.
 	Held bool
 	// Switch is nil until the promotion.
@@ -58,6 +59,8 @@ type State struct {
 type Switch struct {
 	// Final is the source's last revision, and First the tenant's first.
 	Final, First int64
+	// Cutover is nil if the tenant has given its keys new mod revisions.
+	Cutover *placementpb.Cutover
 }
 
 // Set takes the states in order, before the server learns of any revision that was written under them.
@@ -86,6 +89,7 @@ func (all *Moves) Set(tenant uint64, s State) {
 	if m.Gate.State().Source != s.Source {
 		m.History.use(s.Dial)
 	}
+	m.History.reach(s.Copied)
 	next := standby.State{Mode: standby.Following, Source: s.Source}
 	if s.Held {
 		next.Mode = standby.Promoting

@@ -37,9 +37,14 @@ func readsOf(req *mvcc.Request) (reads []*pb.RangeRequest) {
 	return reads
 }
 
-// Follows reports whether a request does nothing but read revisions of the source. s may be nil.
+// Follows reports whether a request does nothing but read revisions of the source, of which the tenant lacks one. s may be nil.
 func (s *Switch) Follows(req *mvcc.Request) bool {
-	return s != nil && !slices.ContainsFunc(readsOf(req), func(r *pb.RangeRequest) bool { return r.GetRevision() <= 0 || r.Revision > s.Final })
+	if s == nil {
+		return false
+	}
+	reads := readsOf(req)
+	return !slices.ContainsFunc(reads, func(r *pb.RangeRequest) bool { return r.GetRevision() <= 0 || r.Revision > s.Final }) &&
+		slices.ContainsFunc(reads, func(r *pb.RangeRequest) bool { return s.Cutover == nil || r.Revision < s.Cutover.First })
 }
 
 // ReadEarlier answers a request that the switch follows. The headers have the revision current.

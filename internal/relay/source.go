@@ -4,12 +4,23 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
 )
+
+// Source is a follower's source whose watches have previous values.
+type Source interface {
+	follow.Source
+	// WatchKeys is Watch for an interval, as etcd names it. The stream advances on the source's progress notifications.
+	WatchKeys(t *background.Task, key, rangeEnd []byte, from int64) (follow.Stream, error)
+}
+
+var errLost = errors.New("the source has lost revisions")
 
 // link is a follower's connection to the source, which a fence does not stop. It is made when it is needed.
 type link struct {
@@ -18,19 +29,33 @@ type link struct {
 	// connecting lets one caller connect while the others wait.
 	connecting Turns
 	timeout    time.Duration
+	// reached is a revision that the source has had.
+	reached atomic.Int64
 
 	mu      sync.Mutex
-	dial    func() (follow.Source, error)
+	dial    func() (Source, error)
 	current *connection
 }
 
 type connection struct {
-	follow.Source
+	Source
 	hawser bool
+	// ordered is set if its progress notifications never overtake events.
+	ordered bool
+}
+
+// ordersProgress reports whether a source sends a progress notification only after all earlier events. Kubernetes
+// relies on the same versions of etcd for that.
+func ordersProgress(id follow.Identity) bool {
+	var minor, patch int
+	if _, err := fmt.Sscanf(id.Version, "3.%d.%d", &minor, &patch); id.Hawser || err != nil || id.Proxy {
+		return id.Hawser
+	}
+	return minor > 5 || minor == 5 && patch >= 13 || minor == 4 && patch >= 31
 }
 
 // use replaces the way to the source, and ends the calls under way. nil forgets the credentials.
-func (l *link) use(dial func() (follow.Source, error)) {
+func (l *link) use(dial func() (Source, error)) {
 	l.mu.Lock()
 	old := l.current
 	l.dial = dial
@@ -74,7 +99,7 @@ func (l *link) connect(t *background.Task) (*connection, error) {
 		go source.Close()
 		return nil, err
 	}
-	l.current = &connection{source, id.Hawser}
+	l.current = &connection{source, id.Hawser, ordersProgress(id)}
 	return l.current, nil
 }
 
@@ -90,10 +115,35 @@ func (l *link) call(ctx context.Context, f func(*background.Task, *connection) e
 	return err
 }
 
+// filters reports whether the source is known to allow a backfill of some keys only.
+func (l *link) filters() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.current != nil && l.current.ordered
+}
+
+// reach notes that the source has had a revision.
+func (l *link) reach(revision int64) {
+	for known := l.reached.Load(); known < revision && !l.reached.CompareAndSwap(known, revision); {
+		known = l.reached.Load()
+	}
+}
+
+// revision returns the source's current one, unless that is below one that it has had.
+func (l *link) revision(t *background.Task, c *connection) (int64, error) {
+	known := l.reached.Load()
+	revision, err := c.Revision(t)
+	if err == nil && revision < known {
+		return 0, errLost
+	}
+	l.reach(revision)
+	return revision, err
+}
+
 // Revision returns the source's current one.
 func (l *link) Revision(ctx context.Context) (revision int64, err error) {
 	err = l.call(ctx, func(t *background.Task, c *connection) (err error) {
-		if revision, err = c.Revision(t); err != nil && ctx.Err() == nil {
+		if revision, err = l.revision(t, c); err != nil && ctx.Err() == nil {
 			l.drop(c)
 		}
 		return err

@@ -2,8 +2,10 @@ package relay
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math"
 	"slices"
 
@@ -36,12 +38,14 @@ type Local interface {
 type Stream struct {
 	move  *Move
 	local Local
-	// watchers are those that get the source's events. byKey has the same.
-	watchers map[int64]*watcher
-	byKey    spans.Tree[*watcher]
+	// watchers are those that get the source's events. Each is in current, which gets the recent ones, or in behind.
+	watchers, behind map[int64]*watcher
+	current          spans.Tree[*watcher]
+	// backfill is nil unless one is in flight, for some of those behind.
+	backfill *backfill
 	// cancelled are those whose twins have yet to report their compaction.
 	cancelled map[int64]bool
-	// next is the first revision that some watcher may lack, and latest the highest start of one.
+	// next is the first revision that some current watcher may lack, and latest the highest start of any watcher.
 	next, latest int64
 }
 
@@ -50,18 +54,20 @@ type watcher struct {
 	id         int64
 	start, end []byte
 	// from is a revision below which it needs nothing, even if the stream goes back for another watcher.
-	from  int64
-	batch []*mvccpb.Event
+	from int64
+	// resume is the lowest revision from which its client would watch again.
+	resume int64
+	batch  []*mvccpb.Event
 }
 
 // NewStream returns a stream without watchers.
 func (m *Move) NewStream(local Local) *Stream {
-	return &Stream{move: m, local: local, watchers: map[int64]*watcher{}, cancelled: map[int64]bool{}}
+	return &Stream{move: m, local: local, watchers: map[int64]*watcher{}, behind: map[int64]*watcher{}, cancelled: map[int64]bool{}}
 }
 
 // Add begins to relay for a watcher, from a revision of the source.
 func (s *Stream) Add(id int64, r *pb.WatchCreateRequest, from int64) {
-	w := &watcher{WatchCreateRequest: r, id: id, start: r.Key, end: r.RangeEnd, from: from}
+	w := &watcher{WatchCreateRequest: r, id: id, start: r.Key, end: r.RangeEnd, from: from, resume: cmp.Or(r.StartRevision, from-1)}
 	if len(w.start) == 0 {
 		w.start = []byte{0}
 	}
@@ -70,14 +76,32 @@ func (s *Stream) Add(id int64, r *pb.WatchCreateRequest, from int64) {
 	} else if bytes.Equal(w.end, []byte{0}) {
 		w.end = nil
 	}
-	if from < s.next || len(s.watchers) == 0 {
-		for _, other := range s.watchers {
-			other.from = max(other.from, s.next)
-		}
-		s.next = from
+	s.watchers[id], s.behind[id], s.latest = w, w, max(s.latest, r.StartRevision)
+	recent, _ := s.move.History.newest()
+	s.join(w, recent)
+}
+
+// join makes a watcher that is behind current, if it needs no event before the recent ones.
+func (s *Stream) join(w *watcher, recent run) {
+	if recent.from == 0 || w.from < recent.from {
+		return
 	}
-	s.watchers[id], s.latest = w, max(s.latest, r.StartRevision)
-	s.byKey.Set(w.start, w.end, uint64(id), w)
+	if w.from < s.next || len(s.behind) == len(s.watchers) {
+		for _, other := range s.watchers {
+			other.from = s.needs(other)
+		}
+		s.next = w.from
+	}
+	delete(s.behind, w.id)
+	s.current.Set(w.start, w.end, uint64(w.id), w)
+}
+
+// needs returns the first revision that a watcher may lack.
+func (s *Stream) needs(w *watcher) int64 {
+	if s.behind[w.id] != nil {
+		return w.from
+	}
+	return max(w.from, s.next)
 }
 
 // Remove forgets a watcher whose twin has ended, and reports whether it still got events.
@@ -88,8 +112,11 @@ func (s *Stream) Remove(id int64) (relayed bool) {
 		return false
 	}
 	delete(s.watchers, id)
-	s.byKey.Delete(w.start, w.end, uint64(id))
-	if w.StartRevision == s.latest && s.latest >= s.next {
+	if s.behind[id] == nil {
+		s.current.Delete(w.start, w.end, uint64(id))
+	}
+	delete(s.behind, id)
+	if w.StartRevision == s.latest && (s.latest >= s.next || len(s.behind) > 0) {
 		s.latest = 0
 		for _, other := range s.watchers {
 			s.latest = max(s.latest, other.StartRevision)
@@ -112,29 +139,70 @@ func (s *Stream) Muted(id int64) bool { return s.cancelled[id] || id < 0 && len(
 // reached is a revision that the source is known to have.
 func (s *Stream) Through(reached int64) (revision int64, exact bool) {
 	recent, _ := s.move.History.newest()
-	revision = min(s.next-1, max(recent.through, reached))
-	return revision, len(s.watchers) > 0 && revision == s.next-1 && s.latest <= revision
+	next := s.next
+	if len(s.behind) == len(s.watchers) {
+		next = math.MaxInt64
+	}
+	for _, w := range s.behind {
+		next = min(next, w.from)
+	}
+	revision = min(next-1, max(recent.through, reached))
+	return revision, len(s.watchers) > 0 && len(s.behind) == 0 && revision == next-1 && s.latest <= revision
 }
 
-// Advance sends the events that have arrived, and all up to a revision that the source has reached. After the switch
-// it leaves every watcher to its twin, and returns the switch. again, unless nil, ends when there is more to do.
+// Advance sends the events that have arrived, and to the current watchers all up to a revision that the source has
+// reached. After the switch it leaves every watcher to its twin, and returns the switch. again, unless nil, ends when
+// there is more to do. ctx must last as long as the stream.
 func (s *Stream) Advance(ctx context.Context, through int64) (_ *Switch, again context.Context, _ error) {
+	h := s.move.History
 	if len(s.watchers) == 0 {
 		return s.move.Switch(), nil, nil
 	}
-	recent, again := s.move.History.newest()
+	if through > 0 && s.move.Switch() == nil && h.await(ctx, through) != nil {
+		return nil, nil, ErrInterrupted
+	}
+	recent, again := h.newest()
 	if at := s.move.Switch(); at != nil {
 		return at, nil, s.handOver(ctx, at)
 	}
-	if s.move.History.lasts.Err() != nil {
+	if h.lasts.Err() != nil {
 		return nil, nil, ErrInterrupted
 	}
-	return nil, again, s.send(ctx, max(through, recent.through))
+	err := s.send(ctx, recent)
+	if s.backfill != nil {
+		again = s.backfill.until(again)
+	}
+	return nil, again, err
 }
 
-// handOver lets a watcher continue only if it has all of the source's events. The switch gives every key a new mod
-// revision without an event, so a watcher that may feed a cache of keys is cancelled too: its client must list them again.
+// handOver lets a watcher continue only if it has all of the source's events.
 func (s *Stream) handOver(ctx context.Context, at *Switch) error {
+	if at.Cutover == nil {
+		s.cancelCaches(ctx, at)
+	}
+	if err := s.drain(ctx, at.Final); err != nil && !errors.Is(err, ErrInterrupted) {
+		return err
+	}
+	s.latest, s.backfill = 0, nil
+	for _, w := range s.watchers {
+		if s.needs(w) <= at.Final {
+			s.cancel(w, at.First)
+			continue
+		}
+		s.Remove(w.id)
+		// Its client would resume in a history that the tenant lacks, unless it is told how far it has come.
+		if c := at.Cutover; c != nil && (w.resume < c.First || w.resume == c.First && !c.HasKeys) {
+			if err := s.local.Send(ctx, &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: at.Final}, WatchId: w.id}, false); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// cancelCaches is for a switch that gives every key a new mod revision, without an event. It cancels the watchers
+// that may feed a cache of keys, whose clients must list them again.
+func (s *Stream) cancelCaches(ctx context.Context, at *Switch) {
 	probes := 0
 	for _, w := range s.watchers {
 		if len(w.RangeEnd) == 0 || slices.Contains(w.Filters, pb.WatchCreateRequest_NOPUT) {
@@ -144,57 +212,108 @@ func (s *Stream) handOver(ctx context.Context, at *Switch) error {
 			s.cancel(w, at.First)
 		}
 	}
-	if err := s.send(ctx, at.Final); err != nil && !errors.Is(err, ErrInterrupted) {
-		return err
-	}
-	s.latest = 0
-	for _, w := range s.watchers {
-		if max(w.from, s.next) <= at.Final {
-			s.cancel(w, at.First)
-		} else {
-			s.Remove(w.id)
-		}
-	}
-	return nil
 }
 
-// send sends all events up to a revision, and perhaps more.
-func (s *Stream) send(ctx context.Context, target int64) error {
-	for len(s.watchers) > 0 && s.next <= target {
-		events, through, err := s.move.History.read(ctx, s.next)
-		if compacted, ok := errors.AsType[compactedError](err); ok {
-			s.skipTo(int64(compacted))
-			continue
-		} else if err != nil {
+// drain returns when all watchers have their events up to the source's last revision.
+func (s *Stream) drain(ctx context.Context, final int64) error {
+	h := s.move.History
+	for {
+		lacking := false
+		for _, w := range s.watchers {
+			lacking = lacking || s.needs(w) <= final
+		}
+		if !lacking {
+			return nil
+		}
+		if h.await(ctx, final) != nil {
 			return ErrInterrupted
 		}
-		if at := s.move.Switch(); at != nil { // A tenant's revision rises behind its fence, and somebody may have lifted that.
-			if s.next > at.Final {
-				return nil
-			}
-			events, through = events[:before(events, at.Final+1)], min(through, at.Final)
+		if s.backfill != nil {
+			<-s.backfill.done // It ends with ctx.
 		}
-		if err := s.deliver(ctx, events, through); err != nil {
+		recent, _ := h.newest()
+		if err := s.send(ctx, recent); err != nil {
 			return err
 		}
 	}
+}
+
+// send sends what a backfill has found, and the recent events. It starts a backfill for the watchers that need older ones.
+func (s *Stream) send(ctx context.Context, recent run) error {
+	if s.backfill != nil && s.backfill.finished() {
+		if err := s.endBackfill(ctx); err != nil {
+			return err
+		}
+	}
+	if recent.from == 0 { // The source has not answered yet.
+		return nil
+	}
+	if s.next < recent.from && len(s.behind) < len(s.watchers) {
+		for _, w := range s.watchers {
+			if w.from = s.needs(w); w.from < recent.from && s.behind[w.id] == nil {
+				s.current.Delete(w.start, w.end, uint64(w.id))
+				s.behind[w.id] = w
+			}
+		}
+		s.next = recent.from
+	}
+	if s.backfill == nil && len(s.behind) > 0 {
+		s.nextBackfill(ctx, recent)
+	}
+	if len(s.behind) == len(s.watchers) || s.next > recent.through {
+		return nil
+	}
+	from := s.next
+	s.next = recent.through + 1
+	return s.deliver(ctx, &s.current, recent.events[before(recent.events, from):], recent.through)
+}
+
+// nextBackfill makes the watchers current that can be, and starts to read for others.
+func (s *Stream) nextBackfill(ctx context.Context, recent run) {
+	byNeed := func(a, b *watcher) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.id, b.id)) }
+	var waiting []*watcher
+	for _, w := range slices.SortedFunc(maps.Values(s.behind), byNeed) {
+		if s.join(w, recent); s.behind[w.id] != nil {
+			waiting = append(waiting, w)
+		}
+	}
+	if len(waiting) == 0 {
+		return
+	}
+	if len(waiting) <= maxSeparate && s.move.History.filters() {
+		waiting = waiting[:1]
+	}
+	s.backfill = s.move.History.startBackfill(ctx, waiting)
+}
+
+// endBackfill sends the events that the backfill has found, or cancels the watchers that need compacted ones.
+func (s *Stream) endBackfill(ctx context.Context) error {
+	b := s.backfill
+	s.backfill = nil
+	compacted, isCompacted := errors.AsType[compactedError](b.err)
+	if b.err != nil && !isCompacted {
+		return ErrInterrupted
+	}
+	if err := s.deliver(ctx, &b.byKey, b.found.events, b.found.through); err != nil {
+		return err
+	}
+	for _, w := range b.watchers {
+		switch {
+		case s.watchers[w.id] != w:
+		case w.from < int64(compacted):
+			s.cancel(w, int64(compacted))
+		case !isCompacted:
+			w.from = max(w.from, b.found.through+1)
+		}
+	}
 	return nil
 }
 
-// skipTo cancels the watchers that need a revision below the source's compacted one.
-func (s *Stream) skipTo(compacted int64) {
-	next := int64(math.MaxInt64)
-	for _, w := range s.watchers {
-		if w.from < compacted {
-			s.cancel(w, compacted)
-		} else {
-			next = min(next, w.from)
-		}
+// deliver sends events, which are complete up to a revision, to those of some watchers that want them.
+func (s *Stream) deliver(ctx context.Context, to *spans.Tree[*watcher], events []*mvccpb.Event, through int64) error {
+	if at := s.move.Switch(); at != nil { // A tenant's revision rises behind its fence, and somebody may have lifted that.
+		events, through = events[:before(events, at.Final+1)], min(through, at.Final)
 	}
-	s.next = next
-}
-
-func (s *Stream) deliver(ctx context.Context, events []*mvccpb.Event, through int64) error {
 	var due []*watcher
 	for _, e := range events {
 		filter := pb.WatchCreateRequest_NOPUT
@@ -202,14 +321,14 @@ func (s *Stream) deliver(ctx context.Context, events []*mvccpb.Event, through in
 			filter = pb.WatchCreateRequest_NODELETE
 		}
 		var bare *mvccpb.Event
-		s.byKey.Stab(e.Kv.Key, func(w *watcher) {
-			if e.Kv.ModRevision < w.from || slices.Contains(w.Filters, filter) {
+		to.Stab(e.Kv.Key, func(w *watcher) {
+			if e.Kv.ModRevision < w.from || slices.Contains(w.Filters, filter) || s.watchers[w.id] != w {
 				return
 			}
 			if w.batch == nil {
 				due = append(due, w)
 			}
-			if w.PrevKv {
+			if w.resume = e.Kv.ModRevision + 1; w.PrevKv {
 				w.batch = append(w.batch, e)
 				return
 			}
@@ -226,6 +345,5 @@ func (s *Stream) deliver(ctx context.Context, events []*mvccpb.Event, through in
 			return err
 		}
 	}
-	s.next = through + 1
 	return nil
 }

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -26,9 +28,13 @@ type memorySource struct {
 	compacted int64
 	// lost is set once it serves no history.
 	lost bool
+	// cutover is that of the switch.
+	cutover *placementpb.Cutover
+	// version is that of etcd.
+	version string
 }
 
-// value makes a few revisions fill the recent events, and a few dozen a page.
+// value makes a few revisions fill the recent events, and a dozen a backfill.
 var value = make([]byte, 100<<10)
 
 func (s *memorySource) write(random *rand.Rand, revisions int) (last int64) {
@@ -42,7 +48,7 @@ func (s *memorySource) write(random *rand.Rand, revisions int) (last int64) {
 }
 
 func (s *memorySource) Identify(*background.Task) (follow.Identity, error) {
-	return follow.Identity{}, nil
+	return follow.Identity{Version: s.version}, nil
 }
 func (s *memorySource) Revision(*background.Task) (int64, error) { return s.write(nil, 0), nil }
 func (s *memorySource) Close()                                   {}
@@ -55,12 +61,24 @@ func (s *memorySource) Compacted(_ *background.Task, known int64) (int64, error)
 }
 
 func (s *memorySource) Watch(_ *background.Task, from int64) (follow.Stream, error) {
-	return &memoryStream{s, 2 * int(from-2)}, nil
+	return &memoryStream{memorySource: s, sent: 2 * int(max(from, 2)-2)}, nil
+}
+
+func (s *memorySource) WatchKeys(_ *background.Task, key, end []byte, from int64) (follow.Stream, error) {
+	if s.version == "3.5.12" {
+		return nil, errors.New("its progress notifications overtake events")
+	}
+	skips := func(e *mvccpb.Event) bool {
+		return bytes.Compare(e.Kv.Key, key) < 0 || end[0] != 0 && bytes.Compare(e.Kv.Key, end) >= 0
+	}
+	return &memoryStream{s, 2 * int(max(from, 2)-2), skips}, nil
 }
 
 type memoryStream struct {
 	*memorySource
 	sent int
+	// skips, unless nil, selects the events of other keys.
+	skips func(*mvccpb.Event) bool
 }
 
 func (s *memoryStream) RequestProgress() {}
@@ -72,6 +90,9 @@ func (s *memoryStream) Next(t *background.Task, _ time.Duration) (follow.Changes
 	if s.sent += len(events); len(events) == 0 {
 		t.Sleep(time.Millisecond)
 	}
+	if s.skips != nil {
+		events = slices.DeleteFunc(slices.Clone(events), s.skips)
+	}
 	return follow.Changes{Events: events, Through: int64(1 + s.sent/2)}, t.Context().Err()
 }
 
@@ -81,6 +102,8 @@ type client struct {
 	compacted map[int64]int64
 	// header is the revision of the last response.
 	header int64
+	// progress has the watchers that got a response without events.
+	progress []int64
 }
 
 func describe(e *mvccpb.Event, previous bool) string {
@@ -88,7 +111,9 @@ func describe(e *mvccpb.Event, previous bool) string {
 }
 
 func (c *client) Send(_ context.Context, r *pb.WatchResponse, _ bool) error {
-	c.header = r.Header.Revision
+	if c.header = r.Header.Revision; len(r.Events) == 0 {
+		c.progress = append(c.progress, r.WatchId)
+	}
 	for _, e := range r.Events {
 		c.got[r.WatchId] = append(c.got[r.WatchId], describe(e, e.PrevKv != nil))
 	}
@@ -102,10 +127,10 @@ const first = 1 << 30
 
 func newStream(t *testing.T, source *memorySource) (_ *Stream, _ *client, promote func()) {
 	all, c := &Moves{Timeout: time.Minute, Stopping: t.Context().Done()}, &client{got: map[int64][]string{}, compacted: map[int64]int64{}}
-	all.Set(1, State{Source: standby.NewSource(standby.SourceConfig{}), Dial: func() (follow.Source, error) { return source, nil }})
+	all.Set(1, State{Source: standby.NewSource(standby.SourceConfig{}), Dial: func() (Source, error) { return source, nil }})
 	s := all.Of(1).NewStream(c)
 	return s, c, func() {
-		all.Set(1, State{Switch: &Switch{Final: source.write(nil, 0), First: first}})
+		all.Set(1, State{Switch: &Switch{Final: source.write(nil, 0), First: first, Cutover: source.cutover}})
 		if at, _, err := s.Advance(t.Context(), 0); at == nil || err != nil {
 			t.Fatalf("the switch is %v, %v", at, err)
 		}
@@ -114,7 +139,7 @@ func newStream(t *testing.T, source *memorySource) (_ *Stream, _ *client, promot
 
 func TestWatchersGetExactlyTheSourcesEvents(t *testing.T) {
 	for seed := range uint64(30) {
-		random, source := rand.New(rand.NewPCG(seed, 0)), &memorySource{compacted: int64(seed % 3 * 10)}
+		random, source := rand.New(rand.NewPCG(seed, 0)), &memorySource{compacted: int64(seed % 3 * 10), version: []string{"3.5.12", "3.5.13"}[seed%2]}
 		revision := source.write(random, 50)
 		s, c, promote := newStream(t, source)
 		var asked []*pb.WatchCreateRequest
@@ -184,5 +209,18 @@ func TestNoResponseNamesARevisionFromBehindTheFence(t *testing.T) {
 	s.Add(1, &pb.WatchCreateRequest{RangeEnd: []byte{0}}, 2)
 	if _, _, err := s.Advance(t.Context(), 0); err != nil || c.header != final || len(c.got[1]) != 4 {
 		t.Errorf("got %q at revision %d, %v; want revision %d", c.got[1], c.header, err, final)
+	}
+}
+
+func TestWatchersThatCouldNotResumeGetProgress(t *testing.T) {
+	source := new(memorySource)
+	final := source.write(rand.New(rand.NewPCG(1, 0)), 5)
+	source.cutover = &placementpb.Cutover{First: final, Last: final, HasKeys: true}
+	s, c, promote := newStream(t, source)
+	s.Add(1, &pb.WatchCreateRequest{Key: []byte("idle"), StartRevision: final - 1}, final-1)
+	s.Add(2, &pb.WatchCreateRequest{Key: []byte("idle")}, final+1)
+	s.Add(3, &pb.WatchCreateRequest{RangeEnd: []byte{0}, StartRevision: 2}, 2)
+	if promote(); !slices.Equal(c.progress, []int64{1}) || len(c.compacted) > 0 || c.header != final {
+		t.Errorf("progress went to %v at %d, and the compactions are %v", c.progress, c.header, c.compacted)
 	}
 }

@@ -150,12 +150,13 @@ func (a attempt) fill(ctx context.Context, tenant *placementpb.Tenant, s *Source
 	if err != nil {
 		return 0, err
 	}
-	_, err = a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR},
-		&adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_LOAD, SourceRevision: s.Revision})
+	loading, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR},
+		&adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_LOAD, SourceRevision: s.Revision, SourceRevisions: true})
 	// A step without an answer may have been applied. It ends two revisions above the source's.
 	if ahead := s.Revision - before.GetHeader().GetRevision(); ahead > 0 && a.Jumped != nil && (err == nil || isTransient(err) || ctx.Err() != nil) {
 		a.Jumped(ahead + 2)
 	}
+	tenant.Import, tenant.SourceRevisions = &placementpb.TenantImport{Attempt: a.id}, loading.GetSourceRevisions()
 	w := &writer{attempt: a, tenant: tenant}
 	if err == nil {
 		err = w.write(ctx, s)
@@ -163,7 +164,7 @@ func (a attempt) fill(ctx context.Context, tenant *placementpb.Tenant, s *Source
 	if err != nil {
 		return 0, err
 	}
-	end, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_END, Keys: s.Keys, Leases: int64(len(s.Leases))})
+	end, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_END, Keys: s.Keys, Leases: int64(len(s.Leases)), Cutover: s.cutover})
 	if status.Code(err) == codes.FailedPrecondition { // After a lost answer, the repeat finds no open import.
 		if open := a.opened(ctx); open.GetId() == tenant.Id && w.survived(ctx, s, open.GetCompacted()) {
 			return open.GetCompacted(), nil

@@ -8,10 +8,12 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/cutover"
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 )
@@ -25,7 +27,9 @@ type Source struct {
 	Leases      []etcdfile.Lease
 	// Warnings say what an import leaves out.
 	Warnings []string
-	// sorted has the keys by mod revision, so that the new ones never reverse that order.
+	// cutover is encoded. It is empty after a bump, because clients may then know changes that the snapshot lacks.
+	cutover []byte
+	// sorted has the keys by mod revision, so that root, and a cluster below version 6, see them in that order too.
 	sorted *scratch.Sorter
 }
 
@@ -39,7 +43,16 @@ func Read(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts 
 	if r.Meta.Revision > importmark.MaxNumber {
 		return nil, status.Errorf(codes.FailedPrecondition, "the snapshot's revision with any bump is %d, and an import takes at most %d", r.Meta.Revision, int64(importmark.MaxNumber))
 	}
-	s := &Source{Revision: r.Meta.Revision, Warnings: r.Warnings, sorted: scratch.NewSorter(space, scratch.DefaultSortBytes)}
+	if n := r.Meta.Auth.Tenants().Len(); n > 0 {
+		return nil, status.Errorf(codes.FailedPrecondition, "the snapshot has the keys of %d tenants, which the new tenant's users could all read; save it as a user of one tenant", n)
+	}
+	var last []byte
+	if opts.BumpRevision == 0 {
+		if last, err = cutoverOf(ctx, file); err != nil {
+			return nil, err
+		}
+	}
+	s := &Source{cutover: last, Revision: r.Meta.Revision, Warnings: r.Warnings, sorted: scratch.NewSorter(space, scratch.DefaultSortBytes)}
 	for _, l := range r.Meta.Leases {
 		s.Leases = append(s.Leases, etcdfile.Lease{ID: l.ID, TTL: l.TTL})
 	}
@@ -69,6 +82,23 @@ func Read(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts 
 	return s, nil
 }
 
+// cutoverOf returns the encoded cutover of a snapshot.
+func cutoverOf(ctx context.Context, file *etcdfile.Reader) ([]byte, error) {
+	state, err := file.State()
+	if err != nil {
+		return nil, err
+	}
+	var last cutover.Tracker
+	if err := file.Versions(func(v *mvcc.Version) error {
+		last.Note(v.Revision, v.Key)
+		return ctx.Err()
+	}); err != nil {
+		return nil, err
+	}
+	// A watch of the source from its compacted revision would get the versions that remain of it.
+	return proto.Marshal(last.Cutover(max(state.Compacted, 1), state.Revision, true))
+}
+
 func appendNumber(dst []byte, n int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(n)) }
 
 func number(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
@@ -76,7 +106,7 @@ func number(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
 // each visits the keys in the order of their last changes. The bytes are valid during the call.
 func (s *Source) each(visit func(importmark.Change) error) error {
 	return s.sorted.Each(func(key, value []byte) error {
-		return visit(importmark.Change{Key: key[8:], Value: value[24:], CreateRevision: number(value), Version: number(value[8:]), Lease: number(value[16:])})
+		return visit(importmark.Change{Key: key[8:], Value: value[24:], CreateRevision: number(value), ModRevision: number(key), Version: number(value[8:]), Lease: number(value[16:])})
 	})
 }
 

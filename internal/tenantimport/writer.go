@@ -1,10 +1,8 @@
 package tenantimport
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
@@ -14,14 +12,16 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/internal/bulkload"
+	"github.com/hawser-kv/hawser/internal/cutover"
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
-	// A transaction has at most txnKeys keys, and at most txnBytes unless it has only one.
-	txnKeys, txnBytes = 128, 256 << 10
+	// txnKeys is the default of --max-txn-ops.
+	txnKeys = 128
 	// grantsInFlight leases are granted at a time.
 	grantsInFlight = 64
 )
@@ -29,11 +29,8 @@ const (
 // writer writes a source into a tenant that is loading, as root.
 type writer struct {
 	attempt
-	tenant *placementpb.Tenant
-	// batch has the keys of the next transaction.
-	batch      []importmark.Change
-	batchBytes int
-	written    int64
+	tenant  *placementpb.Tenant
+	written int64
 	// witness is a key that this attempt had written by the revision witnessed, or nil.
 	witness   []byte
 	witnessed int64
@@ -51,10 +48,11 @@ func (w *writer) write(ctx context.Context, s *Source) error {
 			return err
 		}
 	}
-	if err := s.each(func(c importmark.Change) error { return w.add(ctx, c) }); err != nil {
+	loader := &bulkload.Loader{MaxKeys: txnKeys, TooLarge: bulkload.ExceedsLimits, Commit: func(batch []importmark.Change) error { return w.commit(ctx, batch) }}
+	if err := s.each(loader.Add); err != nil {
 		return err
 	}
-	return w.flush(ctx)
+	return loader.Finish()
 }
 
 func (w *writer) grant(ctx context.Context, l etcdfile.Lease) error {
@@ -66,51 +64,19 @@ func (w *writer) grant(ctx context.Context, l etcdfile.Lease) error {
 	return err
 }
 
-// add copies a key into the batch, after writing that if it is full.
-func (w *writer) add(ctx context.Context, c importmark.Change) error {
-	c.Key, c.Value = bytes.Clone(c.Key), bytes.Clone(c.Value)
-	size := len(w.tenant.Prefix) + len(c.Key) + len(c.Value)
-	if len(w.batch) == txnKeys || w.batchBytes+size > txnBytes {
-		if err := w.flush(ctx); err != nil {
-			return err
-		}
-	}
-	w.batch, w.batchBytes = append(w.batch, c), w.batchBytes+size
-	return nil
-}
-
-// flush writes and empties the batch.
-func (w *writer) flush(ctx context.Context) error {
-	if len(w.batch) == 0 {
-		return nil
-	}
-	if err := w.commit(ctx, w.batch); err != nil {
+// commit writes keys in one transaction. An attempt writes each key once, so even a late repeat changes nothing.
+func (w *writer) commit(ctx context.Context, batch []importmark.Change) error {
+	resp, err := call(ctx, w.Target, pb.NewKVClient(w.Conn).Txn, cutover.Target(w.tenant).Txn(batch))
+	if len(batch) == 1 && bulkload.ExceedsLimits(err) {
+		return status.Errorf(codes.FailedPrecondition, "key %.200q is too large for the cluster; raise its --max-request-bytes", batch[0].Key)
+	} else if err != nil {
 		return err
 	}
-	if w.written += int64(len(w.batch)); w.Progress != nil {
+	w.witness, w.witnessed = slices.Concat(w.tenant.Prefix, batch[0].Key), resp.GetHeader().GetRevision()
+	if w.written += int64(len(batch)); w.Progress != nil {
 		w.Progress(w.written)
 	}
-	w.batch, w.batchBytes = w.batch[:0], 0
 	return nil
-}
-
-// commit writes keys in one transaction, or in several if the server takes fewer operations. An attempt writes
-// each key once, so even a late repeat changes nothing.
-func (w *writer) commit(ctx context.Context, batch []importmark.Change) error {
-	txn := importmark.Txn(w.id, w.tenant.Prefix, leaseowner.Mapping(w.tenant), batch)
-	resp, err := call(ctx, w.Target, pb.NewKVClient(w.Conn).Txn, txn)
-	switch known := rpctypes.Error(err); {
-	case known == rpctypes.ErrTooManyOps && len(batch) > 1:
-		if err := w.commit(ctx, batch[:len(batch)/2]); err != nil {
-			return err
-		}
-		return w.commit(ctx, batch[len(batch)/2:])
-	case status.Code(err) == codes.ResourceExhausted && !errors.As(known, new(rpctypes.EtcdError)): // gRPC's own limit
-		return status.Errorf(codes.FailedPrecondition, "key %.200q is too large for the cluster; raise its --max-request-bytes", batch[0].Key)
-	case err == nil:
-		w.witness, w.witnessed = slices.Concat(w.tenant.Prefix, batch[0].Key), resp.GetHeader().GetRevision()
-	}
-	return err
 }
 
 // survived reports whether the tenant has opened at a revision with what this attempt wrote. One key or lease

@@ -256,3 +256,17 @@ groups:
         annotations:
           summary: Following the source keeps failing, or has halted.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/standby.md#monitor-a-follower
+      - alert: HawserMoveBehind
+        expr: max by (job, tenant) (hawser_tenant_move_lag_seconds{job=~"hawser.*"}) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The move into the tenant with ID {{ $labels.tenant }} is more than a minute behind its source.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/moving.md#if-a-move-goes-wrong
+      - alert: HawserMoveFailing
+        expr: max by (job, tenant) (hawser_tenant_move_failing{job=~"hawser.*"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The move into the tenant with ID {{ $labels.tenant }} keeps failing, or has halted.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/moving.md#if-a-move-goes-wrong

@@ -396,6 +396,29 @@ tests:
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/security.md#renew-certificates
   - interval: 1m
     input_series:
+      - {series: 'hawser_tenant_move_lag_seconds{job="hawser", instance="n1", tenant="1"}', values: 0+0x10 60+60x60}
+      - {series: 'hawser_tenant_move_lag_seconds{job="hawser", instance="n1", tenant="2"}', values: 0+0x71}
+      - {series: 'hawser_tenant_move_failing{job="hawser", instance="n1", tenant="1"}', values: 0+0x10 1+0x60}
+      - {series: 'hawser_tenant_move_failing{job="hawser", instance="n1", tenant="2"}', values: 0+0x71}
+    alert_rule_test:
+      - {alertname: HawserMoveBehind, eval_time: 15m, exp_alerts: []}
+      - {alertname: HawserMoveFailing, eval_time: 15m, exp_alerts: []}
+      - alertname: HawserMoveBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: hawser, tenant: "1", severity: warning}
+            exp_annotations:
+              summary: The move into the tenant with ID 1 is more than a minute behind its source.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/moving.md#if-a-move-goes-wrong
+      - alertname: HawserMoveFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: hawser, tenant: "1", severity: warning}
+            exp_annotations:
+              summary: The move into the tenant with ID 1 keeps failing, or has halted.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/moving.md#if-a-move-goes-wrong
+  - interval: 1m
+    input_series:
       - {series: 'hawser_follow_lag_seconds{job="hawser", instance="n1"}', values: 0+0x10 60+60x60}
       - {series: 'hawser_follow_lag_seconds{job="hawser", instance="n2"}', values: 0+60x71}
       - {series: 'hawser_follow_failing{job="hawser", instance="n1"}', values: 0+0x10 1+0x60}

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"github.com/hawser-kv/hawser/internal/cutover"
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -33,9 +34,16 @@ func stepImport(t *placementpb.Tenant, c *placementpb.TenantChange) error {
 			return invalid("an import cannot raise the cluster's revision above %d", int64(importmark.MaxNumber))
 		}
 		t.Import.Loading, t.ImportCeiling = true, max(t.ImportCeiling, c.SourceRevision)
+		t.SourceRevisions, t.Cutover = c.Tenant.SourceRevisions, nil
 	default:
 		if t.Import.Loading {
 			t.Created = c.Tenant.Created
+		}
+		if t.Import.Loading && t.SourceRevisions {
+			t.Cutover = c.Tenant.Cutover
+			if !cutover.Valid(t) {
+				return invalid("the import's cutover is too large, or has other revisions than its source")
+			}
 		}
 		t.Import = nil
 	}

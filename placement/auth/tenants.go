@@ -161,7 +161,7 @@ func (s *State) checkNewTenant(t *placementpb.Tenant) error {
 		return err
 	}
 	switch others := s.tenants.Overlapping(t.Prefix, t.End()); {
-	case t.Id <= s.lastTenant || t.Removing || t.Import != nil || t.Departure != nil:
+	case t.Id <= s.lastTenant || t.Removing || t.Import != nil || t.Departure != nil || t.SourceRevisions || t.Cutover != nil:
 		return invalid("tenant %q is not new", t.Name)
 	case !s.enabled:
 		return conflict("tenants need authentication; enable it with `etcdctl auth enable`")

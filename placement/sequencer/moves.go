@@ -75,10 +75,14 @@ func (m *moves) change(n *node, r *placementpb.FollowRequest) placementpb.Refusa
 		next.Writer = next.Version
 	}
 	c := &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_RECORD_MOVE, Tenant: &placementpb.Tenant{Id: t.Id, Name: t.Name}, Move: next}
+	c.Tenant.Cutover, next.Cutover = next.Cutover, nil
+	forced := r.Change.Bump > 0
 	switch {
+	case forced && (next.ReadOnly() || !old.ReadOnly() || !feature.ForcedMoves.In(s.version.proposed.Number())):
+		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	case !old.ReadOnly() && next.ReadOnly():
 		c.Action, c.NextAttempt, next.BumpedTo = placementpb.TenantChange_ACTION_BEGIN_IMPORT, next.Version, 0
-	case old.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING && !next.ReadOnly():
+	case forced, old.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING && !next.ReadOnly():
 		c.Action, c.Tenant.Import = placementpb.TenantChange_ACTION_END_IMPORT, &placementpb.TenantImport{Attempt: old.Writer}
 		next.BumpedTo = s.bound.revision()
 	}

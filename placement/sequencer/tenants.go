@@ -40,6 +40,7 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 	c.Floor = nil
 	if c.Tenant != nil {
 		c.Tenant.LeaseSecret = nil
+		c.Tenant.SourceRevisions = c.Tenant.SourceRevisions && feature.SourceRevisions.In(s.version.proposed.Number())
 	}
 	if addsLeaseSecret(c) || isImportStep(c) {
 		if !feature.WideLeaseIDs.In(s.version.proposed.Number()) {

@@ -224,9 +224,11 @@ type BackupVersion struct {
 	Version        int64                  `protobuf:"varint,7,opt,name=version,proto3" json:"version,omitempty"`
 	Lease          int64                  `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`
 	// origin is 1 if a tenant's import has added the key with this version, and 2 if it has replaced one.
-	Origin        uint32 `protobuf:"varint,50,opt,name=origin,proto3" json:"origin,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Origin uint32 `protobuf:"varint,50,opt,name=origin,proto3" json:"origin,omitempty"`
+	// source_revision is the mod revision that an imported version had at its source, or 0 if that was not kept.
+	SourceRevision int64 `protobuf:"varint,51,opt,name=source_revision,json=sourceRevision,proto3" json:"source_revision,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *BackupVersion) Reset() {
@@ -322,6 +324,13 @@ func (x *BackupVersion) GetOrigin() uint32 {
 	return 0
 }
 
+func (x *BackupVersion) GetSourceRevision() int64 {
+	if x != nil {
+		return x.SourceRevision
+	}
+	return 0
+}
+
 var File_proto_adminpb_backup_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_backup_proto_rawDesc = "" +
@@ -343,7 +352,7 @@ const file_proto_adminpb_backup_proto_rawDesc = "" +
 	"\x06floors\x182 \x03(\v2(.hawser.adminpb.BackupHeader.FloorsEntryR\x06floors\x1a9\n" +
 	"\vFloorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x85\x02\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xae\x02\n" +
 	"\rBackupVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1a\n" +
@@ -353,7 +362,8 @@ const file_proto_adminpb_backup_proto_rawDesc = "" +
 	"\x0fcreate_revision\x18\x06 \x01(\x03R\x0ecreateRevision\x12\x18\n" +
 	"\aversion\x18\a \x01(\x03R\aversion\x12\x14\n" +
 	"\x05lease\x18\b \x01(\x03R\x05lease\x12\x16\n" +
-	"\x06origin\x182 \x01(\rR\x06originB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
+	"\x06origin\x182 \x01(\rR\x06origin\x12'\n" +
+	"\x0fsource_revision\x183 \x01(\x03R\x0esourceRevisionB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
 var (
 	file_proto_adminpb_backup_proto_rawDescOnce sync.Once

@@ -995,8 +995,13 @@ type FollowRecord struct {
 	AuthOutdated bool `protobuf:"varint,14,opt,name=auth_outdated,json=authOutdated,proto3" json:"auth_outdated,omitempty"`
 	// auth_at is the source's revision at which the users were copied. auth_blind is true if the source
 	// cannot report changes of them, so that later keys may be newer than the users.
-	AuthAt        int64 `protobuf:"varint,15,opt,name=auth_at,json=authAt,proto3" json:"auth_at,omitempty"`
-	AuthBlind     bool  `protobuf:"varint,16,opt,name=auth_blind,json=authBlind,proto3" json:"auth_blind,omitempty"`
+	AuthAt    int64 `protobuf:"varint,15,opt,name=auth_at,json=authAt,proto3" json:"auth_at,omitempty"`
+	AuthBlind bool  `protobuf:"varint,16,opt,name=auth_blind,json=authBlind,proto3" json:"auth_blind,omitempty"`
+	// diverged is true from a tenant's halt for a source with another history, until a load has finished. Nothing is
+	// forwarded meanwhile.
+	Diverged bool `protobuf:"varint,17,opt,name=diverged,proto3" json:"diverged,omitempty"`
+	// shared is true from a tenant's halt for a source that has tenants, until the next start. Nothing is forwarded then either.
+	Shared        bool `protobuf:"varint,18,opt,name=shared,proto3" json:"shared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1139,6 +1144,20 @@ func (x *FollowRecord) GetAuthAt() int64 {
 func (x *FollowRecord) GetAuthBlind() bool {
 	if x != nil {
 		return x.AuthBlind
+	}
+	return false
+}
+
+func (x *FollowRecord) GetDiverged() bool {
+	if x != nil {
+		return x.Diverged
+	}
+	return false
+}
+
+func (x *FollowRecord) GetShared() bool {
+	if x != nil {
+		return x.Shared
 	}
 	return false
 }
@@ -1350,7 +1369,7 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x0eSTEP_COMPARING\x10\x01\x12\x12\n" +
 	"\x0eSTEP_SWITCHING\x10\x02\x12\r\n" +
 	"\tSTEP_DONE\x10\x03\x12\x0f\n" +
-	"\vSTEP_FAILED\x10\x04\"\xe5\x04\n" +
+	"\vSTEP_FAILED\x10\x04\"\x99\x05\n" +
 	"\fFollowRecord\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12*\n" +
 	"\x11source_cluster_id\x18\x02 \x01(\x04R\x0fsourceClusterId\x12(\n" +
@@ -1371,7 +1390,9 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\rauth_outdated\x18\x0e \x01(\bR\fauthOutdated\x12\x17\n" +
 	"\aauth_at\x18\x0f \x01(\x03R\x06authAt\x12\x1d\n" +
 	"\n" +
-	"auth_blind\x18\x10 \x01(\bR\tauthBlind\"\xf9\x02\n" +
+	"auth_blind\x18\x10 \x01(\bR\tauthBlind\x12\x1a\n" +
+	"\bdiverged\x18\x11 \x01(\bR\bdiverged\x12\x16\n" +
+	"\x06shared\x18\x12 \x01(\bR\x06shared\"\xf9\x02\n" +
 	"\fFollowReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x17\n" +
 	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\x12'\n" +

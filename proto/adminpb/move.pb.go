@@ -28,7 +28,11 @@ type MoveRequest struct {
 	// name is the tenant's.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// start is for StartMove, and for a CheckMove that precedes it.
-	Start         *StartFollowingRequest `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	Start *StartFollowingRequest `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	// promote is for PromoteMove. Its force needs cluster version 6, and its default bump is 10,000,000.
+	Promote *PromoteRequest `protobuf:"bytes,3,opt,name=promote,proto3" json:"promote,omitempty"`
+	// discard lets StopMove end a move although the tenant may have the only copy of the source's keys.
+	Discard       bool `protobuf:"varint,4,opt,name=discard,proto3" json:"discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -77,14 +81,30 @@ func (x *MoveRequest) GetStart() *StartFollowingRequest {
 	return nil
 }
 
+func (x *MoveRequest) GetPromote() *PromoteRequest {
+	if x != nil {
+		return x.Promote
+	}
+	return nil
+}
+
+func (x *MoveRequest) GetDiscard() bool {
+	if x != nil {
+		return x.Discard
+	}
+	return false
+}
+
 var File_proto_adminpb_move_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_move_proto_rawDesc = "" +
 	"\n" +
-	"\x18proto/adminpb/move.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/follow.proto\x1a\x1dproto/adminpb/preflight.proto\"^\n" +
+	"\x18proto/adminpb/move.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/follow.proto\x1a\x1dproto/adminpb/preflight.proto\"\xb2\x01\n" +
 	"\vMoveRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12;\n" +
-	"\x05start\x18\x02 \x01(\v2%.hawser.adminpb.StartFollowingRequestR\x05start2\x84\x03\n" +
+	"\x05start\x18\x02 \x01(\v2%.hawser.adminpb.StartFollowingRequestR\x05start\x128\n" +
+	"\apromote\x18\x03 \x01(\v2\x1e.hawser.adminpb.PromoteRequestR\apromote\x12\x18\n" +
+	"\adiscard\x18\x04 \x01(\bR\adiscard2\x84\x03\n" +
 	"\vTenantMoves\x12F\n" +
 	"\tStartMove\x12\x1b.hawser.adminpb.MoveRequest\x1a\x1c.hawser.adminpb.FollowStatus\x12J\n" +
 	"\rGetMoveStatus\x12\x1b.hawser.adminpb.MoveRequest\x1a\x1c.hawser.adminpb.FollowStatus\x12H\n" +
@@ -108,26 +128,28 @@ var file_proto_adminpb_move_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
 var file_proto_adminpb_move_proto_goTypes = []any{
 	(*MoveRequest)(nil),            // 0: hawser.adminpb.MoveRequest
 	(*StartFollowingRequest)(nil),  // 1: hawser.adminpb.StartFollowingRequest
-	(*FollowStatus)(nil),           // 2: hawser.adminpb.FollowStatus
-	(*CheckFollowingResponse)(nil), // 3: hawser.adminpb.CheckFollowingResponse
+	(*PromoteRequest)(nil),         // 2: hawser.adminpb.PromoteRequest
+	(*FollowStatus)(nil),           // 3: hawser.adminpb.FollowStatus
+	(*CheckFollowingResponse)(nil), // 4: hawser.adminpb.CheckFollowingResponse
 }
 var file_proto_adminpb_move_proto_depIdxs = []int32{
 	1, // 0: hawser.adminpb.MoveRequest.start:type_name -> hawser.adminpb.StartFollowingRequest
-	0, // 1: hawser.adminpb.TenantMoves.StartMove:input_type -> hawser.adminpb.MoveRequest
-	0, // 2: hawser.adminpb.TenantMoves.GetMoveStatus:input_type -> hawser.adminpb.MoveRequest
-	0, // 3: hawser.adminpb.TenantMoves.PromoteMove:input_type -> hawser.adminpb.MoveRequest
-	0, // 4: hawser.adminpb.TenantMoves.StopMove:input_type -> hawser.adminpb.MoveRequest
-	0, // 5: hawser.adminpb.TenantMoves.CheckMove:input_type -> hawser.adminpb.MoveRequest
-	2, // 6: hawser.adminpb.TenantMoves.StartMove:output_type -> hawser.adminpb.FollowStatus
-	2, // 7: hawser.adminpb.TenantMoves.GetMoveStatus:output_type -> hawser.adminpb.FollowStatus
-	2, // 8: hawser.adminpb.TenantMoves.PromoteMove:output_type -> hawser.adminpb.FollowStatus
-	2, // 9: hawser.adminpb.TenantMoves.StopMove:output_type -> hawser.adminpb.FollowStatus
-	3, // 10: hawser.adminpb.TenantMoves.CheckMove:output_type -> hawser.adminpb.CheckFollowingResponse
-	6, // [6:11] is the sub-list for method output_type
-	1, // [1:6] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 1: hawser.adminpb.MoveRequest.promote:type_name -> hawser.adminpb.PromoteRequest
+	0, // 2: hawser.adminpb.TenantMoves.StartMove:input_type -> hawser.adminpb.MoveRequest
+	0, // 3: hawser.adminpb.TenantMoves.GetMoveStatus:input_type -> hawser.adminpb.MoveRequest
+	0, // 4: hawser.adminpb.TenantMoves.PromoteMove:input_type -> hawser.adminpb.MoveRequest
+	0, // 5: hawser.adminpb.TenantMoves.StopMove:input_type -> hawser.adminpb.MoveRequest
+	0, // 6: hawser.adminpb.TenantMoves.CheckMove:input_type -> hawser.adminpb.MoveRequest
+	3, // 7: hawser.adminpb.TenantMoves.StartMove:output_type -> hawser.adminpb.FollowStatus
+	3, // 8: hawser.adminpb.TenantMoves.GetMoveStatus:output_type -> hawser.adminpb.FollowStatus
+	3, // 9: hawser.adminpb.TenantMoves.PromoteMove:output_type -> hawser.adminpb.FollowStatus
+	3, // 10: hawser.adminpb.TenantMoves.StopMove:output_type -> hawser.adminpb.FollowStatus
+	4, // 11: hawser.adminpb.TenantMoves.CheckMove:output_type -> hawser.adminpb.CheckFollowingResponse
+	7, // [7:12] is the sub-list for method output_type
+	2, // [2:7] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_move_proto_init() }

@@ -95,7 +95,11 @@ type StepImportRequest struct {
 	Keys           int64                  `protobuf:"varint,5,opt,name=keys,proto3" json:"keys,omitempty"`
 	Leases         int64                  `protobuf:"varint,6,opt,name=leases,proto3" json:"leases,omitempty"`
 	// next_attempt is a random number that the first two steps make the attempt.
-	NextAttempt   uint64 `protobuf:"varint,7,opt,name=next_attempt,json=nextAttempt,proto3" json:"next_attempt,omitempty"`
+	NextAttempt uint64 `protobuf:"varint,7,opt,name=next_attempt,json=nextAttempt,proto3" json:"next_attempt,omitempty"`
+	// source_revisions asks STEP_LOAD to keep the source's mod revisions.
+	SourceRevisions bool `protobuf:"varint,8,opt,name=source_revisions,json=sourceRevisions,proto3" json:"source_revisions,omitempty"`
+	// cutover is for STEP_END: an encoded placementpb.Cutover, or empty if the source has written more than was imported.
+	Cutover       []byte `protobuf:"bytes,9,opt,name=cutover,proto3" json:"cutover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -179,6 +183,20 @@ func (x *StepImportRequest) GetNextAttempt() uint64 {
 	return 0
 }
 
+func (x *StepImportRequest) GetSourceRevisions() bool {
+	if x != nil {
+		return x.SourceRevisions
+	}
+	return false
+}
+
+func (x *StepImportRequest) GetCutover() []byte {
+	if x != nil {
+		return x.Cutover
+	}
+	return nil
+}
+
 type StepImportResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Done  bool                   `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
@@ -187,8 +205,10 @@ type StepImportResponse struct {
 	Prefix        []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	LeaseSecret   []byte `protobuf:"bytes,4,opt,name=lease_secret,json=leaseSecret,proto3" json:"lease_secret,omitempty"`
 	FirstRevision int64  `protobuf:"varint,5,opt,name=first_revision,json=firstRevision,proto3" json:"first_revision,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// source_revisions: the import's transactions must have the source's mod revisions. Otherwise they must not.
+	SourceRevisions bool `protobuf:"varint,6,opt,name=source_revisions,json=sourceRevisions,proto3" json:"source_revisions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StepImportResponse) Reset() {
@@ -254,6 +274,13 @@ func (x *StepImportResponse) GetFirstRevision() int64 {
 		return x.FirstRevision
 	}
 	return 0
+}
+
+func (x *StepImportResponse) GetSourceRevisions() bool {
+	if x != nil {
+		return x.SourceRevisions
+	}
+	return false
 }
 
 type Tenant struct {
@@ -1138,7 +1165,7 @@ var File_proto_adminpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\xe4\x02\n" +
+	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\xa9\x03\n" +
 	"\x11StepImportRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x04step\x18\x02 \x01(\x0e2&.hawser.adminpb.StepImportRequest.StepR\x04step\x12\x18\n" +
@@ -1146,7 +1173,9 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x0fsource_revision\x18\x04 \x01(\x03R\x0esourceRevision\x12\x12\n" +
 	"\x04keys\x18\x05 \x01(\x03R\x04keys\x12\x16\n" +
 	"\x06leases\x18\x06 \x01(\x03R\x06leases\x12!\n" +
-	"\fnext_attempt\x18\a \x01(\x04R\vnextAttempt\"m\n" +
+	"\fnext_attempt\x18\a \x01(\x04R\vnextAttempt\x12)\n" +
+	"\x10source_revisions\x18\b \x01(\bR\x0fsourceRevisions\x12\x18\n" +
+	"\acutover\x18\t \x01(\fR\acutover\"m\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1155,13 +1184,14 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\n" +
 	"STEP_CLEAR\x10\x03\x12\r\n" +
 	"\tSTEP_LOAD\x10\x04\x12\f\n" +
-	"\bSTEP_END\x10\x05\"\x9a\x01\n" +
+	"\bSTEP_END\x10\x05\"\xc5\x01\n" +
 	"\x12StepImportResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12!\n" +
 	"\flease_secret\x18\x04 \x01(\fR\vleaseSecret\x12%\n" +
-	"\x0efirst_revision\x18\x05 \x01(\x03R\rfirstRevision\"\xe2\x03\n" +
+	"\x0efirst_revision\x18\x05 \x01(\x03R\rfirstRevision\x12)\n" +
+	"\x10source_revisions\x18\x06 \x01(\bR\x0fsourceRevisions\"\xe2\x03\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +

@@ -112,8 +112,10 @@ type FollowState struct {
 	// tenant's first revision after the promotion.
 	Tenant uint64 `protobuf:"varint,40,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// The tenant's keys at the cluster's revision copied_at are those of the source at its revision copied.
-	Copied        int64 `protobuf:"varint,41,opt,name=copied,proto3" json:"copied,omitempty"`
-	CopiedAt      int64 `protobuf:"varint,42,opt,name=copied_at,json=copiedAt,proto3" json:"copied_at,omitempty"`
+	Copied   int64 `protobuf:"varint,41,opt,name=copied,proto3" json:"copied,omitempty"`
+	CopiedAt int64 `protobuf:"varint,42,opt,name=copied_at,json=copiedAt,proto3" json:"copied_at,omitempty"`
+	// cutover is set only in the change that promotes a tenant, and is stored with the tenant instead.
+	Cutover       *Cutover `protobuf:"bytes,43,opt,name=cutover,proto3" json:"cutover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -239,6 +241,84 @@ func (x *FollowState) GetCopiedAt() int64 {
 	return 0
 }
 
+func (x *FollowState) GetCutover() *Cutover {
+	if x != nil {
+		return x.Cutover
+	}
+	return nil
+}
+
+// Cutover describes the state of a source with which a tenant has opened (R18).
+type Cutover struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The source had that state at its revisions from first to last.
+	First int64 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	Last  int64 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	// If has_keys, keys are those that the revision first has changed, in its order.
+	Keys          [][]byte `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	HasKeys       bool     `protobuf:"varint,4,opt,name=has_keys,json=hasKeys,proto3" json:"has_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Cutover) Reset() {
+	*x = Cutover{}
+	mi := &file_proto_placementpb_follow_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Cutover) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Cutover) ProtoMessage() {}
+
+func (x *Cutover) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_follow_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Cutover.ProtoReflect.Descriptor instead.
+func (*Cutover) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_follow_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Cutover) GetFirst() int64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *Cutover) GetLast() int64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *Cutover) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *Cutover) GetHasKeys() bool {
+	if x != nil {
+		return x.HasKeys
+	}
+	return false
+}
+
 // FollowChange replaces the state if that still has state.version.
 type FollowChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -247,6 +327,7 @@ type FollowChange struct {
 	// take_over gives writer a new token.
 	TakeOver bool `protobuf:"varint,2,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	// bump is added to the revision, which is then compacted. Only for a change to NONE.
+	// A tenant's writer has skipped the revisions before, and a bump only marks its promotion as forced. That needs cluster version 6.
 	Bump          int64 `protobuf:"varint,3,opt,name=bump,proto3" json:"bump,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -254,7 +335,7 @@ type FollowChange struct {
 
 func (x *FollowChange) Reset() {
 	*x = FollowChange{}
-	mi := &file_proto_placementpb_follow_proto_msgTypes[1]
+	mi := &file_proto_placementpb_follow_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -266,7 +347,7 @@ func (x *FollowChange) String() string {
 func (*FollowChange) ProtoMessage() {}
 
 func (x *FollowChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_follow_proto_msgTypes[1]
+	mi := &file_proto_placementpb_follow_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -279,7 +360,7 @@ func (x *FollowChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowChange.ProtoReflect.Descriptor instead.
 func (*FollowChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_follow_proto_rawDescGZIP(), []int{1}
+	return file_proto_placementpb_follow_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *FollowChange) GetState() *FollowState {
@@ -307,7 +388,7 @@ var File_proto_placementpb_follow_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/follow.proto\x12\x12hawser.placementpb\"\x95\x03\n" +
+	"\x1eproto/placementpb/follow.proto\x12\x12hawser.placementpb\"\xcc\x03\n" +
 	"\vFollowState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x122\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x1e.hawser.placementpb.FollowModeR\x04mode\x12\x18\n" +
@@ -323,7 +404,13 @@ const file_proto_placementpb_follow_proto_rawDesc = "" +
 	" \x01(\x03R\bloadedTo\x12\x16\n" +
 	"\x06tenant\x18( \x01(\x04R\x06tenant\x12\x16\n" +
 	"\x06copied\x18) \x01(\x03R\x06copied\x12\x1b\n" +
-	"\tcopied_at\x18* \x01(\x03R\bcopiedAt\"v\n" +
+	"\tcopied_at\x18* \x01(\x03R\bcopiedAt\x125\n" +
+	"\acutover\x18+ \x01(\v2\x1b.hawser.placementpb.CutoverR\acutover\"b\n" +
+	"\aCutover\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x03R\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x03R\x04last\x12\x12\n" +
+	"\x04keys\x18\x03 \x03(\fR\x04keys\x12\x19\n" +
+	"\bhas_keys\x18\x04 \x01(\bR\ahasKeys\"v\n" +
 	"\fFollowChange\x125\n" +
 	"\x05state\x18\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x05state\x12\x1b\n" +
 	"\ttake_over\x18\x02 \x01(\bR\btakeOver\x12\x12\n" +
@@ -350,20 +437,22 @@ func file_proto_placementpb_follow_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_follow_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_placementpb_follow_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_proto_placementpb_follow_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_proto_placementpb_follow_proto_goTypes = []any{
 	(FollowMode)(0),      // 0: hawser.placementpb.FollowMode
 	(*FollowState)(nil),  // 1: hawser.placementpb.FollowState
-	(*FollowChange)(nil), // 2: hawser.placementpb.FollowChange
+	(*Cutover)(nil),      // 2: hawser.placementpb.Cutover
+	(*FollowChange)(nil), // 3: hawser.placementpb.FollowChange
 }
 var file_proto_placementpb_follow_proto_depIdxs = []int32{
 	0, // 0: hawser.placementpb.FollowState.mode:type_name -> hawser.placementpb.FollowMode
-	1, // 1: hawser.placementpb.FollowChange.state:type_name -> hawser.placementpb.FollowState
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	2, // 1: hawser.placementpb.FollowState.cutover:type_name -> hawser.placementpb.Cutover
+	1, // 2: hawser.placementpb.FollowChange.state:type_name -> hawser.placementpb.FollowState
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_follow_proto_init() }
@@ -377,7 +466,7 @@ func file_proto_placementpb_follow_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_follow_proto_rawDesc), len(file_proto_placementpb_follow_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -47,9 +47,10 @@ const (
 	// Starts next_attempt, and adds a lease secret. If the change has an import, one must be open: of that
 	// attempt, unless it is 0.
 	TenantChange_ACTION_BEGIN_IMPORT TenantChange_Action = 6
-	// Marks the named attempt as loading, once the cluster's revision is above source_revision.
+	// Marks the named attempt as loading, once the cluster's revision is above source_revision. It sets
+	// source_revisions if the change has that and the cluster version allows it.
 	TenantChange_ACTION_LOAD_IMPORT TenantChange_Action = 7
-	// Ends the named attempt. The sequencer fills in created.
+	// Ends the named attempt. The sequencer fills in created. The tenant takes the change's cutover.
 	TenantChange_ACTION_END_IMPORT TenantChange_Action = 8
 	// Changes nothing but move.
 	TenantChange_ACTION_RECORD_MOVE TenantChange_Action = 40
@@ -146,6 +147,11 @@ type Tenant struct {
 	Import *TenantImport `protobuf:"bytes,91,opt,name=import,proto3" json:"import,omitempty"`
 	// import_ceiling bounds the revisions of the sources of its imports (R18). It needs cluster version 5.
 	ImportCeiling int64 `protobuf:"varint,50,opt,name=import_ceiling,json=importCeiling,proto3" json:"import_ceiling,omitempty"`
+	// source_revisions: the versions of its last import have the source's mod revisions, which its users see (R18).
+	// It needs cluster version 6.
+	SourceRevisions bool `protobuf:"varint,51,opt,name=source_revisions,json=sourceRevisions,proto3" json:"source_revisions,omitempty"`
+	// cutover is absent unless the tenant continues the last state of that import's source. It needs source_revisions.
+	Cutover       *Cutover `protobuf:"bytes,52,opt,name=cutover,proto3" json:"cutover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -262,6 +268,20 @@ func (x *Tenant) GetImportCeiling() int64 {
 		return x.ImportCeiling
 	}
 	return 0
+}
+
+func (x *Tenant) GetSourceRevisions() bool {
+	if x != nil {
+		return x.SourceRevisions
+	}
+	return false
+}
+
+func (x *Tenant) GetCutover() *Cutover {
+	if x != nil {
+		return x.Cutover
+	}
+	return nil
 }
 
 // TenantImport is an import that has not ended.
@@ -679,7 +699,7 @@ var File_proto_placementpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/follow.proto\x1a\x1eproto/placementpb/policy.proto\"\xdf\x03\n" +
+	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/follow.proto\x1a\x1eproto/placementpb/policy.proto\"\xc1\x04\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -692,7 +712,9 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\tdeparture\x18= \x01(\v2#.hawser.placementpb.TenantDepartureR\tdeparture\x12!\n" +
 	"\flease_secret\x18Z \x01(\fR\vleaseSecret\x128\n" +
 	"\x06import\x18[ \x01(\v2 .hawser.placementpb.TenantImportR\x06import\x12%\n" +
-	"\x0eimport_ceiling\x182 \x01(\x03R\rimportCeiling\"B\n" +
+	"\x0eimport_ceiling\x182 \x01(\x03R\rimportCeiling\x12)\n" +
+	"\x10source_revisions\x183 \x01(\bR\x0fsourceRevisions\x125\n" +
+	"\acutover\x184 \x01(\v2\x1b.hawser.placementpb.CutoverR\acutover\"B\n" +
 	"\fTenantImport\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x12\x18\n" +
 	"\aloading\x18\x02 \x01(\bR\aloading\"Y\n" +
@@ -766,23 +788,25 @@ var file_proto_placementpb_tenant_proto_goTypes = []any{
 	(*Floor)(nil),            // 6: hawser.placementpb.Floor
 	(*RaiseFloors)(nil),      // 7: hawser.placementpb.RaiseFloors
 	(*UserLimit)(nil),        // 8: hawser.placementpb.UserLimit
-	(*FollowState)(nil),      // 9: hawser.placementpb.FollowState
+	(*Cutover)(nil),          // 9: hawser.placementpb.Cutover
+	(*FollowState)(nil),      // 10: hawser.placementpb.FollowState
 }
 var file_proto_placementpb_tenant_proto_depIdxs = []int32{
-	8, // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
-	4, // 1: hawser.placementpb.Tenant.history:type_name -> hawser.placementpb.HistoryQuota
-	3, // 2: hawser.placementpb.Tenant.departure:type_name -> hawser.placementpb.TenantDeparture
-	2, // 3: hawser.placementpb.Tenant.import:type_name -> hawser.placementpb.TenantImport
-	0, // 4: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
-	1, // 5: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
-	6, // 6: hawser.placementpb.TenantChange.floor:type_name -> hawser.placementpb.Floor
-	9, // 7: hawser.placementpb.TenantChange.move:type_name -> hawser.placementpb.FollowState
-	6, // 8: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	8,  // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
+	4,  // 1: hawser.placementpb.Tenant.history:type_name -> hawser.placementpb.HistoryQuota
+	3,  // 2: hawser.placementpb.Tenant.departure:type_name -> hawser.placementpb.TenantDeparture
+	2,  // 3: hawser.placementpb.Tenant.import:type_name -> hawser.placementpb.TenantImport
+	9,  // 4: hawser.placementpb.Tenant.cutover:type_name -> hawser.placementpb.Cutover
+	0,  // 5: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
+	1,  // 6: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
+	6,  // 7: hawser.placementpb.TenantChange.floor:type_name -> hawser.placementpb.Floor
+	10, // 8: hawser.placementpb.TenantChange.move:type_name -> hawser.placementpb.FollowState
+	6,  // 9: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_tenant_proto_init() }

@@ -32,7 +32,8 @@ var ErrMalformed = errors.New("rangewire: malformed message")
 //	entry  revision | sub | crc | length | flags
 //
 // The key of an event is followed by an end if it is the deletion of a span, and by the
-// rest if it is no deletion. The last part is the previous version, if a flag says so.
+// rest if it is no deletion. The last part is the previous version, if a flag says so. From
+// cluster version 6, a 0 and the source revision precede the create revision of a version that has one.
 const (
 	minRowBytes   = 6
 	minEventBytes = 4
@@ -64,7 +65,7 @@ func AppendRow(dst []byte, kv *mvccpb.KeyValue, keysOnly bool) []byte {
 
 // appendVersion appends a row without its key.
 func appendVersion(dst []byte, kv *mvccpb.KeyValue, keysOnly bool) []byte {
-	dst = binary.AppendUvarint(dst, uint64(kv.CreateRevision))
+	dst = appendCreation(dst, kv)
 	dst = binary.AppendUvarint(dst, uint64(kv.ModRevision))
 	dst = binary.AppendUvarint(dst, uint64(kv.Version))
 	dst = binary.AppendUvarint(dst, uint64(kv.Lease))
@@ -72,6 +73,23 @@ func appendVersion(dst []byte, kv *mvccpb.KeyValue, keysOnly bool) []byte {
 		return append(dst, 0)
 	}
 	return appendBytes(dst, kv.Value)
+}
+
+// appendCreation appends the create revision, after any source revision.
+func appendCreation(dst []byte, kv *mvccpb.KeyValue) []byte {
+	if source := importmark.SourceOf(kv); source != 0 {
+		dst = binary.AppendUvarint(append(dst, 0), uint64(source))
+	}
+	return binary.AppendUvarint(dst, uint64(kv.CreateRevision))
+}
+
+// creation is the inverse of appendCreation.
+func (d *decoder) creation(kv *mvccpb.KeyValue) {
+	if len(d.rest) > 0 && d.rest[0] == 0 {
+		d.rest = d.rest[1:]
+		importmark.SetSource(kv, d.positive())
+	}
+	kv.CreateRevision = d.positive()
 }
 
 // DecodeRows decodes rows. Keys and values alias b.
@@ -96,7 +114,8 @@ func DecodeRows(b []byte) ([]*mvccpb.KeyValue, error) {
 
 // version reads the rest of a row whose key is in kv.
 func (d *decoder) version(kv *mvccpb.KeyValue) {
-	kv.CreateRevision, kv.ModRevision, kv.Version = d.positive(), d.positive(), d.positive()
+	d.creation(kv)
+	kv.ModRevision, kv.Version = d.positive(), d.positive()
 	kv.Lease = int64(d.uvarint())
 	if kv.Value = d.bytes(); len(kv.Value) == 0 {
 		kv.Value = nil
@@ -137,7 +156,7 @@ func AppendEvent(dst []byte, e *mvcc.Event) []byte {
 	if e.Delete {
 		return dst
 	}
-	dst = binary.AppendUvarint(dst, uint64(e.Kv.CreateRevision))
+	dst = appendCreation(dst, e.Kv)
 	dst = binary.AppendUvarint(dst, uint64(e.Kv.Version))
 	dst = binary.AppendUvarint(dst, uint64(e.Kv.Lease))
 	return appendBytes(dst, e.Kv.Value)
@@ -177,7 +196,8 @@ func (d *decoder) event() (e mvcc.Event) {
 	d.bad = d.bad || flags&^knownEventFlags != 0 || len(kv.Key) == 0 ||
 		e.Span && !e.Delete || flags&eventSpanEnd != 0 && !e.Span
 	if !e.Delete {
-		kv.CreateRevision, kv.Version, kv.Lease = d.positive(), d.positive(), int64(d.uvarint())
+		d.creation(kv)
+		kv.Version, kv.Lease = d.positive(), int64(d.uvarint())
 		if kv.Value = d.bytes(); len(kv.Value) == 0 {
 			kv.Value = nil
 		}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -220,6 +221,7 @@ func (b *backupStream) sendChanges(after int64) error {
 		return b.add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
 			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease, Origin: e.Origin,
+			SourceRevision: importmark.SourceOf(e.Kv),
 		})
 	})
 }
@@ -245,6 +247,7 @@ func (b *backupStream) add(v *mvcc.Version) error {
 	*b.chunk[n] = adminpb.BackupVersion{
 		Key: b.data[keyAt:valueAt], Value: b.data[valueAt:], Revision: v.Revision, SubRevision: v.Sub,
 		Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease, Origin: uint32(v.Origin),
+		SourceRevision: v.SourceRevision,
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"iter"
 	"slices"
 	"sync"
 
@@ -33,12 +34,15 @@ type clusterView struct {
 	backup *adminpb.BackupStatus
 	// follow is nil unless the cluster is a follower or is fenced.
 	follow *adminpb.FollowStatus
+	// moves are the problems of tenants that follow a source.
+	moves []*adminpb.Problem
 }
 
 // statusService surveys the cluster, for its status, range map and metrics.
 type statusService struct {
 	*cluster
-	alarms func() []*pb.AlarmMember
+	alarms    func() []*pb.AlarmMember
+	openMoves iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]
 }
 
 // ClusterStatus summarizes the cluster. It needs no quorum: it asks the sequencer and all nodes
@@ -97,6 +101,7 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.placement.Nodes(), s.placement.MetaVoters(), s.alarms()
 	v.backup = backupStatusOf(s.placement, s.now())
 	v.follow = followStatusOf(s.placement, v.quorum)
+	v.moves = moveProblems(s.openMoves)
 	if v.quorum {
 		v.sequencer = s.leader()
 	}

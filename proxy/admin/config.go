@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -43,6 +44,8 @@ type Config struct {
 	Follower       Follower
 	Inspector      *inspect.Inspector
 	History        *history.Cluster
+	// OpenMoves visits the tenants that follow a source, as this server knows them.
+	OpenMoves iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]
 	// Now returns the date on which the cluster agrees. nil: the wall clock.
 	Now func() time.Time
 	// NodeLoads returns the loads of the nodes that answer before ctx ends.

@@ -2,9 +2,11 @@ package admin
 
 import (
 	"fmt"
+	"iter"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // followerBehind is the lag above which a follower has a problem. The alert has the same.
@@ -53,6 +55,31 @@ func (v *clusterView) followProblems() (found []*adminpb.Problem) {
 	}
 	if f.GetPromotion().GetFenceRemains() {
 		add("source-fenced", true, "A failed promotion may have left its fence on the source, so that neither cluster accepts writes.")
+	}
+	return found
+}
+
+// moveProblems is followProblems for the tenants that follow a source. moves may be nil.
+func moveProblems(moves iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]) (found []*adminpb.Problem) {
+	if moves == nil {
+		return nil
+	}
+	for t, st := range moves {
+		add := func(kind string, format string, args ...any) {
+			message := fmt.Sprintf("The move into tenant %s ", t.Name) + fmt.Sprintf(format, args...)
+			found = append(found, &adminpb.Problem{Kind: kind, Message: message, Command: "hawser tenant status " + t.Name})
+		}
+		switch lag := time.Duration(st.LagMs) * time.Millisecond; {
+		case st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_HALTED:
+			add("move-halted", "has halted: %s", st.Error)
+		case st.Error != "":
+			add("move-failing", "fails, and is retried: %s", st.Error)
+		case st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING && lag > followerBehind:
+			add("move-behind", "is %v behind its source.", lag.Round(time.Second))
+		}
+		if st.Promotion.GetFenceRemains() {
+			add("move-source-fenced", "may have left the fence of a failed promotion on its source, so that neither accepts writes.")
+		}
 	}
 	return found
 }

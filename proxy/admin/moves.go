@@ -16,8 +16,10 @@ type moveService struct {
 // forTenant returns the service of the tenant that a request names.
 func (s moveService) forTenant(r *adminpb.MoveRequest) *followService {
 	one := &followService{access: s.whole.access}
-	if all, ok := s.whole.follower.(interface{ ForTenant(name string) Follower }); ok {
-		one.follower = all.ForTenant(r.Name)
+	if all, ok := s.whole.follower.(interface {
+		ForTenant(*adminpb.MoveRequest) Follower
+	}); ok {
+		one.follower = all.ForTenant(r)
 	}
 	return one
 }
@@ -34,7 +36,7 @@ func (s moveService) GetMoveStatus(ctx context.Context, r *adminpb.MoveRequest) 
 
 // PromoteMove begins to make the tenant the writer.
 func (s moveService) PromoteMove(ctx context.Context, r *adminpb.MoveRequest) (*adminpb.FollowStatus, error) {
-	return s.forTenant(r).Promote(ctx, new(adminpb.PromoteRequest))
+	return s.forTenant(r).Promote(ctx, cmp.Or(r.Promote, new(adminpb.PromoteRequest)))
 }
 
 // StopMove leaves a closed tenant.

@@ -47,7 +47,7 @@ func New(cfg Config) *Service {
 		rangeService:   &rangeService{c, cfg.TransferLeader},
 		nodeService:    &nodeService{c, cfg.Version, cfg.Diagnose, backups},
 		plannerService: &plannerService{c},
-		statusService:  &statusService{c, cfg.Alarms},
+		statusService:  &statusService{c, cfg.Alarms, cfg.OpenMoves},
 		upgradeService: &upgradeService{c},
 		checkService:   &checkService{c},
 		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy, cfg.Tenants, cfg.History},

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
@@ -39,7 +40,7 @@ func (s *tenantService) StepImport(ctx context.Context, r *adminpb.StepImportReq
 	if t = tenants.ByID(t.Id); t == nil {
 		return nil, noTenant(r.Name)
 	}
-	return &adminpb.StepImportResponse{Done: done, Id: t.Id, Prefix: t.Prefix, LeaseSecret: t.LeaseSecret, FirstRevision: t.Created}, nil
+	return &adminpb.StepImportResponse{Done: done, Id: t.Id, Prefix: t.Prefix, LeaseSecret: t.LeaseSecret, FirstRevision: t.Created, SourceRevisions: t.SourceRevisions}, nil
 }
 
 // stepImport takes a step for a tenant as it is under a permit.
@@ -64,7 +65,14 @@ func (s *tenantService) stepImport(ctx context.Context, t *placementpb.Tenant, p
 		return s.empty(ctx, t, permit, true, &adminpb.RemoveTenantResponse{})
 	case adminpb.StepImportRequest_STEP_LOAD:
 		c.Action, err = placementpb.TenantChange_ACTION_LOAD_IMPORT, s.checkEmpty(ctx, t)
+		c.Tenant.SourceRevisions = r.SourceRevisions
 	case adminpb.StepImportRequest_STEP_END:
+		if len(r.Cutover) > 0 {
+			c.Tenant.Cutover = new(placementpb.Cutover)
+			if err := proto.Unmarshal(r.Cutover, c.Tenant.Cutover); err != nil {
+				return false, status.Errorf(codes.InvalidArgument, "hawser: the import's cutover: %v", err)
+			}
+		}
 		if c.Action = placementpb.TenantChange_ACTION_END_IMPORT; loading {
 			err = s.checkWhole(ctx, t, r)
 		}

@@ -41,6 +41,8 @@ type SourceConfig struct {
 	AuthOutdated func(ctx context.Context, revision uint64)
 	// IsFenced reports whether an error proves that a fence kept a request from having any effect.
 	IsFenced func(error) bool
+	// Copied, unless nil, returns a revision that the source is known to have had.
+	Copied func() int64
 	// Timeout bounds each call.
 	Timeout time.Duration
 }
@@ -54,6 +56,7 @@ type Source struct {
 	cfg      SourceConfig
 	callers  pool
 	revision shared[int64]
+	water    highWater
 	// reporting is set during a call of cfg.AuthOutdated.
 	reporting atomic.Bool
 }
@@ -69,6 +72,8 @@ func NewSource(cfg SourceConfig) *Source {
 	for _, m := range cfg.Members {
 		s.callers.conns, follower.pool.conns = append(s.callers.conns, m.Callers), append(follower.pool.conns, m.Follower)
 	}
+	s.water.copied, s.water.current = cfg.Copied, s.revision.get
+	follower.water = &s.water
 	s.follower = follower
 	s.follower.ownLogin = true
 	s.revision.query = func() (int64, error) {
@@ -111,6 +116,7 @@ type Session struct {
 	timeout  time.Duration
 	// ownLogin is set if a client's calls are made as the follower's user.
 	ownLogin bool
+	water    *highWater
 }
 
 // As returns the session of a client's token, or an anonymous one if that is empty. The source
@@ -128,13 +134,15 @@ func (s *Source) As(token string) Session {
 	if token != "" {
 		md.Set(rpctypes.TokenFieldNameGRPC, token)
 	}
-	return Session{pool: s.callers, metadata: md, timeout: s.cfg.Timeout}
+	return Session{pool: s.callers, metadata: md, timeout: s.cfg.Timeout, water: &s.water}
 }
 
 // Call makes a unary call, which takes effect at most once.
 func (s Session) Call(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
-	return s.within(ctx, func(ctx context.Context) error {
-		return s.pool.once(ctx, func(conn grpc.ClientConnInterface) error { return conn.Invoke(ctx, method, req, resp, opts...) })
+	return s.water.check(ctx, func() (any, error) {
+		return resp, s.within(ctx, func(ctx context.Context) error {
+			return s.pool.once(ctx, func(conn grpc.ClientConnInterface) error { return conn.Invoke(ctx, method, req, resp, opts...) })
+		})
 	})
 }
 
@@ -152,6 +160,14 @@ func (s Session) revision() (int64, error) {
 
 // KeepAlive renews a lease.
 func (s Session) KeepAlive(ctx context.Context, id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
+	err = s.water.check(ctx, func() (_ any, err error) {
+		resp, err = s.keepAlive(ctx, id)
+		return resp, err
+	})
+	return resp, err
+}
+
+func (s Session) keepAlive(ctx context.Context, id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
 	var rejected atomic.Bool
 	renew := func(ctx context.Context, conn grpc.ClientConnInterface) (*pb.LeaseKeepAliveResponse, error) {
 		if s.ownLogin && rejected.Load() { // Only a unary call makes the connection log in again.

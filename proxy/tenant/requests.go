@@ -4,6 +4,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/cutover"
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -32,18 +33,24 @@ func (s Space) Request(r *mvcc.Request) *mvcc.Request {
 	return &stored
 }
 
+// rangeRequest also translates the revisions of an import's source (R18).
 func (s Space) rangeRequest(r *pb.RangeRequest) *pb.RangeRequest {
 	key, end := s.storedInterval(r.GetKey(), r.GetRangeEnd())
-	revision := r.GetRevision()
-	if importmark.OfSource(r.GetMaxModRevision(), s.t.ImportCeiling) {
-		revision = 1 // below the floor, because the filter would hide all imported keys (R18)
-	}
-	return &pb.RangeRequest{
-		Key: key, RangeEnd: end, Limit: r.GetLimit(), Revision: revision, SortOrder: r.GetSortOrder(), SortTarget: r.GetSortTarget(),
+	stored := &pb.RangeRequest{
+		Key: key, RangeEnd: end, Limit: r.GetLimit(), Revision: cutover.Read(s.t, r.GetRevision()), SortOrder: r.GetSortOrder(), SortTarget: r.GetSortTarget(),
 		Serializable: r.GetSerializable(), KeysOnly: r.GetKeysOnly(), CountOnly: r.GetCountOnly(),
 		MinModRevision: r.GetMinModRevision(), MaxModRevision: r.GetMaxModRevision(),
 		MinCreateRevision: r.GetMinCreateRevision(), MaxCreateRevision: r.GetMaxCreateRevision(),
 	}
+	switch {
+	case s.t.SourceRevisions:
+		if stored.MinModRevision != 0 || stored.MaxModRevision != 0 || stored.SortTarget == pb.RangeRequest_MOD {
+			importmark.UseShown(stored)
+		}
+	case importmark.OfSource(stored.MaxModRevision, s.t.ImportCeiling):
+		stored.Revision = 1 // below the floor, because the filter would hide all imported keys
+	}
+	return stored
 }
 
 func (s Space) put(r *pb.PutRequest) *pb.PutRequest {
@@ -79,7 +86,11 @@ func (s Space) compare(c *pb.Compare) *pb.Compare {
 	default:
 		stored.TargetUnion = &pb.Compare_Lease{Lease: ids.Stored(id)}
 	}
-	importmark.MarkCompare(stored, s.t.ImportCeiling, s.t.Created)
+	if !s.t.SourceRevisions {
+		importmark.MarkCompare(stored, s.t.ImportCeiling, s.t.Created)
+	} else if stored.Target == pb.Compare_MOD {
+		importmark.UseShown(stored)
+	}
 	return stored
 }
 
@@ -114,7 +125,11 @@ func (s Space) WatchInterval(key, rangeEnd []byte) (_, _ []byte) {
 
 // WatchStart returns the start revision of a watcher that asks for one, or with 0 for those after
 // current. The tenant can read the state at its creation, but the events that led to it are not its own.
+// A watcher that continues from the source of an import starts after those too.
 func (s Space) WatchStart(asked, current int64) int64 {
+	if _, continues := cutover.Watch(s.t, asked); continues {
+		return s.t.Created + 1
+	}
 	if created := s.t.GetCreated(); created > 1 && (asked == created || asked == 0 && current < created) {
 		return created + 1
 	}

@@ -5,6 +5,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 )
@@ -95,10 +96,17 @@ func (s Space) EncodedEvents(encoded []byte) ([]byte, error) {
 const reportedBytes = 2 << 10
 
 // Version translates a version for a snapshot, and reports whether the tenant sees it. A deletion at or
-// before its creation would name a predecessor's key.
+// before its creation would name a predecessor's key. An imported version moves to its source revision, where the
+// caller must give it a sub-revision of its own.
 func (s Space) Version(v *mvcc.Version) (visible bool) {
 	key, ok := s.Key(v.Key)
 	v.Key, v.Lease = append(v.Key[:0], key...), s.Lease(v.Lease)
+	if v.SourceRevision != 0 {
+		v.Revision, v.SourceRevision = v.SourceRevision, 0
+		if importmark.Ordinary.Allows(v.CreateRevision, v.Number, v.Revision) {
+			v.Origin = importmark.Ordinary
+		}
+	}
 	return ok && !(v.Tombstone && v.Revision <= s.t.GetCreated())
 }
 
@@ -142,6 +150,6 @@ func (s Space) fill(kv, stored *mvccpb.KeyValue) error {
 		return ErrForeignKey
 	}
 	kv.Key, kv.Value, kv.Lease = key, stored.Value, s.Lease(stored.Lease)
-	kv.CreateRevision, kv.ModRevision, kv.Version = stored.CreateRevision, stored.ModRevision, stored.Version
+	kv.CreateRevision, kv.ModRevision, kv.Version = stored.CreateRevision, importmark.Shown(stored), stored.Version
 	return nil
 }

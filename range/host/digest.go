@@ -55,6 +55,9 @@ func (h *Host) DigestAbove(ctx context.Context, p rangepb.Piece, rev int64, floo
 		for _, n := range [...]int64{v.Revision, int64(v.Origin)<<32 | int64(v.Sub), v.CreateRevision, v.Number, v.Lease, int64(len(v.Key)), int64(len(v.Value))} {
 			head = binary.AppendVarint(head, n)
 		}
+		if v.SourceRevision != 0 { // Any other version has the digest of earlier releases.
+			head = binary.AppendVarint(head, v.SourceRevision)
+		}
 		head = append(head, v.Key...)
 		sum.Write(head)
 		sum.Write(v.Value)

@@ -26,10 +26,10 @@ import (
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-// contentsOf describes what an import keeps: keys without their mod revisions, and leases.
+// contentsOf describes what an import keeps: keys and leases.
 func contentsOf(t *testing.T, c *clientv3.Client) (facts []string) {
 	for _, kv := range must(c.Get(t.Context(), "", clientv3.WithPrefix()))(t).Kvs {
-		facts = append(facts, fmt.Sprintf("%q = %x, created at %d, version %d, lease %x", kv.Key, sha256.Sum256(kv.Value), kv.CreateRevision, kv.Version, kv.Lease))
+		facts = append(facts, fmt.Sprintf("%q = %x, revisions %d and %d, version %d, lease %x", kv.Key, sha256.Sum256(kv.Value), kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease))
 	}
 	for _, l := range must(c.Leases(t.Context()))(t).Leases {
 		ttl := must(c.TimeToLive(t.Context(), l.ID, clientv3.WithAttachedKeys()))(t)

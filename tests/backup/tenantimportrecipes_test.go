@@ -1,14 +1,23 @@
 package backup
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"os"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/tenantimport"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
@@ -60,7 +69,17 @@ func TestLocksAndElectionsSurviveATenantImport(t *testing.T) {
 	check(t, deadline.Receive(t, elected))
 }
 
-func TestOldRevisionsNeverCompareWronglyAfterATenantImport(t *testing.T) {
+// earlierCommand imports as the command of release 0.6.0 does, which does not ask to keep mod revisions.
+type earlierCommand struct{ *grpc.ClientConn }
+
+func (e earlierCommand) Invoke(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
+	if step, ok := req.(*adminpb.StepImportRequest); ok {
+		step.SourceRevisions, step.Cutover = false, nil
+	}
+	return e.ClientConn.Invoke(ctx, method, req, resp, opts...)
+}
+
+func TestOldRevisionsNeverCompareWronglyAfterAnImportThatRenumbers(t *testing.T) {
 	t.Parallel()
 	ctx, w := t.Context(), startWithTenants(t)
 	c, mod := w.add("c"), map[string]int64{"missing": 0}
@@ -68,7 +87,10 @@ func TestOldRevisionsNeverCompareWronglyAfterATenantImport(t *testing.T) {
 		mod[key] = must(w.b.Put(ctx, key, ""))(t).Header.Revision
 	}
 	last := mod["later"]
-	w.hawser("root", 0, "Imported", "tenant", "import", "c", "--snapshot", save(t, w.b))
+	file := must(os.ReadFile(save(t, w.b)))(t)
+	source := must(tenantimport.Read(ctx, must(etcdfile.NewReader(bytes.NewReader(file), int64(len(file))))(t), scratch.Temporary(t.TempDir()), backup.RestoreOptions{}))(t)
+	defer source.Close()
+	must(tenantimport.Target{Tenant: "c", Conn: earlierCommand{w.root.ActiveConnection()}, Timeout: hangLimit}.Import(ctx, source))(t)
 	mod["later"] = must(c.Put(ctx, "later", ""))(t).Header.Revision
 
 	for key, m := range mod {

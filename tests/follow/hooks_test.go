@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // asFollower has a cluster answer reads from its own copy, in any phase but the load.
@@ -52,6 +53,8 @@ type hooks struct {
 	paused, held atomic.Bool
 	// storageVersion, unless empty, is the one that the source seems to have.
 	storageVersion string
+	// maxVersion, unless 0, is the highest cluster version of an arrival.
+	maxVersion placementpb.Version
 }
 
 func (h *hooks) at(point string, f func(*background.Task) error) { h.pending.Store(point, f) }

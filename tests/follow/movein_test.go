@@ -88,13 +88,27 @@ func TestMoveInFailsNoRequest(t *testing.T) {
 	n.wantAll(oneKey)
 	n.wantAll(r.watching(a.as("a", a.cluster.Nodes[2].Inside().ClientAddr()), "counter", clientv3.WithPrevKV(), clientv3.WithRev(before)))
 	r.must(a.user.Put(r.ctx, "none/first", ""))
-	if got := r.nextOf(noKeys); len(got.Events) != 1 {
+	if got := r.nextEvents(noKeys); len(got) != 1 {
 		t.Errorf("the watcher of an empty range got %v", got)
 	}
-	for got := r.nextOf(cache); got.CompactRevision != p.BumpedTo; got = r.nextOf(cache) {
-		if got.Header.Revision > p.Revision {
-			t.Fatalf("a watcher whose client may cache mod revisions got %v", got)
+	put, err := a.user.Put(r.ctx, "k/own", "")
+	r.must(put, err)
+	var cached []string
+	for revision := int64(0); revision < put.Header.Revision; {
+		for _, e := range r.nextEvents(cache) {
+			if revision = e.Kv.ModRevision; revision <= p.Revision {
+				cached = append(cached, fmt.Sprint(e.Type, describeKeys(e.Kv)))
+			}
 		}
+	}
+	var written []string
+	for all := etcd.Watch(r.ctx, "k/", clientv3.WithPrefix(), clientv3.WithRev(before+1)); len(written) < len(cached); {
+		for _, e := range r.nextEvents(all) {
+			written = append(written, fmt.Sprint(e.Type, describeKeys(e.Kv)))
+		}
+	}
+	if len(cached) == 0 || !slices.Equal(cached, written) {
+		t.Errorf("the watcher of a range got %q, want %q", cached, written)
 	}
 	if page, err := a.user.Get(r.ctx, "counter", clientv3.WithRev(p.Revision)); err != nil || page.Count != 1 {
 		t.Errorf("a read at the source's last revision returned %v, %v", page, err)
@@ -174,7 +188,7 @@ func TestMoveInAnswersAsTheSource(t *testing.T) {
 		t.Errorf("a snapshot has failed, or has the source's password: %v", err)
 	}
 
-	// The gateway's stream ends with its watcher.
+	// The gateway's stream continues.
 	login, err := a.user.Authenticate(r.ctx, "a", "secret")
 	r.must(login, err)
 	req, err := http.NewRequestWithContext(r.ctx, http.MethodPost, "http://"+address+"/v3/watch", strings.NewReader(`{"create_request":{"key":"AA==","range_end":"AA=="}}`))
@@ -186,8 +200,10 @@ func TestMoveInAnswersAsTheSource(t *testing.T) {
 	lines := bufio.NewReader(resp.Body)
 	r.must(lines.ReadString('\n'))
 	a.wantMoved(source, a.promote())
-	if rest, err := io.ReadAll(lines); !strings.Contains(string(rest), "compact_revision") {
-		t.Errorf("the gateway's watch ended with %s, %v", rest, err)
+	for line := ""; !strings.Contains(line, "events"); {
+		if line, err = lines.ReadString('\n'); err != nil || strings.Contains(line, "canceled") {
+			t.Fatalf("the gateway's watch ended with %s, %v", line, err)
+		}
 	}
 }
 
@@ -258,7 +274,7 @@ func TestMoveInCanBeAbandonedAndRepeated(t *testing.T) {
 	a.wantClosed()
 	p := a.promote()
 	a.wantMoved(second.Client, p)
-	if got := r.nextOf(r.watching(a.user, "z", clientv3.WithRev(p.Revision))); got.CompactRevision != p.BumpedTo {
+	if got := r.nextOf(r.watching(a.user, "z", clientv3.WithRev(p.Revision-1))); got.CompactRevision != p.BumpedTo {
 		t.Errorf("a watch from a revision of the source got %v", got)
 	}
 	_, err = a.admin.StopMove(r.ctx, tenantA)
@@ -282,7 +298,7 @@ func TestMoveInKeepsToTheQuota(t *testing.T) {
 	r.must(nil, a.start(etcd.settings(), true))
 	a.awaitError(phaseHalted, "needs 300009 bytes")
 	r.wantWritable(a.user, true)
-	if got, err := a.root.Get(r.ctx, "a/", clientv3.WithPrefix()); err != nil || got.Count != 0 || got.Header.Revision > 1e9 {
+	if got, err := a.root.Get(r.ctx, "a/", clientv3.WithPrefix()); err != nil || got.Count != 0 || got.Header.Revision > 1e4 {
 		t.Errorf("a source that does not fit has left %v, %v", got, err)
 	}
 	quota(0, 350_000)
@@ -359,7 +375,8 @@ func TestMoveInHaltsIfTheSourceIsRestored(t *testing.T) {
 			a.awaitError(phaseHalted, "restored or replaced")
 			_, err := a.admin.PromoteMove(r.ctx, tenantA)
 			r.wantError(err, codes.FailedPrecondition, "restored or replaced")
-			r.must(a.admin.StopMove(r.ctx, tenantA))
+			a.wantAbandonRefused()
+			r.must(a.admin.StopMove(r.ctx, &adminpb.MoveRequest{Name: "a", Discard: true}))
 			r.must(nil, a.start(etcd.settings(), true))
 			a.wantMoved(etcd.Client, a.promote())
 		})

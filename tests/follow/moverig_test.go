@@ -18,7 +18,6 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -45,12 +44,12 @@ func (r rig) arrival(nodes int, h *hooks, settings ...func(*config.Config)) *arr
 		},
 		Tune: func(c *node.CoreConfig) {
 			if h != nil {
-				c.Follow.Dial = h.around(c.Follow.Dial)
+				c.Follow.Dial, c.MaxVersion = h.around(c.Follow.Dial), h.maxVersion
 			}
 		},
 	})}
 	for _, n := range a.cluster.Nodes {
-		r.await("cluster version 5", func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
+		r.await("the newest cluster version", func() bool { v := &n.Inside().Core().Version; return v.Current() == v.Supported() })
 	}
 	r.enableUsers(a.cluster.Nodes[0].Client(), "a", "reader")
 	a.use(a.cluster.Nodes[0])
@@ -151,7 +150,7 @@ func (a *arrival) wantMoved(source *clientv3.Client, p *adminpb.FollowPromotion)
 		resp, err := c.Get(asFollower(a.ctx), "", clientv3.WithPrefix(), clientv3.WithRev(revision))
 		a.must(resp, err)
 		for _, kv := range resp.Kvs {
-			all = append(all, fmt.Sprintf("%s=%s %d %d %d", kv.Key, kv.Value, kv.CreateRevision, kv.Version, kv.Lease))
+			all = append(all, fmt.Sprintf("%s=%s %d %d %d %d", kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease))
 		}
 		return all
 	}
@@ -245,6 +244,17 @@ func (r rig) nextOf(watcher clientv3.WatchChan) clientv3.WatchResponse {
 	case <-time.After(time.Minute):
 		r.Fatal("the watcher got nothing")
 		return clientv3.WatchResponse{}
+	}
+}
+
+// nextEvents skips progress notifications.
+func (r rig) nextEvents(watcher clientv3.WatchChan) []*clientv3.Event {
+	r.Helper()
+	for {
+		if resp := r.nextOf(watcher); !resp.IsProgressNotify() {
+			r.must(nil, resp.Err())
+			return resp.Events
+		}
 	}
 }
 

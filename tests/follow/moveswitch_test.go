@@ -23,6 +23,7 @@ func TestMoveInServesReadsThatSpanTheSwitch(t *testing.T) {
 	_, err := concurrency.NewSTM(a.user, func(s concurrency.STM) error {
 		x := s.Get("x")
 		if p == nil {
+			r.must(etcd.Put(r.ctx, "z", "")) // The tenant itself has the source's last revision.
 			p = a.promote()
 			r.must(a.user.Put(r.ctx, "y", "3"))
 		}
@@ -35,7 +36,7 @@ func TestMoveInServesReadsThatSpanTheSwitch(t *testing.T) {
 
 	put, err := a.as("a", a.user.Endpoints()[0]).Put(r.ctx, "y", "4")
 	r.must(put, err)
-	old := clientv3.OpGet("y", clientv3.WithRev(p.Revision))
+	old := clientv3.OpGet("y", clientv3.WithRev(p.Revision-1))
 	got, err := a.user.Do(r.ctx, old)
 	if r.must(got, err); string(got.Get().Kvs[0].Value) != "2" || got.Get().Header.Revision < put.Header.Revision {
 		t.Errorf("after a put at %d, a read of the source's history returned %v", put.Header.Revision, got.Get())
@@ -81,7 +82,7 @@ func TestMoveInThatAStandbyFinishedStaysFinished(t *testing.T) {
 	if strings.Contains(st.Error, "the source remains the only writer") {
 		t.Errorf("the status of a tenant that accepts writes is %q", st.Error)
 	}
-	resumed := r.watching(a.user, "new", clientv3.WithRev(p.Revision+1))
+	resumed := r.watching(a.user, "new", clientv3.WithRev(p.Revision-1))
 	r.must(a.user.Put(r.ctx, "new", ""))
 	if got := r.nextOf(resumed); got.CompactRevision == 0 {
 		t.Errorf("a watch from a revision of the source got %v", got)

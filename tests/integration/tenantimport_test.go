@@ -10,7 +10,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/internal/importmark"
-	"github.com/hawser-kv/hawser/internal/leaseid"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/testcluster"
@@ -21,7 +20,7 @@ func TestOnlyAnImportChoosesVersions(t *testing.T) {
 	n, ctx, o := startAtVersion(t, placementpb.Version5, testcluster.Options{FS: vfs.NewMem()}), t.Context(), outcome{t: t}
 	n.permit(clientv3.PermReadWrite, "\x00", "\x00")
 	a := n.addTenant("a", "/a/")
-	txn := importmark.Txn(0, []byte("/a/"), leaseid.Mapping{}, []importmark.Change{{Key: []byte("k"), CreateRevision: 1, Version: 9}})
+	txn := importmark.Target{Prefix: []byte("/a/")}.Txn([]importmark.Change{{Key: []byte("k"), CreateRevision: 1, Version: 9}})
 	o.of(pb.NewKVClient(n.root.ActiveConnection()).Txn(ctx, txn)).is(errors.New("the import has ended"))
 	o.of(pb.NewKVClient(n.as("u").ActiveConnection()).Txn(ctx, txn)).is(rpctypes.ErrPermissionDenied)
 	for range 2 {
@@ -42,7 +41,7 @@ func TestImportMarkNeedsClusterVersion5(t *testing.T) {
 			for _, key := range keys {
 				changes = append(changes, importmark.Change{Key: []byte(key), CreateRevision: 1, Version: 9})
 			}
-			_, err := n.Inside().Core().Router.Do(t.Context(), &mvcc.Request{Permit: placementpb.Unchecked, Txn: importmark.Txn(1, nil, leaseid.Mapping{}, changes)})
+			_, err := n.Inside().Core().Router.Do(t.Context(), &mvcc.Request{Permit: placementpb.Unchecked, Txn: importmark.Target{Attempt: 1}.Txn(changes)})
 			if (want == 0) != errors.Is(err, mvcc.ErrFutureRev) {
 				t.Errorf("cluster version %d, keys %q: %v", version, keys, err)
 			}

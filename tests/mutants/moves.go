@@ -25,17 +25,17 @@ var moveMutants = []mutant{
 	{
 		name: "backup-drops-origin", rule: "R18",
 		change: "A backup file loses the origins.",
-		edits:  []edit{{"backup/archive/format.go", "int64(v.Origin)<<32|", ""}},
+		edits:  []edit{{"backup/archive/format.go", "int64(v.Origin)<<32 | ", ""}},
 	},
 	{
 		name: "old-compare-holds", rule: "R18",
 		change: "A compare with a revision of the source holds because of the new mod revision.",
-		edits:  []edit{{"internal/importmark/compare.go", "setNumber(c, uint64(ended))", "setNumber(c, 0)"}},
+		edits:  []edit{{"internal/importmark/compare.go", "addNumber(c, Field, uint64(ended))", "addNumber(c, Field, 0)"}},
 	},
 	{
 		name: "old-filter-hides-keys", rule: "R18",
 		change: "A filter by a revision of the source hides the imported keys.",
-		edits:  []edit{{"proxy/tenant/requests.go", "revision = 1 //", "revision += 0 //"}},
+		edits:  []edit{{"proxy/tenant/requests.go", "stored.Revision = 1 //", "stored.Revision += 0 //"}},
 	},
 	{
 		name: "load-rejects-imports", rule: "R18",
@@ -59,14 +59,20 @@ var moveMutants = []mutant{
 		edits:  []edit{{"internal/mirror/copy.go", "return fmt.Errorf(\"write the tenant's keys: %w\", err)", "return nil"}},
 	},
 	{
-		name: "move-without-headroom", rule: "R19",
-		change: "A load sets no revisions aside for the source's later writes.",
-		edits:  []edit{{"internal/mirror/load.go", " + importmark.Headroom", ""}},
+		name: "import-drops-mod-revisions", rule: "R18",
+		change: "An imported key loses the source's mod revision.",
+		edits:  []edit{{"mvcc/imports.go", "e.SourceRevision = n.SourceRevision", "e.SourceRevision = 0"}},
+	},
+	{
+		name: "load-replaces-only-copy", rule: "R19",
+		change: "A load takes a snapshot that contradicts the tenant's keys.",
+		edits:  []edit{{"internal/mirror/load.go", "check.copy = c.listing(t, 0)", "check.copy = nil"}},
+		test:   &unitTest{"./tests/follow", "TestMoveInKeepsTheOnlyCopyOfAnEmptiedSource"},
 	},
 	{
 		name: "move-passes-ceiling", rule: "R19",
 		change: "A move applies revisions above its ceiling.",
-		edits:  []edit{{"internal/mirror/copy.go", "; last > ceiling {", "; false {"}},
+		edits:  []edit{{"internal/mirror/ceiling.go", "case revision <= closed.ImportCeiling:", "case true:"}},
 		test:   &unitTest{"./tests/follow", "TestMoveInHaltsAtItsCeiling"},
 	},
 	{
@@ -83,14 +89,14 @@ var moveMutants = []mutant{
 	{
 		name: "switch-drops-events", rule: "R19",
 		change: "A watcher continues after a promotion without the source's last events.",
-		edits:  []edit{{"internal/relay/stream.go", "s.send(ctx, at.Final)", "s.send(ctx, 0)"}, {"internal/relay/stream.go", "max(w.from, s.next) <= at.Final", "false"}},
+		edits:  []edit{{"internal/relay/stream.go", "s.drain(ctx, at.Final)", "s.drain(ctx, 0)"}, {"internal/relay/stream.go", "s.needs(w) <= at.Final", "false"}},
 		test:   &unitTest{"./tests/follow", "TestMoveInFailsNoRequest"},
 	},
 	{
 		name: "cache-survives-switch", rule: "R19",
-		change: "A watcher of a range with keys continues after a promotion.",
+		change: "A watcher of a range with keys continues after a promotion that gives them new mod revisions.",
 		edits:  []edit{{"internal/relay/stream.go", "if len(w.RangeEnd) == 0 || slices", "if true || slices"}},
-		test:   &unitTest{"./tests/follow", "TestMoveInFailsNoRequest"},
+		test:   &unitTest{"./internal/relay", "TestRangesBeyondTheProbesAreCancelled"},
 	},
 	{
 		name: "fence-without-consent", rule: "R20",

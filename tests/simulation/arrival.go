@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/cutover"
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -31,6 +33,8 @@ type arrival struct {
 	// opened is the tenant after that end, or nil. final was then the source's revision.
 	opened *placementpb.Tenant
 	final  int64
+	// renumbers makes an import that of release 0.6.0, which keeps no mod revisions.
+	renumbers bool
 }
 
 func (a *arrival) play() error {
@@ -93,6 +97,7 @@ func (a *arrival) importSnapshot() error {
 	w, attempt := a.w, uint64(1)
 	a.source.revision += w.rng.Int64N(2) << 20
 	a.source.write(4)
+	a.renumbers = w.rng.IntN(3) == 0
 	a.source.gone = true
 	if err := a.command("closing the tenant", func(s session) error {
 		return s.step(&adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_BEGIN, NextAttempt: attempt})
@@ -125,7 +130,7 @@ func (a *arrival) load(s session, attempt uint64) error {
 	for _, r := range []*adminpb.StepImportRequest{
 		{Step: adminpb.StepImportRequest_STEP_TAKE_OVER, NextAttempt: attempt},
 		{Step: adminpb.StepImportRequest_STEP_CLEAR, Attempt: attempt},
-		{Step: adminpb.StepImportRequest_STEP_LOAD, Attempt: attempt, SourceRevision: a.source.revision},
+		{Step: adminpb.StepImportRequest_STEP_LOAD, Attempt: attempt, SourceRevision: a.source.revision, SourceRevisions: !a.renumbers},
 	} {
 		if err := s.step(r); err != nil {
 			return err
@@ -145,9 +150,11 @@ func (a *arrival) load(s session, attempt uint64) error {
 		changes = append(changes, importmark.ChangeOf(kv))
 	}
 	for batch := range slices.Chunk(changes, 6) {
-		txn := importmark.Txn(attempt, t.Prefix, ids, batch)
+		target := cutover.Target(t)
+		target.Attempt = attempt
+		txn := target.Txn(batch)
 		if err := s.AsRoot(s.t.Context(), func(permit uint64) error {
-			err := importmark.Check(txn, s.tenant().GetImport().GetAttempt(), s.tenant().GetImportCeiling())
+			err := cutover.Target(s.tenant()).Check(txn)
 			if err == nil {
 				_, err = s.run(&mvcc.Request{Txn: txn, Permit: permit})
 			}
@@ -182,7 +189,11 @@ func (a *arrival) useOldRevisions(s session) error {
 	}
 	w, space := a.w, translation.Of(s.tenant())
 	floor := func(start, end []byte) int64 { return s.front.Floors.Floor(s.front.Auth.View().Tenants(), start, end) }
-	for _, r := range []*pb.RangeRequest{{Key: keyAt(0), Revision: a.final + 1}, {Key: keyAt(0), MaxModRevision: a.final}} {
+	compacted := []*pb.RangeRequest{{Key: keyAt(0), Revision: a.final + 1}}
+	if !a.opened.SourceRevisions {
+		compacted = append(compacted, &pb.RangeRequest{Key: keyAt(0), MaxModRevision: a.final})
+	}
+	for _, r := range compacted {
 		if _, err := translation.AboveFloors(space.Request(&mvcc.Request{Range: r}), floor); !errors.Is(err, mvcc.ErrCompacted) {
 			w.failed(fmt.Errorf("{%v} has a revision of the source, and is not compacted (R18)", r))
 		}
@@ -193,7 +204,7 @@ func (a *arrival) useOldRevisions(s session) error {
 		res, err := s.run(space.Request(&mvcc.Request{Permit: placementpb.Unchecked, Txn: &pb.TxnRequest{Success: get, Failure: get, Compare: []*pb.Compare{
 			{Key: old.Key, Target: pb.Compare_MOD, Result: result, TargetUnion: &pb.Compare_ModRevision{ModRevision: operand}},
 		}}}))
-		if errors.Is(err, mvcc.ErrCompacted) {
+		if errors.Is(err, mvcc.ErrCompacted) && !a.opened.SourceRevisions {
 			w.sightings.count(undecidedCompare, true)
 			continue
 		} else if err != nil {
@@ -204,8 +215,8 @@ func (a *arrival) useOldRevisions(s session) error {
 			mod = old.ModRevision
 		}
 		holds := [...]bool{pb.Compare_EQUAL: mod == operand, pb.Compare_GREATER: mod > operand, pb.Compare_LESS: mod < operand, pb.Compare_NOT_EQUAL: mod != operand}
-		if res.Txn.Succeeded && !holds[result] {
-			w.failed(fmt.Errorf("key %q last changed at %d, and the compare %v %d holds (R18)", old.Key, mod, result, operand))
+		if res.Txn.Succeeded != holds[result] && (res.Txn.Succeeded || a.opened.SourceRevisions) {
+			w.failed(fmt.Errorf("key %q last changed at %d, and the compare %v %d is %t (R18)", old.Key, mod, result, operand, res.Txn.Succeeded))
 		}
 	}
 	return nil
@@ -215,8 +226,14 @@ func (a *arrival) useOldRevisions(s session) error {
 // user got no answer before.
 func (a *arrival) check() error {
 	first, live := a.opened.Created, map[string]*mvccpb.KeyValue{}
+	if first <= a.final+1 || a.opened.SourceRevisions == a.renumbers {
+		return fmt.Errorf("a source that reached %d has become {%v} (R18)", a.final, a.opened)
+	}
+	if err := a.checkCutover(); err != nil {
+		return err
+	}
 	for _, e := range a.changesWithin(0, first) {
-		if e.Kv.ModRevision <= a.final+1 {
+		if a.renumbers && e.Kv.ModRevision <= a.final+1 {
 			return fmt.Errorf("%v has a revision that a client of the source, which reached %d, may know (R18)", e, a.final)
 		}
 		if live[string(e.Kv.Key)] = e.Kv; e.Delete {
@@ -225,6 +242,9 @@ func (a *arrival) check() error {
 	}
 	for _, want := range a.source.at(a.final) {
 		key := guestPrefix + string(want.Key)
+		if !a.renumbers {
+			importmark.SetSource(want, want.ModRevision)
+		}
 		want.Key, want.Lease, want.ModRevision = []byte(key), leaseowner.Mapping(a.opened).Stored(want.Lease), live[key].GetModRevision()
 		if !proto.Equal(live[key], want) {
 			return fmt.Errorf("an acknowledged write is lost: the source had {%v}, and the tenant opened with {%v} (R18)", want, live[key])
@@ -238,6 +258,25 @@ func (a *arrival) check() error {
 		if op.Client == a.user.id && op.Outcome == history.OK && revisionOf(op) < first {
 			return fmt.Errorf("two writers: the tenant opened at %d, and has answered %v (R18)", first, op)
 		}
+	}
+	return nil
+}
+
+// checkCutover requires that a watcher which continues from the source misses none of its changes.
+func (a *arrival) checkCutover() error {
+	c := a.opened.Cutover
+	if c == nil && !a.w.opt.LiveMove {
+		return nil
+	}
+	var keys [][]byte
+	for _, v := range a.source.history[a.source.from(c.GetFirst()):] {
+		if keys = append(keys, v.Key); v.Revision > c.GetFirst() {
+			return fmt.Errorf("the cutover {%v} hides the source's revision %d (R18)", c, v.Revision)
+		}
+	}
+	// A compaction at that revision may have removed its events from the source's stream.
+	if c.GetLast() > a.final || c.GetHasKeys() && c.First > a.source.compacted && !slices.EqualFunc(keys, c.Keys, bytes.Equal) {
+		return fmt.Errorf("the cutover is {%v}, and the source has reached %d, with a last change of %q (R18)", c, a.final, keys)
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -111,6 +112,7 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 		out.Versions = append(out.Versions, &adminpb.BackupVersion{
 			Key: bytes.Clone(v.Key), Value: bytes.Clone(v.Value), Revision: v.Revision, SubRevision: v.Sub,
 			Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease, Origin: uint32(v.Origin),
+			SourceRevision: v.SourceRevision,
 		})
 	}
 	loading := c.core.Standby.Complete()
@@ -153,6 +155,7 @@ func (c *backupConn) readChanges(at *router.Point, pieces []rangepb.Piece, after
 		add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
 			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease, Origin: e.Origin,
+			SourceRevision: importmark.SourceOf(e.Kv),
 		})
 		return nil
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -200,6 +201,7 @@ func (b *backups) restoreNewest(n *simNode) error {
 		r.kvs[string(v.Key)] = proto.CloneOf(&mvccpb.KeyValue{
 			Key: v.Key, Value: v.Value, CreateRevision: v.CreateRevision, ModRevision: v.Revision, Version: v.Number, Lease: v.Lease,
 		})
+		importmark.SetSource(r.kvs[string(v.Key)], v.SourceRevision)
 		return nil
 	})
 }

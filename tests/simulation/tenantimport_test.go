@@ -47,7 +47,7 @@ func TestImportSurvivesFailovers(t *testing.T) {
 		granted := false
 		e.home().core.Client.GrantUserLease("root", e.tenant(name).LeaseBase()+1, 10, func(a *placementpb.LeaseAnswer, err error) { granted = err == nil && !a.Refused })
 		e.until(t, time.Minute, "the lease", func() bool { return granted })
-		txn := importmark.Txn(7, e.tenant(name).Prefix, leaseowner.Mapping(e.tenant(name)), []importmark.Change{{Key: []byte("k"), CreateRevision: 5, Version: 9, Lease: 1}})
+		txn := importmark.Target{Attempt: 7, Prefix: e.tenant(name).Prefix, Leases: leaseowner.Mapping(e.tenant(name))}.Txn([]importmark.Change{{Key: []byte("k"), CreateRevision: 5, Version: 9, Lease: 1}})
 		written := e.write(&mvcc.Request{Txn: txn})
 		e.pass(t, 19*time.Second)
 

@@ -233,6 +233,7 @@ func (wt *simWatch) got(resp *pb.WatchResponse) {
 			ev := history.Event{Delete: e.Type == mvccpb.Event_DELETE, Kv: proto.CloneOf(e.Kv), PrevKv: e.PrevKv}
 			ev.Origin = importmark.OriginOf(ev.Kv)
 			ev.Kv.ProtoReflect().SetUnknown(nil)
+			importmark.SetSource(ev.Kv, importmark.SourceOf(e.Kv)) // Reads have that mark too.
 			r.Events = append(r.Events, ev)
 			wt.next, wt.lastEvent = max(wt.next, e.Kv.ModRevision+1), e.Kv.ModRevision
 			if wt.truth {

@@ -1,0 +1,110 @@
+package follow
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// clusterTarget is the whole cluster as a follower (R14).
+type clusterTarget struct{}
+
+func (clusterTarget) configure(settings *adminpb.FollowSource) { settings.SmallBuffers = false }
+
+func (clusterTarget) checkStart(_ *background.Task, a *Admin, c *candidate) (release func(), _ error) {
+	return func() {}, a.checkAccess(c.Identity, c.request)
+}
+
+func (clusterTarget) admit(t *background.Task, a *Admin, d *draft, c *candidate) error {
+	if err := a.admit(t, d, c.Identity, c.request); err != nil {
+		return err
+	}
+	if c.revision < c.before.Revision {
+		return refuse("%v", restored(c.revision, c.before.Revision))
+	}
+	return nil
+}
+
+func (clusterTarget) mayPromote(*draft) error { return nil }
+
+func (clusterTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
+	return a.force(t, cmp.Or(r.BumpRevision, DefaultBump), r.AllowExposedKeys)
+}
+
+func (clusterTarget) stop(t *background.Task, a *Admin) (*adminpb.FollowStatus, error) {
+	return a.stopCluster(t)
+}
+
+func (clusterTarget) fence(t *background.Task, a *Admin, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
+	return a.fenceCluster(t, r)
+}
+
+func (clusterTarget) describe(*adminpb.FollowStatus, *placementpb.FollowState) {}
+
+func (clusterTarget) retired(*placementpb.FollowState) bool { return false }
+
+func (clusterTarget) newCopy(s *session, writer *ingest.Writer) localCopy {
+	return clusterCopy{writer, s}
+}
+
+// clusterCopy has the source's whole history, and its users. It has no neighbours, and so never rests.
+type clusterCopy struct {
+	*ingest.Writer
+	s *session
+}
+
+func (c clusterCopy) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return c.s.Config.Range(t, r)
+}
+
+func (clusterCopy) open(*background.Task) error        { return nil }
+func (clusterCopy) checkSource(*background.Task) error { return nil }
+func (clusterCopy) takeSnapshot(*load.Snapshot) error  { return nil }
+
+func (c clusterCopy) load(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {
+	return load.Load(t, c.s.Cluster, c.Writer, snapshot, opts)
+}
+
+func (c clusterCopy) storeAuth(t *background.Task, auth load.Auth) (changed bool, _ error) {
+	return c.s.replaceUsers(t, c.Writer, auth)
+}
+
+func (c clusterCopy) authIsCurrent(t *background.Task) (known, current bool, _ error) {
+	return c.s.hasSourceUsers(t)
+}
+
+func (c clusterCopy) compact(t *background.Task, compacted int64) (int64, error) {
+	return c.s.copyCompaction(t, c.Writer, compacted)
+}
+
+func (clusterCopy) awaitLoadTurn(*background.Task) (end func(), _ error) { return func() {}, nil }
+func (clusterCopy) pacer(*background.Task) (rest func())                 { return func() {} }
+
+func (c clusterCopy) gather(t *background.Task, since time.Time) {
+	if !c.servesReads() {
+		c.s.pause(t, batchInterval-t.Now().Sub(since))
+	}
+}
+
+func (c clusterCopy) servesReads() bool { return c.s.first.State.Forward }
+
+func (clusterCopy) saw(int64, Changes)        {}
+func (clusterCopy) report(*draft)             {}
+func (clusterCopy) reported(*background.Task) {}
+func (clusterCopy) promoted(*draft, int64)    {}
+
+func (clusterCopy) halt(d *draft, cause error) {
+	d.record.Halted = storable(cause.Error())
+	if !errors.Is(cause, load.ErrLostWrites) && !errors.Is(cause, ingest.ErrTooLarge) { // They name their own way out.
+		d.record.Halted += "; this copy is kept: follow the source from an empty cluster, " +
+			"or accept the copy with `hawser follow stop` and promote it with --force"
+	}
+}

@@ -1,0 +1,141 @@
+package follow
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/cutover"
+	"github.com/hawser-kv/hawser/internal/mirror"
+)
+
+// tenantCopy has the source's live keys. It keeps its own users, and gives way to its neighbours.
+type tenantCopy struct {
+	*mirror.Copy
+	target *tenantTarget
+	s      *session
+
+	mu sync.Mutex
+	// last has seen the stream's changes from the revision from on, and all of those up to through.
+	last          cutover.Tracker
+	from, through int64
+}
+
+func (g *tenantTarget) newCopy(s *session, _ *ingest.Writer) localCopy {
+	failed := func(err error) { s.end(fmt.Errorf("copy into the tenant: %w", err)) }
+	return &tenantCopy{Copy: g.NewCopy(s.Cluster, g.state, s.first.State, failed), target: g, s: s}
+}
+
+func (c *tenantCopy) open(t *background.Task) error { return c.Open(t, c.s.source) }
+
+func (c *tenantCopy) checkSource(t *background.Task) error {
+	return checkUnshared(t, c.s.Config, c.s.source, c.s.identity)
+}
+
+func (c *tenantCopy) takeSnapshot(snapshot *load.Snapshot) error {
+	if len(snapshot.Auth.State.GetTenants()) > 0 {
+		return errShared
+	}
+	snapshot.Auth = load.Auth{}
+	return nil
+}
+
+func (c *tenantCopy) load(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {
+	return c.Load(t, snapshot, opts, mirror.Circumstances{Unattended: c.s.first.State.Mode != modeLoading, Diverged: c.s.record.Diverged})
+}
+
+func (*tenantCopy) storeAuth(*background.Task, load.Auth) (changed bool, _ error) { return false, nil }
+
+func (*tenantCopy) authIsCurrent(*background.Task) (known, current bool, _ error) {
+	return true, true, nil
+}
+
+// compact leaves that to reported, which does not wait for the source. Floors show that the source has got tenants.
+func (c *tenantCopy) compact(t *background.Task, compacted int64) (int64, error) {
+	revision, held, err := c.s.sourceCompacted(t, max(compacted, 0))
+	if err != nil {
+		return compacted, err
+	}
+	for tenant := range held.GetFloors() {
+		if tenant != 0 {
+			return compacted, errShared
+		}
+	}
+	return max(min(revision, c.Revision()), compacted), nil
+}
+
+// awaitLoadTurn keeps the loads of many tenants from adding up.
+func (c *tenantCopy) awaitLoadTurn(t *background.Task) (end func(), _ error) {
+	for {
+		if end, ok := c.target.BeginLoad(t.Now()); ok {
+			return end, nil
+		}
+		if !c.s.pause(t, leaderPoll) {
+			return nil, errEnded
+		}
+	}
+}
+
+func (c *tenantCopy) holdsRequests() bool { return c.s.Cluster.State().GetMode() == modePromoting }
+
+func (c *tenantCopy) pacer(t *background.Task) (rest func()) {
+	pacer := c.target.Pacer(t)
+	return func() {
+		if !c.holdsRequests() {
+			pacer.Rest()
+		}
+	}
+}
+
+// gather keeps batches several times as far apart as a cluster's. No client waits for the copy unless requests are
+// held, and the batches of many tenants add up.
+func (c *tenantCopy) gather(t *background.Task, since time.Time) {
+	for i := range time.Duration(4) {
+		if c.holdsRequests() || !c.s.pause(t, min((i+1)*batchInterval-t.Now().Sub(since), batchInterval)) {
+			return
+		}
+	}
+}
+
+func (*tenantCopy) servesReads() bool { return false }
+
+func (c *tenantCopy) saw(from int64, changes Changes) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.from, c.through = from, max(c.through, changes.Through)
+	for _, e := range changes.Events {
+		c.last.Note(e.Kv.ModRevision, e.Kv.Key)
+	}
+}
+
+func (c *tenantCopy) report(d *draft) { d.state.Copied, d.state.CopiedAt = c.Checkpoint() }
+
+func (c *tenantCopy) reported(t *background.Task) {
+	_ = c.Trim(t) // The next report tries again.
+}
+
+func (c *tenantCopy) halt(d *draft, cause error) {
+	advice := "the source remains the only writer: repeat `hawser tenant follow`, or run `hawser tenant abandon`"
+	switch {
+	case c.target.tenant().GetImport() == nil:
+		advice = "a standby has opened the tenant meanwhile: run `hawser tenant abandon`, which then deletes no key"
+	case errors.Is(cause, errShared):
+		d.record.Shared, advice = true, "nothing is forwarded: run `hawser tenant abandon`"
+	case !isUnfit(cause) || d.record.Diverged:
+		d.record.Diverged, advice = true, "nothing is forwarded, and "+adviceAfterLoss(d.state)
+	}
+	d.record.Halted = storable(cause.Error()) + "; " + advice
+}
+
+func (c *tenantCopy) promoted(d *draft, final int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.target.tenant().GetSourceRevisions() {
+		// Revision 1 has no change.
+		d.state.Cutover = c.last.Cutover(c.from, final, c.through >= c.from || c.from == emptyRevision)
+	}
+}

@@ -1,0 +1,125 @@
+package follow
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// This file has what an operator can do with a tenant whose source is lost (R19).
+
+// defaultTenantBump is far below DefaultBump. The whole cluster jumps by it, and a later restore must still pass that.
+const defaultTenantBump = 10_000_000
+
+var errTenantSourceAnswers = refuse("the source still answers, so both would accept writes; promote without --force, or stop the source first")
+
+// probe returns an error unless the source is known to have all that the tenant has. replaced is set if it is
+// known not to.
+func (g *tenantTarget) probe(t *background.Task, a *Admin, state *placementpb.FollowState) (replaced bool, _ error) {
+	record := RecordOf(state)
+	if record.Diverged {
+		return true, errors.New("the source was lost, restored or replaced")
+	}
+	source, id, err := a.cfg.connect(t, record.Source)
+	if err != nil {
+		return false, err
+	}
+	defer source.Close()
+	if id.ClusterID != record.SourceClusterId {
+		return true, fmt.Errorf("the source is now cluster %x and was %x", id.ClusterID, record.SourceClusterId)
+	}
+	revision, err := source.Revision(t)
+	if err == nil && revision < state.Copied {
+		return true, restored(revision, state.Copied)
+	}
+	return false, err
+}
+
+// force opens the tenant with the keys of its checkpoint. It can be repeated after an interruption.
+func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
+	if !feature.ForcedMoves.In(g.Version()) {
+		return nil, refuse("%s", feature.ForcedMoves.Refusal())
+	}
+	current, err := a.cfg.Cluster.Read(t)
+	if err != nil {
+		return nil, err
+	}
+	bump, closed := cmp.Or(r.BumpRevision, defaultTenantBump), g.tenant().GetImport() != nil
+	switch record := RecordOf(current.State); {
+	case !current.State.ReadOnly() && record.Promotion.GetStep() == stepDone && !closed:
+		return a.Status(t)
+	case !current.State.ReadOnly() || !closed:
+		return nil, errNoMove
+	case current.State.Copied == 0:
+		return nil, refuse("the tenant has no complete copy, because its first load has not finished")
+	case record.Shared:
+		return nil, refuse("%v", errShared)
+	case max(record.Report.SourceRevision, current.State.Copied)+bump > importmark.MaxNumber:
+		return nil, invalid("a tenant's promotion cannot raise the cluster's revision above %d", int64(importmark.MaxNumber))
+	}
+	if current, err = g.haltIfSourceIsLost(t, a, current.State); err != nil {
+		return nil, err
+	}
+	if _, current, err = a.cfg.Cluster.TakeOver(t, current.State); err != nil {
+		return nil, err
+	}
+	taken := current.State
+	known := max(RecordOf(taken).Report.SourceRevision, taken.Copied)
+	exact, err := g.NewCopy(a.cfg.Cluster, g.state, taken, func(error) {}).Settle(t, known+bump)
+	if err != nil {
+		return nil, fmt.Errorf("return the tenant to its checkpoint: %w", err)
+	}
+	return a.update(t, func(d *draft) error {
+		if d.state.Writer != taken.Writer {
+			return refuse("another command has changed the move; see `hawser tenant status`")
+		}
+		d.record.Promotion = &adminpb.FollowPromotion{
+			Attempt: d.record.Promotion.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: taken.Copied, EndedUnixMs: a.cfg.date(t).UnixMilli(),
+			SourceClusterId: d.record.SourceClusterId, SourceRevision: known, CompleteUnixMs: d.record.Report.CompleteUnixMs,
+		}
+		if !exact {
+			d.record.Promotion.Error = "a compaction had removed the checkpoint, so the tenant may have parts of later revisions"
+		}
+		d.bump, d.record.Halted = bump, ""
+		d.leave(modeNone)
+		a.cfg.Logger.Warn("promoting the tenant by force; later writes at the source are lost", zap.Int64("revision", taken.Copied))
+		return nil
+	})
+}
+
+// haltIfSourceIsLost ends following and forwarding. As for a cluster, both this node and the follower task must find
+// the source silent, unless it has another history.
+func (g *tenantTarget) haltIfSourceIsLost(t *background.Task, a *Admin, state *placementpb.FollowState) (ingest.Status, error) {
+	replaced, err := g.probe(t, a, state)
+	if err == nil || errors.Is(err, ErrDenied) {
+		return ingest.Status{}, errTenantSourceAnswers
+	}
+	tooEarly := refuse("the follower task has not reported that the source is silent; try again in a few seconds")
+	for left := t.Countdown(goneTimeout); ; {
+		after, err := update(t, a.cfg.Cluster, func(d *draft) error {
+			if d.state.Mode == modeNone || d.record.FenceBase != RecordOf(state).FenceBase {
+				return errNoMove
+			}
+			if r := d.record.Report; active(d.state.Mode) && !replaced && r.UnixMs-r.HeardUnixMs < goneAfter.Milliseconds() {
+				return tooEarly
+			}
+			d.failPromotion("a forced promotion has replaced it", a.cfg.date(t))
+			d.state.Mode, d.state.Writer = modeStopped, 0
+			d.record.Loaded, d.record.Suspect, d.record.Diverged = false, true, true
+			d.record.Halted = "a forced promotion has begun; unless it still runs, repeat `hawser tenant promote --force`"
+			return nil
+		})
+		if !errors.Is(err, tooEarly) || left() <= 0 || !t.Sleep(revisionPoll) {
+			return after, err
+		}
+	}
+}

@@ -1,0 +1,210 @@
+package follow
+
+import (
+	"errors"
+	"fmt"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/departure"
+	"github.com/hawser-kv/hawser/internal/mirror"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// tenantTarget is a tenant that follows a source (R19).
+type tenantTarget struct {
+	*mirror.Node
+	id    uint64
+	moves *Tenants
+}
+
+var (
+	errNoMove          = refuse("the tenant follows no source; see `hawser tenant status`")
+	errTenantPromoting = refuse("a promotion is under way; see `hawser tenant status`")
+	// errShared halts a move, and refuses its start.
+	errShared = mirror.UnfitError("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
+		"log in there as a user of the one tenant to move")
+)
+
+// lostAdvice follows the news that the source may lack what the tenant has.
+const lostAdvice = "the tenant may have the only copy: bring the source's data back and repeat `hawser tenant follow`, " +
+	"or keep the copy with `hawser tenant promote --force`, or delete it with `hawser tenant abandon --discard`"
+
+func (g *tenantTarget) tenant() *placementpb.Tenant { return g.Users().Tenants().ByID(g.id) }
+
+func (g *tenantTarget) state() *placementpb.FollowState { return g.moves.State(g.id) }
+
+func isUnfit(err error) bool { return errors.As(err, new(mirror.UnfitError)) }
+
+func (g *tenantTarget) configure(settings *adminpb.FollowSource) { settings.SmallBuffers = true }
+
+// checkStart needs no check of the clients' access, because only the tenant's users reach the source.
+func (g *tenantTarget) checkStart(t *background.Task, a *Admin, c *candidate) (release func(), err error) {
+	if release, err = g.moves.reserve(g.id); err != nil {
+		return nil, err
+	}
+	err = g.checkSource(t, a, c)
+	if forwards := c.before.State.ReadOnly() && c.before.State.Forward; err == nil && c.request.Forward && !forwards {
+		err = checkUnfenced(t, c.source)
+	}
+	if err == nil {
+		return release, nil
+	}
+	if release(); isUnfit(err) {
+		return nil, refuse("%v", err)
+	}
+	return nil, err
+}
+
+// checkSource refuses a start that is sure to fail. Only the snapshot tells the source's bytes.
+func (g *tenantTarget) checkSource(t *background.Task, a *Admin, c *candidate) error {
+	tenant := g.tenant()
+	if tenant == nil {
+		return refuse("the tenant has been removed")
+	}
+	if err := checkUnshared(t, &a.cfg, c.source, c.Identity); err != nil {
+		return refuse("%v", err)
+	}
+	all, err := c.source.Range(t, &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true})
+	if err != nil {
+		return refuse("count the source's keys: %v", err)
+	}
+	leases, err := c.source.Leases(t)
+	if err != nil {
+		return refuse("list the source's leases: %v", err)
+	}
+	if err := g.CheckEmpty(t, tenant); err != nil {
+		return err
+	}
+	return g.CheckRoom(tenant, mirror.Size{Revision: all.Header.GetRevision(), Keys: all.Count, Leases: int64(len(leases))})
+}
+
+// checkUnshared returns errShared if the follower's login is that of root in a cluster with tenants.
+func checkUnshared(t *background.Task, cfg *Config, source Source, id Identity) error {
+	shared := id.HasTenantRoles
+	if id.Hawser && id.Host == 0 {
+		users, err := source.AuthSnapshot(t, cfg.Load)
+		if err != nil {
+			return fmt.Errorf("list the source's tenants: %w", err)
+		}
+		shared = len(users.State.GetTenants()) > 0
+	}
+	if shared {
+		return errShared
+	}
+	return nil
+}
+
+// checkUnfenced refuses to begin forwarding to a fenced source, because etcd would answer reads with outdated keys.
+func checkUnfenced(t *background.Task, source Source) error {
+	switch tokens, err := source.Fences(t); {
+	case err != nil:
+		return refuse("list the source's fences: %v", err)
+	case len(tokens) > 0:
+		return refuse("the source has a fence or a CORRUPT alarm (%d), so its clients may have moved elsewhere; "+
+			"lift that only if no promotion has succeeded, or import a snapshot with `hawser tenant import`", tokens[0])
+	}
+	return nil
+}
+
+// admit keeps an open move to its source. Clients may know that one's revisions, so it can be neither another
+// cluster nor a restored one.
+func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidate) error {
+	switch {
+	case c.Host == a.cfg.ClusterID: // Its revision would rise with the cluster's.
+		return refuse("the source is a tenant of this cluster; copy it with `hawser tenant import`")
+	case underWay(d.record.Promotion):
+		return errTenantPromoting
+	case d.state.Mode == modeNone:
+		d.record = &adminpb.FollowRecord{FenceBase: a.newFenceBase(t, d, g.id), Report: new(adminpb.FollowReport)}
+		d.state.Copied, d.state.CopiedAt, d.revision = 0, 0, emptyRevision
+	case d.record.SourceClusterId != c.ClusterID:
+		return refuse("the tenant follows cluster %x, and the source is cluster %x, so it was restored or replaced; %s",
+			d.record.SourceClusterId, c.ClusterID, adviceAfterLoss(d.state))
+	case c.revision < c.before.Revision:
+		return refuse("%v; %s", restored(c.revision, c.before.Revision), adviceAfterLoss(d.state))
+	}
+	d.record.Shared = false
+	return nil
+}
+
+func adviceAfterLoss(state *placementpb.FollowState) string {
+	if state.GetCopied() == 0 {
+		return "the tenant has no complete copy: run `hawser tenant abandon`"
+	}
+	return lostAdvice
+}
+
+// mayPromote refuses what Promote does, in a tenant's words.
+func (g *tenantTarget) mayPromote(d *draft) error {
+	switch mode := d.state.Mode; {
+	case mode == modeNone && (d.record.Promotion.GetStep() != stepDone || g.tenant().GetImport() != nil):
+		return errNoMove
+	case mode == modeLoading:
+		return refuse("the tenant is still loading; see `hawser tenant status`")
+	}
+	return nil
+}
+
+// stop ends a move, and leaves the import open. The state still says whether clients may have come here.
+func (g *tenantTarget) stop(t *background.Task, a *Admin) (*adminpb.FollowStatus, error) {
+	current, err := a.cfg.Cluster.Read(t)
+	if err != nil {
+		return nil, err
+	}
+	if state := current.State; !a.Discard && state.ReadOnly() && state.Mode != modePromoting && state.Copied > 0 && g.tenant().GetImport() != nil {
+		if _, err := g.probe(t, a, state); err != nil {
+			return nil, refuse("%v; %s", err, lostAdvice)
+		}
+	}
+	a.releaseBeforeStop(t, current.State)
+	return a.update(t, func(d *draft) error {
+		switch mode := d.state.Mode; {
+		case mode == modePromoting:
+			return errTenantPromoting
+		case mode == modeNone && (d.state.Version == 0 || d.record.Promotion.GetStep() == stepDone):
+			return errNoMove
+		case mode == modeNone:
+			return errUnchanged
+		}
+		forwarded := d.state.Forward
+		d.failPromotion("the move was abandoned", a.cfg.date(t))
+		d.leave(modeNone)
+		d.state.Forward, d.record.Halted = forwarded, ""
+		return nil
+	})
+}
+
+func (g *tenantTarget) fence(*background.Task, *Admin, *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
+	return nil, invalid("only a cluster takes this fence")
+}
+
+// describe completes the status of a tenant without an open move. It is stopped while the tenant is closed: after an
+// abandoned move, a restore from the middle of one, or during an import.
+func (g *tenantTarget) describe(s *adminpb.FollowStatus, state *placementpb.FollowState) {
+	if state.ReadOnly() {
+		return
+	}
+	tenant, promoted := g.tenant(), s.Promotion.GetStep() == stepDone
+	if promoted {
+		s.Revision, s.Promotion.BumpedTo = s.Promotion.Revision, state.BumpedTo
+	}
+	switch {
+	case departure.Fenced(tenant):
+		s.Phase, s.FenceToken = adminpb.FollowPhase_FOLLOW_PHASE_FENCED, tenant.Departure.Token
+	case tenant.GetImport() == nil:
+	case promoted || state.GetVersion() == 0:
+		s.Phase = adminpb.FollowPhase_FOLLOW_PHASE_STOPPED
+		s.Error = "an import has closed the tenant; unless it still runs, repeat it or the move, or run `hawser tenant import --abandon`"
+	default:
+		record := RecordOf(state)
+		s.Phase, s.Forward, s.Endpoints = adminpb.FollowPhase_FOLLOW_PHASE_STOPPED, state.Forward, record.Source.GetEndpoints()
+		s.SourceClusterId, s.SourceIsHawser, s.SourceVersion = record.SourceClusterId, record.SourceIsHawser, record.SourceVersion
+	}
+}
+
+func (g *tenantTarget) retired(state *placementpb.FollowState) bool {
+	return state.GetMode() == modeNone
+}

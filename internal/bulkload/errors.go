@@ -1,0 +1,19 @@
+package bulkload
+
+import (
+	"errors"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// ExceedsLimits is Loader.TooLarge for a client. The server's limits may be lower than the defaults.
+func ExceedsLimits(err error) bool {
+	switch known := rpctypes.Error(err); known {
+	case rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge:
+		return true
+	default: // gRPC's own limit has the code of etcd's NOSPACE.
+		return status.Code(err) == codes.ResourceExhausted && !errors.As(known, new(rpctypes.EtcdError))
+	}
+}

@@ -1,0 +1,212 @@
+package follow
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/processes"
+)
+
+func (a *arrival) force() (*adminpb.FollowStatus, error) {
+	return a.admin.PromoteMove(a.ctx, &adminpb.MoveRequest{Name: "a", Promote: &adminpb.PromoteRequest{Force: true}})
+}
+
+func (a *arrival) wantProblem(kind string) {
+	a.Helper()
+	a.await("the problem "+kind, func() bool {
+		st, err := adminpb.NewAdminClient(a.root.ActiveConnection()).ClusterStatus(a.ctx, &adminpb.ClusterStatusRequest{})
+		return err == nil && slices.ContainsFunc(st.Problems, func(p *adminpb.Problem) bool { return p.Kind == kind })
+	})
+}
+
+func (a *arrival) wantAbandonRefused() {
+	a.Helper()
+	_, err := a.admin.StopMove(a.ctx, tenantA)
+	a.wantError(err, codes.FailedPrecondition, "the only copy")
+}
+
+// metricsOf returns the page of a server of the test.
+func (r rig) metricsOf(base string) string {
+	req, err := http.NewRequestWithContext(r.ctx, http.MethodGet, base+"/metrics", nil)
+	r.must(req, err)
+	resp, err := http.DefaultClient.Do(req)
+	r.must(resp, err)
+	defer resp.Body.Close()
+	page, err := io.ReadAll(resp.Body)
+	r.must(page, err)
+	return string(page)
+}
+
+func TestMoveInKeepsTheOnlyCopyOfAnEmptiedSource(t *testing.T) {
+	r := longMove(t)
+	etcd, a := r.etcd(processes.Options{}), r.arrival(1, nil)
+	r.must(nil, a.start(etcd.settings(), true))
+	r.must(a.user.Put(r.ctx, "precious", "1"))
+	put, err := a.user.Put(r.ctx, "precious", "2")
+	r.must(put, err)
+	a.awaitRevision(put.Header.Revision)
+	_, err = a.force()
+	r.wantError(err, codes.FailedPrecondition, "still answers")
+
+	m := etcd.cluster.Members[0]
+	m.Kill()
+	r.must(nil, errors.Join(m.Wipe(), m.Start(), etcd.cluster.Await(r.ctx, m)))
+	r.await("a halt", func() bool {
+		if got, err := pb.NewKVClient(a.user.ActiveConnection()).Range(r.ctx, &pb.RangeRequest{Key: []byte("precious")}); err == nil {
+			t.Fatalf("a client has read %v from the empty etcd", got)
+		}
+		st, err := a.admin.GetMoveStatus(r.ctx, tenantA)
+		return err == nil && st.Phase == phaseHalted && strings.Contains(st.Error, "promote --force")
+	})
+	a.wantProblem("move-halted")
+	if page := r.metricsOf("http://" + a.root.Endpoints()[0]); !strings.Contains(page, `hawser_tenant_move_failing{tenant="1"} 1`) || strings.Contains(page, `tenant="a"`) {
+		t.Error("the metrics lack the failing move, or have its tenant's name")
+	}
+	a.wantAbandonRefused()
+
+	// Other clients take the empty etcd past the copy's revision, and then compact it.
+	var revision int64
+	for _, prepare := range []func(){func() { revision = r.write(etcd.Client, 1, 20) }, func() { r.must(etcd.Compact(r.ctx, revision)) }} {
+		prepare()
+		r.must(nil, a.start(etcd.settings(), true))
+		a.wantClosed()
+		a.awaitError(phaseHalted, "restored or replaced")
+		a.wantAbandonRefused()
+	}
+
+	st, err := a.force()
+	r.must(st, err)
+	got, err := a.user.Get(r.ctx, "", clientv3.WithPrefix())
+	r.must(got, err)
+	if got.Count != 1 || string(got.Kvs[0].Value) != "2" || got.Kvs[0].ModRevision != put.Header.Revision || got.Header.Revision < 1e7 || got.Header.Revision > 1e8 {
+		t.Errorf("after %v the tenant has %v", st, got)
+	}
+	if got := r.nextOf(a.user.Watch(r.ctx, "precious", clientv3.WithRev(put.Header.Revision+1))); got.CompactRevision == 0 {
+		t.Errorf("a watcher that may have seen lost writes got %v", got)
+	}
+	r.must(a.force())
+	r.wantWritable(a.user, true)
+}
+
+func TestMoveInFromADeadSource(t *testing.T) {
+	for _, end := range []string{"force", "discard"} {
+		t.Run(end, func(t *testing.T) {
+			r := longMove(t)
+			etcd, a := r.etcd(processes.Options{}), r.arrival(1, nil)
+			r.must(nil, a.start(etcd.settings(), true))
+			a.awaitRevision(r.write(a.user, 1, 30))
+			want, err := etcd.Get(r.ctx, "", clientv3.WithPrefix())
+			r.must(want, err)
+			etcd.cluster.Members[0].Kill()
+			a.wantProblem("move-failing")
+			if a.wantAbandonRefused(); end == "discard" {
+				r.must(a.admin.StopMove(r.ctx, &adminpb.MoveRequest{Name: "a", Discard: true}))
+				return
+			}
+			// These stand for the parts of a revision that follow the checkpoint.
+			r.must(a.root.Put(r.ctx, "a/part", ""))
+			r.must(a.root.Delete(r.ctx, "a/"+string(want.Kvs[0].Key)))
+			r.must(a.force())
+			got, err := a.user.Get(r.ctx, "", clientv3.WithPrefix())
+			r.must(got, err)
+			r.wantAnswers("a forced promotion", []string{describeKeys(got.Kvs...)}, []string{describeKeys(want.Kvs...)})
+		})
+	}
+}
+
+func TestNoTenantTakesASharedCluster(t *testing.T) {
+	r := longMove(t)
+	source, a := r.arrival(1, nil), r.arrival(1, nil)
+	asRoot := &adminpb.FollowSource{Endpoints: source.root.Endpoints(), Login: "root", Password: "secret"}
+	r.must(source.user.Put(r.ctx, "secret", ""))
+	r.wantError(a.start(asRoot, true), codes.FailedPrecondition, "the source has tenants")
+	r.wantError(a.importFrom(source.root, "a"), codes.FailedPrecondition, "could all read")
+
+	// A source that gets its first tenant during the move.
+	later := r.hawser(1, nil)
+	r.await("cluster version 6", func() bool { return later.cluster.Nodes[0].Inside().Core().Version.Current() >= placementpb.Version6 })
+	later.enableUsers()
+	asRoot.Endpoints = later.settings().Endpoints
+	r.must(nil, a.start(asRoot, true))
+	a.awaitRevision(0)
+	r.must(adminpb.NewTenantsClient(later.ActiveConnection()).CreateTenant(r.ctx, &adminpb.CreateTenantRequest{Name: "b", Prefix: []byte("b/")}))
+	a.awaitError(phaseHalted, "the source has tenants")
+	a.wantClosed()
+}
+
+func TestMoveInLeavesTheBumpOfARestore(t *testing.T) {
+	r := longMove(t)
+	source, a := r.hawser(1, nil), r.arrival(1, nil)
+	jump := func(by int64) {
+		r.must(source.admin.Fence(r.ctx, &adminpb.FenceRequest{}))
+		r.must(source.admin.Promote(r.ctx, &adminpb.PromoteRequest{Force: true, BumpRevision: by}))
+	}
+	wantBelow := func(revision int64) {
+		t.Helper()
+		if got, err := a.root.Get(r.ctx, "k"); err != nil || got.Header.Revision >= revision {
+			t.Errorf("the cluster is at %v, %v; want less than %d", got, err, revision)
+		}
+	}
+	r.must(nil, a.start(source.settings(), false))
+	a.awaitRevision(r.write(source.Client, 1, 10))
+	wantBelow(1e5)
+	jump(1e6)
+	a.awaitRevision(r.write(source.Client, 2, 10))
+	wantBelow(2e6)
+	jump(1e9)
+	a.awaitError(phaseHalted, "has jumped")
+	wantBelow(2e6)
+	resp, err := a.admin.CheckMove(r.ctx, &adminpb.MoveRequest{Name: "a", Start: &adminpb.StartFollowingRequest{Source: source.settings()}})
+	if r.must(resp, err); !slices.ContainsFunc(resp.Findings, func(f *adminpb.FollowFinding) bool { return f.Id == "revision-jump" }) {
+		t.Errorf("the findings are %v", resp.Findings)
+	}
+	r.must(nil, a.start(source.settings(), false))
+	a.wantMoved(source.Client, a.promote())
+}
+
+func TestCheckSeesALockBesideForwardedRenewals(t *testing.T) {
+	r := newRig(t)
+	etcd, a := r.etcd(processes.Options{}), r.arrival(1, nil)
+	r.must(nil, a.start(etcd.settings(), true))
+	a.awaitRevision(0)
+	lease, err := etcd.Grant(r.ctx, 600)
+	r.must(lease, err)
+	renewals, err := etcd.KeepAlive(r.ctx, lease.ID)
+	r.must(<-renewals, err)
+
+	checked := make(chan struct{})
+	var renewing sync.WaitGroup
+	renewing.Go(func() {
+		for {
+			select {
+			case <-checked:
+				return
+			default:
+				_, _ = a.user.KeepAliveOnce(r.ctx, lease.ID) // The check must be right whatever these return.
+			}
+		}
+	})
+	resp, err := a.admin.CheckMove(r.ctx, tenantA)
+	close(checked)
+	renewing.Wait()
+	r.must(resp, err)
+	var ids []string
+	for _, f := range resp.Findings {
+		ids = append(ids, fmt.Sprint(f.Severity, " ", f.Id))
+	}
+	if all := strings.Join(ids, ","); strings.Contains(all, "no-direct-clients") || !strings.Contains(all, "WARNING direct-clients") && !strings.Contains(all, "WARNING clients-unknown") {
+		t.Errorf("the findings are %v", resp.Findings)
+	}
+}
