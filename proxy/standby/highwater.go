@@ -20,7 +20,7 @@ var errSourceLost = status.Error(codes.Unavailable, "hawser: the source has lost
 // highWater withholds the answers of a source that is behind what it has answered before. An etcd that restarts
 // with an empty or an older disk keeps its cluster ID.
 type highWater struct {
-	// copied, unless nil, returns a revision that the source has had. current asks it for its newest.
+	// copied is SourceConfig.Copied. current asks the source for its newest revision.
 	copied  func() int64
 	current func(context.Context) (int64, error)
 
@@ -30,13 +30,14 @@ type highWater struct {
 
 // check makes a call, which returns its response.
 func (h *highWater) check(ctx context.Context, call func() (any, error)) error {
+	if h.copied == nil {
+		_, err := call()
+		return err
+	}
 	if at := h.lostAt.Load(); at != nil && time.Since(*at) < lossPause {
 		return errSourceLost
 	}
-	known := h.seen.Load()
-	if h.copied != nil {
-		known = max(known, h.copied())
-	}
+	known := max(h.seen.Load(), h.copied())
 	resp, err := call()
 	var revision int64
 	if r, ok := resp.(interface{ GetHeader() *pb.ResponseHeader }); ok && err == nil {

@@ -41,7 +41,8 @@ type SourceConfig struct {
 	AuthOutdated func(ctx context.Context, revision uint64)
 	// IsFenced reports whether an error proves that a fence kept a request from having any effect.
 	IsFenced func(error) bool
-	// Copied, unless nil, returns a revision that the source is known to have had.
+	// Copied, unless nil, returns a revision that the source is known to have had. Answers that show a loss of
+	// revisions are then withheld.
 	Copied func() int64
 	// Timeout bounds each call.
 	Timeout time.Duration
