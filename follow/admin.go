@@ -20,7 +20,8 @@ const (
 // Admin carries out operators' requests on any member or proxy. Each can be repeated. It does not
 // check the caller.
 type Admin struct {
-	// Discard lets Stop end a tenant's move although the tenant may have the only copy of the source's keys.
+	// Discard gives up a tenant's copy, although it may be the only one. Stop then ends the move, and Start loads
+	// the source's keys whatever the copy has.
 	Discard bool
 	cfg     Config
 }

@@ -206,7 +206,7 @@ func (s *session) load(t *background.Task, reason error) error {
 	s.progress.setError(jobChanges, nil)
 	if err := s.update(t, func(d *draft) error {
 		d.state.Mode, d.record.Loaded, d.record.EverLoaded, d.record.Suspect = modeFollowing, true, true, false
-		d.record.Diverged = false
+		d.record.Diverged, d.record.Shared = false, false
 		d.setAuth(snapshot.Auth)
 		s.fillReport(t, d)
 		return nil

@@ -81,7 +81,7 @@ type Identity struct {
 	Status *adminpb.FollowStatus
 	// StorageVersion is that of etcd's snapshots. It is empty for Hawser, and before etcd 3.6.
 	StorageVersion string
-	// HasTenantRoles is true for an etcd that was restored from root's snapshot of a cluster with tenants.
+	// HasTenantRoles is true for an etcd with roles that are named as those in root's snapshot of a cluster with tenants.
 	HasTenantRoles bool
 	// Proxy is true for etcd's gRPC proxy.
 	Proxy bool

@@ -22,13 +22,10 @@ const defaultTenantBump = 10_000_000
 
 var errTenantSourceAnswers = refuse("the source still answers, so both would accept writes; promote without --force, or stop the source first")
 
-// probe returns an error unless the source is known to have all that the tenant has. replaced is set if it is
-// known not to.
+// probe returns an error unless the source answers, and has reached the checkpoint. replaced is set if it is another
+// cluster, or behind.
 func (g *tenantTarget) probe(t *background.Task, a *Admin, state *placementpb.FollowState) (replaced bool, _ error) {
 	record := RecordOf(state)
-	if record.Diverged {
-		return true, errors.New("the source was lost, restored or replaced")
-	}
 	source, id, err := a.cfg.connect(t, record.Source)
 	if err != nil {
 		return false, err
@@ -97,7 +94,7 @@ func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReq
 }
 
 // haltIfSourceIsLost ends following and forwarding. As for a cluster, both this node and the follower task must find
-// the source silent, unless it has another history.
+// the source silent, unless it is another cluster or behind the checkpoint.
 func (g *tenantTarget) haltIfSourceIsLost(t *background.Task, a *Admin, state *placementpb.FollowState) (ingest.Status, error) {
 	replaced, err := g.probe(t, a, state)
 	if err == nil || errors.Is(err, ErrDenied) {

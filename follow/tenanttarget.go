@@ -30,7 +30,7 @@ var (
 
 // lostAdvice follows the news that the source may lack what the tenant has.
 const lostAdvice = "the tenant may have the only copy: bring the source's data back and repeat `hawser tenant follow`, " +
-	"or keep the copy with `hawser tenant promote --force`, or delete it with `hawser tenant abandon --discard`"
+	"or keep the copy with `hawser tenant promote --force`; to give the copy up, add --discard to `follow` or `abandon`"
 
 func (g *tenantTarget) tenant() *placementpb.Tenant { return g.Users().Tenants().ByID(g.id) }
 
@@ -81,17 +81,17 @@ func (g *tenantTarget) checkSource(t *background.Task, a *Admin, c *candidate) e
 	return g.CheckRoom(tenant, mirror.Size{Revision: all.Header.GetRevision(), Keys: all.Count, Leases: int64(len(leases))})
 }
 
-// checkUnshared returns errShared if the follower's login is that of root in a cluster with tenants.
+// checkUnshared returns errShared if the follower's login is that of root in a Hawser with tenants. Those in an etcd
+// show only in its snapshot.
 func checkUnshared(t *background.Task, cfg *Config, source Source, id Identity) error {
-	shared := id.HasTenantRoles
-	if id.Hawser && id.Host == 0 {
-		users, err := source.AuthSnapshot(t, cfg.Load)
-		if err != nil {
-			return fmt.Errorf("list the source's tenants: %w", err)
-		}
-		shared = len(users.State.GetTenants()) > 0
+	if !id.Hawser || id.Host != 0 {
+		return nil
 	}
-	if shared {
+	users, err := source.AuthSnapshot(t, cfg.Load)
+	if err != nil {
+		return fmt.Errorf("list the source's tenants: %w", err)
+	}
+	if len(users.State.GetTenants()) > 0 {
 		return errShared
 	}
 	return nil
@@ -126,7 +126,12 @@ func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidat
 	case c.revision < c.before.Revision:
 		return refuse("%v; %s", restored(c.revision, c.before.Revision), adviceAfterLoss(d.state))
 	}
-	d.record.Shared = false
+	if a.Discard { // Without a checkpoint, a load compares nothing.
+		d.state.Copied, d.state.CopiedAt, d.revision = 0, 0, emptyRevision
+		d.record.Loaded, d.record.Diverged = false, false
+	}
+	// A role's name is only a hint, so forwarding waits for the load to tell.
+	d.record.Shared = c.HasTenantRoles && !d.record.EverLoaded
 	return nil
 }
 
@@ -155,6 +160,9 @@ func (g *tenantTarget) stop(t *background.Task, a *Admin) (*adminpb.FollowStatus
 		return nil, err
 	}
 	if state := current.State; !a.Discard && state.ReadOnly() && state.Mode != modePromoting && state.Copied > 0 && g.tenant().GetImport() != nil {
+		if RecordOf(state).Diverged {
+			return nil, refuse("the source has not matched the tenant since the move halted; %s", lostAdvice)
+		}
 		if _, err := g.probe(t, a, state); err != nil {
 			return nil, refuse("%v; %s", err, lostAdvice)
 		}

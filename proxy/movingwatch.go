@@ -60,13 +60,16 @@ func (w *relayedWatchers) expect(ctx context.Context, c *caller, r *pb.WatchCrea
 	case twin.Denied != "" || r.StartRevision < 0:
 		return nil
 	case continues:
-		e.move = nil
 		if e.last, err = w.lastChange(ctx, c.space, r, keys); errors.Is(err, mvcc.ErrCompacted) {
 			twin.StartRevision = 1 // That is below the floor too, and before any change.
 			return nil
 		} else if len(e.last) == 0 {
 			return err
 		}
+		if !r.PrevKv { // Only the source has the previous values.
+			e.move = nil
+		}
+		twin.StartRevision = t.Created + 1
 	case e.move == nil:
 		return nil
 	case c.closed():

@@ -28,13 +28,14 @@ if it finds an error, and 0 if it finds only warnings.`
 	start.Use, start.Short = "follow NAME --source ENDPOINTS", "Begin to move a running etcd into an empty tenant"
 	start.Long = `Copy the source's keys and leases into the tenant, and keep them current until "hawser tenant promote".
 The source is etcd 3.4 to 3.7, Hawser, or a tenant of another cluster. Its users are not copied.
-This cluster's revision rises above the source's, unless it is higher already.
+This cluster's revision rises above the source's, and below cluster version 6 by a billion more.
 
 With --forward, the requests of the tenant's users go to the source, so clients can move one at a time.
 Otherwise the tenant is closed until the promotion.
 
 The cluster stores the login and the content of the TLS files until the move ends. Repeat the command,
 with all its flags, to change them or --forward, or to resume after a halt.`
+	start.Flags().BoolVar(&c.discard, "discard", false, "after a halt, replace the copy although it differs from the source")
 	start.Example = "  hawser tenant follow team-a --source etcd-a:2379 --forward --wait"
 
 	status.Use, status.Short = "status NAME", "Show the source, the lag and the last promotion of a tenant's move"
@@ -126,7 +127,7 @@ func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts
 	move := &adminpb.MoveRequest{Name: c.tenant}
 	switch r := req.(type) {
 	case *adminpb.StartFollowingRequest:
-		method, move.Start = adminpb.TenantMoves_StartMove_FullMethodName, r
+		method, move.Start, move.Discard = adminpb.TenantMoves_StartMove_FullMethodName, r, c.discard
 	case *adminpb.CheckFollowingRequest:
 		method, move.Start = adminpb.TenantMoves_CheckMove_FullMethodName, r.Start
 	case *adminpb.GetFollowStatusRequest:

@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/follow/preflight"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/auth"
@@ -112,6 +113,7 @@ func (c followChecker) cluster() preflight.Cluster {
 		own.SampleToken, _ = c.process.tokens.Assign(sampleUser, 1) // There is none without a private key.
 	}
 	own.Tenant, own.Revision = c.tenant != nil, c.front.Router.LocalRevision()
+	own.Renumbers = !feature.SourceRevisions.In(c.front.Version.Current())
 	for _, q := range policy.GetQuotas() {
 		if own.Tenant && !bytes.HasPrefix(c.front.tenants().ByName(*c.tenant).GetPrefix(), q.Prefix) {
 			continue

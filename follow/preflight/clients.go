@@ -48,11 +48,10 @@ func (r *report) checkClients() {
 			doubts = append(doubts, "one watch stream may be theirs, or that of this follower, which is failing")
 		}
 	}
-	var relayed int64
 	if r.Cluster.Tenant && r.Forward && total.WatchStreams > 0 {
-		relayed, total.WatchStreams = total.WatchStreams, 0
-		r.add(note, "watch-streams", fmt.Sprintf("the source has %d other watch streams; each server that has relayed a watch accounts for one, "+
-			"and any more are clients that have not moved", relayed), "")
+		r.add(note, "watch-streams", fmt.Sprintf("the source has %d other watch streams; each server that has relayed a watch accounts for one", total.WatchStreams), "")
+		doubts = append(doubts, "those of its watch streams that are not this cluster's are theirs")
+		total.WatchStreams = 0
 	}
 	effect := "a promotion rejects their writes, lets their leases and locks expire here, and leaves their reads and watches on outdated data"
 	if r.Source.Hawser {
@@ -66,7 +65,7 @@ func (r *report) checkClients() {
 	case len(doubts) > 0:
 		r.add(warning, "clients-unknown", fmt.Sprintf("the check cannot tell whether clients still use the source: %s; %s", strings.Join(doubts, ", and "), effect),
 			"Check the connections of the source's members, or block their client port for all but this cluster.")
-	case relayed == 0:
+	default:
 		r.add(note, "no-direct-clients", fmt.Sprintf("the metrics of %d of the source's %d members show no other client's stream, and no call in %v",
 			len(seen), max(r.Source.Members, len(seen)), SampleInterval), "")
 	}

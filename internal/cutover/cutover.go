@@ -24,9 +24,17 @@ func Valid(t *placementpb.Tenant) bool {
 	return c == nil || 0 < c.First && c.First <= c.Last && c.Last <= t.ImportCeiling && proto.Size(&placementpb.Cutover{Keys: c.Keys}) <= maxBytes
 }
 
+// of returns a tenant's cutover. That of an earlier import does not apply while another is open.
+func of(t *placementpb.Tenant) *placementpb.Cutover {
+	if t.GetImport() != nil {
+		return nil
+	}
+	return t.GetCutover()
+}
+
 // Read returns the cluster's revision for one at which a tenant reads. t may be nil.
 func Read(t *placementpb.Tenant, revision int64) int64 {
-	if c := t.GetCutover(); c != nil && c.First <= revision && revision <= c.Last {
+	if c := of(t); c != nil && c.First <= revision && revision <= c.Last {
 		return t.Created
 	}
 	return revision
@@ -35,7 +43,7 @@ func Read(t *placementpb.Tenant, revision int64) int64 {
 // Watch reports whether a watcher from a revision of the source continues with the tenant's own events. If so, it
 // must first get an event for each of keys, in the state with which the tenant opened. t may be nil.
 func Watch(t *placementpb.Tenant, start int64) (keys [][]byte, continues bool) {
-	c := t.GetCutover()
+	c := of(t)
 	switch {
 	case c == nil || start < c.First || start > c.Last+1:
 		return nil, false

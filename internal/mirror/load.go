@@ -107,15 +107,28 @@ func (c *Copy) survey(t *background.Task, s *load.Snapshot, keys liveKeys, how C
 
 // prepare leaves a tenant that is loading, in a cluster whose revision is above the source's.
 func (c *Copy) prepare(t *background.Task, size Size, how Circumstances) error {
-	return c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
+	renumber := false
+	if err := c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
 		if err := cmp.Or(c.node.CheckRoom(closed, size), c.node.CheckEmpty(t, closed)); err != nil {
 			return err
 		}
 		if how.Unattended && c.jumps(closed, size.Revision) {
 			return jumped(size.Revision, closed.ImportCeiling)
 		}
-		return c.raiseCeiling(t, closed, size.Revision, c.keepsRevisions(closed))
-	})
+		keeps := c.keepsRevisions(closed)
+		if copied, _ := c.Checkpoint(); !keeps && copied > 0 && size.Revision <= closed.ImportCeiling {
+			return nil
+		}
+		renumber = !keeps
+		return c.raiseCeiling(t, closed, size.Revision, keeps)
+	}); err != nil || !renumber {
+		return err
+	}
+	// New mod revisions must all be above the new ceiling, so no key can stay.
+	c.mu.Lock()
+	c.checkpoints = []checkpoint{{}}
+	c.mu.Unlock()
+	return c.replacer(t, size.Revision).Finish()
 }
 
 // fill writes the differences from a snapshot.

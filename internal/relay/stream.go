@@ -191,7 +191,7 @@ func (s *Stream) handOver(ctx context.Context, at *Switch) error {
 		}
 		s.Remove(w.id)
 		// Its client would resume in a history that the tenant lacks, unless it is told how far it has come.
-		if c := at.Cutover; c != nil && (w.resume < c.First || w.resume == c.First && !c.HasKeys) {
+		if c := at.Cutover; c != nil && (w.resume < c.First || w.resume == c.First && (!c.HasKeys || w.PrevKv)) {
 			if err := s.local.Send(ctx, &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: at.Final}, WatchId: w.id}, false); err != nil {
 				return err
 			}

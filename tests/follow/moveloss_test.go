@@ -86,6 +86,9 @@ func TestMoveInKeepsTheOnlyCopyOfAnEmptiedSource(t *testing.T) {
 		a.wantAbandonRefused()
 	}
 
+	_, err = a.force()
+	r.wantError(err, codes.FailedPrecondition, "stop the source first")
+	m.Kill()
 	st, err := a.force()
 	r.must(st, err)
 	got, err := a.user.Get(r.ctx, "", clientv3.WithPrefix())
@@ -209,4 +212,18 @@ func TestCheckSeesALockBesideForwardedRenewals(t *testing.T) {
 	if all := strings.Join(ids, ","); strings.Contains(all, "no-direct-clients") || !strings.Contains(all, "WARNING direct-clients") && !strings.Contains(all, "WARNING clients-unknown") {
 		t.Errorf("the findings are %v", resp.Findings)
 	}
+}
+
+func TestMoveInReplacesADifferentCopyOnlyWithConsent(t *testing.T) {
+	r := longMove(t)
+	etcd, a := r.etcd(processes.Options{}), r.arrival(1, nil)
+	r.must(etcd.RoleAdd(r.ctx, "tenant:only-by-name"))
+	r.must(nil, a.start(etcd.settings(), true))
+	a.awaitRevision(r.write(etcd.Client, 1, 10))
+	r.must(a.root.Put(r.ctx, "a/stray", ""))
+	a.beginPromotion()
+	a.awaitError(phaseHalted, "--discard")
+	r.must(a.admin.StartMove(r.ctx, &adminpb.MoveRequest{Name: "a", Discard: true, Start: &adminpb.StartFollowingRequest{Source: etcd.settings(), Forward: true}}))
+	r.wantWritable(a.user, true)
+	a.wantMoved(etcd.Client, a.promote())
 }

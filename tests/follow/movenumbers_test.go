@@ -138,11 +138,11 @@ func TestEveryRouteKeepsTheSourcesNumbers(t *testing.T) {
 	etcd, a, standby, own := r.etcd(processes.Options{}), r.arrival(1, nil), r.hawser(1, nil), r.hawser(1, nil)
 	last := r.fillQueue(etcd.Client)
 	want := r.numbers(etcd.Client, last, last)
-	standby.follow(&adminpb.FollowSource{Endpoints: a.root.Endpoints(), Login: "root", Password: "secret"})
 
 	imported, again, restored := a.addTenant("imported"), a.addTenant("again"), a.addTenant("restored")
 	r.must(nil, a.importFrom(etcd.Client, "imported"))
 	r.wantAnswers("an import", r.numbers(imported, last, last), want)
+	standby.follow(&adminpb.FollowSource{Endpoints: a.root.Endpoints(), Login: "root", Password: "secret"})
 	r.must(nil, a.start(etcd.settings(), false))
 	a.promote()
 	r.wantAnswers("a live move", r.numbers(a.user, last, last), want)
@@ -175,7 +175,8 @@ func TestEveryRouteKeepsTheSourcesNumbers(t *testing.T) {
 
 	standby.use(standby.loginAs("root"))
 	standby.promote()
-	r.wantAnswers("a standby", r.numbers(standby.loginAs("imported"), last, last), want)
+	r.wantAnswers("a standby's load", r.numbers(standby.loginAs("imported"), last, last), want)
+	r.wantAnswers("a standby's stream", r.numbers(standby.loginAs("again"), last, 0), want)
 }
 
 // A proxy gets all rows and events from other nodes.
@@ -308,8 +309,16 @@ func TestRecipesRunAcrossAMoveAndARestart(t *testing.T) {
 func TestMoveInBelowVersion6GivesNewModRevisions(t *testing.T) {
 	r := newRig(t)
 	etcd, a := r.etcd(processes.Options{}), r.arrival(1, &hooks{maxVersion: placementpb.Version5})
-	r.must(etcd.Put(r.ctx, "k/1", ""))
+	r.must(etcd.Put(r.ctx, "old", ""))
 	r.must(nil, a.start(etcd.settings(), true))
+	// A second load must leave the unchanged key above the ceiling.
+	a.awaitRevision(2)
+	a.cluster.Nodes[0].Kill()
+	r.must(etcd.Compact(r.ctx, r.write(etcd.Client, 1, 20)))
+	r.must(etcd.Put(r.ctx, "k/1", ""))
+	a.cluster.Nodes[0].Restart()
+	a.use(a.cluster.Nodes[0])
+	a.awaitRevision(4)
 	cache := r.watching(a.user, "k/", clientv3.WithPrefix())
 	_, err := a.force()
 	r.wantError(err, codes.FailedPrecondition, "cluster version 6")
@@ -317,7 +326,9 @@ func TestMoveInBelowVersion6GivesNewModRevisions(t *testing.T) {
 	if got := r.nextOf(cache); got.CompactRevision != p.BumpedTo {
 		t.Errorf("a watcher whose client may cache mod revisions got %v", got)
 	}
-	if got, err := a.root.Get(r.ctx, "a/k/1"); err != nil || got.Kvs[0].ModRevision < 1e9 || importmark.SourceOf(got.Kvs[0]) != 0 {
-		t.Errorf("the key is stored as %v, %v", got, err)
+	got, err := a.root.Get(r.ctx, "a/old")
+	if r.must(got, err); got.Kvs[0].ModRevision < 1e9 || importmark.SourceOf(got.Kvs[0]) != 0 {
+		t.Errorf("the key is stored as %v", got)
 	}
+	r.must(a.user.Get(r.ctx, "old", clientv3.WithMaxModRev(got.Kvs[0].ModRevision)))
 }

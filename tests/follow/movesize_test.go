@@ -164,6 +164,9 @@ func TestMoveInOfAMillionKeysWhileTheSourceCompacts(t *testing.T) {
 		if p = st.Promotion; st.Phase == phaseFollowing && st.Load == nil && st.Error == "" && (p == nil || p.Step == adminpb.FollowPromotion_STEP_FAILED) {
 			_, _ = a.admin.PromoteMove(r.ctx, tenantA) // A load may have begun.
 		}
+		if loads.Load() > 8 || p.GetAttempt() > 4 {
+			t.Fatalf("the move does not converge: %d loads, and %v", loads.Load(), st)
+		}
 		if time.Now().Second()%10 == 0 {
 			t.Logf("%d loads, %d compactions: %v %v %s %v", loads.Load(), compactions.Load(), st.Phase, st.Load, st.Error, p)
 		}
