@@ -49,6 +49,8 @@ type Config struct {
 	ServerTLS func() (*tls.Config, error)
 	// Dial opens a socket. The default resolves names through [DNS].
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Dialled may wrap each socket that Dial has opened. May be nil.
+	Dialled func(net.Conn) net.Conn
 	// SocketPath returns the path to dial for that of a unix:// URL. May be nil.
 	SocketPath func(string) string
 	// Proxy selects the proxy for a peer URL. Default http.ProxyFromEnvironment.
@@ -81,6 +83,15 @@ func (c *Config) ensureDefaults() {
 	}
 	if c.Dial == nil {
 		c.Dial = DNS.dial
+	}
+	if dial, wrap := c.Dial, c.Dialled; wrap != nil {
+		c.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := dial(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return wrap(conn), nil
+		}
 	}
 	if c.Proxy == nil {
 		c.Proxy = http.ProxyFromEnvironment

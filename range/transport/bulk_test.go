@@ -85,7 +85,9 @@ func TestLargeAppendDelaysOnlyTheAppendsOfItsReplica(t *testing.T) {
 	until(t, "the heartbeat and the other group's append have arrived", func() bool { return s.b.count() == 2 })
 	s.resume()
 	until(t, "all have arrived", func() bool { return s.drained() && s.b.count() >= 6 })
-	if got, want := s.arrived(), []string{"MsgHeartbeat", "70", "10", "11", "12", "13"}; !slices.Equal(got, want) {
+	got := s.arrived()
+	slices.Sort(got[:2]) // they take different streams
+	if want := []string{"70", "MsgHeartbeat", "10", "11", "12", "13"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

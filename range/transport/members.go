@@ -51,12 +51,12 @@ func (t *Transport) Peers() []uint64 {
 	return slices.Sorted(maps.Keys(t.mu.peers))
 }
 
-// NodeOf returns the peer whose Conn is conn.
+// NodeOf returns the peer whose Conn, or control connection, is conn.
 func (t *Transport) NodeOf(conn *grpc.ClientConn) (node uint64, ok bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for node, p := range t.mu.peers {
-		if p.conn.ClientConn == conn {
+		if p.conn.ClientConn == conn || p.control.conn.ClientConn == conn {
 			return node, true
 		}
 	}
@@ -99,15 +99,20 @@ func (t *Transport) changePeers(change func(peers map[uint64][]string)) error {
 }
 
 func (t *Transport) addPeerLocked(node uint64) error {
-	conn, err := t.dial(node, keepalive.ClientParameters{Time: keepaliveAmong(len(t.mu.urls)), Timeout: keepaliveTimeout, PermitWithoutStream: true})
+	pings := keepalive.ClientParameters{Time: keepaliveAmong(len(t.mu.urls)), Timeout: keepaliveTimeout, PermitWithoutStream: true}
+	control, err := t.dial(node, pings)
 	if err != nil {
 		return err
 	}
+	conn, err := t.dial(node, pings, t.divert(control)...)
+	if err != nil {
+		return errors.Join(err, control.Close())
+	}
 	snapshots, err := t.dial(node, keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout})
 	if err != nil {
-		return errors.Join(err, conn.Close())
+		return errors.Join(err, conn.Close(), control.Close())
 	}
-	p := newPeer(t, node, conn, snapshots)
+	p := newPeer(t, node, conn, snapshots, control)
 	t.mu.peers[node] = p
 	t.running.Go(func() {
 		p.run()
@@ -150,9 +155,9 @@ func (t *Transport) urlsOf(node uint64) []string {
 
 // dial returns a client connection, which connects on first use. Name resolution, proxies and
 // TLS are left to package peernet.
-func (t *Transport) dial(node uint64, pings keepalive.ClientParameters) (_ *memberConn, err error) {
+func (t *Transport) dial(node uint64, pings keepalive.ClientParameters, first ...grpc.DialOption) (_ *memberConn, err error) {
 	c := new(memberConn)
-	c.ClientConn, err = grpc.NewClient(fmt.Sprintf("passthrough:///%x", node), append([]grpc.DialOption{
+	c.ClientConn, err = grpc.NewClient(fmt.Sprintf("passthrough:///%x", node), slices.Concat(first, []grpc.DialOption{
 		c.dialWith(func(ctx context.Context) (net.Conn, error) {
 			socket, err := t.network.Dial(ctx, node)
 			if wrong := (peernet.WrongNodeError{}); errors.As(err, &wrong) {
@@ -171,7 +176,7 @@ func (t *Transport) dial(node uint64, pings keepalive.ClientParameters) (_ *memb
 		grpc.WithKeepaliveParams(pings),
 		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(MaxFrameBytes)),
 		grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow),
-	}, t.cfg.DialOptions...)...)
+	}, t.cfg.DialOptions)...)
 	return c, err
 }
 

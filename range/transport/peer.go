@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -25,6 +24,7 @@ type peer struct {
 	conn *memberConn
 	// snapshots is a connection of its own.
 	snapshots *memberConn
+	control   controlLane
 	// These have one element for each urgent snapshot in flight, and for each demanded one beyond those.
 	sendingUrgent, sendingDemanded chan struct{}
 	// demand is the precedence of demanded snapshots over other urgent ones. It is per peer, because a
@@ -45,6 +45,7 @@ type peer struct {
 		bytes   int        // of waiting and of what is being sent
 		unsent  bool
 		bulk    bulkQueue
+		repeats repeats
 	}
 	up atomic.Bool
 	// away is set once the log says that the node is unreachable.
@@ -63,23 +64,28 @@ type outgoing struct {
 // elections and heartbeats must not be lost behind a follower that is slow.
 const controlShare = 8
 
-func newPeer(t *Transport, node uint64, conn, snapshots *memberConn) *peer {
+func newPeer(t *Transport, node uint64, conn, snapshots, control *memberConn) *peer {
 	p := &peer{
 		t: t, node: node, conn: conn, snapshots: snapshots, wake: make(chan struct{}, 1),
 		sendingUrgent: make(chan struct{}, maxSnapshotSends), sendingDemanded: make(chan struct{}, maxSnapshotSends),
 		log: t.log.With(zap.String("peer", fmt.Sprintf("%x", node))),
 	}
 	p.wakeBulk = make(chan struct{}, 1)
+	p.control.conn, p.control.wake = control, make(chan struct{}, 1)
 	p.mu.bulk = bulkQueue{threshold: t.cfg.TargetFrameBytes, limit: t.cfg.MaxQueuedBytes, newest: make(map[replicaKey]*raftpb.Message)}
+	p.mu.repeats = repeats{grace: t.cfg.Network.ElectionTimeout / 2, newest: make(map[replicaKey]lastAppend)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
 
 func (p *peer) stop() { p.cancel() }
 
-// queue takes a message, or drops it if the queue is full.
+// queue takes a message, or drops it if it is a repetition or the queue is full.
 func (p *peer) queue(group uint64, m *raftpb.Message) {
 	o := outgoing{group, m, sizeOf(m)}
+	if p.control.offer(o, &p.t.cfg, p.holdsLargeAppend) {
+		return
+	}
 	limit := p.t.cfg.MaxQueuedBytes
 	if len(m.GetEntries()) > 0 {
 		limit -= limit / controlShare
@@ -90,6 +96,7 @@ func (p *peer) queue(group uint64, m *raftpb.Message) {
 	case p.mu.bulk.takes(o):
 		full = !p.mu.bulk.push(o)
 		signal(p.wakeBulk)
+	case p.mu.repeats.has(o):
 	case p.mu.bytes+o.size > limit && p.mu.bytes > 0: // one message always fits an empty queue
 		full = true
 	default:
@@ -106,9 +113,18 @@ func (p *peer) queue(group uint64, m *raftpb.Message) {
 	p.t.dropped(group, m)
 }
 
+// holdsLargeAppend reports whether one for a replica is queued, which no later append may overtake.
+func (p *peer) holdsLargeAppend(to replicaKey) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	last, ok := p.mu.repeats.newest[to]
+	return ok && last.expires.IsZero() || p.mu.bulk.newest[to] != nil
+}
+
 func (p *peer) enqueueLocked(o outgoing) {
 	p.mu.waiting = append(p.mu.waiting, o)
 	p.mu.bytes += o.size
+	p.mu.repeats.queued(o)
 	p.mu.unsent = true
 }
 
@@ -123,8 +139,9 @@ func signal(wake chan<- struct{}) {
 // slow names the event that the queue overflows.
 func (p *peer) slow() string { return fmt.Sprintf("slow %d", p.node) }
 
-// flush wakes the goroutine if something was queued since the last time.
+// flush wakes the senders for which something was queued since the last time.
 func (p *peer) flush() {
+	p.control.flush()
 	p.mu.Lock()
 	unsent := p.mu.unsent
 	p.mu.unsent = false
@@ -157,10 +174,14 @@ func (p *peer) recycle(taken []outgoing) {
 	p.mu.Unlock()
 }
 
-func (p *peer) done(size int) {
+// done ends the time in the queue of messages that were sent or dropped.
+func (p *peer) done(msgs []outgoing, sent bool) {
 	p.mu.Lock()
-	p.mu.bytes -= size
-	p.mu.Unlock()
+	defer p.mu.Unlock()
+	for _, o := range msgs {
+		p.mu.bytes -= o.size
+		p.mu.repeats.left(o, sent)
+	}
 }
 
 // run sends until the peer is stopped.
@@ -168,6 +189,7 @@ func (p *peer) run() {
 	defer func() {
 		_ = p.conn.Close() // nothing is on them any more
 		_ = p.snapshots.Close()
+		_ = p.control.conn.Close()
 		p.dropQueued()
 	}()
 	pause := p.t.cfg.MinBackoff
@@ -199,37 +221,17 @@ func (p *peer) run() {
 func (p *peer) stream() error {
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
-	// An interceptor may call the other end first, and a stranger need not answer.
-	silent := time.AfterFunc(max(handshakeTimeout, 2*p.t.network.DialTimeout()), cancel)
-	s, err := open(ctx, p.conn)
-	silent.Stop()
-	if err != nil {
-		return err
-	}
-	// The receiver says that it takes frames from here, and then nothing but why it
-	// ends the stream.
-	hello, err := p.t.frameOf(p.node, nil)
-	if err != nil {
-		return err
-	}
-	if err := send(s, hello); err != nil {
-		return err
-	}
-	var ready message
-	if err := s.RecvMsg(&ready); err != nil {
-		return err
-	}
-	err = p.isNode(&ready)
-	ready.free()
+	s, err := p.handshake(ctx, cancel, p.conn)
 	if err != nil {
 		return err
 	}
 	p.arrived()
-	var bulk sync.WaitGroup
-	bulk.Go(func() { p.sendBulk(ctx) })
+	var others sync.WaitGroup
+	others.Go(func() { p.sendBulk(ctx) })
+	others.Go(func() { p.sendControl(ctx) })
 	defer func() {
 		cancel()
-		bulk.Wait()
+		others.Wait()
 	}()
 	broken := make(chan error, 1)
 	p.t.running.Add(1)
@@ -261,6 +263,33 @@ func (p *peer) stream() error {
 	}
 }
 
+// handshake opens a stream of frames, which the node has accepted. cancel ends ctx.
+func (p *peer) handshake(ctx context.Context, cancel context.CancelFunc, conn *memberConn) (grpc.ClientStream, error) {
+	// An interceptor may call the other end first, and a stranger need not answer.
+	silent := time.AfterFunc(max(handshakeTimeout, 2*p.t.network.DialTimeout()), cancel)
+	s, err := open(ctx, conn)
+	silent.Stop()
+	if err != nil {
+		return nil, err
+	}
+	// The receiver says that it takes frames from here, and then nothing but why it
+	// ends the stream.
+	hello, err := p.t.frameOf(p.node, nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := send(s, hello); err != nil {
+		return nil, err
+	}
+	var ready message
+	if err := s.RecvMsg(&ready); err != nil {
+		return nil, err
+	}
+	err = p.isNode(&ready)
+	ready.free()
+	return s, err
+}
+
 // isNode checks that the process at the address is the node.
 func (p *peer) isNode(ready *message) error {
 	e, msgs, err := openFrame(ready.buf.ReadOnlyData())
@@ -278,24 +307,32 @@ func (p *peer) sendAll(s grpc.ClientStream) error {
 	taken := p.take()
 	defer p.recycle(taken)
 	for len(taken) > 0 {
-		n, size := frameLength(taken, p.t.cfg.TargetFrameBytes)
-		f, err := p.t.frameOf(p.node, taken[:n])
-		if err == nil {
-			p.frames.Add(1)
-			p.bytes.Add(uint64(f.buf.Len()))
-			err = send(s, f)
-		}
-		if err != nil {
+		n, _ := frameLength(taken, p.t.cfg.TargetFrameBytes)
+		if err := p.sendFrame(s, taken[:n]); err != nil {
 			p.drop(taken)
 			return err
 		}
-		p.messages.Add(uint64(n))
-		p.done(size)
+		p.done(taken[:n], true)
 		clear(taken[:n])
 		if taken = taken[n:]; len(taken) > 0 {
 			taken = appendsLast(append(taken, p.take()...))
 		}
 	}
+	return nil
+}
+
+// sendFrame sends messages as one frame, and counts them.
+func (p *peer) sendFrame(s grpc.ClientStream, msgs []outgoing) error {
+	f, err := p.t.frameOf(p.node, msgs)
+	if err != nil {
+		return err
+	}
+	p.frames.Add(1)
+	p.bytes.Add(uint64(f.buf.Len()))
+	if err := send(s, f); err != nil {
+		return err
+	}
+	p.messages.Add(uint64(len(msgs)))
 	return nil
 }
 
@@ -338,8 +375,7 @@ func (p *peer) dropQueued() {
 // drop gives up messages that were taken from the queue.
 func (p *peer) drop(msgs []outgoing) {
 	p.report(msgs)
-	_, size := frameLength(msgs, math.MaxInt)
-	p.done(size)
+	p.done(msgs, false)
 }
 
 // report counts dropped messages and tells Raft once for each replica.

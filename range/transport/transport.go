@@ -1,5 +1,5 @@
 // Package transport carries Raft messages between the nodes of a cluster: of all groups
-// over one gRPC stream for each pair of nodes and direction. What has come together for a
+// over a main and a control stream for each pair of nodes and direction. What has come together for a
 // node when its stream is free leaves as one frame: the messages of a round, and the
 // heartbeats of all groups. It knows no group: who gives it messages must expect that
 // they are lost, and hears of it (Config.Unreachable).
@@ -54,6 +54,12 @@ type Config struct {
 	Network peernet.Config
 	// DialOptions are added to those of the connections.
 	DialOptions []grpc.DialOption
+	// ControlMethods are the gRPC methods whose calls on Conn take the control connection (control.go).
+	ControlMethods []string
+	// ControlGroup reports whether a group's small appends are control traffic. Default: never.
+	ControlGroup func(group uint64) bool
+	// Congested reports whether this node's link has had a queue lately. It must not block. Default: never.
+	Congested func() bool
 	// MaxQueuedBytes bounds what waits for one node, and separately the bulk messages for it;
 	// more is dropped. Default 64 MiB.
 	MaxQueuedBytes int
@@ -78,6 +84,12 @@ const (
 func (c *Config) ensureDefaults() {
 	if c.MaxQueuedBytes == 0 {
 		c.MaxQueuedBytes = defaultMaxQueued
+	}
+	if c.ControlGroup == nil {
+		c.ControlGroup = func(uint64) bool { return false }
+	}
+	if c.Congested == nil {
+		c.Congested = func() bool { return false }
 	}
 	if c.TargetFrameBytes == 0 {
 		c.TargetFrameBytes = defaultTargetFrame
