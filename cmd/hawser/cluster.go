@@ -70,6 +70,16 @@ type (
 		Follow *followStatusJSON `json:"follow"`
 		// Scrub is null if no node reports on it.
 		Scrub *scrubStatusJSON `json:"scrub"`
+		// Bottleneck is null while no node is saturated.
+		Bottleneck *bottleneckJSON `json:"bottleneck"`
+	}
+	bottleneckJSON struct {
+		NodeID   uint64 `json:"node_id"`
+		Resource string `json:"resource"`
+		Percent  uint32 `json:"percent"`
+		Cause    string `json:"cause"`
+		RangeID  uint64 `json:"range_id,omitempty"`
+		Advice   string `json:"advice"`
 	}
 	nodeStatusJSON struct {
 		ID              uint64   `json:"id"`
@@ -87,6 +97,8 @@ type (
 		DiskUsedBytes   *uint64  `json:"disk_used_bytes"`
 		DiskFreeBytes   *uint64  `json:"disk_free_bytes"`
 		ClockSkewMs     *int64   `json:"clock_skew_ms"`
+		LoadPercent     *uint32  `json:"load_percent"`
+		LoadResource    string   `json:"load_resource"`
 	}
 	fenceJSON struct {
 		SequencerNodeID   uint64   `json:"sequencer_node_id"`
@@ -134,11 +146,14 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{
 			ID: n.NodeId, Name: n.Name, Zone: n.Zone, Role: n.Role, Draining: n.Draining, Alive: n.Alive, Replicas: n.Replicas, UnfitReason: n.UnfitReason,
 			CatchingUp: n.CatchingUp, Leaders: n.Leaders, Bytes: n.Bytes, WritesPerSecond: n.WritesPerSecond, DiskUsedBytes: n.DiskUsed, DiskFreeBytes: n.DiskFree,
-			ClockSkewMs: n.ClockSkewMs,
+			ClockSkewMs: n.ClockSkewMs, LoadPercent: n.LoadPercent, LoadResource: n.LoadResource,
 		})
 	}
 	for _, p := range r.Problems {
 		st.Problems = append(st.Problems, problemJSON{p.Kind, p.Critical, p.Message, p.Command, p.NodeId, p.RangeIds, p.Reason, p.NodeIds})
+	}
+	if b := r.Bottleneck; b != nil {
+		st.Bottleneck = &bottleneckJSON{b.NodeId, b.Resource, b.Percent, b.Cause, b.RangeId, b.Advice}
 	}
 	if f := r.Fence; f != nil {
 		st.Fence = &fenceJSON{f.SequencerNodeId, f.PredecessorNodeId, f.RangeIds}
@@ -247,6 +262,10 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 			voters = append(voters, printable(nodeOrDash(id, names)))
 		}
 		summary = slices.Insert(summary, 1, []string{"Meta voters", strings.Join(voters, ", ")})
+	}
+	if b := st.Bottleneck; b != nil {
+		text := fmt.Sprintf("%s of %s at %d%%. %s", b.Resource, nodeOrDash(b.NodeID, names), b.Percent, b.Advice)
+		summary = append(summary, []string{"Bottleneck", printable(text)})
 	}
 	if st.Scrub != nil {
 		summary = append(summary, []string{"Scrub", st.Scrub.text()})

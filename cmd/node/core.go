@@ -21,6 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/internal/linkqueue"
 	"github.com/hawser-kv/hawser/internal/machine"
 	"github.com/hawser-kv/hawser/internal/mismatch"
 	"github.com/hawser-kv/hawser/internal/scrub"
@@ -116,6 +117,8 @@ type CoreConfig struct {
 	IdleInterval time.Duration
 	// MinOverloadWrites is that of stats.Config.
 	MinOverloadWrites int64
+	// link is nil if the node has no sockets.
+	link *linkqueue.Meter
 	// BucketBytes is that of stats.Config.
 	BucketBytes int64
 	// Founding says who the nodes of a new cluster are, the same on each; nil: this one

@@ -1,14 +1,11 @@
 package node
 
 import (
-	"time"
-
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/remote"
-	"github.com/hawser-kv/hawser/range/stats"
 )
 
 // wireLeaders makes the components that move leaders to and from this node.
@@ -26,7 +23,6 @@ func wireLeaders(c *Core) {
 		Slack:  c.cfg.slack.left,
 		Logger: c.log,
 	})
-	var since stats.Usage
 	c.Leaders = leaders.New(leaders.Config{
 		NodeID: c.NodeID, Plan: c.cfg.Leaders, ElectionTimeout: c.cfg.electionTimeout(),
 		Survey: surveyOf(c.Frontend), Local: c.Ranges.Leaders,
@@ -39,14 +35,6 @@ func wireLeaders(c *Core) {
 				return nil
 			}
 			return c.Meta.VoterNodes()
-		},
-		Utilization: func(window time.Duration) (percent int, ok bool) {
-			usage := (&monitoredNode{c: c}).Usage()
-			if usage.Elapsed != 0 && usage.Elapsed-since.Elapsed < window {
-				return 0, false
-			}
-			percent, since = usage.PercentSince(since), usage
-			return percent, true
 		},
 		Unfit: func() bool { return unfitToLead(c) }, Logger: c.log,
 	})

@@ -15,8 +15,8 @@ import (
 // thousands would be the largest part of a monitoring system's memory.
 const busiestRanges = 100
 
-// load is what a range of this node has done since the start of the process.
-type load struct {
+// rangeLoad is what a range of this node has done since the start of the process.
+type rangeLoad struct {
 	// writes were answered, by the range's leader on this node.
 	writes, writeNanoseconds atomic.Int64
 	// versions were applied, of writes in one range and in several.
@@ -32,17 +32,17 @@ type load struct {
 	seen  int64
 }
 
-func (l *load) wrote(took time.Duration) {
+func (l *rangeLoad) wrote(took time.Duration) {
 	l.writes.Add(1)
 	l.writeNanoseconds.Add(int64(took))
 }
 
-func (l *load) applied(versions, bytes int) {
+func (l *rangeLoad) applied(versions, bytes int) {
 	l.versions.Add(int64(versions))
 	l.versionBytes.Add(int64(bytes))
 }
 
-func (l *load) read(took time.Duration) {
+func (l *rangeLoad) read(took time.Duration) {
 	l.reads.Add(1)
 	l.readNanoseconds.Add(int64(took))
 }
@@ -61,13 +61,13 @@ type loads struct {
 	}
 }
 
-type loadPage [256]atomic.Pointer[load]
+type loadPage [256]atomic.Pointer[rangeLoad]
 
 // maxLoads bounds the table. Ranges behind it have no load.
 const maxLoads = 1 << 22
 
 // of returns the load of a range. Safe for concurrent use.
-func (s *loads) of(rangeID uint64) *load {
+func (s *loads) of(rangeID uint64) *rangeLoad {
 	if pages := s.pages.Load(); pages != nil && rangeID/256 < uint64(len(*pages)) {
 		if l := (*pages)[rangeID/256][rangeID%256].Load(); l != nil {
 			return l
@@ -76,9 +76,9 @@ func (s *loads) of(rangeID uint64) *load {
 	return s.add(rangeID)
 }
 
-func (s *loads) add(rangeID uint64) *load {
+func (s *loads) add(rangeID uint64) *rangeLoad {
 	if rangeID >= maxLoads {
-		return new(load)
+		return new(rangeLoad)
 	}
 	s.grow.Lock()
 	defer s.grow.Unlock()
@@ -95,14 +95,14 @@ func (s *loads) add(rangeID uint64) *load {
 	}
 	slot := &pages[rangeID/256][rangeID%256]
 	if slot.Load() == nil {
-		slot.Store(new(load))
+		slot.Store(new(rangeLoad))
 	}
 	return slot.Load()
 }
 
 type rankedLoad struct {
 	id uint64
-	*load
+	*rangeLoad
 }
 
 // sameScrape is how long a ranking counts for: the collectors of one scrape see the

@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/hawser-kv/hawser/internal/load"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -22,6 +23,8 @@ type measures struct {
 	lastCompaction   prometheus.Gauge
 	loads            loads
 	stalls           stalls
+	syncs            load.SyncQueue
+	sampler          load.Sampler
 }
 
 // The kinds of writes, in the order of writeKindNames.
@@ -69,8 +72,11 @@ func newMeasures(reg prometheus.Registerer) *measures {
 
 func (m *measures) timings() store.Timings {
 	return store.Timings{
-		Write:  func(d time.Duration) { m.write.Observe(d.Seconds()) },
-		Commit: func(d time.Duration) { m.commit.Observe(d.Seconds()) },
+		Write: func(d time.Duration) { m.write.Observe(d.Seconds()) },
+		Commit: func(d time.Duration) {
+			m.commit.Observe(d.Seconds())
+			m.syncs.Synced(time.Since(processStart), d)
+		},
 		Round: func(d time.Duration) {
 			if d > slowRound {
 				m.slowRounds.Inc()
@@ -108,3 +114,8 @@ func (m *measures) Read(rangeID uint64, took time.Duration) { m.loads.of(rangeID
 
 // ReadBytes takes bytes that were read of a range.
 func (m *measures) ReadBytes(rangeID uint64, n int) { m.loads.of(rangeID).readBytes.Add(int64(n)) }
+
+// readKey takes a read for the choice of a boundary.
+func (m *measures) readKey(rangeID uint64, key []byte, bytes int) {
+	m.sampler.Observe(rangeID, key, load.OfReads(1, float64(bytes)))
+}

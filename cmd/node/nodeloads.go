@@ -15,11 +15,16 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	used, _ := c.Size()
 	free, unreadable := c.engine.FreeBytes()
 	behind, lagging := c.catchUp.Lagging()
+	leads := c.Ranges.Leads()
+	for _, r := range leads {
+		r.WriteLoad = float32(c.Statistics.Gauge.WriteLoad(r.RangeId))
+	}
 	return &placementpb.NodeLoad{
+		Utilization:   utilizationOf(c),
 		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), ClockSkewMs: new(c.clock.Skew().Milliseconds()),
 		CatchingUp: behind, LaggingRanges: lagging, Unreported: unreportedReplicaSets(c),
 		StalledReplicas: stalledReplicas(c), CorruptReplicas: c.Ranges.Eraser.Corrupt(), Fence: c.Placement.Fence(),
-		Leads: c.Ranges.Leads(), DiskUsed: uint64(used), DiskFree: free, Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c),
+		Leads: leads, DiskUsed: uint64(used), DiskFree: free, Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c),
 		MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.engine.ClusterVersion(), Scrub: c.Integrity.Scrub.Summary.Load(),
 	}
 }

@@ -16,14 +16,17 @@ import (
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
 // peering is a node's end of the connections between the nodes of a cluster: where the
 // others connect to, and the way to each of them. Raft messages, the conversation with
-// the sequencer, and what this node's proxy asks of ranges elsewhere share a connection.
+// the sequencer, and what this node's proxy asks of ranges elsewhere share a connection for values
+// and one for control traffic.
 type peering struct {
 	n         *Node
 	core      *Core
@@ -43,6 +46,13 @@ type peering struct {
 	repeats   repeats
 	ctx       context.Context
 	cancel    context.CancelFunc
+}
+
+// controlMethods are the calls between nodes that must not wait behind values.
+var controlMethods = []string{
+	placementpb.Sequencer_Converse_FullMethodName, placementpb.Nodes_Load_FullMethodName, placementpb.Availability_Outages_FullMethodName,
+	rangepb.Ranges_Ping_FullMethodName, rangepb.Ranges_Latch_FullMethodName, rangepb.Ranges_Unlatch_FullMethodName,
+	rangepb.Ranges_Await_FullMethodName, rangepb.Ranges_Prod_FullMethodName, rangepb.Ranges_TransferLeader_FullMethodName,
 }
 
 // connect makes the peering of a node (CoreConfig.Connect). Nothing is sent
@@ -66,6 +76,9 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 		SnapshotRate:   n.cfg.SnapshotRateBytes,
 		MaxQueuedBytes: int(n.memory.PeerQueue),
 		Network:        network,
+		ControlMethods: controlMethods,
+		ControlGroup:   func(group uint64) bool { return group == keys.MetaGroupID },
+		Congested:      n.link.Lately,
 		DialOptions: []grpc.DialOption{
 			grpc.WithChainStreamInterceptor(p.greet),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)),

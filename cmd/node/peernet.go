@@ -20,6 +20,7 @@ func (n *process) peerNetwork() peernet.Config {
 		ElectionTimeout: n.cfg.ElectionTimeout,
 		Slack:           n.slack.left,
 		SocketPath:      n.socketPath,
+		Dialled:         n.link.Watch,
 		ClientTLS: func() (*tls.Config, error) {
 			config, err := n.peerTLS.ClientConfig()
 			if err != nil {

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/linkqueue"
 	"github.com/hawser-kv/hawser/internal/machine"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
@@ -48,6 +49,8 @@ type process struct {
 	peerTLS transport.TLSInfo
 	expiry  certificateExpiry
 	slack   writeSlack
+	// link watches the sockets of clients and peers.
+	link linkqueue.Meter
 	// tasks is the background work, and running the goroutines that serve the network.
 	tasks   *background.Group
 	running sync.WaitGroup

@@ -32,13 +32,21 @@ type statistics struct {
 func (c *Core) wireStatistics() {
 	c.Statistics.last = new(atomic.Pointer[placementpb.StoreReport])
 	c.Statistics.installs = new(atomic.Int32)
-	c.Statistics.Monitor = stats.New(stats.Config{
-		Storage: sizeStorageOf(c), BucketBytes: c.cfg.BucketBytes,
+	cfg := stats.Config{
+		NodeID: c.NodeID, Storage: sizeStorageOf(c), BucketBytes: c.cfg.BucketBytes,
 		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants,
 		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
 		// The quota's count of compressed values is only as new as the sizes.
 		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },
-	})
+	}
+	if m := c.measures; m != nil {
+		cfg.Sampler = &m.sampler
+		cfg.ReadBytes = func(rangeID uint64) int64 { return m.loads.of(rangeID).readBytes.Load() }
+	}
+	c.Statistics.Monitor = stats.New(cfg)
+	if c.cfg.Registry != nil {
+		c.cfg.Registry.MustRegister(utilizationCollector{&c.Statistics.Gauge})
+	}
 }
 
 func sizeStorageOf(c *Core) *stats.Storage {
@@ -87,6 +95,7 @@ type monitoredNode struct {
 	c *Core
 	// removed is the number of versions that had been removed when the compactor was last idle.
 	removed uint64
+	queues  queues
 }
 
 func (n *monitoredNode) Replicas(dst []*rangepb.RangeDescriptor) []*rangepb.RangeDescriptor {
@@ -117,8 +126,10 @@ func (n *monitoredNode) Usage() stats.Usage {
 	if n.c.measures == nil {
 		return stats.Usage{}
 	}
+	now := time.Since(processStart)
+	n.queues.advance(now, n.c.Store.Stats().BatchBytes, &n.c.measures.syncs, n.c.engine.Pressure() > 0, n.c.cfg.link)
 	return stats.Usage{
-		Elapsed: time.Since(processStart), CPU: processCPU.PerCore(time.Now()), Workers: n.c.Store.Busy(),
+		Elapsed: now, CPU: processCPU.PerCore(time.Now()), Workers: n.c.Store.Busy(), Disk: n.queues.disk, Link: n.queues.link,
 	}
 }
 
@@ -142,7 +153,7 @@ func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 	free, unreadable := c.engine.FreeBytes() // 0 keeps replicas away from a disk that cannot be read
 	report := &placementpb.StoreReport{
 		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
-		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(),
+		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), Utilization: utilizationOf(c),
 	}
 	report.StuckSnapshots, report.DeliveredSnapshots = c.Ranges.Snapshots.Findings()
 	if report.Quota > 0 { // the quota counts uncompressed bytes
@@ -153,6 +164,14 @@ func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 	}
 	c.Statistics.last.Store(report)
 	c.Client.ReportStore(report)
+}
+
+// utilizationOf returns the measure of a node's load. A node whose disk is stalled is not busy.
+func utilizationOf(c *Core) *placementpb.Utilization {
+	if c.pulse.Stalled() {
+		return &placementpb.Utilization{}
+	}
+	return c.Statistics.Gauge.Utilization()
 }
 
 // reportStall repeats the last figures of the store while its disk is stalled. Measuring them again

@@ -169,7 +169,7 @@ func (c *Core) hostConfig() host.Config {
 		}
 	}
 	if c.measures != nil {
-		hc.Measures = c.measures
+		hc.Measures, hc.ReadKey = c.measures, c.measures.readKey
 	}
 	if c.peers != nil {
 		for _, m := range c.Members.Known() {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/doubling"
+	"github.com/hawser-kv/hawser/internal/load"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -41,6 +42,7 @@ func (d *Directory) Put(r Range) {
 		row := d.table.edit(x)
 		if row.Range = r; ended {
 			row.forgetObsolete()
+			row.figures.forgetFormer(r.Desc, d.view.now)
 			d.reconciler.stale = true
 		}
 	}
@@ -59,10 +61,13 @@ func (x *rangeState) forgetObsolete() {
 // Split divides what is known of a range between it and its new right half.
 func (d *Directory) Split(left, right Range) {
 	x := d.table.edit(d.table.get(left.Desc.RangeId))
-	x.Range, x.figures, x.splitOrders = left, x.figures.halved(d.view.now), splitOrders{}
+	half := x.figures.halved(d.view.now)
+	half.splitByLoad = x.splitOrders.byLoad || x.figures.splitByLoad
+	x.Range, x.figures, x.splitOrders = left, half, splitOrders{}
 	delete(d.table.overloadedOn, x.id())
 	d.reconciler.splitOff(d.table.insert(rangeState{
 		Range: right, caughtUp: x.caughtUp, figures: x.figures, order: x.order, abort: x.abort, pinnedUntil: x.pinnedUntil,
+		splitFrom: x.id(), splitAt: d.view.now,
 	}))
 }
 
@@ -84,7 +89,13 @@ func (d *Directory) Thawed(id uint64) {
 }
 
 // Ready says that a range has opened, or that its intent is committed.
-func (d *Directory) Ready(id uint64) { d.reconciler.advance(d.table.get(id)) }
+func (d *Directory) Ready(id uint64) {
+	x := d.table.get(id)
+	if leader := d.reconciler.host.Leader(id); leader != 0 && leader != x.figures.leader {
+		d.table.measure(x).leader = leader
+	}
+	d.reconciler.advance(x)
+}
 
 // MergeRequested reports whether an operator wants two ranges merged.
 func (d *Directory) MergeRequested(leftID, rightID uint64) bool {
@@ -130,7 +141,7 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 			continue
 		}
 		if !x.figures.has(nodeID, st) {
-			d.table.measure(x).take(nodeID, st, d.view.now)
+			d.table.measure(x).take(x.Desc.ReplicaOn(nodeID), st, d.view.now)
 		}
 		if st.Overloaded {
 			d.table.overloadedOn[st.RangeId] = nodeID
@@ -140,7 +151,15 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 	}
 	st := d.view.stores[nodeID]
 	st.corrupt = d.corruptReported(nodeID, st.corrupt, report.Corrupt)
-	st.report = &placementpb.StoreReport{DiskUsed: report.DiskUsed, DiskFree: report.DiskFree, DiskFreeKnown: report.DiskFreeKnown, Quota: report.Quota}
+	st.report = &placementpb.StoreReport{
+		DiskUsed: report.DiskUsed, DiskFree: report.DiskFree, DiskFreeKnown: report.DiskFreeKnown, Quota: report.Quota, Utilization: report.Utilization,
+	}
+	if peak := load.PeakOf(report.Utilization); peak.Percent >= load.Saturated {
+		st.saturated, st.saturatedUntil = peak.Resource, d.view.now+saturationMemory
+	}
+	if load.LeaderPeakOf(report.Utilization).Percent >= load.Busy {
+		d.view.readsCountUntil = d.view.now + busyMemory
+	}
 	st.fitness.stall.note(report.DiskStalled, d.view.now)
 	d.view.stores[nodeID] = st
 	for _, to := range report.DeliveredSnapshots {

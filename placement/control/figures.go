@@ -4,8 +4,10 @@ import (
 	"math"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/load"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/space"
 )
 
@@ -13,12 +15,16 @@ import (
 // sequencer gets it again, and starts its timers at zero.
 
 const (
-	// bytesPerLoad is how many written bytes cost as much as one small write.
-	bytesPerLoad = 4096
 	// loadMemory is the time constant of a range's load, so that a burst moves nothing.
 	loadMemory = 30 * planner.Second
+	// busyMemory is how long reads count after a member was last busy.
+	busyMemory = 60 * planner.Minute
+	// saturationMemory outlasts the dips while ranges split and leaders move.
+	saturationMemory = planner.Minute
 	// calmLoad is the load up to which a range counts as idle.
 	calmLoad = 20
+	// calmHalfLoad takes its place for the halves of a split by load, and counts reads too.
+	calmHalfLoad = 2
 	// maxRangeBytes bounds reported sizes, so that their sums do not overflow.
 	maxRangeBytes = 1 << 50
 )
@@ -33,6 +39,9 @@ type store struct {
 	down      bool
 	downSince planner.Millis
 	fitness   fitness
+	// saturated is the resource that it last ran out of. It counts until saturatedUntil.
+	saturated      load.Resource
+	saturatedUntil planner.Millis
 }
 
 // space returns the room and the excess of a store. One that has not reported has no limit.
@@ -55,24 +64,38 @@ type rangeFigures struct {
 	writes, writeBytes float32
 	// reads are those of each replica that has any.
 	reads []nodeRate
-	// load follows the writes slowly. busyAt is when the range was last split or had more than
-	// calmLoad. Both are as of the time asOf, so the passing of time writes to no range.
-	load         float64
-	busyAt, asOf planner.Millis
+	// load follows the writes slowly, and readLoad the reads of all replicas. busyAt is when the range
+	// was last split or its writes exceeded calmLoad. All are as of the time asOf, so the passing of
+	// time writes to no range.
+	load, readLoad float64
+	busyAt, asOf   planner.Millis
+	// splitByLoad is set for the halves of such a split.
+	splitByLoad bool
+	// leader is the node for which the range last opened.
+	leader uint64
+	// indivisible is a node's finding about the current span.
+	indivisible struct {
+		reason placementpb.Indivisible
+		nodeID uint64
+	}
 }
 
 type nodeRate struct {
-	nodeID uint64
-	rate   float32
+	nodeID      uint64
+	rate, bytes float32
 }
 
 // at returns the figures at a later time, if no report comes until then.
 func (f rangeFigures) at(now planner.Millis) rangeFigures {
-	current := float64(f.writes) + float64(f.writeBytes)/bytesPerLoad
-	if f.load != current {
-		f.load = current + (f.load-current)*math.Exp(-float64(now-f.asOf)/float64(loadMemory))
+	current, reads := load.OfWrites(float64(f.writes), float64(f.writeBytes)), 0.0
+	for _, r := range f.reads {
+		reads += load.OfReads(float64(r.rate), float64(r.bytes))
 	}
-	if current > calmLoad {
+	if f.load != current || f.readLoad != reads {
+		kept := math.Exp(-float64(now-f.asOf) / float64(loadMemory))
+		f.load, f.readLoad = current+(f.load-current)*kept, reads+(f.readLoad-reads)*kept
+	}
+	if current > calmLoad || f.splitByLoad && current+reads > calmHalfLoad {
 		f.busyAt = now
 	}
 	f.asOf = now
@@ -81,8 +104,10 @@ func (f rangeFigures) at(now planner.Millis) rangeFigures {
 
 // halved returns the estimate for both halves of a split.
 func (f rangeFigures) halved(now planner.Millis) rangeFigures {
+	f = f.at(now)
 	return rangeFigures{
-		bytes: f.bytes / 2, sized: f.sized, writes: f.writes / 2, writeBytes: f.writeBytes / 2, load: f.at(now).load / 2, busyAt: now, asOf: now,
+		bytes: f.bytes / 2, sized: f.sized, writes: f.writes / 2, writeBytes: f.writeBytes / 2,
+		load: f.load / 2, readLoad: f.readLoad / 2, leader: f.leader, busyAt: now, asOf: now,
 	}
 }
 
@@ -90,34 +115,51 @@ func (f rangeFigures) joined(g rangeFigures, now planner.Millis) rangeFigures {
 	f, g = f.at(now), g.at(now)
 	return rangeFigures{
 		bytes: f.bytes + g.bytes, sized: f.sized && g.sized, writes: f.writes + g.writes, writeBytes: f.writeBytes + g.writeBytes,
-		load: f.load + g.load, busyAt: max(f.busyAt, g.busyAt), asOf: now,
+		load: f.load + g.load, readLoad: f.readLoad + g.readLoad, busyAt: max(f.busyAt, g.busyAt), asOf: now,
 	}
 }
 
-func (f *rangeFigures) readsOn(nodeID uint64) float32 {
+func (f *rangeFigures) readsOn(nodeID uint64) nodeRate {
 	for _, r := range f.reads {
 		if r.nodeID == nodeID {
-			return r.rate
+			return r
 		}
 	}
-	return 0
+	return nodeRate{nodeID: nodeID}
 }
 
-// has reports whether take would change nothing.
+// has reports whether a node's report says nothing new.
 func (f *rangeFigures) has(nodeID uint64, st *placementpb.RangeStats) bool {
-	return f.sized && uint64(f.bytes) == st.Bytes && f.epoch == st.Epoch &&
-		f.writes == st.WritesPerSecond && f.writeBytes == st.WriteBytesPerSecond && f.readsOn(nodeID) == st.ReadsPerSecond
+	return f.sized && uint64(f.bytes) == st.Bytes && f.epoch == st.Epoch && f.indivisible.reason == st.Indivisible &&
+		f.writes == st.WritesPerSecond && f.writeBytes == st.WriteBytesPerSecond &&
+		f.readsOn(nodeID) == nodeRate{nodeID, st.ReadsPerSecond, st.ReadBytesPerSecond}
 }
 
-func (f *rangeFigures) take(nodeID uint64, st *placementpb.RangeStats, now planner.Millis) {
+// take takes the report of one of a range's replicas. A learner does not know the rate of writes.
+func (f *rangeFigures) take(from *rangepb.Replica, st *placementpb.RangeStats, now planner.Millis) {
 	*f = f.at(now)
 	f.bytes, f.epoch, f.sized = int64(min(st.Bytes, maxRangeBytes)), st.Epoch, true
-	f.writes, f.writeBytes = st.WritesPerSecond, st.WriteBytesPerSecond
-	if f.readsOn(nodeID) == st.ReadsPerSecond {
+	if !from.Learner {
+		f.writes, f.writeBytes = st.WritesPerSecond, st.WriteBytesPerSecond
+	}
+	if st.Indivisible != placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED || f.indivisible.nodeID == from.NodeId {
+		f.indivisible.reason, f.indivisible.nodeID = st.Indivisible, from.NodeId
+	}
+	reads := nodeRate{from.NodeId, st.ReadsPerSecond, st.ReadBytesPerSecond}
+	if f.readsOn(from.NodeId) == reads {
 		return
 	}
-	f.reads = slices.DeleteFunc(slices.Clone(f.reads), func(r nodeRate) bool { return r.nodeID == nodeID })
-	if st.ReadsPerSecond > 0 {
-		f.reads = append(f.reads, nodeRate{nodeID, st.ReadsPerSecond})
+	f.reads = slices.DeleteFunc(slices.Clone(f.reads), func(r nodeRate) bool { return r.nodeID == from.NodeId })
+	if reads.rate > 0 {
+		f.reads = append(f.reads, reads)
+	}
+}
+
+// forgetFormer drops what nodes have reported that no longer hold the range.
+func (f *rangeFigures) forgetFormer(d *rangepb.RangeDescriptor, now planner.Millis) {
+	*f = f.at(now)
+	f.reads = slices.DeleteFunc(slices.Clone(f.reads), func(r nodeRate) bool { return d.ReplicaOn(r.nodeID) == nil })
+	if d.ReplicaOn(f.indivisible.nodeID) == nil {
+		f.indivisible.reason = placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED
 	}
 }

@@ -19,7 +19,9 @@ const (
 	// range with one huge key cannot be split at all.
 	firstSplitPause = 3 * planner.Second
 	maxSplitOrders  = 8
-	// patientSplitOrders is how many orders a rebalance waits for.
+	// maxLoadSplitOrders ends the doubling sooner, because a load changes faster than a size.
+	maxLoadSplitOrders = 3
+	// patientSplitOrders is how many orders a rebalance, or the move of a hot range, waits for.
 	patientSplitOrders = 2
 )
 
@@ -159,6 +161,10 @@ func (p *scheduler) orderSplit(x *rangeEntry, byLoad bool) {
 	}
 	if p.host.OrderSplit(x.id(), live, byLoad) {
 		o := &p.table.edit(x).splitOrders
+		o.byLoad = byLoad
+		if byLoad {
+			o.count = min(o.count, maxLoadSplitOrders)
+		}
 		o.count, o.again = min(o.count+1, maxSplitOrders), p.view.now+firstSplitPause<<o.count
 	}
 }

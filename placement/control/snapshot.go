@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/load"
 	"github.com/hawser-kv/hawser/placement/planner"
 )
 
@@ -53,16 +54,38 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 	for i := range c.Members {
 		m := &c.Members[i]
 		m.Usage, m.Lost = s.stores[m.NodeID].space(), !c.Paused && s.overdue(m.NodeID)
+		st := s.stores[m.NodeID]
+		m.Peak = load.PeakOf(st.report.GetUtilization())
+		if s.now < st.saturatedUntil {
+			m.Saturated = st.saturated
+		}
+	}
+	// Every replica has its part of the reads. Splits and moves spread them only over further members.
+	readShare := 0.0
+	if s.now < s.readsCountUntil && len(c.Members) > c.Replicas {
+		readShare = 1 / float64(c.Replicas)
 	}
 	for i, x := range s.ranges {
 		f := x.figures.at(s.now)
 		c.Ranges[i] = planner.Range{
-			Group: x.group(!c.Paused), Load: f.load, Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
+			Group: x.group(!c.Paused), Load: f.load + readShare*f.readLoad, Indivisible: x.indivisible(), Leader: f.leader,
+			Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
 			Overloaded: s.overloaded[x.id()], SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
-			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until, Goal: s.goals[x.id()],
+			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until, Goal: s.goal(x),
 		}
 	}
 	return c
+}
+
+// inheritFor outlasts the plan that was running when a range split.
+const inheritFor = 3 * planner.Second
+
+// goal returns the goal of a range, or nil. The right half of a split inherits that of the left.
+func (s *snapshot) goal(x *rangeState) *planner.Goal {
+	if goal := s.goals[x.id()]; goal != nil || s.now-x.splitAt > inheritFor {
+		return goal
+	}
+	return s.goals[x.splitFrom]
 }
 
 // remainder is the work that a rebalance has left.

@@ -31,6 +31,7 @@ func (l jobList) get(id string) *placementpb.PlacementJob {
 func (s *snapshot) status(withRanges bool) *placementpb.PlacementStatus {
 	proposed := s.records().Proposed
 	status := &placementpb.PlacementStatus{Replicas: uint32(s.replicaTarget(proposed)), Settings: rangesize.Settings(proposed, s.replicaTarget(proposed)), Jobs: s.jobs()}
+	status.Bottleneck = s.bottleneck()
 	stores := map[uint64]*placementpb.StoreStatus{}
 	for _, m := range s.members {
 		st := s.stores[m.NodeID]
@@ -70,11 +71,12 @@ func (s *snapshot) stats(x *rangeState) *placementpb.RangeStats {
 	f := &x.figures
 	st := &placementpb.RangeStats{
 		RangeId: x.id(), Epoch: x.Desc.Epoch, Bytes: uint64(f.bytes),
-		WritesPerSecond: f.writes, WriteBytesPerSecond: f.writeBytes, Overloaded: s.overloaded[x.id()],
+		WritesPerSecond: f.writes, WriteBytesPerSecond: f.writeBytes, Overloaded: s.overloaded[x.id()], Indivisible: f.indivisible.reason,
 	}
 	for _, r := range f.reads {
 		if x.Desc.ReplicaOn(r.nodeID) != nil {
 			st.ReadsPerSecond += r.rate
+			st.ReadBytesPerSecond += r.bytes
 		}
 	}
 	return st

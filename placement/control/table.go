@@ -46,18 +46,27 @@ type rangeState struct {
 	pinnedUntil  planner.Millis
 	splitOrders  splitOrders
 	mergeBackoff mergeBackoff
+	// splitFrom is the range from which it was split at splitAt, or 0.
+	splitFrom uint64
+	splitAt   planner.Millis
 }
 
 // splitOrders records the orders to split a range at its current epoch.
 type splitOrders struct {
-	count int
-	again planner.Millis
+	count  int
+	again  planner.Millis
+	byLoad bool
 }
 
 // mergeBackoff delays the next attempt to merge a range with its right neighbour.
 type mergeBackoff struct{ pause, until planner.Millis }
 
 func (x *rangeState) id() uint64 { return x.Desc.RangeId }
+
+// indivisible reports whether splits by load have failed, or several orders have led to nothing.
+func (x *rangeState) indivisible() bool {
+	return x.figures.indivisible.reason != placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED || x.splitOrders.count > patientSplitOrders
+}
 
 // busy reports that the range is being reconfigured.
 func (x *rangeState) busy() bool { return x.active || x.Intent != nil }

@@ -40,6 +40,9 @@ type view struct {
 	compactMeta bool
 	metaCopies  map[uint64]planner.Millis
 
+	// readsCountUntil is the time until which reads are part of the ranges' load.
+	readsCountUntil planner.Millis
+
 	rebalance rebalance
 	// goals are those of the last plan, by range. The map is immutable.
 	goals map[uint64]*planner.Goal

@@ -42,8 +42,7 @@ type Config struct {
 	FastOn func() []uint64
 	// TransferSequencer moves the sequencer to any other node, if it is here.
 	TransferSequencer func(done func(error))
-	// Utilization returns how busy the node has been since its last result, in percent. It has no
-	// result until the window has passed.
+	// Utilization may raise this node's utilization above that in the survey. It may be nil.
 	Utilization func(window time.Duration) (percent int, ok bool)
 	// Unfit reports whether the node should not lead, because it would reject requests that
 	// others can serve or keep them waiting.

@@ -6,9 +6,13 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/load"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
+
+// busyLooks is how many looks take the place of one while a node is busy.
+const busyLooks = 5
 
 // followPlan makes the planner's moves one at a time, while this node has the sequencer.
 func (b *Balancer) followPlan(t *background.Task, moved func(error)) {
@@ -25,9 +29,6 @@ func (b *Balancer) followPlan(t *background.Task, moved func(error)) {
 		if plan == nil {
 			plan = planner.NewLeaders(cfg.Plan)
 		}
-		if percent, ok := cfg.Utilization(cfg.Plan.Interval / 2); ok {
-			plan.ObserveSequencer(now, cfg.NodeID, percent)
-		}
 		if cfg.FastOn != nil {
 			plan.GatherOnlyFast(cfg.FastOn())
 		}
@@ -36,8 +37,13 @@ func (b *Balancer) followPlan(t *background.Task, moved func(error)) {
 			return
 		}
 		// To the plan, a node returns when it has caught up.
-		for _, load := range loads {
-			load.Leaving = load.Leaving || load.CatchingUp
+		for _, n := range loads {
+			n.Leaving = n.Leaving || n.CatchingUp
+		}
+		percent := b.busiest(loads)
+		plan.ObserveSequencer(now, cfg.NodeID, percent)
+		if percent >= cfg.Plan.BusyPercent {
+			pause /= busyLooks
 		}
 		m, ok := plan.Observe(now, loads, cfg.Voters)
 		if !ok {
@@ -55,6 +61,19 @@ func (b *Balancer) followPlan(t *background.Task, moved func(error)) {
 		}
 		pause = cfg.Plan.Pause
 	}
+}
+
+// busiest returns the highest utilization among this node and those that lead.
+func (b *Balancer) busiest(loads Loads) (percent int) {
+	if b.cfg.Utilization != nil {
+		percent, _ = b.cfg.Utilization(0)
+	}
+	for id, n := range loads {
+		if len(n.Leads) > 0 || id == b.cfg.NodeID {
+			percent = max(percent, load.LeaderPeakOf(n.Utilization).Percent)
+		}
+	}
+	return percent
 }
 
 // move carries out a move, or gives it up when it takes too long.

@@ -21,7 +21,8 @@ const (
 	// not worth a move.
 	minLoadGap      = 200
 	minBytesDivisor = 4
-	// minLoadScale keeps the load of a nearly idle cluster from outweighing its bytes.
+	// minLoadScale keeps the load of a nearly idle cluster from outweighing its bytes. Both minimums
+	// of load give way to minHotLoad while a member is busy.
 	minLoadScale = 1000
 	// shortlist is how many of the emptiest members are tried, in the source's zone and
 	// elsewhere. It exceeds the replicas of a range.
@@ -37,6 +38,8 @@ type balancer struct {
 	zones map[string]mean
 	// Sizes and loads are divided by the scales. The gaps are the smallest that justify a move.
 	bytesScale, loadScale, bytesGap, loadGap float64
+	// loadFloor is the least that loadGap can be.
+	loadFloor float64
 }
 
 type mean struct{ bytes, load, members float64 }
@@ -57,8 +60,11 @@ func newBalancer(s *step) *balancer {
 			b.all, b.zones[m.Zone] = b.all.with(m), b.zones[m.Zone].with(m)
 		}
 	}
-	b.bytesScale, b.loadScale = max(b.all.bytes, 1), max(b.all.load, minLoadScale)
-	b.bytesGap, b.loadGap = bytesTolerance*b.all.bytes, max(loadTolerance*b.all.load, minLoadGap)
+	b.bytesScale, b.loadScale, b.loadFloor = max(b.all.bytes, 1), max(b.all.load, minLoadScale), minLoadGap
+	if s.heat.busy {
+		b.loadScale, b.loadFloor = max(b.all.load, minHotLoad), minHotLoad
+	}
+	b.bytesGap, b.loadGap = bytesTolerance*b.all.bytes, max(loadTolerance*b.all.load, b.loadFloor)
 	if !s.Thorough {
 		b.bytesGap = max(b.bytesGap, float64(s.MaxBytes/minBytesDivisor))
 	}
@@ -98,7 +104,7 @@ func (b *balancer) run() {
 		from := slices.MaxFunc(sources, func(x, y *Member) int {
 			return cmp.Or(count(x.Excess > 0)-count(y.Excess > 0), cmp.Compare(b.fullness(x), b.fullness(y)))
 		})
-		if !b.makeRoom(from) && (b.repairing || b.layout.copysets || !b.relieve(from)) {
+		if !b.makeRoom(from) && (b.repairing || b.awaitsSplits() || b.layout.copysets || !b.relieve(from)) {
 			sources = slices.DeleteFunc(sources, func(m *Member) bool { return m == from })
 		}
 	}
@@ -146,7 +152,7 @@ func (b *balancer) gaps(from, to *Member) (bytes, load bool) {
 		mean = b.zones[from.Zone]
 	}
 	return float64(from.Bytes-to.Bytes) > b.bytesGap && float64(from.Bytes) > mean.bytes && float64(to.Bytes) < mean.bytes,
-		from.Load-to.Load > b.loadGap && from.Load > mean.load && to.Load < mean.load
+		from.Load-to.Load > b.loadGap && from.Load > mean.load && to.Load < mean.load && !overloads(from.Peak, to.Peak)
 }
 
 // relieve makes the best move from a member to the emptiest member that has one.
@@ -183,7 +189,7 @@ func (b *balancer) choose(from, to *Member, score func(*Range) float64) int {
 	best, bestScore := -1, 0.0
 	for _, i := range b.ranges(from) {
 		r := &b.Ranges[i]
-		if !b.free[i] || r.Bytes > to.Room {
+		if !b.free[i] || r.Bytes > to.Room || from.Excess <= 0 && !b.canSend(r) {
 			continue
 		}
 		if s := score(r); s > bestScore && r.Desc.ReplicaOn(to.NodeID) == nil && b.keepsZones(r.Desc, from, to) {

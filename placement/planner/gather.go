@@ -1,38 +1,74 @@
 package planner
 
 import (
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/load"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// quietTime is how long the sequencer's node must stay below a third of Config.BusyPercent before
-// leaders return to it. Leading everything at most doubles its load.
-const quietTime = 5 * time.Minute
+const (
+	// quietTime is how long the nodes must stay below a third of Config.BusyPercent before leaders
+	// gather again. Leading everything at most doubles the CPU that a node needs.
+	quietTime = 5 * time.Minute
+	// The load that filled a link is forgotten after linkMemory, since something else may have filled it.
+	// Each time that happens, the next memory lasts linkBackoff times as long, up to maxLinkMemory.
+	linkMemory, maxLinkMemory = time.Hour, 30 * 24 * time.Hour
+	linkBackoff               = 8
+)
 
 // gathering decides whether leaders belong on the sequencer's node, for the ranges that have a
 // voter there. They then get revisions without a message, and their entries share frames and
-// fsyncs. This pays while that node has CPU to spare.
+// fsyncs. This pays while no node that leads is busy.
 type gathering struct {
 	// home is the sequencer's node, or 0 if it is not known.
 	home uint64
 	// busy is set from an overload until quietTime after loadedAt.
 	busy     bool
 	loadedAt time.Time
+	// linkLoad is the most write load that a node with a busy link has led, most recently at linkBusyAt.
+	linkLoad   float64
+	linkBusyAt time.Time
+	// remembers replaces linkMemory unless it is 0.
+	remembers time.Duration
 	// fastOn, unless nil, are the nodes on which a range must vote to gather.
 	fastOn []uint64
 	// many is set while there are enough leaders.
 	many bool
 }
 
-// ObserveSequencer takes the sequencer's node, and the utilization of its CPU or busiest worker.
+// ObserveSequencer takes the sequencer's node, and the highest utilization among the nodes that lead.
 func (l *Leaders) ObserveSequencer(now time.Time, node uint64, percent int) {
 	l.home = node
 	if 3*percent >= l.cfg.BusyPercent {
 		l.loadedAt = now
 	}
 	l.busy = percent >= l.cfg.BusyPercent || l.busy && now.Sub(l.loadedAt) < quietTime
+}
+
+// observeLinks keeps the leaders spread while their writes would fill one link again. A link's
+// utilization cannot tell, because it has no queue until it is nearly full.
+func (g *gathering) observeLinks(now time.Time, loads map[uint64]*placementpb.NodeLoad) {
+	if memory := max(g.remembers, linkMemory); g.linkLoad > 0 && now.Sub(g.linkBusyAt) > memory {
+		g.linkLoad, g.remembers = 0, min(linkBackoff*memory, maxLinkMemory)
+	}
+	total := 0.0
+	for _, node := range slices.Sorted(maps.Keys(loads)) {
+		led := 0.0
+		for _, r := range loads[node].GetLeads() {
+			led += float64(r.WriteLoad)
+		}
+		total += led
+		if loads[node].GetUtilization().GetLink() >= load.Busy && led >= minHotLoad {
+			g.linkLoad, g.linkBusyAt = max(g.linkLoad, led), now
+		}
+	}
+	if g.linkLoad > 0 && total > g.linkLoad/2 {
+		g.loadedAt = now
+	}
 }
 
 // GatherOnlyFast limits gathering to the ranges that can be fast: those whose voters are the meta

@@ -29,14 +29,19 @@ func (b *balancer) pursueGoals() {
 			goals = append(goals, Action{Kind: KindGoal, Range: i, Goal: r.Goal})
 		}
 	}
-	if len(goals) == 0 && !b.evacuating() {
+	if len(goals) == 0 && !b.evacuating() && !b.awaitsSplits() {
 		goals = regroup(b)
 	}
-	// A range on its way has partners that it should not keep, so the nearest go first.
-	for distance := 1; distance <= b.layout.voters; distance++ {
+	// A range on its way has partners that it should not keep, so the nearest go first. Under load the
+	// farthest do: after its first move a range can be led by a fresh member, which then sends the other copies.
+	for turn := 1; turn <= b.layout.voters; turn++ {
+		distance := turn
+		if b.heat.busy {
+			distance = b.layout.voters + 1 - turn
+		}
 		for _, a := range goals {
 			r := &b.Ranges[a.Range]
-			if !b.free[a.Range] || b.saturated() || a.Goal.distance(r.Desc) != distance {
+			if !b.free[a.Range] || b.saturated() || !b.canSend(r) || a.Goal.distance(r.Desc) != distance {
 				continue
 			}
 			if from, to := b.nextMove(r, a.Goal); b.canReceive(to) && to.Room >= r.Bytes {

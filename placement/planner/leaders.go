@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -26,7 +27,7 @@ type Config struct {
 	// GatherRanges is the number of leaders from which they are gathered on the sequencer's node,
 	// until fewer than half as many are left. 0: 1.
 	GatherRanges int
-	// BusyPercent is the utilization of that node at which they are spread again. 0: 60.
+	// BusyPercent is the utilization of a node that leads at which they are spread again. 0: 60.
 	BusyPercent int
 }
 
@@ -36,7 +37,7 @@ func (c *Config) EnsureDefaults() {
 	c.Pause = cmp.Or(c.Pause, 250*time.Millisecond)
 	c.Calm = cmp.Or(c.Calm, 30*time.Second)
 	c.GatherRanges = cmp.Or(c.GatherRanges, 1)
-	c.BusyPercent = cmp.Or(c.BusyPercent, 60)
+	c.BusyPercent = cmp.Or(c.BusyPercent, load.Busy)
 }
 
 const (
@@ -45,13 +46,15 @@ const (
 	slack = 5
 	// keptLooks is for how many looks a range is left alone that was not handed over.
 	keptLooks = 30
+	// busyHaste divides that and Config.Calm while a node is busy.
+	busyHaste = 6
 )
 
 // Move is a range that another node shall lead.
 type Move struct{ RangeID, From, To uint64 }
 
-// Leaders spreads the leaders of ranges evenly over the nodes, or gathers them (gather.go). A range that sleeps has none
-// and does not count.
+// Leaders gathers the leaders of ranges (gather.go), spreads them by load (spread.go), or else evens out
+// their numbers. A range that sleeps has none and does not count.
 //
 // It begins when two nodes differ by more than one leader and by more than the slack, and
 // goes on until no move brings two nodes closer. Each move goes from a node to one that has
@@ -67,6 +70,9 @@ type Leaders struct {
 	// kept has the ranges that were not handed over, and the look from which they may be
 	// tried again.
 	kept map[uint64]uint64
+	// steppedAt is the time of the last step by load, and followUp its second move, or zero.
+	steppedAt time.Time
+	followUp  Move
 	gathering
 }
 
@@ -82,8 +88,8 @@ func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad,
 	l.looks++
 	maps.DeleteFunc(l.kept, func(_, until uint64) bool { return until <= l.looks })
 	var nodes []uint64
-	for id, load := range loads { // sorted below
-		if !load.GetLeaving() {
+	for id, n := range loads { // sorted below
+		if !n.GetLeaving() {
 			nodes = append(nodes, id)
 		}
 	}
@@ -91,10 +97,20 @@ func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad,
 	if !slices.Equal(nodes, l.nodes) || l.since.IsZero() {
 		l.nodes, l.since = nodes, now
 	}
-	if now.Sub(l.since) < l.cfg.Calm {
+	l.observeLinks(now, loads)
+	calm := l.cfg.Calm
+	if l.busy {
+		calm /= busyHaste
+	}
+	if now.Sub(l.since) < calm {
 		return Move{}, false
 	}
 	led := ledBy(nodes, loads)
+	if l.busy {
+		if m, led, ok = l.nextByLoad(now, led, loads, replicas); ok {
+			return m, true
+		}
+	}
 	if l.gathers(led, replicas) {
 		if m, ok = l.nextToHome(led, replicas); ok {
 			return m, true
@@ -112,7 +128,13 @@ func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad,
 }
 
 // Kept says that a range was not handed over: others come first for a while.
-func (l *Leaders) Kept(m Move) { l.kept[m.RangeID] = l.looks + keptLooks }
+func (l *Leaders) Kept(m Move) {
+	l.kept[m.RangeID] = l.looks + keptLooks
+	if l.busy {
+		l.kept[m.RangeID] = l.looks + keptLooks/busyHaste
+	}
+	l.followUp = Move{}
+}
 
 // share is a node and the ranges that it leads, ascending.
 type share struct {

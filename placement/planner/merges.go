@@ -31,7 +31,11 @@ func (s *step) merge() {
 	}
 }
 
+// mergeDue reports whether two neighbours are small and calm, and would not be hot together.
 func (s *step) mergeDue(x, y *Range) bool {
+	if s.heat.busy && x.Load+y.Load > s.heat.limit/2 {
+		return false
+	}
 	return x.Bytes+y.Bytes < s.MaxBytes/mergeDivisor && !s.Paused && s.MergeAfter > 0 && y.Desc.AutomaticStart && !y.StartPinned &&
 		x.Measured && y.Measured && !x.Pinned && !y.Pinned && min(x.Calm, y.Calm) >= s.MergeAfter
 }

@@ -15,6 +15,9 @@ const (
 	// smallBytes together.
 	maxIncoming = 8
 	smallBytes  = 64 << 20
+	// maxOutgoing is how many moves a leader takes part in while a member is busy. It sends two
+	// snapshots at a time, and a range that waits for one can neither split nor change its leader.
+	maxOutgoing = 2
 	// maxSplits and maxMerges are per step.
 	maxSplits = 16
 	maxMerges = 8
@@ -58,14 +61,18 @@ func (c *Cluster) Layout() Layout {
 // Range is a range as the planner sees it.
 type Range struct {
 	Group
-	// Load is the work that its writes cause on each replica, in small writes per second.
+	// Load is the work that it causes on each replica, in small writes per second.
 	Load float64
+	// Leader is the node that last led it, or 0.
+	Leader uint64
 	// Calm is the time since it was last split or busy.
 	Calm Millis
 	// Sized is set if Bytes is at least an estimate, and Measured if it is for the current span.
 	Sized, Measured bool
 	// Overloaded: it saturates its worker, and a split would help.
 	Overloaded bool
+	// Indivisible: splits by load have failed lately.
+	Indivisible bool
 	// SplitOrdered: a split was ordered recently and has not happened.
 	SplitOrdered bool
 	// Pinned: an operator placed it recently.
@@ -108,10 +115,15 @@ type step struct {
 	// moves counts the ranges whose replicas are changing, and incoming those for each member.
 	moves    int
 	incoming map[uint64]traffic
+	// outgoing counts the moves that may still need a snapshot, by leader.
+	outgoing map[uint64]int
 	unsized  int
 	// repairing is set while some range is being repaired, or could be. No optional move begins.
 	repairing bool
-	actions   []Action
+	heat      heat
+	// dividing is the load of the hot ranges that are about to be split.
+	dividing float64
+	actions  []Action
 }
 
 type traffic struct {
@@ -122,7 +134,7 @@ type traffic struct {
 func newStep(c *Cluster, paced bool) *step {
 	s := &step{
 		Cluster: c, layout: c.Layout(), paced: paced,
-		free: make([]bool, len(c.Ranges)), incoming: map[uint64]traffic{},
+		free: make([]bool, len(c.Ranges)), incoming: map[uint64]traffic{}, outgoing: map[uint64]int{},
 	}
 	allHeard := !slices.ContainsFunc(c.Members, func(m Member) bool { return !m.Heard })
 	for i := range c.Ranges {
@@ -139,6 +151,7 @@ func newStep(c *Cluster, paced bool) *step {
 	for i := 0; paced && !s.repairing && i < len(c.Ranges); i++ {
 		s.repairing = !s.free[i] && s.repairable(&c.Ranges[i].Group)
 	}
+	s.heat = s.measureHeat()
 	return s
 }
 
@@ -172,17 +185,23 @@ func (s *step) plan() []Action {
 }
 
 // split cuts the ranges that are too large or too busy. A range that is being moved waits,
-// because its new replica would need a second snapshot. So does one without a quorum.
+// because its new replica would need a second snapshot. So does one without a quorum. A range that is
+// too coarse for balancing is not moved while its boundary is sought.
 func (s *step) split() {
 	splits := 0
 	for i := range s.Ranges {
 		r := &s.Ranges[i]
 		reason := rangepb.MoveReason_MOVE_REASON_BYTES
+		hot := s.hot(r)
+		if hot && r.Load > coarseFactor*s.heat.limit && !r.Indivisible && s.free[i] {
+			s.free[i] = false
+			s.dividing += r.Load
+		}
 		switch {
 		case !r.Measured || r.Merging || r.SplitOrdered:
 			continue
 		case r.Bytes > s.MaxBytes:
-		case r.Overloaded:
+		case r.Overloaded || hot:
 			reason = rangepb.MoveReason_MOVE_REASON_LOAD
 		default:
 			continue
@@ -258,7 +277,16 @@ func (s *step) canReceive(m *Member) bool {
 	return !s.saturated() && (!s.paced || !m.Unreported && (t.ranges < 2 || t.ranges < maxIncoming && t.bytes < smallBytes))
 }
 
+// canSend reports whether the leader of a range may begin another move for balance.
+func (s *step) canSend(r *Range) bool {
+	return !s.paced || !s.heat.busy || r.Leader == 0 || s.outgoing[r.Leader] < maxOutgoing
+}
+
+// noteMove counts a move against the limits of the work in progress.
 func (s *step) noteMove(r *Range, to uint64) {
+	if replica := r.Desc.ReplicaOn(to); replica == nil || replica.Learner && !slices.Contains(r.CaughtUp, to) {
+		s.outgoing[r.Leader]++
+	}
 	t := s.incoming[to]
 	s.moves, s.incoming[to] = s.moves+1, traffic{t.ranges + 1, t.bytes + r.Bytes}
 }

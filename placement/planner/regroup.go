@@ -78,7 +78,7 @@ func regroup(b *balancer) []Action {
 	g := &regrouper{draft: newDraft(b.step), dropped: map[nodes]bool{}, values: make([]float64, len(b.Members))}
 	g.measures = [2]measure{
 		{func(m *Member) float64 { return float64(m.Bytes) }, b.all.bytes, b.bytesScale, max(bytesBand*b.all.bytes, floor/2), max(minBytesGap*b.all.bytes, floor), max(strangerGap*b.all.bytes, floor), rangepb.MoveReason_MOVE_REASON_BYTES},
-		{func(m *Member) float64 { return m.Load }, b.all.load, b.loadScale, max(loadBand*b.all.load, minLoadGap/2), max(b.loadGap/2, minLoadGap), b.loadGap, rangepb.MoveReason_MOVE_REASON_LOAD},
+		{func(m *Member) float64 { return m.Load }, b.all.load, b.loadScale, max(loadBand*b.all.load, b.loadFloor/2), max(b.loadGap/2, b.loadFloor), b.loadGap, rangepb.MoveReason_MOVE_REASON_LOAD},
 	}
 	stuck := make([]bool, 2*len(g.members))
 	if _, m := g.worst(stuck, 1); m == nil && g.excess() == 0 {
@@ -186,7 +186,7 @@ func (g *regrouper) listOptions(n uint16, m *measure) {
 	}
 	single := func(c *copyset, from, to uint16) {
 		gap := g.values[from] - g.values[to]
-		if gap <= m.gap || len(c.ranges) == 0 {
+		if gap <= m.gap || len(c.ranges) == 0 || overloads(g.members[from].Peak, g.members[to].Peak) {
 			return
 		}
 		strangers := g.strangers(&c.nodes, from, to)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/load"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -14,6 +15,9 @@ type Usage struct {
 	Replicas int
 	Bytes    int64
 	Load     float64
+	// Peak is its measured load. Saturated is the resource that it has lately run out of, or "".
+	Peak      load.Peak
+	Saturated load.Resource
 	// Room is how many more bytes it may receive. Excess, if positive, is how many it should
 	// give away because its disk or its quota is nearly exhausted.
 	Room, Excess int64

@@ -1196,8 +1196,10 @@ type ClusterStatusResponse struct {
 	// failures_survived is the smaller of these two. Releases up to 0.5.0 send neither.
 	MetaFailuresSurvived  *uint32 `protobuf:"varint,33,opt,name=meta_failures_survived,json=metaFailuresSurvived,proto3,oneof" json:"meta_failures_survived,omitempty"`
 	RangeFailuresSurvived *uint32 `protobuf:"varint,34,opt,name=range_failures_survived,json=rangeFailuresSurvived,proto3,oneof" json:"range_failures_survived,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// bottleneck is absent while no member is saturated, and in releases up to 0.6.0. It does not affect health.
+	Bottleneck    *Bottleneck `protobuf:"bytes,40,opt,name=bottleneck,proto3" json:"bottleneck,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterStatusResponse) Reset() {
@@ -1391,6 +1393,102 @@ func (x *ClusterStatusResponse) GetRangeFailuresSurvived() uint32 {
 	return 0
 }
 
+func (x *ClusterStatusResponse) GetBottleneck() *Bottleneck {
+	if x != nil {
+		return x.Bottleneck
+	}
+	return nil
+}
+
+// Bottleneck is the most saturated resource of the cluster.
+type Bottleneck struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// resource is "cpu", "worker", "disk" or "link".
+	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
+	Percent  uint32 `protobuf:"varint,3,opt,name=percent,proto3" json:"percent,omitempty"`
+	// cause is "hot-key", "sequential-keys", "planner-off", "spreading" or "capacity".
+	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
+	// range_id is the range with the hot key or the sequential keys, and otherwise 0.
+	RangeId uint64 `protobuf:"varint,5,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	// advice says in a sentence what would help.
+	Advice        string `protobuf:"bytes,6,opt,name=advice,proto3" json:"advice,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bottleneck) Reset() {
+	*x = Bottleneck{}
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bottleneck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bottleneck) ProtoMessage() {}
+
+func (x *Bottleneck) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bottleneck.ProtoReflect.Descriptor instead.
+func (*Bottleneck) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Bottleneck) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *Bottleneck) GetResource() string {
+	if x != nil {
+		return x.Resource
+	}
+	return ""
+}
+
+func (x *Bottleneck) GetPercent() uint32 {
+	if x != nil {
+		return x.Percent
+	}
+	return 0
+}
+
+func (x *Bottleneck) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Bottleneck) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *Bottleneck) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
+}
+
 // FenceStatus says what a new sequencer waits for: its predecessor's node, or else a new leader
 // in each of the ranges.
 type FenceStatus struct {
@@ -1404,7 +1502,7 @@ type FenceStatus struct {
 
 func (x *FenceStatus) Reset() {
 	*x = FenceStatus{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1514,7 @@ func (x *FenceStatus) String() string {
 func (*FenceStatus) ProtoMessage() {}
 
 func (x *FenceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1527,7 @@ func (x *FenceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceStatus.ProtoReflect.Descriptor instead.
 func (*FenceStatus) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{19}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FenceStatus) GetSequencerNodeId() uint64 {
@@ -1477,14 +1575,17 @@ type NodeStatus struct {
 	// "snapshots-fail", "unreachable" or "lagging". A problem of the kind "node-unfit" has the details.
 	UnfitReason string `protobuf:"bytes,14,opt,name=unfit_reason,json=unfitReason,proto3" json:"unfit_reason,omitempty"`
 	// clock_skew_ms is how far its wall clock is ahead of the cluster's date, or behind it if negative.
-	ClockSkewMs   *int64 `protobuf:"zigzag64,15,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
+	ClockSkewMs *int64 `protobuf:"zigzag64,15,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
+	// load_percent is the utilization of its busiest resource, which load_resource names as in Bottleneck.
+	LoadPercent   *uint32 `protobuf:"varint,16,opt,name=load_percent,json=loadPercent,proto3,oneof" json:"load_percent,omitempty"`
+	LoadResource  string  `protobuf:"bytes,17,opt,name=load_resource,json=loadResource,proto3" json:"load_resource,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1496,7 +1597,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1509,7 +1610,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{20}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NodeStatus) GetNodeId() uint64 {
@@ -1617,6 +1718,20 @@ func (x *NodeStatus) GetClockSkewMs() int64 {
 	return 0
 }
 
+func (x *NodeStatus) GetLoadPercent() uint32 {
+	if x != nil && x.LoadPercent != nil {
+		return *x.LoadPercent
+	}
+	return 0
+}
+
+func (x *NodeStatus) GetLoadResource() string {
+	if x != nil {
+		return x.LoadResource
+	}
+	return ""
+}
+
 // Problem is something that an operator should look at.
 type Problem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1642,7 +1757,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1654,7 +1769,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1667,7 +1782,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{21}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Problem) GetKind() string {
@@ -1838,7 +1953,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xbf\b\n" +
+	"\x14ClusterStatusRequest\"\xfb\b\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -1865,17 +1980,28 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x06follow\x18\x1f \x01(\v2\x1c.hawser.adminpb.FollowStatusR\x06follow\x121\n" +
 	"\x05scrub\x18  \x01(\v2\x1b.hawser.adminpb.ScrubStatusR\x05scrub\x129\n" +
 	"\x16meta_failures_survived\x18! \x01(\rH\x03R\x14metaFailuresSurvived\x88\x01\x01\x12;\n" +
-	"\x17range_failures_survived\x18\" \x01(\rH\x04R\x15rangeFailuresSurvived\x88\x01\x01B\b\n" +
+	"\x17range_failures_survived\x18\" \x01(\rH\x04R\x15rangeFailuresSurvived\x88\x01\x01\x12:\n" +
+	"\n" +
+	"bottleneck\x18( \x01(\v2\x1a.hawser.adminpb.BottleneckR\n" +
+	"bottleneckB\b\n" +
 	"\x06_bytesB\f\n" +
 	"\n" +
 	"_imbalanceB\a\n" +
 	"\x05_jobsB\x19\n" +
 	"\x17_meta_failures_survivedB\x1a\n" +
-	"\x18_range_failures_survived\"\x86\x01\n" +
+	"\x18_range_failures_survived\"\xa4\x01\n" +
+	"\n" +
+	"Bottleneck\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1a\n" +
+	"\bresource\x18\x02 \x01(\tR\bresource\x12\x18\n" +
+	"\apercent\x18\x03 \x01(\rR\apercent\x12\x14\n" +
+	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x19\n" +
+	"\brange_id\x18\x05 \x01(\x04R\arangeId\x12\x16\n" +
+	"\x06advice\x18\x06 \x01(\tR\x06advice\"\x86\x01\n" +
 	"\vFenceStatus\x12*\n" +
 	"\x11sequencer_node_id\x18\x01 \x01(\x04R\x0fsequencerNodeId\x12.\n" +
 	"\x13predecessor_node_id\x18\x02 \x01(\x04R\x11predecessorNodeId\x12\x1b\n" +
-	"\trange_ids\x18\x03 \x03(\x04R\brangeIds\"\xa5\x04\n" +
+	"\trange_ids\x18\x03 \x03(\x04R\brangeIds\"\x83\x05\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
@@ -1894,7 +2020,9 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\vcatching_up\x18\r \x01(\bR\n" +
 	"catchingUp\x12!\n" +
 	"\funfit_reason\x18\x0e \x01(\tR\vunfitReason\x12'\n" +
-	"\rclock_skew_ms\x18\x0f \x01(\x12H\x05R\vclockSkewMs\x88\x01\x01B\b\n" +
+	"\rclock_skew_ms\x18\x0f \x01(\x12H\x05R\vclockSkewMs\x88\x01\x01\x12&\n" +
+	"\fload_percent\x18\x10 \x01(\rH\x06R\vloadPercent\x88\x01\x01\x12#\n" +
+	"\rload_resource\x18\x11 \x01(\tR\floadResourceB\b\n" +
 	"\x06_bytesB\x14\n" +
 	"\x12_writes_per_secondB\n" +
 	"\n" +
@@ -1903,7 +2031,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"_disk_usedB\f\n" +
 	"\n" +
 	"_disk_freeB\x10\n" +
-	"\x0e_clock_skew_ms\"\xd6\x01\n" +
+	"\x0e_clock_skew_msB\x0f\n" +
+	"\r_load_percent\"\xd6\x01\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\bcritical\x18\x02 \x01(\bR\bcritical\x12\x18\n" +
@@ -1927,7 +2056,7 @@ func file_proto_adminpb_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_adminpb_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_adminpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_proto_adminpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(JobProgress_State)(0),        // 0: hawser.adminpb.JobProgress.State
 	(*ClusterSettings)(nil),       // 1: hawser.adminpb.ClusterSettings
@@ -1949,13 +2078,14 @@ var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(*CancelJobResponse)(nil),     // 17: hawser.adminpb.CancelJobResponse
 	(*ClusterStatusRequest)(nil),  // 18: hawser.adminpb.ClusterStatusRequest
 	(*ClusterStatusResponse)(nil), // 19: hawser.adminpb.ClusterStatusResponse
-	(*FenceStatus)(nil),           // 20: hawser.adminpb.FenceStatus
-	(*NodeStatus)(nil),            // 21: hawser.adminpb.NodeStatus
-	(*Problem)(nil),               // 22: hawser.adminpb.Problem
-	nil,                           // 23: hawser.adminpb.PlanRebalanceResponse.NodesEntry
-	(*BackupStatus)(nil),          // 24: hawser.adminpb.BackupStatus
-	(*FollowStatus)(nil),          // 25: hawser.adminpb.FollowStatus
-	(*ScrubStatus)(nil),           // 26: hawser.adminpb.ScrubStatus
+	(*Bottleneck)(nil),            // 20: hawser.adminpb.Bottleneck
+	(*FenceStatus)(nil),           // 21: hawser.adminpb.FenceStatus
+	(*NodeStatus)(nil),            // 22: hawser.adminpb.NodeStatus
+	(*Problem)(nil),               // 23: hawser.adminpb.Problem
+	nil,                           // 24: hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	(*BackupStatus)(nil),          // 25: hawser.adminpb.BackupStatus
+	(*FollowStatus)(nil),          // 26: hawser.adminpb.FollowStatus
+	(*ScrubStatus)(nil),           // 27: hawser.adminpb.ScrubStatus
 }
 var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ClusterSettings.tenant_defaults:type_name -> hawser.adminpb.TenantDefaults
@@ -1964,19 +2094,20 @@ var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	0,  // 3: hawser.adminpb.JobProgress.state:type_name -> hawser.adminpb.JobProgress.State
 	11, // 4: hawser.adminpb.JobProgress.job:type_name -> hawser.adminpb.PlannerJob
 	11, // 5: hawser.adminpb.PlanRebalanceResponse.steps:type_name -> hawser.adminpb.PlannerJob
-	23, // 6: hawser.adminpb.PlanRebalanceResponse.nodes:type_name -> hawser.adminpb.PlanRebalanceResponse.NodesEntry
-	21, // 7: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
+	24, // 6: hawser.adminpb.PlanRebalanceResponse.nodes:type_name -> hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	22, // 7: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
 	1,  // 8: hawser.adminpb.ClusterStatusResponse.settings:type_name -> hawser.adminpb.ClusterSettings
-	22, // 9: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
-	20, // 10: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
-	24, // 11: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
-	25, // 12: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
-	26, // 13: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	23, // 9: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
+	21, // 10: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
+	25, // 11: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
+	26, // 12: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
+	27, // 13: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
+	20, // 14: hawser.adminpb.ClusterStatusResponse.bottleneck:type_name -> hawser.adminpb.Bottleneck
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_cluster_proto_init() }
@@ -1990,14 +2121,14 @@ func file_proto_adminpb_cluster_proto_init() {
 	file_proto_adminpb_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[18].OneofWrappers = []any{}
-	file_proto_adminpb_cluster_proto_msgTypes[20].OneofWrappers = []any{}
+	file_proto_adminpb_cluster_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_cluster_proto_rawDesc), len(file_proto_adminpb_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -394,7 +394,8 @@ type NodeLoad struct {
 	DiskFreeKnown bool `protobuf:"varint,22,opt,name=disk_free_known,json=diskFreeKnown,proto3" json:"disk_free_known,omitempty"`
 	DiskStalled   bool `protobuf:"varint,23,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
 	// clock_skew_ms is how far the wall clock is ahead of the cluster's date. Releases up to 0.6.0 omit it.
-	ClockSkewMs   *int64 `protobuf:"zigzag64,30,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
+	ClockSkewMs   *int64       `protobuf:"zigzag64,30,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
+	Utilization   *Utilization `protobuf:"bytes,40,opt,name=utilization,proto3" json:"utilization,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -541,11 +542,20 @@ func (x *NodeLoad) GetClockSkewMs() int64 {
 	return 0
 }
 
+func (x *NodeLoad) GetUtilization() *Utilization {
+	if x != nil {
+		return x.Utilization
+	}
+	return nil
+}
+
 // LedRange is a range and the Raft term in which it is led.
 type LedRange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	RangeId uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	Term    uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	// write_load is in small writes per second, over about a minute. Releases up to 0.6.0 omit it.
+	WriteLoad     float32 `protobuf:"fixed32,3,opt,name=write_load,json=writeLoad,proto3" json:"write_load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -590,6 +600,13 @@ func (x *LedRange) GetRangeId() uint64 {
 func (x *LedRange) GetTerm() uint64 {
 	if x != nil {
 		return x.Term
+	}
+	return 0
+}
+
+func (x *LedRange) GetWriteLoad() float32 {
+	if x != nil {
+		return x.WriteLoad
 	}
 	return 0
 }
@@ -712,7 +729,7 @@ var File_proto_placementpb_nodes_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/availability.proto\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a!proto/placementpb/placement.proto\x1a proto/placementpb/planning.proto\x1a\x19proto/rangepb/range.proto\"\xd3\x01\n" +
+	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/availability.proto\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a\x1cproto/placementpb/load.proto\x1a!proto/placementpb/placement.proto\x1a proto/placementpb/planning.proto\x1a\x19proto/rangepb/range.proto\"\xd3\x01\n" +
 	"\x10IntroduceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -743,7 +760,7 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x0estored_version\x18\x03 \x01(\rR\rstoredVersion\",\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xf5\x05\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xb8\x06\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
@@ -765,11 +782,14 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12&\n" +
 	"\x0fdisk_free_known\x18\x16 \x01(\bR\rdiskFreeKnown\x12!\n" +
 	"\fdisk_stalled\x18\x17 \x01(\bR\vdiskStalled\x12'\n" +
-	"\rclock_skew_ms\x18\x1e \x01(\x12H\x00R\vclockSkewMs\x88\x01\x01B\x10\n" +
-	"\x0e_clock_skew_ms\"9\n" +
+	"\rclock_skew_ms\x18\x1e \x01(\x12H\x00R\vclockSkewMs\x88\x01\x01\x12A\n" +
+	"\vutilization\x18( \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilizationB\x10\n" +
+	"\x0e_clock_skew_ms\"X\n" +
 	"\bLedRange\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\"p\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x1d\n" +
+	"\n" +
+	"write_load\x18\x03 \x01(\x02R\twriteLoad\"p\n" +
 	"\x15CompactionHashRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
@@ -816,12 +836,13 @@ var file_proto_placementpb_nodes_proto_goTypes = []any{
 	(*SequencerFence)(nil),          // 12: hawser.placementpb.SequencerFence
 	(*rangepb.RangeDescriptor)(nil), // 13: hawser.rangepb.RangeDescriptor
 	(*ScrubSummary)(nil),            // 14: hawser.placementpb.ScrubSummary
-	(*ReplicaFiguresRequest)(nil),   // 15: hawser.placementpb.ReplicaFiguresRequest
-	(*HashReplicaRequest)(nil),      // 16: hawser.placementpb.HashReplicaRequest
-	(*MarkCorruptRequest)(nil),      // 17: hawser.placementpb.MarkCorruptRequest
-	(*ReplicaFiguresResponse)(nil),  // 18: hawser.placementpb.ReplicaFiguresResponse
-	(*HashReplicaResponse)(nil),     // 19: hawser.placementpb.HashReplicaResponse
-	(*MarkCorruptResponse)(nil),     // 20: hawser.placementpb.MarkCorruptResponse
+	(*Utilization)(nil),             // 15: hawser.placementpb.Utilization
+	(*ReplicaFiguresRequest)(nil),   // 16: hawser.placementpb.ReplicaFiguresRequest
+	(*HashReplicaRequest)(nil),      // 17: hawser.placementpb.HashReplicaRequest
+	(*MarkCorruptRequest)(nil),      // 18: hawser.placementpb.MarkCorruptRequest
+	(*ReplicaFiguresResponse)(nil),  // 19: hawser.placementpb.ReplicaFiguresResponse
+	(*HashReplicaResponse)(nil),     // 20: hawser.placementpb.HashReplicaResponse
+	(*MarkCorruptResponse)(nil),     // 21: hawser.placementpb.MarkCorruptResponse
 }
 var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	9,  // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
@@ -833,25 +854,26 @@ var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	12, // 6: hawser.placementpb.NodeLoad.fence:type_name -> hawser.placementpb.SequencerFence
 	13, // 7: hawser.placementpb.NodeLoad.unreported:type_name -> hawser.rangepb.RangeDescriptor
 	14, // 8: hawser.placementpb.NodeLoad.scrub:type_name -> hawser.placementpb.ScrubSummary
-	0,  // 9: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
-	4,  // 10: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
-	15, // 11: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
-	16, // 12: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
-	17, // 13: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
-	2,  // 14: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
-	7,  // 15: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
-	1,  // 16: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
-	5,  // 17: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
-	18, // 18: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
-	19, // 19: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
-	20, // 20: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
-	3,  // 21: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
-	8,  // 22: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
-	16, // [16:23] is the sub-list for method output_type
-	9,  // [9:16] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	15, // 9: hawser.placementpb.NodeLoad.utilization:type_name -> hawser.placementpb.Utilization
+	0,  // 10: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
+	4,  // 11: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
+	16, // 12: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
+	17, // 13: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
+	18, // 14: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
+	2,  // 15: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
+	7,  // 16: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
+	1,  // 17: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
+	5,  // 18: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
+	19, // 19: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
+	20, // 20: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
+	21, // 21: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
+	3,  // 22: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
+	8,  // 23: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
+	17, // [17:24] is the sub-list for method output_type
+	10, // [10:17] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_nodes_proto_init() }
@@ -862,6 +884,7 @@ func file_proto_placementpb_nodes_proto_init() {
 	file_proto_placementpb_availability_proto_init()
 	file_proto_placementpb_check_proto_init()
 	file_proto_placementpb_figures_proto_init()
+	file_proto_placementpb_load_proto_init()
 	file_proto_placementpb_placement_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_nodes_proto_msgTypes[5].OneofWrappers = []any{}

@@ -517,6 +517,7 @@ type StoreReport struct {
 	StuckSnapshots []*StuckSnapshot `protobuf:"bytes,8,rep,name=stuck_snapshots,json=stuckSnapshots,proto3" json:"stuck_snapshots,omitempty"`
 	// delivered_snapshots are some of the replicas that have taken one from the node since its last report.
 	DeliveredSnapshots []*ReplicaRef `protobuf:"bytes,45,rep,name=delivered_snapshots,json=deliveredSnapshots,proto3" json:"delivered_snapshots,omitempty"`
+	Utilization        *Utilization  `protobuf:"bytes,50,opt,name=utilization,proto3" json:"utilization,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -610,6 +611,13 @@ func (x *StoreReport) GetStuckSnapshots() []*StuckSnapshot {
 func (x *StoreReport) GetDeliveredSnapshots() []*ReplicaRef {
 	if x != nil {
 		return x.DeliveredSnapshots
+	}
+	return nil
+}
+
+func (x *StoreReport) GetUtilization() *Utilization {
+	if x != nil {
+		return x.Utilization
 	}
 	return nil
 }
@@ -753,7 +761,10 @@ type RangeStats struct {
 	ReadsPerSecond      float32 `protobuf:"fixed32,6,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
 	// overloaded is set by the leader while the range saturates its worker and some boundary
 	// would divide the load.
-	Overloaded    bool `protobuf:"varint,7,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	Overloaded         bool    `protobuf:"varint,7,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	ReadBytesPerSecond float32 `protobuf:"fixed32,8,opt,name=read_bytes_per_second,json=readBytesPerSecond,proto3" json:"read_bytes_per_second,omitempty"`
+	// indivisible is set by a replica that has lately failed to split the range by load.
+	Indivisible   Indivisible `protobuf:"varint,9,opt,name=indivisible,proto3,enum=hawser.placementpb.Indivisible" json:"indivisible,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -835,6 +846,20 @@ func (x *RangeStats) GetOverloaded() bool {
 		return x.Overloaded
 	}
 	return false
+}
+
+func (x *RangeStats) GetReadBytesPerSecond() float32 {
+	if x != nil {
+		return x.ReadBytesPerSecond
+	}
+	return 0
+}
+
+func (x *RangeStats) GetIndivisible() Indivisible {
+	if x != nil {
+		return x.Indivisible
+	}
+	return Indivisible_INDIVISIBLE_UNSPECIFIED
 }
 
 // SplitOrder asks a node to choose a boundary in a range and to request an automatic split
@@ -1310,7 +1335,9 @@ type PlacementStatus struct {
 	// bytes is the size of one copy of all ranges.
 	Bytes uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// ranges, in key order, answers with_ranges. reads_per_second is the sum over replicas.
-	Ranges        []*RangeStats `protobuf:"bytes,6,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	Ranges []*RangeStats `protobuf:"bytes,6,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	// bottleneck is absent while no member is saturated.
+	Bottleneck    *Bottleneck `protobuf:"bytes,7,opt,name=bottleneck,proto3" json:"bottleneck,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1387,11 +1414,18 @@ func (x *PlacementStatus) GetRanges() []*RangeStats {
 	return nil
 }
 
+func (x *PlacementStatus) GetBottleneck() *Bottleneck {
+	if x != nil {
+		return x.Bottleneck
+	}
+	return nil
+}
+
 var File_proto_placementpb_planning_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\n" +
-	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\x1a\x19proto/rangepb/range.proto\"\xe4\x06\n" +
+	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1cproto/placementpb/load.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x19proto/rangepb/range.proto\"\xe4\x06\n" +
 	"\bSettings\x12+\n" +
 	"\x0frange_max_bytes\x18\x01 \x01(\x04H\x00R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
 	"\x0emerge_after_ms\x18\x02 \x01(\x04H\x01R\fmergeAfterMs\x88\x01\x01\x12+\n" +
@@ -1440,7 +1474,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\t_watchersB\t\n" +
 	"\a_leasesB\x14\n" +
 	"\x12_retention_secondsB\x10\n" +
-	"\x0e_history_bytes\"\xb7\x03\n" +
+	"\x0e_history_bytes\"\xfa\x03\n" +
 	"\vStoreReport\x12\x1b\n" +
 	"\tdisk_used\x18\x01 \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\x02 \x01(\x04R\bdiskFree\x12\x14\n" +
@@ -1450,7 +1484,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x0fdisk_free_known\x18\x06 \x01(\bR\rdiskFreeKnown\x12!\n" +
 	"\fdisk_stalled\x18\a \x01(\bR\vdiskStalled\x12J\n" +
 	"\x0fstuck_snapshots\x18\b \x03(\v2!.hawser.placementpb.StuckSnapshotR\x0estuckSnapshots\x12O\n" +
-	"\x13delivered_snapshots\x18- \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\x12deliveredSnapshots\"\x84\x01\n" +
+	"\x13delivered_snapshots\x18- \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\x12deliveredSnapshots\x12A\n" +
+	"\vutilization\x182 \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilization\"\x84\x01\n" +
 	"\rStuckSnapshot\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -1461,7 +1496,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"ReplicaRef\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xfe\x01\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xf4\x02\n" +
 	"\n" +
 	"RangeStats\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
@@ -1472,7 +1507,9 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x10reads_per_second\x18\x06 \x01(\x02R\x0ereadsPerSecond\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\a \x01(\bR\n" +
-	"overloaded\"V\n" +
+	"overloaded\x121\n" +
+	"\x15read_bytes_per_second\x18\b \x01(\x02R\x12readBytesPerSecond\x12A\n" +
+	"\vindivisible\x18\t \x01(\x0e2\x1f.hawser.placementpb.IndivisibleR\vindivisible\"V\n" +
 	"\n" +
 	"SplitOrder\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
@@ -1541,14 +1578,17 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\acorrupt\x18\n" +
 	" \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\acorrupt\x12\x14\n" +
 	"\x05unfit\x18\v \x01(\tR\x05unfit\x12!\n" +
-	"\funfit_reason\x18\f \x01(\tR\vunfitReason\"\xa4\x02\n" +
+	"\funfit_reason\x18\f \x01(\tR\vunfitReason\"\xe4\x02\n" +
 	"\x0fPlacementStatus\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\rR\breplicas\x128\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x127\n" +
 	"\x06stores\x18\x03 \x03(\v2\x1f.hawser.placementpb.StoreStatusR\x06stores\x124\n" +
 	"\x04jobs\x18\x04 \x03(\v2 .hawser.placementpb.PlacementJobR\x04jobs\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x126\n" +
-	"\x06ranges\x18\x06 \x03(\v2\x1e.hawser.placementpb.RangeStatsR\x06ranges*\xef\x01\n" +
+	"\x06ranges\x18\x06 \x03(\v2\x1e.hawser.placementpb.RangeStatsR\x06ranges\x12>\n" +
+	"\n" +
+	"bottleneck\x18\a \x01(\v2\x1e.hawser.placementpb.BottleneckR\n" +
+	"bottleneck*\xef\x01\n" +
 	"\x10PlacementOutcome\x12\x1a\n" +
 	"\x16PLACEMENT_OUTCOME_DONE\x10\x00\x12\x1d\n" +
 	"\x19PLACEMENT_OUTCOME_PENDING\x10\x01\x12\x1f\n" +
@@ -1587,8 +1627,11 @@ var file_proto_placementpb_planning_proto_goTypes = []any{
 	(*PlacementJob)(nil),         // 11: hawser.placementpb.PlacementJob
 	(*StoreStatus)(nil),          // 12: hawser.placementpb.StoreStatus
 	(*PlacementStatus)(nil),      // 13: hawser.placementpb.PlacementStatus
-	(*PolicyChange)(nil),         // 14: hawser.placementpb.PolicyChange
-	(rangepb.MoveReason)(0),      // 15: hawser.rangepb.MoveReason
+	(*Utilization)(nil),          // 14: hawser.placementpb.Utilization
+	(Indivisible)(0),             // 15: hawser.placementpb.Indivisible
+	(*PolicyChange)(nil),         // 16: hawser.placementpb.PolicyChange
+	(rangepb.MoveReason)(0),      // 17: hawser.rangepb.MoveReason
+	(*Bottleneck)(nil),           // 18: hawser.placementpb.Bottleneck
 }
 var file_proto_placementpb_planning_proto_depIdxs = []int32{
 	4,  // 0: hawser.placementpb.Settings.tenant_defaults:type_name -> hawser.placementpb.TenantDefaults
@@ -1596,21 +1639,24 @@ var file_proto_placementpb_planning_proto_depIdxs = []int32{
 	7,  // 2: hawser.placementpb.StoreReport.corrupt:type_name -> hawser.placementpb.ReplicaRef
 	6,  // 3: hawser.placementpb.StoreReport.stuck_snapshots:type_name -> hawser.placementpb.StuckSnapshot
 	7,  // 4: hawser.placementpb.StoreReport.delivered_snapshots:type_name -> hawser.placementpb.ReplicaRef
-	1,  // 5: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
-	3,  // 6: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
-	14, // 7: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
-	2,  // 8: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
-	15, // 9: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
-	7,  // 10: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	3,  // 11: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
-	12, // 12: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
-	11, // 13: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
-	8,  // 14: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	14, // 5: hawser.placementpb.StoreReport.utilization:type_name -> hawser.placementpb.Utilization
+	15, // 6: hawser.placementpb.RangeStats.indivisible:type_name -> hawser.placementpb.Indivisible
+	1,  // 7: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
+	3,  // 8: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
+	16, // 9: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
+	2,  // 10: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
+	17, // 11: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
+	7,  // 12: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	3,  // 13: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
+	12, // 14: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
+	11, // 15: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
+	8,  // 16: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
+	18, // 17: hawser.placementpb.PlacementStatus.bottleneck:type_name -> hawser.placementpb.Bottleneck
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_planning_proto_init() }
@@ -1618,6 +1664,7 @@ func file_proto_placementpb_planning_proto_init() {
 	if File_proto_placementpb_planning_proto != nil {
 		return
 	}
+	file_proto_placementpb_load_proto_init()
 	file_proto_placementpb_policy_proto_init()
 	file_proto_placementpb_planning_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_placementpb_planning_proto_msgTypes[1].OneofWrappers = []any{}

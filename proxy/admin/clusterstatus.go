@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/availability"
+	"github.com/hawser-kv/hawser/internal/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -121,6 +122,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	if v.planner != nil {
 		resp.Settings = clusterSettings(v.planner.Replicas, v.planner.Settings)
 		resp.Bytes, resp.Imbalance = &v.planner.Bytes, new(imbalance(resp.Nodes))
+		resp.Bottleneck = bottleneckOf(v.planner.Bottleneck)
 	}
 	if v.quorum && v.memberJobs != nil && (v.planner != nil || v.version == placementpb.Version1) {
 		resp.Jobs = new(uint64(len(v.memberJobs.Jobs) + len(v.planner.GetJobs())))
@@ -202,6 +204,10 @@ func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 		}
 		if store := v.store(m.NodeId); store != nil {
 			n.Bytes, n.WritesPerSecond, n.UnfitReason = &store.Bytes, &store.WritesPerSecond, store.UnfitReason
+		}
+		if u := v.loads[m.NodeId].GetUtilization(); u != nil {
+			peak := load.PeakOf(u)
+			n.LoadPercent, n.LoadResource = new(uint32(peak.Percent)), string(peak.Resource)
 		}
 		if v.loads[m.NodeId].GetDiskStalled() {
 			n.UnfitReason = placementpb.UnfitDiskStalled

@@ -27,7 +27,8 @@ func (d Delegator) CommonLeader(rangeIDs []uint64) (node uint64, here bool) {
 }
 
 // Reader returns a node that can serve a range, or 0 if this one does. It prefers the leader,
-// which is the first to resolve a write, and avoids nodes that were slow.
+// which is the first to resolve a write, and avoids nodes that were slow or are busier. The
+// sequencer's node needs no query, so it has the larger head start.
 func (d Delegator) Reader(rangeID uint64) (node uint64) {
 	r := d.Ranges
 	if r.IsHere(rangeID) {
@@ -38,9 +39,13 @@ func (d Delegator) Reader(rangeID uint64) (node uint64) {
 		last.reader = 0
 	}
 	for _, node := range append([]uint64{last.leader, last.reader}, r.nodes(rangeID, true)...) {
-		if node != r.cfg.NodeID && r.cfg.Descriptor(rangeID).ReplicaOn(node) != nil {
-			return node
+		if node == r.cfg.NodeID || r.cfg.Descriptor(rangeID).ReplicaOn(node) == nil {
+			continue
 		}
+		if node == r.home() {
+			return r.lessBusy(rangeID, node, headStart)
+		}
+		return r.lessBusy(rangeID, node, headStart/2)
 	}
 	return 0
 }

@@ -277,7 +277,7 @@ func (r *Ranges) has(rangeID, epoch uint64, rev int64) bool {
 }
 
 // nodes returns the nodes to ask, in order: the one that is known first. Then come, for
-// reads, this node and the others as the descriptor has them; for the leader, the replicas
+// reads, this node and the others as the descriptor has them, but a less busy one first; for the leader, the replicas
 // in the turns in which they stand for election (rangepb.RangeDescriptor.Turn), for the
 // range may sleep, and the one whose turn it is wakes it at once.
 func (r *Ranges) nodes(rangeID uint64, leader bool) []uint64 {
@@ -302,6 +302,11 @@ func (r *Ranges) nodes(rangeID uint64, leader bool) []uint64 {
 			out = append([]uint64{id}, out...)
 		default:
 			out = append(out, id)
+		}
+	}
+	if len(out) > 1 {
+		if i := slices.Index(out, r.lessBusy(rangeID, out[0], headStart)); i > 0 {
+			out[0], out[i] = out[i], out[0]
 		}
 	}
 	return out

@@ -49,7 +49,9 @@ type Config struct {
 	// Measures takes what the ranges do. nil: nothing is measured, and no clock is
 	// read for it.
 	Measures Measures
-	Limits   replica.Limits
+	// ReadKey is told of each read that Measures is, with its first key and the bytes returned. May be nil.
+	ReadKey func(rangeID uint64, key []byte, bytes int)
+	Limits  replica.Limits
 	// Others are the other nodes of the cluster. They count as gone until NodeBack.
 	Others []uint64
 	// Snapshots may be nil: there are none then, as for a node that is alone.

@@ -189,18 +189,24 @@ func (v *guardedView) Close() error {
 	return v.opened.Close()
 }
 
-// returned counts bytes that were read at or behind key.
+// returned counts a read at or behind key, and its bytes.
 func (v *guardedView) returned(key []byte, size int) {
-	if m := v.h.cfg.Measures; m != nil && size > 0 && len(v.pieces) > 0 {
-		m.ReadBytes(v.rangeOf(key), size)
+	m := v.h.cfg.Measures
+	if m == nil || len(v.pieces) == 0 {
+		return
+	}
+	id := v.rangeOf(key)
+	if size > 0 {
+		m.ReadBytes(id, size)
+	}
+	if tell := v.h.cfg.ReadKey; tell != nil {
+		tell(id, key, size)
 	}
 }
 
 func (v *guardedView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	kv, err := v.View.Get(key)
-	if kv != nil {
-		v.returned(key, len(kv.Key)+len(kv.Value))
-	}
+	v.returned(key, len(kv.GetKey())+len(kv.GetValue()))
 	return kv, v.check(key, err)
 }
 

@@ -42,6 +42,19 @@ func (l *leader) handleReplicaPoll(m *placementpb.ReplicaPoll) {
 	l.reportReplicas()
 }
 
+// successor returns the destination of a move that is to relieve this node, if it can lead at once.
+// Otherwise it returns 0, for any voter.
+func (l *leader) successor(desc *rangepb.RangeDescriptor) (node uint64) {
+	incoming, _ := desc.Move()
+	if incoming.GetReason() != rangepb.MoveReason_MOVE_REASON_LOAD {
+		return 0
+	}
+	if _, near, _ := l.group.Heir(incoming.ReplicaId); !near {
+		return 0
+	}
+	return incoming.NodeId
+}
+
 // proposeIntent proposes the change if it is safe now. After an election timeout it
 // declines the change instead, so that an intent never blocks splits for long.
 func (l *leader) proposeIntent(in *placementpb.ReplicaIntent) {
@@ -57,7 +70,7 @@ func (l *leader) proposeIntent(in *placementpb.ReplicaIntent) {
 		in = &placementpb.ReplicaIntent{RangeId: in.RangeId, Version: in.Version}
 	case safe:
 		// The next leader demotes this replica, so no write has an ambiguous result.
-		l.transfer.ask(&Transfer{}, l.tick)
+		l.transfer.ask(&Transfer{Node: l.successor(desc)}, l.tick)
 		return
 	default:
 		return

@@ -2,33 +2,92 @@ package stats
 
 import (
 	"bytes"
-	"slices"
+	"cmp"
+	"sort"
 	"time"
 
-	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/internal/load"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// windowTicks is how many ticks the rates cover, and how long an overload must last.
-const windowTicks = 10
+const (
+	// windowTicks is how many ticks the rates cover, and how long an overload must last.
+	windowTicks = 10
+	// trendTicks is the time constant of the write load by which leaders are placed. After a split
+	// or a merge, the estimate counts for estimateTicks.
+	trendTicks    = 60
+	estimateTicks = 5
+	// A trend below minTrend is none.
+	minTrend = 0.05
+)
 
 // Load is an amount of work.
 type Load struct{ Writes, WriteBytes, Reads int64 }
 
-func (l *Load) add(o Load, sign int64) {
-	l.Writes, l.WriteBytes, l.Reads = l.Writes+sign*o.Writes, l.WriteBytes+sign*o.WriteBytes, l.Reads+sign*o.Reads
+// activity is what a replica did in some time.
+type activity struct {
+	Load
+	readBytes int64
 }
 
-// window sums the load of the last windowTicks ticks.
+func (a *activity) add(o activity, sign int64) {
+	a.Writes += sign * o.Writes
+	a.WriteBytes += sign * o.WriteBytes
+	a.Reads += sign * o.Reads
+	a.readBytes += sign * o.readBytes
+}
+
+// window sums the activity of the last windowTicks ticks, and follows the write load more slowly.
 type window struct {
-	ticks [windowTicks]Load
-	sum   Load
+	ticks [windowTicks]activity
+	sum   activity
+	// missing counts the ticks that lie before the last restart.
+	missing int
+	// trend is a mean over age ticks.
+	trend float64
+	age   int
 }
 
-func (w *window) record(tick int, l Load) {
+// restarted returns a window that has nothing but an estimate of the trend.
+func restarted(trend float64) window {
+	return window{missing: windowTicks, trend: trend, age: estimateTicks}
+}
+
+func (w *window) record(tick int, a activity) {
 	slot := &w.ticks[tick%windowTicks]
 	w.sum.add(*slot, -1)
-	w.sum.add(l, 1)
-	*slot = l
+	w.sum.add(a, 1)
+	*slot = a
+	w.missing, w.age = max(w.missing-1, 0), min(w.age+1, trendTicks)
+	w.trend += (load.OfWrites(float64(a.Writes), float64(a.WriteBytes)) - w.trend) / float64(w.age)
+	if w.trend < minTrend && w.sum.Writes == 0 {
+		w.trend = 0
+	}
+}
+
+// rate divides a part of sum by the time that it covers. elapsed is that of a full window.
+func (w *window) rate(n int64, elapsed time.Duration) float32 {
+	return float32(float64(n) / elapsed.Seconds() * windowTicks / float64(max(windowTicks-w.missing, 1)))
+}
+
+// estimateTrends shares the trend of each replica among the ranges that now overlap it. Both lists are in key order.
+func estimateTrends(replicas []*replica, ranges []*rangepb.RangeDescriptor) []float64 {
+	estimates := make([]float64, len(ranges))
+	for _, r := range replicas {
+		if r.load.trend == 0 {
+			continue
+		}
+		span := r.desc.Span()
+		from := sort.Search(len(ranges), func(i int) bool { return len(ranges[i].End) == 0 || bytes.Compare(ranges[i].End, span.Start) > 0 })
+		to := from
+		for to < len(ranges) && ranges[to].Span().Overlaps(span) {
+			to++
+		}
+		for i := from; i < to; i++ {
+			estimates[i] += r.load.trend / float64(to-from)
+		}
+	}
+	return estimates
 }
 
 // Usage is how busy the node has been since it started.
@@ -37,115 +96,97 @@ type Usage struct {
 	Elapsed, CPU time.Duration
 	// Workers has the time that each worker has spent in rounds.
 	Workers []time.Duration
+	// Disk and Link are the times in which work was queued for them.
+	Disk, Link time.Duration
 }
 
 const (
-	// A worker or node is saturated above saturatedPercent, and has capacity below sparePercent.
-	saturatedPercent = 85
-	sparePercent     = 50
-	// minOverloadWrites per tick keeps a stalled disk from looking like load.
+	// A worker has capacity below sparePercent.
+	sparePercent = 50
+	// minOverloadWrites per tick keeps a worker that waits for a stalled disk from looking busy.
 	minOverloadWrites = 500
 )
 
 // PercentSince returns the utilization of the CPU or of the busiest worker, whichever is higher.
 func (u Usage) PercentSince(before Usage) int {
-	busiest, elapsed := u.CPU-before.CPU, u.Elapsed-before.Elapsed
+	s := u.sharesSince(before)
+	return int(100 * max(s.CPU, s.Worker))
+}
+
+func (u Usage) sharesSince(before Usage) load.Shares {
+	elapsed := float64(u.Elapsed - before.Elapsed)
 	if elapsed <= 0 {
-		return 0
+		return load.Shares{}
 	}
+	s := load.Shares{CPU: float64(u.CPU-before.CPU) / elapsed, Disk: float64(u.Disk-before.Disk) / elapsed, Link: float64(u.Link-before.Link) / elapsed}
 	for i := range min(len(before.Workers), len(u.Workers)) {
-		busiest = max(busiest, u.Workers[i]-before.Workers[i])
+		s.Worker = max(s.Worker, float64(u.Workers[i]-before.Workers[i])/elapsed)
 	}
-	return int(100 * busiest / elapsed)
+	return s
 }
 
-// pressure is how busy the node was during one tick.
-type pressure struct {
-	node    bool
-	workers []bool
-	// spareWorker is set if a worker had capacity, and a core to run on.
-	spareWorker bool
-	// writes were applied by the node, and workerWrites by each worker.
-	writes       int64
-	workerWrites []int64
-}
-
-func pressureBetween(before, now Usage) pressure {
+// crowdedWorkers says for each worker whether it was saturated in a tick, while another had capacity
+// and a core to run on.
+func crowdedWorkers(before, now Usage) []bool {
 	elapsed := now.Elapsed - before.Elapsed
 	above := func(d time.Duration, percent time.Duration) bool { return elapsed > 0 && 100*d >= percent*elapsed }
-	p := pressure{
-		node:    above(now.CPU-before.CPU, saturatedPercent),
-		workers: make([]bool, len(now.Workers)), workerWrites: make([]int64, len(now.Workers)),
-	}
+	crowded, spare := make([]bool, len(now.Workers)), false
 	for i := range min(len(before.Workers), len(now.Workers)) {
 		busy := now.Workers[i] - before.Workers[i]
-		p.workers[i] = above(busy, saturatedPercent)
-		p.spareWorker = p.spareWorker || !p.node && !above(busy, sparePercent)
+		crowded[i] = above(busy, load.Saturated)
+		spare = spare || !above(busy, sparePercent)
 	}
-	return p
-}
-
-// saturates reports whether a range is the main load of a saturated worker or node, and half of
-// it would have somewhere to go. spareNode is set if some member has no replica of the range.
-func (p *pressure) saturates(worker int, writes int64, spareNode bool) bool {
-	if worker >= len(p.workers) {
-		return false
+	if !spare || above(now.CPU-before.CPU, load.Saturated) {
+		clear(crowded)
 	}
-	return p.workers[worker] && 2*writes > p.workerWrites[worker] && (p.spareWorker || spareNode) ||
-		p.node && 2*writes > p.writes && spareNode
+	return crowded
 }
 
-const (
-	// probeKeys is about how many keys a probe samples per tick.
-	probeKeys = 256
-	// maxProbeKeyBytes truncates sampled keys.
-	maxProbeKeyBytes = 512
-)
+// measureLoad ends the current tick of the node's load and of every replica's.
+func (m *Monitor) measureLoad() {
+	node := m.cfg.Node
+	before, usage := m.usage, node.Usage()
+	m.usage = usage
+	m.durations[m.ticks%windowTicks] = tickInterval
+	if before.Elapsed > 0 {
+		m.durations[m.ticks%windowTicks] = usage.Elapsed - before.Elapsed
+	}
 
-// probe tests whether a boundary divides the writes of a range. It chooses the boundary from one
-// tick's sample and checks it against later ones, which a sequential tail has moved past.
-type probe struct {
-	// One in every keys is sampled. skip counts down to the next.
-	every, skip int64
-	random      uint64
-	sample      [][]byte
-
-	boundary []byte
-	// held counts the consecutive ticks in which boundary divided the sample.
-	held int
-}
-
-func (p *probe) observe(events []mvcc.Event) {
-	for i := range events {
-		if p.skip--; p.skip > 0 || len(p.sample) >= 2*probeKeys {
+	m.inbox.Lock()
+	written := m.inbox.writes
+	m.inbox.writes = make(map[uint64]*writes, len(written))
+	m.inbox.Unlock()
+	workerWrites, trends := map[int]int64{}, map[uint64]float64{}
+	for _, r := range m.replicas {
+		id := r.desc.RangeId
+		reads, readBytes := node.Reads(id), m.cfg.ReadBytes(id)
+		a := activity{Load{Reads: reads - r.reads}, readBytes - r.readBytes}
+		r.reads, r.readBytes = reads, readBytes
+		if w := written[id]; w != nil {
+			a.Writes, a.WriteBytes = w.revisions, w.bytes
+			workerWrites[node.WorkerOf(id)] += w.versions
+		}
+		if r.learner { // it applies a backlog
+			r.load = window{missing: windowTicks}
 			continue
 		}
-		// A fixed stride could keep step with a client that writes its keys in turn.
-		p.random = p.random*6364136223846793005 + 1442695040888963407
-		p.skip = 1 + int64(p.random>>33)%(2*p.every-1)
-		key := events[i].Kv.Key
-		p.sample = append(p.sample, bytes.Clone(key[:min(len(key), maxProbeKeyBytes)]))
-	}
-}
-
-// tick evaluates the sample. versions is how many were written since the last tick.
-func (p *probe) tick(versions int64) {
-	sample := p.sample
-	p.sample, p.every = nil, max(versions/probeKeys, 1)
-	slices.SortFunc(sample, bytes.Compare)
-	left, _ := slices.BinarySearchFunc(sample, p.boundary, bytes.Compare)
-	if smaller := min(left, len(sample)-left); smaller > 0 && 4*smaller >= len(sample) {
-		p.held++
-		return
-	}
-	c := chooser{total: int64(len(sample)), window: int64(len(sample)) * windowPercent / 100}
-	for _, key := range sample {
-		if !c.add(key, 1) {
-			break
+		r.load.record(m.ticks, a)
+		if r.load.trend > 0 {
+			trends[id] = r.load.trend
 		}
 	}
-	p.boundary, p.held = c.best, 0
-}
+	if before.Elapsed == 0 { // the process may be much older than the node
+		before = usage
+	}
+	m.Gauge.Record(usage.sharesSince(before), trends)
 
-// divides reports whether the boundary has divided the writes for long enough.
-func (p *probe) divides() bool { return p != nil && p.held >= windowTicks }
+	crowded := crowdedWorkers(before, usage)
+	for _, r := range m.replicas {
+		id, saturates := r.desc.RangeId, false
+		if w := written[id]; w != nil && w.versions >= cmp.Or(m.cfg.MinOverloadWrites, minOverloadWrites) {
+			worker := node.WorkerOf(id)
+			saturates = worker < len(crowded) && crowded[worker] && 2*w.versions > workerWrites[worker] && node.Leads(id)
+		}
+		m.advanceProbe(r, saturates)
+	}
+}

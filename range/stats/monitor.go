@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/history"
+	"github.com/hawser-kv/hawser/internal/load"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -29,7 +30,7 @@ type Node interface {
 	WorkerOf(rangeID uint64) int
 	// Usage is zero if the node does not measure time.
 	Usage() Usage
-	// Members is the number of nodes in the cluster.
+	// Members is the number of nodes in the cluster. The Monitor does not need it.
 	Members() int
 	// Compaction returns a number that grows whenever a compaction has removed its garbage.
 	Compaction() uint64
@@ -49,8 +50,14 @@ type Config struct {
 	After func(d time.Duration, f func()) (stop func())
 	// BucketBytes is the granularity of sizes. Default 2 MiB.
 	BucketBytes int64
-	// MinOverloadWrites is the rate of writes below which no range is overloaded. Default 500.
+	// MinOverloadWrites is the rate of writes below which no range overloads its worker. Default 500.
 	MinOverloadWrites int64
+	// NodeID names the local replica in a descriptor.
+	NodeID uint64
+	// ReadBytes counts the bytes that Node.Reads have returned. May be nil.
+	ReadBytes func(rangeID uint64) int64
+	// Sampler is where the node's reads are observed. The Monitor adds the writes. May be nil.
+	Sampler *load.Sampler
 	// Hurry reports whether sizes must follow a compaction at full speed. May be nil.
 	Hurry func() bool
 	// Tenants returns the tenants, at whose prefixes buckets begin and end. May be nil.
@@ -78,6 +85,8 @@ const (
 type Monitor struct {
 	// Buckets is what is known of the keys without reading them.
 	Buckets history.Buckets
+	// Gauge is the load of the node, as of the last tick.
+	Gauge load.Gauge
 
 	cfg   Config
 	sizes *sizes
@@ -87,7 +96,6 @@ type Monitor struct {
 		sync.Mutex
 		// writes has the ranges that applied anything since the last tick.
 		writes   map[uint64]*writes
-		probes   map[uint64]*probe
 		replaced []rangepb.Span
 		orders   []*placementpb.SplitOrder
 		// large has the sizes of the replicas above a bucket, and -1 for those that are not
@@ -134,9 +142,12 @@ type replica struct {
 	// complete is the highest result of Storage.Complete.
 	complete int64
 
-	load       window
-	reads      int64
-	overloaded bool
+	// learner is set while the local replica is one.
+	learner bool
+	load    window
+	// reads and readBytes are the node's counters at the last tick.
+	reads, readBytes int64
+	overloaded       bool
 	// reported is nil until the replica is reported in the current session.
 	reported *placementpb.RangeStats
 	split    splitState
@@ -147,6 +158,10 @@ func New(cfg Config) *Monitor {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
+	if cfg.ReadBytes == nil {
+		cfg.ReadBytes = func(uint64) int64 { return 0 }
+	}
+	cfg.Sampler = cmp.Or(cfg.Sampler, new(load.Sampler))
 	m := &Monitor{
 		cfg: cfg, sizes: newSizes(cfg.Data, cmp.Or(cfg.BucketBytes, 2<<20)),
 		rescanBudget: rescanBurst, unreadable: map[string]int{},
@@ -157,7 +172,7 @@ func New(cfg Config) *Monitor {
 		m.checkpoint = &checkpoint{Storage: cfg.Storage, sizes: m.sizes}
 		m.replay = m.checkpoint.load()
 	}
-	m.inbox.writes, m.inbox.probes = map[uint64]*writes{}, map[uint64]*probe{}
+	m.inbox.writes = map[uint64]*writes{}
 	return m
 }
 
@@ -190,6 +205,10 @@ func (m *Monitor) Applied(rangeID uint64, events []mvcc.Event) {
 		return
 	}
 	m.sizes.apply(events)
+	for i := 0; i < len(events) && m.cfg.Sampler.Active(); i++ {
+		kv := events[i].Kv
+		m.cfg.Sampler.Observe(rangeID, kv.Key, load.OfWrites(1, float64(len(kv.Key)+len(kv.Value))))
+	}
 	m.inbox.Lock()
 	defer m.inbox.Unlock()
 	w := m.inbox.writes[rangeID]
@@ -203,9 +222,6 @@ func (m *Monitor) Applied(rangeID uint64, events []mvcc.Event) {
 		if i == 0 || events[i].Revision != events[i-1].Revision {
 			w.revisions++
 		}
-	}
-	if p := m.inbox.probes[rangeID]; p != nil {
-		p.observe(events)
 	}
 }
 
@@ -308,26 +324,35 @@ func (m *Monitor) refresh() {
 	m.urgent, m.compacted = m.sizes.due(m.compaction)
 }
 
+// setReplicas replaces the list of replicas, and keeps what still holds of each.
 func (m *Monitor) setReplicas(descriptors []*rangepb.RangeDescriptor) {
 	slices.SortFunc(descriptors, func(a, b *rangepb.RangeDescriptor) int {
 		return cmp.Or(bytes.Compare(a.Start, b.Start), cmp.Compare(a.RangeId, b.RangeId))
 	})
-	old := m.byID
+	old, parents := m.byID, m.replicas
+	estimates := estimateTrends(parents, descriptors)
 	m.replicas, m.byID = make([]*replica, len(descriptors)), make(map[uint64]*replica, len(descriptors))
 	boundaries := [][]byte{{}}
 	for i, d := range descriptors {
 		r := old[d.RangeId]
 		if r == nil {
-			r = &replica{reads: m.cfg.Node.Reads(d.RangeId)}
+			r = &replica{reads: m.cfg.Node.Reads(d.RangeId), readBytes: m.cfg.ReadBytes(d.RangeId)}
 		}
 		if r.desc == nil || r.desc.Epoch != d.Epoch {
-			r.overloaded, r.split = false, splitState{}
-			m.inbox.Lock()
-			delete(m.inbox.probes, d.RangeId)
-			m.inbox.Unlock()
+			m.endProbe(r)
+			r.split = splitState{}
+			if r.desc != nil || estimates[i] > 0 {
+				r.load = restarted(estimates[i])
+			}
 		}
+		r.learner = m.cfg.NodeID != 0 && d.ReplicaOn(m.cfg.NodeID).GetLearner()
 		r.desc, m.replicas[i], m.byID[d.RangeId] = d, r, r
 		boundaries = append(boundaries, d.Start, d.End) // an empty End repeats the first
+	}
+	for _, r := range parents {
+		if m.byID[r.desc.RangeId] == nil {
+			m.endProbe(r)
+		}
 	}
 	for _, t := range m.tenants.All() {
 		boundaries = append(boundaries, t.Prefix, t.End())
@@ -389,54 +414,4 @@ func (m *Monitor) scan(b *bucket) (rest *bucket, cost int64) {
 	}
 	m.unreadable[start] = m.ticks
 	return nil, cost
-}
-
-// measureLoad ends the current tick of every replica's load.
-func (m *Monitor) measureLoad() {
-	node := m.cfg.Node
-	usage := node.Usage()
-	p := pressureBetween(m.usage, usage)
-	m.durations[m.ticks%windowTicks] = tickInterval
-	if m.usage.Elapsed > 0 {
-		m.durations[m.ticks%windowTicks] = usage.Elapsed - m.usage.Elapsed
-	}
-	m.usage = usage
-
-	m.inbox.Lock()
-	written := m.inbox.writes
-	m.inbox.writes = make(map[uint64]*writes, len(written))
-	m.inbox.Unlock()
-	var busy []*replica
-	for _, r := range m.replicas {
-		id := r.desc.RangeId
-		reads := node.Reads(id)
-		load := Load{Reads: reads - r.reads}
-		if w := written[id]; w != nil {
-			load.Writes, load.WriteBytes = w.revisions, w.bytes
-			p.writes += w.versions
-			if worker := node.WorkerOf(id); worker < len(p.workerWrites) {
-				p.workerWrites[worker] += w.versions
-			}
-			busy = append(busy, r)
-		}
-		r.reads, r.overloaded = reads, false
-		r.load.record(m.ticks, load)
-	}
-	members := node.Members()
-	busy = slices.DeleteFunc(busy, func(r *replica) bool {
-		id := r.desc.RangeId
-		return written[id].versions < cmp.Or(m.cfg.MinOverloadWrites, minOverloadWrites) ||
-			!p.saturates(node.WorkerOf(id), written[id].versions, members > len(r.desc.Replicas)) || !node.Leads(id)
-	})
-
-	m.inbox.Lock()
-	defer m.inbox.Unlock()
-	probes := make(map[uint64]*probe, len(busy))
-	for _, r := range busy {
-		id := r.desc.RangeId
-		probes[id] = cmp.Or(m.inbox.probes[id], &probe{})
-		probes[id].tick(written[id].versions)
-		r.overloaded = probes[id].divides()
-	}
-	m.inbox.probes = probes
 }

@@ -190,7 +190,6 @@ func TestOverload(t *testing.T) {
 		want    bool
 	}{
 		{"spare worker", []float64{1, 0}, 1, uniform, true},
-		{"spare node", []float64{1}, 2, uniform, true},
 		{"two tails", []float64{1, 0}, 1, func(i int) string { return fmt.Sprintf("%d/%09d", i%2, i) }, true},
 		{"not saturated", []float64{0.7, 0}, 2, uniform, false},
 		{"nowhere to go", []float64{1, 0.9}, 1, uniform, false},
@@ -216,8 +215,10 @@ func TestOverload(t *testing.T) {
 				}
 			}
 			overloaded := f.reported[1].Overloaded
-			f.order(true)
-			f.pass(time.Second)
+			if overloaded {
+				f.order(true)
+			}
+			f.pass(2 * time.Second)
 			if overloaded != c.want || (len(f.splits) == 1) != c.want {
 				t.Fatalf("overloaded: %t, split at %q", overloaded, f.splits)
 			}

@@ -68,7 +68,6 @@ func (m *Monitor) report(periodic bool) {
 		}
 		elapsed += d
 	}
-	rate := func(n int64) float32 { return float32(float64(n) / elapsed.Seconds()) }
 	var ranges []*placementpb.RangeStats
 	for i := range m.replicas {
 		at := (m.reporter.next + i) % len(m.replicas)
@@ -80,15 +79,16 @@ func (m *Monitor) report(periodic bool) {
 		if !r.size.measured {
 			continue
 		}
-		size, load := uint64(r.size.bytes), r.load.sum
-		writes, writeBytes, reads := rate(load.Writes), rate(load.WriteBytes), rate(load.Reads)
-		if o := r.reported; o != nil && o.Epoch == r.desc.Epoch && o.Bytes == size && o.Overloaded == r.overloaded &&
-			near(o.WritesPerSecond, writes) && near(o.WriteBytesPerSecond, writeBytes) && near(o.ReadsPerSecond, reads) {
+		size, w := uint64(r.size.bytes), &r.load
+		writes, writeBytes := w.rate(w.sum.Writes, elapsed), w.rate(w.sum.WriteBytes, elapsed)
+		reads, readBytes := w.rate(w.sum.Reads, elapsed), w.rate(w.sum.readBytes, elapsed)
+		if o := r.reported; o != nil && o.Epoch == r.desc.Epoch && o.Bytes == size && o.Overloaded == r.overloaded && o.Indivisible == r.split.verdict &&
+			near(o.WritesPerSecond, writes) && near(o.WriteBytesPerSecond, writeBytes) && near(o.ReadsPerSecond, reads) && near(o.ReadBytesPerSecond, readBytes) {
 			continue
 		}
 		r.reported = &placementpb.RangeStats{
-			RangeId: r.desc.RangeId, Epoch: r.desc.Epoch, Bytes: size, Overloaded: r.overloaded,
-			WritesPerSecond: writes, WriteBytesPerSecond: writeBytes, ReadsPerSecond: reads,
+			RangeId: r.desc.RangeId, Epoch: r.desc.Epoch, Bytes: size, Overloaded: r.overloaded, Indivisible: r.split.verdict,
+			WritesPerSecond: writes, WriteBytesPerSecond: writeBytes, ReadsPerSecond: reads, ReadBytesPerSecond: readBytes,
 		}
 		ranges = append(ranges, r.reported)
 	}

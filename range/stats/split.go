@@ -26,6 +26,10 @@ type splitState struct {
 	// indivisibleBytes was the size at tick indivisibleAt, when no boundary was found.
 	indivisibleBytes int64
 	indivisibleAt    int
+	// probe is nil unless the load is being sampled. verdict is that of the last one, until a tick.
+	probe        *probe
+	verdict      placementpb.Indivisible
+	verdictUntil int
 }
 
 // SplitOrdered queues the planner's order to split a range. It does not block.
@@ -51,20 +55,15 @@ func (m *Monitor) obeyOrder() (more bool) {
 	order := m.inbox.orders[0]
 	m.inbox.orders = m.inbox.orders[1:]
 	more = len(m.inbox.orders) > 0
-	var key []byte
-	if p := m.inbox.probes[order.RangeId]; p.divides() {
-		key = p.boundary
-	}
 	m.inbox.Unlock()
 
 	r := m.byID[order.RangeId]
 	if r == nil || r.desc.Epoch != order.Epoch || r.split.requested {
 		return more
 	}
-	if !order.ByLoad {
-		key = m.middleOf(r)
-	}
-	if key != nil {
+	if order.ByLoad {
+		m.probeForOrder(r)
+	} else if key := m.middleOf(r); key != nil {
 		m.requestSplit(r, key)
 	}
 	return more

@@ -92,6 +92,8 @@ internal/floors        proto/placementpb                                   !time
 
 # the lease ids of tenants, for any package; and whose a lease is, for any that may import proto/placementpb
 internal/leaseid                                                           !time !net !os !google.golang.org/grpc
+internal/load          proto/placementpb                                   !net !os
+internal/linkqueue                                                         !os
 internal/feature       proto/placementpb                                   !time !net !os
 internal/leaseowner    proto/placementpb                                   !time !net !os !google.golang.org/grpc
 internal/departure     proto/placementpb                                   !time !net !os !google.golang.org/grpc
@@ -219,7 +221,7 @@ follow/grpcsource      internal/hold proto/placementpb follow follow/ingest foll
 # cmd knows everybody; its flags and commands know no data
 cmd/version
 cmd/config             logfile internal/durations                          !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               internal/mirror internal/relay internal/retained internal/history internal/hold availability internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/node               internal/linkqueue internal/mirror internal/relay internal/retained internal/history internal/hold availability internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser             internal/tenantimport internal/exposure internal/fatal internal/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # the node as a library
@@ -300,7 +302,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 	if ours == "internal/leaseid" || ours == "internal/importmark" {
 		return "", false
 	}
-	if ours == "internal/leaseowner" || ours == "internal/departure" || ours == "internal/clusterclock" || ours == "internal/feature" {
+	if ours == "internal/leaseowner" || ours == "internal/departure" || ours == "internal/clusterclock" || ours == "internal/feature" || ours == "internal/load" {
 		ours = "proto/placementpb"
 	}
 	for _, a := range r.allowed {

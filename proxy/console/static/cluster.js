@@ -47,8 +47,14 @@ function showSummary(status) {
     tile('range-count', 'Ranges', count(status.ranges), replication.filter(Boolean).join(', ') || 'fully replicated',
       unavailable ? 'bad' : weak ? 'warn' : ''),
     tile('data', 'Data', size(status.bytes), 'one copy, with history'),
+    ...(status.bottleneck ? [bottleneckTile(status)] : []),
     ...(status.backup ? [backupTile(status)] : []),
     ...(status.follow ? [followTile(status)] : []));
+}
+
+function bottleneckTile({ bottleneck, nodes }) {
+  const node = nodes.find((n) => n.nodeId === bottleneck.nodeId)?.name || hexID(bottleneck.nodeId);
+  return tile('bottleneck', 'Bottleneck', `${bottleneck.resource} of ${node}`, bottleneck.advice.replaceAll('`', ''), 'warn');
 }
 
 function followTile({ follow, problems }) {
@@ -111,6 +117,7 @@ function showNodes(status) {
     ['Replicas', (n) => count(n.replicas), 'number'],
     ['Leaders', (n) => count(n.leaders), 'number'],
     ['Writes/s', (n) => rate(n.alive ? n.writesPerSecond : null), 'number'],
+    ['Load', (n) => (n.loadResource ? `${n.loadPercent}% ${n.loadResource}` : count(null)), 'number'],
     ['Data', (n) => size(n.bytes), 'number'],
     ['Disk used', (n) => size(n.diskUsed), 'number'],
     ['Free', (n) => size(n.diskFree), 'number'],

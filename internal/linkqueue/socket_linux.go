@@ -1,0 +1,42 @@
+package linkqueue
+
+import (
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// read fails for a socket that is closed.
+func read(conn syscall.RawConn) (_ state, ok bool) {
+	var info *unix.TCPInfo
+	var failure error
+	err := conn.Control(func(fd uintptr) { info, failure = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
+	if err != nil || failure != nil {
+		return state{}, false
+	}
+	return state{
+		acked: info.Bytes_acked, busy: time.Duration(info.Busy_time) * time.Microsecond,
+		receiverLimited: time.Duration(info.Rwnd_limited) * time.Microsecond,
+		unsent:          info.Notsent_bytes, unacked: info.Unacked, segmentBytes: info.Snd_mss,
+		rtt: time.Duration(info.Rtt) * time.Microsecond, minRTT: time.Duration(info.Min_rtt) * time.Microsecond,
+	}, true
+}
+
+// limitBuffer sets the size of the send buffer, or with 0 leaves it to the kernel again. It fails before
+// Linux 5.14, where that could not be undone.
+func limitBuffer(conn syscall.RawConn, size int) bool {
+	var failure error
+	err := conn.Control(func(fd uintptr) {
+		if failure = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_BUF_LOCK, 0); failure == nil && size > 0 {
+			failure = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUF, size/2) // the kernel doubles it
+		}
+	})
+	return err == nil && failure == nil
+}
+
+// limitUnsent bounds the bytes that a socket holds beyond those in flight.
+func limitUnsent(conn syscall.RawConn, size int) {
+	// Without it, a full link only takes longer to calm down.
+	_ = conn.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, size) })
+}

@@ -1,0 +1,33 @@
+package remote
+
+import "slices"
+
+// headStart is how many more calls in flight a preferred node may have before reads go to another
+// replica. Such a node saves a round trip.
+const headStart = 2
+
+// lessBusy returns the voter of a range that has the fewest of this node's calls in flight, if that is
+// more than lead below the calls of first. Otherwise it returns first. So reads follow the queues of
+// the replicas, whatever causes them.
+func (r *Ranges) lessBusy(rangeID, first uint64, lead int64) uint64 {
+	if first == r.cfg.NodeID {
+		return first
+	}
+	best, fewest := first, r.contacts.get(first).calls.Load()-lead
+	if fewest <= 0 {
+		return first
+	}
+	slow := r.knownOf(rangeID).slow
+	voters := r.cfg.Descriptor(rangeID).Voters()
+	for i := range voters {
+		// Nodes begin at different replicas, or all would break ties alike.
+		node := voters[(r.cfg.NodeID+uint64(i))%uint64(len(voters))].GetNodeId()
+		if node == r.cfg.NodeID || slices.Contains(slow, node) || r.Unreachable(node) {
+			continue
+		}
+		if calls := r.contacts.get(node).calls.Load(); calls < fewest {
+			best, fewest = node, calls
+		}
+	}
+	return best
+}
