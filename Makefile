@@ -375,6 +375,11 @@ bench-kube: build ## the load of a large Kubernetes cluster on etcd and on bin/h
 bench-scale: build ## grow from three nodes to six with 6 GB, drain, kill; then 3, 6 and 9 nodes (needs 40 GB of disk)
 	go run ./tests/bench/scale $(SCALEFLAGS)
 
+.PHONY: bench-scaleout
+bench-scaleout: build ## saturated rates on 3 to 12 members with capped links or disks, beside etcd (needs root and iproute2; BENCHFLAGS=-h)
+	go build -o bin/benchmarks/ ./tests/bench/scaleout/...
+	bin/benchmarks/scaleout $(BENCHFLAGS)
+
 .PHONY: bench-large
 bench-large: build ## the cost of each operation on a store of KEYS keys (BENCHFLAGS=-h)
 	go run ./tests/bench/large -keys $(KEYS) $(BENCHFLAGS)

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -116,6 +117,30 @@ func ruleOf(from, to int) string {
 	return fmt.Sprintf("iif %s to %s blackhole", linkOf(from), hostOf(to))
 }
 
+// Cap limits what a member sends, to members and clients alike. Its link queues up to 100 ms.
+func (n *Network) Cap(place, bitsPerSecond int) error {
+	return iproute(n.places[place], "tc", fmt.Sprintf("qdisc replace dev eth0 root tbf rate %dbit burst 64kb latency 100ms", bitsPerSecond))
+}
+
+// Sent returns the bytes that have left a member over its link.
+func (n *Network) Sent(place int) (sent uint64, err error) {
+	err = inside(n.places[place], func() error {
+		table, err := os.ReadFile("/proc/thread-self/net/dev")
+		if err != nil {
+			return err
+		}
+		const sentColumn = 8
+		_, row, _ := strings.Cut(string(table), "eth0:")
+		columns := strings.Fields(row)
+		if len(columns) <= sentColumn {
+			return fmt.Errorf("no counters of eth0 in %q", table)
+		}
+		sent, err = strconv.ParseUint(columns[sentColumn], 10, 64)
+		return err
+	})
+	return sent, err
+}
+
 // Close gives the network up. It lives on until the last process in it has ended.
 func (n *Network) Close() {
 	n.open.Lock()
@@ -203,11 +228,13 @@ func onThread(do func() error) error {
 	return <-done
 }
 
-// ip runs iproute2's command in a namespace.
-func ip(namespace *os.File, args string) error {
+func ip(namespace *os.File, args string) error { return iproute(namespace, "ip", args) }
+
+// iproute runs one of iproute2's commands in a namespace.
+func iproute(namespace *os.File, command, args string) error {
 	return inside(namespace, func() error {
-		if out, err := exec.Command("ip", strings.Fields(args)...).CombinedOutput(); err != nil {
-			return fmt.Errorf("ip %s: %w: %s", args, err, bytes.TrimSpace(out))
+		if out, err := exec.Command(command, strings.Fields(args)...).CombinedOutput(); err != nil {
+			return fmt.Errorf("%s %s: %w: %s", command, args, err, bytes.TrimSpace(out))
 		}
 		return nil
 	})

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
+	"github.com/hawser-kv/hawser/tests/processes"
+)
+
+const (
+	replicas   = 3
+	maxMembers = 30
+)
+
+// cluster has a network of its own, with a link for each member that it will ever have.
+type cluster struct {
+	*harness.Cluster
+	network *processes.Network
+	places  int
+}
+
+func (o *options) start(ctx context.Context, s scenario) (_ *cluster, err error) {
+	opt := processes.Options{Dir: o.dir, Members: s.Members, Flags: []string{"--heartbeat-interval", "300", "--election-timeout", "3000"}}
+	work := works[s.Work]
+	if work.grows {
+		opt.Members = replicas
+	}
+	switch {
+	case s.Etcd && o.etcd != "":
+		opt.Binary = o.etcd
+	case s.Etcd:
+		opt.Binary, err = harness.Binary("etcd", "")
+	case work.capsDisk:
+		opt.Binary, err = harness.Binary("hawser", o.slowdisk)
+		opt.Flags = append(opt.Flags, "--disk-bytes", strconv.Itoa(o.diskBytes))
+	default:
+		opt.Binary, err = harness.Binary("hawser", o.hawser)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !s.Etcd {
+		opt.Flags = append(opt.Flags, "--replicas", strconv.Itoa(replicas))
+	}
+	if opt.Network, err = processes.NewNetwork(s.Members); err != nil {
+		return nil, err
+	}
+	c := &cluster{network: opt.Network, places: s.Members}
+	if c.Cluster, err = harness.Start(ctx, opt); err != nil {
+		c.network.Close()
+		return nil, err
+	}
+	c.Keep = o.keep
+	if !s.Etcd {
+		if err := c.AwaitVersion(ctx); err != nil {
+			c.stop()
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
+func (c *cluster) stop() {
+	c.Stop()
+	c.network.Close()
+}
+
+func (c *cluster) capLinks(bitsPerSecond int) error {
+	for place := range c.places {
+		if err := c.network.Cap(place, bitsPerSecond); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addMember adds a voting member, and returns when it serves.
+func (c *cluster) addMember(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	m, err := c.NewMember()
+	if err != nil {
+		return err
+	}
+	var added *pb.MemberAddResponse
+	for {
+		// The cluster refuses until it has heard the previous member for a while.
+		if added, err = pb.NewClusterClient(c.Conns[0]).MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{m.PeerURL()}}); err == nil {
+			break
+		}
+		if stop := harness.Pause(ctx, 200*time.Millisecond); stop != nil {
+			return fmt.Errorf("adding %s: %w", m.Name, errors.Join(stop, err))
+		}
+	}
+	if err := m.Join(added.Members); err != nil {
+		return err
+	}
+	if err := c.Await(ctx, m); err != nil {
+		return err
+	}
+	conns, err := c.Connect([]*processes.Member{m}, 1)
+	c.Conns = append(c.Conns, conns...)
+	return err
+}
