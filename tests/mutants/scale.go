@@ -45,6 +45,24 @@ var scaleMutants = []mutant{
 		edits:  []edit{{"placement/sequencer/speech.go", "m.Quorum = noWitnesses", "m.Quorum = noWitnesses; return 0"}},
 	},
 	{
+		name: "heavy-load-confirms-for-ever", rule: "R1",
+		change: "After a heavy load has passed, a server accepts answers without their witnesses.",
+		edits: []edit{{
+			"placement/client/quorum.go", "if len(q.held) == 0 && q.confirms(m) {",
+			"if m.Quorum != nil && len(m.Quorum.Nodes) == 0 { q.confirmed = ^uint64(0) }; if len(q.held) == 0 && q.confirms(m) {",
+		}},
+	},
+	{
+		name: "advance-passes-local-replica", rule: "R5",
+		change: "Without a sequencer, a serializable read takes the revision of its remote ranges, although a local one is behind.",
+		edits:  []edit{{"proxy/keyspace.go", "later = min(later, f.Frontier.Complete(p.Start, p.End))", ""}},
+	},
+	{
+		name: "recovery-trusts-partial-cut", rule: "R6",
+		change: "A member stores a partial cut for a recovery, as if the ranges that it leaves out were idle.",
+		edits:  []edit{{"backup/recovery/marks.go", "if cut.Partial {", "if false {"}},
+	},
+	{
 		name: "silent-node-never-pinged", rule: "promise 1",
 		change: "A member that gets heartbeats pings neither an absent node nor one for which a call waits.",
 		edits: []edit{

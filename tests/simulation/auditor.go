@@ -79,6 +79,7 @@ type auditTrail struct {
 	claims []func(*meta.State) error
 	cuts   cutAudit
 	scope  scopeAudit
+	quorum quorumAudit
 }
 
 type publication struct {
@@ -152,6 +153,7 @@ func (a *auditor) heard(p *peers, m *placementpb.FromSequencer) {
 	if a == nil {
 		return
 	}
+	p.audit.quorum.heard(&a.w.sightings, m)
 	a.heardEpochs[p.n.id()] = max(a.heardEpochs[p.n.id()], m.Epoch)
 	r := m.GetRegistered()
 	if r == nil || r.Refused || r.Inactive {

@@ -186,6 +186,7 @@ func (c *simClient) begin(op *history.Op) {
 	}
 	c.leave, c.as = func() {}, w.authority.begin(c.user())
 	w.sightings.requested(c)
+	w.auditor.requested(n)
 	c.send(op, req)
 }
 

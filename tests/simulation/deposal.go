@@ -55,21 +55,15 @@ func (w *world) depose(n *simNode) {
 
 // deposeAlone has one deposal run without other faults, under which ranges are seldom fast.
 func (w *world) deposeAlone() error {
-	weights := w.opt.FaultWeights
-	if weights[deposals] == 0 || len(w.remaining()) < 3 {
+	if w.opt.FaultWeights[deposals] == 0 || len(w.remaining()) < 3 {
 		return nil
 	}
-	defer func() { w.opt.FaultWeights = weights }()
-	w.opt.FaultWeights = map[Feature]int{}
-	w.healed()
-	until := w.time.now + maxDown
-	if err := w.stepUntil("a calm", time.Minute, func() bool { return w.time.now >= until || w.whole() }); err != nil {
-		return err
-	}
-	if n := w.pick(); n != nil && n.up() {
-		w.depose(n)
-	}
-	return w.stepUntil("a deposal", time.Minute, func() bool { return w.deposal == nil })
+	return w.withoutOtherFaults(func() error {
+		if n := w.pick(); n != nil && n.up() {
+			w.depose(n)
+		}
+		return w.stepUntil("a deposal", time.Minute, func() bool { return w.deposal == nil })
+	})
 }
 
 // separate drops the group's messages between the sides, and tells the majority that the old leader's

@@ -211,13 +211,14 @@ func (d drawing) cluster(o *Options) {
 		o.Nodes, o.Replicas = 5, 3
 	case d.has(manyNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "many nodes", 6, 7), 3
+		o.Scatter = d.has(moves) && d.has(splits)
 		if d.has(nineNodes) {
 			o.Nodes, o.Scatter = 9, true
 		} else if d.has(thirtyNodes) {
 			o.Nodes, o.Scatter = 30, true
 		}
 		o.PartialCuts = oneOf(d.Case, "partial cuts", true, true, true, false)
-		o.HeavyRate = oneOf[int64](d.Case, "heavy rate", 0, 0, 40, 150)
+		o.HeavyRate = oneOf[int64](d.Case, "heavy rate", 0, 40, 80, 150)
 	case d.has(halfWorking), d.has(wipedFounders):
 		o.Nodes, o.Replicas = 5, 3
 	case d.has(spareNodes):

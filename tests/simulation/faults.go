@@ -37,6 +37,7 @@ func allFaults() []fault {
 		{brokenStreams, 1, (*simNode).breakStream},
 		{silentStreams, 0, (*simNode).silenceStreams},
 		{deposals, 0, func(n *simNode) error { n.w.depose(n); return nil }},
+		{stragglers, 0, func(n *simNode) error { n.straggle(nil); return nil }},
 	}
 }
 
@@ -56,6 +57,19 @@ func (w *world) fault(n *simNode) error {
 		return nil
 	}
 	return urn[w.rng.IntN(len(urn))].inject(n)
+}
+
+// withoutOtherFaults lets the world recover, and runs a phase during which no fault is drawn.
+func (w *world) withoutOtherFaults(phase func() error) error {
+	weights := w.opt.FaultWeights
+	defer func() { w.opt.FaultWeights = weights }()
+	w.opt.FaultWeights = map[Feature]int{}
+	w.healed()
+	until := w.time.now + maxDown
+	if err := w.stepUntil("a calm", time.Minute, func() bool { return w.time.now >= until || w.whole() }); err != nil {
+		return err
+	}
+	return phase()
 }
 
 // crashing reports whether the steps of jobs may crash their nodes now.

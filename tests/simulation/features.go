@@ -80,6 +80,7 @@ const (
 	silentStreams Feature = "silent-streams"
 	deposals      Feature = "deposals"
 	lateCommits   Feature = "late-commits"
+	stragglers    Feature = "stragglers"
 )
 
 // featureRule says how often a feature is drawn, and what it goes with.
@@ -95,6 +96,9 @@ type featureRule struct {
 }
 
 const favourFactor = 3
+
+// largeClusters are the features that bring members outside the meta group.
+var largeClusters = []Feature{manyNodes, nineNodes, thirtyNodes, zoneLoss}
 
 // featureRules are in the order of precedence. DESIGN.md gives the reason for each exclusion.
 var featureRules = []featureRule{
@@ -112,15 +116,15 @@ var featureRules = []featureRule{
 	}},
 	{feature: lostRanges, percent: 25, needs: []Feature{lastingOutage, spareNodes, splits}, excludes: []Feature{joins, followSource, lateFounder, wipes}},
 	{feature: autoSplits, percent: 12, needs: []Feature{moves}, excludes: []Feature{ballast}},
-	{feature: moves, percent: 30, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
+	{feature: moves, percent: 27, favouredBy: largeClusters, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
 	{feature: memberChanges, percent: 20, excludes: []Feature{joins}},
-	{feature: recoveries, percent: 10, needs: []Feature{authUse}, excludes: []Feature{joins}},
+	{feature: recoveries, percent: 13, favouredBy: largeClusters, needs: []Feature{authUse}, excludes: []Feature{joins}},
 	{feature: longOutage, percent: 2, needs: []Feature{lastingOutage}, excludes: []Feature{backupSchedule, divergence}},
 	{feature: backupSchedule, percent: 12},
 	{feature: oldVersion, percent: 6, favouredBy: []Feature{manyNodes}, excludes: []Feature{joins}},
 	{feature: upgrade, percent: 8, needs: []Feature{oldVersion}},
 	{feature: spareNodes, percent: 35},
-	{feature: manyNodes, percent: 12, needs: []Feature{spareNodes}, excludes: []Feature{joins, lostRanges}},
+	{feature: manyNodes, percent: 16, needs: []Feature{spareNodes}, excludes: []Feature{joins, lostRanges}},
 	{feature: nineNodes, percent: 5, needs: []Feature{manyNodes, moves, splits}, excludes: []Feature{longOutage}},
 	{feature: thirtyNodes, percent: 1, needs: []Feature{manyNodes, moves, splits}, excludes: []Feature{longOutage, nineNodes, followSource}},
 	{feature: zoneLoss, percent: 6, needs: []Feature{manyNodes}},
@@ -176,6 +180,7 @@ var featureRules = []featureRule{
 	{feature: silentStreams, percent: 40, fault: true},
 	{feature: deposals, percent: 50, fault: true},
 	{feature: lateCommits, percent: 40, fault: true},
+	{feature: stragglers, percent: 32, favouredBy: largeClusters, fault: true},
 }
 
 // Features lists all features.

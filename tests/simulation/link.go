@@ -117,7 +117,8 @@ func (n *simNode) receive(from int, msg any) {
 		if n.handicap == deafToRanges && m.group != keys.MetaGroupID {
 			continue
 		}
-		if !n.accepts(from, m.group, m.GetFrom()) || n.w.merger.withholds(n, m.group) || n.w.stalls(m.group) || n.w.deposal.withholds(m.group, n.w.nodes[from], n) {
+		if !n.accepts(from, m.group, m.GetFrom()) || n.w.merger.withholds(n, m.group) || n.w.stalls(m.group) || n.w.deposal.withholds(m.group, n.w.nodes[from], n) ||
+			n.w.straggler.withholds(m.group, n) {
 			continue
 		}
 		if m := (groupMessage{m.group, cloneMessage(m.Message)}); n.corruptReceived(m.group, m.Message) {

@@ -85,7 +85,7 @@ func (o *outage) recover() error {
 
 // whole reports whether no fault has effects any more, but for nodes that are held down.
 func (w *world) whole() bool {
-	return w.stats.TurnedAway >= w.stats.Wiped && w.sequencer() != nil && w.deposal == nil && w.time.now >= w.troubledUntil &&
+	return w.stats.TurnedAway >= w.stats.Wiped && w.sequencer() != nil && w.deposal == nil && w.straggler == nil && w.time.now >= w.troubledUntil &&
 		!slices.ContainsFunc(slices.Concat(w.remaining(), w.proxies), func(n *simNode) bool {
 			return !n.held && !(n.proxy != nil && w.refusesProxies()) &&
 				(!n.up() || n.slowUntil > w.time.now || n.behind() || n.front().Router.Directory() == nil)

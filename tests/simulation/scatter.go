@@ -15,8 +15,12 @@ func (m *mover) scatter() {
 		return
 	}
 	left := len(all)
-	for _, d := range all {
-		m.moveAway(d.RangeId, d.Replicas, func() {
+	for i, d := range all {
+		first := m.randomMember()
+		if i == 0 { // The visitor's node is to have partial cuts, and local as well as remote ranges.
+			first = m.w.nodes[m.w.opt.Nodes-1]
+		}
+		m.moveAway(d.RangeId, d.Replicas, first, func() {
 			if left--; left == 0 {
 				m.next()
 			}
@@ -24,15 +28,20 @@ func (m *mover) scatter() {
 	}
 }
 
-// moveAway moves some replicas of a range, one after the other. It passes over a move that is refused.
-func (m *mover) moveAway(rangeID uint64, replicas []*rangepb.Replica, then func()) {
+func (m *mover) randomMember() *simNode {
+	members := m.w.remaining()
+	return members[m.w.rng.IntN(len(members))]
+}
+
+// moveAway moves some replicas of a range, one after the other: the first to a given node, and the
+// others to any. It passes over a move that is refused.
+func (m *mover) moveAway(rangeID uint64, replicas []*rangepb.Replica, to *simNode, then func()) {
 	if len(replicas) == 0 {
 		then()
 		return
 	}
-	members := m.w.remaining()
 	m.run(&placementpb.PlacementRequest{
 		Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: rangeID,
-		NodeId: replicas[0].NodeId, TargetNodeId: members[m.w.rng.IntN(len(members))].id(),
-	}, true, func(bool) { m.moveAway(rangeID, replicas[1:], then) })
+		NodeId: replicas[0].NodeId, TargetNodeId: to.id(),
+	}, true, func(bool) { m.moveAway(rangeID, replicas[1:], m.randomMember(), then) })
 }

@@ -57,10 +57,11 @@ const visitPause = 600 * time.Millisecond
 type visitor struct {
 	c    *simClient
 	node *simNode
+	left bool
 }
 
 func newVisitor(w *world) *visitor {
-	v := &visitor{w.addClient(), w.nodes[len(w.nodes)-1]}
+	v := &visitor{c: w.addClient(), node: w.nodes[len(w.nodes)-1]}
 	w.repeat(visitPause, v.next)
 	w.repeat(visitPause/10, v.write)
 	return v
@@ -81,7 +82,7 @@ func (v *visitor) serverFor(c *simClient) *simNode {
 
 func (v *visitor) next() {
 	c := v.c
-	if c.w.following.copying() || c.w.following != nil && !c.w.following.started {
+	if v.left || c.w.following.copying() || c.w.following != nil && !c.w.following.started {
 		return
 	}
 	for _, wt := range c.watches {
@@ -102,7 +103,7 @@ func (v *visitor) next() {
 // write puts the watched key while its watcher begins. A later event would wake one that is stuck.
 func (v *visitor) write() {
 	c := v.c
-	if c.take(); c.op == nil && len(c.watches) > 0 {
+	if c.take(); !v.left && c.op == nil && len(c.watches) > 0 {
 		if wt := c.watches[len(c.watches)-1]; wt.conn == nil {
 			c.begin(&history.Op{Client: c.id, Put: &pb.PutRequest{Key: []byte(wt.Start), Value: c.value()}})
 		}
@@ -114,6 +115,7 @@ func (v *visitor) leave() {
 	if v == nil {
 		return
 	}
+	v.left = true
 	for _, wt := range v.c.watches {
 		if !wt.over && wt.conn != nil {
 			wt.disconnect()

@@ -84,6 +84,10 @@ const (
 	failedTenantPromotion
 	promotedTenant
 	fencedTenant
+	witnessesAfterHeavyLoad
+	readOutsideScope
+	recoveryFromStraggler
+	recoveryWithPartialCuts
 	sightingCount
 )
 
@@ -109,6 +113,8 @@ var sightingNames = [sightingCount]string{
 	"damaged event row", "damaged lease row", "damaged head row", "damaged recent version",
 	"import into a tenant", "repeated import", "compare that needs a source's mod revision", "tenant's move resumed by another task", "reload of a tenant",
 	"abandoned move into a tenant", "failed promotion of a tenant", "promotion of a tenant", "writes beside a fenced tenant",
+	"witnesses after a heavy load", "serializable read of a straggler and a range outside the scope",
+	"recovery from a straggler", "recovery with a survivor whose cuts leave the straggler out",
 }
 
 // sightings watches the messages between nodes for rare states. It changes nothing.

@@ -38,9 +38,10 @@ type world struct {
 	// lastAnswered is the highest revision that a client has been told.
 	lastAnswered int64
 	sightings    sightings
-	// deposal and outage are the current ones, or nil.
-	deposal *deposal
-	outage  *outage
+	// deposal, straggler and outage are the current ones, or nil.
+	deposal   *deposal
+	straggler *straggler
+	outage    *outage
 	// stalledGroup is a range whose Raft messages are all lost, or 0.
 	stalledGroup uint64
 	// upgrader is nil unless the cluster is upgraded.
@@ -377,6 +378,9 @@ func (w *world) play() error {
 		}
 	}
 	w.visitor.leave()
+	if err := w.straggleAfterLull(); err != nil {
+		return err
+	}
 	if w.playing = false; w.opt.Outage {
 		if err := w.runOutage(); err != nil {
 			return err

@@ -1,0 +1,93 @@
+package simulation
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// quorumAudit checks that a server accepts an answer only once it has collected the quorum for it (R1).
+// The auditor sees only what is delivered, so it sends queries of its own, whose acceptance it sees too.
+// A wrong acceptance would otherwise show only if the sequencer had been deposed just then.
+type quorumAudit struct {
+	// witnessed is the highest probe that each voter has answered, and confirmed the highest that a round has.
+	witnessed map[epochVoter]uint64
+	confirmed uint64
+	// answers has the messages that need witnesses, by their answers, while a query of the audit is open.
+	answers map[*placementpb.QueryAnswer]*placementpb.FromSequencer
+	// heavySession is the last session in which an answer has named no voters.
+	heavySession uint64
+}
+
+type epochVoter struct{ epoch, node uint64 }
+
+// heard takes a message before the server does.
+func (a *quorumAudit) heard(s *sightings, m *placementpb.FromSequencer) {
+	if w := m.GetWitness(); w != nil {
+		if a.witnessed == nil {
+			a.witnessed = map[epochVoter]uint64{}
+		}
+		voter := epochVoter{w.Epoch, w.NodeId}
+		a.witnessed[voter] = max(a.witnessed[voter], w.Probe)
+	}
+	a.confirmed = max(a.confirmed, m.GetConfirmed().GetProbe())
+	if m.Quorum != nil && len(m.Quorum.Nodes) == 0 {
+		a.heavySession = m.Session
+	}
+	if m.GetQuery() != nil && m.Probe != 0 && a.answers != nil {
+		a.answers[m.GetQuery()] = m
+		s.count(witnessesAfterHeavyLoad, m.Session == a.heavySession)
+	}
+}
+
+// ask sends a query of the audit, unless one is open.
+func (a *quorumAudit) ask(n *simNode) {
+	if a.answers != nil {
+		return
+	}
+	a.answers = map[*placementpb.QueryAnswer]*placementpb.FromSequencer{}
+	n.front().Client.Query(placementpb.Unchecked, nil, func(answer *placementpb.QueryAnswer, _ error) {
+		if m := a.answers[answer]; m != nil && !a.hasQuorum(n.id(), m) {
+			n.w.failed(fmt.Errorf("server %d accepts the answer to probe %d without the witnesses %v (R1)", n.index, m.Probe, m.Quorum))
+		}
+		a.answers = nil
+	})
+}
+
+// hasQuorum reports whether a server has heard enough to accept an answer. Its own vote counts unchecked.
+func (a *quorumAudit) hasQuorum(server uint64, m *placementpb.FromSequencer) bool {
+	var witnesses uint32
+	for _, id := range m.Quorum.GetNodes() {
+		if id == server || a.witnessed[epochVoter{m.Epoch, id}] >= m.Probe {
+			witnesses++
+		}
+	}
+	return a.confirmed >= m.Probe || witnesses >= m.Quorum.GetNeeded()
+}
+
+// quorumAuditOdds: a query of the audit follows one of so many requests.
+const quorumAuditOdds = 6
+
+// requested may audit the server of a client's request. a may be nil.
+func (a *auditor) requested(n *simNode) {
+	if a != nil && a.w.opt.Answers > 0 && a.w.playing && n.peers != nil && a.w.rng.IntN(quorumAuditOdds) == 0 {
+		n.peers.audit.quorum.ask(n)
+	}
+}
+
+// auditQuorums audits every node three times: the first answer names the voters that later queries probe.
+func (w *world) auditQuorums() error {
+	for i := 0; i < 3 && w.auditor != nil; i++ {
+		for _, n := range w.nodes {
+			if n.up() {
+				n.peers.audit.quorum.ask(n)
+			}
+		}
+		until := w.time.now + tickInterval/2
+		if err := w.stepUntil("an audit", time.Minute, func() bool { return w.time.now >= until }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
