@@ -2,9 +2,11 @@ package proxy
 
 import (
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -17,7 +19,7 @@ import (
 type KeyspaceConfig struct {
 	// Ranges says how nodes are reached. Descriptor, Lookup and After are filled in.
 	Ranges remote.Config
-	// Router has the way to the sequencer, and the clock. Ranges, Peers, Frontier, PendingSpans and
+	// Router has the way to the sequencer, and the clock. Ranges, Peers, Deposit, Frontier, PendingSpans and
 	// DeletingSpan are filled in.
 	Router router.Config
 	// Admission may lack its clock and its cores.
@@ -28,6 +30,8 @@ type KeyspaceConfig struct {
 	History *remote.History
 	// Deletions are this node's large deletions. nil: the node stores nothing.
 	Deletions Deletions
+	// Deposits takes the deposits for this node's ranges. nil: it stores nothing.
+	Deposits *depositrpc.Server
 	// Damaged reports whether this node's replica of a range has stopped. May be nil.
 	Damaged func(rangeID uint64) bool
 	// PaceCuts tells the sequencer whether this node can wait for its cuts, and reports whether
@@ -113,6 +117,11 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 		cfg.Router.Ranges = cfg.WrapRanges(k.Ranges)
 	}
 	cfg.Router.Peers = remote.Delegator{Ranges: k.Ranges}
+	deposits := &depositrpc.Client{
+		ClusterID: cfg.Ranges.ClusterID, Local: cfg.Deposits, Call: k.Ranges.Call, Timeout: time.Minute,
+		Leader: func(rangeID uint64) (uint64, bool) { return cfg.Router.Peers.CommonLeader([]uint64{rangeID}) },
+	}
+	cfg.Router.Deposit = deposits.Send
 	cfg.Router.DeletingSpan = k.Watch.Follow
 	cfg.Router.PendingSpans = func() int {
 		n := k.Feeds.PendingSpans()

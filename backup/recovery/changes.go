@@ -53,6 +53,16 @@ func (c *changes) sort() {
 	slices.SortFunc(c.points, func(a, b mvcc.Version) int { return compareVersions(&a, &b) })
 }
 
+// dropCopies removes the changes that came from two logs. c is sorted.
+func (c *changes) dropCopies() {
+	c.points = slices.CompactFunc(c.points, func(a, b mvcc.Version) bool { return compareVersions(&a, &b) == 0 })
+	order := func(a, b mvcc.SpanDeletion) int {
+		return cmp.Or(cmp.Compare(a.Revision, b.Revision), bytes.Compare(a.Start, b.Start), bytes.Compare(a.End, b.End))
+	}
+	slices.SortFunc(c.spans, order)
+	c.spans = slices.CompactFunc(c.spans, func(a, b mvcc.SpanDeletion) bool { return order(a, b) == 0 })
+}
+
 // compareVersions orders by key, newest first.
 func compareVersions(a, b *mvcc.Version) int {
 	return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(b.Revision, a.Revision), cmp.Compare(b.Sub, a.Sub))

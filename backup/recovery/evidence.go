@@ -24,6 +24,11 @@ type evidence struct {
 
 	// decided has the effects of the transactions that the meta group knows.
 	decided changes
+	// deposits have the effects that transactions refer to, and lost are the others.
+	deposits deposits
+	lost     []lostDeposit
+	// torn are the revisions of which a source lacks a lost deposit.
+	torn map[int64]bool
 	// whole are the revisions whose changes are all in a log, ascending.
 	whole []int64
 	// partial are revisions of which a log or a pending deletion has some changes, ascending.
@@ -39,7 +44,7 @@ type evidence struct {
 type rangeEpoch struct{ rangeID, epoch uint64 }
 
 func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err error) {
-	e = &evidence{survivors: survivors, unknownTxn: math.MaxInt64}
+	e = &evidence{survivors: survivors, deposits: depositsOf(survivors), unknownTxn: math.MaxInt64}
 	if e.meta, err = newestMeta(survivors, warn); err != nil {
 		return nil, err
 	}
@@ -69,6 +74,7 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 		return nil, err
 	}
 	e.doubtDeposedSources()
+	e.stopBeforeLostDeposits()
 	e.readMarks()
 	e.countQuorums()
 	return e, nil
@@ -123,16 +129,16 @@ func (e *evidence) isVoid(t *placementpb.Transaction) (bool, error) {
 			if _, logged := slices.BinarySearch(e.partial, step.Revision); logged {
 				return false, nil
 			}
-			effects, err := mvcc.DecodeEffects(step.Effects)
+			spans, err := e.changedSpans(participant.RangeId, step)
 			if err != nil {
 				return false, err
 			}
-			for _, effect := range effects {
-				p := e.pieces.at(effect.Key)
+			for _, span := range spans {
+				p := e.pieces.at(span.Start)
 				if p.resolved < step.Revision {
 					continue
 				}
-				if found, err := hasApplied(p.source, effect, step.Revision); found || err != nil {
+				if found, err := hasApplied(p.source, span, step.Revision); found || err != nil {
 					return false, err
 				}
 				passed = true
@@ -142,13 +148,13 @@ func (e *evidence) isVoid(t *placementpb.Transaction) (bool, error) {
 	return passed, nil
 }
 
-// hasApplied reports whether a source's node has applied the revision of an effect. A partial
-// index cannot show that it has not, so the versions of the effect's keys are read instead.
-func hasApplied(source *heldReplica, effect mvcc.Effect, revision int64) (found bool, err error) {
+// hasApplied reports whether a source's node has applied a revision that changed a span. A partial
+// index cannot show that it has not, so the versions of the span are read instead.
+func hasApplied(source *heldReplica, span rangepb.Span, revision int64) (found bool, err error) {
 	if !source.on.partialIndex {
 		return hasRevision(source.on.DB, revision)
 	}
-	err = eachStored(context.Background(), &piece{Span: spanOf(effect), source: source}, func(v *mvcc.Version) error {
+	err = eachStored(context.Background(), &piece{Span: span, source: source}, func(v *mvcc.Version) error {
 		found = found || v.Revision == revision
 		return nil
 	})
@@ -177,7 +183,7 @@ func (e *evidence) readTransactions() error {
 		for _, d := range r.Decided {
 			for _, step := range stepsOf(d) {
 				unreported[rangeStep{d.RangeId, step.Revision}] = true
-				if err := e.decided.add(step.Revision, step.Effects); err != nil {
+				if err := e.addDecided(d.RangeId, step); err != nil {
 					return err
 				}
 				e.newest = max(e.newest, step.Revision)
@@ -194,7 +200,7 @@ func (e *evidence) readTransactions() error {
 				if unreported[rangeStep{d.RangeId, step.Revision}] {
 					continue
 				}
-				if err := e.addReported(step); err != nil {
+				if err := e.addReported(d.RangeId, step); err != nil {
 					return err
 				}
 			}
@@ -235,10 +241,23 @@ func (e *evidence) doubtDeposedSources() {
 	}
 }
 
+// addDecided adds the effects of a range's step, or notes that their deposit is lost.
+func (e *evidence) addDecided(rangeID uint64, step *placementpb.Step) error {
+	effects, lost, err := e.deposits.effectsOf(rangeID, step)
+	if err != nil {
+		return err
+	}
+	if lost != nil {
+		e.lost = append(e.lost, *lost)
+		return nil
+	}
+	return e.decided.add(step.Revision, effects)
+}
+
 // addReported adds effects that their range has committed. A source that lacks them lags.
-func (e *evidence) addReported(step *placementpb.Step) error {
+func (e *evidence) addReported(rangeID uint64, step *placementpb.Step) error {
 	first := len(e.decided.points)
-	err := e.decided.add(step.Revision, step.Effects)
+	err := e.addDecided(rangeID, step)
 	for _, v := range e.decided.points[first:] {
 		p := e.pieces.at(v.Key)
 		p.behind = max(p.behind, step.Revision)
@@ -344,7 +363,7 @@ func (e *evidence) prefix() (end, proven int64, err error) {
 	}
 	lagging := e.pieces.lagging()
 	end, err = e.pieces.extend(proven, e.newest, true, func(revision int64) (bool, error) {
-		if found, _ := inLog(revision); found || revision >= e.unknownTxn || lagging.mayLack(revision) {
+		if found, _ := inLog(revision); found || e.torn[revision] || revision >= e.unknownTxn || lagging.mayLack(revision) {
 			return found, nil
 		}
 		return e.isApplied(revision, indexes)

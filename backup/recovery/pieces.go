@@ -62,6 +62,16 @@ func (all pieces) of(d *rangepb.RangeDescriptor) pieces {
 	return all[all.index(d.Start):all.index(d.End)]
 }
 
+// over returns the pieces that overlap a span.
+func (all pieces) over(span rangepb.Span) pieces {
+	first := all.index(span.Start)
+	end := first
+	for end < len(all) && all[end].Overlaps(span) {
+		end++
+	}
+	return all[first:end]
+}
+
 // choose offers a survivor's replicas as sources.
 func (all pieces) choose(s *survivor) {
 	held := all.heldBy(s)
@@ -126,10 +136,7 @@ func (all pieces) usableWrites(s *survivor) (revisions []int64) {
 
 // haveResolved reports whether every piece that overlaps span has resolved a revision or is lost.
 func (all pieces) haveResolved(span rangepb.Span, revision int64) bool {
-	for _, p := range all[all.index(span.Start):] {
-		if !p.Overlaps(span) {
-			break
-		}
+	for _, p := range all.over(span) {
 		if p.source != nil && p.resolved < revision {
 			return false
 		}

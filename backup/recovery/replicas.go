@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -53,6 +54,8 @@ type heldReplica struct {
 	stages []stage
 	// tail has the effects of the unapplied entries.
 	tail changes
+	// deposits are the stored ones, and those of the unapplied entries. None is ever removed.
+	deposits deposit.Set
 	// writes and txns are the revisions in the retained log, applied or not.
 	writes   []loggedWrite
 	txns     []loggedTxn
@@ -129,7 +132,8 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 
 func (s *survivor) isDamage(err error) bool {
 	return !durable.IsNewer(err) && (pebble.IsCorruptionError(err) || s.IsDamage != nil && s.IsDamage(err) ||
-		errors.Is(err, replica.ErrCorrupt) || errors.Is(err, raftlog.ErrCorrupt) || errors.Is(err, mvcc.ErrCorruptEffects))
+		errors.Is(err, replica.ErrCorrupt) || errors.Is(err, raftlog.ErrCorrupt) || errors.Is(err, mvcc.ErrCorruptEffects) ||
+		errors.Is(err, deposit.ErrMalformed) || errors.Is(err, deposit.ErrMissing))
 }
 
 // readReplica loads a replica's applied state and its whole retained log.
@@ -142,6 +146,9 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 		return nil, err
 	}
 	r := &heldReplica{on: s, applied: saved.Descriptor, stages: []stage{{desc: saved.Descriptor, resolved: saved.Resolved}}}
+	if r.deposits, err = deposit.Load(s.DB, id); err != nil {
+		return nil, err
+	}
 	log, err := raftlog.Load(s.DB, id)
 	if err != nil {
 		return nil, err
@@ -168,6 +175,12 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 
 // take follows apply: it skips a command of another epoch or of an earlier revision.
 func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
+	if c.Deposit != nil {
+		if !applied {
+			r.deposits.Add(*c.Deposit)
+		}
+		return nil
+	}
 	now := &r.stages[len(r.stages)-1]
 	if !applied && (c.Epoch != now.desc.Epoch || c.Revision < now.resolved) {
 		return nil
@@ -194,7 +207,14 @@ func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
 	if c.Effects == nil {
 		return nil
 	}
-	return r.tail.add(c.Revision, c.Effects)
+	if !deposit.IsReference(c.Effects) {
+		return r.tail.add(c.Revision, c.Effects)
+	}
+	d, err := r.deposits.Resolve(c.Effects)
+	if err != nil {
+		return err
+	}
+	return r.tail.add(c.Revision, d.Effects)
 }
 
 // doubt updates doubtfulFrom and decidedFrom for an unapplied command that follows the given revision.

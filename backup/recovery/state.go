@@ -22,8 +22,9 @@ func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit fun
 	var logged changes
 	logged.include(&p.source.tail, p.Span, 0)
 	logged.include(&p.source.on.pending, p.Span, 0)
-	logged.include(&e.decided, p.Span, p.resolved)
+	logged.include(&e.decided, p.Span, p.certain()) // A deposed leader's Resolve may have passed some.
 	logged.sort()
+	logged.dropCopies()
 	for _, d := range logged.spans {
 		if d.Revision > revision {
 			dropped++

@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/linkqueue"
 	"github.com/hawser-kv/hawser/internal/machine"
@@ -184,6 +185,8 @@ type Core struct {
 	Ranges *host.Host
 	// Remote serves them to other nodes; who has connections registers it.
 	Remote *rangeremote.Server
+	// Deposits takes the effects of transactions to them. Remote registers it.
+	Deposits *depositrpc.Server
 	// Cluster is the ranges of all nodes.
 	Cluster   *Cluster
 	Store     *store.Store

@@ -7,6 +7,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/catchup"
@@ -51,7 +53,10 @@ func (c *Core) wire() error {
 	if err := c.Ranges.Snapshots.Recover(ids); err != nil {
 		return c.explain("replicas of this node", err)
 	}
-	c.Remote = rangeremote.NewServer(rangeremote.Config{ClusterID: c.ClusterID, Ranges: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Clock: c.cfg.Clock})
+	c.Deposits = &depositrpc.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, r *deposit.Request) { c.Store.Post(rangeID, r) }}
+	c.Remote = rangeremote.NewServer(rangeremote.Config{
+		ClusterID: c.ClusterID, Ranges: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposits: c.Deposits, Clock: c.cfg.Clock,
+	})
 	if err := c.Ranges.EnsureBoundaries(ids); err != nil {
 		return c.explain("boundaries of the counts", err)
 	}

@@ -62,6 +62,7 @@ var (
 	CountHistory = Feature{placementpb.Version6, "stored history of key counts"}
 	SweepRecords = Feature{placementpb.Version6, "records of completed index sweeps"}
 	ClusterClock = Feature{placementpb.Version6, "times that all servers share"}
+	Deposits     = Feature{placementpb.Version6, "transactions whose data bypasses the sequencer"}
 
 	SourceRevisions = Feature{placementpb.Version6, "mod revisions of an import's source"}
 	ForcedMoves     = Feature{placementpb.Version6, "forced promotions of tenants"}

@@ -108,7 +108,8 @@ func (v *view) Prefetch(spans []mvcc.Access) {
 	var held atomic.Int64
 	// Whoever needs a key that was not read asks again, and gets the error.
 	_ = v.r.parallel(len(batches), aheadCounts, func(i int) error {
-		for b := batches[i]; ; {
+		b := batches[i]
+		for b.keysOnly = v.headsOnly; ; {
 			size, err := b.read(v.ctx, v.r)
 			if held.Add(int64(size)) >= prefetchBytes || err != nil || len(b.versions) == len(b.keys) {
 				return err
@@ -121,6 +122,12 @@ func (v *view) Prefetch(spans []mvcc.Access) {
 			v.points[string(b.keys[j])] = kv
 		}
 	}
+}
+
+// PrefetchHeads is Prefetch for a reader that looks at no value. From now on, Get omits those of remote keys.
+func (v *view) PrefetchHeads(spans []mvcc.Access) {
+	v.headsOnly = true
+	v.Prefetch(spans)
 }
 
 // scanKeys visits those of the keys, which ascend, that are live. Remote ones are read in batches.

@@ -85,6 +85,8 @@ type view struct {
 	cancel context.CancelFunc
 	// points are keys that were asked for beforehand: nil for one that does not live.
 	points map[string]*mvccpb.KeyValue
+	// headsOnly: the reader looks at no value of a single key.
+	headsOnly bool
 	// counted has the last count of each range elsewhere. A wide delete counts its whole span and then
 	// each range again, which must not cost a round trip for each.
 	counted map[uint64]spanCount
@@ -168,7 +170,7 @@ func (v *view) Get(key []byte) (*mvccpb.KeyValue, error) {
 	if parts[0].local {
 		return v.here.Get(key)
 	}
-	out, err := v.r.read(v.ctx, &parts[0].piece, v.rev, []*rangepb.ReadOp{{Span: span}})
+	out, err := v.r.read(v.ctx, &parts[0].piece, v.rev, []*rangepb.ReadOp{{Span: span, KeysOnly: v.headsOnly}})
 	if err != nil {
 		return nil, err
 	}

@@ -126,22 +126,7 @@ func (m *multi) perform(a txn.Action) {
 	case txn.ActEvaluate:
 		m.o.exec(m.evaluate)
 	case txn.ActCommit:
-		// The transaction has its latches: to refuse it now would help nobody.
-		m.o.hold(true)
-		m.o.req.Stages.Enter(stages.Replication)
-		a.Commit.Permit = m.o.req.Permit
-		spans := m.spans
-		m.spans = 0
-		if m.o.revoke != nil {
-			a.Commit.Revokes, a.Commit.Frees = m.o.revoke.leases, true
-		}
-		try := m.o.call.begin()
-		withdraw := cfg.Sequencer.Commit(a.Commit, func(res *placementpb.TxnResult, err error) {
-			m.o.letGo()
-			m.o.r.giveSpans(spans)
-			m.step(func() []txn.Action { return m.coord.Decided(res, err) })
-		})
-		m.o.call.made(try, withdraw)
+		m.commit(a.Commit)
 	case txn.ActUnlatch:
 		cfg.Ranges.Unlatch(a.Participant.RangeID, m.coord.Owner())
 	case txn.ActAbort:
@@ -153,6 +138,47 @@ func (m *multi) perform(a txn.Action) {
 		m.withdrawLatches()
 		m.ended(a.Outcome)
 	}
+}
+
+// commit deposits the large effects of a commit, and sends it to the sequencer.
+func (m *multi) commit(c *placementpb.TxnCommit) {
+	o := m.o
+	// The transaction has its latches: to refuse it now would help nobody.
+	o.hold(true)
+	o.req.Stages.Enter(stages.Replication)
+	c.Permit = o.req.Permit
+	spans := m.spans
+	m.spans = 0
+	if o.revoke != nil {
+		c.Revokes, c.Frees = o.revoke.leases, true
+	}
+	decided := func(res *placementpb.TxnResult, err error) {
+		o.letGo()
+		o.r.giveSpans(spans)
+		m.step(func() []txn.Action { return m.coord.Decided(res, err) })
+	}
+	send := func() {
+		try := o.call.begin()
+		o.call.made(try, o.r.cfg.Sequencer.Commit(c, decided))
+	}
+	depositors := o.r.depositors(c)
+	if len(depositors) == 0 {
+		send()
+		return
+	}
+	d := &depositing{r: o.r, commit: c, then: func() {
+		o.mu.Lock()
+		left := m.over
+		o.mu.Unlock()
+		if left { // A commit that is never sent is as good as refused, so its latches are given back.
+			decided(&placementpb.TxnResult{Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_ABORTED}, nil)
+			return
+		}
+		send()
+	}}
+	try := o.call.begin()
+	d.start(depositors, m.pieces)
+	o.call.made(try, d.end)
 }
 
 // requester returns the owner for a latch request, with the fields that only such requests have.
@@ -303,7 +329,7 @@ func (m *multi) evaluateLatched() (steps [][]mvcc.Effect, err error) {
 		return nil, err
 	}
 	defer v.Close()
-	prefetch(v, m.o.spans)
+	prefetchFor(v, m.o.req, m.o.spans)
 	m.o.share.again()
 	switch {
 	case m.o.revoke != nil:

@@ -23,6 +23,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/gc"
@@ -98,6 +99,12 @@ type Config struct {
 	// WideRanges is how many ranges a write may latch one by one, from cluster version 5 on. Key order
 	// costs a round trip for each, but no conflict makes it begin again. 0: 16.
 	WideRanges int
+	// Deposit sends a transaction's effects to the leader of a range, from cluster version 6 on. It does not
+	// block. nil: all effects pass through the sequencer.
+	Deposit func(rangeID uint64, r *deposit.Request) (cancel func())
+	// DepositBytes is the size from which a range's effects are deposited. That costs the transaction a
+	// commit in the range, and spares the sequencer's node three to five copies. 0: 4 KiB.
+	DepositBytes int
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -147,6 +154,9 @@ func (c *Config) EnsureDefaults() {
 	}
 	if c.WideRanges == 0 {
 		c.WideRanges = 16
+	}
+	if c.DepositBytes == 0 {
+		c.DepositBytes = 4 << 10
 	}
 	if c.MaxHeldBytes == 0 {
 		c.MaxHeldBytes = 512 << 20

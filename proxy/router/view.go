@@ -2,7 +2,9 @@ package router
 
 import (
 	"errors"
+	"slices"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -23,12 +25,43 @@ func evaluate(p Point, v mvcc.View, req *mvcc.Request, env mvcc.Env) (*mvcc.Resu
 
 // prefetcher is a view some of whose keys are elsewhere: it asks for those of the spans
 // beforehand that it will be read for one by one.
-type prefetcher interface{ Prefetch(spans []mvcc.Access) }
+type prefetcher interface {
+	Prefetch(spans []mvcc.Access)
+	// PrefetchHeads is Prefetch for a reader that looks at no value.
+	PrefetchHeads(spans []mvcc.Access)
+}
 
 func prefetch(v mvcc.OpenView, spans []mvcc.Access) {
 	if p, ok := v.(prefetcher); ok {
 		p.Prefetch(spans)
 	}
+}
+
+// prefetchFor is prefetch for a write. Most transactions replace values without reading them, so
+// these need not cross the network.
+func prefetchFor(v mvcc.OpenView, req *mvcc.Request, spans []mvcc.Access) {
+	if p, ok := v.(prefetcher); ok && req.Txn != nil && !readsValues(req.Txn) {
+		p.PrefetchHeads(spans)
+		return
+	}
+	prefetch(v, spans)
+}
+
+// readsValues reports whether any branch of a transaction may look at a stored value.
+func readsValues(t *pb.TxnRequest) bool {
+	reads := func(op *pb.RequestOp) bool {
+		switch r := op.GetRequest().(type) {
+		case *pb.RequestOp_RequestPut:
+			return r.RequestPut.GetPrevKv() || r.RequestPut.GetIgnoreValue()
+		case *pb.RequestOp_RequestDeleteRange:
+			return r.RequestDeleteRange.GetPrevKv()
+		case *pb.RequestOp_RequestTxn:
+			return readsValues(r.RequestTxn)
+		}
+		return true
+	}
+	return slices.ContainsFunc(t.GetCompare(), func(c *pb.Compare) bool { return c.GetTarget() == pb.Compare_VALUE }) ||
+		slices.ContainsFunc(t.GetSuccess(), reads) || slices.ContainsFunc(t.GetFailure(), reads)
 }
 
 // notingView notes that a revision which S called readable was forgotten before

@@ -41,7 +41,7 @@ const (
 	KindRestored byte = 'r'
 	// KindCorrupt marks a replica that must not be served again (range/replica).
 	KindCorrupt byte = 'x'
-	// KindState is followed by a state machine's own keys (the meta group's rows).
+	// KindState is followed by a state machine's own keys (the meta group's rows, a range's deposits).
 	KindState byte = 's'
 )
 

@@ -16,7 +16,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -66,6 +68,8 @@ type Config struct {
 	Ranges    Ranges
 	// Transfer has this node's replica hand a range over: host.Leaders.Transfer.
 	Transfer func(rangeID, node uint64, done func(error))
+	// Deposits is served beside the ranges. May be nil.
+	Deposits *depositrpc.Server
 	// Clock times the stages of writes for their senders. nil: they are not reported.
 	Clock stages.Clock
 }
@@ -88,8 +92,13 @@ func NewServer(cfg Config) *Server {
 	return &Server{cfg: cfg, reading: make(chan struct{}, maxReading)}
 }
 
-// Register registers the service.
-func (s *Server) Register(r grpc.ServiceRegistrar) { rangepb.RegisterRangesServer(r, s) }
+// Register registers the services of ranges and deposits.
+func (s *Server) Register(r grpc.ServiceRegistrar) {
+	rangepb.RegisterRangesServer(r, s)
+	if s.cfg.Deposits != nil {
+		depositpb.RegisterDepositsServer(r, s.cfg.Deposits)
+	}
+}
 
 // check refuses a request of another cluster, or without a range.
 func (s *Server) check(clusterID, rangeID uint64) error {

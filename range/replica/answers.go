@@ -18,6 +18,8 @@ type answers struct {
 	writes   []answer
 	// reports are the meta indices of decided entries that were applied. Those of ingests are apart.
 	reports, ingests []uint64
+	// deposits are the latches whose deposits were applied.
+	deposits []*request
 	// refused: a command was refused that the leader has proposed.
 	refused bool
 }
@@ -77,6 +79,9 @@ func (a *answers) add(p *proposal, e *appliedEntry) {
 		default:
 			a.reports = append(a.reports, c.decided.metaIndex)
 		}
+		if c.deposit != nil && c.deposit.latch != nil && err == nil {
+			a.deposits = append(a.deposits, c.deposit.latch)
+		}
 		if c.request != nil {
 			a.writes = append(a.writes, answer{request: c.request, revision: c.revision, err: err})
 		}
@@ -98,6 +103,9 @@ func (l *leader) say(a *answers) {
 			l.dropStaged()
 			l.distrust("a command was refused at apply")
 		}
+	}
+	for _, q := range a.deposits {
+		q.answerDeposit(nil)
 	}
 	var now stages.Stamp
 	for i := range a.writes {

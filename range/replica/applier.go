@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/clip"
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -31,6 +32,8 @@ type applier struct {
 	// staged is the state with everything that was applied into engine batches,
 	// committed or not; visible is the state that readers see.
 	staged, visible appliedState
+	// deposits are those of the staged state.
+	deposits deposit.Set
 	// outcome gathers what the entries since the last takeOutcome did.
 	outcome outcome
 	// commands is scratch for Apply.
@@ -98,7 +101,7 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 		}
 		d := decodedCommand{command: c}
 		if c.kind == commandWrite || c.kind == commandTxn {
-			if d.decoded, err = a.work.decode(c.effects); err != nil {
+			if err := a.decodeEffects(&d); err != nil {
 				return fmt.Errorf("%w: entry %d: %w", ErrCorrupt, index, err)
 			}
 		}
@@ -193,6 +196,12 @@ func reads(kind commandKind, effects []mvcc.Effect) bool {
 // applyCommand applies one command, or says why it refuses it, as every replica does. A clipped
 // replica skips the keys that it has given up. After a shortage nothing has changed.
 func (a *applier) applyCommand(b *pebble.Batch, c *decodedCommand) (refused string, err error) {
+	switch c.kind {
+	case commandDeposit:
+		return "", a.addDeposit(b, c.deposit)
+	case commandDiscard:
+		return "", a.endDeposit(b, c.deposit.Owner)
+	}
 	writes := c.kind == commandWrite || c.kind == commandTxn
 	if c.revision < a.staged.resolved || writes && c.revision == a.staged.resolved {
 		return fmt.Sprintf("%s at %d, resolved is %d (I1)", c.kind, c.revision, a.staged.resolved), nil
@@ -218,6 +227,11 @@ func (a *applier) applyCommand(b *pebble.Batch, c *decodedCommand) (refused stri
 	case commandWrite, commandTxn:
 		if err := a.mvcc.Apply(b, c.revision, c.decoded); err != nil {
 			return "", err
+		}
+		if deposit.IsReference(c.effects) {
+			if err := a.endDeposit(b, c.deposit.Owner); err != nil {
+				return "", err
+			}
 		}
 		if a.wantsEvents {
 			for i := range c.decoded {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -28,6 +29,10 @@ const (
 	commandSplit commandKind = 4
 	// commandMerge extends the range over its right neighbour, and is otherwise like a split.
 	commandMerge commandKind = 5
+	// commandDeposit keeps effects until a commandTxn refers to them, and commandDiscard drops
+	// them (R7). Neither resolves anything.
+	commandDeposit commandKind = 6
+	commandDiscard commandKind = 7
 )
 
 func (k commandKind) String() string {
@@ -42,6 +47,10 @@ func (k commandKind) String() string {
 		return "split"
 	case commandMerge:
 		return "merge"
+	case commandDeposit:
+		return "deposit"
+	case commandDiscard:
+		return "discard"
 	}
 	return fmt.Sprintf("command(%d)", byte(k))
 }
@@ -51,7 +60,8 @@ func (k commandKind) String() string {
 type command struct {
 	kind     commandKind
 	revision int64
-	// effects is mvcc's encoding; it aliases the entry. Write and txn only.
+	// effects is mvcc's encoding; it aliases the entry. Write and txn only. A txn may have a
+	// reference to a deposit instead.
 	effects []byte
 	// metaIndex is the index of the deciding entry in the meta log. Txn, split
 	// and merge only.
@@ -60,6 +70,8 @@ type command struct {
 	split *placementpb.DecidedSplit
 	// merge only.
 	merge *placementpb.Merge
+	// deposit and discard only. A discard has only the owner.
+	deposit deposit.Deposit
 }
 
 // entryHeader is what holds for all commands of one Raft entry.
@@ -83,6 +95,8 @@ type entryHeader struct {
 //	  txn      meta index | length (4, big endian) | effects
 //	  split    meta index | length (4, big endian) | DecidedSplit
 //	  merge    meta index | length (4, big endian) | Merge; needs cluster version 2
+//	  deposit  length (4, big endian) | deposit.Deposit; needs cluster version 6
+//	  discard  the same
 //
 // Numbers without a width are varints. The number of commands is not
 // written: they go on to the end of the entry. Integrity is the Raft log's business
@@ -140,6 +154,8 @@ func appendCommand(dst []byte, c command) []byte {
 			panic(fmt.Sprintf("replica: encode %s: %v", c.kind, err))
 		}
 		dst = out
+	} else if c.kind == commandDeposit || c.kind == commandDiscard {
+		dst = c.deposit.Append(dst)
 	} else {
 		dst = append(dst, c.effects...)
 	}
@@ -201,7 +217,7 @@ func (r *entryReader) next() (c command, ok bool, err error) {
 	switch c.kind {
 	case commandResolve:
 		return c, true, nil
-	case commandWrite:
+	case commandWrite, commandDeposit, commandDiscard:
 	case commandTxn, commandSplit, commandMerge:
 		if c.metaIndex, err = r.uvarint(); err != nil {
 			return c, false, err
@@ -217,6 +233,12 @@ func (r *entryReader) next() (c command, ok bool, err error) {
 		r.done, c.merge = true, new(placementpb.Merge)
 		if err := proto.Unmarshal(body, c.merge); err != nil || c.merge.Merged == nil || c.merge.Right == nil || c.merge.Revision != c.revision {
 			return c, false, fmt.Errorf("%w: unreadable or incomplete merge", errBadEntry)
+		}
+		return c, true, nil
+	}
+	if c.kind == commandDeposit || c.kind == commandDiscard {
+		if c.deposit, err = deposit.Decode(body); err != nil {
+			return c, false, fmt.Errorf("%w: %w", errBadEntry, err)
 		}
 		return c, true, nil
 	}

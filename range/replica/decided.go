@@ -46,7 +46,13 @@ func (l *leader) takeDecided(d *placementpb.Decided) {
 		if s.Revision <= l.proposals.revision {
 			continue
 		}
-		effects, err := l.work.decode(s.Effects)
+		encoded, end, err := l.proposals.decidedEffects(s.Effects)
+		if err != nil {
+			// A later leader has committed the deposit.
+			l.retryOutdated("the log lacks the deposit of a decided transaction; registering again", zap.Error(err))
+			return
+		}
+		effects, err := l.work.decode(encoded)
 		if err != nil || len(effects) == 0 {
 			l.fail(fmt.Errorf("%w: decided transaction at %d with %d effects: %v", ErrCorrupt, s.Revision, len(effects), err))
 			return
@@ -56,7 +62,7 @@ func (l *leader) takeDecided(d *placementpb.Decided) {
 		if s.Revision == d.Revision { // the last one: then all are in the log
 			what.metaIndex = d.MetaIndex
 		}
-		l.proposals.stage(command{kind: commandTxn, revision: s.Revision, metaIndex: d.MetaIndex, effects: s.Effects}, proposed{decided: what})
+		l.proposals.stage(command{kind: commandTxn, revision: s.Revision, metaIndex: d.MetaIndex, effects: s.Effects}, proposed{decided: what, deposit: end})
 	}
 	for owner := range ownersOf(t) {
 		if q := l.requests.latches[owner]; q != nil {

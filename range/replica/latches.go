@@ -47,7 +47,10 @@ func (l *leader) settle(q *request) {
 		return
 	}
 	q.stage = stageSettling
-	q.after = 0
+	q.after, q.afterSeq = 0, 0
+	if len(q.accesses) == 0 {
+		q.afterSeq = l.proposals.nextSeq - 1 // A deposit raises no revision.
+	}
 	if len(q.accesses) == 0 || slices.ContainsFunc(q.accesses, func(a access) bool { return l.proposals.overlay.Touches(a.start, a.end) }) {
 		q.after = l.proposals.revision
 	}
@@ -65,7 +68,7 @@ func (l *leader) giveLatches() {
 	visible := l.state.visibleState()
 	l.settling = slices.DeleteFunc(l.settling, func(q *request) bool {
 		// A split may raise the epoch without raising the revision.
-		if q.stage == stageSettling && visible.resolved >= q.after && visible.desc.Epoch >= q.latch.Epoch {
+		if q.stage == stageSettling && visible.resolved >= q.after && l.proposals.visibleSeq >= q.afterSeq && visible.desc.Epoch >= q.latch.Epoch {
 			q.stage = stageLatched
 			q.e = l.reg.e
 			q.arrived = l.tick

@@ -5,6 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -69,6 +70,8 @@ type rangeState interface {
 	stagedState() appliedState
 	// visibleState is the state that readers see.
 	visibleState() appliedState
+	// appliedDeposits are those of the staged state. They follow it.
+	appliedDeposits() *deposit.Set
 }
 
 // leadership is what a leader knows, from its election to its end. term 0: this
@@ -130,6 +133,7 @@ func (l *leader) beforeRaft(round Round) {
 	// This node stores a put whoever leads, so rejecting one that the next leader takes saves nothing.
 	l.disk = diskState{lowSpace: round.LowSpace() && (l.spaceElsewhere == nil || !l.spaceElsewhere(l.rangeID))}
 	l.lookAtLeadership()
+	l.discardDeposits()
 	l.propose(round)
 	l.lookAtSession()
 	l.evaluate(round)
@@ -191,6 +195,7 @@ func (l *leader) lookAtLeadership() {
 	}
 	if visible := l.state.visibleState(); !l.serving && visible.term == term {
 		l.serving = true
+		l.proposals.appliedDeposits = l.state.appliedDeposits()
 		l.proposals.begin(visible)
 		l.requests.moveEarly()
 		held := l.held
@@ -224,7 +229,7 @@ func (l *leader) lose() {
 		}
 		q = next
 	}
-	l.leadership = leadership{}
+	l.leadership, l.requests.unlatched = leadership{}, nil
 	l.transfer.lost()
 	l.wake() // another leads, or is about to
 }

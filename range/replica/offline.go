@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -12,8 +13,11 @@ type LoggedCommand struct {
 	// Epoch is that of the span for which the command was evaluated.
 	Epoch    uint64
 	Revision int64
-	// Effects are encoded by mvcc, and nil if the command writes nothing.
+	// Effects are encoded by mvcc, and nil if the command writes nothing. A transaction may have
+	// a reference to a deposit instead.
 	Effects []byte
+	// Deposit is set if the command does nothing but make it.
+	Deposit *deposit.Deposit
 	// MetaIndex is that of the deciding entry, or 0 if the range alone decided.
 	MetaIndex uint64
 	// Becomes is the range's next descriptor if the command changes its span.
@@ -21,7 +25,7 @@ type LoggedCommand struct {
 }
 
 // DecodeEntry returns the commands of a Raft entry of the given term. They alias data. An entry that
-// apply ignores has none.
+// apply ignores has none, and discards of deposits are left out.
 func DecodeEntry(term uint64, data []byte) (commands []LoggedCommand, err error) {
 	if len(data) == 0 {
 		return nil, nil
@@ -33,10 +37,16 @@ func DecodeEntry(term uint64, data []byte) (commands []LoggedCommand, err error)
 		if c, ok, err = e.next(); !ok {
 			break
 		}
-		commands = append(commands, LoggedCommand{
+		logged := LoggedCommand{
 			Epoch: e.epoch, Revision: c.revision, Effects: c.effects, MetaIndex: c.metaIndex,
 			Becomes: cmp.Or(c.split.GetLeft(), c.merge.GetMerged()),
-		})
+		}
+		if c.kind == commandDeposit {
+			logged.Deposit = new(c.deposit)
+		}
+		if c.kind != commandDiscard {
+			commands = append(commands, logged)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)

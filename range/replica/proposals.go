@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -24,6 +25,9 @@ type proposals struct {
 	desc     *rangepb.RangeDescriptor
 	// overlay has the effects of all of them.
 	overlay *mvcc.Overlay
+	// deposits are those that the log leaves, and appliedDeposits the applier's.
+	deposits        deposit.Set
+	appliedDeposits *deposit.Set
 
 	// building is the entry that takes commands; full are closed ones. Neither is
 	// proposed yet.
@@ -53,8 +57,9 @@ type proposal struct {
 // proposed is one command of a proposal.
 type proposed struct {
 	revision int64
-	request  *request // of a write
-	decided  *decided // of a transaction or a split
+	request  *request       // of a write
+	decided  *decided       // of a transaction or a split
+	deposit  *depositChange // of a deposit, a discard, or a transaction that refers to one
 }
 
 // decided is what a command does that the meta log has decided.
@@ -85,6 +90,8 @@ func newProposals(term uint64, targetBytes int) proposals {
 // begin says that the log holds nothing beyond the visible state.
 func (p *proposals) begin(visible appliedState) {
 	p.revision, p.desc = visible.resolved, visible.desc
+	// They may be ahead of the visible state. Laying a change over them twice does no harm.
+	p.deposits = p.appliedDeposits.Clone()
 }
 
 // stage appends a command to the log, in effect: it will be proposed in the
@@ -116,6 +123,9 @@ func (p *proposals) stage(c command, what proposed) *proposal {
 	}
 	e.items = append(e.items, what)
 	bytes := len(e.data) - before + mvcc.SavedBytes(what.effects()) // the values take memory too
+	if what.deposit != nil && what.decided != nil {
+		bytes += mvcc.EffectsSize(what.effects()) // The entry has only a reference, but applying it is as much work.
+	}
 	e.bytes += bytes
 	p.bytes += bytes
 	p.layOver(&what)
@@ -138,6 +148,9 @@ func (p *proposals) layOver(c *proposed) {
 	p.revision = c.revision
 	if c.decided != nil && c.decided.left != nil {
 		p.desc = c.decided.left
+	}
+	if c.deposit != nil {
+		c.deposit.applyTo(&p.deposits)
 	}
 	if effects := c.effects(); len(effects) > 0 {
 		p.overlay.Add(c.revision, effects)

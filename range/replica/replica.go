@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -77,6 +78,10 @@ func New(cfg Config) (*Replica, error) {
 	if err := r.applier.ensureBoundaries(saved.Descriptor); err != nil {
 		return nil, err
 	}
+	if err := r.applier.loadDeposits(); err != nil {
+		read.failUnlessShort(err)
+		return nil, fmt.Errorf("replica of range %d: %w", cfg.RangeID, err)
+	}
 	var logLimit func() uint64
 	if cfg.LogLimit != nil {
 		logLimit = func() uint64 { return cfg.LogLimit(cfg.RangeID) }
@@ -100,7 +105,7 @@ func New(cfg Config) (*Replica, error) {
 // String says which range, what it has applied and whether it leads.
 func (r *Replica) String() string { return r.leader.String() }
 
-// Handle takes one item of the inbox: *Write, *Latch, *Unlatch, Nudge, Wake, Unreachable, NodeGone,
+// Handle takes one item of the inbox: *Write, *Latch, *Unlatch, *deposit.Request, Nudge, Wake, Unreachable, NodeGone,
 // Damage, SessionChanged, *AskStatus, *placementpb.FromSequencer, *raftpb.Message, raftgroup.Received,
 // raftgroup.Sent, Replaced, Stop, Unblock or Begun.
 func (r *Replica) Handle(ev any) {
@@ -116,6 +121,8 @@ func (r *Replica) Handle(ev any) {
 		r.leader.handleLatch(ev)
 	case *Unlatch:
 		r.leader.handleUnlatch(ev)
+	case *deposit.Request:
+		r.leader.handleDeposit(ev)
 	case *Transfer:
 		r.leader.transfer.ask(ev, r.leader.tick)
 	case Nudge:

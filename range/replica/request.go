@@ -3,6 +3,7 @@ package replica
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -32,9 +33,13 @@ type request struct {
 	charged int
 
 	// A latch.
-	owner ownerID
-	after int64  // revision to be applied before it is given
-	e     uint64 // epoch of the sequencer under which it was given
+	owner    ownerID
+	after    int64  // revision to be applied before it is given
+	afterSeq uint64 // the same for a proposal
+	e        uint64 // epoch of the sequencer under which it was given
+	// deposit is the one that was proposed under it, or nil.
+	deposit         *deposit.Request
+	depositAnswered bool
 }
 
 // stage is how far a request has come.
@@ -60,11 +65,9 @@ const (
 )
 
 // ownerID is a TxnID as a map key.
-type ownerID struct{ node, session, number uint64 }
+type ownerID = deposit.Owner
 
-func ownerOf(t *placementpb.TxnID) ownerID {
-	return ownerID{t.GetNodeId(), t.GetSession(), t.GetNumber()}
-}
+func ownerOf(t *placementpb.TxnID) ownerID { return deposit.OwnerOf(t) }
 
 func newWriteRequest(w *Write) *request {
 	q := &request{write: w}

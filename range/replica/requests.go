@@ -23,6 +23,8 @@ type requests struct {
 	// latches are those in live, given or not.
 	latches map[ownerID]*request
 	ages    ages
+	// unlatched are owners whose deposits may have outlived their latches.
+	unlatched []ownerID
 }
 
 func newRequests(rangeID uint64) *requests {
@@ -81,6 +83,10 @@ func (r *requests) leave(q *request) {
 		r.ages.remove(q)
 	}
 	r.conflicts.leave(&q.ticket)
+	if q.deposit != nil {
+		r.unlatched = append(r.unlatched, q.owner)
+		q.answerDeposit(errLatchEnded)
+	}
 }
 
 // expire gives up requests that have waited for more than maxTicks: their clients have

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -90,6 +91,12 @@ func (c *step) asClient() bool {
 			}
 			c.say("%s: latched T=%d session=%d epoch=%d", name, r.Term, r.Session, r.Epoch)
 		}})
+	case "deposit":
+		effect := mvcc.Effect{Key: []byte(c.arg("key", "")), Value: []byte(c.arg("value", "")), Version: 1}
+		c.post(&deposit.Request{
+			Owner: deposit.OwnerOf(c.owner()), Term: c.term(), Session: c.num("session", c.links[c.n.id].session),
+			Effects: mvcc.AppendEffects(nil, []mvcc.Effect{effect}), Done: func(err error) { c.say("deposit: %v", errText(err)) },
+		})
 	case "unlatch":
 		c.post(&replica.Unlatch{Owner: owner(c.num("owner", 1))})
 	case "nudge":
@@ -264,6 +271,12 @@ func (c *step) asReader() bool {
 	case "dump":
 		c.runAll()
 		c.trace.WriteString(c.n.dump(int64(c.num("rev", uint64(newest)))))
+	case "deposits":
+		c.settle()
+		for _, id := range c.ids() {
+			set, err := deposit.Load(c.net.nodes[id].db, c.rng)
+			c.say("n%d has %v: %v", id, set.Owners(), errText(err))
+		}
 	case "state":
 		c.runAll()
 		for _, id := range loadedIDs(c.n) {

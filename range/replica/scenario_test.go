@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -44,15 +45,17 @@ type scenario struct {
 // run executes one command. Every command lets the stores work until they wait for a
 // sync, the network or the sequencer, and prints what came out.
 //
-//	cluster nodes=N [idle=ticks] [silent=..] [wait=..] [max-queued=..]  one range over all keys
+//	cluster nodes=N [idle=ticks] [silent=..] [wait=..] [max-queued=..] [max-bytes=..]  one range over all keys
 //	                                 [whole]: registrations of active ranges only are shown as such
 //	session e= session= [node=]      a session begins (end: session end)
 //	put name= key= value= [epoch=] [range=] [node=] [lease=]
 //	del name= key= [end=]   cas name= key= old= new=
 //	latch name= owner= spans=a-c:w,d:r [of=] [no-wait]    unlatch owner=    of: the owner's node
+//	deposit owner= key= value= [term=] [session=]    deposits: settle, and list the stored ones
 //	registered r0= [epoch=] [inactive]   the body has decided entries, one a line, as below
 //	grant seq= count= first= | refuse seq= count= reason=
 //	decided                          the body: txn owner= rev= meta= a=1 b=-   or
+//	                                           deposited owner= rev= meta=   or
 //	                                           split key= rev= meta= right= epoch=
 //	unlatched owner= [of=]   deactivated [refused]   wake   nudge
 //	          all of the sequencer (S): [range=] [term=] [e=] [session=] [node=]
@@ -72,7 +75,8 @@ func (s *scenario) run(t *testing.T, td *datadriven.TestData) string {
 		s.whole = td.HasArg("whole")
 		s.cluster(int(c.num("nodes", 1)), replica.Limits{
 			IdleTicks: int(c.num("idle", 1000)), SilentTicks: int(c.num("silent", 1000)), WaitTicks: int(c.num("wait", 1000)),
-			MaxQueued: int(c.num("max-queued", 0)), RetryTicks: int(c.num("retry", 2)), TargetEntryBytes: int(c.num("entry-bytes", 0)),
+			MaxQueued: int(c.num("max-queued", 0)), MaxQueuedBytes: int(c.num("max-bytes", 0)),
+			RetryTicks: int(c.num("retry", 2)), TargetEntryBytes: int(c.num("entry-bytes", 0)),
 		})
 	} else if !c.do() {
 		td.Fatalf(t, "no such command")
@@ -264,6 +268,9 @@ func (s *scenario) decided(input string, rng uint64) (out []*placementpb.Decided
 				t.Effects = mvcc.AppendEffects(nil, effs)
 			}
 			d.Entry = &placementpb.Decided_Txn{Txn: t}
+		case "deposited":
+			of := owner(number("owner"))
+			d.Entry = &placementpb.Decided_Txn{Txn: &placementpb.DecidedTxn{Owner: of, Effects: deposit.Reference{Owner: deposit.OwnerOf(of)}.Encode()}}
 		case "split":
 			left := s.descriptorOf(rng)
 			right := descriptor(number("right"), args["key"], string(left.End), 1)

@@ -164,6 +164,7 @@ func (l *leader) handleRegistered(m *placementpb.Registered) {
 	}
 	p := l.proposals.stage(command{kind: commandResolve, revision: m.R0}, proposed{})
 	l.reg.resolveIn = p.seq
+	l.requests.unlatched = l.proposals.deposits.Owners()
 	l.reg.firstSeq, l.reg.r0 = l.grants.nextSeq, m.R0
 	l.reg.refusedAlready = false
 	l.sleep.idleTicks, l.sleep.wanted = 0, false

@@ -29,7 +29,7 @@ type mutant struct {
 type edit struct{ file, old, new string }
 
 func allMutants() []mutant {
-	return slices.Concat(protocolMutants, tenantMutants, moveMutants, copyMutants, historyMutants, retentionMutants, availabilityMutants, waitMutants, scaleMutants, version4Mutants, memberMutants, shortcutMutants)
+	return slices.Concat(protocolMutants, tenantMutants, moveMutants, copyMutants, historyMutants, retentionMutants, availabilityMutants, waitMutants, scaleMutants, version4Mutants, memberMutants, depositMutants, shortcutMutants)
 }
 
 // apply returns the changed files by their paths in the module at root.

@@ -40,6 +40,7 @@ type auditor struct {
 	paired map[int64]bool
 	// lostLatches has the commits that must be rejected, each with a range that is the reason.
 	lostLatches map[ownerID]uint64
+	deposits    depositAudit
 }
 
 // questionID has the range, term and sequence number of a grant request, or only the id of a query.
@@ -99,6 +100,7 @@ func newAuditor(w *world) *auditor {
 	return &auditor{
 		w: w, questions: map[questionID]question{}, registrations: map[registrationID]registration{},
 		reported: map[[2]uint64]int64{}, paired: map[int64]bool{}, lostLatches: map[ownerID]uint64{}, heardEpochs: map[uint64]uint64{},
+		deposits: depositAudit{map[depositID]bool{}},
 	}
 }
 
@@ -122,6 +124,7 @@ func (a *auditor) said(p *peers, m *placementpb.ToSequencer) {
 		a.reported[at] = max(a.reported[at], body.MergeReport.Resolved)
 	case *placementpb.ToSequencer_TxnCommit:
 		a.checkLatches(body.TxnCommit)
+		a.deposits.commit(a.w, body.TxnCommit)
 	case *placementpb.ToSequencer_CutScope:
 		a.needsVersion4(p.n, m)
 	}
@@ -227,6 +230,7 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 		a.checkResult(body.Txn)
 	case *placementpb.FromSequencer_Decided:
 		a.checkDecided(body.Decided)
+		a.deposits.decision(a.w, body.Decided)
 	}
 }
 
@@ -317,6 +321,7 @@ func (a *auditor) checkRegistered(s *peers, r *placementpb.Registered, session u
 	})
 	for _, d := range r.Decided {
 		a.checkDecided(d)
+		a.w.sightings.count(depositAtRegistration, a.deposits.decision(a.w, d))
 	}
 }
 

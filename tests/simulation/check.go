@@ -102,6 +102,9 @@ func (c *checker) node(n *simNode) error {
 		if err != nil {
 			return fmt.Errorf("group %d: %w", id, err)
 		}
+		if a.Machine, err = appendDeposits(a.Machine, db, id); err != nil {
+			return fmt.Errorf("group %d: %w", id, err)
+		}
 		at := [2]uint64{id, a.Index}
 		if c.applied == nil {
 			c.applied = map[[2]uint64]appliedState{}

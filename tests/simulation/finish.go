@@ -99,6 +99,9 @@ func (w *world) finish() error {
 	if err := w.awaitHoldings(last); err != nil {
 		return err
 	}
+	if err := w.awaitDiscards(); err != nil {
+		return err
+	}
 	if err := w.awaitReadiness(last, compacted); err != nil {
 		return err
 	}

@@ -120,7 +120,7 @@ func (n *simNode) config() node.CoreConfig {
 						return errCrash
 					}
 				}
-				return errors.Join(w.beforeCommit(b), n.committingHeads(b), n.cpu.charge(shard, b), n.makeRoom(b))
+				return errors.Join(w.auditor.committing(n, b), w.beforeCommit(b), n.committingHeads(b), n.cpu.charge(shard, b), n.makeRoom(b))
 			},
 		},
 		// Deletes of few keys are large ones here.

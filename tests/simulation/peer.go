@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -98,7 +99,7 @@ func (x *exchange) serving() bool {
 
 // answer sends the result, which is copied into out.
 func (x *exchange) answer(out, result proto.Message, err error) {
-	x.p.carries(result)
+	x.p.returns(result)
 	x.respond(func() {
 		if err == nil {
 			proto.Merge(out, result)
@@ -192,6 +193,11 @@ func (p *peer) Call(method string, in, out proto.Message, done func(error)) (can
 			x.refuse(core.Remote.StartAwait(m, func(r *rangepb.AwaitResponse) { x.answer(out, r, nil) }))
 		case *rangepb.TransferLeaderRequest:
 			x.refuse(core.Remote.StartTransfer(m, func(r *rangepb.TransferLeaderResponse) { x.answer(out, r, nil) }))
+		case *depositpb.DepositRequest:
+			x.refuse(core.Deposits.Start(proto.CloneOf(m), func(r *depositpb.DepositResponse) {
+				p.to.w.sightings.count(failedDeposit, r.Failure != "")
+				x.answer(out, r, nil)
+			}))
 		case *placementpb.MeasureSpansRequest:
 			x.answer(out, core.Policy.Meter.Measure(context.Background(), m), nil)
 		case *placementpb.MeasureHistoryRequest:
@@ -228,7 +234,7 @@ func (p *peer) Invoke(_ context.Context, method string, in, out proto.Message) e
 	}
 	result, err := p.to.handle(method, in)
 	p.carries(in)
-	p.carries(result)
+	p.returns(result)
 	if err == nil {
 		proto.Merge(out, result)
 		p.from.n.readErasedHistory(in, out)
@@ -294,7 +300,7 @@ func (x *exchange) flush(session rangeremote.FeedSession, h remote.FeedHandler) 
 	}
 	w := x.p.to.w
 	w.failedIf(session.Flush(func(m *rangepb.FeedsResponse) error {
-		x.p.carries(m)
+		x.p.returns(m)
 		x.respond(func() {
 			w.stats.Fed++
 			w.stats.FedPrevious += countPrevious(m.GetChunk().GetEvents())

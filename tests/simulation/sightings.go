@@ -88,6 +88,10 @@ const (
 	readOutsideScope
 	recoveryFromStraggler
 	recoveryWithPartialCuts
+	decidedDeposit
+	depositAtRegistration
+	failedDeposit
+	discardedDeposit
 	sightingCount
 )
 
@@ -115,6 +119,7 @@ var sightingNames = [sightingCount]string{
 	"abandoned move into a tenant", "failed promotion of a tenant", "promotion of a tenant", "writes beside a fenced tenant",
 	"witnesses after a heavy load", "serializable read of a straggler and a range outside the scope",
 	"recovery from a straggler", "recovery with a survivor whose cuts leave the straggler out",
+	"decided deposit", "reference to a deposit at a registration", "failed deposit", "discarded deposit",
 }
 
 // sightings watches the messages between nodes for rare states. It changes nothing.

@@ -17,6 +17,8 @@ type thresholds struct {
 	evaluationRows, evaluationBytes int
 	// wideRanges is the most that a write latches in key order.
 	wideRanges int
+	// depositBytes is the size from which a range's part of a transaction bypasses the sequencer.
+	depositBytes int
 	// chunkBytes bounds an answer to a remote read.
 	chunkBytes uint32
 	watch      watch.Limits
@@ -35,6 +37,7 @@ func drawThresholds(c Case) *thresholds {
 		evaluationRows:   oneOf(c, "evaluation rows", 16, 64, 0),
 		evaluationBytes:  oneOf(c, "evaluation bytes", 256, 0, 0),
 		wideRanges:       oneOf(c, "wide ranges", 1, 1, 2, 4, 0),
+		depositBytes:     oneOf(c, "deposit bytes", 1, 1, 20, 30, 0),
 		chunkBytes:       oneOf[uint32](c, "chunk bytes", 50, 200, 4<<10),
 		watch: watch.Limits{
 			BufferBytes: oneOf(c, "watch buffer", 4<<10, 16<<10, 0), StreamBytes: oneOf(c, "watch stream", 4<<10, 64<<10),
@@ -54,6 +57,7 @@ func (t *thresholds) tune(c *node.CoreConfig) {
 	c.Router.SpanKeys, c.Limits.MaxDeletedKeys = int64(t.spanKeys), t.spanKeys
 	c.Limits.MaxEvaluationRows, c.Limits.MaxEvaluationBytes = t.evaluationRows, t.evaluationBytes
 	c.Watch.Limits, c.Router.WideRanges = t.watch, t.wideRanges
+	c.Router.DepositBytes = t.depositBytes
 }
 
 func (t *thresholds) remoteChunkBytes() uint32 {

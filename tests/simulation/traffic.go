@@ -2,8 +2,8 @@ package simulation
 
 import "google.golang.org/protobuf/proto"
 
-// volume is what a node has sent and received.
-type volume struct{ messages, bytes int }
+// volume is what a node has sent and received. sent is the part of the bytes that it has sent.
+type volume struct{ messages, bytes, sent int }
 
 // traffic counts what crosses the network, by node index. A nil traffic counts nothing.
 //
@@ -11,14 +11,13 @@ type volume struct{ messages, bytes int }
 // protobuf encoding, without the headers of gRPC and TCP.
 type traffic map[int]volume
 
-// add counts one message between two nodes.
+// add counts one message from a to b.
 func (t traffic) add(a, b, bytes int) {
 	if t == nil {
 		return
 	}
-	for _, node := range [...]int{a, b} {
-		t[node] = volume{t[node].messages + 1, t[node].bytes + bytes}
-	}
+	t[a] = volume{t[a].messages + 1, t[a].bytes + bytes, t[a].sent + bytes}
+	t[b] = volume{t[b].messages + 1, t[b].bytes + bytes, t[b].sent}
 }
 
 // message counts a message of a stream.
@@ -40,5 +39,8 @@ func (t traffic) frame(a, b int, msg any) {
 	t.add(a, b, bytes)
 }
 
-// carries counts a message between the two nodes.
+// returns counts a message from the other node.
+func (p *peer) returns(m proto.Message) { p.to.w.net.traffic.message(p.to.index, p.from.n.index, m) }
+
+// carries counts a message to the other node.
 func (p *peer) carries(m proto.Message) { p.to.w.net.traffic.message(p.from.n.index, p.to.index, m) }

@@ -1,0 +1,98 @@
+// Package depositrpc takes a deposit from a transaction's coordinator to the leader of its range.
+package depositrpc
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/proto/depositpb"
+)
+
+// Server gives deposits to the replicas of this node.
+type Server struct {
+	depositpb.UnimplementedDepositsServer
+	ClusterID uint64
+	// Post puts an item into the inbox of a range, or refuses it.
+	Post func(rangeID uint64, item *deposit.Request)
+}
+
+// Start is Deposit without blocking. It either returns an error or calls done once.
+func (s *Server) Start(m *depositpb.DepositRequest, done func(*depositpb.DepositResponse)) error {
+	if m.GetClusterId() != s.ClusterID {
+		return status.Errorf(codes.FailedPrecondition, "request of cluster %x, this node is of %x", m.GetClusterId(), s.ClusterID)
+	}
+	if m.GetRangeId() == 0 {
+		return status.Error(codes.InvalidArgument, "request names no range")
+	}
+	s.Post(m.RangeId, &deposit.Request{
+		Owner: deposit.Owner{Node: m.OwnerNode, Session: m.OwnerSession, Number: m.OwnerNumber},
+		Term:  m.Term, Session: m.Session, Effects: m.Effects,
+		Done: func(err error) {
+			answer := &depositpb.DepositResponse{}
+			if err != nil {
+				answer.Failure = "deposit failed: " + err.Error()
+			}
+			done(answer)
+		},
+	})
+	return nil
+}
+
+// Deposit implements depositpb.DepositsServer. The deposit goes on if the caller leaves.
+func (s *Server) Deposit(ctx context.Context, m *depositpb.DepositRequest) (*depositpb.DepositResponse, error) {
+	answered := make(chan *depositpb.DepositResponse, 1)
+	if err := s.Start(m, func(answer *depositpb.DepositResponse) { answered <- answer }); err != nil {
+		return nil, err
+	}
+	select {
+	case answer := <-answered:
+		return answer, nil
+	case <-ctx.Done():
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+}
+
+// Client sends the deposits of one server.
+type Client struct {
+	ClusterID uint64
+	// Leader returns the node that is believed to lead a range, or 0, and whether that is this one.
+	Leader func(rangeID uint64) (node uint64, here bool)
+	// Local is nil on a server without replicas.
+	Local *Server
+	// Call is remote.Ranges.Call.
+	Call func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
+	// Timeout ends a call that its sender has not cancelled.
+	Timeout time.Duration
+}
+
+var errNoLeader = errors.New("deposit failed: no leader is known")
+
+// Send asks one node only, since no other leader has the owner's latch. It does not block.
+func (c *Client) Send(rangeID uint64, r *deposit.Request) (cancel func()) {
+	node, here := c.Leader(rangeID)
+	switch {
+	case here && c.Local != nil:
+		c.Local.Post(rangeID, r)
+		return func() {}
+	case here || node == 0:
+		r.Done(errNoLeader)
+		return func() {}
+	}
+	m := &depositpb.DepositRequest{
+		ClusterId: c.ClusterID, RangeId: rangeID, Term: r.Term, Session: r.Session, Effects: r.Effects,
+		OwnerNode: r.Owner.Node, OwnerSession: r.Owner.Session, OwnerNumber: r.Owner.Number,
+	}
+	answer := &depositpb.DepositResponse{}
+	return c.Call(node, depositpb.Deposits_Deposit_FullMethodName, m, answer, c.Timeout, func(err error) {
+		if err == nil && answer.Failure != "" {
+			err = errors.New(answer.Failure)
+		}
+		r.Done(err)
+	})
+}
