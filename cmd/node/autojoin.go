@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/patience"
 	"github.com/hawser-kv/hawser/placement/join"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -29,7 +30,7 @@ func (n *process) joinNode(id uint64) join.Node {
 	return join.Node{
 		Self:  &placementpb.FoundingMember{NodeId: id, Name: validText(c.Name), PeerUrls: slices.Sorted(slices.Values(urlStrings(c.InitialAdvertisePeerURLs)))},
 		Seeds: slices.Sorted(slices.Values(urlStrings(c.Join))), Token: c.InitialClusterToken,
-		Network: joinNetwork{n}, NewID: newID, ElectionTimeout: c.ElectionTimeout,
+		Network: newJoinNetwork(n), NewID: newID, ElectionTimeout: c.ElectionTimeout, MaxDoublings: patience.MaxDoublings,
 	}
 }
 

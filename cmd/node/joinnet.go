@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/patience"
 	"github.com/hawser-kv/hawser/placement/join"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
@@ -19,24 +21,52 @@ import (
 
 // This file carries the requests of package join over gRPC.
 
+// joinProbes is how many times as long as a probe a request to join may take.
+const joinProbes = 5
+
 // joinNetwork implements join.Network.
-type joinNetwork struct{ n *process }
+type joinNetwork struct {
+	n *process
+	// seeds has the back-off for each URL of --join, and others that for all other nodes.
+	seeds  map[string]*patience.Patience
+	others *patience.Patience
+}
+
+func newJoinNetwork(n *process) joinNetwork {
+	j := joinNetwork{n, map[string]*patience.Patience{}, new(patience.Patience)}
+	for _, seed := range urlStrings(n.cfg.Join) {
+		j.seeds[seed] = new(patience.Patience)
+	}
+	return j
+}
+
+func (j joinNetwork) patienceWith(urls []string) *patience.Patience {
+	for _, u := range urls {
+		if p := j.seeds[u]; p != nil {
+			return p
+		}
+	}
+	return j.others
+}
 
 func (j joinNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
-	return callJoins(j.n, urls, r, placementpb.JoinsClient.Probe, done)
+	return callJoins(j, urls, 1, r, placementpb.JoinsClient.Probe, done)
 }
 
 func (j joinNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) func() {
-	return callJoins(j.n, urls, r, placementpb.JoinsClient.Join, done)
+	return callJoins(j, urls, joinProbes, r, placementpb.JoinsClient.Join, done)
 }
 
-func callJoins[Request, Response any](n *process, urls []string, r Request,
+// callJoins makes a request on a new connection, within so many timeouts of a dial.
+func callJoins[Request, Response any](j joinNetwork, urls []string, dials time.Duration, r Request,
 	method func(placementpb.JoinsClient, context.Context, Request, ...grpc.CallOption) (Response, error), done func(Response, error),
 ) func() {
-	ctx, cancel := context.WithCancel(context.Background())
+	cfg := j.n.peerNetwork()
+	cfg.Unlisted = j.patienceWith(urls)
+	network := peernet.New(cfg)
+	ctx, cancel := cfg.Unlisted.Limit(context.Background(), dials*network.DialTimeout())
 	call := func() (resp Response, err error) {
 		defer cancel()
-		network := peernet.New(n.peerNetwork())
 		defer network.Stop()
 		// Dialling first keeps gRPC's wording out of the errors of DNS and TLS.
 		socket, err := network.DialDirect(ctx, urls)
@@ -55,6 +85,8 @@ func callJoins[Request, Response any](n *process, urls []string, r Request,
 			err = errors.New("it is a client URL; --join takes peer URLs, usually with port 2380")
 		case status.Code(err) == codes.Unimplemented:
 			err = join.ErrOldRelease
+		case status.Code(err) == codes.DeadlineExceeded:
+			err = context.DeadlineExceeded
 		case err != nil:
 			err = errors.New("the connection failed; check that this is a peer URL, and the --peer-* TLS flags: " + status.Convert(err).Message())
 		}

@@ -62,8 +62,8 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	network, cluster := n.peerNetwork(), c.Version // a copy, because wiring writes the field while the network runs
-	network.Quiet = func() bool { return feature.QuietLinks.In(cluster.Current()) }
 	presumed := presumedVersion(cluster.Version)
+	network.Quiet = func() bool { return feature.QuietLinks.In(presumed()) }
 	network.RelaysProxies = func() bool { return feature.RelayedProxies.In(presumed()) }
 	p.transport = transport.New(transport.Config{
 		ClusterID: c.ClusterID, NodeID: c.NodeID,

@@ -42,6 +42,9 @@ type Node struct {
 	// NewID draws a member id or a cluster id, which is never 0.
 	NewID           func() uint64
 	ElectionTimeout time.Duration
+	// MaxDoublings is how often the Network may double a request's timeout. Unless it is 0, the Network
+	// ends requests by itself.
+	MaxDoublings int
 }
 
 // probeTimeout allows for TCP and TLS. A DNS lookup that takes longer must serve a later probe.
@@ -80,7 +83,7 @@ func (n *Node) status(c *placementpb.JoinCaller) *placementpb.JoinStatus {
 
 // probe returns the status of the node at the URLs, if that has this node's token.
 func (n *Node) probe(t *background.Task, urls []string, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
-	s, err := background.Await(t, n.probeTimeout(), func(done func(*placementpb.JoinStatus, error)) func() {
+	s, err := background.Await(t, n.probeTimeout()<<n.MaxDoublings, func(done func(*placementpb.JoinStatus, error)) func() {
 		return n.Network.Probe(urls, r, done)
 	})
 	if err == nil && (s.Node == nil || !hmac.Equal(s.Proof, n.answerProof(r.Caller))) {

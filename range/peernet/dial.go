@@ -5,10 +5,14 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/patience"
 )
 
 // errHandshaking ends a repeated attempt that has reached the same address again.
@@ -41,8 +45,9 @@ func (n *Network) attempts(endpoints []endpoint) ([]attempt, error) {
 // dialAny connects to the first endpoint that answers. An attempt starts when the previous one
 // has failed or has had a head start, so an address that drops packets delays the others little.
 // While attempts hang, they are repeated: a name may resolve to a new address by then. But a TLS
-// handshake with the same address is not, since the peer may only be short of CPU.
-func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *patience) (net.Conn, endpoint, error) {
+// handshake with the same address is not, since the peer may only be short of CPU. The exception is
+// one repeat when the peer proves responsive: the first handshake may have reached its predecessor.
+func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *patience.Patience) (net.Conn, endpoint, error) {
 	attempts, err := n.attempts(endpoints)
 	if err != nil {
 		return nil, endpoint{}, err
@@ -58,14 +63,18 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *p
 	defer close(returned)
 	failures := make([]error, len(attempts))
 	handshaking := make([]sync.Map, len(attempts)) // sets of remote addresses
+	var repeated atomic.Bool
 	try := func(i int) {
 		conn, err := n.dialOne(ctx, attempts[i])
 		if err == nil && attempts[i].secure {
 			remote := fmt.Sprint(conn.RemoteAddr())
 			if _, busy := handshaking[i].LoadOrStore(remote, nil); busy {
-				err = errors.Join(errHandshaking, conn.Close())
+				err = errHandshaking
+				if n.knock(ctx, conn) && !repeated.Swap(true) {
+					handshaking[i].Delete(remote)
+				}
 			} else {
-				patience.handshakes.Add(1)
+				patience.Handshakes.Add(1)
 				conn, err = n.secure(ctx, conn, attempts[i].endpoint)
 				if ctx.Err() == nil {
 					handshaking[i].Delete(remote)
@@ -116,6 +125,19 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint, patience *p
 		}
 	}
 	return nil, endpoint{}, errors.Join(failures...)
+}
+
+// knock closes a connection that has carried nothing, and reports whether the peer soon closes its end.
+// Unlike accepting it, which the kernel does, that takes a process that runs.
+func (n *Network) knock(ctx context.Context, conn net.Conn) bool {
+	defer conn.Close()
+	defer closeWith(ctx, conn)()
+	half, ok := conn.(interface{ CloseWrite() error })
+	if !ok || half.CloseWrite() != nil || conn.SetReadDeadline(time.Now().Add(n.cfg.ElectionTimeout/2)) != nil {
+		return false
+	}
+	_, err := io.Copy(io.Discard, conn)
+	return err == nil
 }
 
 // dialOne resolves the endpoint's host name anew and connects, without TLS.

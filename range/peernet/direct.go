@@ -12,9 +12,9 @@ func (n *Network) DialDirect(ctx context.Context, urls []string) (net.Conn, erro
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := n.unlisted.limit(ctx, n.DialTimeout())
+	ctx, cancel := n.cfg.Unlisted.Limit(ctx, n.DialTimeout())
 	defer cancel()
-	conn, _, err := n.dialAny(ctx, endpoints, &n.unlisted)
+	conn, _, err := n.dialAny(ctx, endpoints, n.cfg.Unlisted)
 	return conn, err
 }
 
@@ -26,8 +26,8 @@ func (n *Network) DialMember(ctx context.Context, member Identity, urls []string
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := n.unlisted.limit(ctx, n.DialTimeout())
+	ctx, cancel := n.cfg.Unlisted.Limit(ctx, n.DialTimeout())
 	defer cancel()
-	p := &peer{id: member.Node, cluster: member.Cluster, ctx: n.ctx, endpoints: endpoints, path: &path{ctx: n.ctx}, patience: &n.unlisted}
+	p := &peer{id: member.Node, cluster: member.Cluster, ctx: n.ctx, endpoints: endpoints, path: &path{ctx: n.ctx}, patience: n.cfg.Unlisted}
 	return n.open(ctx, p, p.path)
 }

@@ -21,6 +21,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/patience"
 	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
@@ -61,6 +62,8 @@ type Config struct {
 	ProbedByStranger func()
 	// ProbedBy is ProbedByStranger with the identity of that member. May be nil.
 	ProbedBy func(clusterID, nodeID uint64)
+	// Unlisted is the back-off of DialDirect and DialMember, which a caller can keep beyond one Network. May be nil.
+	Unlisted *patience.Patience
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -96,6 +99,9 @@ func (c *Config) ensureDefaults() {
 	if c.Proxy == nil {
 		c.Proxy = http.ProxyFromEnvironment
 	}
+	if c.Unlisted == nil {
+		c.Unlisted = new(patience.Patience)
+	}
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
 	}
@@ -112,8 +118,7 @@ type Network struct {
 	tick                 time.Duration
 	clientTLS, serverTLS func() (*tls.Config, error)
 	warnings             loglimit.Limiter
-	// unlisted is shared by the dials of DialDirect and DialMember.
-	unlisted patience
+	turns                turns
 
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -137,7 +142,7 @@ type peer struct {
 	// due asks for the next probe; seen ends the pause before the next attempt to connect.
 	due, seen chan struct{}
 	activity  activity
-	patience  *patience
+	patience  *patience.Patience
 
 	endpoints   []endpoint
 	preferred   int // index of the endpoint to try first
@@ -170,6 +175,7 @@ func New(cfg Config) *Network {
 		peers: make(map[uint64]*peer), sessions: make(map[sessionID]*inbound), table: route.Table{Self: cfg.NodeID},
 		dialled: make(map[sessionID]*session), warnings: loglimit.Limiter{Interval: time.Minute},
 	}
+	n.turns.taken = make(chan struct{}, maxTurns)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.running.Go(n.keepRoutes)
 	return n
@@ -216,7 +222,7 @@ func (n *Network) SetPeers(urls map[uint64][]string) error {
 		p := n.peers[id]
 		switch {
 		case p == nil:
-			p = &peer{id: id, patience: new(patience), due: make(chan struct{}, 1), seen: make(chan struct{}, 1)}
+			p = &peer{id: id, patience: new(patience.Patience), due: make(chan struct{}, 1), seen: make(chan struct{}, 1)}
 			p.ctx, p.cancel = context.WithCancel(n.ctx)
 			n.peers[id] = p
 		case slices.Equal(p.endpoints, endpoints):
@@ -249,7 +255,7 @@ func (n *Network) Routes() map[uint64]route.Route {
 }
 
 // MaxDialTimeout is how long a caller should allow for a dial, which ends by itself.
-func (n *Network) MaxDialTimeout() time.Duration { return n.DialTimeout() << maxPatience }
+func (n *Network) MaxDialTimeout() time.Duration { return n.DialTimeout() << patience.MaxDoublings }
 
 // DialTimeout is the timeout of a dial until a TLS handshake with its peer has timed out.
 func (n *Network) DialTimeout() time.Duration { return max(2*time.Second, 2*n.cfg.ElectionTimeout) }

@@ -14,13 +14,13 @@ import (
 )
 
 // Dial opens a stream to a peer, which follows the route to that peer. A stream to an older release
-// is a plain connection. It gives up after MaxDialTimeout at the latest.
+// is a plain connection. Once it has its turn, it gives up after MaxDialTimeout at the latest.
 func (n *Network) Dial(ctx context.Context, node uint64) (net.Conn, error) {
 	p, err := n.peer(node)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := p.patience.limit(ctx, n.DialTimeout())
+	ctx, cancel := n.beginDial(ctx, p)
 	defer cancel()
 	for {
 		path := n.pathTo(p)
@@ -149,7 +149,7 @@ func (n *Network) confirmStall(ctx context.Context, s *session, p *peer, on *pat
 }
 
 func (n *Network) resume(ctx context.Context, s *session, p *peer, path *path, h hello) error {
-	ctx, cancel := p.patience.limit(ctx, n.DialTimeout())
+	ctx, cancel := n.beginDial(ctx, p)
 	defer cancel()
 	onPath, cancelOnPath := either(ctx, path.ctx)
 	defer cancelOnPath()

@@ -2,11 +2,14 @@ package peernet
 
 import (
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/patience"
 )
 
 func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {
@@ -29,11 +32,11 @@ func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := &peer{id: 2, patience: new(patience), endpoints: endpoints}
+			p := &peer{id: 2, patience: new(patience.Patience), endpoints: endpoints}
 			var waits []float64
 			for i := range want {
 				if i == len(want)-1 {
-					<-time.After(maxPatience * patienceHalfLife)
+					<-time.After(patience.MaxDoublings * patience.HalfLife)
 				}
 				began := time.Now()
 				if _, err := n.dialProbes(t.Context(), p); err == nil {
@@ -41,8 +44,8 @@ func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {
 				}
 				waits = append(waits, time.Since(began).Seconds())
 			}
-			if !slices.Equal(waits, want) || int(p.patience.handshakes.Load()) > len(want) {
-				t.Errorf("%s: %d handshakes and waits of %v s, want %v", url, p.patience.handshakes.Load(), waits, want)
+			if !slices.Equal(waits, want) || int(p.patience.Handshakes.Load()) > len(want) {
+				t.Errorf("%s: %d handshakes and waits of %v s, want %v", url, p.patience.Handshakes.Load(), waits, want)
 			}
 		})
 	}
@@ -68,7 +71,7 @@ func TestAHangingHandshakeDoesNotHideANewAddress(t *testing.T) {
 		}})
 		defer n.Stop()
 		_, err := n.DialDirect(t.Context(), []string{"https://pod.test:1"})
-		if got := n.unlisted.handshakes.Load(); err == nil || got != 2 {
+		if got := n.cfg.Unlisted.Handshakes.Load(); err == nil || got != 2 {
 			t.Errorf("%d handshakes, want one for each address: %v", got, err)
 		}
 	})
@@ -90,5 +93,34 @@ func TestDialPatientlyRetriesOnlySlowHandshakes(t *testing.T) {
 				t.Errorf("%s: %v after %v, want %v", url, err, time.Since(began), want)
 			}
 		})
+	}
+}
+
+// The first process never answers, and its connection stays open when a second takes over the address.
+func TestAHangingHandshakeDoesNotHideANewProcess(t *testing.T) {
+	l := listen(t)
+	go func() {
+		first, err := l.Accept()
+		if err != nil {
+			return
+		}
+		defer first.Close()
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			if n, _ := conn.Read(make([]byte, 1)); n > 0 {
+				_ = first.Close() // That ends the dial.
+			}
+			_ = conn.Close()
+		}
+	}()
+	n := New(Config{NodeID: 1, Proxy: noProxy, ElectionTimeout: testElection})
+	defer n.Stop()
+	n.cfg.Unlisted.TimedOut(patience.MaxDoublings)
+	_, err := n.DialDirect(t.Context(), []string{"https://" + l.Addr().String()})
+	if got := n.cfg.Unlisted.Handshakes.Load(); got != 2 || errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("%d handshakes, want one for each process: %v", got, err)
 	}
 }

@@ -38,7 +38,7 @@ func (n *Network) keepRoutes() {
 		}
 		n.mu.Lock()
 		n.lag.observe(time.Since(due), n.tick, len(n.peers))
-		if excused += n.tick; excused <= n.lag.extra() {
+		if excused += n.tick; excused <= n.tickDelay() {
 			n.mu.Unlock()
 			continue
 		}
@@ -114,7 +114,7 @@ func (n *Network) longer(pause time.Duration) time.Duration {
 }
 
 func (n *Network) dialProbes(ctx context.Context, p *peer) (net.Conn, error) {
-	ctx, cancel := p.patience.limit(ctx, n.DialTimeout())
+	ctx, cancel := n.beginDial(ctx, p)
 	defer cancel()
 	conn, e, err := n.dialAny(ctx, n.endpointsOf(p), p.patience)
 	if err != nil {
@@ -147,7 +147,7 @@ func (n *Network) probe(ctx context.Context, p *peer, conn net.Conn) {
 	sending.Go(func() {
 		for ctx.Err() == nil {
 			if !waiting.Swap(true) {
-				tick := n.tick<<p.patience.doublings() + n.lag.extra()
+				tick := n.tick<<p.patience.Doublings() + n.lag.extra()
 				_ = conn.SetReadDeadline(time.Now().Add(route.TicksPerElection*tick + n.cfg.Slack())) // fails only if reading does
 			}
 			n.mu.Lock()
@@ -166,8 +166,8 @@ func (n *Network) probe(ctx context.Context, p *peer, conn net.Conn) {
 		reaches, err := readIDs[uint16](reader)
 		_ = conn.SetReadDeadline(time.Time{}) // fails only if reading does
 		waiting.Store(false)
-		if errors.Is(err, os.ErrDeadlineExceeded) && p.patience.handshakes.Load() > 0 {
-			p.patience.timedOut(p.patience.doublings())
+		if errors.Is(err, os.ErrDeadlineExceeded) && p.patience.Handshakes.Load() > 0 {
+			p.patience.TimedOut(p.patience.Doublings())
 		}
 		n.mu.Lock()
 		if err != nil {

@@ -54,7 +54,7 @@ func (n *Network) answerRecall(conn net.Conn, h hello) error {
 
 // tell sends a hello on a connection of its own and returns the reply. It gives up when the route changes.
 func (n *Network) tell(ctx context.Context, p *peer, path *path, h hello) error {
-	ctx, cancel := p.patience.limit(ctx, n.DialTimeout())
+	ctx, cancel := n.beginDial(ctx, p)
 	defer cancel()
 	defer context.AfterFunc(path.ctx, cancel)()
 	conn, err := n.connect(ctx, p, path)

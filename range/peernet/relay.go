@@ -60,7 +60,7 @@ func (n *Network) dialTunnel(ctx context.Context, to *peer, secure bool) (net.Co
 	if len(endpoints) == 0 {
 		return nil, refusedTarget
 	}
-	ctx, cancel := to.patience.limit(ctx, n.DialTimeout())
+	ctx, cancel := to.patience.Limit(ctx, n.DialTimeout())
 	defer cancel()
 	conn, _, err := n.dialAny(ctx, endpoints, to.patience)
 	if err != nil {

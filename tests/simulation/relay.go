@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -66,7 +67,7 @@ func (r *relays) tick(n *simNode) {
 	if !n.up() {
 		return
 	}
-	state.table.Quiet = n.core.Version.Current() >= placementpb.Version4
+	state.table.Quiet = cmp.Or(n.core.Version.Current(), placementpb.Version(n.core.Version.Stored())) >= placementpb.Version4
 	for peer, a := range state.activity {
 		state.table.Observe(uint64(peer+1), a)
 	}
