@@ -82,6 +82,11 @@ func TestDistImageMatchesTheDockerfile(t *testing.T) {
 func TestDistImageContents(t *testing.T) {
 	img := unpackImage(t)
 	expectDeclared(t, filepath.Join(img.root, "usr/bin/hawser"), filepath.Join(img.root, "usr/share/doc/hawser"))
+	etcdctl := filepath.Join(img.root, "usr/local/bin/etcdctl")
+	expectDeclared(t, etcdctl, filepath.Join(img.root, "usr/share/doc/etcdctl"))
+	if build := runProgram(t, ".", "go", "version", "-m", etcdctl); !strings.Contains(build, "CGO_ENABLED=0") {
+		t.Errorf("etcdctl may need libraries that the image lacks:\n%s", build)
+	}
 	if !x509.NewCertPool().AppendCertsFromPEM([]byte(readText(t, img.root, "etc/ssl/certs/ca-certificates.crt"))) {
 		t.Error("the image has no root certificates")
 	}
