@@ -461,8 +461,10 @@ ci: ci-short test-long race-concurrent ## what a commit must pass: ci-short, the
 
 ##@ Release
 
+DIST_TOOLS := $(addprefix $(TOOLS)/,nfpm cyclonedx-gomod go-licenses umoci cacerts)
+
 .PHONY: dist
-dist: build $(addprefix $(TOOLS)/,nfpm cyclonedx-gomod go-licenses umoci cacerts) ## archives, Debian packages, OCI images, SBOMs and checksums for PLATFORMS, in ./dist
+dist: build $(DIST_TOOLS) ## archives, Debian packages, OCI images, SBOMs and checksums for PLATFORMS, in ./dist
 	.ci/dist '$(VERSION)' '$(LDFLAGS)' $(PLATFORMS)
 
 .PHONY: dist-test
@@ -470,12 +472,32 @@ dist-test: PLATFORMS = $(shell go env GOOS)/$(shell go env GOARCH)
 dist-test: dist ## unpack this platform's packages and image outside the checkout and serve a put (needs bubblewrap)
 	HAWSER_DIST=$(CURDIR)/dist go test -count=1 -run '^TestDist' $(TESTFLAGS) ./cmd/hawser
 
+GUEST_RELEASE := bin/releases/$(lastword $(RELEASES))/src
+
+.PHONY: guest guest-stages
+guest: PLATFORMS = linux/amd64
+guest: dist ## the package, the images and the pods in a Debian guest (needs qemu; its first build, root and debootstrap)
+	$(MAKE) guest-stages
+
+guest-stages: bin/guest/disk.img $(GUEST_RELEASE)/dist/SHA256SUMS $(TOOLS)/umoci ## the same with ./dist as it is; TESTFLAGS='-run Kubeadm' selects a stage
+	helm=$$(.ci/program HAWSER_HELM helm kubernetes-helm) && HAWSER_HELM=$$helm HAWSER_GUEST=$(CURDIR)/bin/guest \
+		HAWSER_DIST=$(CURDIR)/dist HAWSER_RELEASE_DIST=$(CURDIR)/$(GUEST_RELEASE)/dist \
+		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/guest
+
+bin/guest/disk.img: tests/guest/build
+	tests/guest/build $(@D)
+
+# The release is packaged by its own Makefile, with this checkout's tools.
+$(GUEST_RELEASE)/dist/SHA256SUMS: | $(GUEST_RELEASE) $(DIST_TOOLS)
+	mkdir -p $(GUEST_RELEASE)/bin && ln -sfn $(TOOLS) $(GUEST_RELEASE)/bin/tools
+	$(MAKE) -C $(GUEST_RELEASE) dist PLATFORMS=linux/amd64 COMMIT=$(lastword $(RELEASES))
+
 .PHONY: api
 api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's exported Go names still work
 	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
 RELEASE_SUITES ?= ci test-alerts test-ui api sim mutants test-costs compat crash limits upgrade many-members fuzz kube kube-churn kube-lists kube-quota \
-	kube-tenants kube-migration kube-follow kube-tenant-moves patroni tenant-moves follow follow-old-etcd s3 seaweedfs coredns helm embed dist-test
+	kube-tenants kube-migration kube-follow kube-tenant-moves patroni tenant-moves follow follow-old-etcd s3 seaweedfs coredns helm embed dist-test guest
 
 .PHONY: release-check
 release-check: ## each of RELEASE_SUITES once for this commit, then a table; resumes if interrupted; RETRY=1 repeats failures

@@ -3,15 +3,13 @@ package manual
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/internal/runbook"
 )
 
 func TestMain(m *testing.M) {
@@ -19,13 +17,11 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-var codeBlock = regexp.MustCompile("(?ms)^```(?:sh|yaml)\n(.*?)^```$")
-
 // reader follows the guides on a site.
 type reader struct {
 	*site
 	// unread has the code blocks of each guide that the test has not used yet.
-	unread map[string][]string
+	unread runbook.Blocks
 	// config is the configuration file of n1.
 	config string
 }
@@ -40,19 +36,13 @@ func TestGuides(t *testing.T) {
 			t.Skip("the guides need", program)
 		}
 	}
-	r := &reader{site: newSite(t), unread: map[string][]string{}}
-	pages, err := filepath.Glob("../../docs/*.md")
-	check(t, err)
-	for _, path := range pages {
-		text, err := os.ReadFile(path)
-		check(t, err)
-		guide := strings.TrimSuffix(filepath.Base(path), ".md")
-		for _, m := range codeBlock.FindAllStringSubmatch(string(text), -1) {
-			r.unread[guide] = append(r.unread[guide], m[1])
-		}
-	}
-	// These need Kubernetes, root or Prometheus. TestCertificateRecipe in tests/crash runs the flags.
+	r := &reader{site: newSite(t), unread: runbook.Read(t, "*")}
+	// These need Kubernetes, root or Prometheus. TestCertificateRecipe in tests/crash runs the flags, and tests/guest
+	// those for systemd and kubeadm.
 	delete(r.unread, "helm")
+	for _, block := range runbook.Section(t, "kubernetes", "kubeadm") {
+		r.take("kubernetes", block)
+	}
 	r.take("production", "apt install")
 	r.take("production", "systemctl enable")
 	r.take("monitoring", "scrape_configs")
@@ -69,23 +59,13 @@ func TestGuides(t *testing.T) {
 	r.backUpAndRestore()
 	r.recoverFromSurvivors()
 	r.runStandby()
-	for guide, blocks := range r.unread {
-		for _, block := range blocks {
-			t.Errorf("add a step for this block of docs/%s.md:\n%s", guide, block)
-		}
-	}
+	r.unread.ExpectNone(t)
 }
 
 // take returns the first unread block of a guide that contains a text.
 func (r *reader) take(guide, text string) string {
 	r.t.Helper()
-	i := slices.IndexFunc(r.unread[guide], func(block string) bool { return strings.Contains(block, text) })
-	if i < 0 {
-		r.t.Fatalf("docs/%s.md has no further block with %q; update this test", guide, text)
-	}
-	block := r.unread[guide][i]
-	r.unread[guide] = slices.Delete(r.unread[guide], i, i+1)
-	return block
+	return r.unread.Take(r.t, guide, text)
 }
 
 var founders = []string{"n1", "n2", "n3"}

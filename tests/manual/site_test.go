@@ -2,7 +2,6 @@ package manual
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/runbook"
 	"github.com/hawser-kv/hawser/tests/ports"
 )
 
@@ -29,16 +29,19 @@ type site struct {
 	dir       string
 	addresses map[string]string
 	running   map[string]*exec.Cmd
+	shell     runbook.Shell
 }
 
 func newSite(t *testing.T) *site {
-	s := &site{t, t.TempDir(), map[string]string{}, map[string]*exec.Cmd{}}
+	s := &site{t: t, dir: t.TempDir(), addresses: map[string]string{}, running: map[string]*exec.Cmd{}}
+	s.shell = runbook.Shell{T: t, Limit: hangLimit, Pause: 200 * time.Millisecond, Exec: func(ctx context.Context, script string) ([]byte, error) {
+		return s.command(ctx, script).CombinedOutput()
+	}}
 	for name, path := range map[string]string{
 		"hawser": compat.ShippedBinary(t), "etcd": etcdtools.Server.Path(t), "etcdctl": etcdtools.Etcdctl.Path(t),
 	} {
 		check(t, os.Symlink(path, filepath.Join(s.dir, name)))
 	}
-	s.write("shell-state", "")
 	t.Cleanup(func() {
 		for name := range s.running {
 			s.kill(name)
@@ -84,35 +87,14 @@ func (s *site) command(ctx context.Context, script string) *exec.Cmd {
 	return cmd
 }
 
-// try runs a script, whose output must match a pattern. Later scripts see its variables and functions.
-func (s *site) try(script, pattern string) (match []string, err error) {
-	ctx, cancel := context.WithTimeout(s.t.Context(), hangLimit)
-	defer cancel()
-	out, err := s.command(ctx, "set -a; . ./shell-state\n"+script+"\n{ export -p; declare -f; } > shell-state").CombinedOutput()
-	if match = regexp.MustCompile("(?s)" + pattern).FindStringSubmatch(string(out)); err != nil || match == nil {
-		return nil, fmt.Errorf("%s\nended with %v; want success and %q in:\n%s", script, err, pattern, out)
-	}
-	return match, nil
-}
-
-// run is try for a script that must succeed at once. It returns the pattern's last group.
 func (s *site) run(script, pattern string) string {
 	s.t.Helper()
-	match, err := s.try(script, pattern)
-	check(s.t, err)
-	return match[len(match)-1]
+	return s.shell.Run(script, pattern)
 }
 
-// await is run for a script that is repeated until it succeeds.
 func (s *site) await(script, pattern string) string {
 	s.t.Helper()
-	poll, end := time.Tick(200*time.Millisecond), time.Now().Add(hangLimit)
-	for {
-		if match, err := s.try(script, pattern); err == nil || (<-poll).After(end) {
-			check(s.t, err)
-			return match[len(match)-1]
-		}
-	}
+	return s.shell.Await(script, pattern)
 }
 
 // serve runs a server until kill or the end of the test.

@@ -1,0 +1,107 @@
+package guest
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/runbook"
+)
+
+// etcdImage holds real etcd.
+const etcdImage = "localhost/etcd:3.7.0"
+
+// kubeadmSettings completes a ClusterConfiguration whose last lines are those of etcd.local. It names nothing
+// that kubeadm would have to download, and all three members share their certificates.
+const kubeadmSettings = `    peerCertSANs: [10.0.0.2, 10.0.0.3]
+    serverCertSANs: [10.0.0.2, 10.0.0.3]
+kubernetesVersion: VERSION
+encryptionAlgorithm: ECDSA-P256
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+localAPIEndpoint: {advertiseAddress: 10.0.0.1}
+nodeRegistration: {name: cp1}
+`
+
+// TestKubeadm follows the guide with kubeadm's own certificates and static pod. A whole control plane does not
+// fit in the guest, so kube-apiserver's manifest is an empty file.
+func TestKubeadm(t *testing.T) {
+	const (
+		contents = "etcdctl get --prefix /registry/ -w json | jq -c .kvs"
+		writePod = "kubeadm init phase etcd local --config kubeadm.yaml"
+	)
+	s := newStage(t)
+	guide := runbook.Blocks{"kubernetes": runbook.Section(t, "kubernetes", "kubeadm")}
+	block := func(text string) string { return guide.Take(t, "kubernetes", text) }
+	s.installTool(etcdtools.Etcdctl)
+	s.installTool(etcdtools.Etcdutl)
+	onHost(t, "sh", "-c", `tar -C "$0" --strip-components=1 --wildcards --no-wildcards-match-slash -xzf "$0"/dist/*-linux-amd64.tar.gz '*/hawser'`, s.shared)
+	onHost(t, "./image", s.shared+"/etcd.tar", etcdImage, etcdtools.Server.Path(t))
+	s.startKubelet("/host/etcd.tar dist/*-amd64-etcd.oci.tar")
+
+	// Tagging stands in for the copy to a registry.
+	image := s.run(without(block("skopeo"), "skopeo")+block("ETCDCTL_CACERT")+`cp /host/hawser /usr/local/bin
+		ctr -n k8s.io images tag $(ctr -n k8s.io images ls -q | grep hawser/etcd:) $image`, `(\S+)\n$`)
+	withHawser := block("imageTag") + kubeadmSettings
+	withEtcd := regexp.MustCompile(`imageRepository: .*\n.*`).ReplaceAllString(withHawser, "imageRepository: localhost\n    imageTag: 3.7.0")
+	configure := func(config string) {
+		s.write("kubeadm.yaml", config)
+		s.run(`: ${version:=$(kubeadm version -o short | grep -o '^v[0-9.]*')}; sed "s/VERSION/$version/" /host/kubeadm.yaml >kubeadm.yaml`, "")
+	}
+
+	configure(withEtcd)
+	s.run("kubeadm init phase certs all --config kubeadm.yaml; touch /etc/kubernetes/manifests/kube-apiserver.yaml; "+writePod, "")
+	s.awaitPod(etcdImage + " 0")
+	want := s.run(`etcdctl put /registry/a 1; etcdctl put /registry/b 2 --lease $(etcdctl lease grant 100000 | cut -d' ' -f2); `+contents, `\[.*lease.*\]`)
+	expect := func(image string) {
+		t.Helper()
+		s.awaitPod(regexp.QuoteMeta(image) + " 0")
+		s.run(contents, regexp.QuoteMeta(want))
+	}
+
+	// Under three nodes. The other two are processes, with the flags that `kubeadm join` gives them.
+	stop := block("kube-apiserver.yaml /etc/kubernetes/\n") + block("save etcd.db") + block("pgrep -x etcd")
+	restore, compare, startAPI := block("hawser snapshot restore"), block("hashkv"), block("kube-apiserver.yaml")
+	s.run(stop, "Snapshot saved")
+	restoreOnly := strings.Replace(regexp.MustCompile(`hawser snapshot restore[^&]*`).FindString(restore), "$old/", "", 1)
+	flags := s.run("echo $(sed -n 's/^    - --/--/p' /etc/kubernetes/etcd.yaml)", `[^\n]+`)
+	for _, i := range []int{2, 3} {
+		name, address := fmt.Sprint("cp", i), fmt.Sprint("10.0.0.", i)
+		rename := strings.NewReplacer("cp1=https://10.0.0.1", "cp1=https://10.0.0.1", "cp1", name, "10.0.0.1", address,
+			"/var/lib/etcd", "/var/lib/"+name, "https://127.0.0.1:2379,", "", "127.0.0.1", address)
+		s.run(rename.Replace(restoreOnly), "Restored")
+		s.run(fmt.Sprintf("ip addr add %s/24 dev br0; systemd-run -u %s hawser %s --initial-cluster-state=existing "+
+			"--initial-cluster=cp1=https://10.0.0.1:2380,%[2]s=https://%[1]s:2380", address, name, rename.Replace(flags)), "")
+	}
+	s.run(restore, "Restored")
+	expect(image)
+	hash := s.await(compare, `^https://10.0.0.\d:2379, (\d+)`)
+	s.run(compare+startAPI, `^(https://10.0.0.\d:2379, `+hash+`\b[^\n]*\n){3}$`)
+	want = s.run("etcdctl put /registry/c 3; "+contents, `\[.*\]`)
+
+	// Back to etcd, as one member.
+	s.run(stop+"systemctl stop cp2 cp3", "Snapshot saved")
+	back := strings.NewReplacer("hawser snapshot", "etcdutl snapshot", "${image:?}", etcdImage).Replace(restore)
+	s.run(regexp.MustCompile(`,cp2=\S+`).ReplaceAllString(back, ""), "restored snapshot")
+	expect(etcdImage)
+	s.run(startAPI, "")
+
+	// Under one node, with a watch open.
+	s.run("etcdctl watch --prefix --rev 1 / >watched 2>&1 & watcher=$!", "")
+	s.await("cat watched", "/registry/b")
+	s.run(block("save before.db"), "Snapshot saved")
+	expect(image)
+	s.run("test -f /var/lib/etcd/member/snap; etcdctl put /after swap", "OK")
+	s.await("cat watched", "/after\nswap")
+
+	// A new cluster.
+	s.run("kill $watcher; rm /etc/kubernetes/manifests/etcd.yaml; while pgrep -x etcd; do sleep 1; done; rm -r /var/lib/etcd", "")
+	configure(withHawser)
+	s.run(writePod, "")
+	s.awaitPod(regexp.QuoteMeta(image) + ` \d`)
+	s.await("etcdctl put /registry/new 1; etcdctl get --prefix / --keys-only", "OK\n/registry/new\n\n$")
+	guide.ExpectNone(t)
+}
