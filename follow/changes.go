@@ -3,6 +3,7 @@ package follow
 import (
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -44,22 +45,32 @@ func (s *session) copyChanges(t *background.Task) (err error) {
 			return err
 		}
 	}
+	defer func() {
+		if s.stream != nil {
+			s.stream.Close()
+		}
+	}()
 	witnessed, err := s.prepare(t)
 	if err != nil {
 		return err
 	}
-	replayed, err := s.replayBacklog(t, witnessed)
-	if err != nil {
+	replayed := false
+	if s.stream != nil { // A load has spooled the backlog, which then costs the source nothing.
+		s.watchedBacklog = math.MaxInt64 / 2
+	} else if replayed, err = s.replayBacklog(t, witnessed); err != nil {
 		return err
 	}
 	// The stream repeats the last applied revision. Its events witness that the history is the same,
 	// and old versions of etcd lose the deletes of a watch's first revision if that is compacted.
 	from := s.writer.Revision()
 	s.writer.saw(from, Changes{})
-	if s.stream, err = s.source.Watch(t, from); err != nil {
-		return fmt.Errorf("watch the source: %w", err)
+	if s.stream == nil {
+		stream, err := s.source.Watch(t, from)
+		if err != nil {
+			return fmt.Errorf("watch the source: %w", err)
+		}
+		s.stream = stream
 	}
-	defer s.stream.Close()
 	s.progress.setError(jobChanges, nil)
 	s.live.Store(true)
 	s.wake.Notify()
@@ -166,6 +177,9 @@ func (s *session) load(t *background.Task, reason error) error {
 		return err
 	}
 	if _, err := s.hold(t, 0); err != nil {
+		return err
+	}
+	if err := s.writer.beforeLoad(t); err != nil {
 		return err
 	}
 	opts := s.Load

@@ -67,6 +67,7 @@ func (c clusterCopy) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeRes
 
 func (clusterCopy) open(*background.Task) error        { return nil }
 func (clusterCopy) checkSource(*background.Task) error { return nil }
+func (clusterCopy) beforeLoad(*background.Task) error  { return nil }
 func (clusterCopy) takeSnapshot(*load.Snapshot) error  { return nil }
 
 func (c clusterCopy) load(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {

@@ -60,6 +60,8 @@ type localCopy interface {
 	open(*background.Task) error
 	// checkSource refuses a source that has become unfit, before a promotion.
 	checkSource(*background.Task) error
+	// beforeLoad precedes the download for a load. It may open the session's stream.
+	beforeLoad(*background.Task) error
 	// takeSnapshot sees a snapshot before it is loaded, and may change it.
 	takeSnapshot(*load.Snapshot) error
 	load(*background.Task, *load.Snapshot, load.Options) error

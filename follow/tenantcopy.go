@@ -36,6 +36,9 @@ func (c *tenantCopy) checkSource(t *background.Task) error {
 	return checkUnshared(t, c.s.Config, c.s.source, c.s.identity)
 }
 
+// beforeLoad lets the load take any time, which it may need beside busy neighbours.
+func (c *tenantCopy) beforeLoad(t *background.Task) error { return c.s.watchAhead(t) }
+
 func (c *tenantCopy) takeSnapshot(snapshot *load.Snapshot) error {
 	if len(snapshot.Auth.State.GetTenants()) > 0 {
 		return errShared

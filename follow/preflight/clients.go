@@ -42,10 +42,10 @@ func (r *report) checkClients() {
 	if total.MaybeKeepAliveStreams > 0 {
 		doubts = append(doubts, fmt.Sprintf("%d keep-alive streams may be theirs, or forwarded renewals", total.MaybeKeepAliveStreams))
 	}
-	if total.WatchStreams > 0 && r.Status.Load == nil && r.Status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_HALTED {
+	if total.WatchStreams > 0 && (r.Status.Load == nil || r.Cluster.Tenant) && r.Status.Phase != adminpb.FollowPhase_FOLLOW_PHASE_HALTED {
 		total.WatchStreams-- // this cluster's own
-		if r.Status.Error != "" {
-			doubts = append(doubts, "one watch stream may be theirs, or that of this follower, which is failing")
+		if r.Status.Error != "" || r.Status.Load != nil {
+			doubts = append(doubts, "one watch stream may be theirs, or that of this follower, which is failing or loading")
 		}
 	}
 	if r.Cluster.Tenant && r.Forward && total.WatchStreams > 0 {

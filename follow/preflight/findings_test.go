@@ -28,7 +28,7 @@ func TestFindings(t *testing.T) {
 		"no metrics": {func(f *Facts) {
 			f.Status, f.Source.Compacted, f.Source.Endpoints[0] = new(adminpb.FollowStatus), true, Endpoint{MetricsErr: errors.New("404")}
 		}, []string{"clients-unknown", "unchecked"}},
-		"no clients": {func(f *Facts) { f.Status = new(adminpb.FollowStatus) }, []string{"no-direct-clients"}},
+		"no clients":               {func(f *Facts) { f.Status = new(adminpb.FollowStatus) }, []string{"no-direct-clients"}},
 		"a member without metrics": {func(f *Facts) { f.Status, f.Source.Members = new(adminpb.FollowStatus), 2 }, []string{"members-missing", "clients-unknown"}},
 		"streams of unknown origin": {func(f *Facts) {
 			f.Status, f.Source.Endpoints[0].Metrics.MaybeKeepAliveStreams = new(adminpb.FollowStatus), 1

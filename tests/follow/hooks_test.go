@@ -14,8 +14,8 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // asFollower has a cluster answer reads from its own copy, in any phase but the load.
@@ -28,6 +28,7 @@ const (
 	beforeIdentify     = "before the source is identified"
 	beforeRevision     = "before the revision is read"
 	beforeSnapshot     = "before the snapshot of a load"
+	afterSnapshot      = "after the snapshot of a load"
 	beforeAuthSnapshot = "before a snapshot for the users"
 	beforeCount        = "before all keys are counted"
 	beforeFence        = "before the fence"
@@ -158,7 +159,11 @@ func (s *hookedSource) Snapshot(t *background.Task, opts load.Options) (*load.Sn
 	if err := s.hooks.run(t, beforeSnapshot); err != nil {
 		return nil, err
 	}
-	return s.Source.Snapshot(t, opts)
+	snapshot, err := s.Source.Snapshot(t, opts)
+	if err == nil {
+		err = s.hooks.run(t, afterSnapshot)
+	}
+	return snapshot, err
 }
 
 func (s *hookedSource) AuthSnapshot(t *background.Task, opts load.Options) (load.Auth, error) {

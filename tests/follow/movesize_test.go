@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -52,6 +53,39 @@ func TestMoveInThatIsCompactedPastLoadsTheDifferences(t *testing.T) {
 	written, err := a.root.Get(r.ctx, "a/", clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithMinModRev(loaded.Header.Revision+1))
 	if r.must(written, err); len(written.Kvs) != 2 {
 		t.Errorf("the second load has written %d keys, want 2", len(written.Kvs))
+	}
+	a.wantMoved(etcd.Client, a.promote())
+}
+
+// The changes exceed the spool's memory.
+func TestMoveInOutlastsACompactionDuringItsLoad(t *testing.T) {
+	r, h := longMove(t), new(hooks)
+	etcd, a := r.etcd(processes.Options{}), r.arrival(1, h)
+	r.write(etcd.Client, 1, 10)
+	var compacted background.Signal
+	fetched := make(chan struct{})
+	h.at(afterSnapshot, func(t *background.Task) error {
+		close(fetched)
+		t.Wait(&compacted, background.Forever)
+		return nil
+	})
+	r.must(nil, a.start(etcd.settings(), false))
+	deadline.Receive(t, fetched)
+	loads := h.always(beforeSnapshot, func(*background.Task) error { return nil })
+	var last int64
+	for i := range 8 {
+		put, err := etcd.Put(r.ctx, fmt.Sprint("large/", i%3), strings.Repeat("v", 300<<10))
+		r.must(put, err)
+		last = put.Header.Revision
+	}
+	r.await("a current watcher", func() bool {
+		page := r.metricsOf(etcd.settings().Endpoints[0])
+		return strings.Contains(page, "mvcc_watcher_total 1\n") && strings.Contains(page, "mvcc_slow_watcher_total 0\n")
+	})
+	r.must(etcd.Compact(r.ctx, last))
+	compacted.Notify()
+	if a.awaitRevision(last); len(loads) > 0 {
+		t.Error("the tenant has loaded again")
 	}
 	a.wantMoved(etcd.Client, a.promote())
 }
@@ -164,7 +198,7 @@ func TestMoveInOfAMillionKeysWhileTheSourceCompacts(t *testing.T) {
 		if p = st.Promotion; st.Phase == phaseFollowing && st.Load == nil && st.Error == "" && (p == nil || p.Step == adminpb.FollowPromotion_STEP_FAILED) {
 			_, _ = a.admin.PromoteMove(r.ctx, tenantA) // A load may have begun.
 		}
-		if loads.Load() > 8 || p.GetAttempt() > 4 {
+		if loads.Load() > 1 || p.GetAttempt() > 4 {
 			t.Fatalf("the move does not converge: %d loads, and %v", loads.Load(), st)
 		}
 		if time.Now().Second()%10 == 0 {

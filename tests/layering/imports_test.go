@@ -218,7 +218,7 @@ follow/load            backup backup/etcdfile backup/scratch follow/ingest mvcc 
 internal/movestate     proto/placementpb                                   !time !net !os !google.golang.org/grpc
 internal/mirror        internal/bulkload internal/cutover internal/importmark backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
 internal/relay         follow mvcc mvcc/spans proto/placementpb proxy/standby   !net !os
-follow                 internal/cutover internal/mirror internal/movestate internal/exposure placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow                 backup/scratch internal/cutover internal/mirror internal/movestate internal/exposure placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load proto/adminpb  !net !os !google.golang.org/grpc
 follow/grpcsource      internal/hold proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
