@@ -86,7 +86,7 @@ func encode(t *testing.T, responses ...*pb.WatchResponse) (messages [][]byte) {
 func receive(t *testing.T, hawser bool, messages [][]byte) (batches []follow.Changes, err error) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	w := &stream{member: new(member), hawser: hawser, watch: &replay{messages: messages}, queue: newQueue()}
+	w := &stream{member: new(member), takesProgress: hawser, watch: &replay{messages: messages}, queue: newQueue()}
 	go func() { w.queue.fail(w.receive(ctx)) }()
 	background.Run(ctx, func(task *background.Task) {
 		for err == nil {
