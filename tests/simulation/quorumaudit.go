@@ -76,15 +76,16 @@ func (a *auditor) requested(n *simNode) {
 	}
 }
 
-// auditQuorums audits every node three times: the first answer names the voters that later queries probe.
+// auditQuorums audits every node for three ticks, often enough to be a heavy load.
 func (w *world) auditQuorums() error {
-	for i := 0; i < 3 && w.auditor != nil; i++ {
+	const pause = tickInterval / 10
+	for end := w.time.now + 3*tickInterval; w.time.now < end && w.auditor != nil; {
 		for _, n := range w.nodes {
 			if n.up() {
 				n.peers.audit.quorum.ask(n)
 			}
 		}
-		until := w.time.now + tickInterval/2
+		until := w.time.now + pause
 		if err := w.stepUntil("an audit", time.Minute, func() bool { return w.time.now >= until }); err != nil {
 			return err
 		}

@@ -132,9 +132,14 @@ func (w *world) straggleAfterLull() error {
 	}
 	outsider := w.nodes[w.opt.Nodes-1] // Watchers leave its scope narrow.
 	return w.withoutOtherFaults(func() error {
-		defer func() { w.restsUntil = 0 }()
+		noTransfers := w.opt.NoTransfers
+		defer func() { w.restsUntil, w.opt.NoTransfers = 0, noTransfers }()
+		w.opt.NoTransfers = true // A new sequencer would end all sessions and scopes.
+		w.restsUntil = w.time.now + time.Hour
+		if err := w.auditQuorums(); err != nil { // Faults have ended the sessions of earlier loads.
+			return err
+		}
 		began := w.time.now
-		w.restsUntil = began + time.Hour
 		err := w.stepUntil("a lull", time.Minute, func() bool { return w.time.now >= began+lullLasts && w.straggler == nil })
 		if err == nil {
 			err = w.auditQuorums()
