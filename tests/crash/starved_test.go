@@ -60,8 +60,8 @@ var connectedPeer = regexp.MustCompile(`"connected to peer","peer":"(\w+)"`)
 // clock. The ration is too small for a sequencer of so many members, so it ends before they must be ready.
 func startStarved(t *testing.T, members []*processes.Member) {
 	const (
-		share  = 0.01 // of a core, for each member
-		budget = 1500 * time.Millisecond
+		share  = 0.02 // of a core, for each member
+		budget = 4 * time.Second
 	)
 	logged := map[*processes.Member]int{}
 	for _, m := range members {
