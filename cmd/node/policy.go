@@ -189,7 +189,7 @@ func (d meteredData) Resolved(s *placementpb.QuotaSpan) (int64, bool) {
 
 func (d meteredData) Replacements() int64 { return d.c.Ranges.Readers.Replacements() }
 
-func (d meteredData) upperBound(span rangepb.Span) (bytes, keys int64, ok bool) {
+func (d meteredData) UpperBound(span rangepb.Span) (bytes, keys int64, ok bool) {
 	return d.c.Statistics.UpperBound(span)
 }
 

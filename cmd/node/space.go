@@ -27,7 +27,7 @@ func wireSpace(c *Core) {
 	})
 	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
 	c.Policy.Meter, c.Policy.History.Meter = prefixquota.NewMeter(meteredData{c}), newHistoryMeter(c)
-	c.Policy.Meter.UpperBound = meteredData{c}.upperBound
+	c.Policy.Meter.Sizes = meteredData{c}
 	c.copyFrontend()
 	c.reclaimer = reclaim.NewDisk(reclaim.Config{
 		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes,

@@ -21,10 +21,10 @@ func (m *Meter) sum(ctx context.Context, y *tally, s *placementpb.QuotaSpan) (su
 			return sum, err
 		}
 		rest.Start = next
-		if s.Exact || m.UpperBound == nil {
+		if s.Exact || m.Sizes == nil {
 			continue
 		}
-		bytes, keys, ok := m.UpperBound(rest)
+		bytes, keys, ok := m.Sizes.UpperBound(rest)
 		bound := Amount{bytes, keys}
 		if !ok || bound.cost() <= sliceChunks*chunkCost {
 			continue

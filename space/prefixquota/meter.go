@@ -27,9 +27,12 @@ type Data interface {
 // Meter measures the local parts of the prefixes that have quotas. It follows the applied events,
 // so it reads only what was overwritten or deleted since. It is safe for concurrent use.
 type Meter struct {
-	// UpperBound, if it is set before the first use, spares puts the wait for a long scan. It returns
-	// at least what is live in a span, with the events that the meter has got, and reads nothing.
-	UpperBound func(rangepb.Span) (bytes, keys int64, ok bool)
+	// Sizes, if it is set before the first use, spares puts the wait for a long scan.
+	Sizes interface {
+		// UpperBound returns at least what is live in a span, with the events that the meter has got.
+		// It reads nothing.
+		UpperBound(rangepb.Span) (bytes, keys int64, ok bool)
+	}
 
 	data    Data
 	tallies atomic.Pointer[tallies]

@@ -218,6 +218,10 @@ func TestMeterFollowsWrites(t *testing.T) {
 	}
 }
 
+type boundFunc func() (bytes, keys int64, ok bool)
+
+func (f boundFunc) UpperBound(rangepb.Span) (int64, int64, bool) { return f() }
+
 func TestPutsDoNotWaitForTheScanOfALargePrefix(t *testing.T) {
 	const keys = 2000
 	s := &store{kvs: map[string]*mvccpb.KeyValue{}, during: func() {}}
@@ -229,10 +233,10 @@ func TestPutsDoNotWaitForTheScanOfALargePrefix(t *testing.T) {
 	s.untold = nil // as before a start
 	want := Amount{keys * int64(len("a/0000")+len(zeros)), keys}
 	asked := 0
-	m.UpperBound = func(rangepb.Span) (int64, int64, bool) {
+	m.Sizes = boundFunc(func() (int64, int64, bool) {
 		asked++
 		return want.Bytes, want.Keys, asked > 1 // The sizes are restored meanwhile.
-	}
+	})
 	span := &placementpb.QuotaSpan{Start: []byte("a/"), End: []byte("a0"), RangeId: 1, Resolve: s.revision}
 	got, ok := m.measure(t.Context(), span)
 	if !ok || got.Bytes < want.Bytes || got.Keys < want.Keys || s.scanned > keys/3 {
