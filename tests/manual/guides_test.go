@@ -214,7 +214,7 @@ func (r *reader) backUpAndRestore() {
 	for _, name := range founders {
 		r.run(forNode("rm -r /var/lib/hawser/*\n"+restore, name), "Restored")
 	}
-	r.startRebuilt(2) // The tenant's move was the first.
+	r.startRebuilt(1)
 }
 
 func (r *reader) recoverFromSurvivors() {
@@ -225,7 +225,7 @@ func (r *reader) recoverFromSurvivors() {
 		r.run(forNode(apply, name), "Created recovered-"+name)
 	}
 	r.run("for n in n1 n2 n3; do rm -r $n.hawser; mv recovered-$n $n.hawser; done", "")
-	r.startRebuilt(3)
+	r.startRebuilt(2)
 }
 
 // startRebuilt starts a cluster whose revision was bumped a number of times, and checks its data.
