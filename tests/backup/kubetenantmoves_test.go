@@ -50,9 +50,13 @@ func TestKubernetesMovesThroughATenant(t *testing.T) {
 			clients.slowestOf(40)
 		}
 		before, conflicts, deferrals := clients.slowestOf(60), clients.conflicts.Load(), clients.deferrals.Load()
+		lists := informers[0].lists.Load() + informers[1].lists.Load()
 		held := to.promote(promote...)
 		t.Logf("%s held requests for %v; the slowest took %v before it and %v around it, with %d conflicts and %d of status 429", strings.Join(promote, " "),
 			held, before, clients.slowestOf(100), clients.conflicts.Load()-conflicts, clients.deferrals.Load()-deferrals)
+		if clients.deferrals.Load() != deferrals || informers[0].lists.Load()+informers[1].lists.Load() != lists {
+			t.Errorf("%s has made a server refill its cache, or an informer list again", promote)
+		}
 		if from == shared.Cluster {
 			stopNeighbour()
 		}
