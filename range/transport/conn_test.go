@@ -132,6 +132,12 @@ func TestRefusedSnapshotKeepsItsConnection(t *testing.T) {
 func TestBothEndsCountTheSameBytes(t *testing.T) {
 	a, b := twoWithSink(t, nil, &sink{})
 	until(t, "streams", func() bool { return a.up(2) && b.up(1) })
+	until(t, "the control stream, whose hello counts too", func() bool {
+		control := &a.peer(2).control
+		control.mu.Lock()
+		defer control.mu.Unlock()
+		return control.open
+	})
 	before, _ := b.Stats(1)
 	a.Send(1, []*raftpb.Message{app(1, 2, 1, make([]byte, 1000))})
 	a.Flush()
