@@ -63,9 +63,9 @@ func TestSkewedClocksAreReportedAndEndNoLogin(t *testing.T) {
 				return len(skews) == 2 && strings.Contains(fmt.Sprint(skews), "is 6m0s ahead") && strings.Contains(fmt.Sprint(skews), "is 1h0m0s behind")
 			})
 			conns = append(conns, testcluster.StartProxy(t, opt, c.PeerURL(0)).Client().ActiveConnection())
-			if n := logs.FilterMessageSnippet("clock skew detected").Len(); n < 3 {
-				t.Errorf("%d servers have warned, want 3", n)
-			}
+			testcluster.Wait(t, func() string { return "warnings of three servers" }, func() bool {
+				return logs.FilterMessageSnippet("clock skew detected").Len() >= 3
+			})
 
 			root := c.Nodes[0].Client()
 			check(root.UserAdd(ctx, "root", "secret"))
