@@ -133,7 +133,8 @@ func (s *skippingScan) iterate(start, end []byte, listing bool) error {
 	}
 	s.dead += c.waste.dead
 	if err == nil && empty && s.at.Confirmed {
-		s.store.counts.index.ConfirmEmpty(start, end, s.at)
+		// After an error, the next scan reads the run again.
+		_ = s.store.counts.index.ConfirmEmpty(start, end, s.store.counts.keys())
 	}
 	live := int64(len(c.nameEnds))
 	if err != nil || !listing || c.waste.cost() < max(s.minWaste(), lookupCost*live) {

@@ -1,13 +1,19 @@
 package counts
 
 import (
-	"bytes"
-	"math"
+	"errors"
+	"slices"
 )
 
 // A scan that decides what is written may not rely on a count alone. It skips only vacant runs, whose
 // emptiness has a second witness: a deletion of their whole span, or a read of their keys. Any creation
 // ends that, whatever the count says.
+//
+// The witness covers every revision from run.asOf on. A read at one revision would not do: a wrong run
+// may know nothing of a deletion before that revision, or of a creation after it.
+
+// errStopScan ends a Scanner.History that has shown enough.
+var errStopScan = errors.New("counts: scan stopped")
 
 // vacantAt reports whether r is known to have no live key at rev.
 func (r *run) vacantAt(rev int64) bool { return r.vacant && r.emptyFrom(rev) }
@@ -15,22 +21,49 @@ func (r *run) vacantAt(rev int64) bool { return r.vacant && r.emptyFrom(rev) }
 // emptyFrom reports whether r is counted as empty at rev and ever since.
 func (r *run) emptyFrom(rev int64) bool { return r.count == 0 && r.asOf <= rev && !r.distrusted() }
 
-// ConfirmEmpty reports that a scan of [start, end) has found no live key. If the span is a run whose
-// count agrees, later scans skip it even with Reading.Confirmed.
-func (x *Index) ConfirmEmpty(start, end []byte, at Reading) {
+// ConfirmEmpty reads [start, end) if it is a run that is counted as empty. If the keys agree, later scans
+// skip it even with Reading.Confirmed.
+func (x *Index) ConfirmEmpty(start, end []byte, scan Scanner) error {
+	s := span{start, end}
+	var candidate *run
+	var from int64
+	x.withRun(s, func(r *run) {
+		from = max(r.asOf, x.mu.forgotten)
+		if !r.vacant && r.emptyFrom(from) {
+			candidate = r
+		}
+	})
+	if candidate == nil {
+		return nil
+	}
+	err := scan.History(start, end, from, func([]byte, int64, int) error { return errStopScan })
+	if errors.Is(err, errStopScan) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	x.withRun(s, func(r *run) {
+		if r == candidate && r.emptyFrom(from) {
+			r.vacant = true
+		}
+	})
+	return nil
+}
+
+// withRun calls fn under the index's locks if s is exactly one valid run.
+func (x *Index) withRun(s span, fn func(r *run)) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	d := &x.mu.dir
-	loc := d.find(start)
+	loc := d.find(s.start)
 	p, r := d.pages[loc.page], d.at(loc)
-	if !bytes.Equal(r.start, start) || !sameEnd(d.runEnd(loc), end) || !x.describesLocked(span{start, end}, at) {
+	if !s.equal(span{r.start, d.runEnd(loc)}) || slices.ContainsFunc(x.mu.invalid.open, s.overlaps) {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if r.emptyFrom(at.Revision) {
-		r.vacant = true
-	}
+	fn(r)
 }
 
 // maybeQueueEmptied has Maintain read a run that deletes of single keys have emptied. Its weight must
@@ -52,17 +85,12 @@ func (x *Index) confirmEmptied(scan Scanner, limit int) error {
 		}
 		x.mu.RLock()
 		_, end, ok := x.mu.dir.locate(r)
-		at := Reading{Revision: math.MaxInt64, Resets: x.resets.Load()}
 		x.mu.RUnlock()
 		if !ok {
 			continue
 		}
-		live, err := scan.CountAt(r.start, end, at.Revision, 0, nil)
-		if err != nil {
+		if err := x.ConfirmEmpty(r.start, end, scan); err != nil {
 			return err
-		}
-		if live == 0 {
-			x.ConfirmEmpty(r.start, end, at)
 		}
 	}
 	return nil
