@@ -38,7 +38,7 @@ type liveCounts struct {
 // StoresHistory implements counts.Host.
 func (c *liveCounts) StoresHistory() bool { return c.storesHistory != nil && c.storesHistory() }
 
-// load reads the count index. It counts the keys of corrupt rows, and all keys if the rows are of an earlier release.
+// load reads the count index. It counts a bounded number of keys for corrupt rows, and all keys if the rows are of an earlier release.
 func (c *liveCounts) load(opts counts.Options, mismatches mismatchReporter) error {
 	x, _, err := counts.Load(c.db, c.reader.forgotten.Load(), opts)
 	if pebble.IsCorruptionError(err) {

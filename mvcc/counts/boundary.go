@@ -73,6 +73,7 @@ func (x *Index) tryCutLocked(key []byte) bool {
 	switch {
 	case r.distrusted():
 		left.doubt, right.doubt = max(r.doubt, r.asOf), max(r.doubt, r.asOf)
+		left.uncounted, right.uncounted = r.uncounted, r.uncounted
 	case r.maxKey == nil || bytes.Compare(r.maxKey, key) < 0:
 		left = r
 	default:

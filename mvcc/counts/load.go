@@ -3,7 +3,6 @@ package counts
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -17,8 +16,8 @@ import (
 // No event needs to be replayed, so replayFrom is math.MaxInt64. If the engine is a DB, the index
 // commits to it what no batch of Apply carries.
 //
-// With an error of corruption, such as ErrCorrupt, the index is usable too: Recover counts the keys
-// of the runs that are affected, or all keys if the rows do not say which those are.
+// With an error of corruption, such as ErrCorrupt, the index is usable too: it distrusts the runs
+// that are affected, or all keys if the rows do not say which those are.
 func Load(engine pebble.Reader, forgotten int64, opts Options) (x *Index, replayFrom int64, err error) {
 	x = New(opts)
 	x.mu.forgotten = forgotten
@@ -41,7 +40,7 @@ func Load(engine pebble.Reader, forgotten int64, opts Options) (x *Index, replay
 	}
 	if err != nil || !intact {
 		x.mu.foreignRows = found || err != nil
-		l.runs, invalid = []*run{{doubt: 1}}, nil
+		l.runs, invalid = []*run{{doubt: 1, uncounted: err != nil}}, nil
 	} else {
 		x.mu.foreignRows, x.mu.hasDecoy = false, true
 		x.mu.corruptRows = l.corruption != nil
@@ -115,6 +114,9 @@ func (l *loader) load(engine pebble.Reader) error {
 	for _, r := range l.widened {
 		r.doubt = 1
 	}
+	for _, r := range l.runs {
+		r.uncounted = r.distrusted()
+	}
 	return nil
 }
 
@@ -174,28 +176,4 @@ func loadInvalid(engine pebble.Reader) (invalid []span, err error) {
 		return nil
 	})
 	return invalid, err
-}
-
-// Recover ends a load: it counts the keys of the runs whose rows cannot be trusted. Those with
-// corrupt versions stay distrusted. The caller commits b before anything is applied.
-func (x *Index) Recover(b *pebble.Batch, scan Scanner) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	d := &x.mu.dir
-	for _, s := range d.distrusted() {
-		_, first := d.run(s.start)
-		runs, err := x.cutterLocked().rebuild(scan, s.start, s.end)
-		if pebble.IsCorruptionError(err) {
-			runs = []*run{newRun(s.start, x.runKeys)}
-			runs[0].doubt = 1
-		} else if err != nil {
-			return err
-		}
-		runs[0].boundary = first.boundary
-		for _, r := range runs {
-			r.ignoreUpTo = r.asOf
-		}
-		d.replaceSpan(s.start, s.end, runs)
-	}
-	return errors.Join(x.mu.invalid.end(b, span{}), x.stageAllLocked(b))
 }

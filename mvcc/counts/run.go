@@ -45,6 +45,8 @@ type run struct {
 	boundary bool
 	gone     bool // no longer part of the index
 	vacant   bool // see vacant.go
+	// uncounted says that the run has been distrusted since the start, and has no count row (recount.go).
+	uncounted bool
 	storage
 
 	splitAt int64 // weight from which a split is wanted

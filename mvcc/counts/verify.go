@@ -16,6 +16,9 @@ import (
 //
 // ErrUnsettled means that the call must be repeated with a newer revision.
 func (x *Index) Verify(key []byte, rev int64, scan Scanner) (end []byte, differed bool, err error) {
+	if err := x.cutUncounted(key, scan); err != nil {
+		return nil, false, err
+	}
 	x.mu.RLock()
 	_, r := x.mu.dir.run(key)
 	x.mu.RUnlock()
@@ -48,6 +51,9 @@ func (x *Index) verify(r *run, rev int64, scan Scanner) (end []byte, differed bo
 	f.count, f.hist = fold(f.changes, f.floor)
 	f.live = liveKeys(f.changes)
 	differed, err = x.reconcile(r, &f, rev, at, scan)
+	if f.uncounted { // no row is wrong
+		return end, differed, err
+	}
 	if differed && x.engine != nil {
 		// Only the range's own batches may correct its rows, so the next start counts these keys.
 		err = errors.Join(err, x.engine.Set(invalidKey(f.span), invalidRow, pebble.NoSync))
@@ -64,6 +70,8 @@ type found struct {
 	// count and live are the state at upTo.
 	count int64
 	live  [][]byte
+	// uncounted is what reconcile has found the run to be.
+	uncounted bool
 }
 
 // liveKeys returns the keys that changes in key order leave live.
@@ -99,6 +107,7 @@ func (x *Index) reconcile(r *run, f *found, rev int64, at Reading, scan Scanner)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	defer x.maybeEvictLocked(p, r)
+	f.uncounted = r.uncounted
 	// Up to the floor, the keys do not show which changes they have.
 	needed := f.floor
 	if r.loaded != 0 {
@@ -191,6 +200,7 @@ func (x *Index) rebuildLocked(r *run, f *found) {
 		r.chunks.current = false
 	}
 	r.vacant = n.vacant
+	r.uncounted = false
 	r.count, r.hist, r.weight, r.minKey, r.maxKey = n.count, n.hist, n.weight, n.minKey, n.maxKey
 	r.asOf, r.anchor, r.ignoreUpTo = n.asOf, n.anchor, min(r.ignoreUpTo, n.asOf)
 	r.doubt, r.loaded, r.settled, r.dirty = 0, 0, n.settled, true
