@@ -119,7 +119,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, IdleCores: (&idleCores{machine: n.machine}).exist, Abort: c.Abort,
 			SpareCPU: newSpareCPU(n.machine).exists,
 		},
-		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions, Counts: counts.Options{HistoryBytes: n.memory.CountHistory}},
+		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions, Counts: counts.Options{MemoryBytes: n.memory.Counts}},
 		Founding: foundingOf(cluster, c.Replicas),
 		Replicas: c.Replicas,
 		Connect:  n.connect,

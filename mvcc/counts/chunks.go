@@ -115,12 +115,3 @@ func (x *Index) maybeEvictLocked(p *page, r *run) {
 	r.loaded = r.chunks.sealed
 	p.loaded = max(p.loaded, r.loaded)
 }
-
-// entryBytes is the usual memory of an entry in a large store, with its part of the marks and of unused capacity.
-const entryBytes = 4
-
-// fitsLocked reports whether a history with so many entries is within a run's share of Options.HistoryBytes.
-func (x *Index) fitsLocked(entries int) bool {
-	runs := len(x.mu.dir.pages) * x.mu.dir.pageRuns
-	return x.opts.HistoryBytes == 0 || int64(entries)*entryBytes <= x.opts.HistoryBytes/int64(runs)
-}

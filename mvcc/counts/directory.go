@@ -18,11 +18,13 @@ type directory struct {
 	pages []*page
 	// pageRuns bounds the runs of a page.
 	pageRuns int
+	// fixedBytes is that of all runs.
+	fixedBytes int64
 }
 
 // newDirectory takes runs, which are in the order that a directory wants.
 func newDirectory(runs []*run, pageRuns int) directory {
-	return directory{pages: paged(runs, pageRuns), pageRuns: pageRuns}
+	return directory{pages: paged(runs, pageRuns), pageRuns: pageRuns, fixedBytes: fixedBytes(runs)}
 }
 
 // page returns the index of the page that holds key.
@@ -129,7 +131,7 @@ func (d *directory) around(start, end []byte) (lo, hi []byte) {
 // page if it becomes too long. Page sums are computed again.
 func (d *directory) replace(at location, runs ...*run) {
 	pi, p := at.page, d.pages[at.page]
-	succeed(p.runs[at.run:at.run+1], runs)
+	d.succeed(p.runs[at.run:at.run+1], runs)
 	p.runs = slices.Replace(p.runs, at.run, at.run+1, runs...)
 	if len(p.runs) <= d.pageRuns {
 		p.sum()
@@ -149,7 +151,7 @@ func (d *directory) replaceSpan(lo, hi []byte, runs []*run) {
 	all := d.runsOf(from, to)
 	i := slices.IndexFunc(all, func(r *run) bool { return bytes.Equal(r.start, lo) })
 	j := sort.Search(len(all), func(j int) bool { return hi != nil && bytes.Compare(all[j].start, hi) >= 0 })
-	succeed(all[i:j], runs)
+	d.succeed(all[i:j], runs)
 	d.pages = slices.Replace(d.pages, from, to, paged(slices.Replace(all, i, j, runs...), d.pageRuns)...)
 }
 
@@ -163,7 +165,8 @@ func (d *directory) runsOf(from, to int) (runs []*run) {
 
 // succeed ties runs together, to be stored in place of the old ones with the same span. Only the first
 // of them may be an old one.
-func succeed(old, runs []*run) {
+func (d *directory) succeed(old, runs []*run) {
+	d.fixedBytes += fixedBytes(runs) - fixedBytes(old)
 	runs[0].tied = old[0].tied
 	for _, r := range runs[1:] {
 		r.tied = true
@@ -254,7 +257,7 @@ func (d *directory) merge(s span, small int64) {
 			continue
 		}
 		last.takeOver(r)
-		succeed([]*run{last, r}, []*run{last})
+		d.succeed([]*run{last, r}, []*run{last})
 	}
 	if len(out) < len(runs) || to-from > 1+4*len(runs)/d.pageRuns {
 		d.pages = slices.Replace(d.pages, from, to, paged(out, d.pageRuns)...)

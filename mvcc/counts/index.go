@@ -45,7 +45,9 @@ type Options struct {
 	// ListRoomBytes is how many bytes of keys may be created or deleted before their key list is
 	// dropped. Default 4 KiB.
 	ListRoomBytes int
-	// HistoryBytes is the memory that the runs share for history that is also stored. 0: no limit.
+	// MemoryBytes is the memory of the runs, their steps and their history. 0: no limit.
+	MemoryBytes int64
+	// HistoryBytes is the memory of history that is also stored. Default: what runs and steps leave of MemoryBytes.
 	HistoryBytes int64
 }
 
@@ -101,6 +103,7 @@ type Index struct {
 	engine  *pebble.DB                             // nil unless the index was loaded from one
 	host    Host                                   // may be nil
 
+	stepCharges   stepCharges
 	restructureMu sync.Mutex
 
 	mu struct {

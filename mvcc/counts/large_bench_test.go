@@ -5,7 +5,6 @@ package counts
 import (
 	"errors"
 	"fmt"
-	"runtime"
 	"syscall"
 	"testing"
 
@@ -25,7 +24,7 @@ func BenchmarkHundredMillionKeys(b *testing.B) {
 			}
 			e := &engine{db: db}
 			defer e.db.Close()
-			opts := Options{HistoryBytes: 128 << 20}
+			opts := Options{MemoryBytes: 256 << 20}
 			x := New(opts)
 			x.SetHost(historyHost{})
 			e.commit(b, stageDecoy)
@@ -69,11 +68,4 @@ func cpuMillis() float64 {
 	var usage syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails only on bad arguments
 	return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e6
-}
-
-func heapBytes() int64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
 }

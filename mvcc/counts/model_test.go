@@ -201,6 +201,10 @@ func (x *Index) check(t testing.TB) {
 			t.Fatalf("page %q: %d as of %d, its runs %d as of %d", p.runs[0].start, p.count, p.asOf, count, asOf)
 		}
 	}
+	d := &x.mu.dir
+	if want := fixedBytes(d.runsOf(0, len(d.pages))); d.fixedBytes != want {
+		t.Fatalf("runs take %d bytes, %d are counted", want, d.fixedBytes)
+	}
 	if total := x.listedBytes.Load(); total != listed || total > maxListedBytes {
 		t.Fatalf("key lists take %d bytes, %d are counted", listed, total)
 	}

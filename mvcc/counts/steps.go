@@ -122,6 +122,7 @@ func (x *Index) look(e edge, rev int64, scan Scanner) (int64, error) {
 	if err == nil && n >= every && names <= maxStepNames {
 		seen[len(seen)-1].count = n - every*int64(len(seen)-1)
 		x.learn(e, rev, seen)
+		x.chargeSteps(e.learn, seen)
 	}
 	return n, err
 }

@@ -24,9 +24,9 @@ type Budget struct {
 	// RaftLog is the entries that are cached for followers. PeerQueue is the messages that wait for
 	// one peer, and RangeQueue the writes that one range's leader holds.
 	RaftLog, PeerQueue, RangeQueue int64
-	// CountHistory is the key counts of older revisions. Only a very large store fills it, and it then
-	// comes out of the collector's headroom.
-	CountHistory int64
+	// Counts is the index of key counts. Only a very large store fills it, and it then comes out of the
+	// collector's headroom.
+	Counts int64
 }
 
 const (
@@ -53,7 +53,7 @@ func Divide(limit, engine int64) Budget {
 		PeerQueue:   part(32, 64*mib),
 		RangeQueue:  part(16, 64*mib),
 	}
-	b.CountHistory = limit / 32
+	b.Counts = limit / 16
 	// Memtables that wait for a flush and the allocator's fragments come on top of the engine's cache.
 	// The collector's target is soft, so a margin remains.
 	b.Heap = max(limit-programBytes-engine/2*3-limit/16, limit/4)
