@@ -151,7 +151,7 @@ func (e *Eraser) Tick() {
 	e.h.overtaking.tick()
 }
 
-// Idle reports that no replica waits to be erased, and that none has left index rows.
+// Idle reports that no replica waits to be erased, and that no sweep of their index rows is due.
 func (e *Eraser) Idle() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

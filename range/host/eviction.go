@@ -28,6 +28,8 @@ type eviction struct {
 	done func(error)
 	// held are the ranges that cannot be loaded until the end.
 	held []uint64
+	// endDrop is nil until versions are dropped.
+	endDrop func()
 }
 
 func (e *eviction) start() {
@@ -87,7 +89,6 @@ func (e *eviction) run() error {
 	if err != nil {
 		return err
 	}
-	defer h.Eraser.sweeper.mark.beginDrop(s.cfg.Engine)()
 	var t replica.Tombstone
 	if e.by.Span.Contains(d.Start) {
 		t = replica.MergedAway(d)
@@ -95,6 +96,7 @@ func (e *eviction) run() error {
 	} else {
 		in.Clips, span.Start = d, e.by.Span.Start
 	}
+	e.endDrop = h.Eraser.sweeper.debt.beginDrop(s.cfg.Engine, span)
 	err = s.cfg.Engine.Fault.Write(func() error { return in.Remove(h.cfg.DB, h.cfg.MVCC, t, &span) })
 	if err != nil {
 		h.installFailed(e.id, err)
@@ -116,6 +118,9 @@ func (e *eviction) end(err error) {
 			h.forgetReplica(id)
 			h.Eraser.cfg.Erased(id, false)
 		}
+	}
+	if e.endDrop != nil {
+		e.endDrop()
 		h.Eraser.sweeper.wanted.Store(true)
 	}
 	e.done(err)

@@ -67,6 +67,7 @@ type removal struct {
 	h         *Host
 	tombstone replica.Tombstone
 	done      func(error)
+	endDrop   func() // nil until versions are dropped
 }
 
 // needed reports whether the removal can begin and has something to do. One that is repeated
@@ -142,7 +143,9 @@ func (r *removal) erase() error {
 		return err
 	}
 	in.ExciseGroup = exciseGroup
-	defer h.Eraser.sweeper.mark.beginDrop(s.cfg.Engine)()
+	if span != nil {
+		r.endDrop = h.Eraser.sweeper.debt.beginDrop(s.cfg.Engine, *span)
+	}
 	err = s.cfg.Engine.Fault.Write(func() error { return in.Remove(h.cfg.DB, h.cfg.MVCC, r.tombstone, span) })
 	if span != nil && errors.Is(err, snapshot.ErrPending) {
 		s.hurryDeletions(r.tombstone.RangeID, *span)
@@ -238,6 +241,9 @@ func (r *removal) end(err error) {
 		h.forgetReplica(id)
 	}
 	h.Snapshots.spans.Release(id)
+	if r.endDrop != nil {
+		r.endDrop()
+	}
 	r.done(err)
 }
 

@@ -125,10 +125,10 @@ func (s *Snapshots) Recover(ids []uint64) error {
 			h.Readers.Lose(id)
 		}
 	}
-	// A sweep may have been interrupted, after an erasure or a narrower snapshot.
+	// A sweep may be owed, after an erasure or a narrower snapshot.
 	tombstones, _ := replica.Tombstones(h.cfg.DB) // the next snapshot reports an error
 	hasLostKeys := len(tombstones) > 0 || !h.Readers.Have([]rangepb.Span{{}})
-	h.Eraser.sweeper.wanted.Store(hasLostKeys && !isSwept(h.cfg.DB))
+	h.Eraser.sweeper.wanted.Store(hasLostKeys && h.Eraser.sweeper.debt.load(h.cfg.DB))
 	if err := snapshot.CheckSpans(h.Readers.Spans()); err != nil {
 		return err
 	}
@@ -170,8 +170,9 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 		}
 		old := s.h.Readers.Known(cmp.Or(i.in.Absorbs, group))
 		dropsKeys := old != nil && !i.in.Header().Span.Covers(old.Span())
+		var endDrop func()
 		if dropsKeys {
-			defer s.h.Eraser.sweeper.mark.beginDrop(s.cfg.Engine)()
+			endDrop = s.h.Eraser.sweeper.debt.beginDrop(s.cfg.Engine, rangepb.Span{Start: i.in.Header().Span.End, End: old.Span().End})
 		}
 		err := s.h.Readers.Replacing(group)
 		if right := i.in.Absorbs; err == nil && right != 0 {
@@ -189,6 +190,7 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 		}
 		err = errors.Join(err, s.complete(group, err))
 		if dropsKeys { // their index rows are left, and the range that has them may never come here
+			endDrop()
 			s.h.Eraser.sweeper.wanted.Store(true)
 		}
 		i.end(err)

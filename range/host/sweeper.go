@@ -22,13 +22,13 @@ const (
 // number of erased replicas. The rows are only hints, so nothing waits for it.
 type sweeper struct {
 	h *Host
-	// wanted asks for another pass. busy is set while background work owns the fields below.
+	// wanted asks for a pass, if the debt pays for one. busy is set while background work owns the fields below.
 	wanted, busy atomic.Bool
 
 	inPass atomic.Bool
 	at     mvcc.IndexSweep
 
-	mark sweptMark
+	debt sweepDebt
 }
 
 // tick continues the current pass in the background, or begins one.
@@ -57,7 +57,10 @@ func (s *sweeper) work() (err error) {
 	if !s.inPass.Swap(true) {
 		s.wanted.Store(false)
 		s.at = mvcc.IndexSweep{}
-		s.mark.beginPass()
+		if !s.debt.beginPass(s.h.cfg.DB) {
+			s.inPass.Store(false)
+			return nil
+		}
 	}
 	breaks := s.h.Snapshots.cfg.Engine.Breaks()
 	var claims snapshot.Claims
@@ -65,7 +68,7 @@ func (s *sweeper) work() (err error) {
 		done := false
 		s.h.Snapshots.spans.Freeze(&claims, func() { done, err = s.step(&s.at, claims.Unclaimed) })
 		if done && err == nil {
-			err = s.mark.endPass(s.h.Snapshots.cfg.Engine)
+			err = s.debt.endPass(s.h.Snapshots.cfg.Engine)
 		}
 		if done || err != nil {
 			s.inPass.Store(false)

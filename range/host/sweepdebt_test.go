@@ -1,0 +1,65 @@
+package host
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/range/engine"
+)
+
+func TestNoSweepIsRecordedWhileARollbackIsPossible(t *testing.T) {
+	for version, want := range map[uint32]bool{5: false, 6: true} {
+		e, err := engine.Open(engine.Config{FS: vfs.NewMem(), Dir: "data", ClusterVersion: version, NewIDs: func() (uint64, uint64) { return 1, 2 }})
+		must(t, err)
+		var debt sweepDebt
+		debt.beginPass(e.DB)
+		must(t, debt.endPass(e))
+		if got := !debt.load(e.DB); got != want {
+			t.Errorf("cluster version %d: recorded is %t, want %t", version, got, want)
+		}
+		must(t, e.Close())
+	}
+}
+
+// fillKiB creates n incompressible keys of 1 KiB.
+func (r *receiver) fillKiB(prefix byte, n int, rev int64) {
+	random := rand.NewChaCha8([32]byte{prefix})
+	effects := make([]mvcc.Effect, n)
+	for i := range effects {
+		key := make([]byte, 1<<10)
+		_, _ = random.Read(key)
+		key[0] = prefix
+		effects[i] = mvcc.Effect{Key: key, Version: 1, Sub: uint32(i)}
+	}
+	b := r.engine.DB.NewBatch()
+	must(r.t, r.cfg.MVCC.Apply(b, rev, effects))
+	must(r.t, b.Commit(pebble.Sync))
+}
+
+func TestALargeIndexIsSweptOnceEnoughWasDropped(t *testing.T) {
+	const kept, dropped = 12_000, 500
+	large, first, second := descriptor(1, "", "m"), descriptor(2, "m", "t"), descriptor(3, "t", "")
+	r := newReceiver(t, large, first, second)
+	must(t, r.EnsureBoundaries([]uint64{1, 2, 3}))
+	connect(r).cut(large, first, second)
+	r.fillKiB('a', kept, 2)
+	r.fillKiB('n', dropped, 3)
+	r.fillKiB('u', dropped, 4)
+	must(t, r.engine.DB.Flush())
+	for _, when := range []string{"a small erasure", "the next start"} {
+		connect(r).cut(large, listing(first, 0, 5), second)
+		if n := r.countRows(mvcckeys.EventPrefix); n != kept+2*dropped || !r.Eraser.Idle() {
+			t.Fatalf("%s sweeps the index: %d rows are left", when, n)
+		}
+		r = r.crash()
+	}
+	connect(r).cut(large, listing(first, 0, 5), listing(second, 0, 5))
+	if n := r.countRows(mvcckeys.EventPrefix); n != kept {
+		t.Errorf("%d rows are left after both erasures, want %d", n, kept)
+	}
+}
