@@ -81,7 +81,7 @@ func (s *Share) exceed() error {
 // settle reports whether a share that has waited in vain gets a last try.
 func (s *Share) settle() bool {
 	switch {
-	case s.maySpill():
+	case s.maySpill() && !s.isShed():
 		s.spills = true
 	case s.overflow == shorten:
 		s.overflow = shortenAtOnce

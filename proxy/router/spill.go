@@ -48,10 +48,15 @@ func (s *Share) spillBytes() int64 {
 	return s.ceiling()
 }
 
-// outgrow spills a response that needs more memory than it can get. An overloaded node sheds a list
-// that is no page instead, because reading it twice and writing it would stall every client.
+// isShed reports whether the response is rejected where it would spill. An overloaded node sheds a list
+// that is no page, because reading it twice and writing it would stall every client.
+func (s *Share) isShed() bool {
+	return s.overflow == useHeadroom && !s.client.Host && s.overloaded()
+}
+
+// outgrow spills or sheds a response that needs more memory than it can get.
 func (s *Share) outgrow() error {
-	if s.overflow == useHeadroom && !s.client.Host && s.overloaded() {
+	if s.isShed() {
 		return errors.Join(ErrHeadroomWithheld, ErrTooManyRequests)
 	}
 	return s.restart(true)
