@@ -42,6 +42,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	e.cuts.configure(o)
 	e.separation.enabled, e.separation.files = &e.raised, blobs
 	e.separation.configure(o)
+	new(indexCuts).configure(o)
 	if c.Stalled != nil {
 		o.EventListener.WriteStallBegin = func(pebble.WriteStallBeginInfo) { c.Stalled(true) }
 		o.EventListener.WriteStallEnd = func() { c.Stalled(false) }
