@@ -209,13 +209,14 @@ func (w *Writer) ReadAt(p []byte, offset int64) (int, error) { return w.file.Rea
 
 // Close discards the database and frees its space.
 func (w *Writer) Close() error {
-	if w.db == nil {
-		return w.file.Close()
-	}
 	var err error
 	if w.tx != nil {
 		err = w.tx.Rollback()
 		w.tx = nil
+	}
+	scratch.Release(w.file) // Without a transaction, bbolt reads none of its mapped pages.
+	if w.db == nil {
+		return w.file.Close()
 	}
 	return errors.Join(err, w.db.Close())
 }

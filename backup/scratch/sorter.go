@@ -66,3 +66,8 @@ func (f *runFile) Write(p []byte) (int, error) {
 	f.size += int64(n)
 	return n, f.writeback.Grown(f.size)
 }
+
+func (f *runFile) Close() error {
+	Release(f.File)
+	return f.File.Close()
+}
