@@ -111,7 +111,7 @@ func scrubEvents(r *repairs, lower, upper []byte, resolved func(key []byte) int6
 		if err != nil {
 			return nil, s.reader.releaseAfter(c, err)
 		}
-		size += len(key) + scrubSeekBytes
+		size += len(key) + lookupBytes(len(rows) > 0 && closelyFollows(key, rows[len(rows)-1].key))
 		if rev <= resolved(key) && s.counts.index.Valid(key) {
 			rows = append(rows, namedVersion{key: bytes.Clone(key), rev: rev, sub: sub})
 		}
@@ -154,6 +154,14 @@ const (
 	scrubRowBytes   = 128
 	scrubSeekBytes  = 1 << 10
 )
+
+// lookupBytes is the cost of finding a row, which is a step if it is near the previous one.
+func lookupBytes(near bool) int {
+	if near {
+		return scrubRowBytes
+	}
+	return scrubSeekBytes
+}
 
 // repairs collects the corrections of a scrub, and commits them slice by slice. They need no lock
 // against writers: each is true of a version for good, and readers take outdated rows as hints.
