@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/kvcodec"
@@ -35,26 +36,30 @@ const (
 // moment is a revision with the number of keys that it has.
 type moment struct{ revision, keys int64 }
 
-// keyOf returns key n. Its directory is a bijective hash of n / directoryKeys.
-func keyOf(n int) []byte {
+func keyOf(n int) []byte   { return appendKey(make([]byte, 0, 32), n) }
+func valueOf(n int) []byte { return appendValue(make([]byte, 0, valueBytes), n) }
+
+// appendKey appends key n. Its directory is a bijective hash of n / directoryKeys.
+func appendKey(key []byte, n int) []byte {
 	place := uint64(n/directoryKeys + 1)
 	for range 2 {
 		place *= 0x9e3779b97f4a7c15
 		place ^= place >> 32
 	}
-	key := append(make([]byte, 0, 32), dataPrefix...)
+	key = append(key, dataPrefix...)
 	key = hex.AppendEncode(key, binary.BigEndian.AppendUint64(make([]byte, 0, 8), place))
 	return append(key, '/', '0'+byte(n/10%10), '0'+byte(n%10))
 }
 
-// valueOf returns the value of key n: that number, 40 random bytes, and zeros.
-func valueOf(n int) []byte {
-	value := binary.BigEndian.AppendUint64(make([]byte, 0, valueBytes), uint64(n))
+// appendValue appends the value of key n: that number, 40 random bytes, and zeros.
+func appendValue(value []byte, n int) []byte {
+	end := len(value) + valueBytes
+	value = binary.BigEndian.AppendUint64(value, uint64(n))
 	random := rand.NewPCG(uint64(n), 0)
 	for range 5 {
 		value = binary.BigEndian.AppendUint64(value, random.Uint64())
 	}
-	return value[:valueBytes]
+	return append(value, make([]byte, end-len(value))...)
 }
 
 // isLoaded reports whether a pair is one of a load of so many keys.
@@ -86,17 +91,34 @@ func (s *store) load(ctx context.Context) (string, error) {
 // loadCodec leaves the CPU to the server: protobuf's reflection would take a quarter of it.
 type loadCodec struct{}
 
-func (loadCodec) Name() string                    { return "proto" }
-func (loadCodec) Marshal(v any) ([]byte, error)   { return kvcodec.Marshal(v.(proto.Message)) }
-func (loadCodec) Unmarshal(b []byte, v any) error { return kvcodec.Unmarshal(b, v.(proto.Message)) }
+func (loadCodec) Name() string                  { return "proto" }
+func (loadCodec) Marshal(v any) ([]byte, error) { return kvcodec.Marshal(v.(proto.Message)) }
+
+// Unmarshal decodes only the first field of a transaction's response, which is its header.
+func (loadCodec) Unmarshal(b []byte, v any) error {
+	if _, ok := v.(*pb.TxnResponse); ok {
+		_, _, size := protowire.ConsumeField(b)
+		if size < 0 {
+			return protowire.ParseError(size)
+		}
+		b = b[:size]
+	}
+	return kvcodec.Unmarshal(b, v.(proto.Message))
+}
 
 func (s *store) loadKeys(ctx context.Context, from, keys int) error {
 	var mu sync.Mutex
-	return harness.Each(ctx, loadClients, keys/directoryKeys, func(ctx context.Context, _, directory int) error {
-		puts := make([]*pb.RequestOp, directoryKeys)
+	var reused [loadClients][directoryKeys]*pb.RequestOp
+	return harness.Each(ctx, loadClients, keys/directoryKeys, func(ctx context.Context, client, directory int) error {
+		puts := reused[client][:]
 		for i := range puts {
+			if puts[i] == nil {
+				puts[i] = harness.PutOp(nil, nil)
+			}
 			n := from + directory*directoryKeys + i
-			puts[i] = harness.PutOp(keyOf(n), valueOf(n))
+			put := puts[i].GetRequestPut()
+			put.Key = appendKey(put.Key[:0], n)
+			put.Value = appendValue(put.Value[:0], n)
 		}
 		response, err := s.kv.Txn(ctx, &pb.TxnRequest{Success: puts}, grpc.ForceCodec(loadCodec{}))
 		mu.Lock()
@@ -133,7 +155,7 @@ func (s *store) verify(ctx context.Context) (string, error) {
 func (s *store) verifyPrefix(ctx context.Context, kv pb.KVClient, prefix string) (keys int, _ error) {
 	previous := []byte(prefix)
 	for {
-		page, err := kv.Range(ctx, &pb.RangeRequest{Key: append(bytes.Clone(previous), 0), RangeEnd: []byte(prefix + "\xff"), Limit: 10_000})
+		page, err := kv.Range(ctx, &pb.RangeRequest{Key: append(bytes.Clone(previous), 0), RangeEnd: []byte(prefix + "\xff"), Limit: 10_000}, grpc.ForceCodec(loadCodec{}))
 		if err != nil {
 			return keys, err
 		}

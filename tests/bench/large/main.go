@@ -7,8 +7,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"iter"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +19,7 @@ import (
 type options struct {
 	keys        int
 	systems     []string
-	steps       []step
+	steps       iter.Seq[step]
 	hawser, dir string
 	memoryLimit string
 	quietRate   int
@@ -30,15 +30,11 @@ type options struct {
 func main() { harness.Main("large", run) }
 
 func parse(args []string) (options, error) {
-	var names []string
-	for _, s := range steps {
-		names = append(names, s.name)
-	}
 	var o options
 	f := flag.NewFlagSet("large", flag.ContinueOnError)
 	f.IntVar(&o.keys, "keys", 2_000_000, "size of the store, a multiple of 1,000")
 	systems := f.String("systems", "hawser", "any of etcd,hawser")
-	chosen := f.String("steps", strings.Join(names, ","), "what follows the load, in order")
+	chosen := f.String("steps", strings.Join(stepNames(), ","), "what follows the load, in order; - reads one from each line of the input")
 	f.StringVar(&o.hawser, "hawser", filepath.Join("bin", "hawser"), "binary of Hawser")
 	f.StringVar(&o.dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk")
 	f.StringVar(&o.memoryLimit, "memory-limit-bytes", "4GiB", "limit of each member of Hawser")
@@ -63,14 +59,9 @@ func parse(args []string) (options, error) {
 		}
 		o.systems = append(o.systems, system)
 	}
-	for name := range strings.SplitSeq(*chosen, ",") {
-		i := slices.Index(names, name)
-		if i < 0 {
-			return o, fmt.Errorf("no step %q; there are %s", name, strings.Join(names, ", "))
-		}
-		o.steps = append(o.steps, steps[i])
-	}
-	return o, nil
+	var err error
+	o.steps, err = chooseSteps(*chosen)
+	return o, err
 }
 
 func run(ctx context.Context, args []string) error {
@@ -122,8 +113,11 @@ func runSystem(ctx context.Context, o options, system string) error {
 		return err
 	}
 	var failures []error
-	for _, step := range o.steps {
-		if ctx.Err() == nil && (isHawser || !step.onlyHawser) {
+	for step := range o.steps {
+		if ctx.Err() != nil {
+			break
+		}
+		if isHawser || !step.onlyHawser {
 			failures = append(failures, s.measure(ctx, step))
 		}
 	}
