@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -13,6 +14,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -85,7 +87,8 @@ func (s *store) load(ctx context.Context) (string, error) {
 			s.old = moment{revision: s.newestRevision, keys: int64(oldParts * partKeys)}
 		}
 	}
-	return fmt.Sprintf("First tenth %s; last %s; %d MB on disk", parts[0], parts[loadParts-1], s.first.DiskBytes()/1e6), nil
+	return fmt.Sprintf("First tenth %s; last %s; %d rejected; %d MB on disk",
+		parts[0], parts[loadParts-1], s.rejections.Load(), s.first.DiskBytes()/1e6), nil
 }
 
 // loadCodec leaves the CPU to the server: protobuf's reflection would take a quarter of it.
@@ -120,12 +123,26 @@ func (s *store) loadKeys(ctx context.Context, from, keys int) error {
 			put.Key = appendKey(put.Key[:0], n)
 			put.Value = appendValue(put.Value[:0], n)
 		}
-		response, err := s.kv.Txn(ctx, &pb.TxnRequest{Success: puts}, grpc.ForceCodec(loadCodec{}))
+		response, err := s.commit(ctx, &pb.TxnRequest{Success: puts})
 		mu.Lock()
 		defer mu.Unlock()
 		s.newestRevision = max(s.newestRevision, response.GetHeader().GetRevision())
 		return err
 	})
+}
+
+// commit repeats a transaction of the load while the member rejects it for overload.
+func (s *store) commit(ctx context.Context, txn *pb.TxnRequest) (*pb.TxnResponse, error) {
+	for {
+		response, err := s.kv.Txn(ctx, txn, grpc.ForceCodec(loadCodec{}))
+		if !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
+			return response, err
+		}
+		s.rejections.Add(1)
+		if err := harness.Pause(ctx, 100*time.Millisecond); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // verify checks that the newest member has exactly the loaded keys and values. It reads 256 prefixes,

@@ -59,6 +59,9 @@ func parse(args []string) (options, error) {
 		}
 		o.systems = append(o.systems, system)
 	}
+	if *chosen == "-" && len(o.systems) > 1 {
+		return o, errors.New("-steps - needs a single system")
+	}
 	var err error
 	o.steps, err = chooseSteps(*chosen)
 	return o, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -26,6 +27,8 @@ type store struct {
 	// old is a moment of the load, and newestRevision that of its last transaction.
 	old            moment
 	newestRevision int64
+	// rejections counts the transactions that the load had to repeat.
+	rejections atomic.Int64
 	// endedCPU is that of the processes that have ended.
 	endedCPU     time.Duration
 	quietFailure error

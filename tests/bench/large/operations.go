@@ -129,8 +129,7 @@ func (s *store) backup(ctx context.Context) (string, error) {
 
 func (s *store) restore(ctx context.Context) (string, error) {
 	restored := filepath.Join(s.cluster.Dir, "restored")
-	result, err := s.command(ctx, "backup", "restore", s.backupDir(), "--data-dir", restored)
-	return result, errors.Join(err, os.RemoveAll(restored), os.RemoveAll(s.backupDir()))
+	return s.command(ctx, "backup", "restore", s.backupDir(), "--data-dir", restored)
 }
 
 func (s *store) scrub(ctx context.Context) (string, error) {
