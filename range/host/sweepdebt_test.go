@@ -63,3 +63,27 @@ func TestALargeIndexIsSweptOnceEnoughWasDropped(t *testing.T) {
 		t.Errorf("%d rows are left after both erasures, want %d", n, kept)
 	}
 }
+
+func TestADeferredSweepRunsOnceTheIndexHasShrunk(t *testing.T) {
+	large, small := descriptor(1, "", "m"), descriptor(2, "m", "")
+	r := newReceiver(t, large, small)
+	must(t, r.EnsureBoundaries([]uint64{1, 2}))
+	connect(r).cut(large, small)
+	r.fillKiB('a', 12_000, 2)
+	r.fillKiB('n', 10, 3)
+	must(t, r.engine.DB.Flush())
+	connect(r).cut(large, listing(small, 0, 5))
+	lower, upper := mvcc.EventSpan(0, 2)
+	must(t, r.engine.DB.DeleteRange(lower, upper, pebble.NoSync))
+	must(t, r.engine.DB.Compact(t.Context(), lower, upper, false))
+	if n := r.countRows(mvcckeys.EventPrefix); n != 10 {
+		t.Fatalf("%d stale rows are left before the sweep, want 10", n)
+	}
+	for range sweepRecheckTicks {
+		r.Eraser.Tick()
+	}
+	connect(r).cut(large, listing(small, 0, 5))
+	if n := r.countRows(mvcckeys.EventPrefix); n != 0 {
+		t.Errorf("%d stale rows are left", n)
+	}
+}

@@ -15,6 +15,8 @@ const (
 	// sweepStepRows index rows take about a millisecond, during which no snapshot can begin.
 	sweepStepRows     = 1024
 	sweepStepsPerTick = 64
+	// sweepRecheckTicks follow a pass that was put off. A compaction may shrink the indexes meanwhile.
+	sweepRecheckTicks = 1000
 )
 
 // sweeper deletes the rows that erased replicas leave in the revision index and the lease index.
@@ -24,6 +26,8 @@ type sweeper struct {
 	h *Host
 	// wanted asks for a pass, if the debt pays for one. busy is set while background work owns the fields below.
 	wanted, busy atomic.Bool
+	// recheckIn counts ticks down. At zero, a pass is wanted again.
+	recheckIn atomic.Int64
 
 	inPass atomic.Bool
 	at     mvcc.IndexSweep
@@ -33,6 +37,9 @@ type sweeper struct {
 
 // tick continues the current pass in the background, or begins one.
 func (s *sweeper) tick() {
+	if s.recheckIn.Add(-1) == 0 {
+		s.wanted.Store(true)
+	}
 	if s.idle() {
 		return
 	}
@@ -57,7 +64,9 @@ func (s *sweeper) work() (err error) {
 	if !s.inPass.Swap(true) {
 		s.wanted.Store(false)
 		s.at = mvcc.IndexSweep{}
+		s.recheckIn.Store(0)
 		if !s.debt.beginPass(s.h.cfg.DB) {
+			s.recheckIn.Store(sweepRecheckTicks)
 			s.inPass.Store(false)
 			return nil
 		}
