@@ -30,6 +30,7 @@ func drawThresholds(c Case) *thresholds {
 			RunKeys: oneOf(c, "run keys", 2, 4, 8, 16, 32), StepKeys: oneOf(c, "step keys", 1, 2, 3),
 			PageRuns: oneOf(c, "page runs", 2, 4, 8, 0), ListRoomBytes: oneOf(c, "list room", 100, 400, 0),
 			HistoryBytes: oneOf[int64](c, "count history", 1, 1<<10, 0),
+			MemoryBytes:  oneOf[int64](c, "count memory", 4<<10, 0),
 		},
 		compactionWindow: oneOf(c, "compaction window", 7, 30, 0),
 		recentBytes:      oneOf[int64](c, "recent bytes", 1, 4<<10, 16<<10, 256<<10),
