@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/unlinked"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -214,7 +215,7 @@ func (w *Writer) Close() error {
 		err = w.tx.Rollback()
 		w.tx = nil
 	}
-	scratch.Release(w.file) // Without a transaction, bbolt reads none of its mapped pages.
+	unlinked.Release(w.file) // Without a transaction, bbolt reads none of its mapped pages.
 	if w.db == nil {
 		return w.file.Close()
 	}

@@ -4,6 +4,7 @@ import (
 	"os"
 
 	"github.com/hawser-kv/hawser/internal/extsort"
+	"github.com/hawser-kv/hawser/internal/unlinked"
 )
 
 // DefaultSortBytes is the memory budget of a Sorter.
@@ -68,6 +69,6 @@ func (f *runFile) Write(p []byte) (int, error) {
 }
 
 func (f *runFile) Close() error {
-	Release(f.File)
+	unlinked.Release(f.File)
 	return f.File.Close()
 }

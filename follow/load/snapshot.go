@@ -4,11 +4,12 @@ package load
 
 import (
 	"cmp"
-	"io"
+	"os"
 	"slices"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/unlinked"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -28,7 +29,7 @@ type Snapshot struct {
 	// Skipped is not in the file. The caller sets it if the source was promoted by force.
 	Skipped Skipped
 
-	file io.Closer
+	file *os.File
 }
 
 // Close frees the snapshot's scratch space.
@@ -37,6 +38,7 @@ func (s *Snapshot) Close() error {
 	if s.file = nil; file == nil {
 		return nil
 	}
+	unlinked.Release(file)
 	return file.Close()
 }
 

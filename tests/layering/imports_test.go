@@ -88,6 +88,7 @@ availability           loglimit proto/adminpb proto/placementpb proto/rangepb  !
 # GC thresholds by span, which any package may use, and the floors of tenants by key
 internal/extsort                                                           !time !net !os
 internal/outline       internal/extsort                                    !time !net !os
+internal/unlinked                                                          !net
 internal/tablefile                                                         !time !net !os
 internal/gc            mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/floors        proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -126,7 +127,7 @@ internal/deposit/depositrpc  internal/deposit proto/depositpb              !net 
 range/replica          internal/deposit internal/kvcodec internal/clip internal/permit durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
 range/engine           internal/tablefile internal/fatal loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc mvcc/keys  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/host             durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
+range/host             durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/metagroup        range/raftgroup range/replica range/shortage range/store  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/remote           internal/deposit/depositrpc mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -177,7 +178,7 @@ space/reclaim          range/engine                                        !net 
 
 # proxy: owns no data, so it never sees the engine
 proxy/admission        internal/kvcodec internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-backup/scratch         internal/extsort                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+backup/scratch         internal/extsort internal/unlinked                  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 proxy/internal/spill   backup/scratch internal/fairshare                   !time !net !go.etcd.io/raft/v3
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/remote           proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -200,7 +201,7 @@ proxy                  internal/deposit/depositrpc internal/cutover backup/scrat
 
 # backups: etcd's files, and their conversion to and from an engine
 backup/recovery        internal/deposit internal/exposure placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
-backup/etcdfile        backup/scratch mvcc                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+backup/etcdfile        backup/scratch internal/unlinked mvcc               !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/archive/memstore backup/archive                                     !net !os
 backup/pasted                                                              !time !net !os
 backup/archive         backup/pasted durable mvcc                          !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -214,7 +215,7 @@ internal/tenantimport  internal/bulkload internal/cutover backup/... mvcc proto/
 
 # following another cluster
 follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-follow/load            backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/load            internal/unlinked backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/movestate     proto/placementpb                                   !time !net !os !google.golang.org/grpc
 internal/mirror        internal/bulkload internal/cutover internal/importmark backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
 internal/relay         follow mvcc mvcc/spans proto/placementpb proxy/standby   !net !os
