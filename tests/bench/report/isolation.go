@@ -117,7 +117,7 @@ func (n neighbour) cells(seconds float64) string {
 		switch {
 		case strings.Contains(message, "too many requests"):
 			rejections += count
-		case strings.Contains(message, "timed out"):
+		case strings.Contains(message, "timed out"), strings.Contains(message, "deadline exceeded"):
 			causes["timed out"] += count
 		case strings.Contains(message, "larger than max"):
 			causes["too large"] += count

@@ -181,14 +181,20 @@ func (p *page) Notes(id string) string {
 	return text
 }
 
-// main returns the record of the first section among those with the latest date.
-func (p *page) main() (latest record) {
+// main returns the first record of the build that has measured the most sections.
+func (p *page) main() (first record) {
+	measured := map[string]int{}
 	for _, s := range sections {
-		if r := p.results.of(s.id); latest.ID == "" || r.Date > latest.Date {
-			latest = r
+		if r := p.results.of(s.id); r.ID != "" {
+			measured[r.Version]++
 		}
 	}
-	return latest
+	for _, s := range sections {
+		if r := p.results.of(s.id); first.ID == "" || measured[r.Version] > measured[first.Version] {
+			first = r
+		}
+	}
+	return first
 }
 
 // Build names the measured build and the date, or is empty.
