@@ -20,12 +20,13 @@ import (
 )
 
 const (
-	// fileFormat is the newest format. Only encrypted files have it, so that earlier releases can read
-	// the others.
-	fileFormat  = 2
-	plainFormat = 1
-	magic       = "HAWSERBK"
-	suffix      = ".hbk"
+	// fileFormat is the newest format, that of files with source revisions. Others have the oldest one that
+	// suits them, so that earlier releases can read them.
+	fileFormat      = 3
+	encryptedFormat = 2
+	plainFormat     = 1
+	magic           = "HAWSERBK"
+	suffix          = ".hbk"
 
 	// The preamble is the magic, the format and their CRC. The footer is the offsets of the state
 	// and the summary, and the SHA-256 of all that precedes it.

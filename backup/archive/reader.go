@@ -149,7 +149,7 @@ func (f *File) readEnds() error {
 		return f.damaged("is truncated or altered")
 	}
 	summary, err := f.block(f.summaryAt, footerAt)
-	if err == nil && (json.Unmarshal(summary, &f.Summary) != nil || !f.valid() || f.Encrypted() == (format == plainFormat)) {
+	if err == nil && (json.Unmarshal(summary, &f.Summary) != nil || !f.valid() || format < fileFormat && f.Encrypted() != (format == encryptedFormat)) {
 		return f.damaged("has an invalid summary")
 	}
 	return err

@@ -17,11 +17,16 @@ import (
 	"filippo.io/age"
 	"github.com/golang/snappy"
 
+	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // Writer builds one file, which readers do not see. Finish it with Commit or Discard.
 type Writer struct {
+	// SourceRevisions selects the format that has them. Set it before the first Add, which otherwise accepts
+	// the first of them only until a block is written.
+	SourceRevisions bool
+
 	dir *Dir
 	// backup is empty until the ID of a new backup is needed.
 	backup   string
@@ -87,6 +92,12 @@ func (w *Writer) Add(v *mvcc.Version) error {
 	if !validVersion(v) {
 		return fmt.Errorf("the version of key %.200q at revision %d is invalid", v.Key, v.Revision)
 	}
+	if v.SourceRevision != 0 && !w.SourceRevisions {
+		if w.file.upload != nil {
+			return importmark.ErrLateSource
+		}
+		w.SourceRevisions = true
+	}
 	w.versions++
 	w.witnesses = w.witnesses.offer(Witness{
 		Key: v.Key, Revision: v.Revision, Sub: v.Sub, Version: v.Number, ValueCRC: crc32.Checksum(v.Value, castagnoli),
@@ -97,6 +108,16 @@ func (w *Writer) Add(v *mvcc.Version) error {
 	return w.flush()
 }
 
+func (w *Writer) format() uint32 {
+	switch {
+	case w.SourceRevisions:
+		return fileFormat
+	case w.dir.location.Recipients.Empty():
+		return plainFormat
+	}
+	return encryptedFormat
+}
+
 // begin starts the upload.
 func (w *Writer) begin() (err error) {
 	if err := w.chooseID(); err != nil {
@@ -105,11 +126,8 @@ func (w *Writer) begin() (err error) {
 	if w.file.upload, err = w.dir.session.Create(fileName(w.backup, w.sequence)); err != nil {
 		return err
 	}
-	recipients, format := w.dir.location.Recipients, uint32(fileFormat)
-	if recipients.Empty() {
-		format = plainFormat
-	}
-	preamble := binary.BigEndian.AppendUint32([]byte(magic), format)
+	recipients := w.dir.location.Recipients
+	preamble := binary.BigEndian.AppendUint32([]byte(magic), w.format())
 	_, err = w.file.Write(binary.BigEndian.AppendUint32(preamble, crc32.Checksum(preamble, castagnoli)))
 	if err == nil && !recipients.Empty() {
 		// age writes its header in small pieces, and does not wrap every error.

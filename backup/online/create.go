@@ -206,11 +206,11 @@ func (j *job) addChanges(ctx context.Context) error {
 	case j.FullInterval > 0 && j.date().Sub(j.head.Started).Abs() >= j.FullInterval:
 		return &breakError{Aged, fmt.Sprintf("the last one is older than %v", j.FullInterval)}
 	}
-	in := newIncrement(j.dir.NewIncrement(j.head), last.ClusterID, last.Revision)
-	defer in.Discard()
-	if err := in.fetch(ctx, j.cluster, j.progress); err != nil {
+	in, err := fetchIncrement(ctx, j.cluster, j.dir, j.head, j.progress)
+	if err != nil {
 		return err
 	}
+	defer in.Discard()
 	if err := j.commit(ctx, in); err != nil {
 		return err
 	}
@@ -252,6 +252,10 @@ func (j *job) commit(ctx context.Context, in *increment) error {
 }
 
 func (j *job) addFull(ctx context.Context, reason Reason) error {
+	return inOldestFormat(func(sourceRevisions bool) error { return j.writeFull(ctx, reason, sourceRevisions) })
+}
+
+func (j *job) writeFull(ctx context.Context, reason Reason, sourceRevisions bool) error {
 	full := draft{Writer: j.dir.NewWriter()}
 	defer full.Discard()
 	next, err := full.Next()
@@ -263,6 +267,8 @@ func (j *job) addFull(ctx context.Context, reason Reason) error {
 	j.cluster.hold(ctx, 0)
 	err = j.cluster.stream(ctx, 0, func(h *adminpb.BackupHeader) (err error) {
 		full.header, state.Auth = h, h.Auth
+		full.SourceRevisions = sourceRevisions || expectsSourceRevisions(h)
+		next.SourceRevisions = full.SourceRevisions
 		later = startCatchUp(ctx, j.cluster, newIncrement(next, h.ClusterId, h.Revision), j.Interval)
 		state.Leases, state.LeaseTenants, err = j.cluster.leases(ctx, archive.State{}, nil)
 		return err
