@@ -120,10 +120,8 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 			d.state.Mode, d.record.Loaded = modeLoading, false
 		}
 		if halts(cause) {
-			d.state.Mode, d.state.Writer = modeStopped, 0
+			d.halt()
 			s.writer.halt(d, cause)
-			// Samples could miss the difference, so following can resume only with a load.
-			d.record.Loaded, d.record.Suspect = false, true
 		}
 		return nil
 	})

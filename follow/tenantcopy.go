@@ -121,15 +121,20 @@ func (c *tenantCopy) reported(t *background.Task) {
 	_ = c.Trim(t) // The next report tries again.
 }
 
-func (c *tenantCopy) halt(d *draft, cause error) {
+func (c *tenantCopy) halt(d *draft, cause error) { c.target.explainHalt(d, cause) }
+
+// explainHalt records whether forwarding goes on, and what the operator can do.
+func (g *tenantTarget) explainHalt(d *draft, cause error) {
 	advice := "the source remains the only writer: repeat `hawser tenant follow`, or run `hawser tenant abandon`"
 	switch {
-	case c.target.tenant().GetImport() == nil:
+	case g.tenant().GetImport() == nil:
 		advice = "a standby has opened the tenant meanwhile: run `hawser tenant abandon`, which then deletes no key"
 	case errors.Is(cause, errShared):
 		d.record.Shared, advice = true, "nothing is forwarded: run `hawser tenant abandon`"
 	case !isUnfit(cause) || d.record.Diverged:
 		d.record.Diverged, advice = true, "nothing is forwarded, and "+adviceAfterLoss(d.state)
+	case d.state.Forward && !d.record.Shared:
+		advice = "requests are still forwarded, and " + advice
 	}
 	d.record.Halted = storable(cause.Error()) + "; " + advice
 }

@@ -110,8 +110,8 @@ func (g *tenantTarget) haltIfSourceIsLost(t *background.Task, a *Admin, state *p
 				return tooEarly
 			}
 			d.failPromotion("a forced promotion has replaced it", a.cfg.date(t))
-			d.state.Mode, d.state.Writer = modeStopped, 0
-			d.record.Loaded, d.record.Suspect, d.record.Diverged = false, true, true
+			d.halt()
+			d.record.Diverged = true
 			d.record.Halted = "a forced promotion has begun; unless it still runs, repeat `hawser tenant promote --force`"
 			return nil
 		})

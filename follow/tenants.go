@@ -128,7 +128,10 @@ func (m *Tenants) Start(g *background.Group, opts Options) {
 		for running := true; running; running = t.Wait(&m.changed, background.Forever) {
 			for _, f := range m.claimIdle(opts) {
 				g.Go(func(t *background.Task) {
+					var ended atomic.Bool
+					g.Go(func(t *background.Task) { f.guard(t, ended.Load) })
 					f.run(t)
+					ended.Store(true)
 					f.running.Store(false)
 					m.changed.Notify()
 				})

@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,14 +10,20 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
 func (a *arrival) force() (*adminpb.FollowStatus, error) {
@@ -149,6 +156,61 @@ func TestNoTenantTakesASharedCluster(t *testing.T) {
 	a.wantClosed()
 }
 
+func TestAMoveThatCopiesNothingNoticesTenantsAtItsSource(t *testing.T) {
+	for _, phase := range []string{"halted", "loading"} {
+		t.Run(phase, func(t *testing.T) {
+			r, h := longMove(t), new(hooks)
+			source, a := r.hawser(1, nil), r.arrival(1, h)
+			r.await("cluster version 6", func() bool { return source.cluster.Nodes[0].Inside().Core().Version.Current() >= placementpb.Version6 })
+			source.enableUsers()
+			r.must(source.Put(r.ctx, "large", strings.Repeat("v", 2000)))
+			r.must(adminpb.NewQuotasClient(a.root.ActiveConnection()).SetQuota(r.ctx, &adminpb.SetQuotaRequest{Prefix: []byte("a/"), Bytes: new(int64(1000))}))
+			if phase == "loading" {
+				h.freeze(beforeSnapshot)
+			}
+			r.must(nil, a.start(&adminpb.FollowSource{Endpoints: source.settings().Endpoints, Login: "root", Password: "secret"}, true))
+			if phase == "halted" {
+				a.awaitError(phaseHalted, "requests are still forwarded")
+			}
+			r.wantWritable(a.user, true)
+			r.must(adminpb.NewTenantsClient(source.ActiveConnection()).CreateTenant(r.ctx, &adminpb.CreateTenantRequest{Name: "b", Prefix: []byte("b/")}))
+			a.awaitError(phaseHalted, "the source has tenants")
+			a.wantClosed()
+		})
+	}
+}
+
+// backUp returns a full backup of the cluster.
+func (a *arrival) backUp() *archive.Point {
+	dir, cluster := a.TempDir(), online.Cluster{Conn: a.root.ActiveConnection(), Timeout: time.Minute}
+	dial := func(context.Context) (online.Cluster, error) { return cluster, nil }
+	a.must(nil, online.Create(a.ctx, dir, online.Options{Dial: dial, Interval: time.Minute, Observer: silentObserver{}}))
+	files, err := archive.List(dir)
+	a.must(files, err)
+	point, err := files.Find(archive.Selector{})
+	a.must(point, err)
+	return point
+}
+
+// wantRestoreAhead restores a backup with the guide's bump. The tenant b must continue above all revisions that it has seen.
+func (a *arrival) wantRestoreAhead(point *archive.Point, b *clientv3.Client) {
+	lost, err := b.Put(a.ctx, "k", "lost")
+	a.must(lost, err)
+	cfg := node.RestoreConfig{Config: config.Config{DataDir: a.TempDir()}}
+	cfg.BumpRevision = 1e9
+	a.must(node.RestoreBackup(a.ctx, point, cfg))
+	restored := testcluster.Start(a, testcluster.Options{Configure: func(c *config.Config) { c.DataDir = cfg.DataDir }})
+	b = a.as("b", restored.Inside().ClientAddr())
+	got, err := b.Get(a.ctx, "k")
+	a.must(got, err)
+	if got.Count != 1 || string(got.Kvs[0].Value) != "saved" || got.Header.Revision <= lost.Header.Revision {
+		a.Errorf("after revision %d, the restored neighbour reads %v", lost.Header.Revision, got)
+	}
+	if got := a.nextOf(b.Watch(a.ctx, "k", clientv3.WithRev(lost.Header.Revision+1))); got.CompactRevision == 0 {
+		a.Errorf("a watcher that has seen a lost write got %v", got)
+	}
+}
+
 func TestMoveInLeavesTheBumpOfARestore(t *testing.T) {
 	r := longMove(t)
 	source, a := r.hawser(1, nil), r.arrival(1, nil)
@@ -162,6 +224,9 @@ func TestMoveInLeavesTheBumpOfARestore(t *testing.T) {
 			t.Errorf("the cluster is at %v, %v; want less than %d", got, err, revision)
 		}
 	}
+	neighbour := a.addTenant("b")
+	r.must(neighbour.Put(r.ctx, "k", "saved"))
+	point := a.backUp()
 	r.must(nil, a.start(source.settings(), false))
 	a.awaitRevision(r.write(source.Client, 1, 10))
 	wantBelow(1e5)
@@ -171,6 +236,7 @@ func TestMoveInLeavesTheBumpOfARestore(t *testing.T) {
 	jump(1e9)
 	a.awaitError(phaseHalted, "has jumped")
 	wantBelow(2e6)
+	a.wantRestoreAhead(point, neighbour)
 	resp, err := a.admin.CheckMove(r.ctx, &adminpb.MoveRequest{Name: "a", Start: &adminpb.StartFollowingRequest{Source: source.settings()}})
 	if r.must(resp, err); !slices.ContainsFunc(resp.Findings, func(f *adminpb.FollowFinding) bool { return f.Id == "revision-jump" }) {
 		t.Errorf("the findings are %v", resp.Findings)
