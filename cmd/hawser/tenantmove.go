@@ -7,9 +7,13 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenantimport"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // tenantMoveCommands returns the commands of `follow`, for a tenant.
@@ -133,6 +137,9 @@ func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts
 	case *adminpb.GetFollowStatusRequest:
 		method = adminpb.TenantMoves_GetMoveStatus_FullMethodName
 	case *adminpb.PromoteRequest:
+		if err := c.checkForce(ctx, r); err != nil {
+			return err
+		}
 		method, move.Promote = adminpb.TenantMoves_PromoteMove_FullMethodName, r
 	case *adminpb.StopFollowingRequest:
 		method, move.Discard = adminpb.TenantMoves_StopMove_FullMethodName, c.discard
@@ -140,6 +147,21 @@ func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts
 		return fmt.Errorf("a tenant has no call %s", strings.TrimPrefix(method, "/"))
 	}
 	return c.ClientConnInterface.Invoke(ctx, method, move, resp, opts...)
+}
+
+// checkForce keeps a forced promotion from a server of release 0.6.0, which would begin an ordinary one.
+func (c moveConn) checkForce(ctx context.Context, r *adminpb.PromoteRequest) error {
+	if !r.Force {
+		return nil
+	}
+	versions, err := adminpb.NewAdminClient(c.ClientConnInterface).UpgradeStatus(ctx, &adminpb.UpgradeStatusRequest{})
+	if err != nil {
+		return err
+	}
+	if !feature.ForcedMoves.In(placementpb.Version(min(versions.ClusterVersion, versions.TargetVersion))) {
+		return status.Errorf(codes.FailedPrecondition, "%s", feature.ForcedMoves.Refusal())
+	}
+	return nil
 }
 
 func tenantPromotedText(p *promotionJSON) string {
