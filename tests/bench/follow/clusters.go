@@ -82,11 +82,16 @@ func startFollower(ctx context.Context, o *options, flags ...string) (*follower,
 
 // command runs `hawser follow`.
 func (f *follower) command(ctx context.Context, args ...string) error {
+	return f.run(ctx, append([]string{"follow"}, args...)...)
+}
+
+// run runs a command of `hawser` against the first node.
+func (f *follower) run(ctx context.Context, args ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, waitLimit)
 	defer cancel()
-	args = append(append([]string{"follow"}, args...), "--endpoints", f.Members[0].Client)
+	args = append(args, "--endpoints", f.Members[0].Client)
 	if out, err := exec.CommandContext(ctx, f.binary, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("hawser follow %s: %w\n%s%s", args[1], err, out[max(0, len(out)-2048):], f.logs())
+		return fmt.Errorf("hawser %s %s: %w\n%s%s", args[0], args[1], err, out[max(0, len(out)-2048):], f.logs())
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ func (r result) String() string {
 
 // parts pass each result to record as soon as it is known.
 var parts = map[string]func(ctx context.Context, o *options, record func(result)) error{
-	"rate": measureRate, "memory": measureMemory, "scattered": measureScattered,
+	"rate": measureRate, "memory": measureMemory, "scattered": measureScattered, "move": measureMove,
 }
 
 func main() { harness.Main("follow", run) }
@@ -101,11 +101,11 @@ func run(ctx context.Context, args []string) error {
 func parse(args []string) (*options, error) {
 	o := &options{Members: 3, Clients: []int{256, 1024}}
 	f := flag.NewFlagSet("follow", flag.ContinueOnError)
-	f.StringVar(&o.parts, "parts", "rate,memory", "any of rate,memory,scattered")
+	f.StringVar(&o.parts, "parts", "rate,memory", "any of rate,memory,scattered,move")
 	f.DurationVar(&o.Delay, "delay", 50*time.Millisecond, "round-trip time between the follower and the source")
 	f.DurationVar(&o.Duration, "duration", 8*time.Second, "length of each load")
 	f.Func("clients", "numbers of clients with which to search for the highest rate (default 256,1024)", harness.Numbers(&o.Clients))
-	f.IntVar(&o.SmallKeys, "small-keys", 250_000, "keys of the small store")
+	f.IntVar(&o.SmallKeys, "small-keys", 250_000, "keys of the small store, which the part move uses too")
 	f.IntVar(&o.LargeKeys, "large-keys", 1_000_000, "keys of the large store")
 	limit := f.String("memory-limit-bytes", "256MiB", "each node's limit in the memory and scattered parts")
 	f.StringVar(&o.hawser, "hawser", filepath.Join("bin", "hawser"), "binary of hawser")
@@ -122,7 +122,7 @@ func parse(args []string) (*options, error) {
 	}
 	for name := range strings.SplitSeq(o.parts, ",") {
 		if parts[name] == nil {
-			return nil, fmt.Errorf("no part %q; there are rate, memory and scattered", name)
+			return nil, fmt.Errorf("no part %q; there are rate, memory, scattered and move", name)
 		}
 	}
 	var err error
