@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/bulkload"
 	"github.com/hawser-kv/hawser/internal/leaseowner"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -30,8 +31,6 @@ const (
 	minSilence = 15 * time.Second
 	// leaseReaders is the number of lease queries in flight.
 	leaseReaders = 16
-	// limitPatience is how long a request is repeated while it meets a tenant's limit.
-	limitPatience = time.Minute
 )
 
 // Cluster is a connection to one server.
@@ -53,20 +52,9 @@ func (c Cluster) hold(ctx context.Context, revision int64) {
 	}
 }
 
-// call makes one request. A tenant's waits for its rate limit, which a backup's own requests can reach.
+// call makes one request, which is applied at most once.
 func call[Req, Resp any](ctx context.Context, c Cluster, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	for began := time.Now(); ; {
-		attempt, cancel := context.WithTimeout(ctx, c.Timeout)
-		resp, err := rpc(attempt, req)
-		if cancel(); !c.OfTenant || rpctypes.Error(err) != rpctypes.ErrTooManyRequests || time.Since(began) > limitPatience {
-			return resp, err
-		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-			return resp, err
-		}
-	}
+	return bulkload.Call(ctx, bulkload.Client{Timeout: c.Timeout}, rpc, req)
 }
 
 // ownCopy has a follower or a fenced cluster answer reads from the data that is being backed up.

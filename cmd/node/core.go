@@ -25,6 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/linkqueue"
 	"github.com/hawser-kv/hawser/internal/machine"
 	"github.com/hawser-kv/hawser/internal/mismatch"
+	"github.com/hawser-kv/hawser/internal/relay"
 	"github.com/hawser-kv/hawser/internal/scrub"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
@@ -145,6 +146,8 @@ type CoreConfig struct {
 	Backups *schedule.Access
 	// Follow lets the node follow another cluster. Its scratch space defaults to that of snapshots.
 	Follow follow.Options
+	// Forwarding is nil on a server. The simulation gives the moves their Context and Stopping, and returns its own way to sources.
+	Forwarding func(*relay.Moves) relay.Dialer
 	// CorruptCheckTime is the pause between two periodic checks of all replicas. 0: none.
 	CorruptCheckTime time.Duration
 	// ScrubInterval is the time between two scrubs of a key. 0: the node starts none.

@@ -177,6 +177,9 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	})
 	f.FollowAdmin = follow.NewAdmin(f.followConfig())
 	f.Moves = newMoves(f)
+	if f.cfg.Forwarding != nil {
+		f.gates.openWith(f, f.cfg.Forwarding(&f.gates.Moves))
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"iter"
 	"strconv"
 	"strings"
@@ -31,16 +32,23 @@ func newMoves(f *Frontend) *follow.Tenants {
 // moveGates keeps a server's gates in the states of the tenants' moves (R19). Only cuts use it, one at a time.
 type moveGates struct {
 	relay.Moves
-	// newLink is nil in the simulation, which forwards nothing.
+	dialer relay.Dialer
+	// newLink is nil until the gates are open.
 	newLink func(tenant uint64) *sourceLink
 	links   map[uint64]*sourceLink
 }
 
+// open lets a server forward over gRPC.
 func (g *moveGates) open(n *process, f *Frontend) {
-	g.Timeout, g.Stopping, g.links = f.standbyTimeout(), n.stopping, map[uint64]*sourceLink{}
+	g.Context, g.Stopping = context.Background(), n.stopping
+	g.openWith(f, relay.Dialer{Members: grpcsource.DialMembers, Source: dialRelay})
+}
+
+func (g *moveGates) openWith(f *Frontend, dialer relay.Dialer) {
+	g.Timeout, g.dialer, g.links = f.standbyTimeout(), dialer, map[uint64]*sourceLink{}
 	g.newLink = func(tenant uint64) *sourceLink {
 		copied := func() int64 { return f.Moves.State(tenant).GetCopied() }
-		return &sourceLink{log: n.log, timeout: g.Timeout, stopping: n.stopping, ownLogin: true, copied: copied}
+		return &sourceLink{log: f.log, dialMembers: dialer.Members, timeout: g.Timeout, stopping: g.Stopping, ownLogin: true, copied: copied}
 	}
 }
 
@@ -56,7 +64,7 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 	next := relay.State{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
 	if state.ReadOnly() && state.Forward && t.GetImport() != nil && !record.Diverged && !record.Shared {
 		g.links[tenant], next.Source = link, link.to(record.Source, record.SourceIsHawser)
-		next.Dial = func() (relay.Source, error) { return dialRelay(record.Source) }
+		next.Dial = func() (relay.Source, error) { return g.dialer.Source(record.Source) }
 		next.SourceID, next.Copied = record.SourceClusterId, state.Copied
 	} else {
 		link.to(nil, false)

@@ -73,6 +73,8 @@ func (c ownCluster) Confirm(ctx context.Context) error {
 
 // sourceLink owns a server's connections to the source. Only cuts use it, one at a time.
 type sourceLink struct {
+	dialMembers func(*adminpb.FollowSource) (_ []standby.Member, closeAll func(), _ error)
+
 	log      *zap.Logger
 	timeout  time.Duration
 	stopping <-chan struct{}
@@ -93,6 +95,7 @@ type sourceLink struct {
 func (n *process) newSourceLink(f *Frontend) *sourceLink {
 	return &sourceLink{
 		log: n.log, timeout: f.standbyTimeout(), stopping: n.stopping, open: f.cfg.Follow.OpenURL != "", copied: ownCluster{f}.LocalRevision,
+		dialMembers: grpcsource.DialMembers,
 		authOutdated: func(ctx context.Context, revision uint64) {
 			// The next rejected call reports it again.
 			_ = runTask(ctx, func(t *background.Task) error { return f.FollowAdmin.AuthOutdated(t, revision) })
@@ -136,7 +139,7 @@ func (l *sourceLink) dial(isHawser bool) error {
 		OwnLogin: l.ownLogin || l.settings.HostClusterId != 0, Copied: l.copied,
 		IsFenced: func(err error) bool { return grpcsource.IsFenced(err, isHawser) },
 	}
-	members, closeAll, err := grpcsource.DialMembers(l.settings)
+	members, closeAll, err := l.dialMembers(l.settings)
 	if err != nil {
 		return err
 	}

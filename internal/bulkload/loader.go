@@ -1,5 +1,5 @@
 // Package bulkload writes many keys into a running cluster: for an import, a live move and the restore of a prefix.
-// It forms the transactions, and finds the differences from the keys that exist. The caller sends them.
+// It forms the transactions, finds the differences from the keys that exist, and repeats rejected requests.
 package bulkload
 
 import (

@@ -155,18 +155,15 @@ func (c *Copy) change(t *background.Task, f func() error) error {
 // permitted calls f with the tenant and a permit that ends with this attempt. It repeats f after the errors that
 // pass, all of which prove that nothing was applied.
 func (c *Copy) permitted(t *background.Task, f func(closed *placementpb.Tenant, permit uint64) error) error {
-	for left := t.Countdown(ingest.Timeout); ; {
+	return retries.Do(t, func() (passes bool, _ error) {
 		users := c.node.Users()
 		closed := users.Tenants().ByID(c.tenant)
 		if closed.GetImport().GetAttempt() != c.attempt || c.known().GetWriter() != c.attempt {
-			return ingest.ErrDeposed
+			return false, ingest.ErrDeposed
 		}
 		err := f(closed, users.Permit())
-		passes := errors.Is(err, router.ErrStalePermit) || errors.Is(err, mvcc.ErrFutureRev) || errors.Is(err, admission.ErrOverloaded)
-		if !passes || left() <= 0 || !t.Sleep(retryPause) {
-			return err
-		}
-	}
+		return errors.Is(err, router.ErrStalePermit) || errors.Is(err, mvcc.ErrFutureRev) || errors.Is(err, admission.ErrOverloaded), err
+	})
 }
 
 // Apply is ingest.Writer.Apply. It writes only the last change of a key, and keeps no revision whole.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/bulkload"
 	"github.com/hawser-kv/hawser/internal/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -26,11 +27,12 @@ import (
 
 const (
 	// root is a user that every cluster with tenants has.
-	root       = "root"
-	retryPause = 10 * time.Millisecond
+	root = "root"
 	// A load waits while another has run for less than loadPatience. So a source that hangs delays nobody for long.
 	loadPatience = time.Minute
 )
+
+var retries = bulkload.Retries{Pause: 10 * time.Millisecond, Patience: ingest.Timeout}
 
 // ErrReload means that the copy can continue only from a new snapshot.
 var ErrReload = errors.New("the tenant must be loaded again")
@@ -186,15 +188,15 @@ func (n *Node) listLeases(t *background.Task, tenant uint64) (*placementpb.Follo
 func ask[T interface {
 	GetReason() placementpb.RefusalReason
 }](t *background.Task, send func(done func(T, error)) (withdraw func())) (T, error) {
-	for left := t.Countdown(ingest.Timeout); ; {
-		res, err := background.Await(t, ingest.Timeout, send)
+	var res T
+	err := retries.Do(t, func() (passes bool, err error) {
+		res, err = background.Await(t, ingest.Timeout, send)
 		reason := res.GetReason()
 		if err != nil || reason == 0 {
-			return res, err
+			return false, err
 		}
-		passes := reason == placementpb.RefusalReason_REFUSAL_REASON_BUSY || reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
-		if !passes || left() <= 0 || !t.Sleep(retryPause) {
-			return res, fmt.Errorf("the sequencer has rejected a request: %s", reason)
-		}
-	}
+		passes = reason == placementpb.RefusalReason_REFUSAL_REASON_BUSY || reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
+		return passes, fmt.Errorf("the sequencer has rejected a request: %s", reason)
+	})
+	return res, err
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/waits"
 	"github.com/hawser-kv/hawser/mvcc/spans"
 )
 
@@ -50,13 +51,13 @@ func (h *History) startBackfill(ctx context.Context, watchers []*watcher) *backf
 			b.end = w.end
 		}
 	}
-	go func() {
+	waits.Of(ctx).Go(func() {
 		b.err = b.read(ctx, h)
 		close(b.done)
 		if wake := b.wake.Load(); wake != nil {
 			(*wake)()
 		}
-	}()
+	})
 	return b
 }
 
@@ -88,7 +89,7 @@ func (b *backfill) read(ctx context.Context, h *History) error {
 		return err
 	}
 	defer end()
-	ctx, cancel := context.WithTimeout(ctx, h.timeout)
+	ctx, cancel := waits.WithTimeout(ctx, h.timeout)
 	defer cancel()
 	from := b.found.from
 	b.found.through = max(from-1, 1) // Revision 1 has no event.

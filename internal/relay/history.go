@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/waits"
 )
 
 const (
@@ -86,9 +87,9 @@ func (e compactedError) Error() string {
 	return fmt.Sprintf("the source is compacted at revision %d", int64(e))
 }
 
-func newHistory(sourceID uint64, timeout time.Duration) *History {
-	h := &History{link: link{sourceID: sourceID, connecting: make(Turns, 1), timeout: timeout}, backfills: make(Turns, maxBackfills)}
-	h.lasts, h.end = context.WithCancel(context.Background())
+func newHistory(ctx context.Context, sourceID uint64, timeout time.Duration) *History {
+	h := &History{link: link{sourceID: sourceID, connecting: newTurns(1), timeout: timeout}, backfills: newTurns(maxBackfills)}
+	h.lasts, h.end = context.WithCancel(ctx)
 	h.unchanged, h.change = context.WithCancel(h.lasts)
 	return h
 }
@@ -111,7 +112,7 @@ func (h *History) edit(f func(*run)) {
 
 // newest returns the recent events, and a context that ends when there may be others.
 func (h *History) newest() (run, context.Context) {
-	h.tailing.Do(func() { go h.tail() })
+	h.tailing.Do(func() { waits.Of(h.lasts).Go(h.tail) })
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.recent, h.unchanged
@@ -144,10 +145,7 @@ func (h *History) tail() {
 				return true
 			})
 		})
-		select {
-		case <-time.After(reconnectPause):
-		case <-h.lasts.Done():
-		}
+		waits.Sleep(h.lasts, reconnectPause)
 	}
 }
 
@@ -183,7 +181,7 @@ func receive(t *background.Task, stream follow.Stream, from int64, progresses bo
 
 // await returns once the recent events have come up to a revision that the source has reached.
 func (h *History) await(ctx context.Context, revision int64) error {
-	ctx, cancel := context.WithTimeout(ctx, h.timeout)
+	ctx, cancel := waits.WithTimeout(ctx, h.timeout)
 	defer cancel()
 	h.awaiting.Add(1)
 	defer h.awaiting.Add(-1)
@@ -192,10 +190,7 @@ func (h *History) await(ctx context.Context, revision int64) error {
 		if revision <= r.through {
 			return nil
 		}
-		select {
-		case <-unchanged.Done():
-		case <-ctx.Done():
-		}
+		waits.For(ctx, unchanged.Done())
 		if err := cmp.Or(ctx.Err(), h.lasts.Err()); err != nil {
 			return err
 		}

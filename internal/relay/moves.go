@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/waits"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -22,9 +24,18 @@ type Moves struct {
 	Timeout time.Duration
 	// Stopping is closed when the server stops.
 	Stopping <-chan struct{}
+	// Context has the runtime of the moves' own work.
+	Context context.Context
 
 	byTenant sync.Map
 	count    atomic.Int32
+}
+
+// Dialer opens a server's connections to a source.
+type Dialer struct {
+	// Members returns those for forwarded calls, and Source that for watchers.
+	Members func(*adminpb.FollowSource) (_ []standby.Member, closeAll func(), _ error)
+	Source  func(*adminpb.FollowSource) (Source, error)
 }
 
 // Any reports whether some tenant has a move.
@@ -77,7 +88,7 @@ func (all *Moves) Set(tenant uint64, s State) {
 		m.switched.Store(s.Switch)
 		m.Gate.Set(standby.State{})
 		m.History.wake()
-		time.AfterFunc(grace, m.History.close)
+		waits.Of(all.Context).After(grace, m.History.close)
 	}
 	if s.Source == nil {
 		return
@@ -99,19 +110,17 @@ func (all *Moves) Set(tenant uint64, s State) {
 
 func (all *Moves) begin(tenant uint64, s State) *Move {
 	m := &Move{
-		id: s.ID, Gate: standby.New(standby.Config{Cluster: confirmed{}, Timeout: all.Timeout}), History: newHistory(s.SourceID, all.Timeout),
-		Lists: make(Turns, maxLists),
+		id: s.ID, Gate: standby.New(standby.Config{Cluster: confirmed{}, Timeout: all.Timeout}), History: newHistory(all.Context, s.SourceID, all.Timeout),
+		Lists: newTurns(maxLists),
 	}
 	all.count.Add(1)
-	go func() {
+	waits.Of(all.Context).Go(func() {
 		defer all.count.Add(-1)
-		select {
-		case <-all.Stopping:
+		if waits.For(m.History.lasts, all.Stopping) {
 			m.History.close()
-		case <-m.History.lasts.Done():
 		}
 		all.byTenant.CompareAndDelete(tenant, m)
-	}()
+	})
 	return m
 }
 
@@ -152,15 +161,21 @@ func (m *Move) Covers(t *placementpb.Tenant) bool {
 	return m.History.lasts.Err() == nil
 }
 
-// Turns limits concurrent work to its capacity.
+// Turns limits concurrent work. It holds the turns that are free.
 type Turns chan struct{}
+
+func newTurns(n int) Turns {
+	t := make(Turns, n)
+	for range n {
+		t <- struct{}{}
+	}
+	return t
+}
 
 // Take waits for a turn.
 func (t Turns) Take(ctx context.Context) (end func(), _ error) {
-	select {
-	case t <- struct{}{}:
-		return func() { <-t }, nil
-	case <-ctx.Done():
+	if !waits.For(ctx, t) {
 		return nil, ctx.Err()
 	}
+	return func() { t <- struct{}{} }, nil
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/waits"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -49,7 +50,7 @@ func (s *Switch) Follows(req *mvcc.Request) bool {
 
 // ReadEarlier answers a request that the switch follows. The headers have the revision current.
 func (l *link) ReadEarlier(ctx context.Context, req *mvcc.Request, current int64, maxBytes int) (*mvcc.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, l.timeout)
+	ctx, cancel := waits.WithTimeout(ctx, l.timeout)
 	defer cancel()
 	all := &pb.TxnResponse{Header: &pb.ResponseHeader{Revision: current}, Succeeded: true}
 	if err := l.call(ctx, func(t *background.Task, c *connection) error {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/waits"
 )
 
 // Source is a follower's source whose watches have previous values.
@@ -69,12 +70,12 @@ func (l *link) drop(c *connection) {
 	defer l.mu.Unlock()
 	if c != nil && l.current == c {
 		l.current = nil
-		go c.Close()
+		waits.Of(l.lasts).Go(c.Close)
 	}
 }
 
-func (l *link) connect(t *background.Task) (*connection, error) {
-	end, err := l.connecting.Take(t.Context())
+func (l *link) connect(ctx context.Context, t *background.Task) (*connection, error) {
+	end, err := l.connecting.Take(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +97,7 @@ func (l *link) connect(t *background.Task) (*connection, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err = cmp.Or(err, l.lasts.Err()); err != nil {
-		go source.Close()
+		waits.Of(l.lasts).Go(source.Close)
 		return nil, err
 	}
 	l.current = &connection{source, id.Hawser, ordersProgress(id)}
@@ -106,9 +107,9 @@ func (l *link) connect(t *background.Task) (*connection, error) {
 // call runs f as a task, which is what a follower's source expects.
 func (l *link) call(ctx context.Context, f func(*background.Task, *connection) error) error {
 	err := context.Canceled // unless the task runs
-	background.Run(ctx, func(t *background.Task) {
+	waits.Of(ctx).Run(ctx, func(t *background.Task) {
 		var c *connection
-		if c, err = l.connect(t); err == nil {
+		if c, err = l.connect(ctx, t); err == nil {
 			err = f(t, c)
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/waits"
 	"github.com/hawser-kv/hawser/mvcc/spans"
 )
 
@@ -228,8 +229,8 @@ func (s *Stream) drain(ctx context.Context, final int64) error {
 		if h.await(ctx, final) != nil {
 			return ErrInterrupted
 		}
-		if s.backfill != nil {
-			<-s.backfill.done // It ends with ctx.
+		if s.backfill != nil && !waits.For(ctx, s.backfill.done) {
+			return ErrInterrupted
 		}
 		recent, _ := h.newest()
 		if err := s.send(ctx, recent); err != nil {

@@ -126,7 +126,7 @@ func (c *client) Empty(context.Context, *pb.WatchCreateRequest, int64) bool { re
 const first = 1 << 30
 
 func newStream(t *testing.T, source *memorySource) (_ *Stream, _ *client, promote func()) {
-	all, c := &Moves{Timeout: time.Minute, Stopping: t.Context().Done()}, &client{got: map[int64][]string{}, compacted: map[int64]int64{}}
+	all, c := &Moves{Timeout: time.Minute, Context: context.Background(), Stopping: t.Context().Done()}, &client{got: map[int64][]string{}, compacted: map[int64]int64{}}
 	all.Set(1, State{Source: standby.NewSource(standby.SourceConfig{}), Dial: func() (Source, error) { return source, nil }})
 	s := all.Of(1).NewStream(c)
 	return s, c, func() {

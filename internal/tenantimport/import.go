@@ -14,14 +14,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/bulkload"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-)
-
-const (
-	// A request that the cluster cannot serve for now is sent up to tries times, retryPause apart.
-	tries      = 10
-	retryPause = 500 * time.Millisecond
 )
 
 // Target is a tenant, and root's connection to its cluster.
@@ -175,18 +170,7 @@ func (a attempt) fill(ctx context.Context, tenant *placementpb.Tenant, s *Source
 
 // call makes a request that is safe to repeat.
 func call[Req, Resp any](ctx context.Context, t Target, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	for try := 1; ; try++ {
-		limited, cancel := context.WithTimeout(ctx, t.Timeout)
-		resp, err := rpc(limited, req)
-		if cancel(); !isTransient(err) || try == tries {
-			return resp, err
-		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-			return resp, err
-		}
-	}
+	return bulkload.Call(ctx, bulkload.Client{Timeout: t.Timeout, Transient: isTransient}, rpc, req)
 }
 
 // isTransient includes ErrFutureRev, the answer of a leader that has not heard of cluster version 5 yet.

@@ -10,6 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/waits"
 )
 
 // lossPause is how long nothing is forwarded after an answer has shown a loss. The follower halts meanwhile.
@@ -34,7 +36,7 @@ func (h *highWater) check(ctx context.Context, call func() (any, error)) error {
 		_, err := call()
 		return err
 	}
-	if at := h.lostAt.Load(); at != nil && time.Since(*at) < lossPause {
+	if at := h.lostAt.Load(); at != nil && waits.Of(ctx).Now().Sub(*at) < lossPause {
 		return errSourceLost
 	}
 	known := max(h.seen.Load(), h.copied())
@@ -53,7 +55,7 @@ func (h *highWater) check(ctx context.Context, call func() (any, error)) error {
 		lost = err == nil && current < known
 	}
 	if lost {
-		now := time.Now()
+		now := waits.Of(ctx).Now()
 		h.lostAt.Store(&now)
 		return errSourceLost
 	}

@@ -16,7 +16,9 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/doubling"
+	"github.com/hawser-kv/hawser/internal/waits"
 )
 
 const (
@@ -99,9 +101,7 @@ func (p pool) untilServed(ctx context.Context, round func(members []int) error) 
 				return err
 			}
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !waits.Sleep(ctx, pause) {
 			return err
 		}
 	}
@@ -114,9 +114,9 @@ var errConnecting = status.Error(codes.Unavailable, "no member has accepted a co
 func (p pool) once(ctx context.Context, call func(grpc.ClientConnInterface) error) error {
 	return p.untilServed(ctx, func(members []int) (err error) {
 		for _, m := range members {
-			slow := time.AfterFunc(slowAfter, func() { p.ranking.demote(m) })
+			stop := waits.Of(ctx).After(slowAfter, func() { p.ranking.demote(m) })
 			err = call(p.conns[m])
-			slow.Stop()
+			stop()
 			if code := status.Code(err); code == codes.Unavailable || code == codes.DeadlineExceeded {
 				p.ranking.demote(m)
 			}
@@ -140,28 +140,33 @@ func hedged[T any](ctx context.Context, p pool, call func(context.Context, grpc.
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		answers := make(chan answer, len(members))
+		runtime, arrived := waits.Of(ctx), make(chan struct{}, len(members))
 		for asked, answered := 0, 0; answered < len(members); {
-			var slow <-chan time.Time
+			patience := background.Forever
 			if asked < len(members) {
 				m := members[asked]
-				go func() {
+				runtime.Go(func() {
 					value, err := call(ctx, p.conns[m])
 					answers <- answer{m, value, err}
-				}()
-				asked, slow = asked+1, time.After(slowAfter)
+					arrived <- struct{}{}
+				})
+				asked, patience = asked+1, slowAfter
 			}
-			select {
-			case <-slow:
+			if !runtime.Receive(ctx, arrived, patience) {
+				if ctx.Err() != nil {
+					return status.FromContextError(ctx.Err()).Err()
+				}
 				p.ranking.demote(members[asked-1])
-			case a := <-answers:
-				if status.Code(a.err) != codes.Unavailable || errors.Is(a.err, ErrFenced) {
-					result = a.value
-					return a.err
-				}
-				p.ranking.demote(a.member)
-				if answered++; !leaderless(err) { // An election is worth waiting for.
-					err = a.err
-				}
+				continue
+			}
+			a := <-answers
+			if status.Code(a.err) != codes.Unavailable || errors.Is(a.err, ErrFenced) {
+				result = a.value
+				return a.err
+			}
+			p.ranking.demote(a.member)
+			if answered++; !leaderless(err) { // An election is worth waiting for.
+				err = a.err
 			}
 		}
 		return err

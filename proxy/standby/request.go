@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/hawser-kv/hawser/internal/waits"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -96,7 +97,7 @@ func (g *Gate) do(ctx context.Context, k kind, reserve Reserve, attempt Attempt)
 				return err
 			}
 		case p.Mode == Promoting:
-			if err := p.wait(ctx, holdLimit-since(&heldSince)); err != nil {
+			if err := p.wait(ctx, holdLimit-since(ctx, &heldSince)); err != nil {
 				return err
 			}
 			if !p.ended() {
@@ -112,7 +113,7 @@ func (g *Gate) do(ctx context.Context, k kind, reserve Reserve, attempt Attempt)
 			continue
 		}
 		// Either this server has not heard of a new state yet, or the fence is somebody else's.
-		if since(&rejectedSince) > g.cfg.Timeout {
+		if since(ctx, &rejectedSince) > g.cfg.Timeout {
 			return err
 		}
 		if err := memory.take(reserve); err != nil {
@@ -135,15 +136,16 @@ func (g *Gate) confirmWrite(ctx context.Context, p *period) error {
 }
 
 // since returns the time since its first call with this variable.
-func since(first *time.Time) time.Duration {
+func since(ctx context.Context, first *time.Time) time.Duration {
+	now := waits.Of(ctx).Now()
 	if first.IsZero() {
-		*first = time.Now()
+		*first = now
 	}
-	return time.Since(*first)
+	return now.Sub(*first)
 }
 
 func (g *Gate) confirm(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
+	ctx, cancel := waits.WithTimeout(ctx, confirmLimit)
 	defer cancel()
 	_ = g.cfg.Cluster.Confirm(ctx) // without a quorum, the known state decides
 }
@@ -170,18 +172,15 @@ func (p *period) forward(ctx context.Context, k kind, attempt Attempt) error {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()
-		defer context.AfterFunc(p.lasts.Context, cancel)()
+		defer waits.Of(ctx).AfterEnd(p.lasts.Context, cancel)()
 	}
 	return attempt(ctx, p.Source)
 }
 
 // wait waits for the end of the period, or for limit.
 func (p *period) wait(ctx context.Context, limit time.Duration) error {
-	select {
-	case <-p.lasts.Done():
-	case <-time.After(limit):
-	case <-ctx.Done():
-		return ctx.Err()
+	if waits.Of(ctx).Receive(ctx, p.lasts.Done(), limit) {
+		return nil
 	}
-	return nil
+	return ctx.Err()
 }

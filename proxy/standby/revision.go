@@ -1,8 +1,11 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/waits"
 )
 
 // futureWait is how long a serializable read waits for the revision that it names.
@@ -40,7 +43,7 @@ func (g *Gate) Expect(ctx context.Context, revision int64) {
 func (g *Gate) Written(ctx context.Context, revision int64) {
 	limit := g.cfg.Timeout
 	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)/2)
+		limit = min(limit, deadline.Sub(waits.Of(ctx).Now())/2)
 	}
 	if g.await(ctx, revision, limit) == nil {
 		g.cfg.Cluster.Saw(revision)
@@ -58,8 +61,7 @@ func (g *Gate) Advanced() {
 }
 
 func (g *Gate) await(ctx context.Context, revision int64, limit time.Duration) error {
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
+	var began time.Time
 	for g.cfg.Cluster.LocalRevision() < revision {
 		advanced := g.advanced.Load()
 		if advanced == nil {
@@ -70,12 +72,8 @@ func (g *Gate) await(ctx context.Context, revision int64, limit time.Duration) e
 		if g.cfg.Cluster.LocalRevision() >= revision {
 			break
 		}
-		select {
-		case <-*advanced:
-		case <-timer.C:
-			return ErrBehind
-		case <-ctx.Done():
-			return ctx.Err()
+		if left := limit - since(ctx, &began); left <= 0 || !waits.Of(ctx).Receive(ctx, *advanced, left) {
+			return cmp.Or(ctx.Err(), ErrBehind)
 		}
 	}
 	return nil

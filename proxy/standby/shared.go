@@ -3,13 +3,15 @@ package standby
 import (
 	"context"
 	"sync"
+
+	"github.com/hawser-kv/hawser/internal/waits"
 )
 
 // shared lets concurrent callers share a query. Each gets the result of one that began after its
 // call, so the result is as fresh as that of a query of its own.
 type shared[T any] struct {
 	// query must have a time limit of its own.
-	query func() (T, error)
+	query func(context.Context) (T, error)
 
 	mu      sync.Mutex
 	running bool
@@ -23,16 +25,14 @@ type result[T any] struct {
 }
 
 func (s *shared[T]) get(ctx context.Context) (value T, err error) {
-	r := s.join()
-	select {
-	case <-r.done:
-		return r.value, r.err
-	case <-ctx.Done():
+	r := s.join(waits.Of(ctx))
+	if !waits.For(ctx, r.done) {
 		return value, ctx.Err()
 	}
+	return r.value, r.err
 }
 
-func (s *shared[T]) join() *result[T] {
+func (s *shared[T]) join(runtime waits.Runtime) *result[T] {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.next == nil {
@@ -40,12 +40,12 @@ func (s *shared[T]) join() *result[T] {
 	}
 	if !s.running {
 		s.running = true
-		go s.run()
+		runtime.Go(func() { s.run(runtime.Background()) })
 	}
 	return s.next
 }
 
-func (s *shared[T]) run() {
+func (s *shared[T]) run(ctx context.Context) {
 	for {
 		s.mu.Lock()
 		r := s.next
@@ -54,7 +54,7 @@ func (s *shared[T]) run() {
 		if r == nil {
 			return
 		}
-		r.value, r.err = s.query()
+		r.value, r.err = s.query(ctx)
 		close(r.done)
 	}
 }

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 )
@@ -8,7 +9,7 @@ import (
 func TestCallersShareOnlyAQueryThatBeginsAfterThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queries, answer := 0, make(chan struct{})
-		s := shared[int]{query: func() (int, error) {
+		s := shared[int]{query: func(context.Context) (int, error) {
 			queries++
 			<-answer
 			return queries, nil

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/waits"
 )
 
 // GatewayHeader makes etcd and Hawser ignore the name in the connection's certificate.
@@ -77,8 +79,8 @@ func NewSource(cfg SourceConfig) *Source {
 	follower.water = &s.water
 	s.follower = follower
 	s.follower.ownLogin = true
-	s.revision.query = func() (int64, error) {
-		revision, err := follower.revision()
+	s.revision.query = func(ctx context.Context) (int64, error) {
+		revision, err := follower.revision(ctx)
 		return revision, s.ownFailure(err)
 	}
 	return s
@@ -148,9 +150,9 @@ func (s Session) Call(ctx context.Context, method string, req, resp any, opts ..
 }
 
 // revision returns the source's current one.
-func (s Session) revision() (int64, error) {
+func (s Session) revision(ctx context.Context) (int64, error) {
 	var resp *pb.RangeResponse
-	err := s.within(context.Background(), func(ctx context.Context) (err error) {
+	err := s.within(ctx, func(ctx context.Context) (err error) {
 		resp, err = hedged(ctx, s.pool, func(ctx context.Context, conn grpc.ClientConnInterface) (*pb.RangeResponse, error) {
 			return pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true})
 		})
@@ -209,17 +211,15 @@ func rejectsLogin(err error) bool {
 }
 
 func (s Session) within(ctx context.Context, call func(context.Context) error) error {
-	limited, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, s.metadata), s.timeout)
+	limited, cancel := waits.WithTimeout(metadata.NewOutgoingContext(ctx, s.metadata), s.timeout)
 	defer cancel()
 	err := call(limited)
 	// The call has had no effect, and the member may not have applied the login yet.
 	for pause := firstTokenPause; errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) && pause <= lastTokenPause; pause *= 4 {
-		select {
-		case <-time.After(pause):
-			err = call(limited)
-		case <-limited.Done():
+		if !waits.Sleep(limited, pause) {
 			return err
 		}
+		err = call(limited)
 	}
 	switch answer := status.Convert(err); {
 	case answer.Code() == codes.DeadlineExceeded && ctx.Err() == nil:
@@ -242,7 +242,7 @@ func (s *Source) Login(ctx context.Context, local, user, password string) (strin
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		ctx, cancel = waits.WithTimeout(ctx, deadline.Sub(waits.Of(ctx).Now())/2)
 		defer cancel()
 	}
 	var resp pb.AuthenticateResponse

@@ -18,6 +18,7 @@ var components = []string{
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
 	"internal/history", "internal/mirror", "placement/leaders", "placement/retention", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
 	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats", "internal/scrub",
+	"internal/bulkload", "internal/relay", "proxy/standby",
 }
 
 // bypasses lists the functions that start a goroutine or a timer, or read the system clock.

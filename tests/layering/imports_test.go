@@ -106,7 +106,8 @@ internal/importmark                                                        !time
 internal/cutover       proto/placementpb                                   !time !net !os !google.golang.org/grpc
 
 # the transactions of a bulk load
-internal/bulkload                                                          !time !net !os
+internal/bulkload      internal/waits                                      !net !os
+internal/waits                                                             !net !os
 
 # data at revisions: no Raft, no network, no clock, no ranges and their messages
 mvcc/spans                                                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -193,7 +194,7 @@ proxy/console          proto/adminpb                                       !os !
 proxy/audit            logfile loglimit mvcc proto/adminpb proto/electionpb proto/lockpb proto/placementpb  !net !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/tracing          loglimit                                            !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/standby          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/standby          internal/waits proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/gateway          proxy/internal/spill proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            internal/rangesize internal/retained internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -218,7 +219,7 @@ follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net 
 follow/load            internal/unlinked backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/movestate     proto/placementpb                                   !time !net !os !google.golang.org/grpc
 internal/mirror        internal/bulkload internal/cutover internal/importmark backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
-internal/relay         follow mvcc mvcc/spans proto/placementpb proxy/standby   !net !os
+internal/relay         proto/adminpb internal/waits follow mvcc mvcc/spans proto/placementpb proxy/standby   !net !os
 follow                 backup/scratch internal/cutover internal/mirror internal/movestate internal/exposure placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load proto/adminpb  !net !os !google.golang.org/grpc
 follow/grpcsource      internal/hold proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -237,7 +238,7 @@ embed                  embed/internal/disk internal/fatal internal/inprocess bac
 embed/embedtest        embed/...
 
 # tests may import everything
-tests/...              internal/deposit/... internal/cutover internal/kvcodec internal/tenantimport embed/... internal/permit internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              internal/relay internal/waits internal/deposit/... internal/cutover internal/kvcodec internal/tenantimport embed/... internal/permit internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.

@@ -35,6 +35,9 @@ type arrival struct {
 	final  int64
 	// renumbers makes an import that of release 0.6.0, which keeps no mod revisions.
 	renumbers bool
+	moved     movedClients
+	// faultless is set in a world that has no faults at any time.
+	faultless bool
 }
 
 func (a *arrival) play() error {

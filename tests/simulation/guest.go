@@ -40,6 +40,7 @@ type guest struct {
 func newGuest(w *world) *guest {
 	g := &guest{w: w, user: w.addClient(), root: w.addClient()}
 	g.arrival.guest, g.departure.guest, g.user.login, g.root.login = g, g, guestName, "root"
+	g.arrival.faultless = !w.opt.Faults
 	w.authority.passwords[guestName] = "p000"
 	return g
 }

@@ -17,6 +17,10 @@ func (a *arrival) moveLive() error {
 	if a.w.rng.IntN(4) == 0 {
 		script = append([]func() error{a.follow, a.abandon}, script...)
 	}
+	if a.forwards() {
+		a.startMovedClients()
+		script = append(script, a.awaitMovedClients)
+	}
 	for _, step := range script {
 		if err := step(); err != nil {
 			return fmt.Errorf("the source is at %d with the fences %v, and the move at {%v}: %w",
@@ -52,7 +56,7 @@ func (a *arrival) administer(what string, request func(session, *follow.Admin) (
 
 func (a *arrival) follow() error {
 	if _, err := a.administer("the start of a move", func(s session, admin *follow.Admin) (*adminpb.FollowStatus, error) {
-		return admin.Start(s.t, &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{guestName}}})
+		return admin.Start(s.t, &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{guestName}}, Forward: a.forwards()})
 	}); err != nil {
 		return err
 	}
@@ -111,7 +115,7 @@ func (a *arrival) promote() error {
 			return fmt.Errorf("promotions fail without faults: %s", p.Error)
 		}
 		if err := a.await("the release of the source", func() bool {
-			return a.opened != nil || !a.source.fenced() && !a.source.unreachable() && len(a.source.streams) > 0
+			return a.opened != nil || !a.source.fenced() && !a.source.unreachable() && a.source.followed()
 		}); err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/relay"
 	"github.com/hawser-kv/hawser/placement/join"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/transport"
@@ -82,6 +83,8 @@ type simNode struct {
 	mistakes   mistakes
 	// tokens are the passwords by which users have proved who they are, since it started.
 	tokens map[string]string
+	// moves is nil in a world without a live move.
+	moves *relay.Moves
 }
 
 // start starts the node on what its disk holds.

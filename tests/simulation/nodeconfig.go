@@ -75,6 +75,7 @@ func (n *simNode) config() node.CoreConfig {
 		ScrubPartBytes:   w.opt.ScrubPartBytes,
 		Backups:          w.backups.access(n),
 		Follow:           w.followOptions(n),
+		Forwarding:       n.forwarding(),
 
 		Now:    n.now,
 		Seed:   w.opt.Seed,

@@ -24,6 +24,10 @@ type taskRuntime struct {
 	delay   func() time.Duration
 	group   *background.Group
 	threads []*coroutine
+	// running is the thread that has been resumed last.
+	running *coroutine
+	// handlers is nil unless the process forwards.
+	handlers *handlerRuntime
 }
 
 func newTaskRuntime(c clock, after func(time.Duration, func()) (stop func())) *taskRuntime {
@@ -63,6 +67,9 @@ func (r *taskRuntime) Go(f func(background.Thread)) background.Thread {
 // stop ends the group and runs every task to its end. A task must not call it.
 func (r *taskRuntime) stop() {
 	r.group.Stop()
+	if r.handlers != nil {
+		r.handlers.end()
+	}
 	for len(r.threads) > 0 {
 		r.threads[0].resume()
 	}
@@ -134,6 +141,7 @@ func (c *coroutine) withdraw() {
 func (c *coroutine) resume() {
 	c.withdraw()
 	c.runtime.clock.line.resumed++
+	c.runtime.running = c
 	if _, parked := c.next(); !parked {
 		r := c.runtime
 		r.threads = slices.DeleteFunc(r.threads, func(other *coroutine) bool { return other == c })

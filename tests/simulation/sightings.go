@@ -83,6 +83,11 @@ const (
 	abandonedMove
 	failedTenantPromotion
 	promotedTenant
+	forwardedCall
+	heldCall
+	relayedEvent
+	backfilledWatch
+	continuedWatcher
 	fencedTenant
 	witnessesAfterHeavyLoad
 	readOutsideScope
@@ -116,7 +121,9 @@ var sightingNames = [sightingCount]string{
 	"finished fill", "damaged counts", "counts repaired by the scrub", "delete with a wrong count",
 	"damaged event row", "damaged lease row", "damaged head row", "damaged recent version",
 	"import into a tenant", "repeated import", "compare that needs a source's mod revision", "tenant's move resumed by another task", "reload of a tenant",
-	"abandoned move into a tenant", "failed promotion of a tenant", "promotion of a tenant", "writes beside a fenced tenant",
+	"abandoned move into a tenant", "failed promotion of a tenant", "promotion of a tenant",
+	"forwarded call", "call held until a tenant opens", "relayed event", "backfill of relayed watchers", "watcher that continues after a move",
+	"writes beside a fenced tenant",
 	"witnesses after a heavy load", "serializable read of a straggler and a range outside the scope",
 	"recovery from a straggler", "recovery with a survivor whose cuts leave the straggler out",
 	"decided deposit", "reference to a deposit at a registration", "failed deposit", "discarded deposit",

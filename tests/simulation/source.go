@@ -120,6 +120,11 @@ func (s *source) startImported() {
 
 func (s *source) fenced() bool { return len(s.fences) > 0 }
 
+// followed reports whether a copy has a stream.
+func (s *source) followed() bool {
+	return slices.ContainsFunc(s.streams, func(st *sourceStream) bool { return !st.relayed })
+}
+
 func (s *source) lift(token uint64) {
 	s.fences = slices.DeleteFunc(s.fences, func(t uint64) bool { return t == token })
 }

@@ -122,30 +122,32 @@ func (c *sourceConn) Revision(t *background.Task) (int64, error) {
 func (s *source) hidesBacklog() bool { return s.w.opt.Plant == PromotedBeforeDrain && s.fenced() }
 
 func (c *sourceConn) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return callSource(c, t, lossOdds, func() (*pb.RangeResponse, error) {
-		revision := cmp.Or(r.Revision, c.revision)
-		switch {
-		case revision < c.compacted:
-			return nil, mvcc.ErrCompacted
-		case revision > c.revision:
-			return nil, mvcc.ErrFutureRev
-		}
-		start, end := string(r.Key), string(r.RangeEnd)
-		if end == "" {
-			end = start + "\x00"
-		}
-		kvs := slices.DeleteFunc(c.at(revision), func(kv *mvccpb.KeyValue) bool {
-			return string(kv.Key) < start || end != "\x00" && string(kv.Key) >= end
-		})
-		answer := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: c.revision}, Count: int64(len(kvs))}
-		if answer.More = r.Limit > 0 && answer.Count > r.Limit; answer.More {
-			kvs = kvs[:r.Limit]
-		}
-		if !r.CountOnly {
-			answer.Kvs = kvs
-		}
-		return answer, nil
+	return callSource(c, t, lossOdds, func() (*pb.RangeResponse, error) { return c.read(r) })
+}
+
+func (c *sourceConn) read(r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	revision := cmp.Or(r.Revision, c.revision)
+	switch {
+	case revision < c.compacted:
+		return nil, mvcc.ErrCompacted
+	case revision > c.revision:
+		return nil, mvcc.ErrFutureRev
+	}
+	start, end := string(r.Key), string(r.RangeEnd)
+	if end == "" {
+		end = start + "\x00"
+	}
+	kvs := slices.DeleteFunc(c.at(revision), func(kv *mvccpb.KeyValue) bool {
+		return string(kv.Key) < start || end != "\x00" && string(kv.Key) >= end
 	})
+	answer := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: c.revision}, Count: int64(len(kvs))}
+	if answer.More = r.Limit > 0 && answer.Count > r.Limit; answer.More {
+		kvs = kvs[:r.Limit]
+	}
+	if !r.CountOnly {
+		answer.Kvs = kvs
+	}
+	return answer, nil
 }
 
 // Hold keeps nothing, but tells the floors: a tenant compacts nearly all of its history.
@@ -266,6 +268,8 @@ type sourceStream struct {
 	through int64
 	// sending is set while a timer is due to send more.
 	sending, wantsProgress bool
+	// relayed is set if the stream is for watchers, and not for the copy.
+	relayed bool
 
 	arrived follow.Changes
 	err     error
@@ -344,7 +348,7 @@ func (st *sourceStream) Next(t *background.Task, timeout time.Duration) (follow.
 }
 
 func (st *sourceStream) RequestProgress() {
-	st.wantsProgress = st.source.hawser
+	st.wantsProgress = st.source.hawser || st.relayed
 	st.sendLater()
 }
 

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"reflect"
 	"testing"
 	"time"
 
@@ -75,4 +76,22 @@ func TestTenantMovesInAndOut(t *testing.T) {
 		t.Skip("each world takes seconds")
 	}
 	simulate(t, func(seed uint64) Options { return plain(seed, []Feature{tenantMoves, liveMove, tenantSource}[seed%3]) }, 6, 3)
+}
+
+func TestMovedClientsAreServedAndReplay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("each world takes seconds")
+	}
+	first, err := Simulate(plain(1, liveMove))
+	must(t, err)
+	again, err := Simulate(plain(1, liveMove))
+	must(t, err)
+	if !reflect.DeepEqual(first, again) {
+		t.Errorf("one seed has given\n%v and\n%v", first, again)
+	}
+	for _, what := range []sighting{forwardedCall, relayedEvent} {
+		if first.Sightings[what] == 0 {
+			t.Errorf("no %s", sightingNames[what])
+		}
+	}
 }

@@ -15,6 +15,8 @@ import (
 
 // world is one simulated cluster.
 type world struct {
+	conditions conditions
+
 	opt   Options
 	rng   *rand.Rand
 	time  timeline
@@ -253,6 +255,7 @@ func (w *world) tick() int64 {
 // step does one thing.
 func (w *world) step() error {
 	w.stats.Steps++
+	w.conditions.check()
 	w.following.observe()
 	for _, n := range w.nodes {
 		if n.core != nil && !n.down { // a crashed node may have applied what its disk has lost

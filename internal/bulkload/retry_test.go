@@ -1,0 +1,38 @@
+package bulkload
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+)
+
+func TestCallRepeatsOnlyWhatIsSafe(t *testing.T) {
+	timedOut := func(err error) bool { return errors.Is(err, rpctypes.ErrGRPCTimeout) }
+	for _, c := range []struct {
+		err       error
+		transient func(error) bool
+		tries     int
+	}{
+		{nil, timedOut, 1},
+		{rpctypes.ErrGRPCNoSpace, timedOut, 1},
+		{rpctypes.ErrGRPCTimeout, nil, 1},
+		{rpctypes.ErrGRPCTimeout, timedOut, transientTries},
+		{rpctypes.ErrGRPCRequestTooManyRequests, nil, 1 + int(limitPatience/clientPause)},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			tries := 0
+			got, err := Call(t.Context(), Client{Timeout: time.Second, Transient: c.transient}, func(context.Context, int, ...grpc.CallOption) (int, error) {
+				tries++
+				return tries, c.err
+			}, 0)
+			if got != c.tries || !errors.Is(err, c.err) {
+				t.Errorf("%v after %d tries, want %v after %d", err, got, c.err, c.tries)
+			}
+		})
+	}
+}

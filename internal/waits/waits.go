@@ -1,0 +1,88 @@
+// Package waits is the seam of package background for code that runs in a request's handler, and so has a context
+// and no task. The context carries the runtime, which is the system's unless the simulation has set its own.
+package waits
+
+import (
+	"context"
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+)
+
+// Runtime provides time and threads of control.
+type Runtime interface {
+	// Background returns a context with this runtime, for work that outlasts its request.
+	Background() context.Context
+	Now() time.Time
+	// After is time.AfterFunc, and AfterEnd is context.AfterFunc. f must not wait.
+	After(d time.Duration, f func()) (stop func())
+	AfterEnd(ctx context.Context, f func()) (stop func())
+	WithTimeout(context.Context, time.Duration) (context.Context, context.CancelFunc)
+	Go(f func())
+	// Run is background.Run for a task that starts no others.
+	Run(context.Context, func(*background.Task))
+	// Receive reports whether it has received from a channel, which may be nil, before the timeout or the context's end.
+	Receive(ctx context.Context, from <-chan struct{}, timeout time.Duration) bool
+}
+
+type runtimeKey struct{}
+
+// With returns a context that carries a runtime.
+func With(ctx context.Context, r Runtime) context.Context {
+	return context.WithValue(ctx, runtimeKey{}, r)
+}
+
+// Of returns the runtime of a context.
+func Of(ctx context.Context) Runtime {
+	if r, ok := ctx.Value(runtimeKey{}).(Runtime); ok {
+		return r
+	}
+	return system{}
+}
+
+// WithTimeout is context.WithTimeout on the context's clock.
+func WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	return Of(ctx).WithTimeout(ctx, d)
+}
+
+// For receives from a channel, and reports false if the context ends first.
+func For(ctx context.Context, from <-chan struct{}) bool {
+	return Of(ctx).Receive(ctx, from, background.Forever)
+}
+
+// Sleep waits for d, and reports whether the context still lasts.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	Of(ctx).Receive(ctx, nil, d)
+	return ctx.Err() == nil
+}
+
+type system struct{ background.System }
+
+func (system) Background() context.Context { return context.Background() }
+
+func (system) AfterEnd(ctx context.Context, f func()) (stop func()) {
+	withdraw := context.AfterFunc(ctx, f)
+	return func() { withdraw() }
+}
+
+func (system) WithTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, d)
+}
+
+func (system) Go(f func()) { go f() }
+
+func (system) Run(ctx context.Context, f func(*background.Task)) { background.Run(ctx, f) }
+
+func (system) Receive(ctx context.Context, from <-chan struct{}, timeout time.Duration) bool {
+	var passed <-chan time.Time
+	if timeout != background.Forever {
+		passed = time.After(timeout)
+	}
+	select {
+	case <-from:
+		return true
+	case <-passed:
+	case <-ctx.Done():
+	}
+	return false
+}

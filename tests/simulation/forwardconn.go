@@ -1,0 +1,139 @@
+package simulation
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/relay"
+	"github.com/hawser-kv/hawser/internal/waits"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
+)
+
+// forwarding gives a server its connections to the guest's source, which has two members.
+func (n *simNode) forwarding() func(*relay.Moves) relay.Dialer {
+	if !n.w.opt.LiveMove {
+		return nil
+	}
+	dial := func() *sourceConn { return &sourceConn{source: n.w.guest.arrival.source, n: n} }
+	return func(moves *relay.Moves) relay.Dialer {
+		n.tasks.handlers = newHandlerRuntime(n.tasks, &n.w.conditions)
+		moves.Context = n.tasks.handlers.lasts
+		moves.Stopping = moves.Context.Done()
+		n.moves = moves
+		return relay.Dialer{
+			Source: func(*adminpb.FollowSource) (relay.Source, error) { return relayConn{dial()}, nil },
+			Members: func(*adminpb.FollowSource) ([]standby.Member, func(), error) {
+				return []standby.Member{{Follower: forwardConn{dial()}}, {Follower: forwardConn{dial()}}}, func() {}, nil
+			},
+		}
+	}
+}
+
+// forwardConn implements grpc.ClientConnInterface for a member of the source.
+type forwardConn struct{ *sourceConn }
+
+func (c forwardConn) Invoke(ctx context.Context, _ string, in, out any, _ ...grpc.CallOption) (err error) {
+	var answer proto.Message
+	waits.Of(ctx).Run(ctx, func(t *background.Task) {
+		answer, err = callSource(c.sourceConn, t, lossOdds/4, func() (proto.Message, error) { return c.serve(in) })
+	})
+	if err == nil {
+		proto.Merge(out.(proto.Message), answer)
+	} else if errors.Is(err, errSourceDown) || errors.Is(err, context.DeadlineExceeded) {
+		return status.Error(codes.Unavailable, err.Error())
+	}
+	return err
+}
+
+// serve answers reads and renewals behind a fence if the source is etcd.
+func (c forwardConn) serve(request any) (proto.Message, error) {
+	switch {
+	case c.w.opt.Faults && c.w.rng.IntN(10) == 0:
+		return nil, rpctypes.ErrGRPCNoLeader
+	case c.fenced() && c.hawser:
+		return nil, standby.ErrFenced
+	}
+	switch r := request.(type) {
+	case *pb.PutRequest:
+		if c.fenced() {
+			return nil, rpctypes.ErrGRPCCorrupt
+		}
+		c.commit([]mvcc.Version{{Key: r.Key, Value: r.Value}})
+		return &pb.PutResponse{Header: &pb.ResponseHeader{Revision: c.revision}}, nil
+	case *pb.LeaseKeepAliveRequest:
+		return &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{Revision: c.revision}, ID: r.ID, TTL: c.leases[r.ID]}, nil
+	}
+	return c.read(request.(*pb.RangeRequest))
+}
+
+func (c forwardConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	return &renewalStream{invoke: func(in, out any) error { return c.Invoke(ctx, method, in, out) }}, nil
+}
+
+// renewalStream has one request and its response.
+type renewalStream struct {
+	grpc.ClientStream
+	invoke  func(in, out any) error
+	request any
+}
+
+func (s *renewalStream) SendMsg(m any) error {
+	s.request = m
+	return nil
+}
+
+func (*renewalStream) CloseSend() error { return nil }
+
+func (s *renewalStream) RecvMsg(m any) error { return s.invoke(s.request, m) }
+
+// relayConn implements relay.Source, without previous values.
+type relayConn struct{ *sourceConn }
+
+func (c relayConn) Watch(t *background.Task, from int64) (follow.Stream, error) {
+	stream, err := c.sourceConn.Watch(t, from)
+	if err == nil {
+		stream.(*sourceStream).relayed = true
+	}
+	return stream, err
+}
+
+func (c relayConn) WatchKeys(t *background.Task, key, end []byte, from int64) (follow.Stream, error) {
+	c.w.sightings.count(backfilledWatch, true)
+	stream, err := c.Watch(t, from)
+	return intervalStream{stream, key, end}, err
+}
+
+// intervalStream has the events of some keys.
+type intervalStream struct {
+	follow.Stream
+	key, end []byte
+}
+
+func (s intervalStream) Next(t *background.Task, timeout time.Duration) (follow.Changes, error) {
+	changes, err := s.Stream.Next(t, timeout)
+	changes.Events = slices.DeleteFunc(changes.Events, func(e *mvccpb.Event) bool { return !inInterval(e.Kv.Key, s.key, s.end) })
+	return changes, err
+}
+
+// inInterval takes an interval as etcd names it.
+func inInterval(key, first, end []byte) bool {
+	if len(end) == 0 {
+		return bytes.Equal(key, first)
+	}
+	return bytes.Compare(key, first) >= 0 && (string(end) == "\x00" || bytes.Compare(key, end) < 0)
+}
