@@ -282,6 +282,9 @@ func (st *sourceStream) sendLater() {
 		return
 	}
 	w, delay := st.source.w, 2*sourceDelay
+	if st.relayed && w.guest.arrival.promoting() { // The switch may then overtake the last events.
+		delay = sourceTimeout
+	}
 	if w.opt.Faults && w.rng.IntN(60) == 0 {
 		delay = sourceLate
 	}
