@@ -303,6 +303,9 @@ func (st *sourceStream) send() {
 	case st.through+1 < s.compacted && st.next < len(s.history) && s.history[st.next].Revision < s.compacted:
 		st.end(mvcc.ErrCompacted)
 		return
+	case st.relayed && w.guest.arrival.promoting() && w.opt.Seed%2 == 1: // In these seeds the switch always comes first.
+		st.sendLater()
+		return
 	case s.hidesBacklog(), s.withholds:
 		return
 	}
