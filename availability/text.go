@@ -65,7 +65,7 @@ func (s Survey) action(m missingVotes) string {
 		steps = append(steps, fmt.Sprintf("Start %s, or repair the network.", s.nodeList(m.down)))
 	}
 	if len(m.corrupt) > 0 {
-		steps = append(steps, "A corrupt replica is replaced only once its range has a quorum; see docs/corruption.md.")
+		steps = append(steps, "A corrupt replica is replaced only once its range has a quorum; see docs/reference/corruption.md.")
 	}
 	if m.stuck {
 		steps = append(steps, "If a majority is lost for good, see 'hawser recover --help'.")

@@ -1,5 +1,5 @@
 // Package archive reads and writes backups in directories and other stores.
-// docs/reference/formats.md specifies the files.
+// docs/internals/formats.md specifies the files.
 package archive
 
 import (

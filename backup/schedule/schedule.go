@@ -1,4 +1,4 @@
-// Package schedule has a cluster take its own backups (docs/scheduled-backups.md).
+// Package schedule has a cluster take its own backups (docs/reference/scheduled-backups.md).
 //
 // The sequencer's node writes them ([Start]), so the meta group's election also chooses the
 // writer. A former writer may go on for a moment, and the location's lock keeps the two apart. The

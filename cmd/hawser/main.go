@@ -19,7 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/fatal"
 )
 
-// Exit codes, for scripts. They are part of the interface: see docs/cli.md.
+// Exit codes, for scripts. They are part of the interface: see docs/reference/cli.md.
 const (
 	exitFailed       = 1 // anything that has no code of its own
 	exitUsage        = 2 // the command line or the configuration is wrong

@@ -15,7 +15,8 @@ func (t *tenantCommands) compactCommand() *cobra.Command {
 		Use:   "compact (NAME | --all)",
 		Short: "Discard the history of a tenant",
 		Long: `Compact a tenant at its last change. Reads of earlier revisions then fail, and so do the tenant's
-watchers that are behind. The space returns within about a minute, or at once with "etcdctl defrag".`,
+watchers that are behind. The space returns within about a minute, or at once with "etcdctl defrag",
+unless a backup or a standby still holds that history.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := &adminpb.CompactTenantsRequest{Name: strings.Join(args, ""), All: all}

@@ -17,7 +17,7 @@ import (
 
 // survivorAdvice is for a founder without data that finds members with data.
 const survivorAdvice = "keep the other members' data directories, which may have writes that no backup has. " +
-	"If a majority still has its data, replace this member (docs/membership.md); " +
+	"If a majority still has its data, replace this member (docs/reference/membership.md); " +
 	"otherwise recover from the survivors with --force-new-cluster or 'hawser recover' (docs/recovery.md)"
 
 func seedOf(n *process) datadir.Seed {
@@ -68,7 +68,7 @@ func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (er
 	_, nodeID := idsOf(cluster, c.Name)()
 	for _, other := range runningFounders(ctx, n, cluster) {
 		if other.Members.Removed(nodeID) {
-			return fmt.Errorf("this member was removed from cluster %x, which is running: add it as a new member (docs/membership.md)", other.ClusterId)
+			return fmt.Errorf("this member was removed from cluster %x, which is running: add it as a new member (docs/reference/membership.md)", other.ClusterId)
 		} else if other.Members.Get(nodeID).Started() {
 			return fmt.Errorf("this member has lost its data, and a member of its cluster %x is running: %s", other.ClusterId, survivorAdvice)
 		}

@@ -1735,7 +1735,7 @@ func (x *NodeStatus) GetLoadResource() string {
 // Problem is something that an operator should look at.
 type Problem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// kind is a stable name, such as "node-down". docs/cli.md lists them.
+	// kind is a stable name, such as "node-down". docs/reference/cli.md lists them.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// critical: requests fail because of it.
 	Critical bool `protobuf:"varint,2,opt,name=critical,proto3" json:"critical,omitempty"`

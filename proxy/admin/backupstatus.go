@@ -55,7 +55,7 @@ func (v *clusterView) backupProblems() []*adminpb.Problem {
 	case age > 3*v.nodes.GetHeader().GetSettings().BackupPolicy().Interval+staleBackupMargin:
 		return []*adminpb.Problem{{
 			Kind: "backup-stale", Command: "hawser cluster get backup-url",
-			Message: fmt.Sprintf("No scheduled backup has finished for %v; see docs/scheduled-backups.md.", age.Round(time.Second)),
+			Message: fmt.Sprintf("No scheduled backup has finished for %v; see docs/reference/scheduled-backups.md.", age.Round(time.Second)),
 		}}
 	}
 	return nil

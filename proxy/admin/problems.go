@@ -136,10 +136,10 @@ func (v *clusterView) alarmProblem(alarm *pb.AlarmMember) *adminpb.Problem {
 	p := &adminpb.Problem{NodeId: alarm.MemberID, Command: "etcdctl alarm disarm"}
 	if alarm.Alarm == pb.AlarmType_NOSPACE {
 		p.Kind, p.Critical = "alarm-nospace", true
-		p.Message = fmt.Sprintf("Node %s has the NOSPACE alarm, so puts fail. Free space first; see docs/disk-space.md.", v.nodeLabel(alarm.MemberID))
+		p.Message = fmt.Sprintf("Node %s has the NOSPACE alarm, so puts fail. Free space first; see docs/troubleshooting.md.", v.nodeLabel(alarm.MemberID))
 	} else {
 		p.Kind, p.Command = "alarm-corrupt", "etcdctl alarm list"
-		p.Message = fmt.Sprintf("Node %s has the CORRUPT alarm; see docs/corruption.md.", v.nodeLabel(alarm.MemberID))
+		p.Message = fmt.Sprintf("Node %s has the CORRUPT alarm; see docs/troubleshooting.md.", v.nodeLabel(alarm.MemberID))
 	}
 	return p
 }
@@ -179,7 +179,7 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 		add("node-down", remove, "does not answer. Start it, or remove it if it is lost.")
 	}
 	if (space.Usage{Free: n.GetDiskFree(), FreeKnown: v.loads[n.NodeId].GetDiskFreeKnown()}).RejectsPuts() {
-		add("disk-low", "hawser node list", "has less than %d MiB of free disk space and rejects the puts of its clients. Free space; see docs/disk-space.md.", space.Reserve>>20)
+		add("disk-low", "hawser node list", "has less than %d MiB of free disk space and rejects the puts of its clients. Free space; see docs/troubleshooting.md.", space.Reserve>>20)
 	} else if store.GetFull() {
 		add("disk-full", "hawser rebalance --dry-run", "has too little space to receive replicas. Enlarge its disk or quota, or add a node.")
 	}

@@ -80,7 +80,7 @@ func ownerProblems(tenants []*placementpb.Tenant, sizes []history.Size) (found [
 		switch {
 		case t == nil:
 			if p.Kind, owner = "space-held-outside-tenants", "The keys outside all tenants hold"; s.History >= s.Live {
-				action = "Compact them with `etcdctl compaction`; see docs/disk-space.md."
+				action = "Compact them with `etcdctl compaction`; see docs/troubleshooting.md."
 			}
 		case s.History >= s.Live:
 			p.Command, action = "hawser tenant compact "+t.Name, "Compact it, then shorten its retention or give it a history quota."

@@ -1,5 +1,5 @@
 // Package audit writes the audit log: a line of JSON for each call, with its caller, keys and
-// result. docs/audit.md describes the format. A record never holds a value, password or token,
+// result. docs/reference/audit.md describes the format. A record never holds a value, password or token,
 // and a call never waits for the log's disk.
 package audit
 
