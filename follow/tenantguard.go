@@ -16,37 +16,54 @@ import (
 // The guard looks at a source once per guardPoll, and less often while that fails.
 const guardPoll, slowestGuardPoll = time.Second, 4 * time.Second
 
-// guard ends forwarding to a source that has got tenants (R19). It is no part of a session, because requests are
-// also forwarded during a load and after a halt. It returns when ended says so.
+// guard ends forwarding to a source that has got tenants, or has lost revisions during a halt (R19). It is no part of a
+// session, because requests are also forwarded during a load and after a halt. It returns when ended says so.
 func (f *tenantFollower) guard(t *background.Task, ended func() bool) {
 	for pause := guardPoll; t.Sleep(pause) && !ended(); {
-		settings := exposedSource(f.Cluster.State())
-		if settings == nil || !f.Leads() {
+		duty := guardDutyOf(f.Cluster.State())
+		if duty.source == nil || !f.Leads() {
 			pause = guardPoll
 			continue
 		}
-		if err := f.awaitTenants(t, settings); errors.Is(err, errShared) {
-			f.haltShared(t, settings)
+		if err := f.observe(t, duty); errors.Is(err, errShared) || errors.Is(err, errRevisionFell) {
+			f.endForwarding(t, duty, err)
 		}
 		pause = doubling.Next(pause, guardPoll, slowestGuardPoll)
 	}
 }
 
-// exposedSource returns the settings of a source to which requests are forwarded, if that is a whole Hawser.
-func exposedSource(state *placementpb.FollowState) *adminpb.FollowSource {
-	if !state.ReadOnly() || !state.Forward {
-		return nil
-	}
-	record := RecordOf(state)
-	if !record.SourceIsHawser || record.Source.GetHostClusterId() != 0 || record.Shared || record.Diverged {
-		return nil
-	}
-	return record.Source
+var errRevisionFell = errors.New("the source's revision has fallen, so the source was restored or replaced")
+
+// guardDuty is what the guard looks for. The zero value is nothing.
+type guardDuty struct {
+	source *adminpb.FollowSource
+	// tenants is set while requests are forwarded to a whole Hawser, and revision while the move is halted.
+	tenants, revision bool
 }
 
-// awaitTenants returns errShared once the source has tenants, and nil if it is no longer this node's to guard.
-func (f *tenantFollower) awaitTenants(t *background.Task, settings *adminpb.FollowSource) error {
-	source, id, err := f.connect(t, settings)
+func guardDutyOf(state *placementpb.FollowState) guardDuty {
+	record := RecordOf(state)
+	if !state.ReadOnly() || record.Shared || record.Diverged {
+		return guardDuty{}
+	}
+	duty := guardDuty{
+		tenants:  state.Forward && record.SourceIsHawser && record.Source.GetHostClusterId() == 0,
+		revision: state.Mode == modeStopped,
+	}
+	if duty.tenants || duty.revision {
+		duty.source = record.Source
+	}
+	return duty
+}
+
+func (g guardDuty) appliesTo(state *placementpb.FollowState) bool {
+	now := guardDutyOf(state)
+	return now.tenants == g.tenants && now.revision == g.revision && proto.Equal(now.source, g.source)
+}
+
+// observe returns errShared or errRevisionFell when it finds that, and nil once the duty is no longer this node's.
+func (f *tenantFollower) observe(t *background.Task, duty guardDuty) error {
+	source, id, err := f.connect(t, duty.source)
 	if err != nil {
 		return err
 	}
@@ -55,31 +72,62 @@ func (f *tenantFollower) awaitTenants(t *background.Task, settings *adminpb.Foll
 		return nil // The connections for forwarding reject another cluster.
 	}
 	var checked uint64
-	for f.Leads() && proto.Equal(exposedSource(f.Cluster.State()), settings) {
-		users, err := source.Auth(t)
-		if err == nil && users.Revision != checked {
-			err = checkUnshared(t, &f.Config, source, id)
+	for f.Leads() && duty.appliesTo(f.Cluster.State()) {
+		if duty.tenants {
+			checked, err = f.checkTenants(t, source, id, checked)
+		}
+		if err == nil && duty.revision {
+			err = f.recordRevision(t, source, duty)
 		}
 		if err != nil || !t.Sleep(guardPoll) {
 			return err
 		}
-		checked = users.Revision
 	}
 	return nil
 }
 
-// haltShared deposes any session. After a failure, the guard finds the tenants again.
-func (f *tenantFollower) haltShared(t *background.Task, settings *adminpb.FollowSource) {
+// checkTenants looks for tenants unless the source's auth revision is the checked one, and returns that revision.
+func (f *tenantFollower) checkTenants(t *background.Task, source Source, id Identity, checked uint64) (uint64, error) {
+	users, err := source.Auth(t)
+	if err != nil || users.Revision == checked {
+		return checked, err
+	}
+	return users.Revision, checkUnshared(t, &f.Config, source, id)
+}
+
+// recordRevision keeps the source's last known revision current, which a forced promotion must pass.
+func (f *tenantFollower) recordRevision(t *background.Task, source Source, duty guardDuty) error {
+	state := f.Cluster.State()
+	known := max(RecordOf(state).Report.SourceRevision, state.GetCopied())
+	revision, err := source.Revision(t)
+	switch {
+	case err != nil || revision == known:
+		return err
+	case revision < known:
+		return errRevisionFell
+	}
+	_, err = update(t, f.Cluster, func(d *draft) error {
+		if !duty.appliesTo(d.state) || revision <= d.record.Report.SourceRevision {
+			return errUnchanged
+		}
+		d.record.Report.SourceRevision = revision
+		return nil
+	})
+	return err
+}
+
+// endForwarding halts the move, and deposes any session. After a failure, the guard finds the cause again.
+func (f *tenantFollower) endForwarding(t *background.Task, duty guardDuty, cause error) {
 	_, err := update(t, f.Cluster, func(d *draft) error {
-		if !d.state.ReadOnly() || !proto.Equal(d.record.Source, settings) {
+		if !duty.appliesTo(d.state) {
 			return errNoMove
 		}
-		d.failPromotion(errShared.Error(), f.date(t))
+		d.failPromotion(cause.Error(), f.date(t))
 		d.halt()
-		f.tenant.explainHalt(d, errShared)
+		f.tenant.explainHalt(d, cause)
 		return nil
 	})
 	if err == nil {
-		f.Logger.Error("stopped following and forwarding", zap.Error(errShared))
+		f.Logger.Error("stopped following and forwarding", zap.Error(cause))
 	}
 }

@@ -32,6 +32,10 @@ var (
 const lostAdvice = "the tenant may have the only copy: bring the source's data back and repeat `hawser tenant follow`, " +
 	"or keep the copy with `hawser tenant promote --force`; to give the copy up, add --discard to `follow` or `abandon`"
 
+// sharedLostAdvice replaces lostAdvice for a copy that cannot be promoted.
+const sharedLostAdvice = "the tenant may have the only copy, mixed with keys of the source's tenants: " +
+	"as root, save the keys under its prefix, and then add --discard to `abandon`"
+
 func (g *tenantTarget) tenant() *placementpb.Tenant { return g.Users().Tenants().ByID(g.id) }
 
 func (g *tenantTarget) state() *placementpb.FollowState { return g.moves.State(g.id) }
@@ -136,8 +140,11 @@ func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidat
 }
 
 func adviceAfterLoss(state *placementpb.FollowState) string {
-	if state.GetCopied() == 0 {
+	switch {
+	case state.GetCopied() == 0:
 		return "the tenant has no complete copy: run `hawser tenant abandon`"
+	case RecordOf(state).Shared:
+		return sharedLostAdvice
 	}
 	return lostAdvice
 }
@@ -161,10 +168,10 @@ func (g *tenantTarget) stop(t *background.Task, a *Admin) (*adminpb.FollowStatus
 	}
 	if state := current.State; !a.Discard && state.ReadOnly() && state.Mode != modePromoting && state.Copied > 0 && g.tenant().GetImport() != nil {
 		if RecordOf(state).Diverged {
-			return nil, refuse("the source has not matched the tenant since the move halted; %s", lostAdvice)
+			return nil, refuse("the source has not matched the tenant since the move halted; %s", adviceAfterLoss(state))
 		}
 		if _, err := g.probe(t, a, state); err != nil {
-			return nil, refuse("%v; %s", err, lostAdvice)
+			return nil, refuse("%v; %s", err, adviceAfterLoss(state))
 		}
 	}
 	a.releaseBeforeStop(t, current.State)

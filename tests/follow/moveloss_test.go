@@ -180,6 +180,27 @@ func TestAMoveThatCopiesNothingNoticesTenantsAtItsSource(t *testing.T) {
 	}
 }
 
+func TestAHaltedMoveNoticesThatItsSourceIsEmptied(t *testing.T) {
+	r := longMove(t)
+	etcd, a := r.etcd(processes.Options{}), r.arrival(1, nil)
+	r.must(etcd.Put(r.ctx, "large", strings.Repeat("v", 2000)))
+	r.must(adminpb.NewQuotasClient(a.root.ActiveConnection()).SetQuota(r.ctx, &adminpb.SetQuotaRequest{Prefix: []byte("a/"), Bytes: new(int64(1000))}))
+	r.must(nil, a.start(etcd.settings(), true))
+	a.awaitError(phaseHalted, "requests are still forwarded")
+	revision := r.write(a.user, 1, 10)
+	r.await("the source's revision in the status", func() bool {
+		st, err := a.admin.GetMoveStatus(r.ctx, tenantA)
+		return err == nil && st.SourceRevision >= revision
+	})
+
+	m := etcd.cluster.Members[0]
+	m.Kill()
+	r.must(nil, errors.Join(m.Wipe(), m.Start(), etcd.cluster.Await(r.ctx, m)))
+	a.awaitError(phaseHalted, "restored or replaced")
+	r.write(etcd.Client, 2, 40)
+	a.wantClosed()
+}
+
 // backUp returns a full backup of the cluster.
 func (a *arrival) backUp() *archive.Point {
 	dir, cluster := a.TempDir(), online.Cluster{Conn: a.root.ActiveConnection(), Timeout: time.Minute}
