@@ -138,6 +138,8 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	n.peering.stop()
 	n.running.Wait()
 	n.tasks.Wait()
+	// The last tick may have begun more work on the engine.
+	n.peering.snapshots.Wait()
 	<-drainDelegated(c.Router) // they may have views of the engine
 	if c.Members.WasRemoved() || c.engine.WasDeleted() {
 		c.engine.Abandon() // its directory may be deleted at this moment

@@ -3,6 +3,7 @@ package host
 import (
 	"encoding/binary"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -35,6 +36,8 @@ type sweepDebt struct {
 	bytes uint64
 	// dropping is the part of bytes whose drops are in flight. sweeping is the part that the current pass covers.
 	dropping, sweeping uint64
+	// recorded is set once needsRecord has reported true.
+	recorded atomic.Bool
 }
 
 // load reads the debt of a node that may have dropped keys, and reports whether it has any.
@@ -53,9 +56,25 @@ func (d *sweepDebt) load(db pebble.Reader) bool {
 	return d.bytes > 0
 }
 
+func allowsSweepRecords(e *engine.Engine) bool {
+	return feature.SweepRecords.In(placementpb.Version(e.ClusterVersion()))
+}
+
+// needsRecord reports true once, as soon as the row may be written. A start without the row would sweep
+// the whole indexes of a node that has only merged ranges, or never had some of them.
+func (d *sweepDebt) needsRecord(e *engine.Engine) bool {
+	return !d.recorded.Load() && allowsSweepRecords(e) && !d.recorded.Swap(true)
+}
+
+func (d *sweepDebt) record(e *engine.Engine) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	_ = d.storeLocked(e) // without the row, the next start sweeps
+}
+
 // storeLocked writes the row, unless an older release can open the directory.
 func (d *sweepDebt) storeLocked(e *engine.Engine) error {
-	if !feature.SweepRecords.In(placementpb.Version(e.ClusterVersion())) {
+	if !allowsSweepRecords(e) {
 		return nil
 	}
 	return e.Fault.Write(func() error { return e.DB.Set(sweptKey, binary.AppendUvarint(nil, d.bytes), pebble.NoSync) })

@@ -87,3 +87,12 @@ func TestADeferredSweepRunsOnceTheIndexHasShrunk(t *testing.T) {
 		t.Errorf("%d stale rows are left", n)
 	}
 }
+
+func TestANodeThatHasDroppedNothingOwesNoSweep(t *testing.T) {
+	whole := descriptor(1, "", "")
+	r := newReceiver(t, whole)
+	connect(r).cut(whole)
+	if new(sweepDebt).load(r.engine.DB) {
+		t.Error("the next start would sweep after a merge")
+	}
+}
