@@ -68,6 +68,14 @@ func TestKubernetesMovesThroughATenant(t *testing.T) {
 
 	shared.hawser("tenant", "follow", "kube", "--source", strings.Join(clientAddresses(etcd), ","), "--forward", "--wait")
 	move(etcd, shared, "tenant", "promote", "kube")
+	stopNeighbour()
+	lists := informers[0].lists.Load() + informers[1].lists.Load()
+	shared.restartBetweenRequests(clients)
+	stopNeighbour = shared.startNeighbour()
+	clients.slowestOf(40)
+	if informers[0].lists.Load()+informers[1].lists.Load() != lists {
+		t.Error("a restart after the move has made an informer list again")
+	}
 	clients.scale(2)
 
 	own, conflicts := startShippedSite(t, ca), clients.conflicts.Load()
@@ -88,4 +96,18 @@ func TestKubernetesMovesThroughATenant(t *testing.T) {
 		t.Logf("an informer has all %d objects after %d lists", stored, in.lists.Load())
 	}
 	t.Logf("%d updates succeeded", clients.updates.Load())
+}
+
+// restartBetweenRequests kills and starts the members while watches stay open. A write in flight would be ambiguous.
+func (s *shippedSite) restartBetweenRequests(clients *kubeClients) {
+	clients.balancer.Lock()
+	defer clients.balancer.Unlock()
+	for _, m := range s.Members {
+		m.Kill()
+		check(s.t, m.Start())
+	}
+	eventually(s.t, func() error {
+		_, err := s.root.Get(s.t.Context(), "any")
+		return err
+	})
 }

@@ -106,6 +106,10 @@ func (s *shippedSite) promote(args ...string) time.Duration {
 // addBusyNeighbour creates a tenant that writes and compacts until stop. A failed request fails the test.
 func (s *shippedSite) addBusyNeighbour() (stop func()) {
 	s.addTenant("neighbour")
+	return s.startNeighbour()
+}
+
+func (s *shippedSite) startNeighbour() (stop func()) {
 	c := s.as("neighbour")
 	return repeat(s.t, 10*time.Millisecond, func(ctx context.Context, i int) error {
 		put, err := c.Put(ctx, fmt.Sprint(i%100), strings.Repeat("v", 1000))

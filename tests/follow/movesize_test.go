@@ -186,7 +186,7 @@ func TestMoveInOfAMillionKeysWhileTheSourceCompacts(t *testing.T) {
 		return nil
 	}
 	h.at(beforeSnapshot, count)
-	r.must(nil, a.start(etcd.settings(), false))
+	r.must(nil, a.start(etcd.settings(), true))
 
 	// The waits of the rig are too short for this.
 	var p *adminpb.FollowPromotion
@@ -195,7 +195,8 @@ func TestMoveInOfAMillionKeysWhileTheSourceCompacts(t *testing.T) {
 		if r.must(st, err); st.Phase == phaseHalted {
 			t.Fatal(st.Error)
 		}
-		if p = st.Promotion; st.Phase == phaseFollowing && st.Load == nil && st.Error == "" && (p == nil || p.Step == adminpb.FollowPromotion_STEP_FAILED) {
+		ready := st.Phase == phaseFollowing && st.Load == nil && st.Error == "" && compactions.Load() > 0
+		if p = st.Promotion; ready && (p == nil || p.Step == adminpb.FollowPromotion_STEP_FAILED) {
 			_, _ = a.admin.PromoteMove(r.ctx, tenantA) // A load may have begun.
 		}
 		if loads.Load() > 1 || p.GetAttempt() > 4 {
