@@ -148,6 +148,23 @@ func TestFormat2Opens(t *testing.T) {
 	}
 }
 
+// Each directory in testdata/format3 has one imported version. Never write them again.
+func TestFormat3Opens(t *testing.T) {
+	identities := must(archive.ParseIdentities(string(must(os.ReadFile(filepath.Join("testdata", "format2", "identity.txt")))(t))))(t)
+	for _, name := range []string{"plain", "encrypted"} {
+		l := archive.Location{Store: must(archive.OpenDirectory(t.Context(), filepath.Join("testdata", "format3", name)))(t), Identities: identities}
+		point := must(must(l.List())(t).Find(archive.Selector{}))(t)
+		var sources []int64
+		err := point.Versions(func(int) error { return nil }, func(v *mvcc.Version) error {
+			sources = append(sources, v.SourceRevision)
+			return nil
+		})
+		if err != nil || !slices.Equal(sources, []int64{3}) {
+			t.Errorf("%s: the source revisions are %v (%v), want 3", name, sources, err)
+		}
+	}
+}
+
 // An outage must not look like corruption, or make an older backup the newest.
 func TestOutageAtAnyReadIsReportedAsSuch(t *testing.T) {
 	bucket := newBucket()
