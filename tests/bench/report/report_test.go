@@ -61,8 +61,7 @@ func TestLossesMissedTargetsAndGapsAreMarked(t *testing.T) {
 		"| 4 KB put | 2,000/s | 3,600/s | **0.90x** | 0.60x | **1.05x** | **1.05x** |\n",
 		"4 KB put (rate) | ≥ 1.1x | missed |", "4 KB put (CPU) | ≤ 0.95x | met |", "disk space | ≤ 0.5x | not measured |",
 		"| 4 KB get | - | - | not measured | not measured | not measured |  |\n", "The run failed",
-		"`kubernetes` was not run, `large-values` failed",
-		"to etcd. Three nodes, 4 KB values: 4 KB put (rate) | 2,000/s | **3,600/s** |")
+		"`kubernetes` was not run, `large-values` failed")
 }
 
 func TestAnUnsustainedFixedRateIsNoted(t *testing.T) {
@@ -71,21 +70,15 @@ func TestAnUnsustainedFixedRateIsNoted(t *testing.T) {
 
 func TestAHighestRateOfZeroIsALoss(t *testing.T) {
 	etcd, hawser := measurement{Work: "kube", Target: "etcd", HighestRate: 500}, measurement{Work: "kube", Target: "hawser", Steps: []period{{}}}
-	expect(t, render(t, "kubernetes", etcd, hawser), "| 500/s | 0.0/s | **0x** |", "≥ 1.5x | missed |", "highest write rate | 500/s | **0.0/s** |")
+	expect(t, render(t, "kubernetes", etcd, hawser), "| 500/s | 0.0/s | **0x** |", "≥ 1.5x | missed |")
 	hawser.HighestRate, etcd.Failure = 1000, "broken"
 	expect(t, render(t, "kubernetes", etcd, hawser), "The search on etcd ended early")
 }
 
-func TestTheWorstLossIsThatOfTheWholePage(t *testing.T) {
-	expect(t, render(t, "three-nodes", measurement{Work: "get", Target: "etcd", P99Millis: 1}, measurement{Work: "get", Target: "hawser-1", P99Millis: 2}),
-		"**2.00x**", "(p99) | 1.0 ms | **2.0 ms** |")
-	p := page{results: results{{ID: "stall", Title: "Stall", Text: "Gets take **0.4 s** (etcd: 0.2 s). Puts take **1.20 s** (etcd: 0.02 s)."}}}
-	expect(t, p.WorstLoss(), "Stall: Puts take | 0.02 s | **1.20 s**")
-}
-
-func TestTheREADMEHasTheLossesOfTheRunsThatItQuotes(t *testing.T) {
-	expect(t, render(t, "round-trips", measurement{Work: "txn-8", Target: "etcd, 3", Value: 20}, measurement{Work: "txn-8", Target: "3x8", Value: 30}),
-		"| That run: transaction over 8 ranges | 20.0 ms | **30.0 ms** |")
+func TestTheREADMEMarksALoss(t *testing.T) {
+	etcd := measurement{Work: "txn2", Target: "etcd", Operations: 2000, Seconds: 1}
+	hawser := measurement{Work: "txn2", Target: "hawser-8", Operations: 1000, Seconds: 1}
+	expect(t, render(t, "meta-log", etcd, hawser), "over two ranges | 2,000/s | **1,000/s** |")
 }
 
 func TestAFailedRerunWithFewerFiguresIsNotKept(t *testing.T) {
