@@ -116,6 +116,7 @@ func checkUnfenced(t *background.Task, source Source) error {
 // admit keeps an open move to its source. Clients may know that one's revisions, so it can be neither another
 // cluster nor a restored one.
 func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidate) error {
+	known := RecordOf(c.before.State).Report.SourceRevision
 	switch {
 	case c.Host == a.cfg.ClusterID: // Its revision would rise with the cluster's.
 		return refuse("the source is a tenant of this cluster; copy it with `hawser tenant import`")
@@ -129,6 +130,9 @@ func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidat
 			d.record.SourceClusterId, c.ClusterID, adviceAfterLoss(d.state))
 	case c.revision < c.before.Revision:
 		return refuse("%v; %s", restored(c.revision, c.before.Revision), adviceAfterLoss(d.state))
+	case c.revision < known && c.before.State.GetForward() && !a.Discard:
+		return refuse("the source is at revision %d, and the tenant's clients may have seen %d, so it was restored or replaced; %s",
+			c.revision, known, adviceAfterLoss(d.state))
 	}
 	if a.Discard { // Without a checkpoint, a load compares nothing.
 		d.state.Copied, d.state.CopiedAt, d.revision = 0, 0, emptyRevision
@@ -196,10 +200,13 @@ func (g *tenantTarget) fence(*background.Task, *Admin, *adminpb.FenceRequest) (*
 	return nil, invalid("only a cluster takes this fence")
 }
 
-// describe completes the status of a tenant without an open move. It is stopped while the tenant is closed: after an
+// describe completes the status of a tenant. Without an open move, it is stopped while the tenant is closed: after an
 // abandoned move, a restore from the middle of one, or during an import.
 func (g *tenantTarget) describe(s *adminpb.FollowStatus, state *placementpb.FollowState) {
 	if state.ReadOnly() {
+		if record := RecordOf(state); state.Mode == modeStopped && (record.Diverged || record.Shared) {
+			s.Forward = false
+		}
 		return
 	}
 	tenant, promoted := g.tenant(), s.Promotion.GetStep() == stepDone

@@ -197,6 +197,10 @@ func TestAHaltedMoveNoticesThatItsSourceIsEmptied(t *testing.T) {
 	m.Kill()
 	r.must(nil, errors.Join(m.Wipe(), m.Start(), etcd.cluster.Await(r.ctx, m)))
 	a.awaitError(phaseHalted, "restored or replaced")
+	if st, err := a.admin.GetMoveStatus(r.ctx, tenantA); err != nil || st.Forward {
+		t.Errorf("the status claims forwarding: %v, %v", st, err)
+	}
+	r.wantError(a.start(etcd.settings(), true), codes.FailedPrecondition, "clients may have seen")
 	r.write(etcd.Client, 2, 40)
 	a.wantClosed()
 }
