@@ -9,9 +9,9 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/extsort"
-	"github.com/hawser-kv/hawser/internal/importmark"
-	"github.com/hawser-kv/hawser/internal/outline"
+	"github.com/hawser-kv/hawser/internal/storage/extsort"
+	"github.com/hawser-kv/hawser/internal/storage/outline"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 )

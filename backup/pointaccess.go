@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/exposure"
+	"github.com/hawser-kv/hawser/internal/access/exposure"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 )

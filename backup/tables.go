@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/tablefile"
+	"github.com/hawser-kv/hawser/internal/storage/tablefile"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 

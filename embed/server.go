@@ -23,8 +23,8 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/embed/internal/disk"
-	"github.com/hawser-kv/hawser/internal/fatal"
-	"github.com/hawser-kv/hawser/internal/inprocess"
+	"github.com/hawser-kv/hawser/internal/process/fatal"
+	"github.com/hawser-kv/hawser/internal/process/inprocess"
 	"github.com/hawser-kv/hawser/proxy"
 )
 

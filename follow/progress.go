@@ -10,7 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/clusterclock"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 

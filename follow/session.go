@@ -9,9 +9,9 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
 	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/clusterclock"
-	"github.com/hawser-kv/hawser/internal/mirror"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -116,7 +116,7 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 		s.fillReport(t, d)
 		fenceRemains = d.state.Mode == modePromoting
 		d.failPromotion(cause.Error(), s.date(t))
-		if errors.Is(cause, mirror.ErrReload) {
+		if errors.Is(cause, tenantcopy.ErrReload) {
 			d.state.Mode, d.record.Loaded = modeLoading, false
 		}
 		if halts(cause) {

@@ -8,14 +8,14 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
 	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/cutover"
-	"github.com/hawser-kv/hawser/internal/mirror"
+	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 )
 
 // tenantCopy has the source's live keys. It keeps its own users, and gives way to its neighbours.
 type tenantCopy struct {
-	*mirror.Copy
+	*tenantcopy.Copy
 	target *tenantTarget
 	s      *session
 
@@ -48,7 +48,7 @@ func (c *tenantCopy) takeSnapshot(snapshot *load.Snapshot) error {
 }
 
 func (c *tenantCopy) load(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {
-	return c.Load(t, snapshot, opts, mirror.Circumstances{Unattended: c.s.first.State.Mode != modeLoading, Diverged: c.s.record.Diverged})
+	return c.Load(t, snapshot, opts, tenantcopy.Circumstances{Unattended: c.s.first.State.Mode != modeLoading, Diverged: c.s.record.Diverged})
 }
 
 func (*tenantCopy) storeAuth(*background.Task, load.Auth) (changed bool, _ error) { return false, nil }

@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
 	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/internal/mirror"
-	"github.com/hawser-kv/hawser/internal/movestate"
+	"github.com/hawser-kv/hawser/internal/tenancy/movestate"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -27,7 +27,7 @@ const bytesPerMove = 3 << 20
 // work as a cluster's do. It is safe for concurrent use.
 type Tenants struct {
 	cfg  Config
-	node *mirror.Node
+	node *tenantcopy.Node
 	// changed wakes the task that starts the followers.
 	changed background.Signal
 
@@ -43,8 +43,11 @@ type tenantFollower struct {
 	running atomic.Bool
 }
 
+// TenantNode is what the copies of tenants need from their node.
+type TenantNode = tenantcopy.Node
+
 // NewTenants takes the configuration of the cluster's own follower. It starts nothing.
-func NewTenants(cfg Config, node *mirror.Node) *Tenants {
+func NewTenants(cfg Config, node *TenantNode) *Tenants {
 	return &Tenants{cfg: cfg, node: node, states: movestate.Table{}, followers: map[uint64]*tenantFollower{}}
 }
 

@@ -7,15 +7,15 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/departure"
-	"github.com/hawser-kv/hawser/internal/mirror"
+	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
+	"github.com/hawser-kv/hawser/internal/tenancy/departure"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // tenantTarget is a tenant that follows a source (R19).
 type tenantTarget struct {
-	*mirror.Node
+	*tenantcopy.Node
 	id    uint64
 	moves *Tenants
 }
@@ -24,7 +24,7 @@ var (
 	errNoMove          = refuse("the tenant follows no source; see `hawser tenant status`")
 	errTenantPromoting = refuse("a promotion is under way; see `hawser tenant status`")
 	// errShared halts a move, and refuses its start.
-	errShared = mirror.UnfitError("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
+	errShared = tenantcopy.UnfitError("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
 		"log in there as a user of the one tenant to move")
 )
 
@@ -40,7 +40,7 @@ func (g *tenantTarget) tenant() *placementpb.Tenant { return g.Users().Tenants()
 
 func (g *tenantTarget) state() *placementpb.FollowState { return g.moves.State(g.id) }
 
-func isUnfit(err error) bool { return errors.As(err, new(mirror.UnfitError)) }
+func isUnfit(err error) bool { return errors.As(err, new(tenantcopy.UnfitError)) }
 
 func (g *tenantTarget) configure(settings *adminpb.FollowSource) { settings.SmallBuffers = true }
 
@@ -82,7 +82,7 @@ func (g *tenantTarget) checkSource(t *background.Task, a *Admin, c *candidate) e
 	if err := g.CheckEmpty(t, tenant); err != nil {
 		return err
 	}
-	return g.CheckRoom(tenant, mirror.Size{Revision: all.Header.GetRevision(), Keys: all.Count, Leases: int64(len(leases))})
+	return g.CheckRoom(tenant, tenantcopy.Size{Revision: all.Header.GetRevision(), Keys: all.Count, Leases: int64(len(leases))})
 }
 
 // checkUnshared returns errShared if the follower's login is that of root in a Hawser with tenants. Those in an etcd

@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/mismatch"
+	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 )
 
 // DamageForTesting makes derived state of one kind wrong at a key, in a way that variant selects.

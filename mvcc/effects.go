@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/durable"
-	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 )
 
 // Effect is one change of a write: a new version of a key, or its end. The

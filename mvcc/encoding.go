@@ -7,7 +7,7 @@ import (
 	"math"
 	"math/bits"
 
-	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 
 	"github.com/cockroachdb/pebble/v2"

@@ -11,7 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 // history is a store with a history that tests write one revision at a time.

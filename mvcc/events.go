@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/importmark"
-	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 )
 
 // Event is one change of a key, as a watcher sees it (etcd/W11). Whoever gets one

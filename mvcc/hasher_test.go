@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/extsort"
+	"github.com/hawser-kv/hawser/internal/storage/extsort"
 )
 
 func TestHashWithASorterNeedsOneWalk(t *testing.T) {

@@ -1,8 +1,8 @@
 package mvcc
 
 import (
-	"github.com/hawser-kv/hawser/internal/invariants"
-	"github.com/hawser-kv/hawser/internal/mismatch"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 )
 
 // checksInvariants is false for a store that a test damages on purpose.

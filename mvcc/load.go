@@ -3,7 +3,7 @@ package mvcc
 import (
 	"fmt"
 
-	"github.com/hawser-kv/hawser/internal/outline"
+	"github.com/hawser-kv/hawser/internal/storage/outline"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 

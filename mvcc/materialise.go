@@ -6,8 +6,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/invariants"
-	"github.com/hawser-kv/hawser/internal/mismatch"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 )
 
 // Materialised says what a step of writing out large deletions did.

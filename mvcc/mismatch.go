@@ -1,6 +1,6 @@
 package mvcc
 
-import "github.com/hawser-kv/hawser/internal/mismatch"
+import "github.com/hawser-kv/hawser/internal/storage/mismatch"
 
 // mismatchReporter is Options.OnMismatch, which may be nil.
 type mismatchReporter func(mismatch.Report)

@@ -8,9 +8,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/gc"
-	"github.com/hawser-kv/hawser/internal/importmark"
-	"github.com/hawser-kv/hawser/internal/outline"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/storage/outline"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 )
 
 func TestAnOutlineYieldsWhatItsVersionsDo(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // isSelective reports whether a filter, or a limit after a sort, drops rows that Read would keep or read.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/gc"
-	"github.com/hawser-kv/hawser/internal/outline"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/storage/outline"
 )
 
 // Replacement is what must happen around a replacement of the versions of a span by those

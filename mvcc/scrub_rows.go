@@ -7,8 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/gc"
-	"github.com/hawser-kv/hawser/internal/mismatch"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 )
 
 // rowScrub compares versions with their event, lease and head rows and with the recent versions.

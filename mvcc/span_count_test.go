@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/mismatch"
+	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 )
 
 // versionKeys returns the engine keys of all versions as a range snapshot would send them.

@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/pacing"
+	"github.com/hawser-kv/hawser/internal/timing/pacing"
 	"github.com/hawser-kv/hawser/proxy/admission"
 )
 

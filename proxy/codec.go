@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/kvcodec"
+	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 )

@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/gc"
-	"github.com/hawser-kv/hawser/internal/history"
-	"github.com/hawser-kv/hawser/internal/inprocess"
+	"github.com/hawser-kv/hawser/internal/process/inprocess"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/peer"
 
-	"github.com/hawser-kv/hawser/internal/inprocess"
+	"github.com/hawser-kv/hawser/internal/process/inprocess"
 )
 
 // embeddedStreamWorkers replaces streamWorkers in an embedded server, whose direct calls need none.

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"github.com/hawser-kv/hawser/internal/relay"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/internal/movein"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
@@ -70,14 +70,14 @@ type Guard struct {
 	// heavy is shared by all services, like the guard.
 	heavy *heavyCalls
 	// moves are those into tenants (R19). It may be nil.
-	moves *relay.Moves
+	moves *movein.Moves
 }
 
 // NewGuard returns a guard over the node's state and its tokens. certNames lets the
 // common names of client certificates stand for tokens.
 func NewGuard(a Auth, tokens auth.Tokens, certNames bool) *Guard {
 	g := &Guard{auth: a, tokens: tokens, certNames: certNames, heavy: new(heavyCalls)}
-	if server, ok := a.(interface{ Moves() *relay.Moves }); ok {
+	if server, ok := a.(interface{ Moves() *movein.Moves }); ok {
 		g.moves = server.Moves()
 	}
 	return g
@@ -93,7 +93,7 @@ type caller struct {
 	// space is the keys and leases of the user's tenant in that state.
 	space tenant.Space
 	// move is that tenant's, or nil. Only the caller of a watcher has it.
-	move *relay.Move
+	move *movein.Move
 	// shutOut: that tenant's fence rejects this call's reads too (R20).
 	shutOut bool
 }

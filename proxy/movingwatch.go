@@ -11,18 +11,18 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/hawser-kv/hawser/internal/cutover"
-	"github.com/hawser-kv/hawser/internal/relay"
+	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/internal/movein"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 // relayedWatchers are those of one stream that start in the history of a moving tenant's source (R19). Each has a
-// twin in the watch service, whose events are the copy's until the switch, and are dropped. It implements relay.Local.
+// twin in the watch service, whose events are the copy's until the switch, and are dropped. It implements movein.Local.
 type relayedWatchers struct {
 	server *watchServer
 	bound  *boundStream
@@ -35,14 +35,14 @@ type relayedWatchers struct {
 	expected map[int]expectedWatcher
 
 	// The rest belongs to the goroutine that sends, and is nil before the first relayed watcher.
-	move   *relay.Move
-	stream *relay.Stream
+	move   *movein.Move
+	stream *movein.Stream
 	// twins are those that may still have events of the copy.
 	twins map[int64]bool
 }
 
 type expectedWatcher struct {
-	move    *relay.Move
+	move    *movein.Move
 	request *pb.WatchCreateRequest
 	// revision is the current one, as the client is told.
 	revision int64
@@ -75,7 +75,7 @@ func (w *relayedWatchers) expect(ctx context.Context, c *caller, r *pb.WatchCrea
 	case c.closed():
 		if *sourceRevision == 0 {
 			if *sourceRevision, err = e.move.History.Revision(ctx); err != nil {
-				return relay.ErrInterrupted
+				return movein.ErrInterrupted
 			}
 		}
 		if e.revision = *sourceRevision; r.StartRevision <= twin.Current {
@@ -209,7 +209,7 @@ func (w *relayedWatchers) lastChange(ctx context.Context, space tenant.Space, r 
 	return events, nil
 }
 
-func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *relay.Switch) (taken bool, _ error) {
+func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *movein.Switch) (taken bool, _ error) {
 	if at == nil && r.Revision != 0 {
 		r.Revision, _ = w.stream.Through(0)
 	}
@@ -218,11 +218,11 @@ func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *
 	switch relayed := w.stream.Remove(r.WatchID); {
 	case r.CompactRevision == 0:
 	case relayed: // The copy is compacted, which says nothing about the source.
-		return true, relay.ErrInterrupted
+		return true, movein.ErrInterrupted
 	case twin && at != nil && len(metadata.ValueFromIncomingContext(ctx, "x-forwarded-for")) > 0:
 		// The JSON gateway sets that header. Patroni ignores a cancellation, and lists its keys again only when the stream ends.
 		last := &pb.WatchResponse{Header: &pb.ResponseHeader{}, WatchId: r.WatchID, Canceled: true, CompactRevision: r.CompactRevision}
-		return true, cmp.Or(w.Send(ctx, last, false), relay.ErrInterrupted)
+		return true, cmp.Or(w.Send(ctx, last, false), movein.ErrInterrupted)
 	}
 	return false, nil
 }
@@ -246,7 +246,7 @@ func (w *relayedWatchers) progress(ctx context.Context, r *watch.Response) (drop
 }
 
 // sendOwn sends those events of a twin that have followed the switch.
-func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *relay.Switch) error {
+func (w *relayedWatchers) sendOwn(ctx context.Context, r *watch.Response, at *movein.Switch) error {
 	r.DropThrough(at.First)
 	if r.NumEvents() == 0 {
 		return nil

@@ -1,7 +1,7 @@
 package proxy
 
 import (
-	"github.com/hawser-kv/hawser/internal/permit"
+	"github.com/hawser-kv/hawser/internal/access/permit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )

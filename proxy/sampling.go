@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/hawser-kv/hawser/internal/fields"
+	"github.com/hawser-kv/hawser/internal/codec/fields"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/traffic"

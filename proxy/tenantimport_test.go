@@ -3,7 +3,7 @@ package proxy
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 )
 
 type clusterAt int64

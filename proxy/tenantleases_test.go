@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/leaseid"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )

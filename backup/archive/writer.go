@@ -17,7 +17,7 @@ import (
 	"filippo.io/age"
 	"github.com/golang/snappy"
 
-	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 

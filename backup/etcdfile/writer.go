@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/unlinked"
+	"github.com/hawser-kv/hawser/internal/storage/unlinked"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/clusterclock"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 )
 
 // maxPrunePause is the longest time between two prunings of a follower.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/exposure"
+	"github.com/hawser-kv/hawser/internal/access/exposure"
 )
 
 func TestSavedGrantsCoverWhatTheMovedKeysWill(t *testing.T) {

@@ -18,9 +18,9 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/clusterclock"
-	"github.com/hawser-kv/hawser/internal/doubling"
-	"github.com/hawser-kv/hawser/internal/hold"
+	"github.com/hawser-kv/hawser/internal/tenancy/hold"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -3,8 +3,8 @@ package scratch
 import (
 	"os"
 
-	"github.com/hawser-kv/hawser/internal/extsort"
-	"github.com/hawser-kv/hawser/internal/unlinked"
+	"github.com/hawser-kv/hawser/internal/storage/extsort"
+	"github.com/hawser-kv/hawser/internal/storage/unlinked"
 )
 
 // DefaultSortBytes is the memory budget of a Sorter.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/durations"
+	"github.com/hawser-kv/hawser/internal/timing/durations"
 )
 
 // A group is a heading of --help. An option whose meaning depends on another comes after it.

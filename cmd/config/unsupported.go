@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/hawser-kv/hawser/internal/durations"
+	"github.com/hawser-kv/hawser/internal/timing/durations"
 )
 
 // A foreignOption is an option that etcd has or had, and Hawser does not. etcd's default is

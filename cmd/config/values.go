@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/durations"
+	"github.com/hawser-kv/hawser/internal/timing/durations"
 )
 
 // An option is one flag: how its text becomes a field, and back. set checks

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/hawser-kv/hawser/internal/durations"
+	"github.com/hawser-kv/hawser/internal/timing/durations"
 )
 
 // durationVar defines a duration flag. Unlike pflag's own, it also takes days.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/fatal"
+	"github.com/hawser-kv/hawser/internal/process/fatal"
 )
 
 // Exit codes, for scripts. They are part of the interface: see docs/reference/cli.md.

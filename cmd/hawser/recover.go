@@ -11,7 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/internal/exposure"
+	"github.com/hawser-kv/hawser/internal/access/exposure"
 )
 
 // exitNeedsConsent means that a recovery or a restore would lose or expose more than its flags accept.

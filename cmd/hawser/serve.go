@@ -14,7 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/cmd/version"
-	"github.com/hawser-kv/hawser/internal/fatal"
+	"github.com/hawser-kv/hawser/internal/process/fatal"
 )
 
 // drainTimeout bounds how long a stop waits for requests under way; below the

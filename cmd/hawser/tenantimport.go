@@ -15,8 +15,8 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/backup/tenantimport"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/tenantimport"
 )
 
 const jumpWarning = `Warning: The cluster's revision jumps by up to %d. Take a backup now, and let any standbys catch up.

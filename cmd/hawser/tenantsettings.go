@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/durations"
+	"github.com/hawser-kv/hawser/internal/timing/durations"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )

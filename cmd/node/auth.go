@@ -4,8 +4,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/internal/hold"
-	"github.com/hawser-kv/hawser/internal/relay"
+	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -18,11 +17,11 @@ type authCopy struct {
 	proxy.Floors
 	legacy  *hold.Legacy
 	version func() placementpb.Version
-	moves   *relay.Moves
+	moves   *proxy.Moves
 }
 
 // Moves returns the gates of the tenants that are moving in.
-func (a authCopy) Moves() *relay.Moves { return a.moves }
+func (a authCopy) Moves() *proxy.Moves { return a.moves }
 
 // LegacyStandbys returns what takes holds for the standbys of earlier releases.
 func (a authCopy) LegacyStandbys() *hold.Legacy { return a.legacy }

@@ -7,7 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/feature"
-	metering "github.com/hawser-kv/hawser/internal/history"
+	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"

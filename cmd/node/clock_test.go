@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/clusterclock"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

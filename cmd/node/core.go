@@ -19,14 +19,12 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/schedule"
+	"github.com/hawser-kv/hawser/cmd/node/internal/linkqueue"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/capacity/machine"
 	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
 	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/internal/linkqueue"
-	"github.com/hawser-kv/hawser/internal/machine"
-	"github.com/hawser-kv/hawser/internal/mismatch"
-	"github.com/hawser-kv/hawser/internal/relay"
-	"github.com/hawser-kv/hawser/internal/scrub"
+	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -39,6 +37,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -63,7 +62,7 @@ type CoreConfig struct {
 	// slack is shared with the process's peer network. OpenCore makes one if it is nil.
 	slack *writeSlack
 	// threadClock is nil in a simulation.
-	threadClock scrub.ThreadClock
+	threadClock func() (thread int, used time.Duration)
 	// allowExposedKeys is the operator's consent for snapshots (R16).
 	allowExposedKeys bool
 	// embedded is Config.Embedded.
@@ -147,7 +146,7 @@ type CoreConfig struct {
 	// Follow lets the node follow another cluster. Its scratch space defaults to that of snapshots.
 	Follow follow.Options
 	// Forwarding is nil on a server. The simulation gives the moves their Context and Stopping, and returns its own way to sources.
-	Forwarding func(*relay.Moves) relay.Dialer
+	Forwarding func(*proxy.Moves) proxy.MoveDialer
 	// CorruptCheckTime is the pause between two periodic checks of all replicas. 0: none.
 	CorruptCheckTime time.Duration
 	// ScrubInterval is the time between two scrubs of a key. 0: the node starts none.

@@ -6,7 +6,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"github.com/hawser-kv/hawser/internal/machine"
+	"github.com/hawser-kv/hawser/internal/capacity/machine"
 )
 
 func TestDescriptorsAreShared(t *testing.T) {

@@ -13,15 +13,14 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
-	"github.com/hawser-kv/hawser/internal/mirror"
-	"github.com/hawser-kv/hawser/internal/relay"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy"
 )
 
 // newMoves needs the keyspace.
 func newMoves(f *Frontend) *follow.Tenants {
-	return follow.NewTenants(f.followConfig(), &mirror.Node{
+	return follow.NewTenants(f.followConfig(), &follow.TenantNode{
 		Sequencer: f.Client, Router: f.Router, Admission: f.Keyspace.Admission, Quotas: f.Policy.Gate,
 		Users: f.Auth.View, Policy: f.Policy.Current, Version: f.Version.Current,
 		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
@@ -31,8 +30,8 @@ func newMoves(f *Frontend) *follow.Tenants {
 
 // moveGates keeps a server's gates in the states of the tenants' moves (R19). Only cuts use it, one at a time.
 type moveGates struct {
-	relay.Moves
-	dialer relay.Dialer
+	proxy.Moves
+	dialer proxy.MoveDialer
 	// newLink is nil until the gates are open.
 	newLink func(tenant uint64) *sourceLink
 	links   map[uint64]*sourceLink
@@ -41,10 +40,10 @@ type moveGates struct {
 // open lets a server forward over gRPC.
 func (g *moveGates) open(n *process, f *Frontend) {
 	g.Context, g.Stopping = context.Background(), n.stopping
-	g.openWith(f, relay.Dialer{Members: grpcsource.DialMembers, Source: dialRelay})
+	g.openWith(f, proxy.MoveDialer{Members: grpcsource.DialMembers, Source: dialRelay})
 }
 
-func (g *moveGates) openWith(f *Frontend, dialer relay.Dialer) {
+func (g *moveGates) openWith(f *Frontend, dialer proxy.MoveDialer) {
 	g.Timeout, g.dialer, g.links = f.standbyTimeout(), dialer, map[uint64]*sourceLink{}
 	g.newLink = func(tenant uint64) *sourceLink {
 		copied := func() int64 { return f.Moves.State(tenant).GetCopied() }
@@ -61,30 +60,30 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 		return
 	}
 	record, link := follow.RecordOf(state), cmp.Or(g.links[tenant], g.newLink(tenant))
-	next := relay.State{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
+	next := proxy.MoveState{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
 	if state.ReadOnly() && state.Forward && t.GetImport() != nil && !record.Diverged && !record.Shared {
 		g.links[tenant], next.Source = link, link.to(record.Source, record.SourceIsHawser)
-		next.Dial = func() (relay.Source, error) { return g.dialer.Source(record.Source) }
+		next.Dial = func() (proxy.MoveSource, error) { return g.dialer.Source(record.Source) }
 		next.SourceID, next.Copied = record.SourceClusterId, state.Copied
 	} else {
 		link.to(nil, false)
 		delete(g.links, tenant)
 	}
 	if p := record.Promotion; p.GetStep() == adminpb.FollowPromotion_STEP_DONE && !p.Forced {
-		next.Switch = &relay.Switch{Final: p.Revision, First: state.BumpedTo, Cutover: t.GetCutover()}
+		next.Switch = &proxy.MoveSwitch{Final: p.Revision, First: state.BumpedTo, Cutover: t.GetCutover()}
 	}
 	g.Set(tenant, next)
 }
 
 // dialRelay adapts the released result of grpcsource.Open.
-func dialRelay(settings *adminpb.FollowSource) (relay.Source, error) {
+func dialRelay(settings *adminpb.FollowSource) (proxy.MoveSource, error) {
 	settings = proto.CloneOf(settings)
 	settings.PreviousValues = true
 	source, err := grpcsource.Open(settings)
 	if err != nil {
 		return nil, err
 	}
-	return source.(relay.Source), nil
+	return source.(proxy.MoveSource), nil
 }
 
 // openMoves returns this server's copy of the status of each tenant that follows a source.

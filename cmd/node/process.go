@@ -15,8 +15,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/linkqueue"
-	"github.com/hawser-kv/hawser/internal/machine"
+	"github.com/hawser-kv/hawser/cmd/node/internal/linkqueue"
+	"github.com/hawser-kv/hawser/internal/capacity/machine"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/doubling"
+	"github.com/hawser-kv/hawser/internal/timing/doubling"
 )
 
 const (

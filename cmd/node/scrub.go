@@ -5,17 +5,16 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/internal/mismatch"
-	"github.com/hawser-kv/hawser/internal/scrub"
+	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/integrity"
 )
 
-func scrubOf(c *Core) scrub.Schedule {
+func scrubOf(c *Core) integrity.ScrubSchedule {
 	local, checker := &c.Integrity.Scrub, checkClientOf(c.Frontend).Checker(c.log)
-	return scrub.Schedule{
+	return integrity.ScrubSchedule{
 		NodeID: c.NodeID, Interval: c.cfg.ScrubInterval, Journal: local.Journal, Replicas: local.Replicas, Shared: local.Shared,
 		Check: func(t *background.Task, rangeID uint64, from []byte) ([]byte, error) {
 			span, err := local.Part(t, rangeID, from, c.cfg.ScrubPartBytes)
@@ -27,9 +26,9 @@ func scrubOf(c *Core) scrub.Schedule {
 	}
 }
 
-func scrubGovernorOf(c *Core) *scrub.Governor {
+func scrubGovernorOf(c *Core) *integrity.ScrubGovernor {
 	local := &c.Integrity.Scrub
-	return &scrub.Governor{
+	return &integrity.ScrubGovernor{
 		Budget: &local.Budget, Interval: c.cfg.ScrubInterval, MaxShare: float64(c.cfg.machine.ScrubPercent()) / 100, Logger: c.log,
 		CheckedBytes:        local.Bytes.Load,
 		StoredBytes:         func() int64 { return c.engine.Uncompressed().InUse },
@@ -40,17 +39,17 @@ func scrubGovernorOf(c *Core) *scrub.Governor {
 // scrubbedReplicas adds to the figures of the local replicas when they last passed.
 type scrubbedReplicas struct {
 	*host.Host
-	journal *scrub.Journal
+	scrub *integrity.Scrub
 }
 
 func replicasOf(c *Core) scrubbedReplicas {
-	return scrubbedReplicas{c.Ranges, c.Integrity.Scrub.Journal}
+	return scrubbedReplicas{c.Ranges, &c.Integrity.Scrub}
 }
 
 // Info implements proxy.Replicas.
 func (r scrubbedReplicas) Info(id uint64, info *adminpb.RangeInfo) {
 	if r.Host.Info(id, info); info.Desc != nil {
-		info.ScrubbedUnixMs = r.journal.PassedUnixMilli(info.Desc.Span())
+		info.ScrubbedUnixMs = r.scrub.Journal.PassedUnixMilli(info.Desc.Span())
 	}
 }
 

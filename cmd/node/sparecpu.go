@@ -7,7 +7,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/hawser-kv/hawser/internal/machine"
+	"github.com/hawser-kv/hawser/internal/capacity/machine"
 	"github.com/hawser-kv/hawser/range/cgroup"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/machine"
+	"github.com/hawser-kv/hawser/internal/capacity/machine"
 )
 
 func TestCPUIsSpareOnlyIfTheLimitAndTheMachineLeaveIt(t *testing.T) {

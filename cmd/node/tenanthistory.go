@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	metering "github.com/hawser-kv/hawser/internal/history"
+	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/space/prefixquota"

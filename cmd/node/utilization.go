@@ -5,8 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/hawser-kv/hawser/internal/linkqueue"
-	"github.com/hawser-kv/hawser/internal/load"
+	"github.com/hawser-kv/hawser/cmd/node/internal/linkqueue"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 )
 
 // queues sums the times in which work waited for the disk and for the link. It belongs to the monitor's tick.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/internal/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 )
 
 // Leases reads first, because etcd lists the leases of one member, which may lag.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/internal/unlinked"
+	"github.com/hawser-kv/hawser/internal/storage/unlinked"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )

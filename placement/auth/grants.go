@@ -5,7 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/exposure"
+	"github.com/hawser-kv/hawser/internal/access/exposure"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -1,8 +1,8 @@
 package auth
 
 import (
-	"github.com/hawser-kv/hawser/internal/cutover"
-	"github.com/hawser-kv/hawser/internal/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/departure"
-	"github.com/hawser-kv/hawser/internal/leaseid"
+	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -3,7 +3,7 @@ package auth
 import (
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/exposure"
+	"github.com/hawser-kv/hawser/internal/access/exposure"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

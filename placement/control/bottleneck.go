@@ -3,7 +3,7 @@ package control
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/load"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

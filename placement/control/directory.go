@@ -3,8 +3,8 @@ package control
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/doubling"
-	"github.com/hawser-kv/hawser/internal/load"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"

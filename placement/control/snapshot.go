@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/load"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/placement/planner"
 )
 

@@ -3,7 +3,7 @@ package lease
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // listingMillis is how long the order of a list is kept for the next one.

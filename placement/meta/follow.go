@@ -3,7 +3,7 @@ package meta
 import (
 	"slices"
 
-	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
+	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )

@@ -14,8 +14,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
-	"github.com/hawser-kv/hawser/internal/movestate"
+	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/tenancy/movestate"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )

@@ -3,7 +3,7 @@ package planner
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/load"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 )
 
 const (

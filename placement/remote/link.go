@@ -12,8 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/doubling"
-	"github.com/hawser-kv/hawser/internal/querycodec"
+	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -297,7 +296,7 @@ func (l *Link) hear(node uint64, g grpc.BidiStreamingClient[placementpb.Converse
 			return err
 		}
 		for _, b := range resp.Messages {
-			m, err := querycodec.Answer(b)
+			m, err := decodeAnswer(b)
 			if err != nil {
 				return fmt.Errorf("a message of the sequencer: %w", err)
 			}

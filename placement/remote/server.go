@@ -13,7 +13,6 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/querycodec"
 	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -165,7 +164,7 @@ func (s *Server) receive(g grpc.BidiStreamingServer[placementpb.ConverseRequest,
 			return err
 		}
 		for _, b := range req.Messages {
-			m, err := querycodec.Request(b)
+			m, err := decodeRequest(b)
 			if err != nil {
 				return errEncoding
 			}

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/floors"
-	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -9,9 +9,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/clusterclock"
 	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/internal/history"
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )

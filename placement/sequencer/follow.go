@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/feature"
-	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
+	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )

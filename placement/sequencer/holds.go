@@ -2,7 +2,7 @@ package sequencer
 
 import (
 	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/internal/hold"
+	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/feature"
-	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
-	"github.com/hawser-kv/hawser/internal/leaseowner"
+	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/meta"

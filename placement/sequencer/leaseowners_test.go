@@ -3,9 +3,9 @@ package sequencer
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/leaseid"
-	"github.com/hawser-kv/hawser/internal/leaseowner"
-	"github.com/hawser-kv/hawser/internal/permit"
+	"github.com/hawser-kv/hawser/internal/access/permit"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/internal/movestate"
+	"github.com/hawser-kv/hawser/internal/tenancy/movestate"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

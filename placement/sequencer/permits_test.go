@@ -3,7 +3,7 @@ package sequencer
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/permit"
+	"github.com/hawser-kv/hawser/internal/access/permit"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"

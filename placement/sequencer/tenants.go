@@ -6,10 +6,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/departure"
 	"github.com/hawser-kv/hawser/internal/feature"
-	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
-	"github.com/hawser-kv/hawser/internal/leaseid"
+	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -3,7 +3,7 @@ package admission
 import (
 	"container/list"
 
-	"github.com/hawser-kv/hawser/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
 // queue orders waiting tickets by self-clocked fair queueing, on two levels: between principals,

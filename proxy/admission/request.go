@@ -6,7 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/kvcodec"
+	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/hawser-kv/hawser/internal/mirrored"
+	"github.com/hawser-kv/hawser/internal/codec/pbregistry"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -135,7 +135,7 @@ func TestNoCallRecordsASecretOrALongLine(t *testing.T) {
 				filled := func(d protoreflect.MessageDescriptor, repeat int) proto.Message {
 					kind, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
 					if err != nil {
-						kind, err = mirrored.Types.FindMessageByName(d.FullName())
+						kind, err = pbregistry.Types.FindMessageByName(d.FullName())
 					}
 					if err != nil {
 						t.Fatal(err)
@@ -158,7 +158,7 @@ func TestNoCallRecordsASecretOrALongLine(t *testing.T) {
 		return true
 	}
 	protoregistry.GlobalFiles.RangeFiles(check)
-	mirrored.Files.RangeFiles(check)
+	pbregistry.Files.RangeFiles(check)
 	if methods < 70 {
 		t.Errorf("only %d methods were found", methods)
 	}

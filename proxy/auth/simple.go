@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/clusterclock"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 )
 
 // simple are tokens that this process keeps. A token ends when it was not used for the

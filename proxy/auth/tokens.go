@@ -10,7 +10,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/clusterclock"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 )
 
 // Identity is who a token says its owner is.

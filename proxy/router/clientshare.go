@@ -3,7 +3,7 @@ package router
 import (
 	"context"
 
-	"github.com/hawser-kv/hawser/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
 // A client that does not read keeps the memory of its responses. These rules leave some to the others.

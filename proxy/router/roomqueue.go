@@ -3,7 +3,7 @@ package router
 import (
 	"container/list"
 
-	"github.com/hawser-kv/hawser/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
 // roomQueue orders the responses that wait for memory. Accounts share it by the bytes that they are

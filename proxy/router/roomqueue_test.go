@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
 // listers builds responses as the router does, and keeps them until the test sends them.

@@ -24,9 +24,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
-	"github.com/hawser-kv/hawser/internal/doubling"
 	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"

@@ -3,7 +3,7 @@ package router
 import (
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
 // spanOwners knows whose the latest deletions of spans through this router were. They are written out

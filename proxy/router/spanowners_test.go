@@ -6,8 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/fairshare"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
 func TestPendingSpansOfOneClientLeaveRoomForAnother(t *testing.T) {

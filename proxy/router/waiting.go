@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/fairshare"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 	"github.com/hawser-kv/hawser/stages"
 )
 

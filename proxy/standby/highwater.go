@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/waits"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // lossPause is how long nothing is forwarded after an answer has shown a loss. The follower halts meanwhile.

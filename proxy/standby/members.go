@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/doubling"
-	"github.com/hawser-kv/hawser/internal/waits"
+	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 const (

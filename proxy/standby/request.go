@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/hawser-kv/hawser/internal/waits"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/waits"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // futureWait is how long a serializable read waits for the revision that it names.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/waits"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // shared lets concurrent callers share a query. Each gets the result of one that began after its

@@ -8,8 +8,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/leaseid"
-	"github.com/hawser-kv/hawser/internal/leaseowner"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/ratelimit"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/internal/ratelimit"
 )
 
 // Kind names a limit.

@@ -4,8 +4,8 @@ import (
 	"math"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/gc"
-	"github.com/hawser-kv/hawser/internal/invariants"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )

@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/range/shortage"
 )
 

@@ -3,7 +3,7 @@ package compactor
 import (
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 // spanStore ends each pass in one step.

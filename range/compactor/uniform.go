@@ -3,7 +3,7 @@ package compactor
 import (
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 // uniformStore makes a gc.Store of a Store that has one threshold for all keys.

@@ -3,7 +3,7 @@ package compactor
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 )
 
 // waiter waits until the garbage of each key is removed up to a revision. Its keys skip all delays.

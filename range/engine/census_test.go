@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/hawser-kv/hawser/internal/invariants"
-	"github.com/hawser-kv/hawser/internal/machine"
+	"github.com/hawser-kv/hawser/internal/capacity/machine"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 

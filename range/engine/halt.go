@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/hawser-kv/hawser/internal/fatal"
+	"github.com/hawser-kv/hawser/internal/process/fatal"
 )
 
 // halter is the one path of an engine's fatal errors. Pebble's memory no longer matches its files

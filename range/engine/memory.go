@@ -3,7 +3,7 @@ package engine
 import (
 	"runtime"
 
-	"github.com/hawser-kv/hawser/internal/machine"
+	"github.com/hawser-kv/hawser/internal/capacity/machine"
 )
 
 const (

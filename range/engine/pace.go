@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/pacing"
-	"github.com/hawser-kv/hawser/internal/tablefile"
+	"github.com/hawser-kv/hawser/internal/storage/tablefile"
+	"github.com/hawser-kv/hawser/internal/timing/pacing"
 )
 
 const (

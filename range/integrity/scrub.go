@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/scrub"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/internal/scrub"
 )
 
 const (
@@ -24,7 +24,14 @@ const (
 
 var errRangeChanged = errors.New("the range was split, merged or moved")
 
-// Scrub is the work of the scrub on this node's data. internal/scrub schedules it.
+type (
+	// ScrubSchedule decides when this node checks which keys.
+	ScrubSchedule = scrub.Schedule
+	// ScrubGovernor sets the pace of those checks.
+	ScrubGovernor = scrub.Governor
+)
+
+// Scrub is the work of the scrub on this node's data. A ScrubSchedule drives it.
 type Scrub struct {
 	// Journal is the record of the checks, and Budget paces them.
 	Journal *scrub.Journal

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/patience"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 )
 
 // errHandshaking ends a repeated attempt that has reached the same address again.

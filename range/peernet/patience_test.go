@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/patience"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 )
 
 func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {

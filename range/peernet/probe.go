@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/doubling"
+	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 

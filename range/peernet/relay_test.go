@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/patience"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/extsort"
+	"github.com/hawser-kv/hawser/internal/storage/extsort"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/internal/tablefile"
+	"github.com/hawser-kv/hawser/internal/storage/tablefile"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/load"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/gc"
-	"github.com/hawser-kv/hawser/internal/history"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/tenantimport"
+	"github.com/hawser-kv/hawser/backup/tenantimport"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/deadline"
 )

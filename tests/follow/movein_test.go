@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/tenantimport"
+	"github.com/hawser-kv/hawser/backup/tenantimport"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/tests/deadline"

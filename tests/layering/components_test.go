@@ -16,9 +16,9 @@ var components = []string{
 	"availability", "backup/datadir", "backup/schedule", "follow/load", "follow", "follow/ingest", "proxy/check", "range/integrity",
 	"placement", "placement/discovery", "placement/join", "placement/membership", "range/metagroup",
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
-	"internal/history", "internal/mirror", "placement/leaders", "placement/retention", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
-	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats", "internal/scrub",
-	"internal/bulkload", "internal/relay", "proxy/standby",
+	"internal/tenancy/history", "follow/internal/tenantcopy", "placement/leaders", "placement/retention", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
+	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats", "range/internal/scrub",
+	"internal/tenancy/bulkload", "proxy/internal/movein", "proxy/standby",
 }
 
 // bypasses lists the functions that start a goroutine or a timer, or read the system clock.

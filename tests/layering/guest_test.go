@@ -17,8 +17,8 @@ func TestLibrariesLeaveTheProcessAlone(t *testing.T) {
 		"encoding": "RegisterCodec RegisterCodecV2",
 	}
 	allowed := map[string]string{
-		"internal/fatal/fatal.go":    "Exit",
-		"range/transport/service.go": "RegisterCodecV2", // under a name of its own
+		"internal/process/fatal/fatal.go": "Exit",
+		"range/transport/service.go":      "RegisterCodecV2", // under a name of its own
 		// An embedded node runs neither of these.
 		"cmd/node/headroom.go": "FreeOSMemory", "space/reclaim/memory.go": "FreeOSMemory",
 	}

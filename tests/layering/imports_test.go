@@ -37,33 +37,32 @@ background                                                                 !net 
 stages                                                                     !net !os
 
 # the switch for expensive checks, which any package may use
-internal/fatal                                                             !net
-internal/invariants                                                        !time !net
+internal/process/fatal                                                             !net
+internal/process/invariants                                                        !time !net
 
 # the shares of clients in a server's budgets
-internal/mismatch                                                          !time !net !os
-internal/machine                                                           !time !net !os
-internal/pacing                                                            !net !os
-internal/doubling                                                          !time !net !os
-internal/patience                                                          !net !os
-internal/fairshare                                                         !time !net !os
+internal/storage/mismatch                                                          !time !net !os
+internal/capacity/machine                                                           !time !net !os
+internal/timing/pacing                                                            !net !os
+internal/timing/doubling                                                          !time !net !os
+internal/timing/patience                                                          !net !os
+proxy/internal/fairshare                                                         !time !net !os
 
 # the token buckets of a rate limit
-internal/ratelimit                                                         !net !os
+proxy/internal/ratelimit                                                         !net !os
 
 # the permits that requests carry
-internal/permit                                                            !time !net !os
+internal/access/permit                                                            !time !net !os
 
 # codecs without reflection
-internal/fields                                                            !time !net !os
-internal/kvcodec       internal/fields                                     !time !net !os
-internal/querycodec    internal/fields proto/placementpb                   !time !net !os
+internal/codec/fields                                                            !time !net !os
+internal/codec/kvcodec       internal/codec/fields                                     !time !net !os
 
 # the time on which servers agree, for any package that may use the placement messages
-internal/clusterclock                proto/placementpb                     !net !os
+internal/timing/clusterclock                proto/placementpb                     !net !os
 
 # the syntax of durations in flags and settings
-internal/durations                                                         !net !os
+internal/timing/durations                                                         !net !os
 
 # the limit on repeated log lines
 loglimit                                                                   !net !os
@@ -86,78 +85,78 @@ range/keys
 availability           loglimit proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
 # GC thresholds by span, which any package may use, and the floors of tenants by key
-internal/extsort                                                           !time !net !os
-internal/outline       internal/extsort                                    !time !net !os
-internal/unlinked                                                          !net
-internal/tablefile                                                         !time !net !os
-internal/gc            mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-internal/floors        proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+internal/storage/extsort                                                           !time !net !os
+internal/storage/outline       internal/storage/extsort                                    !time !net !os
+internal/storage/unlinked                                                          !net
+internal/storage/tablefile                                                         !time !net !os
+internal/storage/gc            mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+internal/tenancy/floors        proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # the lease ids of tenants, for any package; and whose a lease is, for any that may import proto/placementpb
-internal/leaseid                                                           !time !net !os !google.golang.org/grpc
-internal/load          proto/placementpb                                   !net !os
-internal/linkqueue                                                         !os
+internal/tenancy/leaseid                                                           !time !net !os !google.golang.org/grpc
+internal/capacity/load          proto/placementpb                                   !net !os
+cmd/node/internal/linkqueue                                                         !os
 internal/feature       proto/placementpb                                   !time !net !os
-internal/leaseowner    proto/placementpb                                   !time !net !os !google.golang.org/grpc
-internal/departure     proto/placementpb                                   !time !net !os !google.golang.org/grpc
+internal/tenancy/leaseowner    proto/placementpb                                   !time !net !os !google.golang.org/grpc
+internal/tenancy/departure     proto/placementpb                                   !time !net !os !google.golang.org/grpc
 
 # the mark of an import's transactions
-internal/importmark                                                        !time !net !os !google.golang.org/grpc
-internal/cutover       proto/placementpb                                   !time !net !os !google.golang.org/grpc
+internal/tenancy/importmark                                                        !time !net !os !google.golang.org/grpc
+internal/tenancy/cutover       proto/placementpb                                   !time !net !os !google.golang.org/grpc
 
 # the transactions of a bulk load
-internal/bulkload      internal/waits                                      !net !os
-internal/waits                                                             !net !os
+internal/tenancy/bulkload      internal/timing/waits                                      !net !os
+internal/timing/waits                                                             !net !os
 
 # data at revisions: no Raft, no network, no clock, no ranges and their messages
 mvcc/spans                                                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 mvcc/counts            durable mvcc/keys                                   !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-mvcc                   internal/outline durable mvcc/...                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+mvcc                   internal/storage/outline durable mvcc/...                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # values of mvcc in messages of rangepb, for ranges on another node
-proto/rangewire        internal/kvcodec mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proto/rangewire        internal/codec/kvcodec mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
 # ranges
 range/shortage                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/cgroup                                                               !time !net !os
 range/raftlog          durable range/keys range/shortage                   !time !net !google.golang.org/grpc
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
-internal/clip          durable mvcc proto/rangepb range/keys               !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/internal/clip          durable mvcc proto/rangepb range/keys               !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/deposit       durable proto/placementpb proto/rangepb range/keys  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/deposit/depositrpc  internal/deposit proto/depositpb              !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-range/replica          internal/deposit internal/kvcodec internal/clip internal/permit durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
-range/engine           internal/tablefile internal/fatal loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc mvcc/keys  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/replica          internal/deposit internal/codec/kvcodec range/internal/clip internal/access/permit durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
+range/engine           internal/storage/tablefile internal/process/fatal loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc mvcc/keys  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/host             durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/metagroup        range/raftgroup range/replica range/shortage range/store  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/remote           internal/deposit/depositrpc mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-range/peernet          internal/patience loglimit range/peernet/route                                 !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+range/peernet          internal/timing/patience loglimit range/peernet/route                                 !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/transport        loglimit range/peernet/...                                   !os !github.com/cockroachdb/pebble/v2 !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/snapshot         internal/extsort internal/outline internal/tablefile internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-internal/scrub         durable range/keys proto/rangepb                    !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-range/integrity        internal/scrub loglimit range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
+range/snapshot         internal/storage/extsort internal/storage/outline internal/storage/tablefile range/internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
+range/internal/scrub         durable range/keys proto/rangepb                    !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/integrity        range/internal/scrub loglimit range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
 range/stats/internal/sizerows  durable range/keys                          !time !net !os
-range/stats            range/stats/internal/sizerows internal/history range/cgroup mvcc proto/...  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/stats            range/stats/internal/sizerows internal/tenancy/history range/cgroup mvcc proto/...  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/compactor        range/shortage                                      !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/materialiser     mvcc range/shortage                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # placement
-placement/auth         internal/cutover internal/exposure proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/auth         internal/tenancy/cutover internal/access/exposure proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/auth/authtext placement/auth proto/placementpb                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-internal/exposure                                                          !time !net !os !google.golang.org/grpc
-internal/hold          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-internal/rangesize     proto/placementpb                                   !time !net !os
-internal/retained      proto/placementpb proto/rangepb                     !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/access/exposure                                                          !time !net !os !google.golang.org/grpc
+internal/tenancy/hold          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/capacity/rangesize     proto/placementpb                                   !time !net !os
+internal/tenancy/retained      proto/placementpb proto/rangepb                     !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/lease        -                                                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/meta         internal/movestate internal/floors durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-placement/control      internal/rangesize space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/sequencer    internal/movestate internal/permit internal/floors internal/hold placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb      !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/meta         internal/tenancy/movestate internal/tenancy/floors durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+placement/control      internal/capacity/rangesize space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/sequencer    internal/tenancy/movestate internal/access/permit internal/tenancy/floors internal/tenancy/hold placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb      !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/contact      -  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/catchup      placement/contact placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/expiry       -  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/autocompact  mvcc                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/retention    internal/history internal/floors mvcc proto/placementpb                              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/retention    internal/tenancy/history internal/tenancy/floors mvcc proto/placementpb                              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/planner      proto/rangepb proto/placementpb                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/client       proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/retry        proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -166,79 +165,79 @@ placement/membership   durable placement/client placement/meta placement/retry r
 placement/join         durable placement/membership placement/retry proto/placementpb   !net/http !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/etcddiscovery   !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement/discovery    placement/membership proto/placementpb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/remote       internal/querycodec loglimit placement/client proto/placementpb                  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+placement/remote       internal/codec/fields loglimit placement/client proto/placementpb                  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement              placement/... proto/rangepb proto/placementpb       !net !google.golang.org/grpc
 
 # keeping a node within its storage space
 space/alarm            placement/retry proto/placementpb                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/prefixquota      mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-internal/history       mvcc proto/placementpb proto/rangepb space/prefixquota  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/tenancy/history       mvcc proto/placementpb proto/rangepb space/prefixquota  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/quota                                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/budget                                                               !time !net !os
 space/reclaim          range/engine                                        !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
 # proxy: owns no data, so it never sees the engine
-proxy/admission        internal/kvcodec internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-backup/scratch         internal/extsort internal/unlinked                  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-proxy/internal/spill   backup/scratch internal/fairshare                   !time !net !go.etcd.io/raft/v3
+proxy/admission        internal/codec/kvcodec proxy/internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+backup/scratch         internal/storage/extsort internal/storage/unlinked                  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+proxy/internal/spill   backup/scratch proxy/internal/fairshare                   !time !net !go.etcd.io/raft/v3
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/remote           proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/router           internal/deposit proxy/internal/spill internal/kvcodec internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/tenant           internal/cutover proxy/internal/spill mvcc proto/placementpb                              !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/userlimit        internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/router           internal/deposit proxy/internal/spill internal/codec/kvcodec proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/tenant           internal/tenancy/cutover proxy/internal/spill mvcc proto/placementpb                              !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/userlimit        proxy/internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/auth             internal/durations proto/placementpb                !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/auth             internal/timing/durations proto/placementpb                !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/check            mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/audit            logfile loglimit mvcc proto/adminpb proto/electionpb proto/lockpb proto/placementpb  !net !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/tracing          loglimit                                            !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/standby          internal/waits proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/standby          internal/timing/waits proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/gateway          proxy/internal/spill proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/admin            internal/rangesize internal/retained internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy                  internal/deposit/depositrpc internal/cutover backup/scratch internal/relay internal/fields internal/kvcodec internal/inprocess internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/admin            internal/capacity/rangesize internal/tenancy/retained internal/tenancy/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  internal/deposit/depositrpc internal/tenancy/cutover backup/scratch proxy/internal/movein internal/codec/fields internal/codec/kvcodec internal/process/inprocess internal/access/permit proxy/internal/fairshare internal/tenancy/hold internal/tenancy/retained internal/tenancy/history internal/tenancy/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
-backup/recovery        internal/deposit internal/exposure placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
-backup/etcdfile        backup/scratch internal/unlinked mvcc               !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+backup/recovery        internal/deposit internal/access/exposure placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
+backup/etcdfile        backup/scratch internal/storage/unlinked mvcc               !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/archive/memstore backup/archive                                     !net !os
 backup/pasted                                                              !time !net !os
 backup/archive         backup/pasted durable mvcc                          !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/s3              backup/archive backup/pasted                        !go.etcd.io/raft/v3 !google.golang.org/grpc
-backup/datadir         internal/fatal backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
-backup/export          internal/exposure backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
-backup/schedule        internal/hold backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup/online          internal/bulkload internal/hold internal/exposure placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup                 internal/extsort internal/outline internal/tablefile internal/retained proto/rangepb internal/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-internal/tenantimport  internal/bulkload internal/cutover backup/... mvcc proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
+backup/datadir         internal/process/fatal backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
+backup/export          internal/access/exposure backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
+backup/schedule        internal/tenancy/hold backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+backup/online          internal/tenancy/bulkload internal/tenancy/hold internal/access/exposure placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+backup                 internal/storage/extsort internal/storage/outline internal/storage/tablefile internal/tenancy/retained proto/rangepb internal/access/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+backup/tenantimport  internal/tenancy/bulkload internal/tenancy/cutover backup/... mvcc proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
 
 # following another cluster
 follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-follow/load            internal/unlinked backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-internal/movestate     proto/placementpb                                   !time !net !os !google.golang.org/grpc
-internal/mirror        internal/bulkload internal/cutover internal/importmark backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
-internal/relay         proto/adminpb internal/waits follow mvcc mvcc/spans proto/placementpb proxy/standby   !net !os
-follow                 backup/scratch internal/cutover internal/mirror internal/movestate internal/exposure placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/load            internal/storage/unlinked backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/tenancy/movestate     proto/placementpb                                   !time !net !os !google.golang.org/grpc
+follow/internal/tenantcopy        internal/tenancy/bulkload internal/tenancy/cutover internal/tenancy/importmark backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
+proxy/internal/movein         proto/adminpb internal/timing/waits follow mvcc mvcc/spans proto/placementpb proxy/standby   !net !os
+follow                 backup/scratch internal/tenancy/cutover follow/internal/tenantcopy internal/tenancy/movestate internal/access/exposure placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load proto/adminpb  !net !os !google.golang.org/grpc
-follow/grpcsource      internal/hold proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+follow/grpcsource      internal/tenancy/hold proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # cmd knows everybody; its flags and commands know no data
 cmd/version
-cmd/config             logfile internal/durations                          !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               internal/patience internal/deposit/... internal/linkqueue internal/mirror internal/relay internal/retained internal/history internal/hold availability internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
-cmd/hawser             internal/tenantimport internal/exposure internal/fatal internal/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/config             logfile internal/timing/durations                          !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/node               internal/timing/patience internal/deposit/... cmd/node/internal/linkqueue follow/internal/tenantcopy proxy/internal/movein internal/tenancy/retained internal/tenancy/history internal/tenancy/hold availability range/internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/hawser             backup/tenantimport internal/access/exposure internal/process/fatal internal/timing/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # the node as a library
-internal/inprocess
-internal/mirrored
+internal/process/inprocess
+internal/codec/pbregistry
 embed/internal/disk
-embed                  embed/internal/disk internal/fatal internal/inprocess backup/archive backup/datadir backup/s3 cmd/config cmd/node proxy
+embed                  embed/internal/disk internal/process/fatal internal/process/inprocess backup/archive backup/datadir backup/s3 cmd/config cmd/node proxy
 embed/embedtest        embed/...
 
 # tests may import everything
-tests/...              internal/relay internal/waits internal/deposit/... internal/cutover internal/kvcodec internal/tenantimport embed/... internal/permit internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              proxy/internal/movein internal/timing/waits internal/deposit/... internal/tenancy/cutover internal/codec/kvcodec backup/tenantimport embed/... internal/access/permit internal/access/exposure internal/tenancy/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.
@@ -302,13 +301,13 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 		}
 		return "", false
 	}
-	if ours == "stages" || ours == "internal/invariants" || ours == "internal/gc" || ours == "internal/doubling" || ours == "internal/pacing" || ours == "internal/machine" || ours == "internal/mismatch" || ours == "background" && !slices.Contains(r.forbidden, "time") {
+	if ours == "stages" || ours == "internal/process/invariants" || ours == "internal/storage/gc" || ours == "internal/timing/doubling" || ours == "internal/timing/pacing" || ours == "internal/capacity/machine" || ours == "internal/storage/mismatch" || ours == "background" && !slices.Contains(r.forbidden, "time") {
 		return "", false
 	}
-	if ours == "internal/leaseid" || ours == "internal/importmark" {
+	if ours == "internal/tenancy/leaseid" || ours == "internal/tenancy/importmark" {
 		return "", false
 	}
-	if ours == "internal/leaseowner" || ours == "internal/departure" || ours == "internal/clusterclock" || ours == "internal/feature" || ours == "internal/load" {
+	if ours == "internal/tenancy/leaseowner" || ours == "internal/tenancy/departure" || ours == "internal/timing/clusterclock" || ours == "internal/feature" || ours == "internal/capacity/load" {
 		ours = "proto/placementpb"
 	}
 	for _, a := range r.allowed {

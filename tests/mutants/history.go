@@ -41,7 +41,7 @@ var historyMutants = []mutant{
 	{
 		name: "outside-floor-removes-tenants", rule: "R15",
 		change: "The floor of the keys outside also removes the tenants' history.",
-		edits:  []edit{{"internal/floors/floors.go", "max(floors.Of(t), 0)}", "max(floors.Of(t), floors.Of(nil), 0)}"}},
+		edits:  []edit{{"internal/tenancy/floors/floors.go", "max(floors.Of(t), 0)}", "max(floors.Of(t), floors.Of(nil), 0)}"}},
 	},
 	{
 		name: "first-cut-lacks-former-floors", rule: "R15",

@@ -30,7 +30,7 @@ var moveMutants = []mutant{
 	{
 		name: "old-compare-holds", rule: "R18",
 		change: "A compare with a revision of the source holds because of the new mod revision.",
-		edits:  []edit{{"internal/importmark/compare.go", "addNumber(c, Field, uint64(ended))", "addNumber(c, Field, 0)"}},
+		edits:  []edit{{"internal/tenancy/importmark/compare.go", "addNumber(c, Field, uint64(ended))", "addNumber(c, Field, 0)"}},
 	},
 	{
 		name: "old-filter-hides-keys", rule: "R18",
@@ -56,7 +56,7 @@ var moveMutants = []mutant{
 	{
 		name: "copy-outlives-failure", rule: "R19",
 		change: "A move's writer skips a batch whose write has failed.",
-		edits:  []edit{{"internal/mirror/copy.go", "return fmt.Errorf(\"write the tenant's keys: %w\", err)", "return nil"}},
+		edits:  []edit{{"follow/internal/tenantcopy/copy.go", "return fmt.Errorf(\"write the tenant's keys: %w\", err)", "return nil"}},
 	},
 	{
 		name: "import-drops-mod-revisions", rule: "R18",
@@ -66,19 +66,19 @@ var moveMutants = []mutant{
 	{
 		name: "load-replaces-only-copy", rule: "R19",
 		change: "A load takes a snapshot that contradicts the tenant's keys.",
-		edits:  []edit{{"internal/mirror/load.go", "check.copy = c.listing(t, 0)", "check.copy = nil"}},
+		edits:  []edit{{"follow/internal/tenantcopy/load.go", "check.copy = c.listing(t, 0)", "check.copy = nil"}},
 		test:   &unitTest{"./tests/follow", "TestMoveInKeepsTheOnlyCopyOfAnEmptiedSource"},
 	},
 	{
 		name: "move-passes-ceiling", rule: "R19",
 		change: "A move applies revisions above its ceiling.",
-		edits:  []edit{{"internal/mirror/ceiling.go", "case revision <= closed.ImportCeiling:", "case true:"}},
+		edits:  []edit{{"follow/internal/tenantcopy/ceiling.go", "case revision <= closed.ImportCeiling:", "case true:"}},
 		test:   &unitTest{"./tests/follow", "TestMoveInHaltsAtItsCeiling"},
 	},
 	{
 		name: "early-checkpoint", rule: "R19",
 		change: "A writer sets a checkpoint although the tenant may have later changes.",
-		edits:  []edit{{"internal/mirror/copy.go", "; revision >= c.ahead {", "; true {"}},
+		edits:  []edit{{"follow/internal/tenantcopy/copy.go", "; revision >= c.ahead {", "; true {"}},
 	},
 	{
 		name: "forward-unconfirmed", rule: "R19",
@@ -89,19 +89,19 @@ var moveMutants = []mutant{
 	{
 		name: "switch-drops-events", rule: "R19",
 		change: "A watcher continues after a promotion without the source's last events.",
-		edits:  []edit{{"internal/relay/stream.go", "s.drain(ctx, at.Final)", "s.drain(ctx, 0)"}, {"internal/relay/stream.go", "s.needs(w) <= at.Final", "false"}},
+		edits:  []edit{{"proxy/internal/movein/stream.go", "s.drain(ctx, at.Final)", "s.drain(ctx, 0)"}, {"proxy/internal/movein/stream.go", "s.needs(w) <= at.Final", "false"}},
 		test:   &unitTest{"./tests/follow", "TestMoveInFailsNoRequest"},
 	},
 	{
 		name: "cache-survives-switch", rule: "R19",
 		change: "A watcher of a range with keys continues after a promotion that gives them new mod revisions.",
-		edits:  []edit{{"internal/relay/stream.go", "if len(w.RangeEnd) == 0 || slices", "if true || slices"}},
-		test:   &unitTest{"./internal/relay", "TestRangesBeyondTheProbesAreCancelled"},
+		edits:  []edit{{"proxy/internal/movein/stream.go", "if len(w.RangeEnd) == 0 || slices", "if true || slices"}},
+		test:   &unitTest{"./proxy/internal/movein", "TestRangesBeyondTheProbesAreCancelled"},
 	},
 	{
 		name: "fence-without-consent", rule: "R20",
 		change: "A tenant's user fences it without root's consent.",
-		edits:  []edit{{"internal/departure/departure.go", "case !t.Departure.GetAllowed():", "case false:"}},
+		edits:  []edit{{"internal/tenancy/departure/departure.go", "case !t.Departure.GetAllowed():", "case false:"}},
 	},
 	{
 		name: "tenant-consents-itself", rule: "R20",

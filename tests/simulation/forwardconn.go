@@ -17,26 +17,26 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
-	"github.com/hawser-kv/hawser/internal/relay"
-	"github.com/hawser-kv/hawser/internal/waits"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // forwarding gives a server its connections to the guest's source, which has two members.
-func (n *simNode) forwarding() func(*relay.Moves) relay.Dialer {
+func (n *simNode) forwarding() func(*proxy.Moves) proxy.MoveDialer {
 	if !n.w.opt.LiveMove {
 		return nil
 	}
 	dial := func() *sourceConn { return &sourceConn{source: n.w.guest.arrival.source, n: n} }
-	return func(moves *relay.Moves) relay.Dialer {
+	return func(moves *proxy.Moves) proxy.MoveDialer {
 		n.tasks.handlers = newHandlerRuntime(n.tasks, &n.w.conditions)
 		moves.Context = n.tasks.handlers.lasts
 		moves.Stopping = moves.Context.Done()
 		n.moves = moves
-		return relay.Dialer{
-			Source: func(*adminpb.FollowSource) (relay.Source, error) { return relayConn{dial()}, nil },
+		return proxy.MoveDialer{
+			Source: func(*adminpb.FollowSource) (proxy.MoveSource, error) { return relayConn{dial()}, nil },
 			Members: func(*adminpb.FollowSource) ([]standby.Member, func(), error) {
 				return []standby.Member{{Follower: forwardConn{dial()}}, {Follower: forwardConn{dial()}}}, func() {}, nil
 			},
@@ -101,7 +101,7 @@ func (*renewalStream) CloseSend() error { return nil }
 
 func (s *renewalStream) RecvMsg(m any) error { return s.invoke(s.request, m) }
 
-// relayConn implements relay.Source, without previous values.
+// relayConn implements proxy.MoveSource, without previous values.
 type relayConn struct{ *sourceConn }
 
 func (c relayConn) Watch(t *background.Task, from int64) (follow.Stream, error) {

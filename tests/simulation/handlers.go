@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/waits"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // conditions are what handlers wait for. A channel cannot wake a coroutine, so the world looks before each step.

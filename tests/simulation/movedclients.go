@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/relay"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -33,7 +33,7 @@ type movedPut struct {
 func (a *arrival) forwards() bool { return a.w.opt.Seed%5 != 0 }
 
 func (a *arrival) startMovedClients() {
-	for _, act := range []func(context.Context, *relay.Move){
+	for _, act := range []func(context.Context, *proxy.Move){
 		a.forwardPut, a.forwardPut, a.forwardRead, a.forwardRenewal, newMovedStream(a, 2).run, newMovedStream(a, 10).run,
 	} {
 		a.repeatMoved(act)
@@ -41,7 +41,7 @@ func (a *arrival) startMovedClients() {
 }
 
 // repeatMoved runs act on one server after another, until the tenant opens.
-func (a *arrival) repeatMoved(act func(context.Context, *relay.Move)) {
+func (a *arrival) repeatMoved(act func(context.Context, *proxy.Move)) {
 	a.w.time.after(a.w.upTo(300*time.Millisecond), func() {
 		if a.opened != nil {
 			return
@@ -74,7 +74,7 @@ func atSource(local *bool, call func(context.Context, standby.Session) error) st
 }
 
 // answered reports whether a call has the source's answer. Without faults, none may fail.
-func (a *arrival) answered(move *relay.Move, local bool, err error) bool {
+func (a *arrival) answered(move *proxy.Move, local bool, err error) bool {
 	a.w.note("forwarded call: local %t, %v", local, err)
 	if err != nil && a.faultless {
 		a.w.failed(fmt.Errorf("a moved client's call has failed without a fault (R19): %w", err))
@@ -84,7 +84,7 @@ func (a *arrival) answered(move *relay.Move, local bool, err error) bool {
 	return !local && err == nil
 }
 
-func (a *arrival) forwardPut(ctx context.Context, move *relay.Move) {
+func (a *arrival) forwardPut(ctx context.Context, move *proxy.Move) {
 	put := &movedPut{value: fmt.Sprint("moved-", len(a.moved.puts))}
 	a.moved.puts = append(a.moved.puts, put)
 	req, resp := &pb.PutRequest{Key: keyAt(a.w.rng.IntN(keyCount)), Value: []byte(put.value)}, new(pb.PutResponse)
@@ -96,7 +96,7 @@ func (a *arrival) forwardPut(ctx context.Context, move *relay.Move) {
 	}
 }
 
-func (a *arrival) forwardRead(ctx context.Context, move *relay.Move) {
+func (a *arrival) forwardRead(ctx context.Context, move *proxy.Move) {
 	before, local, resp := a.source.revision, false, new(pb.RangeResponse)
 	err := move.Gate.Read(ctx, nil, atSource(&local, func(ctx context.Context, s standby.Session) error {
 		resp.Reset()
@@ -111,7 +111,7 @@ func (a *arrival) forwardRead(ctx context.Context, move *relay.Move) {
 	}
 }
 
-func (a *arrival) forwardRenewal(ctx context.Context, move *relay.Move) {
+func (a *arrival) forwardRenewal(ctx context.Context, move *proxy.Move) {
 	id, local := a.source.someLease(), false
 	var resp *pb.LeaseKeepAliveResponse
 	err := move.Gate.Renew(ctx, atSource(&local, func(ctx context.Context, s standby.Session) (err error) {

@@ -10,17 +10,17 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/cutover"
-	"github.com/hawser-kv/hawser/internal/relay"
-	"github.com/hawser-kv/hawser/internal/waits"
+	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/proxy"
 )
 
-// movedStream is the Watch stream of a moved client, which resumes as clientv3 does. It implements relay.Local.
+// movedStream is the Watch stream of a moved client, which resumes as clientv3 does. It implements movein.Local.
 type movedStream struct {
 	*arrival
 	// watchers are by id, and nil once they are cancelled. StartRevision is where each would resume.
 	watchers []*pb.WatchCreateRequest
-	relayed  *relay.Move
+	relayed  *proxy.Move
 }
 
 func newMovedStream(a *arrival, watchers int) *movedStream {
@@ -37,7 +37,7 @@ func (s *movedStream) newWatcher() *pb.WatchCreateRequest {
 }
 
 // run uses one server until the switch, an interruption, or the client's reconnection.
-func (s *movedStream) run(ctx context.Context, move *relay.Move) {
+func (s *movedStream) run(ctx context.Context, move *proxy.Move) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s.relayed = move
@@ -85,7 +85,7 @@ func (s *movedStream) checkComplete(through int64) {
 	}
 }
 
-func (s *movedStream) checkSwitch(at *relay.Switch) {
+func (s *movedStream) checkSwitch(at *proxy.MoveSwitch) {
 	s.checkComplete(s.source.revision)
 	if s.observe(); s.opened == nil { // Only a proxy or a node that has crashed since knows the open tenant.
 		return

@@ -11,9 +11,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/internal/relay"
 	"github.com/hawser-kv/hawser/placement/join"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
@@ -84,7 +84,7 @@ type simNode struct {
 	// tokens are the passwords by which users have proved who they are, since it started.
 	tokens map[string]string
 	// moves is nil in a world without a live move.
-	moves *relay.Moves
+	moves *proxy.Moves
 }
 
 // start starts the node on what its disk holds.

@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/zap/zapcore"
 
-	"github.com/hawser-kv/hawser/internal/mismatch"
+	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 )
 
 // reports is the log of a life of a node, of which the errors count: a node reports one when

@@ -112,7 +112,7 @@ func (w *world) tuneWritePath(c *node.CoreConfig) {
 	}
 	c.Router.MaxHeldBytes, c.LogCacheBytes = int64(scale)*6<<10, int64(scale)*4<<10
 	if w.opt.TenantMoves && w.opt.LargeValues {
-		// As on a server, the limit must fit the largest request. Here that is a batch of internal/mirror: 64 KiB and one value.
+		// As on a server, the limit must fit the largest request. Here that is a batch of follow/internal/tenantcopy: 64 KiB and one value.
 		c.Router.MaxHeldBytes = max(c.Router.MaxHeldBytes, 72<<10)
 	}
 	l := &c.Limits

@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/kvcodec"
+	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 

@@ -1,0 +1,180 @@
+// Package tenantimport is the client that makes a snapshot the keys and leases of a tenant, whole or not at all (R18).
+package tenantimport
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Target is a tenant, and root's connection to its cluster.
+type Target struct {
+	Tenant string
+	Conn   grpc.ClientConnInterface
+	// Timeout bounds each request.
+	Timeout time.Duration
+	// Progress, unless nil, is told how many keys have been written.
+	Progress func(keys int64)
+	// Jumped, unless nil, is told by how much the import raises the cluster's revision, if the source is ahead.
+	Jumped func(revisions int64)
+}
+
+// UnsettledError is the failure of an import that could not be undone either. The tenant may still be closed or,
+// if the last step was applied, have all of the source.
+type UnsettledError struct{ Cause error }
+
+func (e *UnsettledError) Error() string { return e.Cause.Error() }
+func (e *UnsettledError) Unwrap() error { return e.Cause }
+
+// Import fills an empty tenant, or one whose import is open, and returns its first revision. After any error but an
+// *UnsettledError, the tenant has nothing of this import.
+func (t Target) Import(ctx context.Context, s *Source) (revision int64, err error) {
+	if err := t.checkRoom(ctx, s); err != nil {
+		return 0, err
+	}
+	a := t.newAttempt()
+	tenant, err := a.begin(ctx, adminpb.StepImportRequest_STEP_BEGIN, 0)
+	if err != nil && !isTransient(err) && ctx.Err() == nil {
+		return 0, err
+	}
+	if err == nil {
+		revision, err = a.fill(ctx, tenant, s)
+	}
+	if err != nil && (ctx.Err() != nil || t.abandon(ctx, a.id) != nil) {
+		return 0, &UnsettledError{err}
+	}
+	return revision, err
+}
+
+// Abandon removes what an open import has written, and opens the tenant.
+func (t Target) Abandon(ctx context.Context) error { return t.abandon(ctx, 0) }
+
+// Clear is Abandon that leaves the import open, and so the tenant closed.
+func (t Target) Clear(ctx context.Context) error {
+	a := t.newAttempt()
+	_, err := a.begin(ctx, adminpb.StepImportRequest_STEP_TAKE_OVER, 0)
+	if err == nil {
+		_, err = a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR})
+	}
+	return err
+}
+
+// abandon takes over from an attempt first, so that none of its writes can follow.
+func (t Target) abandon(ctx context.Context, from uint64) error {
+	a := t.newAttempt()
+	if _, err := a.begin(ctx, adminpb.StepImportRequest_STEP_TAKE_OVER, from); err != nil {
+		return err
+	}
+	_, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR}, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_END})
+	if status.Code(err) == codes.FailedPrecondition && t.opened(ctx) != nil { // an answer was lost
+		return nil
+	}
+	return err
+}
+
+// opened returns the tenant if it is known to be open to its users, and otherwise nil.
+func (t Target) opened(ctx context.Context) *adminpb.Tenant {
+	listed, err := call(ctx, t, adminpb.NewTenantsClient(t.Conn).ListTenants, &adminpb.ListTenantsRequest{Name: t.Tenant})
+	if err != nil || len(listed.Tenants) != 1 || listed.Tenants[0].Importing || listed.Tenants[0].Removing {
+		return nil
+	}
+	return listed.Tenants[0]
+}
+
+// checkRoom rejects a source that cannot fit into the tenant's quota or its limit on leases.
+func (t Target) checkRoom(ctx context.Context, s *Source) error {
+	listed, err := call(ctx, t, adminpb.NewTenantsClient(t.Conn).ListTenants, &adminpb.ListTenantsRequest{Name: t.Tenant})
+	if err != nil {
+		return err
+	}
+	tenant := append(listed.Tenants, nil)[0]
+	check := func(what string, needed, allowed int64, command string) error {
+		if allowed == 0 || needed <= allowed {
+			return nil
+		}
+		return status.Errorf(codes.FailedPrecondition, "the snapshot needs %d %s, and tenant %q may have %d; raise that with `hawser %s set`", needed, what, t.Tenant, allowed, command)
+	}
+	quotas, err := call(ctx, t, adminpb.NewQuotasClient(t.Conn).ListQuotas, &adminpb.ListQuotasRequest{Prefix: tenant.GetPrefix()})
+	for _, q := range quotas.GetQuotas() {
+		if bytes.HasPrefix(tenant.GetPrefix(), q.Prefix) {
+			err = cmp.Or(check("keys", s.Keys, q.Keys, "quota"), check("bytes", s.Bytes+s.Keys*int64(len(tenant.GetPrefix())), q.Bytes, "quota"))
+		}
+	}
+	return cmp.Or(err, check("leases", int64(len(s.Leases)), tenant.GetLimit().GetLeases(), "tenant"))
+}
+
+// attempt is the one writer of an import, until another takes over.
+type attempt struct {
+	Target
+	id uint64
+}
+
+func (t Target) newAttempt() attempt { return attempt{t, rand.Uint64() | 1} }
+
+func (a attempt) begin(ctx context.Context, step adminpb.StepImportRequest_Step, from uint64) (*placementpb.Tenant, error) {
+	resp, err := call(ctx, a.Target, adminpb.NewTenantImportsClient(a.Conn).StepImport, &adminpb.StepImportRequest{Name: a.Tenant, Step: step, Attempt: from, NextAttempt: a.id})
+	return &placementpb.Tenant{Id: resp.GetId(), Prefix: resp.GetPrefix(), LeaseSecret: resp.GetLeaseSecret()}, err
+}
+
+// steps repeats each step until it is done, and returns the last answer.
+func (a attempt) steps(ctx context.Context, all ...*adminpb.StepImportRequest) (resp *adminpb.StepImportResponse, err error) {
+	for _, r := range all {
+		r.Name, r.Attempt = a.Tenant, a.id
+		for resp = nil; err == nil && !resp.GetDone(); {
+			resp, err = call(ctx, a.Target, adminpb.NewTenantImportsClient(a.Conn).StepImport, r)
+		}
+	}
+	return resp, err
+}
+
+// fill takes a closed tenant through the remaining steps, and returns its first revision.
+func (a attempt) fill(ctx context.Context, tenant *placementpb.Tenant, s *Source) (revision int64, err error) {
+	before, err := call(ctx, a.Target, pb.NewKVClient(a.Conn).Range, &pb.RangeRequest{Key: tenant.Prefix, CountOnly: true})
+	if err != nil {
+		return 0, err
+	}
+	loading, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR},
+		&adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_LOAD, SourceRevision: s.Revision, SourceRevisions: true})
+	// A step without an answer may have been applied. It ends two revisions above the source's.
+	if ahead := s.Revision - before.GetHeader().GetRevision(); ahead > 0 && a.Jumped != nil && (err == nil || isTransient(err) || ctx.Err() != nil) {
+		a.Jumped(ahead + 2)
+	}
+	tenant.Import, tenant.SourceRevisions = &placementpb.TenantImport{Attempt: a.id}, loading.GetSourceRevisions()
+	w := &writer{attempt: a, tenant: tenant}
+	if err == nil {
+		err = w.write(ctx, s)
+	}
+	if err != nil {
+		return 0, err
+	}
+	end, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_END, Keys: s.Keys, Leases: int64(len(s.Leases)), Cutover: s.cutover})
+	if status.Code(err) == codes.FailedPrecondition { // After a lost answer, the repeat finds no open import.
+		if open := a.opened(ctx); open.GetId() == tenant.Id && w.survived(ctx, s, open.GetCompacted()) {
+			return open.GetCompacted(), nil
+		}
+	}
+	return end.GetFirstRevision(), err
+}
+
+// call makes a request that is safe to repeat.
+func call[Req, Resp any](ctx context.Context, t Target, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
+	return bulkload.Call(ctx, bulkload.Client{Timeout: t.Timeout, Transient: isTransient}, rpc, req)
+}
+
+// isTransient includes ErrFutureRev, the answer of a leader that has not heard of cluster version 5 yet.
+func isTransient(err error) bool {
+	code, known := status.Code(err), rpctypes.Error(err)
+	return code == codes.Unavailable || code == codes.DeadlineExceeded || known == rpctypes.ErrTooManyRequests || known == rpctypes.ErrFutureRev
+}

@@ -1,0 +1,114 @@
+package tenantimport
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// Source is the live keys and the leases of a verified snapshot.
+type Source struct {
+	// Revision is the highest one that a client of the source may know.
+	Revision int64
+	// Keys counts the keys, and Bytes their size with their values.
+	Keys, Bytes int64
+	Leases      []etcdfile.Lease
+	// Warnings say what an import leaves out.
+	Warnings []string
+	// cutover is encoded. It is empty after a bump, because clients may then know changes that the snapshot lacks.
+	cutover []byte
+	// sorted has the keys by mod revision, so that root, and a cluster below version 6, see them in that order too.
+	sorted *scratch.Sorter
+}
+
+// Read verifies and sorts a snapshot. The caller closes the result.
+func Read(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts backup.RestoreOptions) (*Source, error) {
+	r, err := backup.NewRestore(ctx, file, space, opts)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	if r.Meta.Revision > importmark.MaxNumber {
+		return nil, status.Errorf(codes.FailedPrecondition, "the snapshot's revision with any bump is %d, and an import takes at most %d", r.Meta.Revision, int64(importmark.MaxNumber))
+	}
+	if n := r.Meta.Auth.Tenants().Len(); n > 0 {
+		return nil, status.Errorf(codes.FailedPrecondition, "the snapshot has the keys of %d tenants, which the new tenant's users could all read; save it as a user of one tenant", n)
+	}
+	var last []byte
+	if opts.BumpRevision == 0 {
+		if last, err = cutoverOf(ctx, file); err != nil {
+			return nil, err
+		}
+	}
+	s := &Source{cutover: last, Revision: r.Meta.Revision, Warnings: r.Warnings, sorted: scratch.NewSorter(space, scratch.DefaultSortBytes)}
+	for _, l := range r.Meta.Leases {
+		s.Leases = append(s.Leases, etcdfile.Lease{ID: l.ID, TTL: l.TTL})
+	}
+	if users, _ := r.Meta.Auth.Len(); users > 0 {
+		s.Warnings = append(s.Warnings, "The snapshot's users and roles are not imported; every user of the tenant can read all its keys")
+	}
+	var key, value []byte
+	unleased := 0
+	err = r.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
+		if v.Number > importmark.MaxNumber {
+			return fmt.Errorf("%w: key %.200q has version %d", etcdfile.ErrDamaged, v.Key, v.Number)
+		}
+		if v.Lease != 0 && ttl == 0 {
+			v.Lease, unleased = 0, unleased+1
+		}
+		s.Keys, s.Bytes = s.Keys+1, s.Bytes+int64(len(v.Key)+len(v.Value))
+		key = append(appendNumber(key[:0], v.Revision), v.Key...)
+		value = append(appendNumber(appendNumber(appendNumber(value[:0], v.CreateRevision), v.Number), v.Lease), v.Value...)
+		return s.sorted.Add(key, value)
+	})
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	if unleased > 0 {
+		s.Warnings = append(s.Warnings, fmt.Sprintf("%d keys name a lease that the snapshot lacks; they get none", unleased))
+	}
+	return s, nil
+}
+
+// cutoverOf returns the encoded cutover of a snapshot.
+func cutoverOf(ctx context.Context, file *etcdfile.Reader) ([]byte, error) {
+	state, err := file.State()
+	if err != nil {
+		return nil, err
+	}
+	var last cutover.Tracker
+	if err := file.Versions(func(v *mvcc.Version) error {
+		last.Note(v.Revision, v.Key)
+		return ctx.Err()
+	}); err != nil {
+		return nil, err
+	}
+	// A watch of the source from its compacted revision would get the versions that remain of it.
+	return proto.Marshal(last.Cutover(max(state.Compacted, 1), state.Revision, true))
+}
+
+func appendNumber(dst []byte, n int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(n)) }
+
+func number(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
+
+// each visits the keys in the order of their last changes. The bytes are valid during the call.
+func (s *Source) each(visit func(importmark.Change) error) error {
+	return s.sorted.Each(func(key, value []byte) error {
+		return visit(importmark.Change{Key: key[8:], Value: value[24:], CreateRevision: number(value), ModRevision: number(key), Version: number(value[8:]), Lease: number(value[16:])})
+	})
+}
+
+// Close frees the scratch space.
+func (s *Source) Close() error { return s.sorted.Close() }

@@ -1,0 +1,105 @@
+// Package bulkload writes many keys into a running cluster: for an import, a live move and the restore of a prefix.
+// It forms the transactions, finds the differences from the keys that exist, and repeats rejected requests.
+package bulkload
+
+import (
+	"bytes"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+)
+
+// txnBytes bounds a transaction with more than one key.
+const txnBytes = 256 << 10
+
+// Loader gathers changes into transactions, and commits them in order. It is not safe for concurrent use.
+type Loader struct {
+	// MaxKeys bounds a transaction.
+	MaxKeys int
+	// Commit writes one transaction. It must not keep the slice.
+	Commit func([]importmark.Change) error
+	// TooLarge, unless nil, recognizes the errors after which both halves of a transaction are committed instead.
+	TooLarge func(error) bool
+	// Existing, unless nil, lists the keys that the load replaces. Keys must then be added in ascending order,
+	// and those that are left out are deleted.
+	Existing *Listing
+	// Differences leaves out the keys that Existing has in the same state.
+	Differences bool
+
+	batch []importmark.Change
+	bytes int
+}
+
+// Add copies a change into the next transaction.
+func (l *Loader) Add(c importmark.Change) error {
+	have, err := l.Existing.Seek(c.Key, l.delete)
+	switch {
+	case err != nil:
+		return err
+	case !l.Differences:
+	case have == nil && c.Version == 0, Same(have, c):
+		return nil
+	case sameNumbers(have, c): // An import's put would take that for a repeat.
+		if err := l.delete(have); err != nil {
+			return err
+		}
+		if err := l.flush(); err != nil {
+			return err
+		}
+	}
+	return l.add(c)
+}
+
+// Finish commits the rest.
+func (l *Loader) Finish() error {
+	if _, err := l.Existing.Seek(nil, l.delete); err != nil {
+		return err
+	}
+	return l.flush()
+}
+
+// Same reports whether a key, which may be nil, is in the state of a change. One without a mod revision has any.
+func Same(have *mvccpb.KeyValue, c importmark.Change) bool {
+	return sameNumbers(have, c) && have.Lease == c.Lease && bytes.Equal(have.Value, c.Value)
+}
+
+func sameNumbers(have *mvccpb.KeyValue, c importmark.Change) bool {
+	return have != nil && have.CreateRevision == c.CreateRevision && have.Version == c.Version &&
+		(have.ModRevision == 0 || have.ModRevision == c.ModRevision)
+}
+
+func (l *Loader) delete(have *mvccpb.KeyValue) error { return l.add(importmark.Change{Key: have.Key}) }
+
+func (l *Loader) add(c importmark.Change) error {
+	size := 2*len(c.Key) + len(c.Value)
+	if len(l.batch) == l.MaxKeys || l.bytes+size > txnBytes {
+		if err := l.flush(); err != nil {
+			return err
+		}
+	}
+	c.Key, c.Value = bytes.Clone(c.Key), bytes.Clone(c.Value)
+	l.batch = append(l.batch, c)
+	l.bytes += size
+	return nil
+}
+
+func (l *Loader) flush() error {
+	batch := l.batch
+	l.batch, l.bytes = batch[:0], 0
+	if len(batch) == 0 {
+		return nil
+	}
+	return l.commit(batch)
+}
+
+func (l *Loader) commit(batch []importmark.Change) error {
+	err := l.Commit(batch)
+	if err == nil || len(batch) == 1 || l.TooLarge == nil || !l.TooLarge(err) {
+		return err
+	}
+	if err := l.commit(batch[:len(batch)/2]); err != nil {
+		return err
+	}
+	return l.commit(batch[len(batch)/2:])
+}

@@ -1,0 +1,90 @@
+// Package cutover joins the history of a tenant to that of its import's source (R18). The tenant's users see a
+// source that was compacted at its last change, and whose next change has the tenant's first own revision.
+package cutover
+
+import (
+	"bytes"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// maxBytes bounds the keys of a cutover, which every server holds for as long as the tenant exists.
+const maxBytes = 4 << 10
+
+// keyOverhead is the most that the encoding adds to a key.
+const keyOverhead = 3
+
+// Valid reports whether a tenant has no cutover, or one that a Tracker can have made for its import.
+func Valid(t *placementpb.Tenant) bool {
+	c := t.Cutover
+	return c == nil || 0 < c.First && c.First <= c.Last && c.Last <= t.ImportCeiling && proto.Size(&placementpb.Cutover{Keys: c.Keys}) <= maxBytes
+}
+
+// of returns a tenant's cutover. That of an earlier import does not apply while another is open.
+func of(t *placementpb.Tenant) *placementpb.Cutover {
+	if t.GetImport() != nil {
+		return nil
+	}
+	return t.GetCutover()
+}
+
+// Read returns the cluster's revision for one at which a tenant reads. t may be nil.
+func Read(t *placementpb.Tenant, revision int64) int64 {
+	if c := of(t); c != nil && c.First <= revision && revision <= c.Last {
+		return t.Created
+	}
+	return revision
+}
+
+// Watch reports whether a watcher from a revision of the source continues with the tenant's own events. If so, it
+// must first get an event for each of keys, in the state with which the tenant opened. t may be nil.
+func Watch(t *placementpb.Tenant, start int64) (keys [][]byte, continues bool) {
+	c := of(t)
+	switch {
+	case c == nil || start < c.First || start > c.Last+1:
+		return nil, false
+	case start == c.First:
+		return c.Keys, c.HasKeys
+	}
+	return nil, true
+}
+
+// Tracker finds a source's last change. The zero value has seen none.
+type Tracker struct {
+	revision int64
+	keys     [][]byte
+	bytes    int
+}
+
+// Note takes every change from some revision on, in order.
+func (t *Tracker) Note(revision int64, key []byte) {
+	if revision != t.revision {
+		*t = Tracker{revision: revision, keys: t.keys[:0]}
+	}
+	if t.bytes += len(key) + keyOverhead; t.bytes <= maxBytes {
+		t.keys = append(t.keys, bytes.Clone(key))
+	}
+}
+
+// Cutover returns that of a source whose last revision is last. Note has taken all changes after the revision from.
+// Those of from itself count only if complete is set.
+func (t *Tracker) Cutover(from, last int64, complete bool) *placementpb.Cutover {
+	c := &placementpb.Cutover{First: min(max(t.revision, from), last), Last: last}
+	if c.HasKeys = c.First > from || complete; c.HasKeys && t.revision == c.First {
+		if c.HasKeys = t.bytes <= maxBytes; c.HasKeys {
+			c.Keys = append(c.Keys, t.keys...)
+		}
+	}
+	return c
+}
+
+// Target returns a tenant as the transactions of its open import need it.
+func Target(t *placementpb.Tenant) importmark.Target {
+	return importmark.Target{
+		Attempt: t.GetImport().GetAttempt(), Prefix: t.Prefix, Leases: leaseowner.Mapping(t), Ceiling: t.ImportCeiling, SourceRevisions: t.SourceRevisions,
+	}
+}

@@ -1,0 +1,80 @@
+// Package leaseowner tells which tenant has a lease (R15). A lease outside its tenant's block records that
+// tenant's id, and any other belongs to the tenant of its block.
+package leaseowner
+
+import (
+	"cmp"
+
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Of returns the id of a lease's tenant, which need not exist, or 0. recorded is the one that the lease records.
+func Of(lease int64, recorded uint64) uint64 { return cmp.Or(recorded, placementpb.LeaseBlock(lease)) }
+
+// ToRecord returns what a tenant's lease must record. t may be nil.
+func ToRecord(t *placementpb.Tenant, lease int64) uint64 {
+	if placementpb.LeaseBlock(lease) == t.GetId() {
+		return 0
+	}
+	return t.GetId()
+}
+
+// Mapping returns the translation of a tenant's ids.
+func Mapping(t *placementpb.Tenant) leaseid.Mapping {
+	return leaseid.Mapping{Base: t.LeaseBase(), Secret: t.LeaseSecret}
+}
+
+// AddSecret returns the change that lets a tenant use wide ids.
+func AddSecret(t *placementpb.Tenant) *placementpb.TenantChange {
+	return &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_ADD_LEASE_SECRET, Tenant: &placementpb.Tenant{Id: t.Id, Name: t.Name}}
+}
+
+// Records has the tenants that leases record, by stored id. It holds no 0.
+type Records map[int64]uint64
+
+// Set records a tenant or, with 0, none.
+func (r *Records) Set(lease int64, tenant uint64) {
+	switch {
+	case tenant == 0:
+		delete(*r, lease)
+	case *r == nil:
+		*r = Records{lease: tenant}
+	default:
+		(*r)[lease] = tenant
+	}
+}
+
+// Column returns the record of each lease, or nil if there are none.
+func (r Records) Column(leases []int64) []uint64 {
+	if len(r) == 0 {
+		return nil
+	}
+	column := make([]uint64, len(leases))
+	for i, id := range leases {
+		column[i] = r[id]
+	}
+	return column
+}
+
+// FromColumn is the inverse of Column.
+func FromColumn(leases []int64, column []uint64) (r Records) {
+	for i := range min(len(leases), len(column)) {
+		r.Set(leases[i], column[i])
+	}
+	return r
+}
+
+// Select returns the listed leases whose tenant, as Of tells it, is wanted.
+func Select(l *placementpb.LeaseListed, wanted func(tenant uint64) bool) (leases []int64) {
+	for i, id := range l.GetLeases() {
+		var recorded uint64
+		if i < len(l.Tenants) {
+			recorded = l.Tenants[i]
+		}
+		if wanted(Of(id, recorded)) {
+			leases = append(leases, id)
+		}
+	}
+	return leases
+}

@@ -1,0 +1,110 @@
+package scrub
+
+import (
+	"sync"
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/timing/pacing"
+)
+
+const (
+	// slice is how long a scan works before it rests, at its next opportunity.
+	slice = 500 * time.Microsecond
+	// minShare of a core leaves the rest of 2% to wake-ups and garbage collection.
+	minShare = 1.0 / 62
+	// waitDiscount is how much less a wait for the disk, or for a core, costs than work does.
+	waitDiscount = 8
+	// maxCost keeps a disk stall or a suspended process from stopping the scrub for long.
+	maxCost = 250 * time.Millisecond
+	// messageCost stands for the calls around a scan, which other threads handle.
+	messageCost = 300 * time.Microsecond
+)
+
+// ThreadClock returns the id of the calling thread and the CPU time that it has used. The id is 0
+// if they are unknown.
+type ThreadClock func() (thread int, used time.Duration)
+
+// Budget holds all of a node's background scans together to a share of one core. It is safe for
+// concurrent use.
+type Budget struct {
+	// Clock tells work from waiting. Without it, all elapsed time is work.
+	Clock ThreadClock
+
+	mu struct {
+		sync.Mutex
+		// paidAt is when the work so far is paid for.
+		paidAt time.Time
+		spent  time.Duration
+		// share of a core counts if it is above minShare.
+		share float64
+	}
+}
+
+// Spent returns the cost of all work so far.
+func (b *Budget) Spent() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.mu.spent
+}
+
+func (b *Budget) setShare(share float64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.share = share
+}
+
+// charge books work that began at some time, and returns when its scan may go on.
+func (b *Budget) charge(began time.Time, cost time.Duration) time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.mu.paidAt.Before(began) {
+		b.mu.paidAt = began
+	}
+	b.mu.spent += cost
+	b.mu.paidAt = b.mu.paidAt.Add(time.Duration(float64(cost) / max(b.mu.share, minShare)))
+	return b.mu.paidAt
+}
+
+// Pace is one task's use of a Budget.
+type Pace struct {
+	budget *Budget
+	task   *background.Task
+	work   *pacing.Pacer
+	// The current slice began on this thread, at this CPU time.
+	thread int
+	used   time.Duration
+}
+
+// Pace returns the pace of a scan that begins now.
+func (b *Budget) Pace(t *background.Task) *Pace {
+	p := &Pace{budget: b, task: t}
+	p.work = pacing.New(slice, t.Now, func(worked time.Duration) { p.pay(worked, 0) })
+	p.Begin()
+	return p
+}
+
+// Begin says that work goes on after a wait.
+func (p *Pace) Begin() {
+	if p.work.Begin(); p.budget.Clock != nil {
+		p.thread, p.used = p.budget.Clock()
+	}
+}
+
+// Rest is called between two steps. It rests if a slice has ended.
+func (p *Pace) Rest() { p.work.Rest() }
+
+// End pays for the last slice of a scan.
+func (p *Pace) End() { p.pay(p.work.Worked(), messageCost) }
+
+// pay charges the budget for a slice that has just ended, and sleeps until it allows the next.
+func (p *Pace) pay(worked, extra time.Duration) {
+	now, cost := p.task.Now(), worked
+	if p.thread != 0 {
+		if thread, used := p.budget.Clock(); thread == p.thread {
+			cost = min(cost, max(used-p.used, cost/waitDiscount))
+		}
+	}
+	p.task.Sleep(p.budget.charge(now.Add(-worked), min(cost, maxCost)+extra).Sub(now))
+	p.Begin()
+}
