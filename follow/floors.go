@@ -7,20 +7,15 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// holder is a Source that may keep history for its followers while tenants compact (R17).
-type holder interface {
-	// Hold returns nil if the source knows no holds.
-	Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error)
-}
-
 // hold takes or renews this cluster's hold at a revision, or with 0 at the source's current one. It returns
 // nil if the source knows no holds.
 func (s *session) hold(t *background.Task, revision int64) (*adminpb.HoldResponse, error) {
-	source, ok := s.source.(holder)
+	source, ok := s.source.(extension.Holder)
 	if !ok {
 		return nil, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -13,15 +14,9 @@ import (
 // progressInterval is the most that a neighbour's revision adds to a linearizable read on a follower.
 const progressInterval = 10 * time.Millisecond
 
-// consenter is a Source that may need somebody's consent to a fence.
-type consenter interface {
-	// MayFence returns the reason why Fence would be refused now.
-	MayFence(t *background.Task) error
-}
-
 // checkConsent lets a promotion fail before it holds any request.
 func (s *session) checkConsent(t *background.Task) error {
-	if source, ok := s.source.(consenter); ok {
+	if source, ok := s.source.(extension.Consenter); ok {
 		return source.MayFence(t)
 	}
 	return nil

@@ -465,3 +465,8 @@ func (v *overlayView) At(rev int64) (View, error) {
 	}
 	return &overlayView{o: v.o, base: base, rev: rev}, nil
 }
+
+var (
+	_ leaseReader = (*overlayView)(nil)
+	_ headReader  = (*overlayView)(nil)
+)

@@ -79,7 +79,7 @@ func recountEmpty(v View, parts []Effect) error {
 		parts[i].Count++
 		return true, nil
 	}
-	if s, ok := v.(spansScanner); ok {
+	if s, ok := v.(SpansScanner); ok {
 		return s.ScanSpans(spans, opt, count)
 	}
 	for _, s := range spans {
@@ -90,8 +90,8 @@ func recountEmpty(v View, parts []Effect) error {
 	return nil
 }
 
-// spansScanner is a View for which a Scan of each span would cost a round trip.
-type spansScanner interface {
+// SpansScanner is a View for which a Scan of each span would cost a round trip.
+type SpansScanner interface {
 	// ScanSpans is one Scan over disjoint spans, which are in key order and not empty.
 	ScanSpans(spans []Access, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error
 }

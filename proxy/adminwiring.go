@@ -33,7 +33,7 @@ func (s *Server) adminConfig() admin.Config {
 		Policy: c.Policy, Inspector: c.Inspector, NodeLoads: c.NodeLoads, TransferLeader: c.TransferLeader, Diagnose: c.Diagnose,
 		Follower: c.Follower, OpenMoves: c.OpenMoves, Tenants: adminTenants{c.Guard, c.Router}, History: c.History, Now: c.Now,
 	}
-	if storage, ok := c.Storage.(BackupStorage); ok {
+	if storage := c.extensions().backups; storage != nil {
 		cfg.Backups = backups{storage: storage, admission: s.cfg.Admission}
 	}
 	return cfg

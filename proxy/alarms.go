@@ -38,12 +38,13 @@ type LaggingAlarms interface {
 // finds here and now.
 type warnings struct {
 	alarms   Alarms
+	lagging  LaggingAlarms // may be nil
 	storage  Storage
 	memberID uint64
 }
 
 func (c *Config) warnings() *warnings {
-	return &warnings{alarms: c.Alarms, storage: c.Storage, memberID: c.MemberID}
+	return &warnings{alarms: c.Alarms, lagging: c.extensions().laggingAlarms, storage: c.Storage, memberID: c.MemberID}
 }
 
 // on returns all of them, by kind and member.
@@ -86,8 +87,7 @@ func (w *warnings) alarmed(ctx context.Context) bool {
 	if !w.alarms.NoSpace() {
 		return false
 	}
-	lagging, ok := w.alarms.(LaggingAlarms)
-	return !ok || lagging.StillNoSpace(ctx)
+	return w.lagging == nil || w.lagging.StillNoSpace(ctx)
 }
 
 // putBytes returns the size of the keys and values that a request may put.

@@ -84,7 +84,7 @@ func (l *laggingAlarms) StillNoSpace(context.Context) bool {
 
 func TestNoSpaceIsConfirmedBeforeARejection(t *testing.T) {
 	alarms := new(laggingAlarms)
-	w := &warnings{alarms: alarms}
+	w := (&Config{Alarms: alarms}).warnings()
 	if w.alarmed(t.Context()) || alarms.queries != 0 {
 		t.Errorf("without an alarm, a write is rejected or takes %d queries", alarms.queries)
 	}

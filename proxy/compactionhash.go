@@ -19,12 +19,11 @@ type CompactionHasher interface {
 // was at rev, it returns the hash from before that compaction instead, as etcd does. No such
 // hash is taken while there are floors (R15).
 func (s *maintenanceServer) preferCompactionHash(ctx context.Context, rev int64, h router.Hash, err error) (router.Hash, error) {
-	hasher, ok := s.storage.(CompactionHasher)
 	compacted := errors.Is(err, mvcc.ErrCompacted) || err == nil && rev >= 0 && rev <= h.Compacted
-	if !ok || !compacted || s.guard.hasFloors(s.guard.auth.View()) {
+	if s.ext.hasher == nil || !compacted || s.guard.hasFloors(s.guard.auth.View()) {
 		return h, err
 	}
-	before, lookupErr := hasher.CompactionHash(ctx, rev, h.Compacted)
+	before, lookupErr := s.ext.hasher.CompactionHash(ctx, rev, h.Compacted)
 	if lookupErr != nil {
 		return router.Hash{}, lookupErr
 	}

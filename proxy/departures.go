@@ -27,7 +27,7 @@ func (s departureServer) step(ctx context.Context, action placementpb.TenantChan
 	if _, err := s.guard.adminOrTenant(ctx); err != nil {
 		return toGRPC(err)
 	}
-	if cluster, ok := s.guard.auth.(personalPermits); !ok || !cluster.PersonalPermits() { // both came with cluster version 5
+	if !s.guard.personalPermits() { // both came with cluster version 5
 		return errDepartureVersion
 	}
 	return toGRPC(s.Change(ctx, &placementpb.TenantChange{Action: action, Tenant: t}))

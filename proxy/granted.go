@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -21,7 +22,7 @@ var errSnapshotBeforeGrant = status.Error(codes.FailedPrecondition, status.Conve
 
 // grantedAt returns the revision of the caller's newest grant, or 0.
 func (c *caller) grantedAt() int64 {
-	if v, ok := c.view.(interface{ GrantedAt(user string) int64 }); ok {
+	if v, ok := c.view.(extension.GrantView); ok {
 		return v.GrantedAt(c.User)
 	}
 	return 0

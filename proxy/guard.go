@@ -69,18 +69,13 @@ type Guard struct {
 
 	// heavy is shared by all services, like the guard.
 	heavy *heavyCalls
-	// moves are those into tenants (R19). It may be nil.
-	moves *movein.Moves
+	authExtensions
 }
 
 // NewGuard returns a guard over the node's state and its tokens. certNames lets the
 // common names of client certificates stand for tokens.
 func NewGuard(a Auth, tokens auth.Tokens, certNames bool) *Guard {
-	g := &Guard{auth: a, tokens: tokens, certNames: certNames, heavy: new(heavyCalls)}
-	if server, ok := a.(interface{ Moves() *movein.Moves }); ok {
-		g.moves = server.Moves()
-	}
-	return g
+	return &Guard{auth: a, tokens: tokens, certNames: certNames, heavy: new(heavyCalls), authExtensions: authExtensionsOf(a, tokens)}
 }
 
 // knowsByCertificate reports whether a certificate can stand for a token now.

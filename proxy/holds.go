@@ -23,8 +23,9 @@ import (
 // holdsServer lets backups and standbys take holds on history, and tells them the floors (R17).
 type holdsServer struct {
 	adminpb.UnimplementedHoldsServer
-	access  admin.Access
-	storage Storage
+	access admin.Access
+	// storage may be nil.
+	storage BackupStorage
 }
 
 func (s holdsServer) Hold(ctx context.Context, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error) {
@@ -32,8 +33,8 @@ func (s holdsServer) Hold(ctx context.Context, r *adminpb.HoldRequest) (*adminpb
 		return nil, err
 	}
 	var source BackupSource
-	if storage, ok := s.storage.(BackupStorage); ok {
-		source = storage.BackupSource()
+	if s.storage != nil {
+		source = s.storage.BackupSource()
 	}
 	switch {
 	case source.Holds == nil:
@@ -58,24 +59,20 @@ func (s holdsServer) Hold(ctx context.Context, r *adminpb.HoldRequest) (*adminpb
 	return resp, nil
 }
 
-// legacyStandbys is an Auth that takes holds for the standbys of releases up to 0.5.0.
-type legacyStandbys interface{ LegacyStandbys() *hold.Legacy }
-
 // legacyStandby returns the standby that makes a call, if it is root's and cannot take a hold itself.
 func (g *Guard) legacyStandby(ctx context.Context, c *caller) (_ hold.LegacyStandby, ok bool) {
 	has := func(key, value string) bool {
 		values := metadata.ValueFromIncomingContext(ctx, key)
 		return len(values) > 0 && values[0] == value
 	}
-	all, ok := g.auth.(legacyStandbys)
-	if !ok || !has(standby.FollowerHeader, hold.LegacyHeader) || !has(rpctypes.MetadataClientAPIVersionKey, hold.StandbyLabel) || c.view.Admin(c.User) != nil {
+	if g.legacy == nil || !has(standby.FollowerHeader, hold.LegacyHeader) || !has(rpctypes.MetadataClientAPIVersionKey, hold.StandbyLabel) || c.view.Admin(c.User) != nil {
 		return hold.LegacyStandby{}, false
 	}
 	from, ok := peer.FromContext(ctx)
 	if !ok {
 		return hold.LegacyStandby{}, false
 	}
-	return all.LegacyStandbys().At(from.Addr.String()), true
+	return g.legacy.At(from.Addr.String()), true
 }
 
 // isProbe reports whether a request names the key by which a standby asks for the compacted revision.

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -45,8 +46,9 @@ type kvServer struct {
 	sampler *traffic.Sampler
 	// readiness may be nil.
 	readiness Readiness
-	// policy may be nil.
-	policy Policy
+	// policy and historyQuotas may be nil.
+	policy        Policy
+	historyQuotas extension.HistoryQuotas
 
 	limits          mvcc.Limits
 	maxRequestBytes int

@@ -28,6 +28,7 @@ type maintenanceServer struct {
 	meta       Meta
 	readiness  Readiness // may be nil
 	storage    Storage
+	ext        extensions
 	warnings   *warnings
 	metrics    *Metrics
 	quotaBytes int64
@@ -162,11 +163,10 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	if err != nil {
 		return toGRPC(err)
 	}
-	storage, ok := s.storage.(Snapshotter)
+	storage, ok := s.ext.snapshots, s.ext.snapshots != nil
 	if c.space.ID() != 0 {
-		var tenants TenantSnapshotter
-		tenants, ok = s.storage.(TenantSnapshotter)
-		storage = tenantSnapshots{tenants, &s.snapshotTurns, s.guard, c}
+		ok = s.ext.tenantSnapshots != nil
+		storage = tenantSnapshots{s.ext.tenantSnapshots, &s.snapshotTurns, s.guard, c}
 	}
 	if !ok {
 		return errSnapshot

@@ -29,7 +29,7 @@ func (s *Server) WithOwnBackups(use func(grpc.ClientConnInterface) error) error 
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(math.MaxInt32), grpc.WaitForHandlers(true))
 	defer server.Stop()
 	adminpb.RegisterAdminServer(server, admin.New(cfg))
-	adminpb.RegisterHoldsServer(server, holdsServer{access: cfg.Access, storage: s.cfg.Storage})
+	adminpb.RegisterHoldsServer(server, holdsServer{access: cfg.Access, storage: s.cfg.extensions().backups})
 	pb.RegisterKVServer(server, ownReads{router: s.cfg.Router})
 	pb.RegisterLeaseServer(server, ownReads{router: s.cfg.Router})
 	conn, err := serveInProcess(server)

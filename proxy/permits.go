@@ -2,22 +2,15 @@ package proxy
 
 import (
 	"github.com/hawser-kv/hawser/internal/access/permit"
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
 // This file keeps the changes of other users from restarting a request (R9).
 
-// personalPermits is an Auth that knows whether the cluster has them.
-type personalPermits interface{ PersonalPermits() bool }
-
-// accessView is an AuthView that can tell that a user and its roles are as in an earlier one.
-type accessView interface {
-	SameAccess(earlier AuthView, user string) bool
-}
-
 func sameAccess(v, earlier AuthView, user string) bool {
-	compared, ok := v.(accessView)
+	compared, ok := v.(extension.AccessView[AuthView])
 	return v == earlier || ok && compared.SameAccess(earlier, user)
 }
 
@@ -25,7 +18,7 @@ func sameAccess(v, earlier AuthView, user string) bool {
 // plain permit instead. shared says that the request names a lease or a past revision: for a caller
 // outside the tenants, each new tenant takes some of these.
 func (g *Guard) permit(c *caller, shared bool) uint64 {
-	if cluster, ok := g.auth.(personalPermits); ok && cluster.PersonalPermits() {
+	if g.personalPermits() {
 		return permit.Personal(c.view.Permit(), c.User, shared && c.space.ID() == 0)
 	}
 	return c.view.Permit()

@@ -27,16 +27,18 @@ type Policy interface {
 }
 
 // hasQuotas reports whether a prefix has a quota, or a tenant one for its history.
-func hasQuotas(p Policy) bool {
-	history, ok := p.(interface{ HasHistoryQuotas() bool })
-	return len(p.Current().GetQuotas()) > 0 || ok && history.HasHistoryQuotas()
+func (s *kvServer) hasQuotas() bool {
+	if s.historyQuotas != nil && s.historyQuotas.HasHistoryQuotas() {
+		return true
+	}
+	return s.policy != nil && len(s.policy.Current().GetQuotas()) > 0
 }
 
 // enterQuotas admits a write to the quotas of its prefixes. It comes before admission, so that a
 // write that waits here takes no place in a window; only its memory counts. A caller without
 // permission neither spends a quota nor learns of it. Nor does a local write for an unavailable range.
 func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request, local bool) (done func(ambiguous bool), err error) {
-	if s.policy == nil || !hasQuotas(s.policy) || !putsSomething(req) {
+	if !s.hasQuotas() || !putsSomething(req) {
 		return nil, nil
 	}
 	for {

@@ -191,11 +191,13 @@ func (s *Server) register() (*etcdServices, error) {
 	c.Router.Responses().Identify = admit.identify(c.Guard)
 	c.Router.Responses().OnSending(stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch)
 	forward := forwarder{standby: c.Standby, guard: c.Guard, router: c.Router, hdr: hdr, tokens: &certificateTokens{}, timeout: c.RequestTimeout}
+	ext := c.extensions()
 	kv := &kvServer{
 		router: c.Router, gate: admit, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 		awaitFloors: c.AwaitFloors,
 		limits:      mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
 		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness, policy: c.Policy, forward: forward, refusals: s.refusals, limiter: c.Limiter,
+		historyQuotas: ext.historyQuotas,
 	}
 	kv.tenants = &tenantMetrics{guard: c.Guard, compacted: c.Router.LocalCompacted, leads: func() bool { return c.Meta.Leader() == c.MemberID }}
 	s.metrics.registry.MustRegister(kv.tenants)
@@ -211,7 +213,7 @@ func (s *Server) register() (*etcdServices, error) {
 	adminpb.RegisterFollowServer(s.grpc, departures)
 	adminpb.RegisterTenantDeparturesServer(s.grpc, departures)
 	adminpb.RegisterPreflightServer(s.grpc, s.admin)
-	adminpb.RegisterHoldsServer(s.grpc, holdsServer{access: adminAccess{c.Guard}, storage: c.Storage})
+	adminpb.RegisterHoldsServer(s.grpc, holdsServer{access: adminAccess{c.Guard}, storage: ext.backups})
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 
@@ -225,7 +227,7 @@ func (s *Server) register() (*etcdServices, error) {
 		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout, standby: c.Standby, gate: admit},
 		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, metrics: s.metrics, requestTimeout: c.RequestTimeout},
 		maintenance: &maintenanceServer{
-			fallback: c.Fallback, admission: c.Admission, readiness: c.Readiness, gate: admit, inspector: c.Inspector, policy: c.Policy,
+			fallback: c.Fallback, admission: c.Admission, readiness: c.Readiness, gate: admit, inspector: c.Inspector, policy: c.Policy, ext: ext,
 			hdr: hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, clusterVersion: c.ClusterVersion, isLearner: c.Members.IsLearner,
 		},

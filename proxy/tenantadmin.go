@@ -50,7 +50,7 @@ func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 		if h := t.History; h != nil {
 			d.HistoryQuota = &adminpb.HistoryQuota{Bytes: h.Bytes, Refuse: h.Refuse}
 		}
-		if floors, ok := a.guard.auth.(Floors); ok {
+		if floors := a.guard.floors; floors != nil {
 			d.Compacted = max(floors.Floor(tenants, t.Prefix, t.End()), a.router.LocalCompacted(), 0)
 		}
 		all = append(all, d)

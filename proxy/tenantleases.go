@@ -104,7 +104,7 @@ func (g *Guard) addLeaseSecret(ctx context.Context, r *router.Router, c *caller)
 	if err := c.mayChangeTenant(); err != nil {
 		return g.count(err)
 	}
-	if cluster, ok := g.auth.(personalPermits); !ok || !cluster.PersonalPermits() { // both came with cluster version 5
+	if !g.personalPermits() { // both came with cluster version 5
 		return errTenantLeaseID
 	}
 	_, err := r.ChangeAuth(ctx, c.User, &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: leaseowner.AddSecret(c.space.Tenant())}})

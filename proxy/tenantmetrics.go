@@ -55,8 +55,8 @@ func (*tenantMetrics) Describe(chan<- *prometheus.Desc) {}
 func (m *tenantMetrics) Collect(ch chan<- prometheus.Metric) {
 	tenants := tenantsOf(m.guard.auth.View())
 	ch <- prometheus.MustNewConstMetric(descTenants, prometheus.GaugeValue, float64(tenants.Len()))
-	floors, ok := m.guard.auth.(Floors)
-	reports := ok && tenants != nil && m.leads()
+	floors := m.guard.floors
+	reports := floors != nil && tenants != nil && m.leads()
 	for _, t := range tenants.All() {
 		id := strconv.FormatUint(t.Id, 10)
 		if n, ok := m.requests.Load(t.Id); ok {

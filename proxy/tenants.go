@@ -102,8 +102,7 @@ func (g *Guard) moved(c *caller) bool {
 
 // hasFloors reports whether some keys may be compacted further than the cluster.
 func (g *Guard) hasFloors(v AuthView) bool {
-	floors, ok := g.auth.(Floors)
-	return ok && (tenantsOf(v) != nil || floors.FloorRemains())
+	return g.floors != nil && (tenantsOf(v) != nil || g.floors.FloorRemains())
 }
 
 // floorsFor returns the floors that bind a caller, or nil if there are none. A standby and a backup
@@ -112,7 +111,7 @@ func (g *Guard) floorsFor(ctx context.Context, c *caller) func(start, end []byte
 	if !g.hasFloors(c.view) || standby.FromFollower(ctx) && c.view.Admin(c.User) == nil {
 		return nil
 	}
-	floors, tenants := g.auth.(Floors), tenantsOf(c.view)
+	floors, tenants := g.floors, tenantsOf(c.view)
 	return func(start, end []byte) int64 { return floors.Floor(tenants, start, end) }
 }
 

@@ -199,3 +199,5 @@ func writeError(err error) error {
 	}
 	return fmt.Errorf("cannot write the backup: %w; earlier files are intact, so check the disk and run the command again", err)
 }
+
+var _ Ordered = directory("")

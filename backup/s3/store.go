@@ -187,3 +187,8 @@ func (r *reader) Close() (err error) {
 	}
 	return err
 }
+
+var (
+	_ archive.Concurrent = (*store)(nil)
+	_ archive.Ordered    = (*store)(nil)
+)

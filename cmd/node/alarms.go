@@ -8,7 +8,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/space/alarm"
 	"github.com/hawser-kv/hawser/space/quota"
@@ -34,8 +33,6 @@ func (a *alarms) OverQuota(ctx context.Context, bytes int64) bool {
 	background.Run(ctx, func(t *background.Task) { fits = a.quota.Admit(t, background.Forever, bytes) })
 	return !fits
 }
-
-var _ proxy.LaggingAlarms = (*alarms)(nil)
 
 // StillNoSpace implements proxy.LaggingAlarms.
 func (a *alarms) StillNoSpace(ctx context.Context) (raised bool) {

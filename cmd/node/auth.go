@@ -38,8 +38,6 @@ func (a authCopy) Changed(v proxy.AuthView) <-chan struct{} { return a.c.Changed
 // authView is one state; two are equal if they are the same.
 type authView struct{ *auth.View }
 
-var _ proxy.TenantView = authView{}
-
 // SameAccess reports whether a user, its roles and its tenant are as in an earlier state.
 // All are immutable, so a change has replaced them.
 func (v authView) SameAccess(earlier proxy.AuthView, user string) bool {
@@ -105,5 +103,6 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		c.Version.SignTokens(signed.UseSecret)
 	}
 	c.Auth.Ended = tokens.End
-	return proxy.NewGuard(authCopy{c.Auth, &c.Floors, legacyStandbysOf(c), c.Version.Current, &c.gates.Moves}, tokens, certNames)
+	var state fullAuth = authCopy{c.Auth, &c.Floors, legacyStandbysOf(c), c.Version.Current, &c.gates.Moves}
+	return proxy.NewGuard(state, tokens, certNames)
 }

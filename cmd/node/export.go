@@ -51,11 +51,6 @@ func newSaver(c *Core) *export.Saver {
 	})
 }
 
-var (
-	_ proxy.Snapshotter   = (*Core)(nil)
-	_ proxy.BackupStorage = (*Core)(nil)
-)
-
 // SaveSnapshot implements proxy.Snapshotter.
 func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
 	file, err := c.saver.Save(ctx, acceptsLocalSnapshot(ctx), pause)

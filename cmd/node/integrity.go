@@ -10,7 +10,6 @@ import (
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/host"
@@ -117,10 +116,7 @@ func (s nodesServer) CompactionHash(ctx context.Context, r *placementpb.Compacti
 	return s.core.Integrity.Compactions.ServeHash(ctx, r)
 }
 
-var (
-	_ compactor.Preparer     = compacting{}
-	_ proxy.CompactionHasher = (*Core)(nil)
-)
+var _ compactor.Preparer = compacting{}
 
 func (s compacting) Requested(rev int64) { s.c.MVCC.CompactionHashes.Observe(rev) }
 

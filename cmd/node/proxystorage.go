@@ -50,13 +50,6 @@ func (noReplicas) Loaded() []uint64                               { return nil }
 // proxyStorage is the proxy.Storage of a standalone proxy. Its sizes are those of the sequencer's node.
 type proxyStorage struct{ p *Proxy }
 
-var (
-	_ proxy.Snapshotter       = proxyStorage{}
-	_ proxy.TenantSnapshotter = proxyStorage{}
-	_ proxy.BackupStorage     = proxyStorage{}
-	_ proxy.CompactionHasher  = proxyStorage{}
-)
-
 func (s proxyStorage) Size() (total, inUse int64) {
 	d := s.p.cluster.Description()
 	return d.DbSize, d.DbSizeInUse

@@ -21,7 +21,7 @@ import (
 // ownServices are the parts of proxy.Config in which a member and a standalone proxy differ.
 type ownServices struct {
 	Meta          proxy.Meta
-	Storage       proxy.Storage
+	Storage       fullStorage
 	Replicas      proxy.Replicas
 	Readiness     proxy.Readiness
 	Inspector     *inspect.Inspector
@@ -59,7 +59,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Guard: n.guard, Passwords: n.passwords,
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
 		Version: version.Get().Version, ClusterVersion: &c.Version,
-		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.History.Cluster,
+		Policy: fullPolicy(c.Policy), Limiter: &c.Policy.Limiter, History: c.Policy.History.Cluster,
 		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
 			Service: c.Watch, Router: c.Router, Current: c.currentOrLocal, Known: c.knownRevision, Guard: n.guard, Limiter: &c.Policy.Limiter, Logger: n.log,
@@ -75,10 +75,10 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Meta: own.Meta, Storage: own.Storage, Replicas: own.Replicas, Stats: own.Stats, BusiestRanges: own.BusiestRanges,
 		AwaitFloors: own.AwaitFloors, Scratch: own.Scratch,
 		QuotaBytes: own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
-		Alarms: c.Alarms, Awaited: c.awaited, Metrics: n.metrics, Ready: ready, Now: c.clock.Now,
-		Follower:  followChecker{followCalls{front: c, stopping: n.draining}, n},
+		Alarms: fullAlarms(c.Alarms), Awaited: c.awaited, Metrics: n.metrics, Ready: ready, Now: c.clock.Now,
+		Follower:  fullFollower(followChecker{followCalls{front: c, stopping: n.draining}, n}),
 		OpenMoves: c.openMoves(),
-		Placement: placementAdmin{c}, NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Keyspace.Ranges}.Transfer,
+		Placement: fullPlacement(placementAdmin{c}), NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Keyspace.Ranges}.Transfer,
 		MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps,
 		MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,
 		KeepaliveMinTime:     n.cfg.GRPCKeepAliveMinTime,

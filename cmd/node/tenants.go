@@ -35,8 +35,6 @@ func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) 
 	return file, nil
 }
 
-var _ proxy.TenantSnapshotter = (*Core)(nil)
-
 // startRetention starts compaction by age. The keys outside the tenants need a retention too, unless
 // auto-compaction gives them one.
 func startRetention(g *background.Group, c *Core) {

@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -255,3 +256,10 @@ func unlessIdle[T any](recv func() (T, error), cancel func(), first, next time.D
 		return message, err
 	}
 }
+
+var (
+	_ follow.Sizer                        = (*source)(nil)
+	_ extension.Holder                    = (*source)(nil)
+	_ extension.Consenter                 = (*source)(nil)
+	_ extension.KeyWatcher[follow.Stream] = (*source)(nil)
+)

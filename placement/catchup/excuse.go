@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -28,17 +29,11 @@ func (u *Tracker) Excuse(ranges []uint64) {
 	}
 }
 
-// spanner is a Node that knows the keys of its replicas.
-type spanner interface {
-	// Span returns the keys of a local replica, if there is one.
-	Span(rangeID uint64) (rangepb.Span, bool)
-}
-
 // withMissedSplits adds the ranges whose keys are still in the local replica of one of the given
 // ranges. This node cannot get them before that replica has advanced (R11).
 func (u *Tracker) withMissedSplits(lost []uint64) []uint64 {
 	all := slices.Clone(lost)
-	local, ok := u.local.(spanner)
+	local, ok := u.local.(extension.Spanner)
 	if !ok {
 		return all
 	}

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -48,11 +48,6 @@ type Backups interface {
 	Auth(ctx context.Context) (*placementpb.AuthSnapshot, error)
 	// Pacer returns the function that one backup calls between its messages, to give way to clients.
 	Pacer() (pause func())
-}
-
-// floored are Backups that know the floors of tenants, or pinned versions that lack the history below them.
-type floored interface {
-	Floors(router.Point) retained.Floors
 }
 
 // backupService streams backups.
@@ -175,7 +170,7 @@ func grantsAfter(auth *placementpb.AuthSnapshot, revision int64) bool {
 
 // sendHeader returns errUsersNewer only while restarts remain. After that, the restore judges the dates.
 // The stream has all history from complete on, whatever the floors of source, which may be nil.
-func (b *backupStream) sendHeader(at router.Point, source floored, complete int64) error {
+func (b *backupStream) sendHeader(at router.Point, source extension.Floored[router.Point], complete int64) error {
 	header := &adminpb.BackupHeader{ClusterId: b.clusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: b.now().UnixNano()}
 	if source != nil {
 		floors := source.Floors(at)
@@ -201,7 +196,7 @@ func (b *backupStream) sendAll() error {
 	}
 	defer pinned.Close()
 	// A later look could miss the floor of a tenant that is just being dropped.
-	source, _ := pinned.(floored)
+	source, _ := pinned.(extension.Floored[router.Point])
 	if err := b.sendHeader(at, source, at.Revision); err != nil {
 		return err
 	}
@@ -215,7 +210,7 @@ func (b *backupStream) sendAll() error {
 }
 
 func (b *backupStream) sendChanges(after int64) error {
-	source, _ := b.Backups.(floored)
+	source, _ := b.Backups.(extension.Floored[router.Point])
 	begin := func(at router.Point) error { return b.sendHeader(at, source, after) }
 	return b.Changes(b.ctx, after, begin, func(e *mvcc.Event) error {
 		return b.add(&mvcc.Version{

@@ -22,10 +22,9 @@ type BackupProgress interface {
 }
 
 // backupStatusOf returns nil if backups are off.
-func backupStatusOf(p Placement, now time.Time) *adminpb.BackupStatus {
+func backupStatusOf(p Placement, progress BackupProgress, now time.Time) *adminpb.BackupStatus {
 	url := p.Nodes().GetHeader().GetSettings().GetBackupUrl()
-	progress, ok := p.(BackupProgress)
-	if !ok || url == "" {
+	if progress == nil || url == "" {
 		return nil
 	}
 	s := progress.BackupState().Of(url)

@@ -28,8 +28,8 @@ func (s *checkService) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb
 	if err := s.access.CheckRoot(ctx); err != nil {
 		return err
 	}
-	checker, ok := s.placement.(RangeChecker)
-	if !ok {
+	checker := s.ext.rangeChecker
+	if checker == nil {
 		return errNoPlacement
 	}
 	go func() {

@@ -30,6 +30,7 @@ type cluster struct {
 	leader         func() uint64
 	history        *history.Cluster
 	nodeLoads      func(context.Context) map[uint64]*placementpb.NodeLoad
+	ext            extensions
 }
 
 func (s *cluster) directory() (*router.Directory, error) {

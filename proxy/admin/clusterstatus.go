@@ -100,8 +100,8 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 		return nil, err
 	}
 	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.placement.Nodes(), s.placement.MetaVoters(), s.alarms()
-	v.backup = backupStatusOf(s.placement, s.now())
-	v.follow = followStatusOf(s.placement, v.quorum)
+	v.backup = backupStatusOf(s.placement, s.ext.backupProgress, s.now())
+	v.follow = followStatusOf(s.ext.followProgress, v.quorum)
 	v.moves = moveProblems(s.openMoves)
 	if v.quorum {
 		v.sequencer = s.leader()

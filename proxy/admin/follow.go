@@ -32,6 +32,7 @@ type followService struct {
 	adminpb.UnsafePreflightServer
 	access   Access
 	follower Follower
+	checker  FollowChecker
 }
 
 func (s *followService) asRoot(ctx context.Context, call func() (*adminpb.FollowStatus, error)) (*adminpb.FollowStatus, error) {
@@ -75,10 +76,9 @@ func (s *followService) CheckFollowing(ctx context.Context, r *adminpb.CheckFoll
 	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	checker, ok := s.follower.(FollowChecker)
-	if !ok {
+	if s.checker == nil {
 		return nil, errNoFollower
 	}
-	result, err := checker.Check(ctx, r)
+	result, err := s.checker.Check(ctx, r)
 	return result, s.access.Status(err)
 }

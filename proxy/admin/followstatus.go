@@ -19,9 +19,8 @@ type FollowProgress interface {
 }
 
 // followStatusOf returns nil unless the cluster is a follower or is fenced.
-func followStatusOf(p Placement, quorum bool) *adminpb.FollowStatus {
-	progress, ok := p.(FollowProgress)
-	if !ok {
+func followStatusOf(progress FollowProgress, quorum bool) *adminpb.FollowStatus {
+	if progress == nil {
 		return nil
 	}
 	st := progress.FollowStatus()

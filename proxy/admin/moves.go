@@ -4,22 +4,23 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // moveService is followService for tenants (R19).
 type moveService struct {
 	adminpb.UnsafeTenantMovesServer
-	whole *followService
+	whole     *followService
+	followers extension.TenantFollowers[Follower]
 }
 
 // forTenant returns the service of the tenant that a request names.
 func (s moveService) forTenant(r *adminpb.MoveRequest) *followService {
 	one := &followService{access: s.whole.access}
-	if all, ok := s.whole.follower.(interface {
-		ForTenant(*adminpb.MoveRequest) Follower
-	}); ok {
-		one.follower = all.ForTenant(r)
+	if s.followers != nil {
+		one.follower = s.followers.ForTenant(r)
+		one.checker, _ = one.follower.(FollowChecker)
 	}
 	return one
 }

@@ -40,6 +40,7 @@ func New(cfg Config) *Service {
 		clusterID: cfg.ClusterID, memberID: cfg.MemberID, requestTimeout: cfg.RequestTimeout, draining: cfg.Draining,
 		access: cfg.Access, router: cfg.Router, replicas: cfg.Replicas, members: cfg.Members, placement: cfg.Placement,
 		clusterVersion: cfg.ClusterVersion, leader: cfg.Leader, nodeLoads: cfg.NodeLoads, history: cfg.History, now: cfg.Now,
+		ext: extensionsOf(&cfg),
 	}
 	quotas := &policyService{planner: &plannerService{c}, policy: cfg.Policy}
 	backups := &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining, cfg.Now, cfg.TenantBackups}
@@ -54,7 +55,7 @@ func New(cfg Config) *Service {
 		policyService:  quotas,
 		tenantService:  &tenantService{c: c, tenants: cfg.Tenants, quotas: quotas},
 		backupService:  backups,
-		moveService:    moveService{whole: &followService{access: cfg.Access, follower: cfg.Follower}},
-		followService:  &followService{access: cfg.Access, follower: cfg.Follower},
+		moveService:    moveService{whole: &followService{access: cfg.Access, follower: cfg.Follower}, followers: c.ext.followers},
+		followService:  &followService{access: cfg.Access, follower: cfg.Follower, checker: c.ext.followChecker},
 	}
 }

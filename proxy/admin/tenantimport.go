@@ -110,8 +110,8 @@ type rangeReader interface {
 
 // contents counts the keys under a tenant's prefix, and its leases.
 func (s *tenantService) contents(ctx context.Context, t *placementpb.Tenant) (keys, leases int64, _ error) {
-	reader, ok := s.c.router.(rangeReader)
-	if !ok {
+	reader := s.c.ext.reader
+	if reader == nil {
 		return 0, 0, status.Error(codes.Unimplemented, "hawser: this server takes no imports")
 	}
 	end := t.End()

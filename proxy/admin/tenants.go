@@ -173,13 +173,8 @@ func (s *tenantService) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenan
 	return resp, s.c.access.Status(err)
 }
 
-// leaseLister is a Tenants that knows which tenants the leases record.
-type leaseLister interface {
-	Listed(context.Context) (*placementpb.LeaseListed, error)
-}
-
 func (s *tenantService) listLeases(ctx context.Context) (*placementpb.LeaseListed, error) {
-	if lister, ok := s.tenants.(leaseLister); ok {
+	if lister := s.c.ext.leaseLister; lister != nil {
 		return lister.Listed(ctx)
 	}
 	ids, err := s.tenants.Leases(ctx)

@@ -58,3 +58,5 @@ func (s *secret) signingKey(hash []byte) []byte {
 // bcryptBody matches a hash with a whole salt and digest. The last character of the digest
 // encodes only four bits.
 var bcryptBody = regexp.MustCompile(`^\$[^$]{1,2}\$\d\d\$[./A-Za-z0-9]{52}[.CGKOSWaeimquy26]`)
+
+var _ SecretTokens = (*simple)(nil)

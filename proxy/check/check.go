@@ -176,10 +176,15 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *sco
 	return result, slices.ContainsFunc(errs, func(err error) bool { return status.Code(err) == codes.Aborted }), t.Context().Err()
 }
 
+// flooredNodes are Nodes that know the floors of tenants.
+type flooredNodes interface{ floors() gc.Thresholds }
+
+var _ flooredNodes = (*Client)(nil)
+
 // floors returns the encoded floors of a span for a comparison at a revision, or nil if the cluster
 // has none. The last attempt leaves out all history, so that no removal can abort it.
 func (c *Checker) floors(span rangepb.Span, revision int64, last bool) []byte {
-	nodes, ok := c.Nodes.(interface{ floors() gc.Thresholds })
+	nodes, ok := c.Nodes.(flooredNodes)
 	if !ok {
 		return nil
 	}

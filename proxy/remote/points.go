@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -185,8 +186,6 @@ func (v *view) takeFirst(batches []*pointBatch, pacer mvcc.Pacer) (*mvccpb.KeyVa
 	return kv, nil
 }
 
-var _ mvcc.HeadsReader = (*view)(nil)
-
 // Heads implements mvcc.HeadsReader.
 func (v *view) Heads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
 	var batches []*pointBatch
@@ -212,3 +211,9 @@ func (v *view) Heads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
 	}
 	return heads, nil
 }
+
+var (
+	_ mvcc.HeadsReader     = (*view)(nil)
+	_ mvcc.SpansScanner    = (*view)(nil)
+	_ extension.Prefetcher = (*view)(nil)
+)

@@ -52,11 +52,6 @@ func (l Leasing) Grant(ctx context.Context, id, ttl int64) (int64, error) {
 	return l.GrantTo(ctx, "", id, ttl)
 }
 
-// userLeases is a way to the sequencer that can say whose lease it asks for.
-type userLeases interface {
-	GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
-}
-
 // GrantTo is Grant for a lease that counts against a user's limit. ErrTooManyLeases.
 func (l Leasing) GrantTo(ctx context.Context, user string, id, ttl int64) (int64, error) {
 	granted, _, err := l.GrantAt(ctx, user, id, ttl)
@@ -71,7 +66,7 @@ func (l Leasing) GrantAt(ctx context.Context, user string, id, ttl int64) (grant
 // GrantFor is GrantAt for a lease that records a tenant, unless that is 0 (R15). ErrForeignLease.
 func (l Leasing) GrantFor(ctx context.Context, user string, tenant uint64, id, ttl int64) (granted, revision int64, _ error) {
 	a, err := l.ask(ctx, true, func(done func(*placementpb.LeaseAnswer, error)) func() {
-		if leases, ok := l.r.cfg.Leases.(userLeases); ok && user != "" {
+		if leases := l.r.ext.userLeases; leases != nil && user != "" {
 			return leases.GrantTenantLease(user, tenant, id, ttl, done)
 		}
 		return l.r.cfg.Leases.GrantLease(id, ttl, done)

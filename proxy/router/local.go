@@ -171,7 +171,7 @@ func (o *localRead) serve() {
 
 func (o *localRead) tryHere() {
 	err := o.evaluate(nil)
-	if c, ok := o.r.cfg.Frontier.(Confirmer); ok && passes(err) {
+	if c := o.r.ext.confirmer; c != nil && passes(err) {
 		// The frontier of a range without a feed includes writes in flight.
 		o.mu.Lock()
 		waited := o.mu.waited
@@ -215,7 +215,7 @@ func (o *localRead) evaluate(c Confirmer) error {
 		if p.Revision, err = c.Confirm(p.Revision, pieces); err != nil || p.Revision < max(p.Compacted, 1) {
 			return errAskAgain
 		}
-	} else if a, ok := o.r.cfg.Frontier.(advancer); ok && p.Revision < o.r.answered.Load() {
+	} else if a := o.r.ext.advancer; a != nil && p.Revision < o.r.answered.Load() {
 		if p.Revision, err = a.Advance(p.Revision, pieces); err != nil {
 			return errAskAgain
 		}
@@ -235,13 +235,6 @@ func (o *localRead) evaluate(c Confirmer) error {
 		o.r.sawRevision(p.Revision)
 	}
 	return err
-}
-
-// advancer is a Frontier that may be far behind the replicas on other nodes.
-type advancer interface {
-	// Advance returns rev, or a later revision at which those replicas can serve the pieces. It then
-	// sets what each remote piece must have resolved. It may block.
-	Advance(rev int64, pieces []rangepb.Piece) (int64, error)
 }
 
 // localPoint returns the newest revision complete on this node for all spans.

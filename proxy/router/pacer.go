@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -35,6 +36,8 @@ func pause(p mvcc.Pacer) {
 
 // overloaded reports whether the admission that paces the response is rejecting requests.
 func (s *Share) overloaded() bool {
-	p, ok := s.pacer.(interface{ Overloaded() bool })
+	p, ok := s.pacer.(extension.OverloadPacer)
 	return ok && p.Overloaded()
 }
+
+var _ mvcc.PacedHolder = (*Share)(nil)

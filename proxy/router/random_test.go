@@ -47,7 +47,7 @@ func TestAnswersAreThoseOfOneRange(t *testing.T) {
 			if elsewhere {
 				w.putElsewhere()
 			}
-			w.router.cfg.Frontier = fakeFrontier{w}
+			w.router.setFrontier(fakeFrontier{w})
 			runRandom(w, 300)
 			recuts.Add(w.router.Stats().TransactionRecuts)
 			tooWide.Add(uint64(w.tooWide))

@@ -207,6 +207,7 @@ var (
 // Router routes requests. All methods are safe for concurrent use.
 type Router struct {
 	cfg Config
+	ext extensions
 	dir atomic.Pointer[Directory]
 	// answered is the highest revision given to a client of this node: what a
 	// serializable read does not go below.
@@ -256,7 +257,7 @@ func New(cfg Config) (*Router, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	r := &Router{cfg: cfg}
+	r := &Router{cfg: cfg, ext: extensionsOf(&cfg)}
 	r.delegated.r, r.outages.r = r, r
 	for i := range r.stopped {
 		r.stopped[i] = make(chan struct{})

@@ -415,7 +415,7 @@ func TestExplicitRevisionsInTransactions(t *testing.T) {
 // even if that is older than what was answered; with S it is not older (R5).
 func TestSerializableReads(t *testing.T) {
 	w := newWorld(t, 1, "m")
-	w.router.cfg.Frontier = lagging{w}
+	w.router.setFrontier(lagging{w})
 	w.sendCut()
 	w.must(put("a", "1"))
 	w.must(put("a", "2"))
@@ -445,7 +445,7 @@ func TestSerializableReads(t *testing.T) {
 func TestSerializableReadThatReplicasRefuseAsksTheSequencer(t *testing.T) {
 	for _, kind := range []rangepb.ErrorKind{rangepb.Unresolved, rangepb.Stale} {
 		w := newWorld(t, 1, "m")
-		w.router.cfg.Frontier = lagging{w}
+		w.router.setFrontier(lagging{w})
 		w.sendCut()
 		w.must(put("a", "1"))
 		ranges := &firstViewRefuses{fakeRanges: fakeRanges{w}, err: &rangepb.Error{Kind: kind}}
@@ -499,7 +499,7 @@ func (f *silentFrontier) Complete(_, _ []byte) (int64, int64, bool) {
 func TestLocalRevisionIsNotBelowWhatIsKnown(t *testing.T) {
 	f := &silentFrontier{compacted: -1}
 	w := newWorld(t, 1)
-	w.router.cfg.Frontier = f
+	w.router.setFrontier(f)
 	for _, step := range []struct {
 		what string
 		do   func()
@@ -616,4 +616,9 @@ func TestWaitingEnds(t *testing.T) {
 	if _, err := w.router.Range(t.Context(), 0, get("a", "").Range); !errors.Is(err, ErrStopped) {
 		t.Errorf("stopped: %v", err)
 	}
+}
+
+func (r *Router) setFrontier(f Frontier) {
+	r.cfg.Frontier = f
+	r.ext = extensionsOf(&r.cfg)
 }

@@ -7,11 +7,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// tenantCompactions is a way to the sequencer that can name a tenant or floors.
-type tenantCompactions interface {
-	CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func())
-}
-
 // CompactTenant is Compact for the keys of a tenant or, with 0, for those outside all tenants (R15).
 func (r *Router) CompactTenant(ctx context.Context, permit, tenant uint64, rev int64) (int64, error) {
 	if tenant == 0 {
@@ -28,8 +23,8 @@ func (r *Router) CompactTenant(ctx context.Context, permit, tenant uint64, rev i
 
 // StartCompactTenants is StartCompact for a request that names a tenant or floors.
 func (r *Router) StartCompactTenants(req *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (cancel func()) {
-	sequencer, ok := r.cfg.Sequencer.(tenantCompactions)
-	if !ok {
+	sequencer := r.ext.compactions
+	if sequencer == nil {
 		done(nil, errors.New("router: no tenants here"))
 		return func() {}
 	}

@@ -7,6 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -23,16 +24,8 @@ func evaluate(p Point, v mvcc.View, req *mvcc.Request, env mvcc.Env) (*mvcc.Resu
 	return res, err
 }
 
-// prefetcher is a view some of whose keys are elsewhere: it asks for those of the spans
-// beforehand that it will be read for one by one.
-type prefetcher interface {
-	Prefetch(spans []mvcc.Access)
-	// PrefetchHeads is Prefetch for a reader that looks at no value.
-	PrefetchHeads(spans []mvcc.Access)
-}
-
 func prefetch(v mvcc.OpenView, spans []mvcc.Access) {
-	if p, ok := v.(prefetcher); ok {
+	if p, ok := v.(extension.Prefetcher); ok {
 		p.Prefetch(spans)
 	}
 }
@@ -40,7 +33,7 @@ func prefetch(v mvcc.OpenView, spans []mvcc.Access) {
 // prefetchFor is prefetch for a write. Most transactions replace values without reading them, so
 // these need not cross the network.
 func prefetchFor(v mvcc.OpenView, req *mvcc.Request, spans []mvcc.Access) {
-	if p, ok := v.(prefetcher); ok && req.Txn != nil && !readsValues(req.Txn) {
+	if p, ok := v.(extension.Prefetcher); ok && req.Txn != nil && !readsValues(req.Txn) {
 		p.PrefetchHeads(spans)
 		return
 	}

@@ -7,19 +7,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 )
 
-// versionPinner is implemented by Ranges that can serve backups.
-type versionPinner interface {
-	PinVersions(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
-}
-
 // Versions pins the versions of pieces and streams them. The pin ends with the stream.
 func (s *Server) Versions(m *rangepb.VersionsRequest, stream rangepb.Ranges_VersionsServer) error {
-	pinner, ok := s.cfg.Ranges.(versionPinner)
+	pinner, ok := s.cfg.Ranges.(extension.VersionPinner)
 	if !ok {
 		return status.Error(codes.Unimplemented, "this node serves no backups")
 	}

@@ -260,3 +260,5 @@ func holdsEffect(s rangepb.Span, e *mvcc.Effect) bool {
 func (a *applier) logRefusal(why string) {
 	a.log.Error("command rejected at apply: "+why, zap.Stringer("state", a))
 }
+
+var _ raftgroup.Settler = (*applier)(nil)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -30,11 +31,6 @@ type ExciseChecker interface {
 	CheckExcise(lower, upper []byte) error
 }
 
-// exciseWatcher is an ExciseChecker that also guards the reads of the excise, as *engine.Engine does.
-type exciseWatcher interface {
-	GuardExcise(span pebble.KeyRange, excise func() error) error
-}
-
 // CheckEdges must pass before a span's versions are excised, or Pebble may drop rows beyond the
 // span as well. A table that cannot be cut gives an *EdgeError.
 func CheckEdges(x ExciseChecker, span rangepb.Span) error {
@@ -55,7 +51,7 @@ func (in *Incoming) excise(db *pebble.DB, span pebble.KeyRange, tables ...string
 		_, err := db.IngestAndExcise(context.Background(), tables, nil, nil, span)
 		return err
 	}
-	if e, ok := in.excises.(exciseWatcher); ok {
+	if e, ok := in.excises.(extension.ExciseGuard[pebble.KeyRange]); ok {
 		return e.GuardExcise(span, run)
 	}
 	return run()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/extension"
 )
 
 // Load is measured in bytes allocated. Every kind of request allocates, and unlike CPU time the
@@ -35,12 +36,6 @@ type Heap interface {
 	SetIdle(bool)
 	// Trim returns free memory to the system.
 	Trim()
-}
-
-// loadedHeap is a Heap whose garbage collector follows the load while the node is not idle.
-type loadedHeap interface {
-	// SetLoad takes the bytes that are allocated per second.
-	SetLoad(uint64)
 }
 
 // Caches is the part of engine.Engine that holds memory.
@@ -84,7 +79,7 @@ func (i Idle) Start(g *background.Group) {
 }
 
 func (i Idle) setLoad(p *idleness) {
-	if h, ok := i.Heap.(loadedHeap); ok && !p.idle {
+	if h, ok := i.Heap.(extension.LoadedHeap); ok && !p.idle {
 		h.SetLoad(p.rate)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
@@ -18,7 +19,7 @@ import (
 type Source interface {
 	follow.Source
 	// WatchKeys is Watch for an interval, as etcd names it. The stream advances on the source's progress notifications.
-	WatchKeys(t *background.Task, key, rangeEnd []byte, from int64) (follow.Stream, error)
+	extension.KeyWatcher[follow.Stream]
 }
 
 var errLost = errors.New("the source has lost revisions")

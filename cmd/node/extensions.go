@@ -1,0 +1,85 @@
+package node
+
+import (
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/internal/extension"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/placement"
+	"github.com/hawser-kv/hawser/placement/client"
+	placementremote "github.com/hawser-kv/hawser/placement/remote"
+	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/raftgroup"
+	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/range/transport"
+)
+
+// A released interface cannot gain methods, so components accept values without the later ones. A server needs them
+// all, and passes its values as these types. A missing or misspelt method then does not compile.
+type (
+	fullAuth interface {
+		proxy.Auth
+		proxy.Floors
+		extension.LegacyStandbys
+		extension.MoveGates[proxy.Moves]
+		extension.PersonalPermits
+	}
+	fullStorage interface {
+		proxy.Storage
+		proxy.BackupStorage
+		proxy.CompactionHasher
+		proxy.Snapshotter
+		proxy.TenantSnapshotter
+	}
+	fullAlarms interface {
+		proxy.Alarms
+		proxy.LaggingAlarms
+	}
+	fullPolicy interface {
+		proxy.Policy
+		extension.HistoryQuotas
+	}
+	fullPlacement interface {
+		admin.Placement
+		admin.BackupProgress
+		admin.FollowProgress
+		admin.RangeChecker
+	}
+	fullFollower interface {
+		admin.Follower
+		admin.FollowChecker
+		extension.TenantFollowers[admin.Follower]
+	}
+)
+
+// The same holds for the values that reach a component in other ways.
+var (
+	_ proxy.TenantView                     = authView{}
+	_ extension.AccessView[proxy.AuthView] = authView{}
+	_ extension.GrantView                  = authView{}
+
+	_ extension.TenantCompactions = (*client.Client)(nil)
+	_ extension.UserLeases        = (*client.Client)(nil)
+	_ client.Prober               = (*placementremote.Link)(nil)
+	_ client.Recaller             = (*placementremote.Link)(nil)
+	_ raftgroup.Restorer          = (*placement.Service)(nil)
+	_ extension.Spanner           = readiness{}
+
+	_ extension.ExciseGuard[pebble.KeyRange] = (*engine.Engine)(nil)
+	_ extension.VersionPinner                = (*host.Host)(nil)
+	_ gc.Store                               = compacting{}
+	_ transport.SupersededSink               = (*sink)(nil)
+
+	_ store.Refuser = (*deposit.Request)(nil)
+	_ store.Refuser = raftgroup.Received{}
+	_ store.Refuser = (*replica.AskStatus)(nil)
+	_ store.Refuser = (*replica.Latch)(nil)
+	_ store.Refuser = replica.Stop{}
+	_ store.Refuser = (*replica.Transfer)(nil)
+	_ store.Refuser = (*replica.Write)(nil)
+)

@@ -1,0 +1,122 @@
+// Package extension names the methods that came after their interface was released, which therefore cannot have them.
+// A component looks for them with a type assertion, and does without if an outside program's value has none. Hawser's own
+// values must have them all, and the compiler checks that where they are wired: see cmd/node/extensions.go.
+//
+// A type parameter stands for a type of the component, which this package cannot import.
+package extension
+
+import (
+	"context"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/tenancy/hold"
+	"github.com/hawser-kv/hawser/internal/tenancy/retained"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// Extensions for package proxy.
+type (
+	// PersonalPermits is an Auth that knows whether the cluster has them (R9).
+	PersonalPermits interface{ PersonalPermits() bool }
+	// LegacyStandbys is an Auth that takes holds for the standbys of releases up to 0.5.0.
+	LegacyStandbys interface{ LegacyStandbys() *hold.Legacy }
+	// MoveGates is an Auth that has the gates of the tenants that move in (R19).
+	MoveGates[Moves any] interface{ Moves() *Moves }
+	// AccessView is an AuthView that can tell that a user and its roles are as in an earlier one.
+	AccessView[View any] interface {
+		SameAccess(earlier View, user string) bool
+	}
+	// GrantView is an AuthView that knows the revision of a user's newest grant (R16).
+	GrantView interface{ GrantedAt(user string) int64 }
+	// HistoryQuotas is a Policy that may have to admit puts although no prefix has a quota.
+	HistoryQuotas interface{ HasHistoryQuotas() bool }
+)
+
+// Extensions for package admin.
+type (
+	// Floored is Backups, or a pin of theirs, that knows how much history it has of each tenant.
+	Floored[Point any] interface{ Floors(Point) retained.Floors }
+	// LeaseLister is Tenants that can tell whose each lease is.
+	LeaseLister interface {
+		Listed(context.Context) (*placementpb.LeaseListed, error)
+	}
+	// TenantFollowers is a Follower that has another for each tenant's move.
+	TenantFollowers[Follower any] interface {
+		ForTenant(*adminpb.MoveRequest) Follower
+	}
+)
+
+// Extensions for packages router and proxy/remote.
+type (
+	// UserLeases is a way to the sequencer that can say whose lease it asks for.
+	UserLeases interface {
+		GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
+	}
+	// TenantCompactions is a way to the sequencer that can name a tenant or floors.
+	TenantCompactions interface {
+		CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func())
+	}
+	// Advancer is a Frontier that may be far behind the replicas on other nodes.
+	Advancer interface {
+		// Advance returns rev, or a later revision at which those replicas can serve the pieces. It then
+		// sets what each remote piece must have resolved. It may block.
+		Advance(rev int64, pieces []rangepb.Piece) (int64, error)
+	}
+	// Prefetcher is a view some of whose keys are elsewhere: it asks for those of the spans
+	// beforehand that it will be read for one by one.
+	Prefetcher interface {
+		Prefetch(spans []mvcc.Access)
+		// PrefetchHeads is Prefetch for a reader that looks at no value.
+		PrefetchHeads(spans []mvcc.Access)
+	}
+	// FetchPacer is a mvcc.Pacer that also limits the chunks in flight. See admission.Scanner.
+	FetchPacer interface {
+		Fetch() func(ctx context.Context, read func() (bytes int)) error
+		Omitted(rows, bytes int64)
+	}
+	// OverloadPacer is a Pacer that knows whether its admission is rejecting requests.
+	OverloadPacer interface{ Overloaded() bool }
+)
+
+// Extensions for package follow.
+type (
+	// KeyWatcher is a Source that can watch a part of its keys.
+	KeyWatcher[Stream any] interface {
+		WatchKeys(t *background.Task, key, rangeEnd []byte, from int64) (Stream, error)
+	}
+	// Holder is a Source that may keep history for its followers while tenants compact (R17).
+	Holder interface {
+		// Hold returns nil if the source knows no holds.
+		Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error)
+	}
+	// Consenter is a Source that may need somebody's consent to a fence.
+	Consenter interface {
+		// MayFence returns the reason why Fence would be refused now.
+		MayFence(t *background.Task) error
+	}
+)
+
+// Extensions for the components that store data.
+type (
+	// Spanner is a Node that knows the keys of its replicas.
+	Spanner interface {
+		// Span returns the keys of a local replica, if there is one.
+		Span(rangeID uint64) (rangepb.Span, bool)
+	}
+	// VersionPinner is implemented by Ranges that can serve backups.
+	VersionPinner interface {
+		PinVersions(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
+	}
+	// LoadedHeap is a Heap whose garbage collector follows the load while the node is not idle.
+	LoadedHeap interface {
+		// SetLoad takes the bytes that are allocated per second.
+		SetLoad(uint64)
+	}
+	// ExciseGuard is an ExciseChecker that also guards the reads of the excise, as *engine.Engine does.
+	ExciseGuard[Span any] interface {
+		GuardExcise(span Span, excise func() error) error
+	}
+)
