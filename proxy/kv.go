@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -88,7 +87,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	if len(r.RangeEnd) > 0 && connectionOf(ctx) != nil { // a caller within the process would copy the response
 		ctx = router.WithLargeList(ctx)
 	}
-	res, share, err := s.admitted(ctx, c, req, nil)
+	res, share, err := s.read(ctx, c, req)
 	if err == nil {
 		if err = s.forward.afterRead(ctx, began, req, res.Range.Header); err != nil {
 			share.Release()
@@ -319,7 +318,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, body proto.Mess
 	if req.IsReadOnly() {
 		var began standby.Mark
 		if began, err = s.forward.beforeRead(ctx, s.gate, c.principal(), req); err == nil {
-			res, share, err = s.admitted(ctx, c, req, nil)
+			res, share, err = s.read(ctx, c, req)
 		}
 		if err == nil {
 			if err = s.forward.afterRead(ctx, began, req, res.Txn.Header); err != nil {
@@ -328,113 +327,14 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, body proto.Mess
 		}
 		return res, share, toGRPC(err)
 	}
-	reserve := func() (func(), error) { return s.gate.reserveKeys(ctx, c.principal(), req) }
-	err = s.forward.standby.Write(ctx, reserve, func(ctx context.Context, source *standby.Source) (err error) {
-		began := s.forward.standby.Mark()
-		if res, share, err = s.admitted(ctx, c, req, source); err != nil {
-			again := *req // the router may still hold the request as it was
-			req = &again
-		} else if source == nil && !res.Changes() { // it has only read
-			err = s.forward.standby.Current(ctx, began)
-		}
-		return toGRPC(err)
-	})
-	if err != nil && share != nil {
-		share.Release()
-	}
-	return res, share, toGRPC(err)
+	out := keyCall{s: s, caller: c, asked: req, gates: writeGates}.next(ctx)
+	return out.res, out.share, toGRPC(out.err)
 }
 
-// admitted runs a request, here or at a moving tenant's source.
-// While it waits for an unavailable range, it is outside admission and the quotas.
-func (s *kvServer) admitted(ctx context.Context, c caller, req *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, err error) {
-	s.tenants.count(c.space.ID())
-	moving := s.guard.moveOf(&c) != nil
-	if moving {
-		if c, res, share, err = s.forward.moveKeys(ctx, s.gate, c, req); res != nil || err != nil {
-			return res, share, err
-		}
-	}
-	err = s.router.Gated(ctx, !req.IsReadOnly(), func(ctx context.Context) (err error) {
-		for {
-			if res, share, err = s.attempt(ctx, c, req, source); err != nil {
-				again := *req // the router may still hold the request as it was
-				req = &again
-			}
-			if moving && req.Range.GetSerializable() && errors.Is(err, tenant.ErrBehind) { // its replica has yet to reach the switch
-				req.Range = proto.CloneOf(req.Range)
-				req.Range.Serializable = false
-				continue
-			}
-			if !errors.Is(err, errTenantChanged) {
-				return err
-			}
-			if c, err = s.guard.who(ctx); err != nil {
-				return err
-			}
-		}
-	})
-	if isFailedProposal(err) && !req.IsReadOnly() {
-		s.metrics.proposalsFailed.Inc()
-	}
-	return res, share, err
-}
-
-// attempt passes a request through the quotas and runs it: at the source, or if that is nil, here
-// after admission. It translates for the caller's tenant, unless the source does.
-func (s *kvServer) attempt(ctx context.Context, c caller, asked *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, _ error) {
-	space := c.space
-	req := space.Request(asked)
-	if importsAhead(req.Txn, s.router) {
-		return nil, nil, mvcc.ErrFutureRev
-	}
-	if s.guard.heavy.shared(space.ID()) && isLargeWrite(req) {
-		leave, err := s.guard.heavy.enter(ctx, space.ID(), largeWrite, func() (func(), error) { return s.gate.reserveKeys(ctx, c.principal(), req) })
-		if err != nil {
-			return nil, nil, err
-		}
-		defer leave()
-	}
-	leaveQuotas, err := s.enterQuotas(ctx, &c, req, source == nil)
-	if err != nil {
-		return nil, nil, err
-	}
-	ambiguous := false
-	if leaveQuotas != nil {
-		defer func() { leaveQuotas(ambiguous) }()
-	}
-	if source == nil {
-		var pass pass
-		if ctx, pass, err = s.gate.enterKeys(ctx, c.principal(), req); err != nil {
-			return nil, nil, err
-		}
-		defer func() {
-			pass.leave(ctx, res)
-			s.chargeWork(ctx, &c, req, pass.scanner, res)
-		}()
-	}
-	if bytes, charged := QuotaCharge(req); charged {
-		if s.warnings.rejects(ctx, bytes) {
-			return nil, nil, cmp.Or(ctx.Err(), router.ErrNoSpace)
-		}
-		defer s.warnings.alarms.Written(bytes)
-	}
-	if source != nil {
-		res, share, err = s.forward.write(ctx, source, asked)
-		ambiguous = err != nil
-		sampling{s.sampler, ctx, c.User}.request(req, res)
-		return res, share, err
-	}
-	res, share, err = s.run(ctx, c, space, req)
-	if err != nil {
-		ambiguous = isFailedProposal(err) || ctx.Err() != nil
-		return nil, nil, err
-	}
-	if err := space.Result(res); err != nil {
-		share.Release()
-		return nil, nil, err
-	}
-	return res, share, nil
+// read passes a request that changes nothing through its gates.
+func (s *kvServer) read(ctx context.Context, c caller, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
+	out := keyCall{s: s, caller: c, asked: req, gates: readGates}.next(ctx)
+	return out.res, out.share, out.err
 }
 
 // attach leaves what a response holds to who encodes it. One that gRPC would not
