@@ -60,10 +60,11 @@ func (p *authPoll) step(t *background.Task) (time.Duration, error) {
 // copyAuth fetches a snapshot if the users or roles have changed. blind says whether to do so when
 // the source cannot tell.
 func (s *session) copyAuth(t *background.Task, blind bool) (fetched, changed bool, err error) {
-	if !s.take(t, &s.authTurn) {
+	release, ok := s.take(t, &s.authTurn)
+	if !ok {
 		return false, false, errEnded
 	}
-	defer s.authTurn.Store(false)
+	defer release()
 	known, current, err := s.writer.authIsCurrent(t)
 	if err == nil && (!known || current) {
 		err = s.setBlind(t, !known)

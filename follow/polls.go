@@ -41,10 +41,11 @@ func (s *session) startPolls(t *background.Task) {
 		s.spawn(t, s.paceProgress)
 	}
 	s.poll(t, jobLeases, func(t *background.Task) (time.Duration, error) {
-		if !s.take(t, &s.leasesTurn) {
+		release, ok := s.take(t, &s.leasesTurn)
+		if !ok {
 			return 0, nil
 		}
-		defer s.leasesTurn.Store(false)
+		defer release()
 		leases, err := s.copyLeases(t, false)
 		return time.Duration(leases) * time.Second / leasesPerSecond, err
 	})

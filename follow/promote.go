@@ -52,10 +52,11 @@ func (s *session) attempt(t *background.Task, p *adminpb.FollowPromotion) error 
 			return err
 		}
 	}
-	if !s.take(t, &s.leasesTurn) {
+	release, ok := s.take(t, &s.leasesTurn)
+	if !ok {
 		return errEnded
 	}
-	defer s.leasesTurn.Store(false)
+	defer release()
 	if p.Step == stepComparing {
 		if err := s.approach(t); err != nil {
 			return err
@@ -136,11 +137,13 @@ func (s *session) compareWhileServing(t *background.Task, token uint64) (keys in
 	if keys, err = s.compareAll(t); err != nil {
 		return 0, err
 	}
-	if !s.take(t, &s.leasesTurn) {
+	release, ok := s.take(t, &s.leasesTurn)
+	if !ok {
 		return 0, errEnded
 	}
 	_, err = s.copyLeases(t, true)
-	if s.leasesTurn.Store(false); err != nil {
+	release()
+	if err != nil {
 		return 0, err
 	}
 	_, _, err = s.copyAuth(t, true)

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/timing/turn"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -48,7 +49,7 @@ type session struct {
 	leaseChecks leaseChecks
 	order       userOrder
 	// leasesTurn and authTurn keep two tasks from copying at the same time.
-	leasesTurn, authTurn atomic.Bool
+	leasesTurn, authTurn turn.Lock
 
 	// wake wakes the task that supervises the session.
 	wake    *background.Signal
@@ -203,14 +204,18 @@ func (s *session) requestProgress() {
 	}
 }
 
-// take waits for a turn, and reports whether the session goes on. If so, the caller clears the turn.
-func (s *session) take(t *background.Task, turn *atomic.Bool) bool {
-	for !turn.CompareAndSwap(false, true) {
-		if !s.pause(t, 10*time.Millisecond) {
-			return false
-		}
+// take waits for a turn, and reports whether the session goes on. If so, the caller releases the turn.
+// The wait ends with the session, because the task that has the turn does.
+func (s *session) take(t *background.Task, lock *turn.Lock) (release func(), ok bool) {
+	release, err := lock.Take(t)
+	if err != nil {
+		return nil, false
 	}
-	return true
+	if s.ended() {
+		release()
+		return nil, false
+	}
+	return release, true
 }
 
 // waiters are tasks that wait for conditions.

@@ -3,6 +3,8 @@ package proxy
 import (
 	"context"
 	"sync"
+
+	"github.com/hawser-kv/hawser/internal/timing/turn"
 )
 
 // TenantSnapshotter is a Storage that serves the Snapshot stream to the users of tenants.
@@ -50,8 +52,8 @@ type tenantTurns struct {
 }
 
 type tenantLine struct {
-	// turn is full during one. calls includes those that wait.
-	turn  chan struct{}
+	turn turn.Lock
+	// calls includes those that wait.
 	calls int
 }
 
@@ -64,7 +66,7 @@ func (t *tenantTurns) count(tenant uint64, calls int) *tenantLine {
 	}
 	line := t.lines[tenant]
 	if line == nil {
-		line = &tenantLine{turn: make(chan struct{}, 1)}
+		line = &tenantLine{}
 		t.lines[tenant] = line
 	}
 	if line.calls += calls; line.calls == 0 {
@@ -75,14 +77,15 @@ func (t *tenantTurns) count(tenant uint64, calls int) *tenantLine {
 
 // take waits for a tenant's turn. end may be called again.
 func (t *tenantTurns) take(ctx context.Context, tenant uint64) (end func(), _ error) {
-	line := t.count(tenant, 1)
-	select {
-	case line.turn <- struct{}{}:
-		return sync.OnceFunc(func() { <-line.turn; t.count(tenant, -1) }), nil
-	case <-ctx.Done():
+	release, err := t.count(tenant, 1).turn.TakeContext(ctx)
+	if err != nil {
 		t.count(tenant, -1)
-		return nil, ctx.Err()
+		return nil, err
 	}
+	return sync.OnceFunc(func() {
+		release()
+		t.count(tenant, -1)
+	}), nil
 }
 
 // fileInTurn is a file that holds its tenant's turn.

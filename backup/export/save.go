@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/timing/turn"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -52,12 +53,12 @@ type Config struct {
 // Saver builds etcd snapshots of the cluster. Saves take turns, so that memory stays bounded.
 type Saver struct {
 	cfg Config
-	// busy is full while a snapshot is being built.
-	busy chan struct{}
+	// busy is held while a snapshot is being built.
+	busy turn.Lock
 }
 
 // NewSaver returns the saver of a node.
-func NewSaver(cfg Config) *Saver { return &Saver{cfg: cfg, busy: make(chan struct{}, 1)} }
+func NewSaver(cfg Config) *Saver { return &Saver{cfg: cfg} }
 
 // Save builds a snapshot of the cluster's current state. If there is no quorum and allowLocal is
 // set, it saves what a recovery from this node alone would keep. It calls pause between steps.
@@ -75,12 +76,11 @@ func (s *Saver) Save(ctx context.Context, allowLocal bool, pause func()) (*etcdf
 func (s *Saver) save(ctx context.Context, pause func(), open func(context.Context) (*backup.Source, error)) (*etcdfile.Writer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	select {
-	case s.busy <- struct{}{}:
-		defer func() { <-s.busy }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	release, err := s.busy.TakeContext(ctx)
+	if err != nil {
+		return nil, err
 	}
+	defer release()
 	for attempt := 1; ; attempt++ {
 		source, err := open(ctx)
 		if err != nil {

@@ -113,7 +113,7 @@ func dialAsFollower(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grp
 	if s.GetLogin() == "" && s.GetPassword() != "" {
 		return nil, errors.New("the source has a password but no user")
 	}
-	l := &login{name: s.GetLogin(), password: s.GetPassword(), turn: make(chan struct{}, 1)}
+	l := &login{name: s.GetLogin(), password: s.GetPassword()}
 	return dial(s, presented, append([]grpc.DialOption{grpc.WithChainUnaryInterceptor(l.unary), grpc.WithChainStreamInterceptor(l.stream)}, opts...)...)
 }
 

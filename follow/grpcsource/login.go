@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/timing/turn"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -20,7 +21,7 @@ type login struct {
 	// token is nil before the first login, and empty if the source has authentication off.
 	token atomic.Pointer[string]
 	// turn lets one call log in while the others wait.
-	turn chan struct{}
+	turn turn.Lock
 }
 
 // fresh returns a token other than the rejected one, which may be nil.
@@ -28,12 +29,11 @@ func (l *login) fresh(ctx context.Context, conn *grpc.ClientConn, rejected *stri
 	if token := l.token.Load(); token != rejected || l.name == "" {
 		return token, nil
 	}
-	select {
-	case l.turn <- struct{}{}:
-		defer func() { <-l.turn }()
-	case <-ctx.Done():
-		return nil, status.FromContextError(ctx.Err()).Err()
+	release, err := l.turn.TakeContext(ctx)
+	if err != nil {
+		return nil, status.FromContextError(err).Err()
 	}
+	defer release()
 	if token := l.token.Load(); token != rejected {
 		return token, nil
 	}

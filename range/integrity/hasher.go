@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/timing/turn"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -32,7 +33,7 @@ type Hasher struct {
 	}
 	// scans allows one scan at full speed at a time, however many checks run. Those of the scrub
 	// share a budget instead.
-	scans turns
+	scans turn.Lock
 }
 
 // Close waits for the calls of Serve, whose contexts must have ended, and rejects later ones.
@@ -75,7 +76,7 @@ func (h *Hasher) Hash(t *background.Task, r *placementpb.HashReplicaRequest) (*p
 	if err := h.admit(r.ClusterId); err != nil {
 		return nil, err
 	}
-	release, err := h.scans.take(t)
+	release, err := h.scans.Take(t)
 	if err != nil {
 		return nil, status.FromContextError(err).Err()
 	}

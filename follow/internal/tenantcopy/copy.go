@@ -2,13 +2,11 @@ package tenantcopy
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -18,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/timing/turn"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -61,7 +60,7 @@ type Copy struct {
 	checkpoints []checkpoint
 
 	// turn guards the fields below.
-	turn   atomic.Bool
+	turn   turn.Lock
 	source Source
 	failed error
 	leases map[int64]lease
@@ -130,12 +129,11 @@ func (c *Copy) step(t *background.Task, closed *placementpb.Tenant, step *placem
 
 // inTurn runs f while no other task uses the copy.
 func (c *Copy) inTurn(t *background.Task, f func() error) error {
-	for !c.turn.CompareAndSwap(false, true) {
-		if !t.Sleep(time.Millisecond) {
-			return context.Canceled
-		}
+	release, err := c.turn.Take(t)
+	if err != nil {
+		return err
 	}
-	defer c.turn.Store(false)
+	defer release()
 	if c.failed != nil {
 		return c.failed
 	}

@@ -1,4 +1,4 @@
-package integrity
+package turn
 
 import (
 	"context"
@@ -14,9 +14,14 @@ import (
 // Each task holds its turn for ten seconds. The second gives up while it waits, and the third
 // while it has the turn.
 func TestTurnsPassOverTasksThatStop(t *testing.T) {
+	checkTurns(t, (*Lock).Take)
+	checkTurns(t, func(l *Lock, task *background.Task) (func(), error) { return l.TakeContext(task.Context()) })
+}
+
+func checkTurns(t *testing.T, take func(*Lock, *background.Task) (release func(), _ error)) {
 	synctest.Test(t, func(t *testing.T) {
 		var (
-			q     turns
+			q     Lock
 			tasks sync.WaitGroup
 		)
 		start, began := time.Now(), map[int]time.Duration{}
@@ -25,9 +30,10 @@ func TestTurnsPassOverTasksThatStop(t *testing.T) {
 			defer cancel()
 			tasks.Go(func() {
 				background.Run(ctx, func(task *background.Task) {
-					release, err := q.take(task)
+					release, err := take(&q, task)
 					if err == nil {
 						defer release()
+						defer release() // must not end the next turn
 						began[i] = time.Since(start) / time.Second
 						task.Sleep(10 * time.Second)
 					}
@@ -36,8 +42,8 @@ func TestTurnsPassOverTasksThatStop(t *testing.T) {
 			synctest.Wait()
 		}
 		tasks.Wait()
-		if want := map[int]time.Duration{0: 0, 2: 10, 3: 12}; !maps.Equal(began, want) || len(q.queue) > 0 {
-			t.Errorf("turns began at %d s, want %d s; %d are left", began, want, len(q.queue))
+		if want := map[int]time.Duration{0: 0, 2: 10, 3: 12}; !maps.Equal(began, want) || q.queue.Len() > 0 {
+			t.Errorf("turns began at %d s, want %d s; %d are left", began, want, q.queue.Len())
 		}
 	})
 }
