@@ -24,6 +24,7 @@ func (n *process) startInspector(measure func(context.Context, *adminpb.MeasureR
 	c := n.front
 	cfg := inspect.Config{
 		ClusterID: c.ClusterID, ID: c.NodeID, Name: n.cfg.Name, Members: c.Members.Known, Directory: c.Router.Directory, Measure: measure,
+		Silent: c.Keyspace.Ranges.Silent,
 		Query: func(ctx context.Context, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error) {
 			return ask(ctx, func(done func(*placementpb.QueryAnswer, error)) func() {
 				return c.Client.Query(placementpb.Unchecked, ranges, done)

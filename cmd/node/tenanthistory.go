@@ -17,7 +17,7 @@ import (
 // tenantHistory is a server's part in measuring and bounding the history of tenants.
 type tenantHistory struct {
 	*metering.Cluster
-	Gate *metering.Gate
+	Gate *historyGate
 	// Meter is nil on a standalone proxy.
 	Meter *metering.Meter
 }
@@ -48,7 +48,7 @@ func newTenantHistory(f *Frontend, replicas prefixquota.Cluster) *tenantHistory 
 			})
 		},
 	}
-	h.Gate = metering.NewGate(h.Cluster, func() bool { return f.Follow.State().ReadOnly() })
+	h.Gate = newHistoryGate(h.Cluster, func() bool { return f.Follow.State().ReadOnly() })
 	return h
 }
 

@@ -33,6 +33,8 @@ type Config struct {
 	Query func(context.Context, []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error)
 	// Call sends a request to another member.
 	Call func(ctx context.Context, node uint64, method string, in, out proto.Message) error
+	// Silent reports whether a member is known not to answer. It may be nil.
+	Silent func(node uint64) bool
 	// Measure reads the local replicas. It is nil on a standalone proxy.
 	Measure func(context.Context, *adminpb.MeasureRequest) (*adminpb.MeasureResponse, error)
 }
@@ -59,6 +61,9 @@ type Inspector struct {
 
 // New returns an Inspector. Its samples are bounded in time only while Run runs.
 func New(cfg Config) *Inspector {
+	if cfg.Silent == nil {
+		cfg.Silent = func(uint64) bool { return false }
+	}
 	return &Inspector{cfg: cfg, Sampler: traffic.NewSampler(time.Now())}
 }
 

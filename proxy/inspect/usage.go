@@ -7,15 +7,15 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/survey"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -44,7 +44,7 @@ func (x *Inspector) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminp
 	asked := map[uint64]error{}
 	for attempt := 1; ; attempt++ {
 		directory := x.cfg.Directory()
-		s := &survey{x: x, asked: asked, refused: map[replicaID]bool{}}
+		s := &measurement{x: x, asked: asked}
 		if err := s.plan(ctx, r.Prefix); err != nil {
 			return nil, err
 		}
@@ -52,7 +52,7 @@ func (x *Inspector) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminp
 		if ctx.Err() != nil {
 			return nil, status.FromContextError(ctx.Err()).Err()
 		}
-		if len(s.missing) > 0 && attempt < usageAttempts && (directory != x.cfg.Directory() || len(s.refused) > 0) {
+		if len(s.missing) > 0 && attempt < usageAttempts && (directory != x.cfg.Directory() || s.refused) {
 			continue
 		}
 		slices.Sort(s.missing)
@@ -66,27 +66,21 @@ func (x *Inspector) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminp
 	}
 }
 
-// survey measures a prefix at one revision, reading each range on one of its voters.
-type survey struct {
+// measurement measures a prefix at one revision, reading each range on one of its voters.
+type measurement struct {
 	x        *Inspector
 	revision int64
-	// pieces are in key order, without those of the missing ranges.
-	pieces  []piece
+	// parts are in key order, without those of the missing ranges.
+	parts   []*survey.Part
 	missing []uint64
 	// asked has the members that were asked, with the error of those that failed.
-	asked   map[uint64]error
-	refused map[replicaID]bool
+	asked map[uint64]error
+	// refused says that a replica has refused its part.
+	refused bool
 }
-
-type piece struct {
-	*adminpb.MeasurePiece
-	desc *rangepb.RangeDescriptor
-}
-
-type replicaID struct{ rangeID, node uint64 }
 
 // plan finds the ranges of the prefix, and what each must have resolved (R5).
-func (s *survey) plan(ctx context.Context, prefix []byte) error {
+func (s *measurement) plan(ctx context.Context, prefix []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	for {
@@ -94,18 +88,17 @@ func (s *survey) plan(ctx context.Context, prefix []byte) error {
 		if directory == nil {
 			return status.Error(codes.Unavailable, "hawser: the directory of ranges is not known yet")
 		}
-		s.pieces = nil
-		var epochs []*placementpb.RangeEpoch
-		for _, p := range directory.Pieces([]mvcc.Access{{Start: prefix, End: adminpb.EntryEnd(prefix, false)}}) {
-			s.pieces = append(s.pieces, piece{&adminpb.MeasurePiece{RangeId: p.RangeID, Epoch: p.Epoch, Start: p.Start, End: p.End}, directory.ByID(p.RangeID)})
-			epochs = append(epochs, &placementpb.RangeEpoch{RangeId: p.RangeID, Epoch: p.Epoch})
+		span := rangepb.Span{Start: prefix, End: adminpb.EntryEnd(prefix, false)}
+		var ranges []*rangepb.RangeDescriptor
+		for _, p := range directory.Pieces([]mvcc.Access{{Start: span.Start, End: span.End}}) {
+			ranges = append(ranges, directory.ByID(p.RangeID))
 		}
-		answer, err := s.x.cfg.Query(ctx, epochs)
-		if err == nil && !answer.Refused && len(answer.Marks) == len(s.pieces) {
+		plan := survey.Plan{NodeID: s.x.cfg.ID, Silent: s.x.cfg.Silent}
+		plan.Add(0, span, ranges)
+		plan.Concentrate()
+		s.parts = plan.Parts
+		if answer, err := s.x.cfg.Query(ctx, plan.Epochs); err == nil && plan.Confirm(answer) {
 			s.revision = answer.Revision
-			for i, p := range s.pieces {
-				p.Resolve = min(answer.Marks[i], answer.Revision)
-			}
 			return nil
 		}
 		select {
@@ -118,7 +111,7 @@ func (s *survey) plan(ctx context.Context, prefix []byte) error {
 
 // tree measures the prefix level by level. The members name the children of one level, and all of
 // them measure those in the next.
-func (s *survey) tree(ctx context.Context, r *adminpb.UsageRequest) *adminpb.UsageEntry {
+func (s *measurement) tree(ctx context.Context, r *adminpb.UsageRequest) *adminpb.UsageEntry {
 	root := &adminpb.UsageEntry{Prefix: r.Prefix}
 	level, room := []*adminpb.UsageEntry{root}, maxEntries
 	for depth := r.Depth; len(level) > 0 && ctx.Err() == nil; depth-- {
@@ -198,65 +191,43 @@ func finish(e *adminpb.UsageEntry, depth uint32) {
 	}
 }
 
-// measure returns answers that cover each piece once. Pieces that no voter can read become missing.
-func (s *survey) measure(ctx context.Context, entries []*adminpb.MeasureEntry) (answers []*adminpb.MeasureResponse) {
-	for todo := s.pieces; len(todo) > 0 && ctx.Err() == nil; {
-		shares := s.assign(todo)
-		todo = nil
-		var mu sync.Mutex
-		var asking sync.WaitGroup
-		for node, share := range shares {
-			asking.Go(func() {
-				resp, err := s.ask(ctx, node, share, entries)
-				mu.Lock()
-				defer mu.Unlock()
-				if s.asked[node] = err; err == nil && len(resp.Refused) == 0 {
-					answers = append(answers, resp)
-					return
-				}
-				for _, id := range resp.GetRefused() {
-					s.refused[replicaID{id, node}] = true
-				}
-				todo = append(todo, share...)
-			})
-		}
-		asking.Wait()
-		slices.SortFunc(todo, func(a, b piece) int { return bytes.Compare(a.Start, b.Start) })
+// measure returns answers that cover each part once. Parts that no voter can read become missing.
+func (s *measurement) measure(ctx context.Context, entries []*adminpb.MeasureEntry) (answers []*adminpb.MeasureResponse) {
+	rounds := survey.Rounds[*adminpb.MeasureResponse]{
+		Asked: s.asked,
+		Ask: func(_ *background.Task, node uint64, share []*survey.Part) (*adminpb.MeasureResponse, error) {
+			return s.ask(ctx, node, share, entries)
+		},
+		// An answer is the sum over a member's parts, so it counts once, and only if it has them all.
+		Take: func(resp *adminpb.MeasureResponse, i int, p *survey.Part) survey.Verdict {
+			switch {
+			case slices.Contains(resp.Refused, p.Range.RangeId):
+				s.refused = true
+				return survey.Next // the member has waited already
+			case len(resp.Refused) > 0:
+				return survey.Again
+			case i == 0:
+				answers = append(answers, resp)
+			}
+			return survey.Done
+		},
 	}
+	var unanswered []*survey.Part
+	background.Run(ctx, func(t *background.Task) { unanswered, _ = rounds.Run(t, s.parts) }) // Usage checks ctx
+	lost := map[*survey.Part]bool{}
+	for _, p := range unanswered {
+		lost[p] = true
+		s.missing = append(s.missing, p.Range.RangeId)
+	}
+	s.parts = slices.DeleteFunc(s.parts, func(p *survey.Part) bool { return lost[p] })
 	return answers
 }
 
-// assign gives each piece to a voter: to this server if it can, else to a member that has work
-// already, so that few are asked.
-func (s *survey) assign(pieces []piece) map[uint64][]piece {
-	shares, lost := map[uint64][]piece{}, map[uint64]bool{}
-	for _, p := range pieces {
-		var best uint64
-		for _, r := range p.desc.Voters() {
-			node := r.NodeId
-			if s.asked[node] != nil || s.refused[replicaID{p.RangeId, node}] {
-				continue
-			}
-			if best == 0 || node == s.x.cfg.ID || best != s.x.cfg.ID && len(shares[node]) > len(shares[best]) {
-				best = node
-			}
-		}
-		if best == 0 {
-			lost[p.RangeId], s.missing = true, append(s.missing, p.RangeId)
-			continue
-		}
-		shares[best] = append(shares[best], p)
-	}
-	if len(lost) > 0 {
-		s.pieces = slices.DeleteFunc(slices.Clone(s.pieces), func(p piece) bool { return lost[p.RangeId] })
-	}
-	return shares
-}
-
-func (s *survey) ask(ctx context.Context, node uint64, share []piece, entries []*adminpb.MeasureEntry) (resp *adminpb.MeasureResponse, err error) {
+// ask has one member measure the entries in its share of the parts.
+func (s *measurement) ask(ctx context.Context, node uint64, share []*survey.Part, entries []*adminpb.MeasureEntry) (resp *adminpb.MeasureResponse, err error) {
 	r := &adminpb.MeasureRequest{ClusterId: s.x.cfg.ClusterID, Revision: s.revision, Entries: entries}
 	for _, p := range share {
-		r.Pieces = append(r.Pieces, p.MeasurePiece)
+		r.Pieces = append(r.Pieces, &adminpb.MeasurePiece{RangeId: p.Range.RangeId, Epoch: p.Range.Epoch, Start: p.Span.Start, End: p.Span.End, Resolve: p.Resolve})
 	}
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
@@ -271,7 +242,7 @@ func (s *survey) ask(ctx context.Context, node uint64, share []piece, entries []
 		return nil, err
 	case len(resp.Refused) == 0 && len(resp.Entries) == len(entries) && len(resp.Large) == len(entries):
 		return resp, nil
-	case len(resp.Refused) > 0 && slices.ContainsFunc(share, func(p piece) bool { return p.RangeId == resp.Refused[0] }):
+	case len(resp.Refused) > 0 && slices.ContainsFunc(share, func(p *survey.Part) bool { return p.Range.RangeId == resp.Refused[0] }):
 		return resp, nil
 	}
 	return nil, fmt.Errorf("malformed answer from node %x", node)

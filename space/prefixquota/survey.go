@@ -2,14 +2,12 @@ package prefixquota
 
 import (
 	"context"
-	"maps"
+	"fmt"
 	"slices"
-	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/survey"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -20,8 +18,6 @@ const (
 	queryTimeout = 2 * time.Second
 	// callTimeout is how long a member may take. It keeps what it has scanned by then.
 	callTimeout = 3 * time.Second
-	// patience is how often a replica that is behind is asked, over about 100 ms, before the next.
-	patience = 8
 )
 
 // Cluster is how a Gate reaches the replicas. It has Exceeded, or all other fields.
@@ -55,190 +51,123 @@ type target struct {
 	estimated bool
 }
 
-// part is a target's span in one range.
-type part struct {
-	target int
-	span   *placementpb.QuotaSpan
-	// voters are the nodes left to ask, and refusals counts those of the first.
-	voters   []uint64
-	refusals int
-	// lost: the last survey had to estimate the range, so no voter is waited for.
-	lost bool
-	// again are all voters. If none is current, each is asked for whatever it has: stale is then
-	// set, and most is the largest answer.
-	again []uint64
-	stale bool
-	most  Amount
-}
-
 // survey returns, for each target, at least what it holds with all writes that were acknowledged
 // before the call, or nil. It asks the sequencer once, and each member once per round. The part of
 // a range without a current replica is estimated.
 func (c *Cluster) survey(t *background.Task, targets []target) []*Amount {
-	results := make([]*Amount, len(targets))
-	todo := c.plan(t, targets)
-	for _, p := range todo {
-		results[p.target] = &Amount{}
-		p.lost, p.again = targets[p.target].ranges.get(p.span.RangeId).lost, p.voters
+	results, parts := make([]*Amount, len(targets)), c.plan(t, targets)
+	for _, p := range parts {
+		results[p.Subject] = &Amount{}
 	}
-	for round := 0; len(todo) > 0; round++ {
-		var again []*part
-		c.ask(t, todo, func(p *part, answer *placementpb.SpanUsage) {
-			of := &targets[p.target]
-			used, done := p.take(answer, of.ranges)
-			switch sum := results[p.target]; {
-			case t.Stopped(), done && p.stale && c.reshaped(p.span):
-				results[p.target] = nil
-			case !done:
-				again = append(again, p)
-			case sum != nil:
-				*sum, of.estimated = sum.plus(used), of.estimated || p.stale
-			}
-		})
-		if todo = again; len(todo) > 0 {
-			t.Sleep(time.Millisecond << min(round, 5))
+	add := func(p *survey.Part, used Amount) {
+		if sum := results[p.Subject]; sum != nil {
+			*sum = sum.plus(used)
+		}
+	}
+	lost, err := c.run(t, targets, parts, func(answer *placementpb.SpanUsage, p *survey.Part) survey.Verdict {
+		known, used := targets[p.Subject].ranges, Amount{answer.Bytes, answer.Keys}
+		switch {
+		case !answer.Refused:
+			known.measured(p.Range.RangeId, used)
+			add(p, used)
+			return survey.Done
+		case known.get(p.Range.RangeId).lost: // the last survey has waited in vain
+			return survey.Next
+		}
+		return survey.Behind
+	})
+	var most map[*survey.Part]Amount
+	if err == nil {
+		most, err = c.largestStale(t, targets, lost)
+	}
+	if err != nil {
+		return make([]*Amount, len(targets))
+	}
+	for _, p := range lost {
+		of := &targets[p.Subject]
+		add(p, of.ranges.estimate(p.Range.RangeId, most[p]))
+		if c.reshaped(p) {
+			results[p.Subject] = nil
+		} else {
+			of.estimated = true
 		}
 	}
 	return results
 }
 
-// reshaped reports whether a span's range was split or merged since the plan. Its voters may then refuse
-// although they are current, so the span needs a new plan, not an estimate.
-func (c *Cluster) reshaped(s *placementpb.QuotaSpan) bool {
-	return !slices.ContainsFunc(c.Ranges(rangepb.Span{Start: s.Start, End: s.End}), func(d *rangepb.RangeDescriptor) bool {
-		return d.RangeId == s.RangeId && d.Epoch == s.Epoch
+// largestStale asks every voter of each part for whatever it has, and returns the largest answers.
+func (c *Cluster) largestStale(t *background.Task, targets []target, parts []*survey.Part) (map[*survey.Part]Amount, error) {
+	for _, p := range parts {
+		p.AcceptStale()
+	}
+	most := map[*survey.Part]Amount{}
+	_, err := c.run(t, targets, parts, func(answer *placementpb.SpanUsage, p *survey.Part) survey.Verdict {
+		if !answer.Refused {
+			most[p] = larger(most[p], Amount{answer.Bytes, answer.Keys})
+		}
+		return survey.Next
+	})
+	return most, err
+}
+
+// reshaped reports whether a part's range was split or merged since the plan. Its voters may then refuse
+// although they are current, so the part needs a new plan, not an estimate.
+func (c *Cluster) reshaped(p *survey.Part) bool {
+	return !slices.ContainsFunc(c.Ranges(p.Span), func(d *rangepb.RangeDescriptor) bool {
+		return d.RangeId == p.Range.RangeId && d.Epoch == p.Range.Epoch
 	})
 }
 
-// take takes the answer of the first voter, which is nil if that has failed.
-func (p *part) take(answer *placementpb.SpanUsage, h *rangeHistory) (used Amount, done bool) {
-	id := p.span.RangeId
-	if answer != nil && !answer.Refused {
-		if used = (Amount{answer.Bytes, answer.Keys}); !p.stale {
-			h.measured(id, used)
-			return used, true
-		}
-		p.most = larger(p.most, used)
-	}
-	if p.refusals++; answer == nil || p.refusals == patience || p.lost {
-		p.voters, p.refusals = p.voters[1:], 0
-	}
-	switch {
-	case len(p.voters) > 0:
-	case p.stale:
-		return h.estimate(id, p.most), true
-	default:
-		p.voters, p.lost, p.stale = p.again, true, true
-		p.span = proto.CloneOf(p.span) // the request may still be in use
-		p.span.Resolve = 0
-	}
-	return Amount{}, false
-}
-
-// plan divides the targets among their ranges. It returns nothing if the sequencer does not answer.
-func (c *Cluster) plan(t *background.Task, targets []target) (parts []*part) {
-	var epochs []*placementpb.RangeEpoch
-	position := map[uint64]int{}
+// plan divides the targets among their ranges. It returns nothing if the sequencer does not confirm them.
+func (c *Cluster) plan(t *background.Task, targets []target) []*survey.Part {
+	plan := survey.Plan{NodeID: c.NodeID, Silent: c.Silent}
 	for i, target := range targets {
-		whole := rangepb.Span{Start: target.prefix, End: adminpb.EntryEnd(target.prefix, false)}
-		for _, d := range c.Ranges(whole) {
-			at, seen := position[d.RangeId]
-			if !seen {
-				position[d.RangeId] = len(epochs)
-				epochs = append(epochs, &placementpb.RangeEpoch{RangeId: d.RangeId, Epoch: d.Epoch})
-			} else if epochs[at].Epoch != d.Epoch {
-				return nil // the directory has just changed
-			}
-			span := d.Span().Clip(whole)
-			parts = append(parts, &part{target: i, voters: c.voters(d), span: &placementpb.QuotaSpan{
-				Start: span.Start, End: span.End, RangeId: d.RangeId, Epoch: d.Epoch, Exact: target.exact,
-			}})
-		}
+		span := rangepb.Span{Start: target.prefix, End: adminpb.EntryEnd(target.prefix, false)}
+		plan.Add(i, span, c.Ranges(span))
 	}
-	if len(parts) == 0 {
+	if len(plan.Parts) == 0 {
 		return nil
 	}
-	answer, err := background.Await(t, queryTimeout, func(done func(*placementpb.QueryAnswer, error)) func() { return c.Query(epochs, done) })
-	if err != nil || answer.Refused || len(answer.Marks) != len(epochs) {
+	answer, err := background.Await(t, queryTimeout, func(done func(*placementpb.QueryAnswer, error)) func() { return c.Query(plan.Epochs, done) })
+	if err != nil || !plan.Confirm(answer) {
 		return nil
 	}
+	return plan.Parts
+}
+
+// run passes the Meters' answers to take, and returns the parts that have run out of voters. It also asks the members
+// that have failed in an earlier run, which may have scanned enough by now.
+func (c *Cluster) run(t *background.Task, targets []target, parts []*survey.Part, take func(*placementpb.SpanUsage, *survey.Part) survey.Verdict) ([]*survey.Part, error) {
+	rounds := survey.Rounds[[]*placementpb.SpanUsage]{
+		Ask: func(t *background.Task, node uint64, parts []*survey.Part) ([]*placementpb.SpanUsage, error) {
+			return c.ask(t, node, targets, parts)
+		},
+		Take: func(answers []*placementpb.SpanUsage, i int, p *survey.Part) survey.Verdict {
+			return take(answers[i], p)
+		},
+	}
+	return rounds.Run(t, parts)
+}
+
+// ask returns one member's answers to parts.
+func (c *Cluster) ask(t *background.Task, node uint64, targets []target, parts []*survey.Part) (_ []*placementpb.SpanUsage, err error) {
+	r := &placementpb.MeasureSpansRequest{ClusterId: c.ClusterID}
 	for _, p := range parts {
-		p.span.Resolve = min(answer.Marks[position[p.span.RangeId]], answer.Revision)
+		r.Spans = append(r.Spans, &placementpb.QuotaSpan{
+			Start: p.Span.Start, End: p.Span.End, RangeId: p.Range.RangeId, Epoch: p.Range.Epoch, Resolve: p.Resolve, Exact: targets[p.Subject].exact,
+		})
 	}
-	return parts
-}
-
-// voters orders the voters of a range: this node first, and silent ones last. The order is stable,
-// so that the same Meter is asked again.
-func (c *Cluster) voters(d *rangepb.RangeDescriptor) []uint64 {
-	var own, others, silent []uint64
-	for _, r := range d.Voters() {
-		switch {
-		case r.NodeId == c.NodeID:
-			own = append(own, r.NodeId)
-		case c.Silent(r.NodeId):
-			silent = append(silent, r.NodeId)
-		default:
-			others = append(others, r.NodeId)
-		}
+	resp := &placementpb.MeasureSpansResponse{}
+	if node == c.NodeID {
+		resp = c.Local(t.Context(), r)
+	} else {
+		err = background.AwaitErr(t, background.Forever, func(done func(error)) func() { return c.Call(node, r, resp, callTimeout, done) })
 	}
-	return slices.Concat(own, others, silent)
-}
-
-// call is the parts that one member is asked for in a round.
-type call struct {
-	parts    []*part
-	request  placementpb.MeasureSpansRequest
-	response *placementpb.MeasureSpansResponse
-	// answered is set after response is complete.
-	answered atomic.Bool
-}
-
-// ask sends each part to its first voter, and visits the answers. That of a failed member is nil.
-func (c *Cluster) ask(t *background.Task, parts []*part, visit func(*part, *placementpb.SpanUsage)) {
-	calls := map[uint64]*call{}
-	for _, p := range parts {
-		k := calls[p.voters[0]]
-		if k == nil {
-			k = &call{request: placementpb.MeasureSpansRequest{ClusterId: c.ClusterID}, response: &placementpb.MeasureSpansResponse{}}
-			calls[p.voters[0]] = k
-		}
-		k.parts, k.request.Spans = append(k.parts, p), append(k.request.Spans, p.span)
+	if err != nil {
+		return nil, err
 	}
-	nodes := slices.Sorted(maps.Keys(calls))
-	// An error means that the task has stopped, which leaves calls unanswered.
-	_ = background.AwaitErr(t, background.Forever, func(done func(error)) func() {
-		var cancels []func()
-		var finished atomic.Int64
-		finish := func(k *call, err error) {
-			if k.answered.Store(err == nil); finished.Add(1) == int64(len(nodes)) {
-				done(nil)
-			}
-		}
-		for _, node := range nodes {
-			if k := calls[node]; node != c.NodeID {
-				cancels = append(cancels, c.Call(node, &k.request, k.response, callTimeout, func(err error) { finish(k, err) }))
-			}
-		}
-		if k := calls[c.NodeID]; k != nil {
-			k.response = c.Local(t.Context(), &k.request)
-			finish(k, nil)
-		}
-		return func() {
-			for _, cancel := range cancels {
-				cancel()
-			}
-		}
-	})
-	for _, node := range nodes {
-		k := calls[node]
-		complete := k.answered.Load() && len(k.response.Spans) == len(k.parts)
-		for i, p := range k.parts {
-			var answer *placementpb.SpanUsage
-			if complete {
-				answer = k.response.Spans[i]
-			}
-			visit(p, answer)
-		}
+	if len(resp.Spans) != len(r.Spans) {
+		return nil, fmt.Errorf("malformed answer from node %x", node)
 	}
+	return resp.Spans, nil
 }

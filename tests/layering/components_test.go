@@ -18,7 +18,7 @@ var components = []string{
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
 	"internal/tenancy/history", "follow/internal/tenantcopy", "placement/leaders", "placement/retention", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
 	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats", "range/internal/scrub",
-	"internal/tenancy/bulkload", "proxy/internal/movein", "proxy/standby", "internal/timing/turn",
+	"internal/tenancy/bulkload", "proxy/internal/movein", "proxy/standby", "internal/timing/turn", "internal/survey",
 }
 
 // bypasses lists the functions that start a goroutine or a timer, or read the system clock.

@@ -87,7 +87,7 @@ var availabilityMutants = []mutant{
 	{
 		name: "quota-waits-for-lost-range", rule: "promise 1",
 		change: "A prefix with a quota takes no puts while one of its ranges cannot be measured.",
-		edits:  []edit{{"space/prefixquota/survey.go", "p.span.Resolve = 0", "p.stale = false"}},
+		edits:  []edit{{"space/prefixquota/survey.go", "if c.reshaped(p) {", "if true {"}},
 	},
 	{
 		name: "snapshot-never-urgent", rule: "promise 2",

@@ -40,13 +40,13 @@ var retentionMutants = []mutant{
 	{
 		name: "compacted-history-counts", rule: "R15",
 		change: "A tenant is refused for history that it has compacted, while a lost range keeps it.",
-		edits:  []edit{{"internal/tenancy/history/survey.go", "max(floors.Of(subjects[p.subject].Tenant), answer.GetCompacted(), 0)", "max(min(floors.Of(nil), 0), 0)"}},
+		edits:  []edit{{"internal/tenancy/history/survey.go", "max(floors.Of(s.Tenant), answer.GetCompacted(), 0)", "max(min(floors.Of(s.Tenant), 0), 0)"}},
 		test:   &unitTest{"./tests/simulation", "TestHistoryQuotaHitsOnlyItsTenant"},
 	},
 	{
 		name: "history-quota-compacts-a-neighbour", rule: "R15",
 		change: "A tenant above its history quota has the next tenant compacted.",
-		edits:  []edit{{"internal/tenancy/history/gate.go", "Tenant: tenant.Id, Revision", "Tenant: tenant.Id + 1, Revision"}},
+		edits:  []edit{{"internal/tenancy/history/quotas.go", "Tenant: tenant.Id, Revision", "Tenant: tenant.Id + 1, Revision"}},
 		test:   &unitTest{"./tests/simulation", "TestHistoryQuotaHitsOnlyItsTenant"},
 	},
 }

@@ -11,7 +11,7 @@ var waitMutants = []mutant{
 	{
 		name: "quota-estimates-late", rule: "promise 1",
 		change: "A prefix with a quota takes no puts for seconds after one of its ranges has become unavailable.",
-		edits:  []edit{{"space/prefixquota/survey.go", "p.refusals == patience ||", "p.refusals == 4*patience ||"}},
+		edits:  []edit{{"internal/survey/rounds.go", "p.refusals == patience {", "p.refusals == 4*patience {"}},
 		test:   &unitTest{"./tests/simulation", "TestPrefixQuotaOutlivesALostRange"},
 	},
 	{
