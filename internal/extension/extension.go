@@ -85,6 +85,7 @@ type (
 type (
 	// KeyWatcher is a Source that can watch a part of its keys.
 	KeyWatcher[Stream any] interface {
+		// WatchKeys is Watch for an interval, as etcd names it. The stream advances on the source's progress notifications.
 		WatchKeys(t *background.Task, key, rangeEnd []byte, from int64) (Stream, error)
 	}
 	// Holder is a Source that may keep history for its followers while tenants compact (R17).

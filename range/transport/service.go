@@ -252,3 +252,8 @@ func (t *Transport) refused(from string, why error) {
 		t.log.Warn("rejected Raft messages from peer", zap.String("from", from), zap.Error(why))
 	}
 }
+
+var (
+	_ frameServer    = (*Transport)(nil)
+	_ snapshotServer = (*Transport)(nil)
+)

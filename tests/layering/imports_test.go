@@ -24,6 +24,8 @@ const module = "github.com/hawser-kv/hawser"
 // clock, the network, files, the engine or Raft in where ARCHITECTURE.md says
 // "must never". A "+" is an exception from that.
 //
+// A shared leaf needs no mention if the package could make all of the leaf's imports itself.
+//
 // proxy, range and placement never import each other: they share messages in
 // proto and interfaces that each declares for itself; cmd/node wires them.
 const picture = `
@@ -33,36 +35,8 @@ durable                                                                    !time
 # the seam for time and goroutines, which any package that may import "time" may use
 background                                                                 !net !os
 
-# where a request's time goes; it has no clock of its own, so any package may use it
+# where a request's time goes; it has no clock of its own
 stages                                                                     !net !os
-
-# the switch for expensive checks, which any package may use
-internal/process/fatal                                                             !net
-internal/process/invariants                                                        !time !net
-
-# the shares of clients in a server's budgets
-internal/storage/mismatch                                                          !time !net !os
-internal/capacity/machine                                                           !time !net !os
-internal/timing/pacing                                                            !net !os
-internal/timing/doubling                                                          !time !net !os
-internal/timing/patience                                                          !net !os
-proxy/internal/fairshare                                                         !time !net !os
-
-# the token buckets of a rate limit
-proxy/internal/ratelimit                                                         !net !os
-
-# the permits that requests carry
-internal/access/permit                                                            !time !net !os
-
-# codecs without reflection
-internal/codec/fields                                                            !time !net !os
-internal/codec/kvcodec       internal/codec/fields                                     !time !net !os
-
-# the time on which servers agree, for any package that may use the placement messages
-internal/timing/clusterclock                proto/placementpb                     !net !os
-
-# the syntax of durations in flags and settings
-internal/timing/durations                                                         !net !os
 
 # the limit on repeated log lines
 loglimit                                                                   !net !os
@@ -84,160 +58,171 @@ range/keys
 # what is unavailable, and why
 availability           loglimit proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
-# GC thresholds by span, which any package may use, and the floors of tenants by key
-internal/storage/extsort                                                           !time !net !os
-internal/storage/outline       internal/storage/extsort                                    !time !net !os
-internal/storage/unlinked                                                          !net
-internal/storage/tablefile                                                         !time !net !os
-internal/storage/gc            mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-internal/tenancy/floors        proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-
-# the lease ids of tenants, for any package; and whose a lease is, for any that may import proto/placementpb
-internal/tenancy/leaseid                                                           !time !net !os !google.golang.org/grpc
-internal/capacity/load          proto/placementpb                                   !net !os
-cmd/node/internal/linkqueue                                                         !os
-internal/feature       proto/placementpb                                   !time !net !os
-internal/tenancy/leaseowner    proto/placementpb                                   !time !net !os !google.golang.org/grpc
-internal/tenancy/departure     proto/placementpb                                   !time !net !os !google.golang.org/grpc
-
-# the mark of an import's transactions
-internal/tenancy/importmark                                                        !time !net !os !google.golang.org/grpc
-internal/tenancy/cutover       proto/placementpb                                   !time !net !os !google.golang.org/grpc
-
-# the transactions of a bulk load
-internal/tenancy/bulkload      internal/timing/waits                                      !net !os
-internal/timing/waits                                                             !net !os
-
 # data at revisions: no Raft, no network, no clock, no ranges and their messages
 mvcc/spans                                                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 mvcc/counts            durable mvcc/keys                                   !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-mvcc                   internal/storage/outline durable mvcc/...                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+mvcc                   stages durable mvcc/...                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # values of mvcc in messages of rangepb, for ranges on another node
 proto/rangewire        internal/codec/kvcodec mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+
+# shared leaves
+internal/access/exposure                                                   !time !net !os !google.golang.org/grpc
+internal/access/permit                                                     !time !net !os
+internal/capacity/load proto/placementpb                                   !net !os
+internal/capacity/machine                                                  !time !net !os
+internal/capacity/rangesize proto/placementpb                              !time !net !os
+internal/codec/fields                                                      !time !net !os
+internal/codec/kvcodec internal/process/invariants                         !time !net !os
+internal/codec/pbregistry
+internal/deposit       durable proto/placementpb proto/rangepb range/keys  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+internal/deposit/depositrpc internal/deposit proto/depositpb               !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+internal/extension     mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os
+internal/feature       proto/placementpb                                   !time !net !os
+internal/process/fatal                                                     !net
+internal/process/inprocess
+internal/process/invariants                                                !time !net
+internal/storage/extsort                                                   !time !net !os
+internal/storage/gc    mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+internal/storage/mismatch                                                  !time !net !os
+internal/storage/outline                                                   !time !net !os
+internal/storage/tablefile                                                 !time !net !os
+internal/storage/unlinked                                                  !net
+internal/survey        proto/placementpb proto/rangepb                     !net !os
+internal/tenancy/bulkload                                                  !net !os
+internal/tenancy/cutover proto/placementpb                                 !time !net !os !google.golang.org/grpc
+internal/tenancy/departure proto/placementpb                               !time !net !os !google.golang.org/grpc
+internal/tenancy/floors internal/storage/gc proto/placementpb              !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+internal/tenancy/history mvcc proto/placementpb proto/rangepb              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/tenancy/hold  proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/tenancy/importmark                                                !time !net !os !google.golang.org/grpc
+internal/tenancy/leaseid                                                   !time !net !os !google.golang.org/grpc
+internal/tenancy/leaseowner proto/placementpb                              !time !net !os !google.golang.org/grpc
+internal/tenancy/movestate proto/placementpb                               !time !net !os !google.golang.org/grpc
+internal/tenancy/retained proto/placementpb proto/rangepb                  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/timing/clusterclock proto/placementpb                             !net !os
+internal/timing/doubling                                                   !time !net !os
+internal/timing/durations                                                  !net !os
+internal/timing/pacing                                                     !net !os
+internal/timing/patience                                                   !net !os
+internal/timing/turn                                                       !net !os
+internal/timing/waits                                                      !net !os
 
 # ranges
 range/shortage                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/cgroup                                                               !time !net !os
 range/raftlog          durable range/keys range/shortage                   !time !net !google.golang.org/grpc
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
-range/internal/clip          durable mvcc proto/rangepb range/keys               !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-internal/deposit       durable proto/placementpb proto/rangepb range/keys  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-internal/deposit/depositrpc  internal/deposit proto/depositpb              !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-range/replica          internal/deposit internal/codec/kvcodec range/internal/clip internal/access/permit durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
-range/engine           internal/storage/tablefile internal/process/fatal loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc mvcc/keys  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/internal/clip    durable mvcc proto/rangepb range/keys               !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/replica          stages range/internal/clip durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
+range/engine           loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc mvcc/keys  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/host             durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
+range/host             internal/feature durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/metagroup        range/raftgroup range/replica range/shortage range/store  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/remote           internal/deposit/depositrpc mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-range/peernet          internal/timing/patience loglimit range/peernet/route                                 !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+range/peernet          loglimit range/peernet/route                        !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/transport        loglimit range/peernet/...                                   !os !github.com/cockroachdb/pebble/v2 !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/snapshot         internal/storage/extsort internal/storage/outline internal/storage/tablefile range/internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/internal/scrub         durable range/keys proto/rangepb                    !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-range/integrity        range/internal/scrub loglimit range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
-range/stats/internal/sizerows  durable range/keys                          !time !net !os
-range/stats            range/stats/internal/sizerows internal/tenancy/history range/cgroup mvcc proto/...  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-range/compactor        range/shortage                                      !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/snapshot         internal/storage/gc internal/extension range/internal/clip durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
+range/internal/scrub   durable range/keys proto/rangepb                    !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/integrity        internal/storage/gc range/internal/scrub loglimit range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
+range/stats/internal/sizerows durable range/keys                           !time !net !os
+range/stats            internal/storage/gc internal/process/invariants range/stats/internal/sizerows range/cgroup mvcc proto/...  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/compactor        internal/storage/gc range/shortage                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/materialiser     mvcc range/shortage                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # placement
-placement/auth         internal/tenancy/cutover internal/access/exposure proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/auth         proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/auth/authtext placement/auth proto/placementpb                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-internal/access/exposure                                                          !time !net !os !google.golang.org/grpc
-internal/tenancy/hold          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-internal/capacity/rangesize     proto/placementpb                                   !time !net !os
-internal/tenancy/retained      proto/placementpb proto/rangepb                     !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/lease        -                                                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/meta         internal/tenancy/movestate internal/tenancy/floors durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-placement/control      internal/capacity/rangesize space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/sequencer    internal/tenancy/movestate internal/access/permit internal/tenancy/floors internal/tenancy/hold placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb      !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/lease        internal/process/invariants -                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/meta         internal/tenancy/floors durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+placement/control      internal/capacity/load internal/feature space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/sequencer    internal/tenancy/hold internal/tenancy/floors internal/feature placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/contact      -  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/catchup      placement/contact placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/catchup      internal/extension placement/contact placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/expiry       -  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/autocompact  mvcc                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/retention    internal/tenancy/history internal/tenancy/floors mvcc proto/placementpb                              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/retention    internal/tenancy/history internal/storage/gc internal/tenancy/floors internal/feature mvcc proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/planner      proto/rangepb proto/placementpb                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/client       proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/client       internal/feature proto/placementpb                  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/retry        proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/leaders      placement/planner proto/rangepb proto/placementpb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/membership   durable placement/client placement/meta placement/retry range/keys proto/rangepb proto/placementpb  !os !go.etcd.io/raft/v3
 placement/join         durable placement/membership placement/retry proto/placementpb   !net/http !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/etcddiscovery   !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement/discovery    placement/membership proto/placementpb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/remote       internal/codec/fields loglimit placement/client proto/placementpb                  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+placement/remote       internal/process/invariants loglimit placement/client proto/placementpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement              placement/... proto/rangepb proto/placementpb       !net !google.golang.org/grpc
 
 # keeping a node within its storage space
 space/alarm            placement/retry proto/placementpb                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-space/prefixquota      mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-internal/tenancy/history       mvcc proto/placementpb proto/rangepb space/prefixquota  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+space/prefixquota      internal/process/invariants mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/quota                                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/budget                                                               !time !net !os
-space/reclaim          range/engine                                        !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+space/reclaim          internal/extension range/engine                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
 # proxy: owns no data, so it never sees the engine
+proxy/internal/fairshare                                                   !time !net !os
+proxy/internal/ratelimit                                                   !net !os
 proxy/admission        internal/codec/kvcodec proxy/internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-backup/scratch         internal/storage/extsort internal/storage/unlinked                  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-proxy/internal/spill   backup/scratch proxy/internal/fairshare                   !time !net !go.etcd.io/raft/v3
+backup/scratch         internal/storage/unlinked                           !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+proxy/internal/spill   backup/scratch proxy/internal/fairshare             !time !net !go.etcd.io/raft/v3
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/remote           proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/router           internal/deposit proxy/internal/spill internal/codec/kvcodec proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/tenant           internal/tenancy/cutover proxy/internal/spill mvcc proto/placementpb                              !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/remote           internal/extension proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/router           internal/deposit internal/storage/gc internal/extension internal/codec/kvcodec internal/feature proxy/internal/spill proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/tenant           proxy/internal/spill mvcc proto/placementpb         !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/userlimit        proxy/internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/auth             internal/timing/durations proto/placementpb                !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/check            mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/auth             proto/placementpb                                   !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/check            internal/storage/gc mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/audit            logfile loglimit mvcc proto/adminpb proto/electionpb proto/lockpb proto/placementpb  !net !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/tracing          loglimit                                            !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/standby          internal/timing/waits proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/standby          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/gateway          proxy/internal/spill proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/admin            internal/capacity/rangesize internal/tenancy/retained internal/tenancy/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy                  internal/deposit/depositrpc internal/tenancy/cutover backup/scratch proxy/internal/movein internal/codec/fields internal/codec/kvcodec internal/process/inprocess internal/access/permit proxy/internal/fairshare internal/tenancy/hold internal/tenancy/retained internal/tenancy/history internal/tenancy/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/watch            internal/storage/gc internal/process/invariants mvcc mvcc/spans proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/admin            availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  internal/storage/gc internal/deposit/depositrpc internal/tenancy/floors backup/scratch proxy/internal/movein proxy/internal/fairshare loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
-backup/recovery        internal/deposit internal/access/exposure placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
+backup/recovery        placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
 backup/etcdfile        backup/scratch internal/storage/unlinked mvcc               !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/archive/memstore backup/archive                                     !net !os
 backup/pasted                                                              !time !net !os
 backup/archive         backup/pasted durable mvcc                          !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/s3              backup/archive backup/pasted                        !go.etcd.io/raft/v3 !google.golang.org/grpc
-backup/datadir         internal/process/fatal backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
-backup/export          internal/access/exposure backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
-backup/schedule        internal/tenancy/hold backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup/online          internal/tenancy/bulkload internal/tenancy/hold internal/access/exposure placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup                 internal/storage/extsort internal/storage/outline internal/storage/tablefile internal/tenancy/retained proto/rangepb internal/access/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-backup/tenantimport  internal/tenancy/bulkload internal/tenancy/cutover backup/... mvcc proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
+backup/datadir         backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
+backup/export          backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
+backup/schedule        backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+backup/online          placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+backup                 internal/storage/gc proto/rangepb backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+backup/tenantimport    backup/... mvcc proto/adminpb proto/placementpb     !os !go.etcd.io/raft/v3
 
 # following another cluster
-follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-follow/load            internal/storage/unlinked backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-internal/tenancy/movestate     proto/placementpb                                   !time !net !os !google.golang.org/grpc
-follow/internal/tenantcopy        internal/tenancy/bulkload internal/tenancy/cutover internal/tenancy/importmark backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
-proxy/internal/movein         proto/adminpb internal/timing/waits follow mvcc mvcc/spans proto/placementpb proxy/standby   !net !os
-follow                 backup/scratch internal/tenancy/cutover follow/internal/tenantcopy internal/tenancy/movestate internal/access/exposure placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/ingest          internal/feature mvcc proxy/router proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/load            backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/internal/tenantcopy internal/tenancy/bulkload internal/feature backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
+proxy/internal/movein  internal/extension proto/adminpb follow mvcc mvcc/spans proto/placementpb proxy/standby  !net !os
+follow                 internal/extension internal/feature backup/scratch follow/internal/tenantcopy placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load proto/adminpb  !net !os !google.golang.org/grpc
-follow/grpcsource      internal/tenancy/hold proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+follow/grpcsource      internal/extension proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # cmd knows everybody; its flags and commands know no data
 cmd/version
-cmd/config             logfile internal/timing/durations                          !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               internal/timing/patience internal/deposit/... cmd/node/internal/linkqueue follow/internal/tenantcopy proxy/internal/movein internal/tenancy/retained internal/tenancy/history internal/tenancy/hold availability range/internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
-cmd/hawser             backup/tenantimport internal/access/exposure internal/process/fatal internal/timing/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/config             logfile                                             !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/node/internal/linkqueue                                                !os
+cmd/node               cmd/node/internal/linkqueue availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/hawser             internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # the node as a library
-internal/process/inprocess
-internal/codec/pbregistry
 embed/internal/disk
-embed                  embed/internal/disk internal/process/fatal internal/process/inprocess backup/archive backup/datadir backup/s3 cmd/config cmd/node proxy
+embed                  embed/internal/disk backup/archive backup/datadir backup/s3 cmd/config cmd/node proxy
 embed/embedtest        embed/...
 
 # tests may import everything
-tests/...              proxy/internal/movein internal/timing/waits internal/deposit/... internal/tenancy/cutover internal/codec/kvcodec backup/tenantimport embed/... internal/access/permit internal/access/exposure internal/tenancy/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              backup/tenantimport embed/... loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.
@@ -246,6 +231,8 @@ type rule struct {
 	allowed   []string
 	forbidden []string
 	excepted  []string
+	// imports are those that the package makes.
+	imports []string
 }
 
 func parsePicture(t *testing.T) []rule {
@@ -268,7 +255,25 @@ func parsePicture(t *testing.T) []rule {
 		}
 		rules = append(rules, r)
 	}
+	for _, f := range goFiles(t) {
+		if r := findRule(rules, path.Dir(f.name)); r != nil && !f.isTest {
+			for _, spec := range f.syntax.Imports {
+				r.imports = append(r.imports, strings.Trim(spec.Path.Value, `"`))
+			}
+		}
+	}
 	return rules
+}
+
+var (
+	// sharedLeaves belong to no component.
+	sharedLeaves = []string{"internal/...", "background", "stages"}
+	// foundations are all that they may import besides each other.
+	foundations = []string{"durable", "mvcc/...", "proto/...", "range/keys"}
+)
+
+func matchesAny(patterns []string, pkg string) bool {
+	return slices.ContainsFunc(patterns, func(pattern string) bool { return matches(pattern, pkg) })
 }
 
 // matches tells if a pattern of the picture covers a package.
@@ -301,19 +306,15 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 		}
 		return "", false
 	}
-	if ours == "stages" || ours == "internal/process/invariants" || ours == "internal/storage/gc" || ours == "internal/timing/doubling" || ours == "internal/timing/pacing" || ours == "internal/capacity/machine" || ours == "internal/storage/mismatch" || ours == "background" && !slices.Contains(r.forbidden, "time") {
+	if matchesAny(r.allowed, ours) {
 		return "", false
 	}
-	if ours == "internal/tenancy/leaseid" || ours == "internal/tenancy/importmark" {
+	refused := func(imported string) bool {
+		_, bad := violations(rules, pkg, imported)
+		return bad
+	}
+	if leaf := findRule(rules, ours); leaf != nil && matchesAny(sharedLeaves, ours) && !slices.ContainsFunc(leaf.imports, refused) {
 		return "", false
-	}
-	if ours == "internal/tenancy/leaseowner" || ours == "internal/tenancy/departure" || ours == "internal/timing/clusterclock" || ours == "internal/feature" || ours == "internal/capacity/load" {
-		ours = "proto/placementpb"
-	}
-	for _, a := range r.allowed {
-		if matches(a, ours) {
-			return "", false
-		}
 	}
 	return "must not import " + ours + ": declare an interface with the methods used and let cmd/node pass the value; " +
 		"if the design did change, change the picture, ARCHITECTURE.md and the code together", true
@@ -350,6 +351,16 @@ func TestImportsFollowThePicture(t *testing.T) {
 	for _, r := range rules {
 		if !slices.ContainsFunc(sortedKeys(seen), func(pkg string) bool { return matches(r.pattern, pkg) }) {
 			t.Errorf("the picture of tests/layering has a line for %s, which does not exist: remove the line", r.pattern)
+		}
+	}
+}
+
+func TestSharedLeavesImportNoComponent(t *testing.T) {
+	for _, r := range parsePicture(t) {
+		for _, allowed := range r.allowed {
+			if matchesAny(sharedLeaves, r.pattern) && !matchesAny(sharedLeaves, allowed) && !matchesAny(foundations, allowed) {
+				t.Errorf("%s imports %s, so it is no leaf: move it into its owner's internal folder", r.pattern, allowed)
+			}
 		}
 	}
 }
@@ -392,6 +403,9 @@ func TestThePictureRefusesWhatItShould(t *testing.T) {
 		{"cmd/node", module + "/placement/sequencer", false},
 		{"cmd/node", module + "/tests/compat", true},
 		{"tests/compat", module + "/cmd/node", false},
+		{"mvcc", module + "/internal/timing/doubling", false},
+		{"mvcc", module + "/internal/timing/turn", true},
+		{"mvcc", module + "/internal/feature", true},
 		{"nowhere", "fmt", true},
 	} {
 		if _, bad := violations(rules, tc.pkg, tc.imported); bad != tc.bad {

@@ -44,7 +44,7 @@ func uncheckedAssertions(files []*goFile) (found []string) {
 			case *ast.TypeAssertExpr:
 				if literal, ok := n.Type.(*ast.InterfaceType); ok && slices.ContainsFunc(literal.Methods.List, isOwnMethod) {
 					found = append(found, f.position(n))
-				} else if n.Type != nil {
+				} else if n.Type != nil && !isContainerValue(n.X) {
 					asserted[f.position(n)] = name(n.Type)
 				}
 			}
@@ -57,6 +57,12 @@ func uncheckedAssertions(files []*goFile) (found []string) {
 	}
 	slices.Sort(found)
 	return found
+}
+
+// isContainerValue reports whether e takes a value back from a context or a list, where it was put with its type.
+func isContainerValue(e ast.Expr) bool {
+	text, _, _ := strings.Cut(types.ExprString(e), "(")
+	return strings.HasSuffix(text, ".Value")
 }
 
 func isOwnMethod(m *ast.Field) bool {

@@ -18,7 +18,6 @@ import (
 // Source is a follower's source whose watches have previous values.
 type Source interface {
 	follow.Source
-	// WatchKeys is Watch for an interval, as etcd names it. The stream advances on the source's progress notifications.
 	extension.KeyWatcher[follow.Stream]
 }
 
