@@ -9,20 +9,6 @@ import (
 	"strings"
 )
 
-// compare returns the declarations of released that current has lost or changed, and how many it
-// checked. The values of constants may change.
-func compare(released, current map[string]*types.Package) (breaks []string, checked int) {
-	old, now := describe(released, nil), describe(current, movedTypes(released, current))
-	for _, name := range slices.Sorted(maps.Keys(old)) {
-		if is, ok := now[name]; !ok {
-			breaks = append(breaks, name+": removed")
-		} else if is != old[name] {
-			breaks = append(breaks, fmt.Sprintf("%s: changed from %s to %s", name, old[name], is))
-		}
-	}
-	return breaks, len(old)
-}
-
 // movedTypes returns the released names of the types that these names are now aliases of.
 func movedTypes(released, current map[string]*types.Package) map[*types.TypeName]string {
 	moved := make(map[*types.TypeName]string)
@@ -43,14 +29,24 @@ func movedTypes(released, current map[string]*types.Package) map[*types.TypeName
 	return moved
 }
 
-// api collects a description of each exported declaration, by name.
-type api struct {
-	declarations map[string]string
-	moved        map[*types.TypeName]string
+// declaration describes one thing that a program can use.
+type declaration struct {
+	text string
+	// hidden are the types in text that the program cannot name, in order.
+	hidden []*types.Named
 }
 
-func describe(pkgs map[string]*types.Package, moved map[*types.TypeName]string) map[string]string {
-	a := api{make(map[string]string), moved}
+// api collects declarations by name.
+type api struct {
+	declarations map[string]declaration
+	moved        map[*types.TypeName]string
+	// hidden are the hidden types that text has met since the last add.
+	hidden []*types.Named
+}
+
+// describe returns the exported declarations of packages.
+func describe(pkgs map[string]*types.Package, moved map[*types.TypeName]string) map[string]declaration {
+	a := api{declarations: make(map[string]declaration), moved: moved}
 	for path, p := range pkgs {
 		for _, name := range p.Scope().Names() {
 			if token.IsExported(name) {
@@ -61,40 +57,57 @@ func describe(pkgs map[string]*types.Package, moved map[*types.TypeName]string) 
 	return a.declarations
 }
 
-func (a api) addObject(name string, o types.Object) {
+// describeType returns the declarations of one type under a name.
+func describeType(name string, t types.Type, moved map[*types.TypeName]string) map[string]declaration {
+	a := api{declarations: make(map[string]declaration), moved: moved}
+	a.addType(name, t)
+	return a.declarations
+}
+
+func (a *api) add(name, text string) {
+	a.declarations[name] = declaration{text, a.hidden}
+	a.hidden = nil
+}
+
+// isInternal reports whether other modules cannot import a package.
+func isInternal(path string) bool { return strings.Contains("/"+path+"/", "/internal/") }
+
+func (a *api) addObject(name string, o types.Object) {
 	switch o.(type) {
 	case *types.Const:
-		a.declarations[name] = "const " + a.text(o.Type())
+		a.add(name, "const "+a.text(o.Type()))
 	case *types.Func: // may become a variable
-		a.declarations[name] = a.text(o.Type())
+		a.add(name, a.text(o.Type()))
 	case *types.Var:
-		a.declarations[name], a.declarations[name+" (assignable)"] = a.text(o.Type()), ""
+		a.add(name, a.text(o.Type()))
+		a.add(name+" (assignable)", "")
 	case *types.TypeName:
 		a.addType(name, o.Type())
 	}
 }
 
-func (a api) addType(name string, t types.Type) {
-	// An interface is described whole, because a new method breaks its implementations.
-	a.declarations[name] = "type " + a.text(t.Underlying())
+func (a *api) addType(name string, t types.Type) {
 	if _, ok := t.Underlying().(*types.Struct); ok {
-		a.declarations[name] = "struct"
+		a.add(name, "struct")
 		a.addFields(name, t, t, make(map[*types.Struct]bool))
+	} else {
+		// An interface is described whole, because a new method breaks its implementations.
+		a.add(name, "type "+a.text(t.Underlying()))
 	}
 	if types.Comparable(t) {
-		a.declarations[name+" (comparable)"] = ""
+		a.add(name+" (comparable)", "")
 	}
 	for receiver, t := range map[string]types.Type{name: t, "(*" + name + ")": types.NewPointer(t)} {
 		for m := range types.NewMethodSet(t).Methods() {
 			if m.Obj().Exported() {
-				a.declarations[receiver+"."+m.Obj().Name()] = a.text(m.Type())
+				a.add(receiver+"."+m.Obj().Name(), a.text(m.Type()))
 			}
 		}
 	}
 }
 
 // addFields adds the fields that outer has from inner, which is outer or a type embedded in it.
-func (a api) addFields(name string, outer, inner types.Type, seen map[*types.Struct]bool) {
+func (a *api) addFields(name string, outer, inner types.Type, seen map[*types.Struct]bool) {
 	if p, ok := types.Unalias(inner).(*types.Pointer); ok {
 		inner = p.Elem()
 	}
@@ -105,9 +118,9 @@ func (a api) addFields(name string, outer, inner types.Type, seen map[*types.Str
 	seen[s] = true
 	for f := range s.Fields() {
 		if found, index, _ := types.LookupFieldOrMethod(outer, true, nil, f.Name()); f.Exported() && found == f {
-			a.declarations[name+"."+f.Name()] = "field " + a.text(f.Type())
+			a.add(name+"."+f.Name(), "field "+a.text(f.Type()))
 			if len(index) == 1 {
-				a.declarations[name+"."+f.Name()+" (in literals)"] = ""
+				a.add(name+"."+f.Name()+" (in literals)", "")
 			}
 		}
 		if f.Embedded() {
@@ -116,12 +129,17 @@ func (a api) addFields(name string, outer, inner types.Type, seen map[*types.Str
 	}
 }
 
-// text is a type without aliases and parameter names, and with moved types under their old names.
-func (a api) text(t types.Type) string {
+// text is a type without aliases and parameter names, and with moved types under their old names. A type
+// that other modules cannot name is "hidden", whatever its name and package.
+func (a *api) text(t types.Type) string {
 	var parts []string
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
 		name, moved := a.moved[t.Obj()]
+		if p := t.Obj().Pkg(); !moved && p != nil && (isInternal(p.Path()) || !t.Obj().Exported()) {
+			a.hidden = append(a.hidden, t)
+			return "hidden"
+		}
 		if !moved {
 			name, _, _ = strings.Cut(t.Origin().String(), "[")
 		}

@@ -5,6 +5,8 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"path"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -13,12 +15,12 @@ type module map[string]*types.Package
 
 func (m module) Import(path string) (*types.Package, error) { return m[path], nil }
 
-// compile returns a module with the packages q and p, of which p may import q.
+// compile returns a module with the packages q and p, of which p may import q, or its copy internal/q.
 func compile(t *testing.T, p, q string) module {
 	t.Helper()
 	m, files := module{}, token.NewFileSet()
-	for _, pkg := range [][2]string{{"q", q}, {"p", p}} {
-		file, err := parser.ParseFile(files, "", "package "+pkg[0]+";"+pkg[1], 0)
+	for _, pkg := range [][2]string{{"q", q}, {"internal/q", q}, {"p", p}} {
+		file, err := parser.ParseFile(files, "", "package "+path.Base(pkg[0])+";"+pkg[1], 0)
 		if err == nil {
 			m[pkg[0]], err = (&types.Config{Importer: m}).Check(pkg[0], files, []*ast.File{file}, nil)
 		}
@@ -26,6 +28,7 @@ func compile(t *testing.T, p, q string) module {
 			t.Fatal(err)
 		}
 	}
+	delete(m, "internal/q")
 	return m
 }
 
@@ -47,6 +50,30 @@ func TestCompare(t *testing.T) {
 	} {
 		breaks, _ := compare(compile(t, tc.released, ""), compile(t, tc.p, tc.q))
 		if got := strings.Join(breaks, "\n"); !strings.HasPrefix(got, tc.want) || len(breaks) != min(len(tc.want), 1) {
+			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
+		}
+	}
+}
+
+func TestInternalTypes(t *testing.T) {
+	const (
+		useT  = "func F() *q.T { return nil }"
+		withT = "type T struct{ Next *T; U U }; type U int; func (U) M() {}"
+	)
+	released := compile(t, `import "internal/q";`+useT, withT+"; type Unused int")
+	for _, tc := range []struct{ name, p, q, want string }{
+		{"unexposed type removed", useT, withT, ""},
+		{"renamed", "func F() *q.V { return nil }", "type V struct{ Next *V; U w }; type w int; func (w) M() {}", ""},
+		{"field removed", useT, "type T struct{ Next *T }", "internal/q.T.U: removed"},
+		{"method of a field removed", useT, "type T struct{ Next *T; U U }; type U int", "internal/q.U.M: removed"},
+		{"new leak", useT + "; var V []q.U", withT, "p.V: exposes internal/q.U"},
+		{"alias", useT + "; var V []q.U; type U = q.U", withT, ""},
+	} {
+		current := compile(t, `import "internal/q";`+tc.p, tc.q)
+		delete(released, "q")
+		got, _ := compare(released, current)
+		got = append(got, newLeaks(released, current)...)
+		if tc.want == "" && len(got) > 0 || tc.want != "" && !slices.Contains(got, tc.want) {
 			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
 		}
 	}

@@ -2,7 +2,10 @@
 //
 //	apicheck RELEASE_DIR MODULE_DIR
 //
-// It leaves out commands and the packages under tests/ and internal/. golang.org/x/exp/apidiff does not fit,
+// It leaves out commands and the packages under tests/ and internal/. It does compare the fields and methods of the
+// internal types that exported declarations expose, and rejects a new declaration that exposes one.
+//
+// golang.org/x/exp/apidiff does not fit,
 // because it reports every type that has moved to another package and left an alias.
 package main
 
@@ -11,6 +14,7 @@ import (
 	"fmt"
 	"go/types"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/tools/go/packages"
@@ -36,11 +40,15 @@ func run(args []string) error {
 		return err
 	}
 	breaks, checked := compare(released, current)
-	for _, b := range breaks {
+	leaks := newLeaks(released, current)
+	for _, b := range slices.Concat(breaks, leaks) {
 		fmt.Println(b)
 	}
 	if len(breaks) > 0 {
 		return fmt.Errorf("%d incompatible changes; keep released names working with aliases or forwarders", len(breaks))
+	}
+	if len(leaks) > 0 {
+		return fmt.Errorf("%d new uses of internal types; unexport the declaration, or make the type public with an alias", len(leaks))
 	}
 	fmt.Printf("%d declarations in %d packages are compatible\n", checked, len(released))
 	return nil
@@ -55,7 +63,7 @@ func load(dir string) (map[string]*types.Package, error) {
 	}
 	var paths []string
 	for _, p := range listed {
-		if p.Name != "main" && p.Module != nil && !strings.HasPrefix(p.PkgPath, p.Module.Path+"/tests/") && !strings.Contains(p.PkgPath+"/", "/internal/") {
+		if p.Name != "main" && p.Module != nil && !strings.HasPrefix(p.PkgPath, p.Module.Path+"/tests/") && !isInternal(p.PkgPath) {
 			paths = append(paths, p.PkgPath)
 		}
 	}
