@@ -27,7 +27,7 @@ type tenantCopy struct {
 
 func (g *tenantTarget) newCopy(s *session, _ *ingest.Writer) localCopy {
 	failed := func(err error) { s.end(fmt.Errorf("copy into the tenant: %w", err)) }
-	return &tenantCopy{Copy: g.NewCopy(s.Cluster, g.state, s.first.State, failed), target: g, s: s}
+	return &tenantCopy{Copy: tenantcopy.New(g.Node, s.Cluster, g.state, s.first.State, failed), target: g, s: s}
 }
 
 func (c *tenantCopy) open(t *background.Task) error { return c.Open(t, c.s.source) }

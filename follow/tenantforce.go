@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -71,7 +72,7 @@ func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReq
 	}
 	taken := current.State
 	known := max(RecordOf(taken).Report.SourceRevision, taken.Copied)
-	exact, err := g.NewCopy(a.cfg.Cluster, g.state, taken, func(error) {}).Settle(t, known+bump)
+	exact, err := tenantcopy.New(g.Node, a.cfg.Cluster, g.state, taken, func(error) {}).Settle(t, known+bump)
 	if err != nil {
 		return nil, fmt.Errorf("return the tenant to its checkpoint: %w", err)
 	}

@@ -34,6 +34,8 @@ type declaration struct {
 	text string
 	// hidden are the types in text that the program cannot name, in order.
 	hidden []*types.Named
+	// inputs are the types to which the parameters of a function point.
+	inputs []types.Type
 }
 
 // api collects declarations by name.
@@ -65,7 +67,7 @@ func describeType(name string, t types.Type, moved map[*types.TypeName]string) m
 }
 
 func (a *api) add(name, text string) {
-	a.declarations[name] = declaration{text, a.hidden}
+	a.declarations[name] = declaration{text: text, hidden: a.hidden}
 	a.hidden = nil
 }
 
@@ -77,13 +79,24 @@ func (a *api) addObject(name string, o types.Object) {
 	case *types.Const:
 		a.add(name, "const "+a.text(o.Type()))
 	case *types.Func: // may become a variable
-		a.add(name, a.text(o.Type()))
+		a.addFunc(name, o.Type().(*types.Signature))
 	case *types.Var:
 		a.add(name, a.text(o.Type()))
 		a.add(name+" (assignable)", "")
 	case *types.TypeName:
 		a.addType(name, o.Type())
 	}
+}
+
+func (a *api) addFunc(name string, s *types.Signature) {
+	a.add(name, a.text(s))
+	d := a.declarations[name]
+	for param := range s.Params().Variables() {
+		if p, ok := param.Type().(*types.Pointer); ok {
+			d.inputs = append(d.inputs, p.Elem())
+		}
+	}
+	a.declarations[name] = d
 }
 
 func (a *api) addType(name string, t types.Type) {

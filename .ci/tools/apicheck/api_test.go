@@ -78,3 +78,12 @@ func TestInternalTypes(t *testing.T) {
 		}
 	}
 }
+
+func TestTypeThatIsOnlyTakenMayChange(t *testing.T) {
+	for f, breaks := range map[string]bool{"func F(*t) {}": false, "func F(v *t) *t { return v }": true, "func F(func(*t)) {}": true} {
+		got, _ := compare(compile(t, f+"; type t struct{ A int }", ""), compile(t, f+"; type t struct{}", ""))
+		if (len(got) > 0) != breaks {
+			t.Errorf("%s: got %q", f, got)
+		}
+	}
+}

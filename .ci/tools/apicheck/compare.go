@@ -34,8 +34,13 @@ func (c *comparison) declarations(old, now map[string]declaration) {
 		case is.text != was.text:
 			c.breaks = append(c.breaks, fmt.Sprintf("%s: changed from %s to %s", name, was.text, is.text))
 		default:
-			for i := range was.hidden {
-				c.hiddenType(was.hidden[i], is.hidden[i])
+			for i, t := range was.hidden {
+				// A pointer that a function only takes gives its caller no value to use.
+				if at := slices.Index(was.inputs, types.Type(t)); at >= 0 {
+					was.inputs = slices.Delete(was.inputs, at, at+1)
+				} else {
+					c.hiddenType(t, is.hidden[i])
+				}
 			}
 		}
 	}

@@ -40,7 +40,7 @@ func run(args []string) error {
 		return err
 	}
 	breaks, checked := compare(released, current)
-	leaks := newLeaks(released, current)
+	leaks := slices.DeleteFunc(newLeaks(released, current), isAccepted)
 	for _, b := range slices.Concat(breaks, leaks) {
 		fmt.Println(b)
 	}

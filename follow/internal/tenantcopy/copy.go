@@ -71,8 +71,8 @@ type Copy struct {
 	ahead int64
 }
 
-// NewCopy returns the copy of the writer that has just taken over a tenant's state. Open must precede any read or write.
-func (n *Node) NewCopy(state *ingest.Cluster, known func() *placementpb.FollowState, taken *placementpb.FollowState, onFailure func(error)) *Copy {
+// New returns the copy of the writer that has just taken over a tenant's state. Open must precede any read or write.
+func New(n *Node, state *ingest.Cluster, known func() *placementpb.FollowState, taken *placementpb.FollowState, onFailure func(error)) *Copy {
 	c := &Copy{node: n, state: state, known: known, tenant: taken.Tenant, attempt: taken.Writer, onFailure: onFailure, written: taken.CopiedAt}
 	c.checkpoints = []checkpoint{{taken.Copied, taken.CopiedAt}}
 	c.applied.Store(max(taken.Copied, 1))
