@@ -43,7 +43,7 @@ func (s *Store) Tick() {
 // maxLateTicks is below any election timeout.
 const maxLateTicks = 3
 
-// run does a round. Members and their callbacks write to the engine themselves now
+// run does a round, and then balances. Members and their callbacks write to the engine themselves now
 // and then, so all of it is guarded: what the engine makes of a failed write is the
 // store's fault wherever it comes.
 func (s *shard) run() (worked bool, err error) {
@@ -56,7 +56,8 @@ func (s *shard) run() (worked bool, err error) {
 		s.shut(err)
 		return worked, err
 	}
-	return worked, nil
+	moved := s.balance()
+	return worked || moved, nil
 }
 
 // doRound is run without what becomes of a fault: its error is one, and the store
@@ -330,6 +331,9 @@ func (s *shard) shut(err error) {
 		sl := s.mu.slots[id]
 		items = append(items, sl.inbox...)
 		sl.inbox = nil
+		if sl.arriving {
+			s.addLoaded(sl)
+		}
 	}
 	clear(s.mu.slots)
 	s.mu.ready, s.mu.metaReady = nil, false

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"runtime"
+	"runtime/pprof"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -19,9 +20,17 @@ func (s *Store) Start(ctx context.Context) {
 	for _, sh := range s.shards {
 		sh.toSync = make(chan syncing, syncQueue)
 		s.workers.Go(func() { sh.waitForSyncs() })
-		s.workers.Go(func() { sh.work(ctx) })
+		s.workers.Go(func() { pprof.Do(ctx, sh.profileLabels(), sh.work) })
 	}
 	s.workers.Go(func() { s.keepTime(ctx) })
+}
+
+// profileLabels tells the meta group's worker from the others in a CPU profile.
+func (s *shard) profileLabels() pprof.LabelSet {
+	if s.index == s.store.cfg.Shards {
+		return pprof.Labels("worker", "meta")
+	}
+	return pprof.Labels("worker", "ranges")
 }
 
 // syncQueue bounds the syncs in flight of a shard that appends without asking

@@ -43,6 +43,10 @@ type shard struct {
 	roundWork    int64
 	workingUntil atomic.Int64
 
+	// workload is the sum of the slots' workloads, and phase the last one that balance has seen.
+	workload atomic.Int64
+	phase    int64
+
 	// loaded holds the slots with a member, by id, so that ticks come in an
 	// order that does not depend on a map.
 	loaded []*slot
@@ -87,6 +91,12 @@ type slot struct {
 	unload   bool  // Round.Unload
 	failure  error // Round.Fail; sticky
 
+	// The worker's, for balancing.
+	work     int64      // in this period, in bytes
+	workload int64      // the moving average of work
+	arriving bool       // handed over, and not yet in shard.loaded
+	carried  []slotFunc // the OnDurable callbacks that came along
+
 	// The worker's, for the gatherer.
 	wrote    bool   // got a small write since its last append
 	appended bool   // Round.NeedSync, in this round
@@ -116,9 +126,13 @@ func (s *shard) wakeUp() {
 	}
 }
 
-// post returns the reason why an item is refused.
+// post queues an item, or returns why it is refused. It follows a group that has just moved.
 func (s *shard) post(id uint64, ev any) error {
 	s.mu.Lock()
+	if owner := s.store.shardOf(id); owner != s {
+		s.mu.Unlock()
+		return owner.post(id, ev)
+	}
 	if err := s.mu.refusing; err != nil {
 		s.mu.Unlock()
 		return err
@@ -211,6 +225,9 @@ func (s *shard) visit(sl *slot) {
 		sl.touched = true
 		s.touched = append(s.touched, sl)
 	}
+	if sl.arriving {
+		s.adopt(sl)
+	}
 	s.takeRevivals(sl)
 	if err := s.load(sl); err != nil {
 		for _, ev := range s.items {
@@ -220,6 +237,7 @@ func (s *shard) visit(sl *slot) {
 		return
 	}
 	items := s.items
+	before := s.workInRound()
 	s.store.gather.delivering(sl, items)
 	for _, ev := range items {
 		sl.member.Handle(ev)
@@ -230,7 +248,11 @@ func (s *shard) visit(sl *slot) {
 	s.counters.flushes.Add(1)
 	sl.member.Flush(&s.round)
 	s.round.slot = nil
+	sl.work += s.workInRound() - before + int64(len(items))*itemBytes
 }
+
+// workInRound returns the bytes that members have staged or reported as progress.
+func (s *shard) workInRound() int64 { return int64(s.round.Batch.Len()) + s.roundWork }
 
 func (s *shard) load(sl *slot) error {
 	if sl.failure != nil {
@@ -257,11 +279,15 @@ func (s *shard) load(sl *slot) error {
 		return err
 	}
 	sl.member = m
+	s.addLoaded(sl)
+	s.counters.loads.Add(1)
+	return nil
+}
+
+func (s *shard) addLoaded(sl *slot) {
 	at, _ := slices.BinarySearchFunc(s.loaded, sl.id, bySlotID)
 	s.loaded = slices.Insert(s.loaded, at, sl)
-	s.counters.loads.Add(1)
 	s.counters.loaded.Add(1)
-	return nil
 }
 
 func bySlotID(sl *slot, id uint64) int { return cmp.Compare(sl.id, id) }

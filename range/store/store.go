@@ -52,10 +52,12 @@ type Config struct {
 	Logger *zap.Logger
 	// Transport may be nil: messages to peers are dropped.
 	Transport Transport
-	// Shards is the number of workers that the ranges are spread over: group id
-	// modulo Shards says whose a group is. Ids are given out in order, so no shard
-	// has many more than another. Default 1.
+	// Shards is the number of workers that the ranges are spread over. A range starts
+	// on the worker of its id modulo Shards, and moves by load. Default 1.
 	Shards int
+	// BusyBytes is the work in ten ticks from which a worker gives ranges to idler ones.
+	// Default 4 MiB, or a few thousand small writes.
+	BusyBytes int64
 	// MetaShard gives the meta group a worker of its own, with the index Shards, so
 	// that its work never waits behind that of a range. Else it is the first
 	// shard's, where it goes first in each pass.
@@ -118,6 +120,7 @@ func (c *Config) ensureDefaults() {
 		c.Fault = engine.NewFault()
 	}
 	c.Shards = cmp.Or(c.Shards, 1)
+	c.BusyBytes = cmp.Or(c.BusyBytes, 4<<20)
 	c.TickInterval = cmp.Or(c.TickInterval, 100*time.Millisecond)
 	c.MaxSyncs = cmp.Or(c.MaxSyncs, 2)
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, 4<<20)
@@ -146,9 +149,10 @@ func (c *Config) validate() error {
 
 // Store hosts the members of a node.
 type Store struct {
-	cfg    Config
-	shards []*shard
-	gather gatherer
+	cfg        Config
+	shards     []*shard
+	gather     gatherer
+	assignment assignment
 	// busy has the nanoseconds that each shard has spent in rounds.
 	busy []atomic.Int64
 
@@ -192,9 +196,13 @@ func (c *Config) workers() int {
 // SyncNext take an index below it.
 func (s *Store) Workers() int { return len(s.shards) }
 
+// shardOf returns a group's worker. That stays true on the worker itself, and under its lock.
 func (s *Store) shardOf(id uint64) *shard {
 	if id == metaGroup && s.cfg.MetaShard {
 		return s.shards[s.cfg.Shards]
+	}
+	if sh := s.assignment.get(id); sh != nil {
+		return sh
 	}
 	return s.shards[id%uint64(s.cfg.Shards)]
 }

@@ -101,6 +101,7 @@ func (n *simNode) config() node.CoreConfig {
 		PlanningDelay: w.planningDelay,
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true, TickInterval: tickInterval,
+			BusyBytes: 1, // Ranges move between workers under any load.
 			FreeBytes: func() (uint64, error) {
 				if n.full {
 					return 0, nil
