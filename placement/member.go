@@ -6,6 +6,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -69,7 +70,7 @@ func NewMember(s *Service, g Group) *Member { return &Member{s: s, group: g} }
 func (m *Member) Drive() {
 	s := m.s
 	s.mu.Lock()
-	s.mu.awake, s.mu.wanted = false, false
+	s.mu.awake = false
 	seq := s.mu.seq
 	m.maybeStepDownLocked()
 	if term := m.group.Term(); m.group.Serving() && term > m.led && !s.mu.leaving {
@@ -85,28 +86,8 @@ func (m *Member) Drive() {
 	m.departLocked()
 	seq.Cut()
 	s.readyLocked()
-	bytes := 0
-	for len(s.mu.proposals) > 0 && bytes < maxProposedBytes {
-		proposals := s.mu.proposals
-		s.mu.proposals = nil
-		for i, cmd := range proposals {
-			if bytes >= maxProposedBytes {
-				s.mu.proposals = proposals[i:]
-				break
-			}
-			data := meta.EncodeCommand(cmd)
-			bytes += len(data)
-			if err := m.group.Propose(data); err != nil {
-				// The sequencer validated every later command as if this one
-				// would commit, so it cannot continue without it.
-				s.log.Warn("meta group proposal dropped", zap.Uint64("epoch", m.led), zap.Error(err))
-				m.stepDownLocked()
-				m.resign()
-				break
-			}
-		}
-		s.readyLocked()
-	}
+	s.mu.wanted = false
+	m.proposeLocked()
 	if round := s.mu.round; round != 0 {
 		s.mu.round = 0
 		// An error says that leadership is lost: the next Drive sees it. A
@@ -115,13 +96,51 @@ func (m *Member) Drive() {
 			s.log.Debug("round not begun", zap.Error(err))
 		}
 	}
-	s.mu.wanted = len(s.mu.proposals) > 0
+	s.mu.wanted = s.mu.wanted || len(s.mu.proposals) > 0
 	done := append(s.takeHandedOverLocked(), s.mu.told...)
 	s.mu.told = nil
 	s.unlockAndDeliver()
 	for _, f := range done {
 		f()
 	}
+}
+
+// proposeLocked gives the group the waiting proposals, in order. It may release the lock meanwhile.
+func (m *Member) proposeLocked() {
+	s := m.s
+	for bytes := 0; len(s.mu.proposals) > 0 && bytes < maxProposedBytes; {
+		cmd := s.mu.proposals[0]
+		s.mu.proposals[0] = nil
+		s.mu.proposals = s.mu.proposals[1:]
+		propose := m.propose
+		if cmd.GetTransaction() != nil {
+			propose = m.proposeUnlocking
+		}
+		size, err := propose(cmd)
+		if err != nil {
+			// The sequencer validated every later command as if this one
+			// would commit, so it cannot continue without it.
+			s.log.Warn("meta group proposal dropped", zap.Uint64("epoch", m.led), zap.Error(err))
+			m.stepDownLocked()
+			m.resign()
+			s.readyLocked()
+			return
+		}
+		bytes += size
+	}
+}
+
+func (m *Member) propose(cmd *placementpb.MetaCommand) (size int, err error) {
+	data := meta.EncodeCommand(cmd)
+	return len(data), m.group.Propose(data)
+}
+
+// proposeUnlocking lets requests pass while a transaction's values are copied. Nothing joins or changes
+// that entry once it has left the sequencer.
+func (m *Member) proposeUnlocking(cmd *placementpb.MetaCommand) (size int, err error) {
+	m.s.mu.Unlock()
+	defer m.s.mu.Lock()
+	return m.propose(cmd)
 }
 
 // Follow ends S if this node does not lead any more. It must run after the group has heard

@@ -153,28 +153,55 @@ func (s *Service) nodesLocked() {
 	s.mu.nodes = slices.Sorted(maps.Keys(s.mu.links))
 }
 
-// Receive gives S a message of a node; the service owns it then. While this
-// node does not lead the meta group the message is dropped: the node hears from
-// the new S when it leads.
+// maxBatch bounds the messages that are handled under one hold of the lock.
+const maxBatch = 64
+
+// Receive gives the sequencer a message of a node, and owns it from then on. Unless this node
+// leads the meta group, the message is dropped: its sender will hear from the next sequencer.
 func (s *Service) Receive(m *placementpb.ToSequencer) {
-	if m.GetWitness() != nil {
-		s.witness(m)
-		return
+	s.receive([]*placementpb.ToSequencer{m})
+}
+
+// ReceiveAll is Receive for messages that have arrived together. They share the lock, a confirmation
+// round and a wake-up of the worker. The caller keeps the slice.
+func (s *Service) ReceiveAll(messages []*placementpb.ToSequencer) {
+	for batch := range slices.Chunk(messages, maxBatch) {
+		s.receive(batch)
 	}
+}
+
+func (s *Service) receive(batch []*placementpb.ToSequencer) {
+	var follows uint64
+	for _, m := range batch {
+		s.expectEntry(m)
+		if m.GetWitness() != nil && s.cfg.Follows != nil {
+			follows = s.cfg.Follows()
+		}
+	}
+	s.mu.Lock()
+	for _, m := range batch {
+		if m.GetWitness() != nil {
+			s.witnessLocked(m, follows)
+			continue
+		}
+		s.noteTimeLocked(m)
+		s.mu.seq.Receive(m)
+		if s.mu.departure.phase == dismissing {
+			s.mu.wanted = true // it may be the last node that the departure waits for
+		}
+		s.readyLocked()
+	}
+	s.unlockAndDeliver()
+}
+
+// expectEntry announces the entry that a message will cause, if that may be large.
+func (s *Service) expectEntry(m *placementpb.ToSequencer) {
 	if commit := m.GetTxnCommit(); commit != nil && s.cfg.ExpectEntry != nil {
 		s.cfg.ExpectEntry(proto.Size(commit))
 	}
 	if ingest := m.GetFollow().GetIngest(); ingest != nil && s.cfg.ExpectEntry != nil {
 		s.cfg.ExpectEntry(proto.Size(ingest))
 	}
-	s.mu.Lock()
-	s.noteTimeLocked(m)
-	s.mu.seq.Receive(m)
-	if s.mu.departure.phase == dismissing {
-		s.mu.wanted = true // it may be the last node that the departure waits for
-	}
-	s.readyLocked()
-	s.unlockAndDeliver()
 }
 
 // Query answers a query at once, or says that it cannot; then the caller sends
@@ -344,14 +371,25 @@ func (s *Service) Apply(b *pebble.Batch, index, term uint64, data []byte) error 
 		return fmt.Errorf("placement: entry %d: %w", index, err)
 	}
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mu.applied = index
-	changes, err := s.mu.state.Apply(index, term, cmd)
+	state := s.mu.state
+	changes, err := s.applyLocked(index, term, cmd)
+	s.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("placement: %w", err)
 	}
-	if err := s.mu.state.Stage(b, changes); err != nil {
+	// Only this worker changes the state, so it encodes the rows without the lock.
+	if err := state.Stage(b, changes); err != nil {
 		return fmt.Errorf("placement: %w", err)
+	}
+	return nil
+}
+
+// applyLocked applies a command to the state in memory, and tells the sequencer.
+func (s *Service) applyLocked(index, term uint64, cmd *placementpb.MetaCommand) (meta.Changes, error) {
+	s.mu.applied = index
+	changes, err := s.mu.state.Apply(index, term, cmd)
+	if err != nil {
+		return changes, err
 	}
 	if !changes.Ignored {
 		s.mu.seq.Applied(index, cmd)
@@ -361,7 +399,7 @@ func (s *Service) Apply(b *pebble.Batch, index, term uint64, data []byte) error 
 		}
 		s.mu.wanted = true // what waited for it leaves with the next Drive
 	}
-	return nil
+	return changes, nil
 }
 
 // ApplyConfChange implements the state machine of the meta group. Who votes in it is

@@ -211,7 +211,7 @@ func (p *peering) begin(ctx context.Context) error {
 	placementpb.RegisterJoinsServer(p.server, doorServer{door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins)})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c})
 	placementremote.NewServer(placementremote.ServerConfig{
-		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Logger: p.n.log,
+		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, ReceiveAll: c.Placement.ReceiveAll, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
 		Proxy:  func(id uint64) error { return c.Members.AdmitProxy(id, c.Version.Version) },
 	}).Register(p.server)

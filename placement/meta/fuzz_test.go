@@ -50,7 +50,7 @@ func FuzzRow(f *testing.F) {
 		rowKey(authRow), rowKey(roleRow, 2), rowKey(permissionRow, 2, 3), rowKey(userRow, 4),
 		rowKey(alarmRow, 1, 5), rowKey(nodeRow, 5),
 	} {
-		v, err := encodeRow(k, &placementpb.MetaRange{Desc: desc(1, 1, "", "h")})
+		v, err := encodeRow(nil, k, &placementpb.MetaRange{Desc: desc(1, 1, "", "h")})
 		if err != nil {
 			f.Fatal(err)
 		}

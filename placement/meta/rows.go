@@ -104,12 +104,14 @@ func rowKey(kind byte, ids ...uint64) []byte {
 	return k
 }
 
-func encodeRow(key []byte, m proto.Message) ([]byte, error) {
+// encodeRow returns a row's value, in buffer if that is large enough.
+func encodeRow(buffer, key []byte, m proto.Message) ([]byte, error) {
 	sealed := sealedRows
 	if d, ok := m.(*placementpb.Decided); ok && len(d.GetTxn().GetSteps()) > 0 {
 		sealed = sealedTogether
 	}
-	v, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(sealed.Begin(nil), m)
+	buffer = slices.Grow(buffer[:0], proto.Size(m)+durable.RowOverhead)
+	v, err := proto.MarshalOptions{Deterministic: true, UseCachedSize: true}.MarshalAppend(sealed.Begin(buffer), m)
 	if err != nil {
 		return nil, fmt.Errorf("meta row %x: %w", key, err)
 	}
@@ -139,6 +141,7 @@ func decodeRow(key, value []byte, m proto.Message) error {
 // Stage writes the rows that changed into the batch. Call it once after each
 // Apply, before the next.
 func (s *State) Stage(b *pebble.Batch, c Changes) error {
+	var buffer []byte
 	for _, r := range c.rows {
 		if r.message == nil {
 			if err := b.Delete(r.key, nil); err != nil {
@@ -146,13 +149,14 @@ func (s *State) Stage(b *pebble.Batch, c Changes) error {
 			}
 			continue
 		}
-		v, err := encodeRow(r.key, r.message)
+		v, err := encodeRow(buffer, r.key, r.message)
 		if err != nil {
 			return err
 		}
 		if err := b.Set(r.key, v, nil); err != nil {
 			return err
 		}
+		buffer = v
 	}
 	return nil
 }

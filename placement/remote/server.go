@@ -32,6 +32,9 @@ type Service interface {
 type ServerConfig struct {
 	ClusterID, NodeID uint64
 	Service           Service
+	// ReceiveAll gives the service the messages that have arrived together, and does not keep the slice.
+	// Default: Service.Receive for each.
+	ReceiveAll func([]*placementpb.ToSequencer)
 	// Member says whether a node belongs to the cluster; others are refused. nil: all do.
 	// Called by several goroutines.
 	Member func(nodeID uint64) bool
@@ -79,6 +82,13 @@ func NewServer(cfg ServerConfig) *Server {
 	}
 	if cfg.MaxQueuedBytes == 0 {
 		cfg.MaxQueuedBytes = defaultMaxQueued
+	}
+	if cfg.ReceiveAll == nil {
+		cfg.ReceiveAll = func(batch []*placementpb.ToSequencer) {
+			for _, m := range batch {
+				cfg.Service.Receive(m)
+			}
+		}
 	}
 	s := &Server{cfg: cfg, warnings: loglimit.Limiter{Interval: time.Minute, MaxLines: 64}}
 	s.mu.conversations = map[uint64]*conversation{}
@@ -158,6 +168,7 @@ func (s *Server) check(m *placementpb.ConverseRequest) error {
 
 // receive gives the service what the node says, until it says no more or nonsense.
 func (s *Server) receive(g grpc.BidiStreamingServer[placementpb.ConverseRequest, placementpb.ConverseResponse], c *conversation) error {
+	var batch []*placementpb.ToSequencer
 	for {
 		req, err := g.Recv()
 		if err != nil {
@@ -171,10 +182,13 @@ func (s *Server) receive(g grpc.BidiStreamingServer[placementpb.ConverseRequest,
 			if m.NodeId != c.node || m.ClusterId != s.cfg.ClusterID {
 				return errSpeaker
 			}
-			if !c.give(s.cfg.Service, m) {
-				return errReplaced
-			}
+			batch = append(batch, m)
 		}
+		if !c.give(s.cfg.ReceiveAll, batch) {
+			return errReplaced
+		}
+		clear(batch)
+		batch = batch[:0]
 	}
 }
 
@@ -192,12 +206,12 @@ func (c *conversation) attach(to Service) bool {
 	return !c.mu.over
 }
 
-// give gives the service a message, unless the conversation is over.
-func (c *conversation) give(to Service, m *placementpb.ToSequencer) bool {
+// give gives the service a batch, unless the conversation is over.
+func (c *conversation) give(receive func([]*placementpb.ToSequencer), batch []*placementpb.ToSequencer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.mu.over {
-		to.Receive(m)
+		receive(batch)
 	}
 	return !c.mu.over
 }
