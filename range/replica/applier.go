@@ -109,6 +109,9 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 	}
 	a.commands = commands
 	done.commands = len(commands)
+	if a.wantsEvents { // Most commands have one event.
+		a.outcome.events = slices.Grow(a.outcome.events, len(commands))
+	}
 	for i := range commands {
 		why, err := a.applyCommand(b, &commands[i])
 		if i == 0 && errors.Is(err, raftgroup.ErrBlocked) {
