@@ -17,14 +17,15 @@ import (
 // counts is work that the members have done, by name. It varies far less between runs than time does.
 type counts map[string]float64
 
-// These tables map the names in a member's metrics and /proc files to counts. etcd has only the first two metrics.
+// These tables map the names in a member's metrics and /proc files to counts. etcd has only the first three metrics.
 var (
 	countedMetrics = map[string]string{
-		"go_memstats_mallocs_total":            "allocations",
-		"go_memstats_alloc_bytes_total":        "allocated B",
-		"hawser_peer_sent_raft_messages_total": "Raft messages",
-		"hawser_store_rounds_total":            "rounds",
-		"hawser_store_syncs_total":             "syncs",
+		"go_memstats_mallocs_total":             "allocations",
+		"go_memstats_alloc_bytes_total":         "allocated B",
+		"etcd_server_proposals_committed_total": "main log entries",
+		"hawser_peer_sent_raft_messages_total":  "Raft messages",
+		"hawser_store_rounds_total":             "rounds",
+		"hawser_store_syncs_total":              "syncs",
 	}
 	countedIO     = map[string]string{"syscr": "I/O system calls", "syscw": "I/O system calls"}
 	countedStatus = map[string]string{"voluntary_ctxt_switches": "wake-ups"}

@@ -29,18 +29,24 @@ const (
 type randomOptions struct {
 	RandomClients []int
 	Turns         int
+	RandomTxn     bool
 	Settle, Idle  time.Duration
 }
 
 func (o *randomOptions) declare(flags *flag.FlagSet) {
 	o.RandomClients = []int{16, 256}
 	flags.Func("random-clients", "numbers of clients of the work random (default 16,256)", harness.Numbers(&o.RandomClients))
+	flags.BoolVar(&o.RandomTxn, "random-txn", false, "the works random and serial send the transactions of txn2 instead of puts")
 	flags.IntVar(&o.Turns, "turns", 24, "half seconds that each target gets for each of them")
 	flags.DurationVar(&o.Settle, "settle", time.Minute, "time with a light load before that, in which Hawser places its leaders")
 	flags.DurationVar(&o.Idle, "idle", 0, "time without load after that, at whose end memory is measured again")
 }
 
+// putRandom overwrites a random key, or two with -random-txn.
 func (b *bench) putRandom(ctx context.Context, kv pb.KVClient, i int) error {
+	if b.RandomTxn {
+		return b.putDistant(ctx, kv, i)
+	}
 	_, err := kv.Put(ctx, &pb.PutRequest{Key: keyOf(rand.IntN(b.Keys)), Value: b.values.of(i)})
 	return err
 }

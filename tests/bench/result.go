@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,6 +52,11 @@ func (r *result) scale(n float64) {
 
 // measure runs a load and takes what the server and this process used meanwhile.
 func (b *bench) measure(s *server, load func() (*measured, error)) (*result, error) {
+	return b.measureInto(b.Profiles, s, load)
+}
+
+// measureInto is measure with a directory for profiles, or "" for none.
+func (b *bench) measureInto(profiles string, s *server, load func() (*measured, error)) (*result, error) {
 	for _, m := range s.Members {
 		if err := m.ResetPeak(); err != nil {
 			return nil, err
@@ -61,7 +67,7 @@ func (b *bench) measure(s *server, load func() (*measured, error)) (*result, err
 		return nil, err
 	}
 	own := harness.OwnCPU()
-	profiled := b.profile(s)
+	profiled := b.profile(s, profiles)
 	m, err := load()
 	if err != nil {
 		return nil, err
@@ -96,24 +102,29 @@ func (b *bench) resultOf(m *measured, first, last reading, own time.Duration) *r
 	}
 }
 
-// profile begins CPU profiles of the server's processes, if profiles are wanted. wait awaits their end, and
+// profile begins CPU profiles of the server's processes, unless dir is empty. wait awaits their end, and
 // then saves the heap profiles, whose allocations count from the server's start.
-func (b *bench) profile(s *server) (wait func() error) {
-	if b.Profiles == "" {
+func (b *bench) profile(s *server, dir string) (wait func() error) {
+	if dir == "" {
 		return func() error { return nil }
 	}
 	done, current := make(chan error, 1), b.current
 	fetch := func(path, prefix string) error {
 		return harness.Together(context.Background(), len(s.Members), func(ctx context.Context, i int) error {
-			name := fmt.Sprintf("%s-%s-%d.pb.gz", current.work, current.target, current.round)
-			if len(s.Members) > 1 {
-				name = fmt.Sprintf("n%d-%s", i+1, name)
-			}
-			return harness.SaveProfile(ctx, s.Members[i], path, b.ProfileTime, filepath.Join(b.Profiles, prefix+name))
+			return harness.SaveProfile(ctx, s.Members[i], path, b.ProfileTime, filepath.Join(dir, prefix+current.profileName(s, i)))
 		})
 	}
 	go func() { done <- fetch(fmt.Sprint("profile?seconds=", max(int(b.ProfileTime.Seconds()), 1)), "") }()
 	return func() error { return errors.Join(<-done, fetch("heap?gc=1", "heap-")) }
+}
+
+// profileName returns the file name of a member's CPU profile.
+func (p progress) profileName(s *server, member int) string {
+	name := fmt.Sprintf("%s-%s-%d.pb.gz", p.work, p.target, p.round)
+	if len(s.Members) > 1 {
+		name = fmt.Sprintf("n%d-%s", member+1, name)
+	}
+	return name
 }
 
 // add keeps a result and shows it at once: a run takes long.
@@ -232,7 +243,7 @@ func printFigure(w io.Writer, rs, base []*result, value func(*result) float64) {
 	fmt.Fprint(w, "\t")
 }
 
-// reportExtras prints the figures that one work alone has.
+// reportExtras prints the figures that one work alone has: the median over the rounds, and their spread.
 func (b *bench) reportExtras(w io.Writer) {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t)
@@ -250,7 +261,12 @@ func (b *bench) reportExtras(w io.Writer) {
 				continue
 			}
 			for _, name := range sortedKeys(rs[0].Extra) {
-				fmt.Fprintf(t, "%s\t%s\t%s\t%.4g\n", work, name, target.name, harness.Median(rs, func(r *result) float64 { return r.Extra[name] }))
+				fmt.Fprintf(t, "%s\t%s\t%s\t%.4g", work, name, target.name, harness.Median(rs, func(r *result) float64 { return r.Extra[name] }))
+				if len(rs) > 1 {
+					byValue := func(x, y *result) int { return cmp.Compare(x.Extra[name], y.Extra[name]) }
+					fmt.Fprintf(t, " (%.4g to %.4g)", slices.MinFunc(rs, byValue).Extra[name], slices.MaxFunc(rs, byValue).Extra[name])
+				}
+				fmt.Fprintln(t)
 			}
 		}
 	}

@@ -54,7 +54,7 @@ type server struct {
 // start starts a target with an empty store, and splits its keyspace evenly at namespaces.
 func (b *bench) start(ctx context.Context, t target) (*server, error) {
 	flags := []string{"--quota-backend-bytes", strconv.Itoa(quotaBytes), "--log-level", "info"}
-	if b.Profiles != "" {
+	if b.Profiles != "" || b.wants(serialName) {
 		flags = append(flags, "--enable-pprof")
 	}
 	c, err := harness.Start(ctx, processes.Options{Binary: t.binary, Dir: b.Dir, Members: b.Members, Flags: flags})

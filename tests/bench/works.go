@@ -36,6 +36,7 @@ var works = []work{
 	{"ycsb-b", "YCSB b: 95% reads, 5% updates", mixWork(95, getPicked, putPicked)},
 	{"ycsb-e", "YCSB e: 95% ranges of one row, 5% inserts", mixWork(95, rangeFromPicked, insert)},
 	{"txn2", "transaction of two puts, half the keyspace apart", distantPutsWork},
+	{serialName, "put, with the CPU of serial stages", serialWork},
 	{"grant", "lease grant", leaseWork(false)},
 	{"grant-put", "lease grant, then a put with it", leaseWork(true)},
 }
@@ -116,14 +117,17 @@ func casWork(ctx context.Context, b *bench, s *server, p pool) (*result, error) 
 // distantPutsWork saturates a server with transactions that cross ranges, if it has several.
 func distantPutsWork(ctx context.Context, b *bench, s *server, p pool) (*result, error) {
 	return b.measure(s, func() (*measured, error) {
-		return closedLoop(ctx, p, b.Clients, b.Ops/2, b.WorkLimit, func(ctx context.Context, kv pb.KVClient, i int) error {
-			key := rand.IntN(b.Keys)
-			_, err := kv.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{
-				harness.PutOp(keyOf(key), b.values.of(i)), harness.PutOp(keyOf(key+namespaces/2), b.values.of(i+1)),
-			}})
-			return err
-		})
+		return closedLoop(ctx, p, b.Clients, b.Ops/2, b.WorkLimit, b.putDistant)
 	})
+}
+
+// putDistant puts two random keys, half the keyspace apart, in one transaction.
+func (b *bench) putDistant(ctx context.Context, kv pb.KVClient, i int) error {
+	key := rand.IntN(b.Keys)
+	_, err := kv.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{
+		harness.PutOp(keyOf(key), b.values.of(i)), harness.PutOp(keyOf(key+namespaces/2), b.values.of(i+1)),
+	}})
+	return err
 }
 
 // leaseWork saturates a server with grants of leases that outlive the run.
