@@ -63,4 +63,9 @@ var depositMutants = []mutant{
 		change: "A transaction that compares a value on another node gets the key without it.",
 		edits:  []edit{{"proxy/router/view.go", " && !readsValues(req.Txn)", ""}},
 	},
+	{
+		name: "recovery-ignores-stored-deposits", rule: "R7",
+		change: "A recovery finds only the deposits of unapplied entries.",
+		edits:  []edit{{"backup/recovery/replicas.go", "r.deposits, err = deposit.Load(", "_, err = deposit.Load("}},
+	},
 }

@@ -83,4 +83,39 @@ var scaleMutants = []mutant{
 			{"placement/sequencer/cutscope.go", "cut.Partial = true", "if cut.Partial = true; sc.unechoed { cut.Scope, sc.owed, sc.unechoed, sc.wholeDue = sc.asked, true, false, false }"},
 		},
 	},
+	{
+		name: "probes-confirmed-without-round", rule: "R1",
+		change: "The sequencer confirms the probes of each tick without a round.",
+		edits:  []edit{{"placement/sequencer/voters.go", "p.replyInOrder(n, m, p.rounds.needed())", "p.replyInOrder(n, m, 0)"}},
+	},
+	{
+		name: "heavy-load-joins-running-round", rule: "R1",
+		change: "Under heavy load, an answer waits only for a round that had begun before its request.",
+		edits:  []edit{{"placement/sequencer/speech.go", "m.Quorum = noWitnesses", "m.Quorum = noWitnesses; if p.rounds.confirmed+1 < p.rounds.next { return p.rounds.next - 1 }"}},
+	},
+	{
+		name: "witness-ignores-its-vote", rule: "R1",
+		change: "A voter stays a witness of its session's sequencer after it has voted for another.",
+		edits:  []edit{{"placement/client/quorum.go", "!ok || !c.votesFor(epoch)", "!ok"}},
+	},
+	{
+		name: "gc-trusts-partial-cut", rule: "R9",
+		change: "A replica outside the confirmed scope counts as complete up to a partial cut.",
+		edits:  []edit{{"proxy/watch/frontier.go", "max(resolved, f.mu.horizon.of(x.start, x.end))", "max(resolved, f.mu.horizon.revision)"}},
+	},
+	{
+		name: "advance-ignores-remote-replicas", rule: "R5",
+		change: "Without a sequencer, a serializable read outside the scope takes the newest revision, whatever its remote ranges have resolved.",
+		edits:  []edit{{"proxy/keyspace.go", "later, err := f.Confirm(newest, asked)", "later, err := f.Confirm(newest, asked); later = newest"}},
+	},
+	{
+		name: "recovery-takes-half-for-majority", rule: "R6",
+		change: "A recovery takes one of a range's three voters for its majority.",
+		edits:  []edit{{"backup/recovery/evidence.go", "2*present <= len(voters)", "present < len(voters)/2"}},
+	},
+	{
+		name: "recovery-stretches-earlier-mark", rule: "R6",
+		change: "A stored cut says that a range was idle up to the cut which announced its next change.",
+		edits:  []edit{{"backup/recovery/marks.go", "quiet{one.last, m.revision}", "quiet{one.last, cut.Revision}"}},
+	},
 }

@@ -41,6 +41,9 @@ type auditor struct {
 	// lostLatches has the commits that must be rejected, each with a range that is the reason.
 	lostLatches map[ownerID]uint64
 	deposits    depositAudit
+	quiet       quietAudit
+	// probed has the moment at which each server sent each probe.
+	probed map[probeID]int64
 }
 
 // questionID has the range, term and sequence number of a grant request, or only the id of a query.
@@ -100,7 +103,7 @@ func newAuditor(w *world) *auditor {
 	return &auditor{
 		w: w, questions: map[questionID]question{}, registrations: map[registrationID]registration{},
 		reported: map[[2]uint64]int64{}, paired: map[int64]bool{}, lostLatches: map[ownerID]uint64{}, heardEpochs: map[uint64]uint64{},
-		deposits: depositAudit{map[depositID]bool{}},
+		deposits: depositAudit{map[depositID]bool{}}, probed: map[probeID]int64{},
 	}
 }
 
@@ -110,6 +113,9 @@ func (a *auditor) said(p *peers, m *placementpb.ToSequencer) {
 		return
 	}
 	id, q := questionID{node: p.n.id(), session: m.Session}, question{ToSequencer: m, moment: a.now()}
+	if m.Probe != 0 {
+		a.probed[probeID{p.n.id(), m.Session, m.Probe}] = q.moment
+	}
 	switch body := m.Body.(type) {
 	case *placementpb.ToSequencer_Grant:
 		id.rangeID, id.term, id.number = body.Grant.RangeId, body.Grant.Term, body.Grant.Seq
@@ -184,6 +190,7 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 	if a == nil || !s.alive() {
 		return
 	}
+	a.checkConfirmation(s, to, m)
 	a.w.failedIf(s.audit.cuts.sent(to, m))
 	if cut := m.GetCut(); m.GetHeartbeat() != nil || cut.GetPartial() || cut.GetScope() != nil || len(cut.GetFloors()) > 0 {
 		if version := s.n.core.Version.Stored(); version < uint32(placementpb.Version4) {
@@ -360,6 +367,9 @@ func (a *auditor) received(p *peers, from int) {
 func (a *auditor) raftSent(p *peers, m groupMessage) {
 	if m.group == keys.MetaGroupID && m.GetType() == raftpb.MsgHeartbeat {
 		p.audit.heartbeat = a.now()
+	}
+	if m.group == keys.MetaGroupID && m.GetType() == raftpb.MsgVoteResp && !m.GetReject() {
+		p.audit.quorum.voted = max(p.audit.quorum.voted, m.GetTerm())
 	}
 }
 

@@ -40,13 +40,13 @@ type appliedState struct {
 	machine []byte
 }
 
-// checkEvery is how many turns pass between two looks in the random phase. The later phases have few
+// checkEvery is how many turns pass between two looks in the random phase. The other phases have few
 // faults, and are looked at laterChecks times less often.
 const checkEvery, laterChecks = 300, 8
 
 // checkNow looks, now and then.
 func (w *world) checkNow() error {
-	if w.checker.steps++; w.checker.steps%checkEvery > 0 || w.opt.Answers > 0 && !w.playing && w.checker.steps%(checkEvery*laterChecks) > 0 {
+	if w.checker.steps++; w.checker.steps%checkEvery > 0 || w.opt.Answers > 0 && (!w.playing || w.drills.running()) && w.checker.steps%(checkEvery*laterChecks) > 0 {
 		return nil
 	}
 	for _, n := range w.nodes {

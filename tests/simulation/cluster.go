@@ -47,15 +47,15 @@ func (w *world) clusterStep() error {
 }
 
 // clientStep has a client act, unless all rest. The phases that last for a given virtual time would
-// take tens of thousands of requests in a fast world, so clients slow down once they have had enough answers.
+// take tens of thousands of requests in a fast world, so clients slow down in drills, and once they have had enough answers.
 func (w *world) clientStep() {
 	if w.restsUntil > w.time.now {
 		return
 	}
-	if w.opt.Answers > 0 && w.stats.Answered > ampleAnswers {
+	if w.opt.Answers > 0 && w.stats.Answered > ampleAnswers || w.drills.running() {
 		w.restsUntil = w.time.now + w.upTo(2*pacedStep)
 	}
-	if w.opt.Rests && w.rng.IntN(restRate) == 0 {
+	if w.opt.Rests && !w.drills.running() && w.rng.IntN(restRate) == 0 {
 		w.restsUntil = w.time.now + w.upTo(maxRest)
 	}
 	w.clients[w.rng.IntN(w.opt.Clients)].act()

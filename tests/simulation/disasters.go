@@ -66,6 +66,8 @@ type recovered struct {
 	// kept, proven and dropped are those of the plan, and revision is the new cluster's.
 	kept, proven, dropped, revision int64
 	kvs                             map[string]*mvccpb.KeyValue
+	// lost are the spans that a rehearsal has left empty.
+	lost []recovery.Span
 	// users are the new cluster's, and exposed those for whom the recovery asked for consent.
 	users   *auth.View
 	exposed []string
@@ -167,7 +169,7 @@ func (d *disasters) strikeOn(fs vfs.FS, survivors []*simNode, copied int) (*reco
 	case errors.Is(err, recovery.ErrNeedsConsent) && !r.majority:
 		w.stats.Disasters.Refused++
 		return nil, nil
-	case err != nil && strings.Contains(err.Error(), "no directory has a usable replica of the meta group") &&
+	case lacksMetaReplica(err) &&
 		(outside > 0 && !r.majority || !slices.ContainsFunc(survivors, func(n *simNode) bool { return n.joined == nil })):
 		return nil, nil // they are outside the meta group, or have joined and wait for their first snapshot
 	case err != nil:
@@ -191,6 +193,10 @@ func (d *disasters) strikeOn(fs vfs.FS, survivors []*simNode, copied int) (*reco
 	w.note("recovered revision %d from %v", r.kept, r.survivors)
 	d.recovered = append(d.recovered, r)
 	return r, nil
+}
+
+func lacksMetaReplica(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "no directory has a usable replica of the meta group")
 }
 
 // copyDisk copies the data directory as a power failure would leave it.
@@ -283,18 +289,23 @@ func (d *disasters) finish() error {
 		return fmt.Errorf("%w: the nodes %v are at rest at revision %d, but cannot prove that: %+v", errBadRecovery, indexes(survivors), changedAt, last)
 	}
 	for _, r := range d.recovered {
-		if err := errors.Join(d.check(r), d.checkReaders(r)); err != nil {
-			return fmt.Errorf("%w: nodes %v at moment %d keep revision %d and prove %d: %w", errBadRecovery, r.survivors, r.moment, r.kept, r.proven, err)
+		if err := errors.Join(r.check(w), d.checkReaders(r)); err != nil {
+			return r.wrong(err)
 		}
 	}
 	return nil
 }
 
-// check requires every key to be as in the history at the kept revision or, if less is proven, at
+// wrong names the recovery in the error of a check.
+func (r *recovered) wrong(err error) error {
+	return fmt.Errorf("%w: nodes %v at moment %d keep revision %d and prove %d: %w", errBadRecovery, r.survivors, r.moment, r.kept, r.proven, err)
+}
+
+// check requires every key outside the lost spans to be as in the history at the kept revision or, if less is proven, at
 // some revision in between. A majority must have kept every write that a client knew of. It may lack
 // another one as a whole, since the original cluster may have committed that after the disaster.
-func (d *disasters) check(r *recovered) error {
-	run := &d.w.run
+func (r *recovered) check(w *world) error {
+	run := &w.run
 	known, present := map[int64]bool{}, map[int64]bool{}
 	for _, op := range run.Ops {
 		if op.Outcome != history.OK || op.Return > r.moment {
@@ -311,7 +322,7 @@ func (d *disasters) check(r *recovered) error {
 		present[kv.ModRevision] = true
 	}
 	// Where replicas or votes move, any nodes may be a majority.
-	minority := !r.majority && d.w.operator == nil && len(d.w.nodes) <= planner.MaxMetaVoters
+	minority := !r.majority && w.operator == nil && len(w.nodes) <= planner.MaxMetaVoters
 	// atProven has the last event of each key that must be there. matched keys have a later one.
 	atProven, matched, used := map[string]history.Event{}, map[string]bool{}, map[int64]bool{}
 	for _, e := range run.Truth {
@@ -333,9 +344,10 @@ func (d *disasters) check(r *recovered) error {
 	}
 	for key, e := range atProven { // in any order: all must pass
 		switch got := r.kvs[key]; {
+		case slices.ContainsFunc(r.lost, func(s recovery.Span) bool { return s.Contains([]byte(key)) }):
 		case matched[key], proto.Equal(got, liveAfter(e)):
-		case d.uncommitted(r, []byte(key), e.Kv, used):
-			d.w.stats.Disasters.Uncommitted++
+		case r.uncommitted(w, []byte(key), e.Kv, used):
+			w.stats.Disasters.Uncommitted++
 		default:
 			return fmt.Errorf("key %q is {%v}, and the history has %v", key, got, e)
 		}
@@ -360,7 +372,7 @@ func (d *disasters) checkReaders(r *recovered) error {
 // uncommitted reports whether a recovered key comes from the end of a log that the original cluster
 // discarded. The write then follows the key's last version, has a revision that the history skips,
 // and belongs to a request that was not answered within the kept revisions.
-func (d *disasters) uncommitted(r *recovered, key []byte, last *mvccpb.KeyValue, used map[int64]bool) bool {
+func (r *recovered) uncommitted(w *world, key []byte, last *mvccpb.KeyValue, used map[int64]bool) bool {
 	got, skipped := r.kvs[string(key)], false
 	for rev := max(last.ModRevision+1, got.GetModRevision()); rev <= min(r.kept, cmp.Or(got.GetModRevision(), r.kept)) && !skipped; rev++ {
 		skipped = !used[rev]
@@ -368,10 +380,10 @@ func (d *disasters) uncommitted(r *recovered, key []byte, last *mvccpb.KeyValue,
 	if !skipped {
 		return false
 	}
-	if got == nil && last.Lease != 0 || isGuestKey(key) && max(last.ModRevision, got.GetModRevision()) <= d.w.run.ImportedThrough {
+	if got == nil && last.Lease != 0 || isGuestKey(key) && max(last.ModRevision, got.GetModRevision()) <= w.run.ImportedThrough {
 		return true // Neither the end of a lease nor an import is a request of the history.
 	}
-	return slices.ContainsFunc(d.w.run.Ops, func(op *history.Op) bool {
+	return slices.ContainsFunc(w.run.Ops, func(op *history.Op) bool {
 		if op.Call > r.moment || op.Outcome == history.OK && revisionOf(op) <= r.kept {
 			return false
 		}

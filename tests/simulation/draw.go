@@ -209,6 +209,12 @@ func (d drawing) cluster(o *Options) {
 		o.Nodes = 5
 	case d.has(lostRanges):
 		o.Nodes, o.Replicas = 5, 3
+	case d.has(drills):
+		o.Nodes, o.Replicas, o.Scatter, o.PartialCuts = 7, 3, true, true
+		if d.has(nineNodes) {
+			o.Nodes = 9
+		}
+		o.HeavyRate = drillHeavyRate
 	case d.has(manyNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "many nodes", 6, 7), 3
 		o.Scatter = d.has(moves) && d.has(splits)
@@ -253,6 +259,10 @@ func (d drawing) operations(o *Options) {
 	o.LateFounder, o.Upgrade = d.has(lateFounder), d.has(upgrade)
 	if d.has(moves) {
 		o.Moves = 30
+	}
+	if o.Drills = d.has(drills); o.Drills { // They need a mover, and take the place of most steps.
+		o.Moves, o.Steps, o.Answers = max(o.Moves, 1), drawnSteps/2, drawnAnswers/2
+		o.thresholds.depositBytes = 1
 	}
 	if d.has(hotRange) { // A split by load needs seconds of steady writes under one leader.
 		o.Goal, o.GoalPatience, o.Moves = splitByLoad, 30*time.Second, 1

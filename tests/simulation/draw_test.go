@@ -8,7 +8,7 @@ import (
 // Features that the rules allow together must meet, or their interplay is never tested.
 func TestCompatibleFeaturesMeet(t *testing.T) {
 	met := map[[2]Feature]bool{}
-	for seed := range uint64(6000) {
+	for seed := range uint64(9000) {
 		features, err := Case{Seed: seed}.Features()
 		if err != nil {
 			t.Fatal(err)

@@ -37,7 +37,7 @@ func allFaults() []fault {
 		{brokenStreams, 1, (*simNode).breakStream},
 		{silentStreams, 0, (*simNode).silenceStreams},
 		{deposals, 0, func(n *simNode) error { n.w.depose(n); return nil }},
-		{stragglers, 0, func(n *simNode) error { n.straggle(nil); return nil }},
+		{stragglers, 0, func(n *simNode) error { n.straggle(); return nil }},
 	}
 }
 

@@ -29,6 +29,7 @@ const (
 	manyNodes      Feature = "many-nodes"
 	nineNodes      Feature = "nine-nodes"
 	thirtyNodes    Feature = "thirty-nodes"
+	drills         Feature = "drills"
 	proxies        Feature = "proxies"
 	splits         Feature = "splits"
 	merges         Feature = "merges"
@@ -103,6 +104,10 @@ var largeClusters = []Feature{manyNodes, nineNodes, thirtyNodes, zoneLoss}
 // featureRules are in the order of precedence. DESIGN.md gives the reason for each exclusion.
 var featureRules = []featureRule{
 	{feature: singleNode, percent: 6, local: true},
+	{feature: drills, percent: 35, fault: true, needs: []Feature{manyNodes, splits, lowThresholds}, excludes: []Feature{
+		followSource, tenantMoves, divergence, derivedDamage, readErrors, wipes, memberChanges,
+		lastingOutage, halfWorking, zoneLoss, wipedFounders, thirtyNodes, autoSplits, backupSchedule, recoveries, ballast, crowd, fills, scrubs, writePressure,
+	}},
 	{feature: joins, percent: 6},
 	{feature: twins, percent: 5, needs: []Feature{joins}},
 	{feature: followSource, percent: 10, needs: []Feature{leaseUse}, excludes: []Feature{joins, ballast, recoveries, divergence}},

@@ -108,6 +108,9 @@ func (w *world) finish() error {
 	if err := w.sizer.checkManualBoundaries(); err != nil {
 		return err
 	}
+	if err := w.rehearsals.finish(); err != nil {
+		return err
+	}
 	if err := w.disasters.finish(); err != nil {
 		return err
 	}

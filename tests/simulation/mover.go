@@ -57,6 +57,8 @@ type mover struct {
 	// left is how many more things may begin. doing names the current one, "" if there is none.
 	left  int
 	doing string
+	// scattered is set once the first moves of Options.Scatter have ended.
+	scattered bool
 	// target is the replica target. corrupted are the nodes that may report corruption.
 	target    int
 	corrupted map[*simNode]bool

@@ -188,6 +188,7 @@ func (n *simNode) tickLater() {
 		n.core.Store.Tick()
 		if n.peers != nil {
 			n.peers.audit.ticks++
+			n.w.failedIf(n.w.auditor.ticked(n))
 		}
 		n.w.failedIf(n.w.mover.ticked(n))
 		n.w.failedIf(n.relieve())

@@ -45,6 +45,8 @@ type Options struct {
 	Moves int
 	// Scatter first moves all replicas to random nodes. It needs Moves.
 	Scatter bool
+	// Drills precede the Steps, and recoveries are rehearsed throughout. It needs Scatter, and more than five Nodes.
+	Drills bool
 	// Balance has the balancer plan every second. Without, it plans once a day.
 	Balance bool
 	// QuotaBytes is the quota of each node; 0: none.

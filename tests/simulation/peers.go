@@ -142,12 +142,14 @@ func (p *peers) Receive(m *placementpb.ToSequencer) {
 	switch {
 	case !p.alive() || p.sequencer < 0 || !p.corruptAsked(&m):
 	case p.sequencer == from:
+		w.interruptDeposit(p.n, p.n, m.GetTxnCommit())
 		w.auditor.commitArrives(p, m.GetTxnCommit())
 		p.n.core.Placement.Receive(m)
 	default:
 		to := w.nodes[p.sequencer]
 		m = proto.CloneOf(m)
 		w.net.traffic.message(from, to.index, m)
+		w.interruptDeposit(p.n, to, m.GetTxnCommit())
 		w.delayCommit(p.n, to, m.GetTxnCommit())
 		w.stream(from, to.index).send(from, func() {
 			if !to.down {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -18,9 +19,33 @@ type quorumAudit struct {
 	answers map[*placementpb.QueryAnswer]*placementpb.FromSequencer
 	// heavySession is the last session in which an answer has named no voters.
 	heavySession uint64
+	// voted is the highest term of the meta group in which the server has sent a vote.
+	voted uint64
 }
 
 type epochVoter struct{ epoch, node uint64 }
+
+type probeID struct{ server, session, number uint64 }
+
+// checkConfirmation checks the sender's part in a quorum: as a witness, or as the sequencer (R1).
+func (a *auditor) checkConfirmation(s *peers, to uint64, m *placementpb.FromSequencer) {
+	if w := m.GetWitness(); w != nil && w.Epoch < s.audit.quorum.voted {
+		a.w.failed(fmt.Errorf("node %d is a witness of epoch %d after its vote in term %d (R1)", s.n.index, w.Epoch, s.audit.quorum.voted))
+	}
+	if c := m.GetConfirmed(); c != nil && s.audit.answered < a.probed[probeID{to, m.Session, c.Probe}] {
+		claimUnconfirmed(s, m.Epoch, func(*meta.State) error {
+			return fmt.Errorf("probe %d is confirmed without a round that began after it (R1)", c.Probe)
+		})
+	}
+	if !m.CheckTerm && m.Probe == 0 {
+		return
+	}
+	votes := 1 + max(1, int(m.Quorum.GetNeeded()))
+	// The answer may be one change of voters old.
+	if voters := max(1+len(m.Quorum.GetNodes()), len(s.n.core.Meta.Voters())-1); 2*votes <= voters {
+		a.w.failed(fmt.Errorf("an answer needs only %d of %d votes (R1)", votes, voters))
+	}
+}
 
 // heard takes a message before the server does.
 func (a *quorumAudit) heard(s *sightings, m *placementpb.FromSequencer) {
@@ -47,19 +72,21 @@ func (a *quorumAudit) ask(n *simNode) {
 		return
 	}
 	a.answers = map[*placementpb.QueryAnswer]*placementpb.FromSequencer{}
+	voted := a.voted
 	n.front().Client.Query(placementpb.Unchecked, nil, func(answer *placementpb.QueryAnswer, _ error) {
-		if m := a.answers[answer]; m != nil && !a.hasQuorum(n.id(), m) {
+		if m := a.answers[answer]; m != nil && !a.hasQuorum(n.id(), voted, m) {
 			n.w.failed(fmt.Errorf("server %d accepts the answer to probe %d without the witnesses %v (R1)", n.index, m.Probe, m.Quorum))
 		}
 		a.answers = nil
 	})
 }
 
-// hasQuorum reports whether a server has heard enough to accept an answer. Its own vote counts unchecked.
-func (a *quorumAudit) hasQuorum(server uint64, m *placementpb.FromSequencer) bool {
+// hasQuorum reports whether a server has heard enough to accept an answer. voted is the term of its
+// last vote before the query.
+func (a *quorumAudit) hasQuorum(server, voted uint64, m *placementpb.FromSequencer) bool {
 	var witnesses uint32
 	for _, id := range m.Quorum.GetNodes() {
-		if id == server || a.witnessed[epochVoter{m.Epoch, id}] >= m.Probe {
+		if id == server && voted <= m.Epoch || a.witnessed[epochVoter{m.Epoch, id}] >= m.Probe {
 			witnesses++
 		}
 	}
@@ -76,7 +103,7 @@ func (a *auditor) requested(n *simNode) {
 	}
 }
 
-// auditQuorums audits every node for three ticks, often enough to be a heavy load.
+// auditQuorums audits every node for three ticks.
 func (w *world) auditQuorums() error {
 	const pause = tickInterval / 10
 	for end := w.time.now + 3*tickInterval; w.time.now < end && w.auditor != nil; {

@@ -52,6 +52,7 @@ func TestSeedsThatFoundFaults(t *testing.T) {
 			if !slices.Contains(c.With, tenantMoves) { // These features are younger than its seed.
 				c.Without = append(c.Without, tenantMoves, tenantSource)
 			}
+			c.Without = append(c.Without, drills) // So is this one.
 			if _, err := Simulate(c.options()); err != nil {
 				t.Errorf("%.3000v\nto see it again: %s", err, c.Command())
 			}

@@ -5,7 +5,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// scatter moves the replicas of all ranges to random nodes, and then begins the mover's other work.
+// scatter moves the replicas of all ranges to random nodes, and begins the mover's other work after any drills.
 // Ranges start on the first nodes and have too little data for the planner to spread them, so most
 // nodes of a large world would otherwise hold none.
 func (m *mover) scatter() {
@@ -17,12 +17,13 @@ func (m *mover) scatter() {
 	left := len(all)
 	for i, d := range all {
 		first := m.randomMember()
-		if i == 0 { // The visitor's node is to have partial cuts, and local as well as remote ranges.
-			first = m.w.nodes[m.w.opt.Nodes-1]
+		if outsider := m.w.opt.Nodes - 1 - i; outsider >= placementpb.MaxMetaVoters { // It is to have partial cuts, and local as well as remote ranges.
+			first = m.w.nodes[outsider]
 		}
 		m.moveAway(d.RangeId, d.Replicas, first, func() {
 			if left--; left == 0 {
-				m.next()
+				m.scattered = true
+				m.until("the drills", func() bool { return !m.w.drills.running() }, m.next)
 			}
 		})
 	}

@@ -74,7 +74,7 @@ func (v *visitor) serverFor(c *simClient) *simNode {
 		return n
 	case c == v.c && !v.node.down:
 		return v.node
-	case n != v.node:
+	case n != v.node && !c.w.drills.keepsWatchersFrom(n):
 		return n
 	}
 	return nil

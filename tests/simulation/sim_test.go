@@ -117,6 +117,7 @@ func TestSeedReplaysExactly(t *testing.T) {
 		append(faults, followSource, splits),
 		append(faults, twins, proxies),
 		append(faults, divergence),
+		append(faults, drills, merges),
 		append(faults, lowThresholds, fills, derivedDamage, splits, leaseUse, largeValues),
 	}
 	if testing.Short() {

@@ -6,8 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
@@ -17,8 +17,6 @@ const (
 	stragglePace                    = 30 * time.Millisecond
 	// straggleClients bounds the requests that a straggler has in flight.
 	straggleClients = 30
-	// lullLasts is enough for a heavy load to end (R1), and for servers to ask for partial cuts again (R6).
-	lullLasts = 3*electionTimeout + 3*tickInterval
 )
 
 // straggler is a replica that misses its range's entries, while its node hears all else and clients write
@@ -29,31 +27,69 @@ type straggler struct {
 	node *simNode
 	desc *rangepb.RangeDescriptor
 	// key is one of the clients' keys in the range, by its number.
-	key      int
+	key int
+	// partner is the nearest key outside the scope of the node's cuts, or else key.
+	partner int
+	// remote: the node has no replica of the range. All replicas miss its entries, since the node may read any.
+	remote   bool
 	began    time.Duration
 	reliedOn bool
+	// withMeta has the node miss the entries of the meta group too.
+	withMeta bool
 }
 
-// straggle makes a straggler of one of the node's followers, unless spared also has that range. spared may be nil.
-func (n *simNode) straggle(spared *simNode) {
+// straggle makes a straggler of one of the node's followers.
+func (n *simNode) straggle() {
+	n.straggleIn(func(d *rangepb.RangeDescriptor) bool {
+		return d.HasVoterOn(n.id()) && n.core.Ranges.Readers.LedIn(d.RangeId) == 0
+	})
+}
+
+// straggleRemotely makes a straggler of a range that the node neither stores nor watches.
+func (n *simNode) straggleRemotely() {
+	n.straggleIn(func(d *rangepb.RangeDescriptor) bool { return !n.core.Frontier.Follows(d.RangeId) })
+}
+
+func (n *simNode) straggleIn(suits func(*rangepb.RangeDescriptor) bool) {
 	w, dir := n.w, n.core.Router.Directory()
 	if w.straggler != nil || dir == nil || len(w.remaining()) < 3 || w.following.copying() || w.following != nil && !w.following.started {
 		return
 	}
 	for _, key := range w.rng.Perm(w.keys()) {
 		d := dir.Lookup(keyAt(key))
-		if d.HasVoterOn(n.id()) && n.core.Ranges.Readers.LedIn(d.RangeId) == 0 && (spared == nil || d.ReplicaOn(spared.id()) == nil) {
+		if suits(d) {
 			w.stats.Partitions++
-			w.straggler = &straggler{w: w, node: n, desc: d, key: key, began: w.time.now}
+			w.straggler = &straggler{
+				w: w, node: n, desc: d, key: key, partner: n.nearestUnfollowed(key), began: w.time.now,
+				remote: d.ReplicaOn(n.id()) == nil, withMeta: w.rng.IntN(3) == 0,
+			}
 			w.straggler.step()
 			return
 		}
 	}
 }
 
+// nearestUnfollowed returns the nearest of the clients' keys in a range that the node neither stores nor watches, or else key.
+func (n *simNode) nearestUnfollowed(key int) int {
+	for distance := range n.w.keys() {
+		for _, other := range []int{key - distance, key + distance} {
+			if other >= 0 && other < n.w.keys() && !n.core.Frontier.Follows(n.core.Router.Directory().Lookup(keyAt(other)).RangeId) {
+				return other
+			}
+		}
+	}
+	return key
+}
+
 // withholds reports whether a Raft message is lost. s may be nil.
 func (s *straggler) withholds(group uint64, to *simNode) bool {
-	return s != nil && to == s.node && group == s.desc.RangeId
+	switch {
+	case s == nil:
+		return false
+	case group == keys.MetaGroupID:
+		return s.withMeta && to == s.node
+	}
+	return group == s.desc.RangeId && (s.remote || to == s.node)
 }
 
 func (s *straggler) step() {
@@ -78,7 +114,7 @@ func (s *straggler) step() {
 	s.read()
 }
 
-// write puts the straggler's key, any other, or both at once.
+// write puts the straggler's key, another, or both at once. Half of the others are the partner.
 func (s *straggler) write() {
 	w := s.w
 	c, server := w.spareClient(straggleClients), s.node.otherNode()
@@ -86,6 +122,9 @@ func (s *straggler) write() {
 		return
 	}
 	own, other := keyAt(s.key), c.key()
+	if w.rng.IntN(2) == 0 {
+		other = keyAt(s.partner)
+	}
 	puts := []*pb.RequestOp{putRequest(own, c.value(), 0), putRequest(other, c.value(), 0)}
 	if choice := w.rng.IntN(3); choice < 2 {
 		puts = puts[choice:][:1]
@@ -96,7 +135,7 @@ func (s *straggler) write() {
 	c.begin(&history.Op{Client: c.id, Txn: &pb.TxnRequest{Success: puts}})
 }
 
-// read asks the straggler's node for a serializable read around its key.
+// read asks the straggler's node for a serializable read around its key, or from there to the partner.
 func (s *straggler) read() {
 	w := s.w
 	c := w.spareClient(straggleClients)
@@ -104,57 +143,29 @@ func (s *straggler) read() {
 		return
 	}
 	start, end := keyAt(w.rng.IntN(s.key+1)), keyAt(s.key+1+w.rng.IntN(w.keys()-s.key))
-	w.sightings.count(readOutsideScope, s.node.core.Frontier.Outdated(start, end))
+	if w.rng.IntN(2) == 0 {
+		start, end = keyAt(min(s.key, s.partner)), keyAt(max(s.key, s.partner)+1)
+	}
+	outdated := s.node.core.Frontier.Outdated(start, end)
+	w.sightings.count(readOutsideScope, outdated && !s.remote)
+	w.sightings.count(readOfRemoteStraggler, outdated && s.remote)
 	c.server = s.node
 	c.begin(&history.Op{Client: c.id, Range: &pb.RangeRequest{Key: start, RangeEnd: end, Serializable: true}})
 }
 
-// recover loses the other replicas of the range, in a world with disasters.
+// recover loses the other replicas of the range, in a world with rehearsals or disasters.
 func (s *straggler) recover() {
 	w := s.w
-	if w.disasters == nil {
-		return
+	others := slices.DeleteFunc(w.remaining(), func(n *simNode) bool { return n == s.node || s.desc.ReplicaOn(n.id()) != nil })
+	survivors := append([]*simNode{s.node}, others...)
+	planned := w.rehearsals.around(s.node, others)
+	if w.disasters != nil {
+		r, err := w.disasters.strike(survivors)
+		w.failedIf(err)
+		planned = planned || r != nil
 	}
-	survivors := slices.DeleteFunc(w.remaining(), func(n *simNode) bool { return n != s.node && s.desc.ReplicaOn(n.id()) != nil })
-	r, err := w.disasters.strike(survivors)
-	w.failedIf(err)
-	w.sightings.count(recoveryFromStraggler, r != nil)
-	w.sightings.count(recoveryWithPartialCuts, r != nil && slices.ContainsFunc(survivors, func(n *simNode) bool {
+	w.sightings.count(recoveryFromStraggler, planned)
+	w.sightings.count(recoveryWithPartialCuts, planned && slices.ContainsFunc(survivors, func(n *simNode) bool {
 		return !n.down && n.core.Frontier.Outdated(s.desc.Start, s.desc.End)
 	}))
-}
-
-// straggleAfterLull gives a large cluster stragglers in the state that busy clients seldom leave it in:
-// with partial cuts, and just after a heavy load.
-func (w *world) straggleAfterLull() error {
-	if w.opt.FaultWeights[stragglers] == 0 || w.opt.Nodes <= placementpb.MaxMetaVoters {
-		return nil
-	}
-	outsider := w.nodes[w.opt.Nodes-1] // Watchers leave its scope narrow.
-	return w.withoutOtherFaults(func() error {
-		noTransfers := w.opt.NoTransfers
-		defer func() { w.restsUntil, w.opt.NoTransfers = 0, noTransfers }()
-		w.opt.NoTransfers = true // A new sequencer would end all sessions and scopes.
-		w.restsUntil = w.time.now + time.Hour
-		if err := w.auditQuorums(); err != nil { // Faults have ended the sessions of earlier loads.
-			return err
-		}
-		began := w.time.now
-		err := w.stepUntil("a lull", time.Minute, func() bool { return w.time.now >= began+lullLasts && w.straggler == nil })
-		if err == nil {
-			err = w.auditQuorums()
-		}
-		// The outsider comes last, because serializable reads end its partial cuts.
-		for _, n := range []*simNode{w.nodes[0], w.nodes[1], outsider} {
-			spared := outsider
-			if n == outsider {
-				spared = nil
-			}
-			if err == nil && n.up() {
-				n.straggle(spared)
-				err = w.stepUntil("a straggler", time.Minute, func() bool { return w.straggler == nil })
-			}
-		}
-		return err
-	})
 }

@@ -68,6 +68,11 @@ type world struct {
 	// diverger and disasters are nil unless the options ask for them.
 	diverger  *diverger
 	disasters *disasters
+	// drills and rehearsals are nil unless the options ask for drills.
+	drills     *drillRunner
+	rehearsals *rehearsals
+	// interruptsCommit asks for a fault at the next commit with a deposit.
+	interruptsCommit bool
 	// backups is nil unless the options ask for them.
 	backups  *backups
 	landlord *landlord
@@ -135,6 +140,9 @@ func newWorld(opt Options) (*world, error) {
 	}
 	if opt.Disasters > 0 {
 		w.disasters = newDisasters(w)
+	}
+	if opt.Drills {
+		w.drills, w.rehearsals = &drillRunner{w: w}, newRehearsals(w)
 	}
 	if opt.Backups {
 		w.backups = newBackups(w)
@@ -361,6 +369,9 @@ func (w *world) play() error {
 	if err := w.guest.play(); err != nil {
 		return err
 	}
+	if err := w.drills.play(); err != nil {
+		return err
+	}
 	if err := w.pursue(); err != nil {
 		return err
 	}
@@ -375,15 +386,12 @@ func (w *world) play() error {
 			return w.fail
 		}
 	}
-	if w.opt.Answers > 0 {
+	if w.opt.Answers > 0 && !w.opt.Drills {
 		if err := w.deposeAlone(); err != nil {
 			return err
 		}
 	}
 	w.visitor.leave()
-	if err := w.straggleAfterLull(); err != nil {
-		return err
-	}
 	if w.playing = false; w.opt.Outage {
 		if err := w.runOutage(); err != nil {
 			return err

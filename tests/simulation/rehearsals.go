@@ -1,0 +1,115 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// maxRehearsalPause is the longest time between two rehearsals from random nodes.
+const maxRehearsalPause = 600 * time.Millisecond
+
+// rehearsals plans recoveries from the engines of running nodes, and checks their keys as those of a
+// disaster. It copies no disk and builds no cluster, so a world can afford a hundred.
+// A world without drills has nil.
+type rehearsals struct {
+	w       *world
+	planned []*recovered
+}
+
+func newRehearsals(w *world) *rehearsals {
+	h := &rehearsals{w: w}
+	w.repeat(maxRehearsalPause, h.fromRandomNodes)
+	return h
+}
+
+func (h *rehearsals) fromRandomNodes() {
+	if h != nil {
+		h.from(h.someOf(h.w.remaining()))
+	}
+}
+
+// around rehearses with a node alone, with some others, and with all of them. It reports whether any gave a plan.
+func (h *rehearsals) around(n *simNode, others []*simNode) (planned bool) {
+	if h == nil {
+		return false
+	}
+	before := len(h.planned)
+	for _, company := range [][]*simNode{nil, h.someOf(others), others} {
+		h.from(append([]*simNode{n}, company...))
+	}
+	return len(h.planned) > before
+}
+
+// someOf draws a subset. Each size is as likely.
+func (h *rehearsals) someOf(nodes []*simNode) (some []*simNode) {
+	size := h.w.rng.IntN(len(nodes) + 1)
+	for _, i := range h.w.rng.Perm(len(nodes))[:size] {
+		some = append(some, nodes[i])
+	}
+	return some
+}
+
+// from rehearses with those of the nodes that run.
+func (h *rehearsals) from(nodes []*simNode) {
+	w := h.w
+	nodes = slices.DeleteFunc(nodes, func(n *simNode) bool { return n.down })
+	if len(nodes) == 0 || w.stats.Answered == 0 {
+		return
+	}
+	r := &recovered{moment: w.tick(), watched: w.clients[0].lastRevision(), survivors: indexes(nodes), majority: len(nodes) == len(w.nodes)}
+	switch err := r.rehearse(nodes); {
+	case err == nil:
+		h.planned = append(h.planned, r)
+		w.sightings.count(rehearsalDropsChanges, r.dropped > 0)
+		w.sightings.count(rehearsalLosesSpan, len(r.lost) > 0)
+	case r.majority || !errors.Is(err, recovery.ErrNeedsConsent) && !lacksMetaReplica(err):
+		w.failed(fmt.Errorf("the plan of a recovery from nodes %v: %w", r.survivors, err))
+	}
+}
+
+// rehearse reads the keys that a recovery would keep. It consents to every loss but torn transactions.
+func (r *recovered) rehearse(nodes []*simNode) error {
+	var survivors []recovery.Survivor
+	for _, n := range nodes {
+		survivors = append(survivors, recovery.Survivor{Dir: n.copyName(), NodeID: n.id(), DB: n.core.DB})
+	}
+	ctx := context.Background()
+	plan, err := recovery.NewPlan(ctx, survivors, recovery.Options{AllowEmptySpans: !r.majority, AllowOldMeta: true, AllowExposedKeys: true})
+	if err != nil {
+		return err
+	}
+	state, err := plan.State(ctx)
+	if err != nil {
+		return err
+	}
+	r.kept, r.proven, r.dropped, r.revision = plan.Revision, min(plan.Proven, plan.Revision), plan.Dropped, state.Revision+1
+	r.lost, r.kvs = plan.Lost(), map[string]*mvccpb.KeyValue{}
+	return state.Each(func(v *mvcc.Version) error {
+		var kv mvccpb.KeyValue
+		v.KeyValue(&kv)
+		r.kvs[string(v.Key)] = proto.CloneOf(&kv)
+		return nil
+	})
+}
+
+// finish compares all plans with the history.
+func (h *rehearsals) finish() error {
+	if h == nil {
+		return nil
+	}
+	for _, r := range h.planned {
+		if err := r.check(h.w); err != nil {
+			return r.wrong(err)
+		}
+	}
+	return nil
+}
