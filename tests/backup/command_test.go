@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -43,7 +44,7 @@ func TestBackupCommands(t *testing.T) {
 
 	follower := exec.CommandContext(t.Context(), binary, append([]string{"backup"}, append(create, "--follow", "--interval", "20ms", "-o", "json")...)...)
 	lines := bufio.NewScanner(must(follower.StdoutPipe())(t))
-	check(t, follower.Start())
+	check(t, child.Start(follower))
 	await := func(kind string, revision int64) {
 		for file := (struct {
 			Kind     string

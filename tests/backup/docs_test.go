@@ -4,12 +4,9 @@ import (
 	"context"
 	"errors"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -17,15 +14,12 @@ import (
 
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/runbook"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-var (
-	shellBlock  = regexp.MustCompile("(?ms)^```sh\n(.*?)^```$")
-	pageAddress = regexp.MustCompile(`(?:[0-9.]{7,}|localhost):[0-9]+`)
-	hashLine    = regexp.MustCompile(`(?m)^127\.0\.0\.1:\d+, (\d+), `)
-)
+var hashLine = regexp.MustCompile(`(?m)^127\.0\.0\.1:\d+, (\d+), `)
 
 // runPage runs the shell blocks of reference pages as one script, and returns its output. Their
 // first server is the given one, and their other addresses become reserved ports.
@@ -54,8 +48,8 @@ func runBlocks(t *testing.T, server, text string) string {
 	script := "trap 'kill $(jobs -p); wait' EXIT\n"
 	// Some commands of etcdctl start their timeout before they read the environment.
 	script += `etcdctl() { env -u ETCDCTL_COMMAND_TIMEOUT etcdctl --command-timeout 2m "$@"; }` + "\n"
-	for _, block := range shellBlock.FindAllStringSubmatch(text, -1) {
-		for line := range strings.Lines(block[1]) {
+	for _, block := range runbook.Fenced(text, "sh") {
+		for line := range strings.Lines(block) {
 			if strings.HasSuffix(line, "&\n") && !strings.Contains(line, "--listen-peer-urls") && !strings.HasPrefix(line, "hawser backup") {
 				line = strings.TrimSuffix(line, "&\n") + "--listen-peer-urls http://" + ports.Loopback(t) + " &\n"
 			}
@@ -63,7 +57,7 @@ func runBlocks(t *testing.T, server, text string) string {
 		}
 	}
 	reserved := map[string]string{"127.0.0.1:2379": server}
-	script = pageAddress.ReplaceAllStringFunc(script, func(address string) string {
+	script = runbook.Address.ReplaceAllStringFunc(script, func(address string) string {
 		if reserved[address] == "" {
 			reserved[address] = ports.Loopback(t)
 		}
@@ -71,19 +65,10 @@ func runBlocks(t *testing.T, server, text string) string {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), hangLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "bash", "-e", "-c", script)
+	cmd := runbook.Command(ctx, dir, script)
 	// The timeouts make etcdctl wait for the servers that the script has just started.
 	cmd.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "ETCDCTL_DIAL_TIMEOUT=2m", "ETCDCTL_COMMAND_TIMEOUT=2m"}
-	runtime.LockOSThread() // Pdeathsig follows the thread, which another goroutine could end.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	var stderr strings.Builder
-	cmd.Dir, cmd.Stderr = dir, &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%v\n%s\n%s", err, out, stderr.String()[max(0, stderr.Len()-4000):])
-	}
-	return string(out)
+	return runbook.Output(t, cmd)
 }
 
 // wantOutput checks how often the test's key was listed, and that the hashes are all equal.

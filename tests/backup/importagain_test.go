@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -68,7 +69,7 @@ func wantEtcdRefuses(t *testing.T, binary, dir string) {
 		"--listen-client-urls", client, "--advertise-client-urls", client)
 	var log strings.Builder
 	cmd.Stderr = &log
-	check(t, cmd.Start())
+	check(t, child.Start(cmd))
 	defer time.AfterFunc(hangLimit, func() { _ = cmd.Process.Kill() }).Stop()
 	if err := cmd.Wait(); err == nil || !strings.Contains(log.String(), "not a directory") {
 		t.Fatalf("etcd ended with %v:\n%s", err, log.String())

@@ -16,14 +16,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/processes"
 	"github.com/hawser-kv/hawser/tests/testcluster"
@@ -70,11 +69,9 @@ func (s *apiServer) start(endpoints ...string) {
 		"--token-auth-file", "tokens.csv", "--authorization-mode", "RBAC", "--service-account-issuer", "test",
 		"--service-account-key-file", "accounts.key", "--service-account-signing-key-file", "accounts.key")
 	cmd.Args = append(cmd.Args, s.flags...)
-	runtime.LockOSThread() // Pdeathsig follows the thread, which another goroutine could end.
-	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = s.dir, []string{}, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	check(t, cmd.Start())
-	exited := make(chan struct{})
-	go func() { _ = cmd.Wait(); close(exited) }() // Its log says why it ended.
+	cmd.Dir, cmd.Env, cmd.Stderr = s.dir, []string{}, log
+	check(t, child.Start(cmd))
+	exited := child.Exited(cmd)
 	s.stop = func() { _ = cmd.Process.Kill(); <-exited }
 	t.Cleanup(s.stop)
 	ctx, cancel := context.WithTimeout(t.Context(), hangLimit)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/certificates"
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/processes"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -170,10 +170,9 @@ func awaitMore(t *testing.T, count func() int64, more int64) {
 func startProgram(t *testing.T, cmd *exec.Cmd) (stop func()) {
 	log := must(os.OpenFile(filepath.Join(cmd.Dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600))(t)
 	defer log.Close()
-	runtime.LockOSThread() // Pdeathsig follows the thread, which another goroutine could end.
 	cmd.Stderr, cmd.SysProcAttr = log, cmp.Or(cmd.SysProcAttr, new(syscall.SysProcAttr))
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGTERM
-	check(t, cmd.Start())
+	check(t, child.Start(cmd))
 	stop = sync.OnceFunc(func() {
 		defer time.AfterFunc(hangLimit, func() { _ = cmd.Process.Kill() }).Stop()
 		if text, _ := os.ReadFile(log.Name()); t.Failed() {

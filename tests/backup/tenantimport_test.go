@@ -23,6 +23,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -196,7 +197,7 @@ func TestMirrorCopiesATenantImport(t *testing.T) {
 	var out bytes.Buffer
 	mirror := exec.CommandContext(ctx, etcdtools.Etcdctl.Path(t), "make-mirror", "--endpoints", address(i.Node), "--user=root:root", "--dial-timeout=1m", "--prefix=/c", etcd.Endpoint)
 	mirror.Stderr = &out
-	check(t, mirror.Start())
+	check(t, child.Start(mirror))
 	copied, ended := dial(t, etcd.Endpoint, ""), make(chan error, 1)
 	go func() { ended <- mirror.Wait() }()
 	catchUp := func(key string) {

@@ -7,12 +7,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -56,14 +55,9 @@ func start(t *testing.T, program, configName, config string, args ...string) {
 	cmd.Env = []string{"HOME=" + dir, "TMPDIR=" + dir, "AWS_EC2_METADATA_DISABLED=true"}
 	cmd.Stdout = &output
 	cmd.Stderr = &output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	ended := make(chan error)
-	go func() {
-		runtime.LockOSThread() // The signal comes when the thread that forked ends.
-		ended <- cmd.Run()
-	}()
+	check(t, child.Start(cmd))
 	t.Cleanup(func() {
-		if err := <-ended; t.Failed() {
+		if err := cmd.Wait(); t.Failed() {
 			t.Logf("%s: %v\n%s", program, err, output.String()[max(output.Len()-4000, 0):])
 		}
 	})

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 )
 
 // ctl runs the real etcdctl against one server.
@@ -99,7 +100,7 @@ func (c *ctl) watch(ctx context.Context, command ctlCommand) (*ctlWatch, error) 
 		w.cmd.Stdin = &endlessReader{rest: []byte(command.stdin), done: ctx.Done()}
 		w.cmd.WaitDelay = time.Second
 	}
-	return w, w.cmd.Start()
+	return w, child.Start(w.cmd)
 }
 
 // endlessReader gives out a text and then nothing more until done.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/processes"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -87,7 +88,7 @@ func TestFailedManifestSyncDuringASnapshotExits(t *testing.T) {
 	tracer := failSyncs(t, slices.Max(manifests), "-p", strconv.Itoa(m.Pid()))
 	messages, err := tracer.StderrPipe()
 	must(t, err)
-	must(t, tracer.Start())
+	must(t, child.Start(tracer))
 	t.Cleanup(func() { _, _ = tracer.Process.Kill(), tracer.Wait() }) // It normally ends with the member.
 	if line, _ := bufio.NewReader(messages).ReadString('\n'); !strings.Contains(line, "attached") {
 		t.Skipf("strace cannot attach here: %s", line)

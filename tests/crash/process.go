@@ -11,7 +11,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,6 +27,7 @@ import (
 
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 )
 
 // tooLong bounds every wait: a machine that is busy with other things does not
@@ -78,22 +78,16 @@ func launchCommand(tb testing.TB, cmd *exec.Cmd) *process {
 		cmd:     cmd,
 		started: make(chan struct{}), ready: make(chan struct{}), exited: make(chan struct{}),
 	}
-	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "ETCD_") {
-			p.cmd.Env = append(p.cmd.Env, v)
-		}
-	}
-	// A server must not outlive a test binary that is killed.
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	p.cmd.Env = append(p.cmd.Env, child.Environ()...)
 	out, err := p.cmd.StderrPipe()
 	if err != nil {
 		tb.Fatal(err)
 	}
-	begin := make(chan error)
-	go p.run(out, begin)
-	if err := <-begin; err != nil {
+	p.begun = time.Now()
+	if err := child.Start(p.cmd); err != nil {
 		tb.Fatalf("start %s: %v", p.cmd.Path, err)
 	}
+	go p.run(out)
 	tb.Cleanup(func() {
 		p.kill()
 		if tb.Failed() {
@@ -103,17 +97,8 @@ func launchCommand(tb testing.TB, cmd *exec.Cmd) *process {
 	return p
 }
 
-// run starts the process and reads its log to the end. Pdeathsig follows the
-// thread that forked, so this goroutine keeps its thread.
-func (p *process) run(out io.Reader, begin chan<- error) {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	p.begun = time.Now()
-	err := p.cmd.Start()
-	begin <- err
-	if err != nil {
-		return
-	}
+// run reads the process's log to the end, and waits for its exit.
+func (p *process) run(out io.Reader) {
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, 16<<20)
 	for lines.Scan() {

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,17 +13,15 @@ import (
 
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/child"
+	"github.com/hawser-kv/hawser/tests/internal/runbook"
 	"github.com/hawser-kv/hawser/tests/ports"
 )
 
 // readmeTimeout only ends a README command that hangs.
 const readmeTimeout = 2 * time.Minute
 
-var (
-	shellBlock    = regexp.MustCompile("(?ms)^```(sh|console)\n(.*?)^```$")
-	hereDocument  = regexp.MustCompile(`<<'(\w+)'`)
-	readmeAddress = regexp.MustCompile(`(?:[0-9.]{7,}|localhost):[0-9]+`)
-)
+var hereDocument = regexp.MustCompile(`<<'(\w+)'`)
 
 // readmeCommand is a shell command, with the output that the README shows for it, if any.
 type readmeCommand struct{ script, output string }
@@ -32,14 +29,14 @@ type readmeCommand struct{ script, output string }
 // readmeCommands returns the commands of all sh and console blocks. In a console block,
 // commands start with "$ " and the other lines are their output.
 func readmeCommands(text string) (commands []readmeCommand) {
-	for _, block := range shellBlock.FindAllStringSubmatch(text, -1) {
+	for language, block := range runbook.Fenced(text, "sh", "console") {
 		terminator, continued := "", false
-		for line := range strings.Lines(block[2]) {
+		for line := range strings.Lines(block) {
 			script, prompted := strings.CutPrefix(line, "$ ")
 			switch last := len(commands) - 1; {
 			case terminator != "" || continued:
 				commands[last].script += line
-			case block[1] == "console" && !prompted:
+			case language == "console" && !prompted:
 				commands[last].output += line
 			default:
 				commands = append(commands, readmeCommand{script: script})
@@ -162,20 +159,17 @@ func (r *readmeRun) command(ctx context.Context, script string, env ...string) *
 		"127.0.0.1:2379": r.clients[0], "127.0.0.1:22379": r.clients[1], "127.0.0.1:32379": r.clients[2], "127.0.0.1:23704": r.clients[3],
 		"127.0.0.1:2380": r.peers[0], "127.0.0.1:22380": r.peers[1], "127.0.0.1:32380": r.peers[2], "127.0.0.1:23804": r.peers[3],
 	}
-	script = readmeAddress.ReplaceAllStringFunc(script, func(address string) string {
+	script = runbook.Address.ReplaceAllStringFunc(script, func(address string) string {
 		if reserved[address] == "" {
 			r.t.Fatalf("the README uses %s; reserve a port for it in this test", address)
 		}
 		return reserved[address]
 	})
-	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", script)
-	cmd.Dir = r.dir
+	cmd := runbook.Command(ctx, r.dir, script)
 	cmd.Env = append(env, "PATH="+filepath.Join(r.dir, "bin")+":"+os.Getenv("PATH"))
 	if !strings.Contains(script, "--endpoints") { // etcdctl rejects both at once
 		cmd.Env = append(cmd.Env, "ETCDCTL_ENDPOINTS="+r.clients[0])
 	}
-	runtime.LockOSThread() // Pdeathsig follows the thread, which another goroutine could end.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
 	// As in a terminal, Ctrl-C goes to the process group.
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	cmd.WaitDelay = readmeTimeout
@@ -187,14 +181,7 @@ func (r *readmeRun) run(script string) string {
 	r.t.Helper()
 	ctx, cancel := context.WithTimeout(r.t.Context(), readmeTimeout)
 	defer cancel()
-	var stderr strings.Builder
-	cmd := r.command(ctx, script)
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		r.t.Fatalf("%s: %v\n%s%s", strings.TrimSpace(script), err, out, stderr.String())
-	}
-	return string(out)
+	return runbook.Output(r.t, r.command(ctx, script))
 }
 
 // backgroundCommand is a command that the reader leaves running in another terminal.
@@ -202,7 +189,7 @@ type backgroundCommand struct {
 	t      *testing.T
 	log    string
 	cancel context.CancelFunc
-	exited chan struct{}
+	exited <-chan struct{}
 }
 
 func (r *readmeRun) start(script string, env ...string) *backgroundCommand {
@@ -213,16 +200,13 @@ func (r *readmeRun) start(script string, env ...string) *backgroundCommand {
 	}
 	defer log.Close()
 	ctx, cancel := context.WithCancel(r.t.Context())
-	b := &backgroundCommand{t: r.t, log: log.Name(), cancel: cancel, exited: make(chan struct{})}
+	b := &backgroundCommand{t: r.t, log: log.Name(), cancel: cancel}
 	cmd := r.command(ctx, script, env...)
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
+	if err := child.Start(cmd); err != nil {
 		r.t.Fatal(err)
 	}
-	go func() {
-		defer close(b.exited)
-		_ = cmd.Wait() // an interrupted command fails; await reports an early exit
-	}()
+	b.exited = child.Exited(cmd) // await reports an early exit
 	r.t.Cleanup(b.interrupt)
 	return b
 }

@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -17,6 +16,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/internal/runbook"
 	"github.com/hawser-kv/hawser/tests/processes"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -30,25 +30,9 @@ func TestCertificateRecipe(t *testing.T) {
 			t.Skip("the recipe needs", program)
 		}
 	}
-	page, err := os.ReadFile("../../docs/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	block := func(with string) string {
-		for _, m := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
-			if strings.Contains(m[1], with) {
-				return m[1]
-			}
-		}
-		t.Fatalf("docs/security.md has no commands with %s", with)
-		return ""
-	}
-	dir := t.TempDir()
-	recipe := exec.CommandContext(t.Context(), "bash", "-e")
-	recipe.Dir, recipe.Stdin = dir, strings.NewReader(strings.ReplaceAll(block("openssl req"), "10.0.0.1", "127.0.0.1"))
-	if out, err := recipe.CombinedOutput(); err != nil {
-		t.Fatalf("%v:\n%s", err, out)
-	}
+	page, dir := runbook.Read(t, "security"), t.TempDir()
+	block := func(with string) string { return page.Take(t, "security", with) }
+	runbook.Output(t, runbook.Command(t.Context(), dir, strings.ReplaceAll(block("openssl req"), "10.0.0.1", "127.0.0.1")))
 	var flags []string
 	for _, word := range strings.Fields(strings.ReplaceAll(block("--peer-trusted-ca-file"), `\`, "")) {
 		if !strings.HasPrefix(word, "--") {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/runbook"
 	"github.com/hawser-kv/hawser/tests/processes"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -33,7 +34,7 @@ func newOperator(t *testing.T, m *processes.Member) *operator {
 // run repeats a command while it fails with one of the texts, and returns its output.
 func (o *operator) run(command string, notYet ...string) (output string) {
 	o.t.Helper()
-	if readmeAddress.MatchString(strings.ReplaceAll(command, "127.0.0.1:", "")) {
+	if runbook.Address.MatchString(strings.ReplaceAll(command, "127.0.0.1:", "")) {
 		o.t.Fatalf("%s: reserve a port for its address in this test", command)
 	}
 	command, _, _ = strings.Cut(command, "#")

@@ -7,13 +7,13 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"runtime"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/ports"
 )
 
@@ -24,7 +24,7 @@ type Running struct {
 
 	cmd  *exec.Cmd
 	log  lockedBuffer
-	done chan struct{}
+	done <-chan struct{}
 	stop sync.Once
 	// logBeforeStop is the tail of the log when Stop was called.
 	logBeforeStop string
@@ -59,15 +59,14 @@ func StartEtcd(t testing.TB, extraFlags ...string) *Running {
 func StartServer(t testing.TB, command func(clientAddress string) *exec.Cmd) *Running {
 	t.Helper()
 	address := ports.Loopback(t)
-	server := &Running{Endpoint: address, cmd: command(address), done: make(chan struct{})}
+	server := &Running{Endpoint: address, cmd: command(address)}
 	server.cmd.Stdout = &server.log
 	server.cmd.Stderr = &server.log
 	server.cmd.Env = withoutEtcdVariables(os.Environ())
-	// A server must not outlive a test binary that is killed.
-	server.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := server.start(); err != nil {
+	if err := child.Start(server.cmd); err != nil {
 		t.Fatalf("start %s: %v", server.cmd.Path, err)
 	}
+	server.done = child.Exited(server.cmd)
 	t.Cleanup(func() {
 		server.Stop()
 		if log := server.logBeforeStop; t.Failed() && log != "" {
@@ -78,21 +77,6 @@ func StartServer(t testing.TB, command func(clientAddress string) *exec.Cmd) *Ru
 		t.Fatalf("the server did not start: %v", err)
 	}
 	return server
-}
-
-// start starts the process from a goroutine that lives as long as the process, because Pdeathsig follows the thread that forked.
-func (r *Running) start() error {
-	started := make(chan error)
-	go func() {
-		defer close(r.done)
-		runtime.LockOSThread()
-		err := r.cmd.Start()
-		started <- err
-		if err == nil {
-			_ = r.cmd.Wait() // How it ended shows in the log.
-		}
-	}()
-	return <-started
 }
 
 // Stop ends the server with SIGTERM, and with SIGKILL if it takes longer than 20 seconds, and waits for its end. It may be called again.

@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
-	"runtime"
-	"syscall"
 	"testing"
 	"time"
 
@@ -18,6 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/ports"
 )
 
@@ -58,9 +57,8 @@ func (e *etcdMember) start() {
 	e.cmd = exec.Command(e.binary, "--data-dir", e.dir, "--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer,
 		"--heartbeat-interval", "10", "--election-timeout", "100")
-	runtime.LockOSThread() // Pdeathsig follows the thread, which another goroutine could end.
-	e.cmd.Env, e.cmd.SysProcAttr = []string{}, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	e.must(nil, e.cmd.Start())
+	e.cmd.Env = []string{}
+	e.must(nil, child.Start(e.cmd))
 }
 
 func (e *etcdMember) kill() {

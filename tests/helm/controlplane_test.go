@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/tests/certificates"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 )
 
 const (
@@ -68,7 +69,7 @@ func (c *controlPlane) start(t *testing.T, program string, args ...string) {
 	defer log.Close()
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env, cmd.Stderr = c.dir, []string{}, log
-	check(t, cmd.Start())
+	check(t, child.Start(cmd))
 	exited := make(chan struct{})
 	go func() {
 		defer close(exited)

@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/internal/child"
 )
 
 const (
@@ -52,7 +53,6 @@ func requireTools(t *testing.T) {
 
 // runInSandbox runs the tests as the first process of new user, PID, mount and network namespaces.
 func runInSandbox() error {
-	runtime.LockOSThread() // Pdeathsig follows the thread.
 	cmd := self(sandboxName, os.Args[1:]...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH") + ":/usr/sbin:/sbin", "HAWSER_BINARY=" + os.Getenv("HAWSER_BINARY"), "TMPDIR=" + os.TempDir()}
@@ -60,9 +60,8 @@ func runInSandbox() error {
 		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWPID | syscall.CLONE_NEWNS | syscall.CLONE_NEWNET,
 		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
 		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
-		Pdeathsig:   syscall.SIGKILL,
 	}
-	if err := cmd.Start(); err != nil {
+	if err := child.Start(cmd); err != nil {
 		return fmt.Errorf("these tests need user namespaces: %w", err)
 	}
 	return cmd.Wait()

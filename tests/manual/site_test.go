@@ -1,18 +1,19 @@
 package manual
 
 import (
+	"bytes"
 	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/internal/runbook"
 	"github.com/hawser-kv/hawser/tests/ports"
 )
@@ -35,7 +36,11 @@ type site struct {
 func newSite(t *testing.T) *site {
 	s := &site{t: t, dir: t.TempDir(), addresses: map[string]string{}, running: map[string]*exec.Cmd{}}
 	s.shell = runbook.Shell{T: t, Limit: hangLimit, Pause: 200 * time.Millisecond, Exec: func(ctx context.Context, script string) ([]byte, error) {
-		return s.command(ctx, script).CombinedOutput()
+		var out bytes.Buffer
+		cmd := s.command(ctx, script)
+		cmd.Stdout, cmd.Stderr = &out, &out
+		err := child.Run(cmd)
+		return out.Bytes(), err
 	}}
 	for name, path := range map[string]string{
 		"hawser": compat.ShippedBinary(t), "etcd": etcdtools.Server.Path(t), "etcdctl": etcdtools.Etcdctl.Path(t),
@@ -79,11 +84,8 @@ func (s *site) write(name, text string) {
 }
 
 func (s *site) command(ctx context.Context, script string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, "bash", "-e", "-o", "pipefail", "-c", s.localize(script))
-	cmd.Dir = s.dir
+	cmd := runbook.Command(ctx, s.dir, s.localize(script))
 	cmd.Env = []string{"PATH=" + s.dir + ":" + os.Getenv("PATH"), "ETCDCTL_DIAL_TIMEOUT=30s", "ETCDCTL_COMMAND_TIMEOUT=30s"}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	return cmd
 }
 
@@ -100,7 +102,7 @@ func (s *site) await(script, pattern string) string {
 // serve runs a server until kill or the end of the test.
 func (s *site) serve(name, command string) {
 	cmd := s.command(s.t.Context(), "exec "+command+" >> "+name+".log 2>&1")
-	check(s.t, cmd.Start())
+	check(s.t, child.Start(cmd))
 	s.running[name] = cmd
 }
 

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -23,6 +22,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/hawser-kv/hawser/tests/internal/child"
 )
 
 // Member is a server of a cluster, over all its processes. Its methods may be called
@@ -92,36 +93,20 @@ func (m *Member) Start() error {
 	defer func() { _ = log.Close() }() // the process has its own
 	p := &process{cmd: exec.Command(m.cluster.opt.Binary, args...), done: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = log, log
-	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "ETCD_") {
-			p.cmd.Env = append(p.cmd.Env, v)
-		}
-	}
-	// A server must not outlive a program that is killed.
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	p.cmd.Env = append(p.cmd.Env, child.Environ()...)
 	stopForwarding, err := m.forward()
 	if err != nil {
 		return fmt.Errorf("start %s: %w", m.Name, err)
 	}
-	started := make(chan error)
+	if err := child.StartIn(p.cmd, func() error { return m.cluster.opt.Network.enter(m.place) }); err != nil {
+		stopForwarding()
+		return fmt.Errorf("start %s: %w", m.Name, err)
+	}
 	go func() {
 		defer close(p.done)
 		defer stopForwarding()
-		// The signal follows the thread that forked, and the process has its network. A
-		// thread that entered a namespace ends with this goroutine.
-		runtime.LockOSThread()
-		err := m.cluster.opt.Network.enter(m.place)
-		if err == nil {
-			err = p.cmd.Start()
-		}
-		started <- err
-		if err == nil {
-			_ = p.cmd.Wait() // its state and its log tell how it ended
-		}
+		_ = p.cmd.Wait() // its state and its log tell how it ended
 	}()
-	if err := <-started; err != nil {
-		return fmt.Errorf("start %s: %w", m.Name, err)
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.process = p

@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/s3server"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -124,7 +125,7 @@ func followThroughAnOutage(p place) {
 	follower := p.command(connectTo(n, "create", p.url, "--follow", "--interval", "20ms")...)
 	lines := bufio.NewScanner(must(follower.StdoutPipe())(p))
 	follower.Stderr = follower.Stdout
-	check(p, follower.Start())
+	check(p, child.Start(follower))
 	await := func(text string) {
 		for !strings.Contains(lines.Text(), text) {
 			if !lines.Scan() {

@@ -9,14 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/signer"
 
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/ports"
 )
 
@@ -58,19 +57,10 @@ func Start(t testing.TB) *Server {
 	cmd := exec.Command(weed, append(args, "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock")...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, output, output
 	cmd.Env = []string{"HOME=" + dir, "TMPDIR=" + dir, "AWS_EC2_METADATA_DISABLED=true"}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	started, ended := make(chan error), make(chan struct{})
-	go func() {
-		defer close(ended)
-		runtime.LockOSThread() // The signal comes when the thread that forked ends.
-		err := cmd.Start()
-		if started <- err; err == nil {
-			_ = cmd.Wait()
-		}
-	}()
-	if err := <-started; err != nil {
+	if err := child.Start(cmd); err != nil {
 		t.Fatal(err)
 	}
+	ended := child.Exited(cmd)
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		<-ended

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -24,6 +23,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -359,9 +359,7 @@ func (f fixture) start(t *testing.T, binary, dir string) *servers {
 		}
 		cmd := exec.Command(binary, args...)
 		cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, []string{}, log, log
-		runtime.LockOSThread() // Pdeathsig follows the thread, which another goroutine could end.
-		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		check(t, cmd.Start())
+		check(t, child.Start(cmd))
 		s.endpoints, s.processes = append(s.endpoints, clientURL), append(s.processes, cmd)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -38,9 +38,8 @@ func TestForceNewClusterOnDataOfEarlierReleases(t *testing.T) {
 				cmd := exec.Command(compat.HawserBinary(t), "--force-new-cluster", "--name", name, "--data-dir", name,
 					"--initial-cluster", name+"="+peer, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 					"--listen-client-urls", client, "--advertise-client-urls", client, "--heartbeat-interval", "10", "--election-timeout", "100")
-				runtime.LockOSThread() // Pdeathsig follows the thread, which another goroutine could end.
-				cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = dir, []string{}, &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-				check(t, cmd.Start())
+				cmd.Dir, cmd.Env, cmd.Stderr = dir, []string{}, &log
+				check(t, child.Start(cmd))
 				defer func() {
 					if (&servers{processes: []*exec.Cmd{cmd}}).stop(syscall.SIGKILL); t.Failed() {
 						t.Log(&log)

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
+	"github.com/hawser-kv/hawser/tests/internal/child"
 )
 
 // The quiet client is this program in a process of its own, so that the neighbours' goroutines and
@@ -145,7 +146,7 @@ func startQuiet(ctx context.Context, o *options, endpoint string) (*quietProcess
 	if q.in, err = q.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
-	if err := q.cmd.Start(); err != nil {
+	if err := child.Start(q.cmd); err != nil {
 		return nil, err
 	}
 	q.out = json.NewDecoder(out)

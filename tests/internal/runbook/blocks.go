@@ -2,6 +2,7 @@
 package runbook
 
 import (
+	"iter"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,7 +13,17 @@ import (
 
 const docs = "../../docs/"
 
-var codeBlock = regexp.MustCompile("(?ms)^```(?:sh|yaml)\n(.*?)^```$")
+// Fenced visits the language and the content of a text's code blocks in some languages.
+func Fenced(text string, languages ...string) iter.Seq2[string, string] {
+	block := regexp.MustCompile("(?ms)^```(" + strings.Join(languages, "|") + ")\n(.*?)^```$")
+	return func(yield func(language, content string) bool) {
+		for _, m := range block.FindAllStringSubmatch(text, -1) {
+			if !yield(m[1], m[2]) {
+				return
+			}
+		}
+	}
+}
 
 // Blocks are the code blocks that a test has not used yet, by page.
 type Blocks map[string][]string
@@ -55,8 +66,8 @@ func read(t *testing.T, page string) string {
 }
 
 func blocksOf(text string) (blocks []string) {
-	for _, m := range codeBlock.FindAllStringSubmatch(text, -1) {
-		blocks = append(blocks, m[1])
+	for _, block := range Fenced(text, "sh", "yaml") {
+		blocks = append(blocks, block)
 	}
 	return blocks
 }
