@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -81,7 +82,7 @@ func (s *session) copyChanges(t *background.Task) (err error) {
 
 // identify checks that the source is the cluster that was copied.
 func (s *session) identify(t *background.Task) (err error) {
-	s.identity, err = s.source.Identify(t)
+	s.identity, err = patience.Outlast(s.source.Identify, t)
 	if err == nil || errors.Is(err, ErrDenied) {
 		s.progress.heard(t.Now())
 	}

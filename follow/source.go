@@ -26,7 +26,8 @@ var ErrSourceFollows = errors.New("the source is itself a follower")
 // call fails in bounded time if the source is silent, and at once after Close.
 type Source interface {
 	// Identify is the first call. It returns another cluster than the settings name only if all
-	// endpoints lead to others. Later calls fail if the cluster changes. ErrDenied.
+	// endpoints lead to others. Later calls fail if the cluster changes. ErrDenied. It may be
+	// repeated after patience.ErrConnecting.
 	Identify(t *background.Task) (Identity, error)
 	// Revision returns the current revision, linearizably.
 	Revision(t *background.Task) (int64, error)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -63,11 +64,15 @@ func (g guardDuty) appliesTo(state *placementpb.FollowState) bool {
 
 // observe returns errShared or errRevisionFell when it finds that, and nil once the duty is no longer this node's.
 func (f *tenantFollower) observe(t *background.Task, duty guardDuty) error {
-	source, id, err := f.connect(t, duty.source)
+	source, err := f.Dial(duty.source)
 	if err != nil {
 		return err
 	}
 	defer source.Close()
+	id, err := patience.Outlast(source.Identify, t)
+	if err != nil {
+		return err
+	}
 	if id.ClusterID != RecordOf(f.Cluster.State()).SourceClusterId {
 		return nil // The connections for forwarding reject another cluster.
 	}

@@ -64,7 +64,8 @@ func forceOf(n *Node) *datadir.Force {
 	discover := func(urls []string, done func(*placementpb.DiscoverResponse, error)) func() {
 		ctx, cancel := context.WithCancel(context.Background())
 		var call sync.WaitGroup
-		call.Go(func() { done(n.askPeer(ctx, urls)) })
+		// The search ends before a retry would, and must have time to ask the other peers again.
+		call.Go(func() { done(askPeerOver(ctx, n.peerNetwork(), urls, 0)) })
 		return func() { cancel(); call.Wait() }
 	}
 	return &datadir.Force{

@@ -28,9 +28,9 @@ import (
 // lookupTimeout bounds the resolution of a member's host names. A silent nameserver takes 5 s.
 const lookupTimeout = 30 * time.Second
 
-// joinRetries is how often a joining node doubles the timeout of a slow TLS handshake. It is low because
-// the peers are asked in turn, and the first may be frozen.
-const joinRetries = 2
+// askRetries is how often askPeer doubles the timeout of a slow TLS handshake. It is low because
+// a joining node asks its peers in turn, and the first may be frozen.
+const askRetries = 2
 
 // Discover implements placementpb.NodesServer.
 func (s nodesServer) Discover(_ context.Context, r *placementpb.DiscoverRequest) (*placementpb.DiscoverResponse, error) {
@@ -87,7 +87,7 @@ func (n *process) discover(ctx context.Context, cluster config.Cluster) (found d
 	err = runTask(ctx, func(t *background.Task) (err error) {
 		j.Ask = func(urls []string, done func(discovery.Listing, error)) {
 			t.Group().Go(func(*background.Task) {
-				answer, err := askPeerOver(ctx, n.peerNetwork(), urls, joinRetries)
+				answer, err := n.askPeer(ctx, urls)
 				if err != nil {
 					done(discovery.Listing{}, err)
 					return
@@ -147,7 +147,7 @@ func resolved(ctx context.Context, texts []string) (out []string) {
 
 // askPeer asks the node at the peer URLs which cluster it belongs to.
 func (n *process) askPeer(ctx context.Context, urls []string) (*placementpb.DiscoverResponse, error) {
-	return askPeerOver(ctx, n.peerNetwork(), urls, 0)
+	return askPeerOver(ctx, n.peerNetwork(), urls, askRetries)
 }
 
 // askPeerOver is askPeer with so many retries of a slow TLS handshake, each twice as long as the last.

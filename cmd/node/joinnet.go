@@ -26,28 +26,11 @@ const joinProbes = 5
 
 // joinNetwork implements join.Network.
 type joinNetwork struct {
-	n *process
-	// seeds has the back-off for each URL of --join, and others that for all other nodes.
-	seeds  map[string]*patience.Patience
-	others *patience.Patience
+	n    *process
+	slow *patience.Table
 }
 
-func newJoinNetwork(n *process) joinNetwork {
-	j := joinNetwork{n, map[string]*patience.Patience{}, new(patience.Patience)}
-	for _, seed := range urlStrings(n.cfg.Join) {
-		j.seeds[seed] = new(patience.Patience)
-	}
-	return j
-}
-
-func (j joinNetwork) patienceWith(urls []string) *patience.Patience {
-	for _, u := range urls {
-		if p := j.seeds[u]; p != nil {
-			return p
-		}
-	}
-	return j.others
-}
+func newJoinNetwork(n *process) joinNetwork { return joinNetwork{n, new(patience.Table)} }
 
 func (j joinNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
 	return callJoins(j, urls, 1, r, placementpb.JoinsClient.Probe, done)
@@ -61,10 +44,8 @@ func (j joinNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*
 func callJoins[Request, Response any](j joinNetwork, urls []string, dials time.Duration, r Request,
 	method func(placementpb.JoinsClient, context.Context, Request, ...grpc.CallOption) (Response, error), done func(Response, error),
 ) func() {
-	cfg := j.n.peerNetwork()
-	cfg.Unlisted = j.patienceWith(urls)
+	ctx, cfg, cancel := limitRequest(context.Background(), j.n.peerNetwork(), j.slow, urls, dials)
 	network := peernet.New(cfg)
-	ctx, cancel := cfg.Unlisted.Limit(context.Background(), dials*network.DialTimeout())
 	call := func() (resp Response, err error) {
 		defer cancel()
 		defer network.Stop()

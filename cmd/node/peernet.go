@@ -1,14 +1,17 @@
 package node
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"net"
 	"net/url"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/range/peernet/route"
@@ -31,6 +34,19 @@ func (n *process) peerNetwork() peernet.Config {
 		// A relayed stream comes from the relay's address, so its certificate is not compared with it.
 		ServerTLS: n.peerServerTLS,
 	}
+}
+
+// answerTimeout is how long a peer may take for a short request, as for a dial.
+func answerTimeout(electionTimeout time.Duration) time.Duration {
+	return 2 * max(electionTimeout, time.Second)
+}
+
+// limitRequest bounds a request on a new connection to so many answer timeouts, or more if TLS handshakes
+// with the URLs have been slow. The connection must be dialled with the returned configuration.
+func limitRequest(ctx context.Context, cfg peernet.Config, slow *patience.Table, urls []string, timeouts time.Duration) (context.Context, peernet.Config, context.CancelFunc) {
+	ctx, unlisted, cancel := slow.Limit(ctx, urls, timeouts*answerTimeout(cfg.ElectionTimeout))
+	cfg.Unlisted = unlisted
+	return ctx, cfg, cancel
 }
 
 // peerServerTLS returns the TLS settings of the peer port, without the check of the caller's address.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/discovery"
@@ -27,6 +28,9 @@ type Proxy struct {
 	cluster *discovery.Cluster
 	conns   *transport.Direct
 	link    *placementremote.Link
+	// searches and introductions lengthen the timeouts after which a connection is replaced.
+	searches      patience.Table
+	introductions patience.Patience
 	// certificateDir is the temporary directory of generated certificates, or empty.
 	certificateDir string
 }

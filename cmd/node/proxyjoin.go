@@ -14,12 +14,10 @@ import (
 	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/transport"
 )
 
 // This file carries the questions of package discovery over gRPC.
-
-// describeTimeout is the least time that a member gets to describe itself.
-const describeTimeout = 2 * time.Second
 
 func (p *Proxy) discoveryConfig(seeds []url.URL) discovery.Config {
 	return discovery.Config{
@@ -38,20 +36,29 @@ func (p *Proxy) discoveryConfig(seeds []url.URL) discovery.Config {
 	}
 }
 
-// describeAt asks whichever node answers at the URLs.
+// describeAt asks whichever node answers at the URLs, on a new connection.
 func (p *Proxy) describeAt(ctx context.Context, urls ...string) (*placementpb.MemberDescription, error) {
-	conn, err := p.conns.Dial(func() []string { return urls })
+	ctx, network, cancel := limitRequest(ctx, p.peerNetwork(), &p.searches, urls, 1)
+	defer cancel()
+	direct := transport.NewDirect(network)
+	defer direct.Stop()
+	conn, err := direct.Dial(func() []string { return urls })
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close()
-	return p.describe(ctx, conn)
+	return descriptionOf(ctx, conn)
 }
 
-// describe asks one member about its cluster.
+// describe asks one member about its cluster, on a connection that outlasts a timeout.
 func (p *Proxy) describe(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
-	ctx, cancel := context.WithTimeout(ctx, max(2*p.cfg.ElectionTimeout, describeTimeout))
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout(p.cfg.ElectionTimeout))
 	defer cancel()
+	return descriptionOf(ctx, conn)
+}
+
+// descriptionOf returns the other end's description, if it is valid.
+func descriptionOf(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
 	d, err := placementpb.NewProxiesClient(conn).Describe(ctx, &placementpb.DescribeMemberRequest{})
 	switch l := d.GetMembers(); {
 	case status.Code(err) == codes.Unimplemented:
@@ -113,7 +120,7 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 // even during its start.
 func (c ownClusterConn) introduce(ctx context.Context) error {
 	const timeout = 10 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := c.proxy.introductions.LimitGreeting(ctx, timeout)
 	defer cancel()
 	front := c.proxy.front
 	_, err := placementpb.NewNodesClient(c.ClientConnInterface).Introduce(ctx,

@@ -40,6 +40,9 @@ const (
 	// smallBuffer replaces window and queueBytes for a tenant's source.
 	smallBuffer  = 1 << 20
 	maxEndpoints = 64
+	// These bound an attempt to connect. With clusterCheck that has two TLS handshakes, and a server allows 10 s for each.
+	plainConnectTimeout  = 5 * time.Second
+	secureConnectTimeout = 20 * time.Second
 	// clientLabel sets a follower's calls apart from those of clients, in the source's metrics.
 	clientLabel = hold.StandbyLabel
 )
@@ -58,7 +61,9 @@ func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOpti
 		return nil, err
 	}
 	transport := insecure.NewCredentials()
+	connectTimeout := plainConnectTimeout
 	if secure {
+		connectTimeout = secureConnectTimeout
 		cfg, err := tlsConfig(s, presented)
 		if err != nil {
 			return nil, err
@@ -83,7 +88,7 @@ func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOpti
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-			MinConnectTimeout: 5 * time.Second,
+			MinConnectTimeout: connectTimeout,
 		}),
 		// etcd closes a connection that pings more often than every 5 s, or without a stream.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),

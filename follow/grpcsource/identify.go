@@ -7,29 +7,40 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // Identify asks all endpoints at once, and keeps the first that answers for the expected cluster. A
-// gRPC proxy is the last choice.
+// gRPC proxy is the last choice. After patience.ErrConnecting it may be called again.
 func (s *source) Identify(t *background.Task) (follow.Identity, error) {
 	type answer struct {
 		member *member
 		id     follow.Identity
 		err    error
 	}
+	var connecting atomic.Bool
 	answers := make(chan answer, len(s.members))
 	for _, m := range s.members {
 		go func() {
-			id, err := call(t, m, identifyTimeout, m.identify)
+			id, err := call(t, m, identifyTimeout, func(ctx context.Context) (follow.Identity, error) {
+				needsHandshake := s.secure && m.conn.GetState() != connectivity.Ready
+				id, err := m.identify(ctx)
+				if needsHandshake && ctx.Err() != nil {
+					connecting.Store(true)
+				}
+				return id, err
+			})
 			answers <- answer{m, id, err}
 		}()
 	}
@@ -71,7 +82,11 @@ func (s *source) Identify(t *background.Task) (follow.Identity, error) {
 	if denied != nil {
 		return follow.Identity{}, denied
 	}
-	return follow.Identity{}, fmt.Errorf("cannot reach the source: %s", strings.Join(failures, "; "))
+	err := fmt.Errorf("cannot reach the source: %s", strings.Join(failures, "; "))
+	if connecting.Load() {
+		err = fmt.Errorf("%w (%w)", err, patience.ErrConnecting)
+	}
+	return follow.Identity{}, err
 }
 
 func wrongCluster(id, expected uint64) error {

@@ -48,6 +48,7 @@ type source struct {
 	skipVersionCheck bool
 	smallBuffers     bool
 	previousValues   bool
+	secure           bool
 }
 
 // member is the connection to one endpoint.
@@ -73,14 +74,14 @@ func Open(settings *adminpb.FollowSource) (follow.Source, error) {
 }
 
 func open(settings *adminpb.FollowSource) (*source, error) {
-	if _, _, err := parseEndpoints(settings); err != nil {
+	_, secure, err := parseEndpoints(settings)
+	if err != nil {
 		return nil, err
 	}
-	s := &source{expected: settings.ClusterId, skipVersionCheck: settings.SkipVersionCheck, previousValues: settings.PreviousValues, smallBuffers: settings.SmallBuffers}
+	s := &source{secure: secure, expected: settings.ClusterId, skipVersionCheck: settings.SkipVersionCheck, previousValues: settings.PreviousValues, smallBuffers: settings.SmallBuffers}
 	for _, endpoint := range settings.Endpoints {
 		one, m := proto.CloneOf(settings), &member{endpoint: endpoint}
 		one.Endpoints, one.ClusterId = []string{endpoint}, 0 // Identify checks the cluster.
-		var err error
 		if m.conn, err = dialAsFollower(one, &m.presented, grpc.WithChainUnaryInterceptor(m.intercept, m.withinTenant)); err != nil {
 			s.Close()
 			return nil, err

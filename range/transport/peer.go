@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 )
 
 // peer is the way to one node: a queue, and a goroutine that sends what is in it as
@@ -30,7 +31,9 @@ type peer struct {
 	// demand is the precedence of demanded snapshots over other urgent ones. It is per peer, because a
 	// slow receiver would otherwise keep the sender from serving the others.
 	demand precedence
-	log    *zap.Logger
+	// greetings lengthens the timeout of handshake.
+	greetings patience.Patience
+	log       *zap.Logger
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -266,9 +269,11 @@ func (p *peer) stream() error {
 // handshake opens a stream of frames, which the node has accepted. cancel ends ctx.
 func (p *peer) handshake(ctx context.Context, cancel context.CancelFunc, conn *memberConn) (grpc.ClientStream, error) {
 	// An interceptor may call the other end first, and a stranger need not answer.
-	silent := time.AfterFunc(max(handshakeTimeout, 2*p.t.network.DialTimeout()), cancel)
+	limit, end := p.greetings.LimitGreeting(ctx, max(handshakeTimeout, 2*p.t.network.DialTimeout()))
+	disarm := context.AfterFunc(limit, cancel)
 	s, err := open(ctx, conn)
-	silent.Stop()
+	disarm()
+	end()
 	if err != nil {
 		return nil, err
 	}

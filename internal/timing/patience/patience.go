@@ -60,3 +60,10 @@ func (p *Patience) Limit(ctx context.Context, base time.Duration) (context.Conte
 		}
 	}
 }
+
+// LimitGreeting bounds the first call on a connection, whose failure closes it. If that times out, later ones get more time.
+func (p *Patience) LimitGreeting(ctx context.Context, base time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := p.Limit(ctx, base)
+	p.Handshakes.Add(1)
+	return ctx, cancel
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/extension"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
@@ -36,6 +37,8 @@ type link struct {
 	mu      sync.Mutex
 	dial    func() (Source, error)
 	current *connection
+	// pending has been dialled, and has not identified itself yet.
+	pending Source
 }
 
 type connection struct {
@@ -60,6 +63,7 @@ func (l *link) use(dial func() (Source, error)) {
 	l.mu.Lock()
 	old := l.current
 	l.dial = dial
+	l.closePendingLocked()
 	l.mu.Unlock()
 	l.drop(old)
 }
@@ -74,32 +78,58 @@ func (l *link) drop(c *connection) {
 	}
 }
 
+func (l *link) closePendingLocked() {
+	if l.pending != nil {
+		waits.Of(l.lasts).Go(l.pending.Close)
+		l.pending = nil
+	}
+}
+
+// candidate returns the current connection, or else the source that is to become it. Dialling does not block.
+func (l *link) candidate() (*connection, Source, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.lasts.Err(); l.current != nil || err != nil {
+		return l.current, nil, err
+	}
+	if l.pending == nil {
+		source, err := l.dial()
+		if err != nil {
+			return nil, nil, err
+		}
+		l.pending = source
+	}
+	return nil, l.pending, nil
+}
+
+// connect returns the current connection, or makes one. A TLS handshake that outlasts the call goes on for the next.
 func (l *link) connect(ctx context.Context, t *background.Task) (*connection, error) {
 	end, err := l.connecting.Take(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer end()
-	l.mu.Lock()
-	c, dial := l.current, l.dial
-	l.mu.Unlock()
-	if err := l.lasts.Err(); c != nil || err != nil {
+	c, source, err := l.candidate()
+	if source == nil {
 		return c, err
 	}
-	source, err := dial()
-	if err != nil {
+	id, err := source.Identify(t)
+	if errors.Is(err, patience.ErrConnecting) {
 		return nil, err
 	}
-	id, err := source.Identify(t)
 	if err == nil && id.ClusterID != l.sourceID {
 		err = errors.New("the source has been replaced")
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if err == nil && l.pending == nil {
+		err = errors.New("the source's settings have changed")
+	}
 	if err = cmp.Or(err, l.lasts.Err()); err != nil {
-		waits.Of(l.lasts).Go(source.Close)
+		l.closePendingLocked()
 		return nil, err
 	}
+	l.pending = nil
 	l.current = &connection{source, id.Hawser, ordersProgress(id)}
 	return l.current, nil
 }

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/timing/patience"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/peernet"
+	"github.com/hawser-kv/hawser/tests/certificates"
+)
+
+// Each of these questions has a connection of its own, so a handshake that is always cut off would never end.
+func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
+	t.Parallel()
+	const answer = "the peer's answer"
+	ca := certificates.NewAuthority(t)
+	network := peernet.New(peernet.Config{NodeID: 1})
+	t.Cleanup(network.Stop)
+	l, err := tls.Listen("tcp", "127.0.0.1:0", ca.SlowServer(t, network.DialTimeout()+100*time.Millisecond))
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := grpc.NewServer(grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return status.Error(codes.Aborted, answer) }))
+	go server.Serve(network.Listen(l))
+	t.Cleanup(server.Stop)
+
+	n := new(process)
+	n.peerTLS.TrustedCAFile = ca.File
+	urls := urlStrings([]url.URL{{Scheme: "https", Host: l.Addr().String()}})
+	joins := newJoinNetwork(n)
+	proxy := &Proxy{process: n}
+	for name, ask := range map[string]func(context.Context) error{
+		"a probe of --join": func(context.Context) error {
+			ended := make(chan error)
+			joins.Probe(urls, &placementpb.JoinProbe{}, func(_ *placementpb.JoinStatus, err error) { ended <- err })
+			return <-ended
+		},
+		"a proxy's search": func(ctx context.Context) error {
+			_, err := proxy.describeAt(ctx, urls...)
+			return err
+		},
+		"a peer's cluster": func(ctx context.Context) error {
+			_, err := n.askPeer(ctx, urls)
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var failures error
+			for range 1 + patience.MaxDoublings {
+				err := ask(t.Context())
+				if err != nil && strings.Contains(err.Error(), answer) {
+					return
+				}
+				failures = errors.Join(failures, err)
+			}
+			t.Errorf("no attempt has reached the peer:\n%v", failures)
+		})
+	}
+}
