@@ -480,7 +480,8 @@ guest: dist ## the package, the images and the pods in a Debian guest (needs qem
 	$(MAKE) guest-stages
 
 guest-stages: bin/guest/disk.img $(GUEST_RELEASE)/dist/SHA256SUMS $(TOOLS)/umoci ## the same with ./dist as it is; TESTFLAGS='-run Kubeadm' selects a stage
-	helm=$$(.ci/program HAWSER_HELM helm kubernetes-helm) && HAWSER_HELM=$$helm HAWSER_GUEST=$(CURDIR)/bin/guest \
+	helm=$$(.ci/program HAWSER_HELM helm kubernetes-helm) && apiserver=$$(.ci/program KUBE_APISERVER kube-apiserver kubernetes-server=1.34) && \
+		HAWSER_HELM=$$helm KUBE_APISERVER=$$apiserver HAWSER_GUEST=$(CURDIR)/bin/guest \
 		HAWSER_DIST=$(CURDIR)/dist HAWSER_RELEASE_DIST=$(CURDIR)/$(GUEST_RELEASE)/dist \
 		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/guest
 

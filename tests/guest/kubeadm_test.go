@@ -26,8 +26,17 @@ localAPIEndpoint: {advertiseAddress: 10.0.0.1}
 nodeRegistration: {name: cp1}
 `
 
-// TestKubeadm follows the guide with kubeadm's own certificates and static pod. A whole control plane does not
-// fit in the guest, so kube-apiserver's manifest is an empty file.
+// registry serves registry.example on the guest's loopback, with a certificate that the guest trusts.
+const registry = `
+echo 127.0.0.1 registry.example >>/etc/hosts
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=registry -addext subjectAltName=DNS:registry.example \
+	-keyout registry.key -out /etc/ssl/certs/registry.pem
+echo '{version: 0.1, storage: {filesystem: {rootdirectory: /srv/registry}},
+  http: {addr: "127.0.0.1:443", tls: {certificate: /etc/ssl/certs/registry.pem, key: /root/registry.key}}}' >registry.yaml
+systemd-run -u registry docker-registry serve /root/registry.yaml`
+
+// TestKubeadm follows the guide with kubeadm's own certificates and static pod. Each start of kube-apiserver
+// would take minutes, so its manifest is an empty file.
 func TestKubeadm(t *testing.T) {
 	const (
 		contents = "etcdctl get --prefix /registry/ -w json | jq -c .kvs"
@@ -40,11 +49,11 @@ func TestKubeadm(t *testing.T) {
 	s.installTool(etcdtools.Etcdutl)
 	onHost(t, "sh", "-c", `tar -C "$0" --strip-components=1 --wildcards --no-wildcards-match-slash -xzf "$0"/dist/*-linux-amd64.tar.gz '*/hawser'`, s.shared)
 	onHost(t, "./image", s.shared+"/etcd.tar", etcdImage, etcdtools.Server.Path(t))
-	s.startKubelet("/host/etcd.tar dist/*-amd64-etcd.oci.tar")
+	s.run(registry, "")
+	s.await("curl -sSf --cacert /etc/ssl/certs/registry.pem https://registry.example/v2/", "{}")
+	image := s.run(block("skopeo")+block("ETCDCTL_CACERT")+"cp /host/hawser /usr/local/bin; echo $image", `(\S+)\n$`)
+	s.startKubelet("/host/etcd.tar")
 
-	// Tagging stands in for the copy to a registry.
-	image := s.run(without(block("skopeo"), "skopeo")+block("ETCDCTL_CACERT")+`cp /host/hawser /usr/local/bin
-		ctr -n k8s.io images tag $(ctr -n k8s.io images ls -q | grep hawser/etcd:) $image`, `(\S+)\n$`)
 	withHawser := block("imageTag") + kubeadmSettings
 	withEtcd := regexp.MustCompile(`imageRepository: .*\n.*`).ReplaceAllString(withHawser, "imageRepository: localhost\n    imageTag: 3.7.0")
 	configure := func(config string) {

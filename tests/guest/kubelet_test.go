@@ -2,8 +2,8 @@ package guest
 
 import "path/filepath"
 
-// startKubelet starts containerd with the given image archives, and a kubelet without an API server, as node cp1.
-func (s *stage) startKubelet(archives string) {
+// startContainerd gives the guest the address 10.0.0.1, and starts containerd with the given image archives.
+func (s *stage) startContainerd(archives string) {
 	s.t.Helper()
 	onHost(s.t, "./image", s.shared+"/pause.tar", "localhost/pause:1", filepath.Join(s.system, "pause"), "--config.entrypoint=pause", "--config.entrypoint=-P")
 	s.run(`
@@ -14,6 +14,12 @@ func (s *stage) startKubelet(archives string) {
 			"ipam": {"type": "host-local", "subnet": "10.244.0.0/24", "routes": [{"dst": "0.0.0.0/0"}]}}]}' >/etc/cni/net.d/10-pods.conflist
 		systemctl start containerd
 		for archive in /host/pause.tar `+archives+`; do ctr -n k8s.io images import $archive; done`, "")
+}
+
+// startKubelet starts containerd with the given image archives, and a kubelet without an API server, as node cp1.
+func (s *stage) startKubelet(archives string) {
+	s.t.Helper()
+	s.startContainerd(archives)
 	s.write("kubelet.yaml", `
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration

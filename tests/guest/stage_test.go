@@ -24,7 +24,7 @@ type stage struct {
 func newStage(t *testing.T) *stage {
 	t.Parallel()
 	s := &stage{machine: newMachine(t), manual: runbook.Read(t, "*", "reference/install"), began: time.Now()}
-	s.shell = runbook.Shell{T: t, Exec: s.exec, Limit: hangLimit, Pause: 5 * time.Second}
+	s.shell = runbook.Shell{T: t, Exec: s.exec, Limit: hangLimit, Pause: time.Second}
 	s.share(os.Getenv("HAWSER_DIST"), "dist")
 	s.share("../../packaging", "packaging")
 	s.resume()
@@ -50,10 +50,11 @@ func (s *stage) run(script, pattern string) string {
 	return s.shell.Run(script, pattern)
 }
 
+// await repeats a script until it succeeds. It pauses on the guest's clock, or on a busy host the guest would do little else.
 func (s *stage) await(script, pattern string) string {
 	s.t.Helper()
 	defer s.progress(script)
-	return s.shell.Await(script, pattern)
+	return s.shell.Await("sleep 2\n"+script, pattern)
 }
 
 func (s *stage) progress(script string) {
