@@ -211,7 +211,7 @@ upgrade-latest: build bin/releases/$(lastword $(RELEASES))/hawser ## one rolling
 .PHONY: many-members
 many-members: build bin/releases/483ed28/hawser ## under load: grow to thirty members, kill two and shrink; upgrade and roll back twelve; 100,000 watchers (needs iproute2)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases HAWSER_MANY_MEMBERS=1 \
-		go test -count=1 -v -p 1 -timeout $(LONG_TIMEOUT) -run '^Test(ThirtyMembers|TwelveMembers|ManyWatchers)' $(TESTFLAGS) ./tests/bench/{kube,traffic} ./tests/upgrade
+		go test -count=1 -v -p 1 -timeout $(LONG_TIMEOUT) -run '^Test(ThirtyMembers|ThirtyStarved|TwelveMembers|ManyWatchers)' $(TESTFLAGS) ./tests/bench/{kube,traffic} ./tests/upgrade ./tests/crash
 
 REQUIRE_RELEASE = git cat-file -e '$*^{commit}' 2>/dev/null || { \
 	echo "Release $* is not in this checkout's history. Use a full clone, or run 'git fetch --unshallow'." >&2; exit 1; }

@@ -99,7 +99,7 @@ func (t *Transport) changePeers(change func(peers map[uint64][]string)) error {
 }
 
 func (t *Transport) addPeerLocked(node uint64) error {
-	pings := keepalive.ClientParameters{Time: keepaliveAmong(len(t.mu.urls)), Timeout: keepaliveTimeout, PermitWithoutStream: true}
+	pings := keepaliveAmong(len(t.mu.urls))
 	control, err := t.dial(node, pings)
 	if err != nil {
 		return err
@@ -123,11 +123,13 @@ func (t *Transport) addPeerLocked(node uint64) error {
 	return nil
 }
 
-// keepaliveAmong returns the time between pings on an idle connection to one of so many peers. All
-// of them together cost no more than keepalivePeers do.
-func keepaliveAmong(peers int) time.Duration {
+// keepaliveAmong returns the pings of an idle connection to one of so many peers. All of them together
+// cost no more than keepalivePeers do. The timeout grows as much as the interval: the answer may wait
+// behind TLS handshakes with all peers, and closing the connection would add another.
+func keepaliveAmong(peers int) keepalive.ClientParameters {
 	const keepalivePeers = 8
-	return keepaliveTime * time.Duration(max(peers, keepalivePeers)) / keepalivePeers
+	extra := keepaliveTime * time.Duration(max(peers-keepalivePeers, 0)) / keepalivePeers
+	return keepalive.ClientParameters{Time: keepaliveTime + extra, Timeout: keepaliveTimeout + extra, PermitWithoutStream: true}
 }
 
 var errRemoved = errors.New("the node was removed from the cluster")

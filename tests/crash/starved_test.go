@@ -3,6 +3,7 @@ package crash
 import (
 	"context"
 	"math"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -59,10 +60,11 @@ var connectedPeer = regexp.MustCompile(`"connected to peer","peer":"(\w+)"`)
 // abandon and repeat their slow handshakes, no amount of it is enough, so the limit is on that and not on the
 // clock. The ration is too small for a sequencer of so many members, so it ends before they must be ready.
 func startStarved(t *testing.T, members []*processes.Member) {
-	const (
-		share  = 0.02 // of a core, for each member
-		budget = 4 * time.Second
-	)
+	const budget = 3 * time.Second
+	share := 0.02 // of a core, for each member
+	if os.Getenv("HAWSER_MANY_MEMBERS") != "" {
+		share = 0.01 // Even pings then wait for many seconds.
+	}
 	logged := map[*processes.Member]int{}
 	for _, m := range members {
 		check(t, m.Start())
