@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -19,13 +20,17 @@ const KindGoal placementpb.PlacementJob_Kind = -2
 type Goal struct {
 	nodes  []uint64
 	reason rangepb.MoveReason
+	// takers is how many members the search could give ranges to.
+	takers int
 }
 
-// pursueGoals begins the next moves towards the goals, after a search if there are none.
+// pursueGoals begins the next moves towards the goals, after a search if there are none. Goals that
+// were found for fewer members are dropped, or a new one would stay empty until all are reached.
 func (b *balancer) pursueGoals() {
 	var goals []Action
+	takers := countTakers(b.layout.members)
 	for i := range b.Ranges {
-		if r := &b.Ranges[i]; r.Goal != nil && b.goalHolds(r) {
+		if r := &b.Ranges[i]; r.Goal != nil && r.Goal.takers >= takers && b.goalHolds(r) {
 			goals = append(goals, Action{Kind: KindGoal, Range: i, Goal: r.Goal})
 		}
 	}
@@ -50,6 +55,13 @@ func (b *balancer) pursueGoals() {
 		}
 	}
 	b.actions = append(b.actions, goals...)
+}
+
+func countTakers(members []Member) (takers int) {
+	for i := range members {
+		takers += count(members[i].accepts() && !members[i].Unreported)
+	}
+	return takers
 }
 
 // distance returns how many of the goal's nodes lack the range.
@@ -81,8 +93,13 @@ func (b *balancer) goalHolds(r *Range) bool {
 }
 
 // nextMove returns the move towards a goal that keeps the range's zones and has the emptiest
-// destination, or nil and nil.
+// destination, or nil and nil. Over full links the leader's replica goes first, because its successor
+// then sends the other copies.
 func (b *balancer) nextMove(r *Range, g *Goal) (from, to *Member) {
+	relieves := func(m *Member) int { return count(b.heat.linkFull && m.NodeID == r.Leader) }
+	better := func(source, m *Member) bool {
+		return to == nil || cmp.Or(relieves(source)-relieves(from), cmp.Compare(source.Bytes-m.Bytes, from.Bytes-to.Bytes)) > 0
+	}
 	for _, replica := range r.Desc.Replicas {
 		if slices.Contains(g.nodes, replica.NodeId) {
 			continue
@@ -90,7 +107,7 @@ func (b *balancer) nextMove(r *Range, g *Goal) (from, to *Member) {
 		source := b.layout.member(replica.NodeId)
 		for _, node := range g.nodes {
 			m := b.layout.member(node)
-			if r.Desc.ReplicaOn(node) == nil && b.keepsZones(r.Desc, source, m) && (to == nil || source.Bytes-m.Bytes > from.Bytes-to.Bytes) {
+			if r.Desc.ReplicaOn(node) == nil && b.keepsZones(r.Desc, source, m) && better(source, m) {
 				from, to = source, m
 			}
 		}

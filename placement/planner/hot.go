@@ -20,6 +20,8 @@ const (
 type heat struct {
 	// busy is set if some member is. Load is then worth moves, however little there is.
 	busy bool
+	// linkFull is set if some member has saturated its link.
+	linkFull bool
 	// strained are the saturated members that smaller ranges would relieve.
 	strained []uint64
 	// limit is the load above which a range on one of them is hot. total is that of all ranges.
@@ -39,6 +41,7 @@ func (s *step) measureHeat() (h heat) {
 			continue
 		}
 		h.busy = h.busy || m.Peak.Percent >= load.Busy || m.Saturated != ""
+		h.linkFull = h.linkFull || m.Saturated == load.Link
 		relievable := m.Saturated == load.CPU || m.Saturated == load.Link || m.Saturated != "" && members > s.layout.voters
 		if relievable && members > 1 {
 			h.strained = append(h.strained, m.NodeID)

@@ -206,3 +206,39 @@ func TestLeadersAreCountedBesideAnOlderRelease(t *testing.T) {
 		t.Errorf("leaders: %s", got)
 	}
 }
+
+// crowded returns three members with full links and forty hot ranges, and further members that are empty.
+func crowded(t *testing.T, members int) *model {
+	m := newModel(t, 1, 3, 3, 40)
+	m.Copysets = true
+	for i := range m.Members {
+		m.Members[i].Saturated = load.Link
+	}
+	for i := range m.Ranges {
+		m.Ranges[i].Load, m.Ranges[i].Bytes, m.Ranges[i].Leader = 50, mib, uint64(1+i%3)
+	}
+	for len(m.Members) < members {
+		m.join(0)
+	}
+	return m
+}
+
+func TestAMemberGetsTwoCopiesAtATimeOverFullLinks(t *testing.T) {
+	if plan := Plan(&crowded(t, 4).Cluster); len(plan) != 2 {
+		t.Errorf("the plan is %v", plan)
+	}
+}
+
+func TestGoalsDoNotKeepALateMemberEmpty(t *testing.T) {
+	m := crowded(t, 9)
+	m.Members[8].Unreported = true
+	for _, a := range Plan(&m.Cluster) {
+		if a.Kind == KindGoal {
+			m.Ranges[a.Range].Goal = a.Goal
+		}
+	}
+	m.Members[8].Unreported = false
+	if !slices.ContainsFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind == KindGoal && slices.Contains(a.Goal.nodes, 9) }) {
+		t.Error("no range is to go to the new member")
+	}
+}

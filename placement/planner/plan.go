@@ -272,9 +272,12 @@ func (s *step) saturated() bool {
 	return s.paced && s.moves >= maxMoves || !s.paced && len(s.actions) >= MaxForecast
 }
 
+// canReceive reports whether another move to a member may begin. Over full links even small copies are
+// slow, and those beyond the receiver's slots would only keep their senders from other members.
 func (s *step) canReceive(m *Member) bool {
 	t := s.incoming[m.NodeID]
-	return !s.saturated() && (!s.paced || !m.Unreported && (t.ranges < 2 || t.ranges < maxIncoming && t.bytes < smallBytes))
+	quick := !s.heat.linkFull && t.ranges < maxIncoming && t.bytes < smallBytes
+	return !s.saturated() && (!s.paced || !m.Unreported && (t.ranges < 2 || quick))
 }
 
 // canSend reports whether the leader of a range may begin another move for balance.

@@ -151,9 +151,10 @@ func (g *regrouper) goals() (goals []Action) {
 	for at := range g.journal[:g.best.length] {
 		last[g.journal[at].index] = &g.journal[at]
 	}
+	takers := countTakers(g.members)
 	for i, r := range last {
 		if r != nil && r.to != g.origin[i] {
-			goal := &Goal{reason: r.reason}
+			goal := &Goal{reason: r.reason, takers: takers}
 			for _, n := range r.to.all() {
 				goal.nodes = append(goal.nodes, g.members[n].NodeID)
 			}

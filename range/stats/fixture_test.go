@@ -59,7 +59,7 @@ func newFixture(t testing.TB, bucketBytes int64) *fixture {
 	t.Cleanup(func() { must(t, db.Close()) })
 	f := &fixture{
 		Store: store, t: t, db: db, rev: 1, versions: map[string]int64{}, members: 1, busy: []float64{0},
-		ranges: []*rangepb.RangeDescriptor{{RangeId: 1, Epoch: 1, Replicas: make([]*rangepb.Replica, 1)}},
+		ranges: []*rangepb.RangeDescriptor{{RangeId: 1, Epoch: 1, Replicas: []*rangepb.Replica{{}}}},
 	}
 	f.restart(bucketBytes)
 	return f

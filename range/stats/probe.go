@@ -111,7 +111,7 @@ func hasHotKey(samples []load.Sample) bool {
 }
 
 // advanceProbe runs a tick of a replica's probe, which exists while the planner has ordered a split
-// by load, or while the range saturates its worker.
+// by load, or while the range saturates its worker. The split waits for a move, whose copy it would waste.
 func (m *Monitor) advanceProbe(r *replica, saturates bool) {
 	id, s := r.desc.RangeId, &r.split
 	if m.ticks >= s.verdictUntil {
@@ -128,11 +128,12 @@ func (m *Monitor) advanceProbe(r *replica, saturates bool) {
 	p := s.probe
 	p.tick(m.cfg.Sampler.Take(id))
 	r.overloaded = saturates && p.held >= windowTicks
+	incoming, _ := r.desc.Move()
 	switch {
 	case p.failures >= maxFailures:
 		s.verdict, s.verdictUntil = p.verdict, m.ticks+verdictTicks
 		p.orderedUntil = 0
-	case ordered && p.held > 0 && p.boundary != nil && !s.requested:
+	case ordered && p.held > 0 && p.boundary != nil && !s.requested && incoming == nil:
 		p.orderedUntil = 0
 		m.requestSplit(r, p.boundary)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 func (f *fixture) applied(key string, size int) {
@@ -73,5 +74,21 @@ func TestHalvesReportTheirOwnRatesAtOnce(t *testing.T) {
 	}
 	if sum := f.m.Gauge.WriteLoad(1) + f.m.Gauge.WriteLoad(2); math.Abs(sum-40) > 1 {
 		t.Errorf("the halves have a load of %.1f", sum)
+	}
+}
+
+func TestASplitByLoadWaitsForAMove(t *testing.T) {
+	f := newFixture(t, 1<<30)
+	f.pass(time.Second)
+	f.order(true)
+	for splits, replicas := range [][]*rangepb.Replica{{{ReplicaId: 1}, {ReplicaId: 2, Replaces: 1}}, {{ReplicaId: 2}}} {
+		f.ranges[0] = &rangepb.RangeDescriptor{RangeId: 1, Epoch: 1, Replicas: replicas}
+		for i := range 100 {
+			f.pass(100 * time.Millisecond)
+			f.applied(fmt.Sprintf("%03d", i*389%1000), 0)
+		}
+		if len(f.splits) != splits {
+			t.Fatalf("with the replicas %v, it split at %q", replicas, f.splits)
+		}
 	}
 }
