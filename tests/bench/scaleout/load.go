@@ -64,13 +64,18 @@ func (l *load) fill(ctx context.Context, conn *grpc.ClientConn) error {
 	})
 }
 
-// attach starts the clients of a member, its share of the watchers, and a lease.
+// attach starts a lease at a member, and then its clients and its share of the watchers.
 func (l *load) attach(ctx context.Context, member int, conn *grpc.ClientConn) {
+	leases := pb.NewLeaseClient(conn)
+	if lease, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: leaseSeconds}); err != nil {
+		l.fail(ctx, fmt.Errorf("lease grant: %w", err))
+	} else {
+		l.tasks.Go(func() { l.fail(ctx, fmt.Errorf("lease: %w", keepLease(ctx, leases, lease.ID))) })
+	}
 	for i := range l.clients {
 		c := l.newClient(member*l.clients+i, pb.NewKVClient(conn))
 		l.tasks.Go(func() { c.run(ctx) })
 	}
-	l.tasks.Go(func() { l.fail(ctx, fmt.Errorf("lease: %w", keepLease(ctx, pb.NewLeaseClient(conn)))) })
 	if l.work.watched {
 		members := l.allClients / l.clients
 		from, to := member*l.keys/members, (member+1)*l.keys/members
@@ -117,14 +122,10 @@ func (l *load) watch(ctx context.Context, watcher pb.WatchClient, from, to int) 
 }
 
 // keepLease renews a lease until it is lost.
-func keepLease(ctx context.Context, leases pb.LeaseClient) error {
-	lease, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: leaseSeconds})
-	if err != nil {
-		return err
-	}
+func keepLease(ctx context.Context, leases pb.LeaseClient, id int64) error {
 	stream, err := leases.LeaseKeepAlive(ctx)
 	for ; err == nil; err = harness.Pause(ctx, leaseSeconds*time.Second/3) {
-		if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: lease.ID}); err != nil {
+		if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: id}); err != nil {
 			return err
 		}
 		resp, err := stream.Recv()
