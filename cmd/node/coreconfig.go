@@ -91,7 +91,7 @@ func (n *process) frontendConfig() CoreConfig {
 		}},
 		Follow:   follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config), MoveBytes: memory.Total / 8},
 		Ceiling:  reclaim.Ceiling{Process: c.Memory, Limit: memory.Total, Heap: memory.Heap},
-		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2},
+		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2, Congested: n.link.Lately},
 		Router: router.Config{
 			RequestTimeout: requestTimeout,
 			MaxHeldBytes:   memory.Requests,
@@ -145,7 +145,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			Leases: LeaseConfig(c.ElectionTimeout),
 		},
 		Limits: replica.Limits{
-			IdleTicks: ticks(30 * time.Second), SilentTicks: atLeast(5 * time.Second), RetryTicks: ticks(500 * time.Millisecond),
+			IdleTicks: ticks(max(30*time.Second, 6*c.ElectionTimeout)), SilentTicks: atLeast(max(5*time.Second, 4*c.ElectionTimeout)), RetryTicks: ticks(500 * time.Millisecond),
 			AbdicateTicks: ticks(c.ElectionTimeout), WaitTicks: atLeast(10 * time.Second),
 			MaxDeletedKeys: wideDelete(), MaxQueuedBytes: int(n.memory.RangeQueue),
 		},

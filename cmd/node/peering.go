@@ -88,6 +88,11 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 	return &Peers{
 		Transport: p.transport, SendSnapshot: p.sendSnapshot, Background: p.snapshots.Go, Conn: p.conn, Sequencer: p.sequencer, CanListen: p.canListen,
 		Followed: func() (uint64, uint64) { return p.link.Followed() }, Forget: p.transport.Addresses.Forget, Linked: p.others.has,
+		Congested: n.link.Lately,
+		SendDelay: func(node uint64) time.Duration {
+			stats, _ := p.transport.Stats(node)
+			return stats.Delay
+		},
 	}, nil
 }
 

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"time"
+
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/placement"
@@ -33,6 +35,10 @@ type Peers struct {
 	Conn func(nodeID uint64) (grpc.ClientConnInterface, error)
 	// Linked reports whether Raft messages reach another node. May be nil.
 	Linked func(nodeID uint64) bool
+	// Congested reports whether this node's link has had a queue lately. SendDelay then returns for how long
+	// the oldest Raft message to a node has waited. Both may be nil together.
+	Congested func() bool
+	SendDelay func(nodeID uint64) time.Duration
 	// Forget is told of a range whose local replica was erased. May be nil.
 	Forget func(rangeID uint64)
 	// TuneKeyspace may change how the proxy reaches the other nodes, as the simulation does in

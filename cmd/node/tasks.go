@@ -25,6 +25,7 @@ const leaseTick = 100 * time.Millisecond
 func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	c.engine.StartTending(g)
 	c.Ranges.StartPrefetch(g)
+	c.flow.Start(g)
 	heartbeat := c.cfg.Store.TickInterval
 	awaitTicks := ticksOf(awaitFor, heartbeat)
 	g.Every(heartbeat, func(*background.Task) { c.Tick(awaitTicks) })

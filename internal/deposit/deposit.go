@@ -20,6 +20,10 @@ const MaxBytes = 64 << 20
 // ErrMalformed marks bytes that this package cannot have written.
 var ErrMalformed = errors.New("deposit: malformed")
 
+// ErrLinkFull refuses a deposit whose copies the leader cannot send. The transaction then fails, because its
+// effects would need the same link if the commit carried them.
+var ErrLinkFull = errors.New("deposit: the leader's network link is full")
+
 // Owner is a comparable placementpb.TxnID. An owner makes at most one deposit in a range.
 type Owner struct{ Node, Session, Number uint64 }
 
@@ -118,7 +122,7 @@ type Request struct {
 	// Term and Session are those of the owner's latch, which its commit will name.
 	Term, Session uint64
 	Effects       []byte
-	// Done is called once, and must not block. After an error the commit must carry the effects themselves.
+	// Done is called once, and must not block. After an error other than ErrLinkFull, the commit must carry the effects themselves.
 	Done func(error)
 }
 

@@ -127,7 +127,9 @@ func (x *DepositRequest) GetEffects() []byte {
 type DepositResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// failure says why the deposit may be missing. It is empty after a success.
-	Failure       string `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure string `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	// link_full says that the leader is overloaded, and the transaction should fail.
+	LinkFull      bool `protobuf:"varint,2,opt,name=link_full,json=linkFull,proto3" json:"link_full,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -169,6 +171,13 @@ func (x *DepositResponse) GetFailure() string {
 	return ""
 }
 
+func (x *DepositResponse) GetLinkFull() bool {
+	if x != nil {
+		return x.LinkFull
+	}
+	return false
+}
+
 var File_proto_depositpb_deposit_proto protoreflect.FileDescriptor
 
 const file_proto_depositpb_deposit_proto_rawDesc = "" +
@@ -184,9 +193,10 @@ const file_proto_depositpb_deposit_proto_rawDesc = "" +
 	"\fowner_number\x18\x05 \x01(\x04R\vownerNumber\x12\x12\n" +
 	"\x04term\x18\x06 \x01(\x04R\x04term\x12\x18\n" +
 	"\asession\x18\a \x01(\x04R\asession\x12\x18\n" +
-	"\aeffects\x18\b \x01(\fR\aeffects\"+\n" +
+	"\aeffects\x18\b \x01(\fR\aeffects\"H\n" +
 	"\x0fDepositResponse\x12\x18\n" +
-	"\afailure\x18\x01 \x01(\tR\afailure2Z\n" +
+	"\afailure\x18\x01 \x01(\tR\afailure\x12\x1b\n" +
+	"\tlink_full\x18\x02 \x01(\bR\blinkFull2Z\n" +
 	"\bDeposits\x12N\n" +
 	"\aDeposit\x12 .hawser.depositpb.DepositRequest\x1a!.hawser.depositpb.DepositResponseB-Z+github.com/hawser-kv/hawser/proto/depositpbb\x06proto3"
 

@@ -35,6 +35,8 @@ type Config struct {
 	Cores int
 	// Window, if set, is the lowest limit of every lane. The simulation sets it to a few requests.
 	Window int64
+	// Congested reports whether the node's link has had a queue lately. It must not block. May be nil.
+	Congested func() bool
 }
 
 const (
@@ -71,6 +73,7 @@ type Controller struct {
 
 type lane struct {
 	window     window
+	link       linkLimit
 	queue      queue
 	throughput throughput
 	stuckAfter time.Duration
@@ -100,6 +103,9 @@ func New(cfg Config) *Controller {
 	// Scans need only a processor, so their window is fixed.
 	open(Scan, int64(max(cfg.Cores*3/4, 1))*sliceBytes, 0, scanStuckAfter)
 	open(Fetch, 2*sliceBytes, 10*time.Millisecond, stuckAfter)
+	for _, l := range []Lane{Read, Write, BulkWrite} {
+		c.lanes[l].link = linkLimit{congested: cfg.Congested, horizon: cfg.MaxWait / horizonDivisor}
+	}
 	c.local.limit = localFactor * cfg.MaxBytes
 	for _, l := range []Lane{Write, BulkWrite} {
 		c.lanes[l].host.maxCost = min(cfg.MaxBytes/4, hostWrites*requestCost)
@@ -177,12 +183,17 @@ func (c *Controller) tooLate(l *lane, r *Request, now time.Duration) bool {
 
 func (l *lane) waiting() int { return l.queue.length + l.host.parked.Len() }
 
-func (l *lane) fits(t *Ticket) bool { return l.cost == 0 || l.cost+t.cost <= l.window.current() }
+// fits reports whether the window and the link have room for a request.
+func (l *lane) fits(t *Ticket) bool {
+	return (l.cost == 0 || l.cost+t.cost <= l.window.current()) && l.link.fits(t.cost)
+}
 
+// start admits a request.
 func (c *Controller) start(l *lane, t *Ticket, now time.Duration) {
 	t.light = l.cost == 0 || l.cost+t.cost <= l.window.lowest
 	t.state, t.since, t.inOrder = running, now, l.running.PushBack(t)
 	l.cost += t.cost
+	l.link.enter(t)
 	l.stats.Admitted++
 	c.active.Add(1)
 }
@@ -216,6 +227,7 @@ func (c *Controller) end(t *Ticket) {
 		l.leaveWindow(t)
 		fallthrough
 	case stuck:
+		l.link.leave(t)
 		c.active.Add(-1)
 	}
 	t.state = ended

@@ -87,6 +87,9 @@ func (t *Ticket) Done(served bool) {
 		// More reads in flight would only wait for the scans.
 		l.window.observe(now, t.since, t.class, t.light, t.lane != Read || c.lanes[Scan].queue.length == 0)
 	}
+	if t.state == running || t.state == stuck {
+		l.link.answered(now, t, served)
+	}
 	c.end(t)
 	c.dispatch(l, now, &decided)
 	c.mu.Unlock()
@@ -107,11 +110,14 @@ func (t *Ticket) Abandon() {
 	c.cfg.After(min(4*ran, stuckAfter-ran), func() { t.Done(false) })
 }
 
-// moveOn takes a ticket out of its window. It keeps its memory until it is done.
+// moveOn takes a ticket out of its window and its linkLimit. It keeps its memory until it is done.
 func (t *Ticket) moveOn() {
 	c, l := t.of, &t.of.lanes[t.lane]
 	var decided decisions
 	c.mu.Lock()
+	if t.state == running || t.state == stuck {
+		l.link.leave(t)
+	}
 	if t.state == running {
 		l.leaveWindow(t)
 		c.dispatch(l, c.cfg.Now(), &decided)

@@ -1,8 +1,8 @@
 package router
 
 import (
+	"errors"
 	"sync"
-	"time"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/feature"
@@ -11,12 +11,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// A commit waits for its deposits for depositTimeouts election timeouts, and at most for maxDepositWait.
-// That is well below the 5 s after which a leader has the owner of a latch aborted.
-const (
-	depositTimeouts = 2
-	maxDepositWait  = 3 * time.Second
-)
+// A commit waits for its deposits for depositTimeouts election timeouts. A leader with a full link answers
+// after two, and none has the owner of a latch aborted before four.
+const depositTimeouts = 3
 
 // maxDepositBytes is far above the default limit of a request. Larger effects might outlast that wait,
 // and would then be sent twice.
@@ -27,14 +24,14 @@ const maxDepositBytes = 8 << 20
 type depositing struct {
 	r      *Router
 	commit *placementpb.TxnCommit
-	// then is called once, when the commit no longer changes.
-	then func()
+	// then is called once, when the commit no longer changes. If overloaded is set, it must not be sent.
+	then func(overloaded bool)
 
 	mu sync.Mutex
 	// open counts the deposits without an answer, and cleanups run at the end.
-	open     int
-	cleanups []func()
-	ended    bool
+	open              int
+	cleanups          []func()
+	ended, overloaded bool
 }
 
 // depositors returns the indexes of the participants whose effects are to be deposited.
@@ -51,10 +48,15 @@ func (r *Router) depositors(commit *placementpb.TxnCommit) (indexes []int) {
 	return indexes
 }
 
-// start sends the deposits of some participants. pieces are the latched keys of all of them.
-func (d *depositing) start(indexes []int, pieces []rangepb.Piece) {
+// start sends the deposits of some participants. pieces are the latched keys of all of them. deadline may be nil.
+func (d *depositing) start(indexes []int, pieces []rangepb.Piece, deadline *depositDeadline) {
+	d.atEnd(func() { deadline.watch(nil) })
+	if passed := deadline.watch(d); passed {
+		d.giveUp()
+		return
+	}
 	d.open = len(indexes)
-	d.atEnd(d.r.cfg.After(min(depositTimeouts*d.r.cfg.ElectionTimeout, maxDepositWait), d.end))
+	d.atEnd(d.r.cfg.After(depositTimeouts*d.r.cfg.ElectionTimeout, d.end))
 	owner := deposit.OwnerOf(d.commit.Owner)
 	for _, i := range indexes {
 		p, reference := d.commit.Participants[i], deposit.Reference{Owner: owner, Span: pieces[i].Span()}
@@ -69,7 +71,12 @@ func (d *depositing) start(indexes []int, pieces []rangepb.Piece) {
 	}
 }
 
+// answered takes the answer to one deposit, and ends the wait if no other matters.
 func (d *depositing) answered(p *placementpb.Participant, reference deposit.Reference, err error) {
+	if errors.Is(err, deposit.ErrLinkFull) {
+		d.giveUp()
+		return
+	}
 	d.mu.Lock()
 	if err == nil && !d.ended {
 		p.Effects = reference.Encode()
@@ -80,6 +87,14 @@ func (d *depositing) answered(p *placementpb.Participant, reference deposit.Refe
 	if last {
 		d.end()
 	}
+}
+
+// giveUp ends the wait, and fails the transaction as overloaded.
+func (d *depositing) giveUp() {
+	d.mu.Lock()
+	d.overloaded = true
+	d.mu.Unlock()
+	d.end()
 }
 
 // atEnd has f called at the end, or now if that has come.
@@ -98,7 +113,7 @@ func (d *depositing) atEnd(f func()) {
 // end stops waiting. Only its first call has an effect.
 func (d *depositing) end() {
 	d.mu.Lock()
-	ended, cleanups := d.ended, d.cleanups
+	ended, cleanups, overloaded := d.ended, d.cleanups, d.overloaded
 	d.ended, d.cleanups = true, nil
 	d.mu.Unlock()
 	if ended {
@@ -107,5 +122,50 @@ func (d *depositing) end() {
 	for _, f := range cleanups {
 		f()
 	}
-	d.then()
+	d.then(overloaded)
+}
+
+// depositDeadline fails a transaction as overloaded that still waits for deposits shortly before its
+// request times out. Its attempts, and those whose latches it waits for, may each have waited for a full link.
+type depositDeadline struct {
+	mu     sync.Mutex
+	passed bool
+	// current is the wait in progress, or nil.
+	current *depositing
+}
+
+// newDepositDeadline leaves an election timeout for the commit. It returns nil for a request that is
+// too small for a deposit.
+func newDepositDeadline(cfg *Config, requestBytes int64) *depositDeadline {
+	if cfg.Deposit == nil || requestBytes < int64(cfg.DepositBytes) {
+		return nil
+	}
+	l := &depositDeadline{}
+	cfg.After(max(cfg.RequestTimeout-cfg.ElectionTimeout, cfg.RequestTimeout/2), func() {
+		if cfg.Slack() == 0 { // otherwise the node itself is slow, and the request gets more time
+			l.pass()
+		}
+	})
+	return l
+}
+
+func (l *depositDeadline) pass() {
+	l.mu.Lock()
+	l.passed = true
+	d := l.current
+	l.mu.Unlock()
+	if d != nil {
+		d.giveUp()
+	}
+}
+
+// watch applies the deadline to a wait, and reports whether it has passed already.
+func (l *depositDeadline) watch(d *depositing) (passed bool) {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.current = d
+	return l.passed
 }

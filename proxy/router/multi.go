@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -31,6 +33,8 @@ type multi struct {
 	// attempt has ended, or the caller has left. Both are guarded by write.mu.
 	latching map[uint64]struct{}
 	over     bool
+	// overloaded is set if the attempt was given up because of a full link.
+	overloaded atomic.Bool
 }
 
 // coordinate begins an attempt.
@@ -53,6 +57,7 @@ func (o *write) coordinate() {
 	o.r.counters.transactions.Add(1)
 	if o.coordinated++; o.coordinated == 1 {
 		o.age = o.r.answered.Load() + 1
+		o.depositDeadline = newDepositDeadline(&o.r.cfg, o.size)
 	}
 	if peers := o.r.peers(); peers != nil && !o.ordered && len(parts) > 1 {
 		// On this node key order costs no round trip, and a conflict no second attempt.
@@ -166,18 +171,19 @@ func (m *multi) commit(c *placementpb.TxnCommit) {
 		send()
 		return
 	}
-	d := &depositing{r: o.r, commit: c, then: func() {
+	d := &depositing{r: o.r, commit: c, then: func(overloaded bool) {
 		o.mu.Lock()
 		left := m.over
 		o.mu.Unlock()
-		if left { // A commit that is never sent is as good as refused, so its latches are given back.
+		m.overloaded.Store(overloaded)
+		if left || overloaded { // A commit that is never sent is as good as refused, so its latches are given back.
 			decided(&placementpb.TxnResult{Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_ABORTED}, nil)
 			return
 		}
 		send()
 	}}
 	try := o.call.begin()
-	d.start(depositors, m.pieces)
+	d.start(depositors, m.pieces, o.depositDeadline)
 	o.call.made(try, d.end)
 }
 
@@ -389,6 +395,10 @@ func (m *multi) ended(out txn.Outcome) {
 	case txn.NothingToDo:
 		m.o.asRead()
 	case txn.Again:
+		if m.overloaded.Load() {
+			m.o.finish(nil, clientError(&rangepb.Error{Kind: rangepb.Busy, Err: deposit.ErrLinkFull}))
+			return
+		}
 		if errors.Is(out.Err, errManySpans) { // its latches are given back
 			m.o.waitForSpans()
 			return

@@ -63,6 +63,8 @@ type write struct {
 	// node had answered at the first, plus one.
 	coordinated int
 	age         int64
+	// depositDeadline runs from that first attempt. May be nil.
+	depositDeadline *depositDeadline
 	// call is the write to one range, the commit or the closing of leases that is under way.
 	call sequencerCall
 

@@ -11,14 +11,14 @@ import (
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
-// Write posts a write to the range's leader.
+// Write posts a write to the range's leader, once it is admitted.
 func (h *Host) Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
 	m := h.cfg.Measures
 	var began time.Time
 	if m != nil {
 		began = time.Now()
 	}
-	h.postWrite(rangeID, &replica.Write{Epoch: epoch, Req: req, Done: func(res *mvcc.Result, a rangepb.WriteAnswer) {
+	w := &replica.Write{Epoch: epoch, Req: req, Done: func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		if m != nil {
 			m.Wrote(rangeID, req, time.Since(began), a.Err)
 		}
@@ -26,7 +26,12 @@ func (h *Host) Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.R
 			a.Err = h.errorOf(rangeID, a.Err)
 		}
 		done(res, a)
-	}})
+	}}
+	if admit := h.cfg.AdmitWrite; admit != nil {
+		admit(rangeID, w, h.post)
+		return
+	}
+	h.postWrite(rangeID, w)
 }
 
 // Latch posts a latch to the range's leader.

@@ -42,6 +42,8 @@ type Config struct {
 	Home func() uint64
 	// Pressure is that of the engine, which slows the writers. May be nil.
 	Pressure func() int
+	// AdmitWrite gives each write to post, now or later, or refuses it. It must not block. May be nil.
+	AdmitWrite func(rangeID uint64, w *replica.Write, post func(uint64, *replica.Write))
 	// Compresses and Imports are those of replica.Config.
 	Compresses, Imports func() bool
 	// Meta is the member of the meta group, which the store drives beside the replicas.
@@ -117,6 +119,8 @@ type Host struct {
 	prefetch    prefetchQueue
 	merges      *merges
 	overtaking  *overtaking
+	// post is postWrite, bound once.
+	post func(uint64, *replica.Write)
 	// leaving: Leaders.Leave was called.
 	leaving atomic.Bool
 	// fencePolls counts those that any replica was sent.
@@ -142,6 +146,7 @@ func New(cfg Config) *Host {
 	if cfg.NodeLogLimit != nil {
 		h.logBudget.RowLimit = &cfg.NodeLogLimit
 	}
+	h.post = h.postWrite
 	h.Waves = &replica.Waves{}
 	h.History = History{h}
 	h.Leaders = Leaders{h}

@@ -66,15 +66,20 @@ func TestControlTrafficPassesAFullSocket(t *testing.T) {
 	if err := a.Conn(2).Invoke(context.Background(), method, &emptypb.Empty{}, &emptypb.Empty{}); status.Code(err) != codes.Unimplemented {
 		t.Errorf("the call did not reach the node: %v", err)
 	}
+	delay := func() time.Duration {
+		stats, _ := a.Stats(2)
+		return stats.Delay
+	}
+	until(t, "a delay of the values", func() bool { return delay() > 20*time.Millisecond })
 	free()
-	until(t, "the values", func() bool { return b.count() == 6 })
+	until(t, "the values", func() bool { return b.count() == 6 && delay() == 0 })
 }
 
 func TestRepeatedAppendIsDroppedOnlyWhileItIsOnItsWay(t *testing.T) {
 	r := repeats{grace: time.Hour, newest: map[replicaKey]lastAppend{}}
 	at := func(index uint64, size int) outgoing {
 		m := app(1, 2, index, make([]byte, size))
-		return outgoing{1, m, sizeOf(m)}
+		return outgoing{group: 1, m: m, size: sizeOf(m)}
 	}
 	large := at(5, 2*smallAppend)
 	for _, step := range []struct {

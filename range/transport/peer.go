@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 )
@@ -49,6 +51,9 @@ type peer struct {
 		unsent  bool
 		bulk    bulkQueue
 		repeats repeats
+		// sending counts the messages that are taken and not done. sendingSince is the queuedAt of the first, or 0.
+		sending      int
+		sendingSince time.Duration
 	}
 	up atomic.Bool
 	// away is set once the log says that the node is unreachable.
@@ -61,6 +66,8 @@ type outgoing struct {
 	group uint64
 	m     *raftpb.Message
 	size  int
+	// queuedAt is set in the bulk queue, and for the first message of the main one.
+	queuedAt time.Duration
 }
 
 // controlShare is the part of a queue that is only for messages without entries:
@@ -85,7 +92,7 @@ func (p *peer) stop() { p.cancel() }
 
 // queue takes a message, or drops it if it is a repetition or the queue is full.
 func (p *peer) queue(group uint64, m *raftpb.Message) {
-	o := outgoing{group, m, sizeOf(m)}
+	o := outgoing{group: group, m: m, size: sizeOf(m)}
 	if p.control.offer(o, &p.t.cfg, p.holdsLargeAppend) {
 		return
 	}
@@ -97,6 +104,7 @@ func (p *peer) queue(group uint64, m *raftpb.Message) {
 	full := false
 	switch {
 	case p.mu.bulk.takes(o):
+		o.queuedAt = background.Uptime()
 		full = !p.mu.bulk.push(o)
 		signal(p.wakeBulk)
 	case p.mu.repeats.has(o):
@@ -124,7 +132,11 @@ func (p *peer) holdsLargeAppend(to replicaKey) bool {
 	return ok && last.expires.IsZero() || p.mu.bulk.newest[to] != nil
 }
 
+// enqueueLocked adds a message to the main queue. It reads the clock once for each frame.
 func (p *peer) enqueueLocked(o outgoing) {
+	if len(p.mu.waiting) == 0 {
+		o.queuedAt = background.Uptime()
+	}
 	p.mu.waiting = append(p.mu.waiting, o)
 	p.mu.bytes += o.size
 	p.mu.repeats.queued(o)
@@ -159,6 +171,10 @@ func (p *peer) take() []outgoing {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	taken := p.mu.waiting
+	if len(taken) > 0 && p.mu.sendingSince == 0 {
+		p.mu.sendingSince = taken[0].queuedAt
+	}
+	p.mu.sending += len(taken)
 	p.mu.waiting, p.mu.spare, p.mu.unsent = p.mu.spare, nil, false
 	return taken
 }
@@ -184,6 +200,10 @@ func (p *peer) done(msgs []outgoing, sent bool) {
 	for _, o := range msgs {
 		p.mu.bytes -= o.size
 		p.mu.repeats.left(o, sent)
+	}
+	p.mu.sending -= len(msgs)
+	if p.mu.sending == 0 {
+		p.mu.sendingSince = 0
 	}
 }
 
@@ -422,12 +442,27 @@ func (p *peer) down(why error) {
 	}
 }
 
+// delayLocked returns Stats.Delay.
+func (p *peer) delayLocked() time.Duration {
+	if !p.up.Load() {
+		return 0
+	}
+	now := background.Uptime()
+	oldest := cmp.Or(p.mu.sendingSince, now)
+	for _, queue := range [...][]outgoing{p.mu.waiting, p.mu.bulk.waiting} {
+		if len(queue) > 0 {
+			oldest = min(oldest, queue[0].queuedAt)
+		}
+	}
+	return now - oldest
+}
+
 func (p *peer) stats() Stats {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return Stats{
 		Up: p.up.Load(), QueuedBytes: p.mu.bytes + p.mu.bulk.bytes, Frames: p.frames.Load(), Bytes: p.bytes.Load(),
 		Messages: p.messages.Load(), Dropped: p.dropped.Load(),
-		SnapshotBytes: p.snapshotBytes.Load(), ReceivedBytes: p.receivedBytes.Load(),
+		SnapshotBytes: p.snapshotBytes.Load(), ReceivedBytes: p.receivedBytes.Load(), Delay: p.delayLocked(),
 	}
 }

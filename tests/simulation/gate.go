@@ -17,7 +17,7 @@ func (n *simNode) admissionConfig() admission.Config {
 	cfg := admission.Config{
 		Now:   func() time.Duration { return n.clock.line.now * time.Duration(n.clock.rate) / 1000 },
 		After: func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) },
-		Cores: 1,
+		Cores: 1, Congested: n.congested,
 	}
 	if scale := int64(n.w.opt.Memory); scale > 0 {
 		cfg.Window, cfg.MaxBytes = scale*64<<10, scale*384<<10

@@ -51,6 +51,7 @@ func (n *simNode) founding() *placementpb.Founding {
 func (n *simNode) connect(*node.Core) (*node.Peers, error) {
 	return &node.Peers{
 		Transport: link{n}, SendSnapshot: n.sendSnapshot, Background: n.background,
+		Congested: n.congested, SendDelay: n.sendDelay,
 		Forget: func(rangeID uint64) {
 			if n.addresses != nil {
 				n.addresses.Forget(rangeID)

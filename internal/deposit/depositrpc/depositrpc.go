@@ -34,7 +34,7 @@ func (s *Server) Start(m *depositpb.DepositRequest, done func(*depositpb.Deposit
 		Owner: deposit.Owner{Node: m.OwnerNode, Session: m.OwnerSession, Number: m.OwnerNumber},
 		Term:  m.Term, Session: m.Session, Effects: m.Effects,
 		Done: func(err error) {
-			answer := &depositpb.DepositResponse{}
+			answer := &depositpb.DepositResponse{LinkFull: errors.Is(err, deposit.ErrLinkFull)}
 			if err != nil {
 				answer.Failure = "deposit failed: " + err.Error()
 			}
@@ -90,7 +90,11 @@ func (c *Client) Send(rangeID uint64, r *deposit.Request) (cancel func()) {
 	}
 	answer := &depositpb.DepositResponse{}
 	return c.Call(node, depositpb.Deposits_Deposit_FullMethodName, m, answer, c.Timeout, func(err error) {
-		if err == nil && answer.Failure != "" {
+		switch {
+		case err != nil:
+		case answer.LinkFull:
+			err = deposit.ErrLinkFull
+		case answer.Failure != "":
 			err = errors.New(answer.Failure)
 		}
 		r.Done(err)

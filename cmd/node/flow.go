@@ -1,0 +1,77 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/hawser-kv/hawser/cmd/node/internal/flow"
+	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
+	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/range/replica"
+)
+
+var errLinkFull = fmt.Errorf("%w: the leader's network link is full", replica.ErrTooManyRequests)
+
+// flowControl passes writes and deposits through the node's flow.Controller while its link is congested.
+type flowControl struct {
+	*flow.Controller
+	congested func() bool
+}
+
+// newFlowControl may be called before the node has its ranges.
+func newFlowControl(c *Core) flowControl {
+	limits := c.cfg.Limits
+	limits.EnsureDefaults()
+	// A write waits for two election timeouts. That leaves 5 s of its request's timeout, and a
+	// coordinator waits for a deposit for three.
+	timeout := cmp.Or(c.cfg.electionTimeout(), time.Second)
+	cfg := flow.Config{
+		Congested: func() bool { return false },
+		Followers: func(rangeID uint64) ([]uint64, uint64) { return followersOf(c.Ranges.Readers, c.NodeID, rangeID) },
+		MaxDelay:  timeout, MaxWait: 2 * timeout, MaxBytes: limits.MaxQueuedBytes,
+	}
+	if c.peers != nil && c.peers.Congested != nil {
+		cfg.Congested, cfg.Delay = c.peers.Congested, c.peers.SendDelay
+	}
+	return flowControl{flow.New(cfg), cfg.Congested}
+}
+
+// followersOf is flow.Config.Followers for the node self.
+func followersOf(readers *replica.Readers, self, rangeID uint64) (nodes []uint64, epoch uint64) {
+	if readers.LedIn(rangeID) == 0 {
+		return nil, 0
+	}
+	desc := readers.Known(rangeID)
+	for _, r := range desc.GetReplicas() {
+		if !r.Learner && r.NodeId != self {
+			nodes = append(nodes, r.NodeId)
+		}
+	}
+	return nodes, desc.GetEpoch()
+}
+
+// admitWrite is host.Config.AdmitWrite. The release of a lock is never held.
+func (f flowControl) admitWrite(rangeID uint64, w *replica.Write, post func(uint64, *replica.Write)) {
+	if !f.congested() || w.Req.MayReleaseLock() {
+		post(rangeID, w)
+		return
+	}
+	bytes := len(w.Req.Put.GetKey()) + len(w.Req.Put.GetValue()) + len(w.Req.DeleteRange.GetKey()) + len(w.Req.DeleteRange.GetRangeEnd())
+	if w.Req.Txn != nil {
+		bytes = kvcodec.Size(w.Req.Txn)
+	}
+	f.Admit(flow.Write{
+		RangeID: rangeID, Epoch: w.Epoch, Bytes: bytes,
+		Proceed: func() { post(rangeID, w) }, Reject: func() { w.Refuse(errLinkFull) },
+	})
+}
+
+// admitDeposit calls post when a deposit may go to its range, or refuses it.
+func (f flowControl) admitDeposit(rangeID uint64, r *deposit.Request, post func()) {
+	if !f.congested() {
+		post()
+		return
+	}
+	f.Admit(flow.Write{RangeID: rangeID, Bytes: len(r.Effects), Proceed: post, Reject: func() { r.Refuse(deposit.ErrLinkFull) }})
+}

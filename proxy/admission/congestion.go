@@ -1,0 +1,59 @@
+package admission
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	// A lane may have in flight what it serves in MaxWait divided by horizonDivisor.
+	horizonDivisor = 3
+	// minInFlight requests always fit.
+	minInFlight = 8
+)
+
+// linkLimit bounds all that a lane has in flight while the node's link is congested. A window cannot:
+// even its lowest limit may take so long to send that every request counts as stuck.
+type linkLimit struct {
+	// congested is nil for a lane without this bound.
+	congested func() bool
+	horizon   time.Duration
+	// These count the running and the stuck requests, except those that have become scans.
+	requests int
+	cost     int64
+	// served is the cost of the answered requests, decayed over horizon up to the time at. By Little's
+	// law it exceeds cost while requests take less than horizon.
+	served float64
+	at     time.Duration
+}
+
+func (b *linkLimit) applies() bool { return b.congested != nil && b.congested() }
+
+func (b *linkLimit) fits(cost int64) bool {
+	return b.requests < minInFlight || !b.applies() || float64(b.cost+cost) <= b.served
+}
+
+func (b *linkLimit) enter(t *Ticket) {
+	b.requests++
+	b.cost += t.cost
+}
+
+// leave ignores a ticket that has left to become a scan.
+func (b *linkLimit) leave(t *Ticket) {
+	if !t.scanned {
+		b.requests--
+		b.cost -= t.cost
+	}
+}
+
+// answered takes the end of a request. One that has failed slowly shows no capacity.
+func (b *linkLimit) answered(now time.Duration, t *Ticket, served bool) {
+	if !b.applies() {
+		return
+	}
+	b.served *= math.Exp(-float64(now-b.at) / float64(b.horizon))
+	b.at = now
+	if served || now-t.since < b.horizon {
+		b.served += float64(t.cost)
+	}
+}
