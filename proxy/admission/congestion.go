@@ -27,10 +27,11 @@ type linkLimit struct {
 	at     time.Duration
 }
 
-func (b *linkLimit) applies() bool { return b.congested != nil && b.congested() }
-
-func (b *linkLimit) fits(cost int64) bool {
-	return b.requests < minInFlight || !b.applies() || float64(b.cost+cost) <= b.served
+func (b *linkLimit) fits(t *Ticket) bool {
+	if b.congested == nil || b.requests < minInFlight || t.Spared {
+		return true
+	}
+	return float64(b.cost+t.cost) <= b.served || !b.congested()
 }
 
 func (b *linkLimit) enter(t *Ticket) {
@@ -46,14 +47,14 @@ func (b *linkLimit) leave(t *Ticket) {
 	}
 }
 
-// answered takes the end of a request. One that has failed slowly shows no capacity.
+// answered takes the end of a request. One that was abandoned, or has failed slowly, shows no capacity.
 func (b *linkLimit) answered(now time.Duration, t *Ticket, served bool) {
-	if !b.applies() {
+	if b.congested == nil {
 		return
 	}
 	b.served *= math.Exp(-float64(now-b.at) / float64(b.horizon))
 	b.at = now
-	if served || now-t.since < b.horizon {
+	if served || !t.abandoned && now-t.since < b.horizon {
 		b.served += float64(t.cost)
 	}
 }

@@ -185,7 +185,7 @@ func (l *lane) waiting() int { return l.queue.length + l.host.parked.Len() }
 
 // fits reports whether the window and the link have room for a request.
 func (l *lane) fits(t *Ticket) bool {
-	return (l.cost == 0 || l.cost+t.cost <= l.window.current()) && l.link.fits(t.cost)
+	return (l.cost == 0 || l.cost+t.cost <= l.window.current()) && l.link.fits(t)
 }
 
 // start admits a request.

@@ -33,9 +33,11 @@ type Ticket struct {
 	light bool
 	// scanned: it has moved on to the Scan lane, so its latency says nothing about its own.
 	scanned bool
-	err     error
-	decided func(error)
-	flow    *branch
+	// abandoned: its client has left.
+	abandoned bool
+	err       error
+	decided   func(error)
+	flow      *branch
 	// inOrder is its place among the lane's arrivals or running tickets.
 	inFlow, inOrder *list.Element
 	// parked is its place in the lane's hostLimit.
@@ -102,6 +104,7 @@ func (t *Ticket) Abandon() {
 	c := t.of
 	c.mu.Lock()
 	ran, counts := c.cfg.Now()-t.since, t.state == running
+	t.abandoned = true
 	c.mu.Unlock()
 	if !counts || ran >= stuckAfter {
 		t.Done(false)

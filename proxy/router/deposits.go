@@ -20,7 +20,7 @@ const depositTimeouts = 3
 const maxDepositBytes = 8 << 20
 
 // depositing replaces the large effects of a commit with references, so that they bypass the sequencer's
-// node (R7). Nothing depends on a deposit: after a failure, or too long a wait, the commit keeps those effects.
+// node (R7). After a failure, or too long a wait, the commit keeps those effects, unless overload was the cause.
 type depositing struct {
 	r      *Router
 	commit *placementpb.TxnCommit
@@ -52,8 +52,7 @@ func (r *Router) depositors(commit *placementpb.TxnCommit) (indexes []int) {
 func (d *depositing) start(indexes []int, pieces []rangepb.Piece, deadline *depositDeadline) {
 	d.atEnd(func() { deadline.watch(nil) })
 	if passed := deadline.watch(d); passed {
-		d.giveUp()
-		return
+		d.hurry()
 	}
 	d.open = len(indexes)
 	d.atEnd(d.r.cfg.After(depositTimeouts*d.r.cfg.ElectionTimeout, d.end))
@@ -88,6 +87,9 @@ func (d *depositing) answered(p *placementpb.Participant, reference deposit.Refe
 		d.end()
 	}
 }
+
+// hurry leaves the deposits just the time that they need if no link is full.
+func (d *depositing) hurry() { d.atEnd(d.r.cfg.After(d.r.cfg.ElectionTimeout/4, d.giveUp)) }
 
 // giveUp ends the wait, and fails the transaction as overloaded.
 func (d *depositing) giveUp() {
@@ -134,7 +136,7 @@ type depositDeadline struct {
 	current *depositing
 }
 
-// newDepositDeadline leaves an election timeout for the commit. It returns nil for a request that is
+// newDepositDeadline leaves an election timeout for the rest. It returns nil for a request that is
 // too small for a deposit.
 func newDepositDeadline(cfg *Config, requestBytes int64) *depositDeadline {
 	if cfg.Deposit == nil || requestBytes < int64(cfg.DepositBytes) {
@@ -155,7 +157,7 @@ func (l *depositDeadline) pass() {
 	d := l.current
 	l.mu.Unlock()
 	if d != nil {
-		d.giveUp()
+		d.hurry()
 	}
 }
 

@@ -51,7 +51,7 @@ type peer struct {
 		unsent  bool
 		bulk    bulkQueue
 		repeats repeats
-		// sending counts the messages that are taken and not done. sendingSince is the queuedAt of the first, or 0.
+		// sending counts the messages that are taken and not done. sendingSince is the oldest queuedAt among them, or 0.
 		sending      int
 		sendingSince time.Duration
 	}
@@ -66,7 +66,7 @@ type outgoing struct {
 	group uint64
 	m     *raftpb.Message
 	size  int
-	// queuedAt is set in the bulk queue, and for the first message of the main one.
+	// queuedAt is an uptime. Messages that wait together in the main queue share that of the first.
 	queuedAt time.Duration
 }
 
@@ -136,6 +136,8 @@ func (p *peer) holdsLargeAppend(to replicaKey) bool {
 func (p *peer) enqueueLocked(o outgoing) {
 	if len(p.mu.waiting) == 0 {
 		o.queuedAt = background.Uptime()
+	} else {
+		o.queuedAt = p.mu.waiting[0].queuedAt
 	}
 	p.mu.waiting = append(p.mu.waiting, o)
 	p.mu.bytes += o.size
@@ -341,9 +343,18 @@ func (p *peer) sendAll(s grpc.ClientStream) error {
 		clear(taken[:n])
 		if taken = taken[n:]; len(taken) > 0 {
 			taken = appendsLast(append(taken, p.take()...))
+			p.stillSending(taken)
 		}
 	}
 	return nil
+}
+
+// stillSending dates the delay from the messages that are left after a frame.
+func (p *peer) stillSending(left []outgoing) {
+	oldest := slices.MinFunc(left, func(a, b outgoing) int { return cmp.Compare(a.queuedAt, b.queuedAt) })
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.sendingSince = oldest.queuedAt
 }
 
 // sendFrame sends messages as one frame, and counts them.

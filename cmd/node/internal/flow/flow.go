@@ -61,7 +61,7 @@ type Controller struct {
 
 // New returns a Controller that holds nothing until it is started.
 func New(cfg Config) *Controller {
-	return &Controller{cfg: cfg, followers: newFollowers(cfg)}
+	return &Controller{cfg: cfg, small: newLane(), large: newLane(), followers: newFollowers(cfg)}
 }
 
 // Start runs the controller until the group stops. The remaining writes then proceed.
@@ -107,7 +107,7 @@ func (c *Controller) admit(w Write) (decision func()) {
 	switch r := c.followers.ofRange(w.RangeID, now); {
 	case r.sendsBack(&w):
 		return w.Proceed
-	case !r.behind && len(l.waiting) == 0:
+	case !r.behind && !l.paced && !l.held[w.RangeID]:
 		l.pace.charge(now, w.cost())
 		return w.Proceed
 	case l.bytes >= c.cfg.MaxBytes:
@@ -115,6 +115,7 @@ func (c *Controller) admit(w Write) (decision func()) {
 	}
 	l.waiting = append(l.waiting, waiter{w, now})
 	l.bytes += w.cost()
+	l.held[w.RangeID] = true
 	c.wake.Notify()
 	return nil
 }
@@ -135,6 +136,8 @@ func (c *Controller) release(now time.Time) (left bool) {
 func (c *Controller) releaseLane(l *lane, now time.Time) (decisions []func()) {
 	open := c.group == nil || !c.cfg.Congested()
 	l.pace.refill(now)
+	l.paced = false
+	clear(l.held)
 	ranges := map[uint64]rangeState{}
 	l.waiting = slices.DeleteFunc(l.waiting, func(w waiter) bool {
 		r, known := ranges[w.RangeID]
@@ -153,6 +156,8 @@ func (c *Controller) releaseLane(l *lane, now time.Time) (decisions []func()) {
 		case now.Sub(w.since) >= c.cfg.MaxWait:
 			decision = w.Reject
 		default:
+			l.paced = l.paced || !r.behind
+			l.held[w.RangeID] = true
 			return false
 		}
 		decisions = append(decisions, decision)
@@ -170,7 +175,12 @@ type lane struct {
 	waiting []waiter
 	bytes   int
 	pace    pace
+	// held has the ranges of the waiting writes. paced is set if some of them wait only for the pace.
+	held  map[uint64]bool
+	paced bool
 }
+
+func newLane() lane { return lane{held: map[uint64]bool{}} }
 
 type waiter struct {
 	Write

@@ -62,9 +62,10 @@ func TestAWriteWaitsOnlyForItsOwnVoters(t *testing.T) {
 	withLeader(t, func(l *leader) {
 		l.delay(2, 2*targetDelay)
 		l.write(1, value)
+		l.after(time.Second, 0, 0)
 		l.write(2, value)
 		l.write(3, value) // led elsewhere
-		l.after(time.Second, 2, 0)
+		l.after(0, 2, 0)
 		l.delay(2, 0)
 		l.after(interval, 1, 0)
 	})
