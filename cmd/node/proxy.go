@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"sync"
 
 	"go.uber.org/zap"
 
@@ -30,7 +31,7 @@ type Proxy struct {
 	link    *placementremote.Link
 	// searches and introductions lengthen the timeouts after which a connection is replaced.
 	searches      patience.Table
-	introductions patience.Patience
+	introductions sync.Map // of *patience.Patience, by member
 	// certificateDir is the temporary directory of generated certificates, or empty.
 	certificateDir string
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -120,7 +121,8 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 // even during its start.
 func (c ownClusterConn) introduce(ctx context.Context) error {
 	const timeout = 10 * time.Second
-	ctx, cancel := c.proxy.introductions.LimitGreeting(ctx, timeout)
+	ofMember, _ := c.proxy.introductions.LoadOrStore(c.node, new(patience.Patience))
+	ctx, cancel := ofMember.(*patience.Patience).LimitGreeting(ctx, timeout)
 	defer cancel()
 	front := c.proxy.front
 	_, err := placementpb.NewNodesClient(c.ClientConnInterface).Introduce(ctx,
