@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -102,6 +103,7 @@ func (s *site) await(script, pattern string) string {
 // serve runs a server until kill or the end of the test.
 func (s *site) serve(name, command string) {
 	cmd := s.command(s.t.Context(), "exec "+command+" >> "+name+".log 2>&1")
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	check(s.t, child.Start(cmd))
 	s.running[name] = cmd
 }
