@@ -42,8 +42,9 @@ func TestTimesKeepTheirLengthWhateverTheTick(t *testing.T) {
 			// Waits that must not end early have one tick more.
 			{"SplitTicks", cc.Sequencer.SplitTicks - 1, 5 * time.Second},
 			{"AbdicateTicks", cc.Limits.AbdicateTicks, tc.election},
-			{"IdleTicks", cc.Limits.IdleTicks, 30 * time.Second},
-			{"SilentTicks", cc.Limits.SilentTicks - 1, 5 * time.Second},
+			// A latch outlasts the wait for its deposit, and an idle range outlasts a latch.
+			{"IdleTicks", cc.Limits.IdleTicks, max(30*time.Second, 6*tc.election)},
+			{"SilentTicks", cc.Limits.SilentTicks - 1, max(5*time.Second, 4*tc.election)},
 			{"RetryTicks", cc.Limits.RetryTicks, 500 * time.Millisecond},
 			{"WaitTicks", cc.Limits.WaitTicks - 1, 10 * time.Second},
 			{"UpgradeTicks", cc.Sequencer.UpgradeTicks - 1, 3 * time.Second},
