@@ -29,9 +29,9 @@ type Proxy struct {
 	cluster *discovery.Cluster
 	conns   *transport.Direct
 	link    *placementremote.Link
-	// searches and introductions lengthen the timeouts after which a connection is replaced.
-	searches      patience.Table
-	introductions sync.Map // of *patience.Patience, by member
+	// searches and introductions lengthen the timeouts after which a connection is replaced. Pointers keep the type comparable.
+	searches      *patience.Table
+	introductions *sync.Map // of *patience.Patience, by member
 	// certificateDir is the temporary directory of generated certificates, or empty.
 	certificateDir string
 }
@@ -39,7 +39,7 @@ type Proxy struct {
 // StartProxy finds the cluster at one of the seeds, which are peer URLs, and returns when the proxy
 // serves clients. Once the cluster is found, it answers probes and metrics.
 func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err error) {
-	p := &Proxy{}
+	p := &Proxy{searches: new(patience.Table), introductions: new(sync.Map)}
 	if p.process, err = newProcess(cfg); err != nil {
 		return nil, err
 	}

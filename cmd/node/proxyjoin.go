@@ -39,7 +39,7 @@ func (p *Proxy) discoveryConfig(seeds []url.URL) discovery.Config {
 
 // describeAt asks whichever node answers at the URLs, on a new connection.
 func (p *Proxy) describeAt(ctx context.Context, urls ...string) (*placementpb.MemberDescription, error) {
-	ctx, network, cancel := limitRequest(ctx, p.peerNetwork(), &p.searches, urls, 1)
+	ctx, network, cancel := limitRequest(ctx, p.peerNetwork(), p.searches, urls, 1)
 	defer cancel()
 	direct := transport.NewDirect(network)
 	defer direct.Stop()
