@@ -30,10 +30,10 @@ nodeRegistration: {name: cp1}
 const registry = `
 echo 127.0.0.1 registry.example >>/etc/hosts
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=registry -addext subjectAltName=DNS:registry.example \
-	-keyout registry.key -out /etc/ssl/certs/registry.pem
+	-keyout /srv/registry.key -out /etc/ssl/certs/registry.pem
 echo '{version: 0.1, storage: {filesystem: {rootdirectory: /srv/registry}},
-  http: {addr: "127.0.0.1:443", tls: {certificate: /etc/ssl/certs/registry.pem, key: /root/registry.key}}}' >registry.yaml
-systemd-run -u registry docker-registry serve /root/registry.yaml`
+  http: {addr: "127.0.0.1:443", tls: {certificate: /etc/ssl/certs/registry.pem, key: /srv/registry.key}}}' >/srv/registry.yaml
+systemd-run -u registry docker-registry serve /srv/registry.yaml`
 
 // TestKubeadm follows the guide with kubeadm's own certificates and static pod. Each start of kube-apiserver
 // would take minutes, so its manifest is an empty file.
