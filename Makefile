@@ -23,6 +23,7 @@ BULK_SEEDS   ?=
 SIM_TIME     ?= 1h
 SIM_SEEDS    ?=
 SIMFLAGS     ?=
+HUNT_MINUTES ?= 240
 CRASH_KILLS  ?= 500
 CRASH_FAULTS ?= 300
 CRASH_KEYS   ?= 100000
@@ -176,6 +177,10 @@ compat-bulk: build ## stores of 100,000 keys and more beside a real etcd: fresh 
 .PHONY: sim
 sim: ## fresh seeds of the simulation for SIM_TIME, or SIM_SEEDS of them; shrinks a failure (SIMFLAGS=-h)
 	go run ./tests/simulation/explore $(if $(SIM_SEEDS),-count $(SIM_SEEDS),-time $(SIM_TIME)) $(SIMFLAGS)
+
+.PHONY: hunt-sim
+hunt-sim: ## fresh seeds for HUNT_MINUTES of CPU time on this commit; lists all failures; resumes if interrupted
+	@.ci/hunt '$(HUNT_MINUTES)' $(SIMFLAGS)
 
 .PHONY: sim-cover
 sim-cover: ## the simulation's statement coverage of the serving packages
