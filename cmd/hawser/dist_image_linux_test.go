@@ -18,6 +18,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/tests/child"
 )
 
 // image is the OCI image of `make dist`, unpacked.
@@ -152,11 +154,9 @@ func (img image) run(t *testing.T, command []string, volumes map[string]string, 
 	defer info.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	runtime.LockOSThread() // the sandbox dies with the thread that started it
-	defer runtime.UnlockOSThread()
 	sandbox := exec.CommandContext(ctx, "bwrap", args...)
 	sandbox.Env, sandbox.Stderr, sandbox.ExtraFiles = img.Config.Env, t.Output(), []*os.File{infoWriter}
-	err = sandbox.Start()
+	err = child.Start(sandbox)
 	infoWriter.Close()
 	if err != nil {
 		t.Fatal(err)

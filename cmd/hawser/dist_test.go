@@ -17,6 +17,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/tests/child"
 )
 
 // artifact returns the one file of `make dist` that matches a pattern.
@@ -152,7 +154,7 @@ func serveAPut(t *testing.T, binary, flag, sample string) {
 
 	server := exec.CommandContext(ctx, binary, flag, "config")
 	server.Dir, server.Env, server.Stderr = dir, []string{"NOTIFY_SOCKET=" + notify.LocalAddr().String()}, t.Output()
-	if err := server.Start(); err != nil {
+	if err := child.Start(server); err != nil {
 		t.Fatal(err)
 	}
 	defer func() {

@@ -25,6 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/child"
 )
 
 // The cluster of BenchmarkHundredNodes. Node 0 is the sequencer's, and the first scaleVoters vote in
@@ -196,7 +197,7 @@ func startScaleNodes(b *testing.B, sequencer string, load scaleLoad) (progress f
 	check(b, err)
 	stdout, err := cmd.StdoutPipe()
 	check(b, err)
-	check(b, cmd.Start())
+	check(b, child.Start(cmd))
 	b.Cleanup(func() {
 		check(b, stdin.Close())
 		check(b, cmd.Wait())

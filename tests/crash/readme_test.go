@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/tests/child"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
-	"github.com/hawser-kv/hawser/tests/internal/child"
 	"github.com/hawser-kv/hawser/tests/internal/runbook"
 	"github.com/hawser-kv/hawser/tests/ports"
 )

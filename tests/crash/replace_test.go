@@ -4,12 +4,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/hawser-kv/hawser/tests/child"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/internal/runbook"
@@ -38,20 +38,21 @@ func (o *operator) run(command string, notYet ...string) (output string) {
 		o.t.Fatalf("%s: reserve a port for its address in this test", command)
 	}
 	command, _, _ = strings.Cut(command, "#")
-	words := append(strings.Fields(command), "--endpoints", o.endpoint, "--command-timeout", tooLong.String(), "--dial-timeout", tooLong.String())
+	script := fmt.Sprintf("%s --endpoints %s --command-timeout %s --dial-timeout %[3]s", strings.TrimSpace(command), o.endpoint, tooLong)
 	await(o.t, command, func() bool {
-		var stderr strings.Builder
-		cmd := exec.CommandContext(within(o.t), filepath.Join(o.bin, words[0]), words[1:]...)
-		cmd.Env, cmd.Stderr = []string{}, &stderr
-		out, err := cmd.Output()
-		output = string(out)
+		var stdout, stderr strings.Builder
+		cmd := runbook.Command(within(o.t), o.bin, script)
+		cmd.Env = []string{"PATH=" + o.bin}
+		cmd.Stdout, cmd.Stderr = &stdout, &stderr
+		err := child.Run(cmd)
+		output = stdout.String()
 		for _, text := range notYet {
 			if err != nil && strings.Contains(stderr.String(), text) {
 				return false
 			}
 		}
 		if err != nil {
-			o.t.Fatalf("%s: %v\n%s%s", command, err, out, &stderr)
+			o.t.Fatalf("%s: %v\n%s%s", command, err, output, &stderr)
 		}
 		return true
 	})

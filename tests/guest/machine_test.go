@@ -14,9 +14,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/child"
 )
 
 // hangLimit bounds a boot, a script, and the repetitions of one.
@@ -129,12 +130,11 @@ func (m *machine) start(options ...string) {
 		"-serial", "file:" + filepath.Join(m.dir, "console"), "-monitor", "unix:" + filepath.Join(m.dir, "monitor") + ",server=on,wait=off",
 	})...)
 	m.qemu.Stderr = m.t.Output()
-	m.qemu.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	requests, err := m.qemu.StdinPipe()
 	check(m.t, err)
 	out, err := m.qemu.StdoutPipe()
 	check(m.t, err)
-	check(m.t, m.qemu.Start())
+	check(m.t, child.Start(m.qemu))
 	answers := make(chan string)
 	m.requests, m.answers, m.stuck = requests, answers, false
 	go func() {

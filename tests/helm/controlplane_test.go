@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/tests/certificates"
-	"github.com/hawser-kv/hawser/tests/internal/child"
+	"github.com/hawser-kv/hawser/tests/child"
 )
 
 const (

@@ -23,7 +23,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/hawser-kv/hawser/tests/internal/child"
+	"github.com/hawser-kv/hawser/tests/child"
 )
 
 // Member is a server of a cluster, over all its processes. Its methods may be called

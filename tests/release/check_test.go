@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/child"
 )
 
 // standIns note each of their runs in bin/ran. While the FIFO bin/hold exists, slow holds it open and never ends.
@@ -143,7 +145,7 @@ func TestInterruptedRunStopsItsSuiteAndResumes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, cmd := range []*exec.Cmd{cat, first} {
-		if err := cmd.Start(); err != nil {
+		if err := child.Start(cmd); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/tests/child"
 )
 
 // processEnv makes a test binary a node; its value is processOptions as JSON.
@@ -220,7 +221,7 @@ func StartProcess(tb testing.TB, opt ProcessOptions) *Process {
 		tb.Fatal(err)
 	}
 	p.out = bufio.NewReader(out)
-	if err := p.cmd.Start(); err != nil {
+	if err := child.Start(p.cmd); err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(p.stop)

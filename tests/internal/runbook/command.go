@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/hawser-kv/hawser/tests/internal/child"
+	"github.com/hawser-kv/hawser/tests/child"
 )
 
 // Address matches the addresses in the manual, which a test replaces by its own.
