@@ -64,9 +64,10 @@ func (w workshop) judge(ctx context.Context, m mutant, budget time.Duration) res
 	if m.test != nil {
 		return w.judgeByTest(ctx, m, overlay)
 	}
+	worlds := slices.Concat(w.worlds, m.worlds)
 	return hunt(m, budget,
-		func(args ...string) (exit, error) { return execute(ctx, binary, m.name, slices.Concat(w.worlds, args)) },
-		func(args ...string) (exit, error) { return execute(ctx, w.binary, "", slices.Concat(w.worlds, args)) })
+		func(args ...string) (exit, error) { return execute(ctx, binary, m.name, slices.Concat(worlds, args)) },
+		func(args ...string) (exit, error) { return execute(ctx, w.binary, "", slices.Concat(worlds, args)) })
 }
 
 // selecting returns the environment in which a schema behaves as the named mutant, or with "" as the product.

@@ -80,6 +80,7 @@ func TestVerdict(t *testing.T) {
 		"nine of ten":         {catches(9, result{}), true},
 		"eight of nine":       {catches(8, result{}), false},
 		"a fault is no catch": {catches(8, result{faults: []failure{{}}}), false},
+		"a product's fault":   {catches(20, result{catch: &failure{}, faults: []failure{{}}}), false},
 		"a required survivor": {catches(20, result{mutant: mutant{required: true}}), false},
 		"one does not build":  {catches(20, result{err: errors.New("go build")}), false},
 	} {

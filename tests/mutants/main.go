@@ -33,6 +33,7 @@ func run() error {
 	jobs := flag.Int("jobs", runtime.GOMAXPROCS(0), "number of mutants that run at once")
 	with := flag.String("with", "", "`features` that every world has, as for the explorer")
 	overlay := flag.String("overlay", "", "only write the overlay of the mutant with this `name`, and print its path")
+	sampled := flag.Bool("sample", false, "run only the sample of the release check")
 	flag.Parse()
 	if flag.NArg() > 0 || *budget <= 0 || *jobs <= 0 {
 		return errors.New("-cpu and -jobs must be positive, and there are no arguments but flags")
@@ -45,7 +46,11 @@ func run() error {
 	if *overlay != "" {
 		*pattern = "^" + regexp.QuoteMeta(*overlay) + "$"
 	}
-	mutants, err := matching(*pattern)
+	mutants := allMutants()
+	if *sampled {
+		mutants = sample()
+	}
+	mutants, err = matching(mutants, *pattern)
 	if err != nil {
 		return err
 	}
@@ -65,12 +70,12 @@ func run() error {
 }
 
 // matching returns the mutants whose names match, at least one.
-func matching(pattern string) ([]mutant, error) {
+func matching(mutants []mutant, pattern string) ([]mutant, error) {
 	re, err := regexp.Compile(pattern)
 	if err != nil {
 		return nil, err
 	}
-	mutants := slices.DeleteFunc(allMutants(), func(m mutant) bool { return !re.MatchString(m.name) })
+	mutants = slices.DeleteFunc(mutants, func(m mutant) bool { return !re.MatchString(m.name) })
 	if len(mutants) == 0 {
 		return nil, fmt.Errorf("no mutant matches %s", pattern)
 	}

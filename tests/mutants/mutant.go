@@ -23,6 +23,8 @@ type mutant struct {
 	edits    []edit
 	// test, unless nil, takes the place of the simulation.
 	test *unitTest
+	// worlds are flags of the explorer that narrow its hunt. Only the sample has them.
+	worlds []string
 }
 
 // edit replaces a text that occurs exactly once in a file, whose path starts at the module's root.

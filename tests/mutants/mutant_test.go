@@ -65,6 +65,21 @@ func TestEveryRuleHasAMutant(t *testing.T) {
 	}
 }
 
+func TestSampleHasEveryRuleAndRequiredMutant(t *testing.T) {
+	sampled := sample()
+	if len(sampled) != len(sampleFeatures) {
+		t.Errorf("only %d of the sample's %d names are those of mutants", len(sampled), len(sampleFeatures))
+	}
+	for _, m := range allMutants() {
+		if _, ok := sampleFeatures[m.name]; m.required && !ok {
+			t.Errorf("the sample lacks %s", m.name)
+		}
+		if !slices.ContainsFunc(sampled, func(s mutant) bool { return s.rule == m.rule }) {
+			t.Fatalf("the sample lacks a mutant of %s", m.rule)
+		}
+	}
+}
+
 func TestOverlayHasAllEditsOfAFile(t *testing.T) {
 	root := t.TempDir()
 	source := filepath.Join(root, "a.go")

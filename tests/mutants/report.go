@@ -65,6 +65,7 @@ func caught(results []result) (n int) {
 }
 
 // verdict returns an error unless all mutants were judged, and nine in ten caught, the required ones among them.
+// A seed that fails without a mutant is an error too.
 func verdict(results []result) error {
 	var errs []error
 	for _, r := range results {
@@ -72,6 +73,9 @@ func verdict(results []result) error {
 			errs = append(errs, fmt.Errorf("%s was not judged", r.name))
 		} else if r.required && r.catch == nil {
 			errs = append(errs, fmt.Errorf("%s must not survive", r.name))
+		}
+		for _, f := range r.faults {
+			errs = append(errs, fmt.Errorf("seed %s fails without %s too", f.seed, r.name))
 		}
 	}
 	if 10*caught(results) < 9*len(results) {
