@@ -16,6 +16,8 @@ BENCHFLAGS   ?=
 # must not meet it.
 TEST_TIMEOUT ?= 30m
 LONG_TIMEOUT ?= 4h
+# Packages of tests/ that test-long leaves out, such as crash,compat.
+LONG_OMIT    ?=
 FUZZTIME     ?= 20s
 COMPAT_OPS   ?= 100000
 BULK_TIME    ?= 10m
@@ -119,7 +121,7 @@ test-suites: test-servers ## the other packages under tests/, without the long r
 .PHONY: test-long
 test-long: TEST_TIMEOUT = $(LONG_TIMEOUT)
 test-long: test-servers ## the long runs that `make test test-suites` skip or shorten
-	$(TEST_SERVERS) .ci/long $(SUITE_FLAGS)
+	$(TEST_SERVERS) LONG_OMIT='$(LONG_OMIT)' .ci/long $(SUITE_FLAGS)
 
 .PHONY: test-ui
 test-ui: build ## the web console in headless Chromium (or CHROMIUM) on three nodes; screenshots in bin/screenshots
@@ -178,9 +180,9 @@ compat-bulk: build ## stores of 100,000 keys and more beside a real etcd: fresh 
 sim: ## fresh seeds of the simulation for SIM_TIME, or SIM_SEEDS of them; shrinks a failure (SIMFLAGS=-h)
 	go run ./tests/simulation/explore $(if $(SIM_SEEDS),-count $(SIM_SEEDS),-time $(SIM_TIME)) $(SIMFLAGS)
 
-.PHONY: hunt-sim
-hunt-sim: ## fresh seeds for HUNT_MINUTES of CPU time on this commit; lists all failures; resumes if interrupted
-	@.ci/hunt '$(HUNT_MINUTES)' $(SIMFLAGS)
+.PHONY: sim-long
+sim-long: ## the simulation's part of test-long
+	LONG_PACKAGES=./tests/simulation .ci/long -count=1 -vet=off -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS)
 
 .PHONY: sim-cover
 sim-cover: ## the simulation's statement coverage of the serving packages
@@ -199,6 +201,10 @@ test-costs: ## how the cost of each operation grows with the store, in an instru
 .PHONY: mutants
 mutants: ## the CPU time, up to MUTANT_CPU, until random seeds catch each wrong change of the product (MUTANTS is a regexp)
 	go run ./tests/mutants -run '$(value MUTANTS)' -cpu $(MUTANT_CPU)
+
+.PHONY: mutants-sample
+mutants-sample: ## the same for the required mutants and one of each rule
+	go run ./tests/mutants -sample -cpu $(MUTANT_CPU)
 
 # The commits that count as released. docs/upgrade.md gives their numbers.
 RELEASES := 904331f 23f513a 740263f 483ed28 e0529a7 05564a2
@@ -338,6 +344,11 @@ bench: bench-programs ## bin/hawser beside etcd; writes docs/reference/benchmark
 .PHONY: bench-quick
 bench-quick: bench-programs ## check bench, bench-six-members and bench-soak with tiny sizes; writes to bin/bench-quick
 	bin/benchmarks/report -quick -run all,six-members,soak $(BENCHFLAGS)
+
+.PHONY: bench-release
+bench-release: build bin/releases/$(lastword $(RELEASES))/hawser ## the README's benchmarks at small sizes, in turn with the latest release (needs root and iproute2; BENCHFLAGS=-h)
+	go build -o bin/benchmarks/ $(addprefix ./tests/bench/,. isolation kube scaleout regression)
+	bin/benchmarks/regression -previous $(lastword $^) $(BENCHFLAGS)
 
 .PHONY: bench-six-members
 bench-six-members: bench-programs ## the Kubernetes workload on three members and on six; updates docs/reference/benchmarks.md
@@ -502,12 +513,24 @@ $(GUEST_RELEASE)/dist/SHA256SUMS: | $(GUEST_RELEASE) $(DIST_TOOLS)
 api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's exported Go names still work
 	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
-RELEASE_SUITES ?= ci test-alerts test-ui api sim mutants test-costs compat crash limits upgrade many-members fuzz kube kube-churn kube-lists kube-quota \
-	kube-tenants kube-migration kube-follow kube-tenant-moves patroni tenant-moves follow follow-old-etcd s3 seaweedfs coredns helm embed dist-test guest
+# Suites that run side by side must not build or install the same file.
+.PHONY: release-programs
+release-programs: test-servers $(RELEASES:%=bin/releases/%/hawser)
+	go build -o bin/ ./tests/churn/churn ./tests/delay/delay
+	.ci/program KUBE_APISERVER kube-apiserver kubernetes-server kube
+	.ci/program HAWSER_WEED weed 'seaweedfs>=4.18'
 
 .PHONY: release-check
-release-check: ## each of RELEASE_SUITES once for this commit, then a table; resumes if interrupted; RETRY=1 repeats failures
+release-check: ## every suite of .ci/release-plan once for this commit, or RELEASE_SUITES; resumes if interrupted; RETRY=1 repeats failures
 	@.ci/release-check $(RELEASE_SUITES)
+
+.PHONY: hunt-sim
+hunt-sim: ## fresh seeds for HUNT_MINUTES of CPU time on this commit; lists all failures; resumes if interrupted
+	@.ci/hunt '$(HUNT_MINUTES)' $(SIMFLAGS)
+
+.PHONY: hunt
+hunt: ## the random suites at their full sizes, all mutants, and every test under the race detector (many hours)
+	$(MAKE) --keep-going hunt-sim crash compat fuzz mutants race
 
 $(TOOLS)/.generate: .ci/tools/go.mod .ci/tools/go.sum $(wildcard .ci/tools/protogen/*.go)
 	mkdir -p $(TOOLS)

@@ -18,10 +18,15 @@ import (
 
 // standIns note each of their runs in bin/ran. While the FIFO bin/hold exists, slow holds it open and never ends.
 const standIns = `
+SIZE ?=
 good: ; @echo good $(SIZE) >>bin/ran
 bad: ; @echo bad >>bin/ran; echo the reason; test -e bin/fixed
 slow: ; @echo slow >>bin/ran; if [ -p bin/hold ]; then (echo started; exec tail -f /dev/null) >bin/hold; fi
 edit: ; @echo >>Makefile
+pipes: ; @mkfifo bin/a bin/b
+ping: ; @echo ping >bin/a
+pong: ; @cat bin/a >>bin/ran; echo pong >bin/b
+meek: ; @cat bin/b >>bin/ran
 `
 
 // checkout is a repository with the real Makefile and script, and the stand-in suites.
@@ -29,15 +34,17 @@ type checkout struct {
 	t   *testing.T
 	ctx context.Context
 	dir string
+	env []string
 }
 
-func newCheckout(t *testing.T) checkout {
+func newCheckout(t *testing.T, plan ...string) checkout {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	c := checkout{t, ctx, t.TempDir()}
+	c := checkout{t, ctx, t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}}
 	c.write("Makefile", read(t, "../../Makefile")+standIns)
 	c.write(".ci/release-check", read(t, "../../.ci/release-check"))
+	c.write(".ci/release-plan", strings.Join(plan, "\n")+"\n")
 	c.write(".gitignore", "/bin/\n")
 	c.git("init")
 	c.commit()
@@ -66,7 +73,7 @@ func (c checkout) write(name, content string) {
 // command inherits no variables of an outer make or git.
 func (c checkout) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(c.ctx, program, args...)
-	cmd.Dir, cmd.Env = c.dir, []string{"PATH=" + os.Getenv("PATH")}
+	cmd.Dir, cmd.Env = c.dir, c.env
 	return cmd
 }
 
@@ -99,20 +106,34 @@ func (c checkout) check(wantSuccess bool, wantTable, wantRan string, args ...str
 }
 
 func TestEachSuiteRunsOncePerCommit(t *testing.T) {
-	c := newCheckout(t)
-	c.check(true, "good pass SIZE=3", "good 3", "RELEASE_SUITES=good", "SIZE=3")
-	c.check(true, "good pass SIZE=3, slow pass", "slow", "RELEASE_SUITES=good slow")
+	c := newCheckout(t, "# a comment", "shared good SIZE=3", "shared slow")
+	c.check(true, "good pass SIZE=3, slow not run", "good 3", "RELEASE_SUITES=good")
+	c.check(true, "good pass SIZE=3, slow pass", "slow")
 	c.commit()
-	c.check(true, "good pass", "good", "RELEASE_SUITES=good")
+	c.check(true, "good not run, slow pass", "slow", "RELEASE_SUITES=slow")
+	c.check(false, "", "", "RELEASE_SUITES=typo")
+}
+
+func TestOnlyThePlanSetsSizes(t *testing.T) {
+	c := newCheckout(t, "shared good")
+	c.check(false, "", "", "SIZE=1")
+	c.env = append(c.env, "SIZE=1")
+	c.check(true, "good pass", "good")
+}
+
+// The suites ping, pong and meek wait for each other, so they end only if they run at once.
+func TestLanes(t *testing.T) {
+	c := newCheckout(t, "alone good", "shared ping", "shared pong", "idle meek", "first pipes")
+	c.check(true, "good not run, ping not run, pong not run, meek not run, pipes pass", "", "RELEASE_SUITES=pipes")
+	c.check(true, "good pass, ping pass, pong pass, meek pass, pipes pass", "ping pong good")
 }
 
 func TestFailureStaysInTheTable(t *testing.T) {
-	c := newCheckout(t)
-	const suites = "RELEASE_SUITES=bad good"
-	c.check(false, "bad FAIL, good pass", "bad good", suites)
+	c := newCheckout(t, "first bad", "shared good")
+	c.check(false, "bad FAIL, good pass", "bad good")
 	c.write("bin/fixed", "")
-	c.check(false, "bad FAIL, good pass", "", suites)
-	c.check(true, "bad FAIL, bad pass, good pass", "bad", suites, "RETRY=1")
+	c.check(false, "bad FAIL, good pass", "")
+	c.check(true, "bad FAIL, bad pass, good pass", "bad", "RETRY=1")
 	logs, _ := filepath.Glob(filepath.Join(c.dir, "bin/release-check/*/bad.*.log"))
 	if len(logs) != 2 || !strings.Contains(read(t, logs[0]), "the reason") {
 		t.Errorf("logs of the two attempts: %v", logs)
@@ -120,19 +141,19 @@ func TestFailureStaysInTheTable(t *testing.T) {
 }
 
 func TestOptionsOfMakeCannotPassASuite(t *testing.T) {
-	c := newCheckout(t)
+	c := newCheckout(t, "idle bad")
 	c.check(true, "", "", "--dry-run", "RELEASE_SUITES=bad")
 	c.check(true, "bad FAIL", "bad", "--ignore-errors", "RELEASE_SUITES=bad")
 }
 
 func TestChangedCheckoutGetsNoResult(t *testing.T) {
-	c := newCheckout(t)
+	c := newCheckout(t, "first edit", "shared good")
 	c.check(false, "edit not run, good not run", "", "RELEASE_SUITES=edit good")
 	c.check(false, "", "", "RELEASE_SUITES=good")
 }
 
 func TestInterruptedRunStopsItsSuiteAndResumes(t *testing.T) {
-	c := newCheckout(t)
+	c := newCheckout(t, "first good", "shared slow")
 	c.write("bin/ran", "")
 	hold := filepath.Join(c.dir, "bin/hold")
 	if err := syscall.Mkfifo(hold, 0o600); err != nil {
