@@ -14,7 +14,7 @@ import (
 )
 
 // formatsFile is the ladder of the versions of durable formats.
-const formatsFile = "docs/reference/formats.md"
+const formatsFile = "docs/internals/formats.md"
 
 var formatConstant = regexp.MustCompile("`([A-Za-z]+)` ([0-9]+)")
 
