@@ -33,7 +33,8 @@ var rewrite = flag.Bool("rewrite", false, "regenerate the tables of "+metricsPag
 var (
 	// metricsTable matches a generated table, and the prefixes of the metrics that belong in it.
 	metricsTable = regexp.MustCompile(`(?s)<!-- begin metrics (.*?) -->\n.*?<!-- end metrics -->`)
-	metricsRow   = regexp.MustCompile("(?m)^\\| `(\\w+)[^`]*` \\| (counter|gauge|histogram) \\|")
+	metricsRow   = regexp.MustCompile("(?m)^\\| (`[^|]*`) \\| (counter|gauge|histogram) \\|")
+	quotedName   = regexp.MustCompile("`(\\w+)[^`]*`")
 	// declaredName matches a metric's name in Go code. It misses names that are built from parts.
 	declaredName = regexp.MustCompile(`(?:\(|Name: +)"((?:hawser|etcd|grpc_server)_\w*[a-z])",`)
 )
@@ -42,7 +43,9 @@ var (
 func listedMetrics(page string) map[string]string {
 	types := make(map[string]string)
 	for _, row := range metricsRow.FindAllStringSubmatch(page, -1) {
-		types[row[1]] = row[2]
+		for _, name := range quotedName.FindAllStringSubmatch(row[1], -1) {
+			types[name[1]] = row[2]
+		}
 	}
 	return types
 }
@@ -102,22 +105,21 @@ func (c catalog) fill(page string) (_ string, unplaced []string) {
 	unplaced = slices.Sorted(maps.Keys(c))
 	page = metricsTable.ReplaceAllStringFunc(page, func(old string) string {
 		prefixes := metricsTable.FindStringSubmatch(old)[1]
-		// etcd documents its own metrics.
-		withHelp := strings.HasPrefix(prefixes, "hawser_")
-		table := "| Metric | Type |\n|---|---|\n"
-		if withHelp {
-			table = "| Metric | Type | Meaning |\n|---|---|---|\n"
-		}
+		var families []*dto.MetricFamily
 		var rest []string
 		for _, name := range unplaced {
 			if hasAnyPrefix(name, prefixes) {
-				table += tableRow(c[name], withHelp)
+				families = append(families, c[name])
 			} else {
 				rest = append(rest, name)
 			}
 		}
 		unplaced = rest
-		return fmt.Sprintf("<!-- begin metrics %s -->\n\n%s\n<!-- end metrics -->", prefixes, table)
+		render := tableByType // etcd documents its own metrics
+		if strings.HasPrefix(prefixes, "hawser_") {
+			render = tableWithHelp
+		}
+		return fmt.Sprintf("<!-- begin metrics %s -->\n\n%s\n<!-- end metrics -->", prefixes, render(families))
 	})
 	// The standard metrics vary with Go and the system.
 	return page, slices.DeleteFunc(unplaced, func(name string) bool { return hasAnyPrefix(name, "go_ process_ promhttp_") })
@@ -127,7 +129,35 @@ func hasAnyPrefix(name, prefixes string) bool {
 	return slices.ContainsFunc(strings.Fields(prefixes), func(p string) bool { return strings.HasPrefix(name, p) })
 }
 
-func tableRow(f *dto.MetricFamily, withHelp bool) string {
+// sectionNotes removes the sentences of help texts that the page states once for a whole table.
+var sectionNotes = strings.NewReplacer(" Busiest ranges only.", "", " Only on the sequencer's node.", "")
+
+// tableWithHelp renders one row for each metric.
+func tableWithHelp(families []*dto.MetricFamily) string {
+	table := "| Metric | Type | Meaning |\n|---|---|---|\n"
+	for _, f := range families {
+		table += fmt.Sprintf("| %s | %s | %s |\n", nameWithLabels(f), typeName(f), sectionNotes.Replace(f.GetHelp()))
+	}
+	return table
+}
+
+// tableByType renders one row for each type of metric.
+func tableByType(families []*dto.MetricFamily) string {
+	names := make(map[string][]string)
+	for _, f := range families {
+		names[typeName(f)] = append(names[typeName(f)], nameWithLabels(f))
+	}
+	table := "| Metrics | Type |\n|---|---|\n"
+	for _, kind := range slices.Sorted(maps.Keys(names)) {
+		table += fmt.Sprintf("| %s | %s |\n", strings.Join(names[kind], ", "), kind)
+	}
+	return table
+}
+
+func typeName(f *dto.MetricFamily) string { return strings.ToLower(f.GetType().String()) }
+
+// nameWithLabels returns a code span such as `name{a, b}`.
+func nameWithLabels(f *dto.MetricFamily) string {
 	name := f.GetName()
 	var labels []string
 	for _, label := range f.Metric[0].Label {
@@ -136,11 +166,7 @@ func tableRow(f *dto.MetricFamily, withHelp bool) string {
 	if len(labels) > 0 {
 		name += "{" + strings.Join(labels, ", ") + "}"
 	}
-	row := fmt.Sprintf("| `%s` | %s |", name, strings.ToLower(f.GetType().String()))
-	if withHelp {
-		row += " " + f.GetHelp() + " |"
-	}
-	return row + "\n"
+	return "`" + name + "`"
 }
 
 // startWithEveryFeature returns five members and a follower of them, which together export every
