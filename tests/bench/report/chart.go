@@ -47,7 +47,7 @@ func (p *page) Chart(name, title string, ids ...string) string {
 	text(chartWidth/2, 22, "middle", title+" (log scale; losses in orange)")
 	for i, c := range cells {
 		y, color, label := plotTop+i*rowHeight, winColor, c.row.label
-		if c.disadvantage() > 1 {
+		if c.loss() {
 			color = lossColor
 		}
 		if len(ids) > 1 {

@@ -6,7 +6,7 @@ func (p *page) headline(id string, c cell) string {
 		return "- | " + notMeasured
 	}
 	value := c.amount(c.Value)
-	if c.disadvantage() > 1 {
+	if c.loss() {
 		value = "**" + value + "**"
 	}
 	return c.amount(c.Base) + " | " + value + p.OtherBuild(id)
@@ -20,6 +20,6 @@ func (p *page) QuietClient() string {
 	runs := p.results.of(isolationID).Isolation
 	return p.headline(isolationID, cell{
 		column: column{quantity: p99},
-		figure: figure{runs.of("bulk", "etcd").P99Millis, runs.of("bulk", "hawser").P99Millis, runs.p99Ratio("bulk")},
+		figure: figure{Base: runs.of("bulk", "etcd").P99Millis, Value: runs.of("bulk", "hawser").P99Millis, Ratio: runs.p99Ratio("bulk")},
 	})
 }

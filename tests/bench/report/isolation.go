@@ -154,18 +154,12 @@ func (all *isolation) throughputRatio(work string) float64 {
 	return divide(max(s.rate(), 1e-9), all.of(work, "baseline").rate())
 }
 
-// Isolation renders the figures of each scenario and target, and Hawser's ratios.
-func (p *page) Isolation() string {
-	all := p.results.of(isolationID).Isolation
-	text := fmt.Sprintf("`%s`%s\n\n", p.Command(isolationID), p.Notes(isolationID))
-	if all == nil {
-		return text + "This is not measured yet."
-	}
-	text += "| Neighbour | Server | Put p50 | Put p99 | Failed puts | Leases lost | Neighbour's throughput | Rejected | Other errors | Peak memory of a node |\n" +
-		"|---|---|---|---|---|---|---|---|---|---|\n"
-	ratios := "| Neighbour | p50, relative to none | p99, relative to etcd | Neighbour's throughput, relative to the baseline |\n|---|---|---|---|\n"
+// table renders the scenarios that have a quiet client, on some targets.
+func (all *isolation) table(targets ...string) string {
+	text := "| Neighbour | Server | Put p50 | Put p99 | Failed puts | Leases lost | Neighbour's throughput | Rejected | Other errors | Peak memory of a node |\n" +
+		"|---|---|---|---|---|---|---|---|---|---|"
 	for _, work := range isolationWorks[:len(isolationWorks)-1] {
-		for _, target := range isolationTargets {
+		for _, target := range targets {
 			s, load := all.of(work, target), "- | - | -"
 			if s.Seconds == 0 {
 				continue
@@ -173,9 +167,31 @@ func (p *page) Isolation() string {
 			if len(s.Loads) > 0 {
 				load = s.Loads[0].cells(s.Seconds)
 			}
-			text += fmt.Sprintf("| %s | %s | %.1f ms | %.1f ms | %d | %d | %s | %.0f MiB |\n", neighbourLabels[work], strings.Replace(target, "hawser", "Hawser", 1),
+			text += fmt.Sprintf("\n| %s | %s | %.1f ms | %.1f ms | %d | %d | %s | %.0f MiB |", neighbourLabels[work], strings.Replace(target, "hawser", "Hawser", 1),
 				s.P50Millis, s.P99Millis, s.Errors, s.LeasesLost, load, s.PeakMiB)
 		}
+	}
+	return text
+}
+
+// Isolation renders the figures of each scenario on etcd and on Hawser.
+func (p *page) Isolation() string {
+	all := p.results.of(isolationID).Isolation
+	text := fmt.Sprintf("`%s`%s\n\n", p.Command(isolationID), p.Notes(isolationID))
+	if all == nil {
+		return text + "This is not measured yet."
+	}
+	return text + all.table("etcd", "hawser")
+}
+
+// IsolationRatios renders the baseline's figures, and the ratios that have targets.
+func (p *page) IsolationRatios() string {
+	all := p.results.of(isolationID).Isolation
+	if all == nil {
+		return "This is not measured yet."
+	}
+	ratios := "| Neighbour | p50, relative to none | p99, relative to etcd | Neighbour's throughput, relative to the baseline |\n|---|---|---|---|\n"
+	for _, work := range isolationWorks[:len(isolationWorks)-1] {
 		if len(all.of(work, "hawser").Loads) > 0 {
 			toEtcd := ratioText(all.p99Ratio(work))
 			if all.p99Ratio(work) > 1 {
@@ -190,7 +206,7 @@ func (p *page) Isolation() string {
 		cost = fmt.Sprintf("%.0f µs against %.0f µs, or %s, at %.0f puts/s against %.0f",
 			puts.ServerMicros, base.ServerMicros, ratioText(puts.ServerMicros/base.ServerMicros), puts.rate(), base.rate())
 	}
-	return text + "\nHawser's ratios:\n\n" + ratios + "\nCPU per put of 256 B from 64 clients, relative to the baseline: " + cost + "."
+	return all.table("baseline") + "\n\nHawser's ratios:\n\n" + ratios + "\nCPU per put of 256 B from 64 clients, relative to the baseline: " + cost + "."
 }
 
 // MemoryLimit renders the run of all loads under a memory limit.

@@ -7,7 +7,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"text/template"
 
@@ -66,12 +65,15 @@ type cell struct {
 
 func (c cell) measured() bool { return c.Ratio > 0 }
 
-// disadvantage is above 1 if the figure is a loss.
-func (c cell) disadvantage() float64 {
-	if c.higher {
-		return divide(1, c.Ratio)
+// loss reports whether the figure is worse than its base, and not a tie.
+func (c cell) loss() bool {
+	if !c.measured() || c.tie() {
+		return false
 	}
-	return c.Ratio
+	if c.higher {
+		return c.Ratio < 1
+	}
+	return c.Ratio > 1
 }
 
 func (c cell) plainRatio() string {
@@ -81,15 +83,19 @@ func (c cell) plainRatio() string {
 	return ratioText(c.Ratio)
 }
 
-// ratio is bold for a loss.
+// ratio is bold for a loss, and is followed by its spread if it has one.
 func (c cell) ratio() string {
-	switch {
-	case !c.measured():
+	if !c.measured() {
 		return notMeasured
-	case c.disadvantage() > 1:
-		return "**" + c.plainRatio() + "**"
 	}
-	return c.plainRatio()
+	text := c.plainRatio()
+	if c.loss() {
+		text = "**" + text + "**"
+	}
+	if c.Highest > 0 {
+		text += fmt.Sprintf(" (%.2f–%.2f)", c.Lowest, c.Highest)
+	}
+	return text
 }
 
 func (c cell) amount(v float64) string {
@@ -233,7 +239,7 @@ func (p *page) Command(id string) string {
 	return cmp.Or(p.results.of(id).Command, s.command(s.args))
 }
 
-// Soak renders the tables of that run.
+// Soak renders the outcome of that run.
 func (p *page) Soak() string {
 	s := p.results.of(soakID).Soak
 	text := fmt.Sprintf("`%s`%s\n\n", p.Command(soakID), p.Notes(soakID))
@@ -245,8 +251,16 @@ func (p *page) Soak() string {
 		restart = fmt.Sprintf("%.2f s", s.RestartSeconds)
 	}
 	text += "| Errors | Periods not sustained | Peak memory | Restart |\n|---|---|---|---|\n"
-	text += fmt.Sprintf("| %d | %d | %s MiB | %s |\n\n", s.Errors, s.Unsustained, whole(s.PeakMiB), restart)
-	text += "| Median | Middle third | Last third | Ratio |\n|---|---|---|---|"
+	return text + fmt.Sprintf("| %d | %d | %s MiB | %s |", s.Errors, s.Unsustained, whole(s.PeakMiB), restart)
+}
+
+// SoakDrift renders the figures that must level off in the soak.
+func (p *page) SoakDrift() string {
+	s := p.results.of(soakID).Soak
+	if s == nil {
+		return "This is not measured yet."
+	}
+	text := "| Median | Middle third | Last third | Ratio |\n|---|---|---|---|"
 	for _, col := range drifting {
 		c := cell{column: col, figure: s.Drift[col.name]}
 		text += fmt.Sprintf("\n| %s | %s | %s | %s |", c.name, c.amount(c.Base), c.amount(c.Value), c.ratio())
@@ -254,7 +268,13 @@ func (p *page) Soak() string {
 	return text
 }
 
-// OtherRuns returns the records that are text.
-func (p *page) OtherRuns() results {
-	return slices.DeleteFunc(slices.Clone(p.results), func(r record) bool { return r.Text == "" })
+// OtherRuns renders the records that are text, as a table. stress selects those of stress runs, or the rest.
+func (p *page) OtherRuns(stress bool) string {
+	text := "| Run | Result | Command |\n|---|---|---|"
+	for _, r := range p.results {
+		if r.Text != "" && r.Stress == stress {
+			text += fmt.Sprintf("\n| %s | %s%s | `%s` |", r.Title, r.Text, p.OtherBuild(r.ID), r.Command)
+		}
+	}
+	return text
 }

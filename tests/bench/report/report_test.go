@@ -51,14 +51,14 @@ func expect(t *testing.T, text string, parts ...string) {
 
 func TestLossesMissedTargetsAndGapsAreMarked(t *testing.T) {
 	var measured []measurement
-	// The ratios are 0.5, 0.9 and 2; the ratio of the medians would be 1.8.
+	// The ratios are 0.5, 0.9 and 2, which is a tie; the ratio of the medians would be 1.8.
 	for round, rates := range [][2]float64{{8000, 4000}, {2000, 1800}, {1800, 3600}} {
 		measured = append(measured,
 			measurement{Work: "obj-put", Target: "etcd", Round: round, Operations: rates[0], Seconds: 1, ServerMicros: 100, P99Millis: 20, WrittenBytes: 100},
 			measurement{Work: "obj-put", Target: "hawser-1", Round: round, Operations: rates[1], Seconds: 1, ServerMicros: 60, P99Millis: 21, WrittenBytes: 105})
 	}
 	expect(t, render(t, "large-values", measured...),
-		"| 4 KB put | 2,000/s | 3,600/s | **0.90x** | 0.60x | **1.05x** | **1.05x** |\n",
+		"| 4 KB put | 2,000/s | 3,600/s | 0.90x (0.50–2.00) | 0.60x (0.60–0.60) | **1.05x** (1.05–1.05) | **1.05x** (1.05–1.05) |\n",
 		"4 KB put (rate) | ≥ 1.1x | missed |", "4 KB put (CPU) | ≤ 0.95x | met |", "disk space | ≤ 0.5x | not measured |",
 		"| 4 KB get | - | - | not measured | not measured | not measured |  |\n", "The run failed",
 		"`kubernetes` was not run, `large-values` failed")

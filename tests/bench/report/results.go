@@ -32,6 +32,8 @@ type record struct {
 	// The figures of a program that writes no JSON are copied from its output as text.
 	Title string `json:"title,omitempty"`
 	Text  string `json:"text,omitempty"`
+	// Stress marks a run that strains one mechanism. Its text is on the page of targets.
+	Stress bool `json:"stress,omitempty"`
 }
 
 // figure has medians over the rounds. Ratio is the median of the ratios within rounds, because
@@ -40,7 +42,13 @@ type figure struct {
 	Base  float64 `json:"base"`
 	Value float64 `json:"value"`
 	Ratio float64 `json:"ratio"`
+	// Lowest and Highest are the extremes of those ratios. Both are 0 after a single round.
+	Lowest  float64 `json:"lowest,omitempty"`
+	Highest float64 `json:"highest,omitempty"`
 }
+
+// tie reports whether the rounds disagree on which side is better.
+func (f figure) tie() bool { return f.Lowest <= 1 && 1 <= f.Highest }
 
 func key(r row, c column) string { return r.label + ": " + c.name }
 
@@ -113,6 +121,8 @@ func divide(a, b float64) float64 {
 
 func hundredths(v float64) float64 { return math.Round(v*100) / 100 }
 
+const coldCache = "Some data was read from disk, and not from the page cache."
+
 // extract fills a record with the figures that an output has. The error names those that it lacks.
 func (s *section) extract(out output, into *record) error {
 	if s.members != 0 && out.Options.Members != s.members {
@@ -141,8 +151,8 @@ func (s *section) extract(out output, into *record) error {
 		if m.Fixed.Seconds > 0 && !m.Fixed.Sustained {
 			into.Caveats = append(into.Caveats, m.Target+" did not sustain the fixed rate, so the costs are not comparable.")
 		}
-		if read := m.Fixed.ReadBytesPerWrite; read >= 1000 {
-			into.Caveats = append(into.Caveats, fmt.Sprintf("%s read %.1f KB from disk per write.", m.Target, read/1000))
+		if m.Fixed.ReadBytesPerWrite >= 1000 && !slices.Contains(into.Caveats, coldCache) {
+			into.Caveats = append(into.Caveats, coldCache)
 		}
 		if m.Errors > 0 {
 			into.Caveats = append(into.Caveats, fmt.Sprintf("Failed calls of %s, at all rates: %d.", m.Target, m.Errors))
@@ -168,20 +178,27 @@ func (out output) pairs(work, base, subject string, q quantity) (rounds []figure
 		for _, m := range out.Results {
 			known := q.value(m) > 0 || q.name == highestRate.name && m.sustainedNothing()
 			if b.Work == work && m.Work == work && b.Target == base && m.Target == subject && b.Round == m.Round && q.value(b) > 0 && known {
-				rounds = append(rounds, figure{q.value(b), q.value(m), q.value(m) / q.value(b)})
+				rounds = append(rounds, figure{Base: q.value(b), Value: q.value(m), Ratio: q.value(m) / q.value(b)})
 			}
 		}
 	}
 	return rounds
 }
 
+// medians combines rounds into one figure, with the spread of their ratios.
 func medians(rounds []figure) figure {
-	return figure{
+	combined := figure{
 		Base:  hundredths(harness.Median(rounds, func(f figure) float64 { return f.Base })),
 		Value: hundredths(harness.Median(rounds, func(f figure) float64 { return f.Value })),
 		// A ratio of 0 would mean that it was not measured.
 		Ratio: max(0.01, hundredths(harness.Median(rounds, func(f figure) float64 { return f.Ratio }))),
 	}
+	if len(rounds) > 1 {
+		byRatio := func(a, b figure) int { return cmp.Compare(a.Ratio, b.Ratio) }
+		combined.Lowest = hundredths(slices.MinFunc(rounds, byRatio).Ratio)
+		combined.Highest = hundredths(slices.MaxFunc(rounds, byRatio).Ratio)
+	}
+	return combined
 }
 
 func extractSoak(out output, into *record) error {
@@ -201,7 +218,7 @@ func extractSoak(out output, into *record) error {
 	for _, c := range drifting {
 		value := func(p period) float64 { return c.value(measurement{Fixed: p}) }
 		middle, last := harness.Median(m.Soak[n/3:2*n/3], value), harness.Median(m.Soak[2*n/3:], value)
-		into.Soak.Drift[c.name] = medians([]figure{{middle, last, divide(last, middle)}})
+		into.Soak.Drift[c.name] = medians([]figure{{Base: middle, Value: last, Ratio: divide(last, middle)}})
 	}
 	if m.Failure != "" {
 		return errors.New("the soak failed")

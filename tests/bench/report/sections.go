@@ -120,8 +120,8 @@ var sections = []section{
 		},
 	},
 	{
-		id: "large-values", title: "Three nodes, 4 KB values", limit: 12 * time.Minute, base: "etcd", subject: "hawser-1", members: 3,
-		args:  "-works objects -targets etcd,hawser-1 -members 3 -conns 12 -store-mb 1000 -object-time 15s -rounds 2",
+		id: "large-values", title: "Three nodes, 4 KB values", limit: 18 * time.Minute, base: "etcd", subject: "hawser-1", members: 3,
+		args:  "-works objects -targets etcd,hawser-1 -members 3 -conns 12 -store-mb 1000 -object-time 15s -rounds 3",
 		quick: "-store-mb 5 -object-time 1s -rounds 1",
 		rows: []row{
 			{work: "obj-put", label: "4 KB put", columns: writeLoad(1.1, 0.95)},
@@ -144,8 +144,8 @@ var sections = []section{
 		},
 	},
 	{
-		id: "history", title: "Lists over history", limit: 6 * time.Minute, base: "etcd", subject: "hawser-1", members: 1,
-		args: "-works list-versions,list-deleted -targets etcd,hawser-1 -rounds 1", quick: "-history-percent 1 -work-limit 1s",
+		id: "history", title: "Lists over history", limit: 18 * time.Minute, base: "etcd", subject: "hawser-1", members: 1,
+		args: "-works list-versions,list-deleted -targets etcd,hawser-1 -rounds 3", quick: "-history-percent 1 -work-limit 1s -rounds 1",
 		rows: []row{
 			{work: "list-versions", label: "5,000 keys with 60 versions each", columns: load(1, 0)},
 			{work: "list-deleted", label: "100 keys behind 300,000 deleted ones", columns: load(1, 0)},
@@ -161,8 +161,8 @@ var sections = []section{
 		},
 	},
 	{
-		id: "one-node", title: "One node", limit: 6 * time.Minute, base: "etcd", subject: "hawser-1", members: 1,
-		args: "-works put,put1,get,cas,watch -targets etcd,hawser-1 -keys 50000 -ops 50000 -watch-puts 3000 -rounds 2", quick: quickLoads,
+		id: "one-node", title: "One node", limit: 9 * time.Minute, base: "etcd", subject: "hawser-1", members: 1,
+		args: "-works put,put1,get,cas,watch -targets etcd,hawser-1 -keys 50000 -ops 50000 -watch-puts 3000 -rounds 3", quick: quickLoads,
 		rows: []row{
 			{work: "put", label: "put", columns: []column{{rate, 1.3}, {cpu, 0}, {p99, 1}, {bytesWritten, 0}}},
 			{work: "put1", label: "put, 1 client", columns: writeLoad(0, 0)},
@@ -189,12 +189,12 @@ var sections = []section{
 		rows: []row{{work: "txn-rate", label: "transactions over 2 ranges, 24 clients", columns: distantRate.to(1)}},
 	},
 	{
-		id: "meta-log", title: "Meta log, three members", limit: 6 * time.Minute, base: "etcd", subject: "hawser-8", members: 3,
-		args: metaLogLoads + " -members 3 -ops 40000 -rounds 2", quick: quickLoads, rows: metaLogRows,
+		id: "meta-log", title: "Meta log, three members", limit: 9 * time.Minute, base: "etcd", subject: "hawser-8", members: 3,
+		args: metaLogLoads + " -members 3 -ops 40000 -rounds 3", quick: quickLoads, rows: metaLogRows,
 	},
 	{
-		id: "meta-log-nine", title: "Meta log, nine members", limit: 8 * time.Minute, base: "etcd", subject: "hawser-8", members: 9,
-		args: metaLogLoads + " -members 9 -ops 20000 -rounds 1", quick: quickLoads, rows: metaLogRows,
+		id: "meta-log-nine", title: "Meta log, nine members", limit: 24 * time.Minute, base: "etcd", subject: "hawser-8", members: 9,
+		args: metaLogLoads + " -members 9 -ops 20000 -rounds 3", quick: quickLoads, rows: metaLogRows,
 	},
 	{
 		id: "six-members", title: "Six members", program: "kube", limit: 20 * time.Minute, optional: true, base: "hawser-3", subject: "hawser-6",
@@ -223,8 +223,8 @@ var sections = []section{
 	},
 	// The page has these only if they were recorded.
 	{
-		id: "few-clients", title: "One node, fewer clients", limit: 10 * time.Minute, optional: true, base: "etcd", subject: "hawser-1", members: 1,
-		args: "-works put8,get1,ycsb-a,ycsb-b,ycsb-e -targets etcd,hawser-1 -keys 50000 -ops 40000 -one-ops 1000 -rounds 1", quick: quickLoads,
+		id: "few-clients", title: "One node, fewer clients", limit: 30 * time.Minute, optional: true, base: "etcd", subject: "hawser-1", members: 1,
+		args: "-works put8,get1,ycsb-a,ycsb-b,ycsb-e -targets etcd,hawser-1 -keys 50000 -ops 40000 -one-ops 1000 -rounds 3", quick: quickLoads,
 		rows: []row{
 			{work: "put8", label: "put, 8 clients", columns: load(0, 0)},
 			{work: "get1", label: "get, 1 client", columns: load(0, 0)},
@@ -234,8 +234,8 @@ var sections = []section{
 		},
 	},
 	{
-		id: "three-nodes", title: "Three nodes, 256 clients", limit: 10 * time.Minute, optional: true, base: "etcd", subject: "hawser-1", members: 3,
-		args: "-works get,sget,cas,watch -targets etcd,hawser-1 -members 3 -conns 12 -keys 60000 -watch-puts 3000 -rounds 1", quick: quickLoads,
+		id: "three-nodes", title: "Three nodes, 256 clients", limit: 30 * time.Minute, optional: true, base: "etcd", subject: "hawser-1", members: 3,
+		args: "-works get,sget,cas,watch -targets etcd,hawser-1 -members 3 -conns 12 -keys 60000 -watch-puts 3000 -rounds 3", quick: quickLoads,
 		rows: []row{
 			{work: "get", label: "get", columns: load(0, 0)},
 			{work: "sget", label: "serializable get", columns: load(0, 0)},
