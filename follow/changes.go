@@ -92,7 +92,7 @@ func (s *session) identify(t *background.Task) (err error) {
 	if s.identity.ClusterID != s.record.SourceClusterId {
 		return halt("the source is now cluster %x and was %x, so it was restored or replaced", s.identity.ClusterID, s.record.SourceClusterId)
 	}
-	if err := s.identity.checkWritable(); err != nil {
+	if err := checkWritable(s.identity); err != nil {
 		return err
 	}
 	if err := s.tendFences(t); err != nil {
@@ -198,7 +198,7 @@ func (s *session) load(t *background.Task, reason error) error {
 	if err := s.writer.takeSnapshot(snapshot); err != nil {
 		return err
 	}
-	if p := s.identity.promotedFrom(s.ClusterID); p.GetForced() {
+	if p := promotedFrom(s.identity, s.ClusterID); p.GetForced() {
 		snapshot.Skipped = load.Skipped{After: p.Revision, Through: p.BumpedTo}
 	}
 	if err := s.update(t, func(d *draft) error {

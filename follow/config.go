@@ -92,7 +92,7 @@ func (c *Config) connect(t *background.Task, settings *adminpb.FollowSource) (So
 }
 
 // checkWritable rejects a source that does not decide its own history.
-func (id Identity) checkWritable() error {
+func checkWritable(id Identity) error {
 	if phase := id.Status.GetPhase(); phase != adminpb.FollowPhase_FOLLOW_PHASE_NONE && phase != adminpb.FollowPhase_FOLLOW_PHASE_FENCED {
 		if id.Host != 0 { // A tenant is not told of which cluster.
 			return ErrSourceFollows
@@ -103,7 +103,7 @@ func (id Identity) checkWritable() error {
 }
 
 // promotedFrom returns the promotion by which the source took the place of a cluster, or nil.
-func (id Identity) promotedFrom(clusterID uint64) *adminpb.FollowPromotion {
+func promotedFrom(id Identity, clusterID uint64) *adminpb.FollowPromotion {
 	if p := id.Status.GetPromotion(); p.GetStep() == adminpb.FollowPromotion_STEP_DONE && p.SourceClusterId == clusterID {
 		return p
 	}

@@ -66,7 +66,7 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 	if id.ClusterID == a.cfg.ClusterID {
 		return nil, refuse("the source is this cluster (%x); two clusters need different values of --initial-cluster-token", id.ClusterID)
 	}
-	if err := id.checkWritable(); err != nil {
+	if err := checkWritable(id); err != nil {
 		return nil, refuse("%v", err)
 	}
 	if id.Proxy {
@@ -110,7 +110,7 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 func (a *Admin) admit(t *background.Task, d *draft, id Identity, r *adminpb.StartFollowingRequest) error {
 	mode, loaded, report := d.state.Mode, false, new(adminpb.FollowReport)
 	blank := d.revision == emptyRevision && d.state.IncompleteUntil == 0
-	switch promotion := id.promotedFrom(a.cfg.ClusterID); {
+	switch promotion := promotedFrom(id, a.cfg.ClusterID); {
 	case underWay(d.record.Promotion):
 		return errPromoting
 	case mode == modeFenced && promotion != nil:

@@ -35,7 +35,7 @@ type liveCounts struct {
 	effects     atomic.Int64 // applied since the last look, while runs wait for a split
 }
 
-// StoresHistory implements counts.Host.
+// StoresHistory is for counts.Index.SetHost.
 func (c *liveCounts) StoresHistory() bool { return c.storesHistory != nil && c.storesHistory() }
 
 // load reads the count index. It counts a bounded number of keys for corrupt rows, and all keys if the rows are of an earlier release.

@@ -32,11 +32,11 @@ type Replacement struct {
 	// Outline, if it is complete, has all new versions, and Finish does not read them.
 	Outline *outline.Outline
 	// Index, if it is set, writes the revision index and the lease index for Finish.
-	Index IndexWriter
+	Index indexWriter
 }
 
-// IndexWriter adds rows to the engine in bulk.
-type IndexWriter interface {
+// indexWriter adds rows to the engine in bulk.
+type indexWriter interface {
 	// Set copies a row. Rows come in any order, and each key once.
 	Set(key, value []byte) error
 	// Flush makes all rows visible. They must survive any crash that a later write survives.

@@ -15,7 +15,7 @@ func hiddenRows(it *pebble.Iterator) int64 {
 	return int64(steps[pebble.InternalIterCall] - steps[pebble.InterfaceCall])
 }
 
-// HasTombstones implements counts.Host. Dead keys that a pass has yet to remove count too.
+// HasTombstones is for counts.Index.SetHost. Dead keys that a pass has yet to remove count too.
 func (c *liveCounts) HasTombstones(start, end []byte, keys int64) bool {
 	lower, upper := VersionSpan(start, end)
 	it, err := c.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})

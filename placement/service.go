@@ -42,7 +42,7 @@ type Config struct {
 	// simulation, where computing takes no time, it stands for the task's duration.
 	TaskDelay func() time.Duration
 	// Clock answers the servers that ask for the time. May be nil.
-	Clock Clock
+	Clock clusterClock
 	// Logger gets transitions. Default: none.
 	Logger *zap.Logger
 }

@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
+	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -31,7 +32,7 @@ type KeyspaceConfig struct {
 	// Deletions are this node's large deletions. nil: the node stores nothing.
 	Deletions Deletions
 	// Deposits takes the deposits for this node's ranges. nil: it stores nothing.
-	Deposits *depositrpc.Server
+	Deposits func(m *depositpb.DepositRequest, done func(error))
 	// Damaged reports whether this node's replica of a range has stopped. May be nil.
 	Damaged func(rangeID uint64) bool
 	// PaceCuts tells the sequencer whether this node can wait for its cuts, and reports whether

@@ -71,7 +71,7 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	s.hdr.fill(resp.Header)
 	s.fillIndexes(ctx, resp)
 	if move := s.guard.moveOf(&c); move != nil && c.closed() { // A client may watch or compact at this revision.
-		if resp.Header.Revision, err = move.History.Revision(ctx); err != nil {
+		if resp.Header.Revision, err = move.SourceRevision(ctx); err != nil {
 			resp.Errors = append(resp.Errors, "hawser: this server cannot reach the tenant's source")
 		}
 	}

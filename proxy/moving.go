@@ -158,7 +158,7 @@ func (f forwarder) moveKeys(ctx context.Context, admit gate, c caller, req *mvcc
 	// fetch counts a response in the server's budget once it has arrived.
 	fetch := func(ctx context.Context, call func() error) error {
 		if movein.IsList(req) {
-			end, err := move.Lists.Take(ctx)
+			end, err := move.BeginList(ctx)
 			if err != nil {
 				return err
 			}
@@ -204,7 +204,7 @@ func (f forwarder) readEarlier(ctx context.Context, move *movein.Move, req *mvcc
 			return nil, err
 		}
 	}
-	return move.History.ReadEarlier(ctx, req, current, f.maxResponse())
+	return move.ReadEarlier(ctx, req, current, f.maxResponse())
 }
 
 // streamMoving answers a RangeStream from the source, which may not know that call, in one chunk.

@@ -74,7 +74,7 @@ func (w *relayedWatchers) expect(ctx context.Context, c *caller, r *pb.WatchCrea
 		return nil
 	case c.closed():
 		if *sourceRevision == 0 {
-			if *sourceRevision, err = e.move.History.Revision(ctx); err != nil {
+			if *sourceRevision, err = e.move.SourceRevision(ctx); err != nil {
 				return movein.ErrInterrupted
 			}
 		}
@@ -231,7 +231,7 @@ func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *
 func (w *relayedWatchers) progress(ctx context.Context, r *watch.Response) (dropped bool, err error) {
 	var current int64
 	if r.WatchID < 0 {
-		if current, err = w.move.History.Revision(ctx); err != nil {
+		if current, err = w.move.SourceRevision(ctx); err != nil {
 			return true, nil
 		}
 	}

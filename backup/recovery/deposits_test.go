@@ -29,9 +29,9 @@ func TestDecisionCountsOnlyWithItsDeposit(t *testing.T) {
 		"lost": {nil, decided - 1, ""},
 		// A deposed leader has resolved the revision without the transaction.
 		"lost and passed":      {[]replica.LoggedCommand{{Revision: decided + 1}}, decided - 1, ""},
-		"deposited and passed": {[]replica.LoggedCommand{{Deposit: made}, {Revision: decided + 1}}, decided, "ay"},
-		"deposited":            {[]replica.LoggedCommand{{Deposit: made}}, decided, "ay"},
-		"logged":               {[]replica.LoggedCommand{{Deposit: made}, {Revision: decided, Effects: reference, MetaIndex: 1}}, decided, "ay"},
+		"deposited and passed": {[]replica.LoggedCommand{{Deposit: made.Append(nil)}, {Revision: decided + 1}}, decided, "ay"},
+		"deposited":            {[]replica.LoggedCommand{{Deposit: made.Append(nil)}}, decided, "ay"},
+		"logged":               {[]replica.LoggedCommand{{Deposit: made.Append(nil)}, {Revision: decided, Effects: reference, MetaIndex: 1}}, decided, "ay"},
 	} {
 		cluster := meta.NewBootstrap(7, [][]byte{[]byte("m")}, nil)
 		x, y := cluster.Ranges[0], cluster.Ranges[1]

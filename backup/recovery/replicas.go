@@ -176,10 +176,11 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 // take follows apply: it skips a command of another epoch or of an earlier revision.
 func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
 	if c.Deposit != nil {
-		if !applied {
-			r.deposits.Add(*c.Deposit)
+		d, err := deposit.Decode(c.Deposit)
+		if err == nil && !applied {
+			r.deposits.Add(d)
 		}
-		return nil
+		return err
 	}
 	now := &r.stages[len(r.stages)-1]
 	if !applied && (c.Epoch != now.desc.Epoch || c.Revision < now.resolved) {

@@ -39,7 +39,7 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 		Ranges: remote.Config{
 			Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,
 		},
-		Admission: c.cfg.Requests, History: &x.history, Deletions: c.MVCC, Deposits: c.Deposits, Damaged: c.Ranges.Damaged.Has,
+		Admission: c.cfg.Requests, History: &x.history, Deletions: c.MVCC, Deposits: c.Deposits.Submit, Damaged: c.Ranges.Damaged.Has,
 	})
 	c.copyFrontend()
 	x.Keyspace = c.Keyspace

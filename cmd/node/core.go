@@ -22,7 +22,6 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node/internal/linkqueue"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/capacity/machine"
-	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -36,6 +35,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/placement/sequencer"
+	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -188,7 +188,12 @@ type Core struct {
 	// Remote serves them to other nodes; who has connections registers it.
 	Remote *rangeremote.Server
 	// Deposits takes the effects of transactions to them. Remote registers it.
-	Deposits *depositrpc.Server
+	Deposits interface {
+		depositpb.DepositsServer
+		// Start is Deposit without blocking, and Submit is that for this node's own transactions.
+		Start(m *depositpb.DepositRequest, done func(*depositpb.DepositResponse)) error
+		Submit(m *depositpb.DepositRequest, done func(error))
+	}
 	// Cluster is the ranges of all nodes.
 	Cluster   *Cluster
 	Store     *store.Store

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/placement/join"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
@@ -27,10 +26,10 @@ const joinProbes = 5
 // joinNetwork implements join.Network.
 type joinNetwork struct {
 	n    *process
-	slow *patience.Table
+	slow *peernet.SlowPeers
 }
 
-func newJoinNetwork(n *process) joinNetwork { return joinNetwork{n, new(patience.Table)} }
+func newJoinNetwork(n *process) joinNetwork { return joinNetwork{n, new(peernet.SlowPeers)} }
 
 func (j joinNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
 	return callJoins(j, urls, 1, r, placementpb.JoinsClient.Probe, done)

@@ -24,7 +24,8 @@ type measures struct {
 	loads            loads
 	stalls           stalls
 	syncs            load.SyncQueue
-	sampler          load.Sampler
+	// sampleRead is set before the ranges serve.
+	sampleRead func(rangeID uint64, key []byte, work float64)
 }
 
 // The kinds of writes, in the order of writeKindNames.
@@ -117,5 +118,5 @@ func (m *measures) ReadBytes(rangeID uint64, n int) { m.loads.of(rangeID).readBy
 
 // readKey takes a read for the choice of a boundary.
 func (m *measures) readKey(rangeID uint64, key []byte, bytes int) {
-	m.sampler.Observe(rangeID, key, load.OfReads(1, float64(bytes)))
+	m.sampleRead(rangeID, key, load.OfReads(1, float64(bytes)))
 }

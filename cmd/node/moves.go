@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -74,6 +75,12 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 	}
 	g.Set(tenant, next)
 }
+
+// The sources of grpcsource have both interfaces, so dialRelay's assertion holds.
+var _ proxy.MoveSource = interface {
+	follow.Source
+	extension.KeyWatcher[follow.Stream]
+}(nil)
 
 // dialRelay adapts the released result of grpcsource.Open.
 func dialRelay(settings *adminpb.FollowSource) (proxy.MoveSource, error) {

@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/range/peernet/route"
@@ -43,10 +42,8 @@ func answerTimeout(electionTimeout time.Duration) time.Duration {
 
 // limitRequest bounds a request on a new connection to so many answer timeouts, or more if TLS handshakes
 // with the URLs have been slow. The connection must be dialled with the returned configuration.
-func limitRequest(ctx context.Context, cfg peernet.Config, slow *patience.Table, urls []string, timeouts time.Duration) (context.Context, peernet.Config, context.CancelFunc) {
-	ctx, unlisted, cancel := slow.Limit(ctx, urls, timeouts*answerTimeout(cfg.ElectionTimeout))
-	cfg.Unlisted = unlisted
-	return ctx, cfg, cancel
+func limitRequest(ctx context.Context, cfg peernet.Config, slow *peernet.SlowPeers, urls []string, timeouts time.Duration) (context.Context, peernet.Config, context.CancelFunc) {
+	return slow.Limit(ctx, cfg, urls, timeouts*answerTimeout(cfg.ElectionTimeout))
 }
 
 // peerServerTLS returns the TLS settings of the peer port, without the check of the caller's address.

@@ -13,7 +13,6 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/discovery"
@@ -30,7 +29,7 @@ type Proxy struct {
 	conns   *transport.Direct
 	link    *placementremote.Link
 	// searches and introductions lengthen the timeouts after which a connection is replaced. Pointers keep the type comparable.
-	searches      *patience.Table
+	searches      *peernet.SlowPeers
 	introductions *sync.Map // of *patience.Patience, by member
 	// certificateDir is the temporary directory of generated certificates, or empty.
 	certificateDir string
@@ -39,7 +38,7 @@ type Proxy struct {
 // StartProxy finds the cluster at one of the seeds, which are peer URLs, and returns when the proxy
 // serves clients. Once the cluster is found, it answers probes and metrics.
 func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err error) {
-	p := &Proxy{searches: new(patience.Table), introductions: new(sync.Map)}
+	p := &Proxy{searches: new(peernet.SlowPeers), introductions: new(sync.Map)}
 	if p.process, err = newProcess(cfg); err != nil {
 		return nil, err
 	}

@@ -12,28 +12,23 @@ import (
 	"github.com/hawser-kv/hawser/range/integrity"
 )
 
-func scrubOf(c *Core) integrity.ScrubSchedule {
+// startScrub starts the checks of this node's replicas, part by part.
+func startScrub(g *background.Group, c *Core) {
 	local, checker := &c.Integrity.Scrub, checkClientOf(c.Frontend).Checker(c.log)
-	return integrity.ScrubSchedule{
-		NodeID: c.NodeID, Interval: c.cfg.ScrubInterval, Journal: local.Journal, Replicas: local.Replicas, Shared: local.Shared,
-		Check: func(t *background.Task, rangeID uint64, from []byte) ([]byte, error) {
-			span, err := local.Part(t, rangeID, from, c.cfg.ScrubPartBytes)
-			if err != nil {
-				return nil, err
-			}
-			return checker.Scrub(t, check.Part{Span: span, NodeID: c.NodeID, Alone: !feature.ReplicaChecks.In(c.Version.Current())})
-		},
-	}
+	local.Start(g, c.NodeID, c.cfg.ScrubInterval, func(t *background.Task, rangeID uint64, from []byte) ([]byte, error) {
+		span, err := local.Part(t, rangeID, from, c.cfg.ScrubPartBytes)
+		if err != nil {
+			return nil, err
+		}
+		return checker.Scrub(t, check.Part{Span: span, NodeID: c.NodeID, Alone: !feature.ReplicaChecks.In(c.Version.Current())})
+	})
 }
 
-func scrubGovernorOf(c *Core) *integrity.ScrubGovernor {
-	local := &c.Integrity.Scrub
-	return &integrity.ScrubGovernor{
-		Budget: &local.Budget, Interval: c.cfg.ScrubInterval, MaxShare: float64(c.cfg.machine.ScrubPercent()) / 100, Logger: c.log,
-		CheckedBytes:        local.Bytes.Load,
-		StoredBytes:         func() int64 { return c.engine.Uncompressed().InUse },
-		OldestPassUnixMilli: func() int64 { return local.Summary.Load().GetOldestUnixMs() },
-	}
+// startScrubGovernor fits the pace of the scrub to the store and the machine.
+func startScrubGovernor(g *background.Group, c *Core) {
+	maxShare := float64(c.cfg.machine.ScrubPercent()) / 100
+	storedBytes := func() int64 { return c.engine.Uncompressed().InUse }
+	c.Integrity.Scrub.StartGovernor(g, c.cfg.ScrubInterval, maxShare, storedBytes, c.log)
 }
 
 // scrubbedReplicas adds to the figures of the local replicas when they last passed.

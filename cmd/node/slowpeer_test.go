@@ -38,7 +38,7 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 	n.peerTLS.TrustedCAFile = ca.File
 	urls := urlStrings([]url.URL{{Scheme: "https", Host: l.Addr().String()}})
 	joins := newJoinNetwork(n)
-	proxy := &Proxy{searches: new(patience.Table), process: n}
+	proxy := &Proxy{searches: new(peernet.SlowPeers), process: n}
 	for name, ask := range map[string]func(context.Context) error{
 		"a probe of --join": func(context.Context) error {
 			ended := make(chan error)

@@ -40,12 +40,14 @@ func (c *Core) wireStatistics() {
 		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },
 	}
 	if m := c.measures; m != nil {
-		cfg.Sampler = &m.sampler
 		cfg.ReadBytes = func(rangeID uint64) int64 { return m.loads.of(rangeID).readBytes.Load() }
 	}
 	c.Statistics.Monitor = stats.New(cfg)
+	if c.measures != nil {
+		c.measures.sampleRead = c.Statistics.Sampler.Observe
+	}
 	if c.cfg.Registry != nil {
-		c.cfg.Registry.MustRegister(utilizationCollector{&c.Statistics.Gauge})
+		c.cfg.Registry.MustRegister(utilizationCollector{c.Statistics.Monitor})
 	}
 }
 

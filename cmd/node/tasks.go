@@ -73,8 +73,8 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 // StartMemberTasks starts the background work that begins when the node has joined its cluster.
 func (c *Core) StartMemberTasks(g *background.Group) {
 	periodicCheckOf(c).Start(g)
-	scrubOf(c).Start(g)
-	scrubGovernorOf(c).Start(g)
+	startScrub(g, c)
+	startScrubGovernor(g, c)
 	startAutoCompaction(g, c)
 	startRetention(g, c)
 	startBackups(c, g)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node/internal/linkqueue"
 	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/range/stats"
 )
 
 // queues sums the times in which work waited for the disk and for the link. It belongs to the monitor's tick.
@@ -35,12 +36,12 @@ var descUtilization = prometheus.NewDesc("hawser_node_utilization_ratio",
 	"How busy a resource of this node was in the last ten seconds: cpu, worker, disk or link. From 0.85 it is saturated.", []string{"resource"}, nil)
 
 // utilizationCollector exports the measure of this node's load.
-type utilizationCollector struct{ gauge *load.Gauge }
+type utilizationCollector struct{ monitor *stats.Monitor }
 
 func (utilizationCollector) Describe(descs chan<- *prometheus.Desc) { descs <- descUtilization }
 
 func (c utilizationCollector) Collect(metrics chan<- prometheus.Metric) {
-	u := c.gauge.Utilization()
+	u := c.monitor.Gauge.Utilization()
 	for resource, percent := range map[load.Resource]uint32{load.CPU: u.Cpu, load.Worker: u.Worker, load.Disk: u.Disk, load.Link: u.Link} {
 		metrics <- prometheus.MustNewConstMetric(descUtilization, prometheus.GaugeValue, float64(percent)/100, string(resource))
 	}

@@ -51,8 +51,8 @@ type Options struct {
 	HistoryBytes int64
 }
 
-// Host tells an Index about its engine.
-type Host interface {
+// host tells an Index about its engine.
+type host interface {
 	// StoresHistory reports whether rows may hold history, which releases up to 0.6.0 cannot read.
 	// It is called under the index's locks.
 	StoresHistory() bool
@@ -62,7 +62,7 @@ type Host interface {
 
 // SetHost is called before the index is used. Without a host, the index stores no history, and assumes
 // that a compaction leaves no LSM tombstones.
-func (x *Index) SetHost(h Host) { x.host = h }
+func (x *Index) SetHost(h host) { x.host = h }
 
 // Scanner looks at the keys themselves. It sees at least everything that was
 // committed to the engine when it is called.
@@ -101,7 +101,7 @@ type Index struct {
 	opts    Options
 	report  func(start, end []byte, detail string) // may be nil
 	engine  *pebble.DB                             // nil unless the index was loaded from one
-	host    Host                                   // may be nil
+	host    host                                   // may be nil
 
 	stepCharges   stepCharges
 	restructureMu sync.Mutex

@@ -87,7 +87,7 @@ type Config struct {
 	// Heartbeat takes the heartbeats of the sequencer of an epoch, which the client answers. May be nil.
 	Heartbeat func(epoch uint64, h *placementpb.Heartbeat)
 	// Clock learns the cluster's time through the session. May be nil.
-	Clock Clock
+	Clock clusterClock
 	// MaxCalls bounds the requests that wait for S. Default 100,000.
 	MaxCalls int
 }

@@ -2,8 +2,8 @@ package client
 
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
-// Clock is a server's view of the cluster's time. Its methods must not block or call the client.
-type Clock interface {
+// clusterClock is a server's view of the cluster's time. Its methods must not block or call the client.
+type clusterClock interface {
 	// Ask returns a question for the sequencer, or nil if none is due.
 	Ask(newSession bool) *placementpb.ClockReading
 	// Learn takes an answer.

@@ -40,7 +40,7 @@ func (s *step) measureHeat() (h heat) {
 		if !m.Heard {
 			continue
 		}
-		h.busy = h.busy || m.Peak.Percent >= load.Busy || m.Saturated != ""
+		h.busy = h.busy || m.Peak >= load.Busy || m.Saturated != ""
 		h.linkFull = h.linkFull || m.Saturated == load.Link
 		relievable := m.Saturated == load.CPU || m.Saturated == load.Link || m.Saturated != "" && members > s.layout.voters
 		if relievable && members > 1 {
@@ -64,6 +64,6 @@ func (s *step) awaitsSplits() bool { return s.dividing > s.heat.total/4 }
 
 // overloads reports whether load would go to a saturated member from one that is not even busy, as
 // with a smaller machine.
-func overloads(from, to load.Peak) bool {
-	return to.Percent >= load.Saturated && from.Percent < load.Busy
+func overloads(fromPercent, toPercent int) bool {
+	return toPercent >= load.Saturated && fromPercent < load.Busy
 }

@@ -68,7 +68,7 @@ func (l *links) pass(d time.Duration) {
 			if use[i] > 0.8 { // below that, a link has no queue
 				u.Link = uint32(100 * use[i])
 			}
-			seen.Members[i].Peak, busiest = load.PeakOf(u), max(busiest, int(u.Link))
+			seen.Members[i].Peak, busiest = load.PeakOf(u).Percent, max(busiest, int(u.Link))
 			if u.Link >= load.Saturated {
 				seen.Members[i].Saturated = load.Link
 			}

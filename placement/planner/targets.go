@@ -15,9 +15,10 @@ type Usage struct {
 	Replicas int
 	Bytes    int64
 	Load     float64
-	// Peak is its measured load. Saturated is the resource that it has lately run out of, or "".
-	Peak      load.Peak
-	Saturated load.Resource
+	// Peak is the utilization of its busiest resource, in percent.
+	// Saturated is the resource that it has lately run out of, or "".
+	Peak      int
+	Saturated Resource
 	// Room is how many more bytes it may receive. Excess, if positive, is how many it should
 	// give away because its disk or its quota is nearly exhausted.
 	Room, Excess int64
@@ -198,3 +199,6 @@ func (l Layout) spreadingLearner(g *Group, c *census) (best *rangepb.Replica) {
 	}
 	return best
 }
+
+// Resource is something that a node can run out of: "cpu", "worker", "disk" or "link".
+type Resource = load.Resource

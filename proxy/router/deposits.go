@@ -7,6 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -60,13 +61,17 @@ func (d *depositing) start(indexes []int, pieces []rangepb.Piece, deadline *depo
 	for _, i := range indexes {
 		p, reference := d.commit.Participants[i], deposit.Reference{Owner: owner, Span: pieces[i].Span()}
 		call := d.r.outages.begin(p.RangeId, 0, d.end)
-		d.atEnd(d.r.cfg.Deposit(p.RangeId, &deposit.Request{Owner: owner, Term: p.Term, Session: p.Session, Effects: p.Effects, Done: func(err error) {
+		request := &depositpb.DepositRequest{
+			RangeId: p.RangeId, Term: p.Term, Session: p.Session, Effects: p.Effects,
+			OwnerNode: owner.Node, OwnerSession: owner.Session, OwnerNumber: owner.Number,
+		}
+		d.atEnd(d.r.cfg.Deposit(request, func(err error) {
 			if err != nil {
 				err = &rangepb.Error{Kind: rangepb.Dropped, RangeID: p.RangeId, Err: err}
 			}
 			d.r.outages.end(call, err)
 			d.answered(p, reference, err)
-		}}))
+		}))
 	}
 }
 

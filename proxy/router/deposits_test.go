@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -26,11 +27,11 @@ func TestADepositThatDoesNotSucceed(t *testing.T) {
 			cfg := &w.router.cfg
 			cfg.DepositBytes, cfg.RequestTimeout = 1, time.Second
 			cfg.Version = func() placementpb.Version { return 6 }
-			cfg.Deposit = func(_ uint64, r *deposit.Request) func() {
+			cfg.Deposit = func(_ *depositpb.DepositRequest, done func(error)) func() {
 				if c.answer == nil {
-					return func() { r.Done(errors.New("cancelled")) }
+					return func() { done(errors.New("cancelled")) }
 				}
-				w.post("deposit", func() { r.Done(c.answer) })
+				w.post("deposit", func() { done(c.answer) })
 				return func() {}
 			}
 			o := w.start(putBoth("a", "z"))

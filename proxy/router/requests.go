@@ -87,7 +87,7 @@ func (r *Router) DoShared(ctx context.Context, req *mvcc.Request) (*mvcc.Result,
 
 // DoSpilling is DoShared for a caller that can send rows from Share.File. Those have passed through t,
 // and the result has placeholders for them. If t is nil, nothing spills.
-func (r *Router) DoSpilling(ctx context.Context, req *mvcc.Request, t Translator) (*mvcc.Result, *Share, error) {
+func (r *Router) DoSpilling(ctx context.Context, req *mvcc.Request, t translator) (*mvcc.Result, *Share, error) {
 	share := r.cfg.Responses.NewShare()
 	share.translator = t
 	share.belongsTo(ctx)

@@ -319,7 +319,7 @@ type Share struct {
 	// waited: the request has used up its time for such waits.
 	spills, restarts, waited bool
 	// translator is nil unless the response may spill.
-	translator Translator
+	translator translator
 	file       atomic.Pointer[sharedFile]
 	scratch    scratchState
 	// rows counts what Hold has accepted. encoding is the part of used that only the encoder allocates.

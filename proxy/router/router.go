@@ -23,11 +23,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -101,7 +101,7 @@ type Config struct {
 	WideRanges int
 	// Deposit sends a transaction's effects to the leader of a range, from cluster version 6 on. It does not
 	// block. nil: all effects pass through the sequencer.
-	Deposit func(rangeID uint64, r *deposit.Request) (cancel func())
+	Deposit func(m *depositpb.DepositRequest, done func(error)) (cancel func())
 	// DepositBytes is the size from which a range's effects are deposited. That costs the transaction a
 	// commit in the range, and spares the sequencer's node three to five copies. 0: 4 KiB.
 	DepositBytes int

@@ -21,8 +21,8 @@ type ScratchFile interface {
 	io.ReaderAt
 }
 
-// Translator turns a stored row into the one that a client sees.
-type Translator interface {
+// translator turns a stored row into the one that a client sees.
+type translator interface {
 	Row(stored *mvccpb.KeyValue) (*mvccpb.KeyValue, error)
 }
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/internal/ratelimit"
+	"github.com/hawser-kv/hawser/proxy/userlimit/internal/ratelimit"
 )
 
 // Kind names a limit.

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -24,14 +26,7 @@ const (
 
 var errRangeChanged = errors.New("the range was split, merged or moved")
 
-type (
-	// ScrubSchedule decides when this node checks which keys.
-	ScrubSchedule = scrub.Schedule
-	// ScrubGovernor sets the pace of those checks.
-	ScrubGovernor = scrub.Governor
-)
-
-// Scrub is the work of the scrub on this node's data. A ScrubSchedule drives it.
+// Scrub is the work of the scrub on this node's data.
 type Scrub struct {
 	// Journal is the record of the checks, and Budget paces them.
 	Journal *scrub.Journal
@@ -43,6 +38,22 @@ type Scrub struct {
 
 	cfg     *Config
 	derived derived
+}
+
+// Start starts the tasks that check each key once per interval. check checks the part of a range that begins at a key,
+// and returns its end.
+func (s *Scrub) Start(g *background.Group, nodeID uint64, interval time.Duration, check func(t *background.Task, rangeID uint64, from []byte) ([]byte, error)) {
+	scrub.Schedule{NodeID: nodeID, Interval: interval, Journal: s.Journal, Replicas: s.Replicas, Shared: s.Shared, Check: check}.Start(g)
+}
+
+// StartGovernor starts the task that paces the checks to cover storedBytes per interval, with at most maxShare of one core.
+func (s *Scrub) StartGovernor(g *background.Group, interval time.Duration, maxShare float64, storedBytes func() int64, log *zap.Logger) {
+	governor := &scrub.Governor{
+		Budget: &s.Budget, Interval: interval, MaxShare: maxShare, Logger: log,
+		CheckedBytes: s.Bytes.Load, StoredBytes: storedBytes,
+		OldestPassUnixMilli: func() int64 { return s.Summary.Load().GetOldestUnixMs() },
+	}
+	governor.Start(g)
 }
 
 // Replicas returns the local replicas that serve, in key order.

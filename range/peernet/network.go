@@ -62,8 +62,8 @@ type Config struct {
 	ProbedByStranger func()
 	// ProbedBy is ProbedByStranger with the identity of that member. May be nil.
 	ProbedBy func(clusterID, nodeID uint64)
-	// Unlisted is the back-off of DialDirect and DialMember, which a caller can keep beyond one Network. May be nil.
-	Unlisted *patience.Patience
+	// unlisted is the back-off of DialDirect and DialMember, which SlowPeers keeps beyond one Network. May be nil.
+	unlisted *patience.Patience
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -99,8 +99,8 @@ func (c *Config) ensureDefaults() {
 	if c.Proxy == nil {
 		c.Proxy = http.ProxyFromEnvironment
 	}
-	if c.Unlisted == nil {
-		c.Unlisted = new(patience.Patience)
+	if c.unlisted == nil {
+		c.unlisted = new(patience.Patience)
 	}
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()

@@ -71,7 +71,7 @@ func TestAHangingHandshakeDoesNotHideANewAddress(t *testing.T) {
 		}})
 		defer n.Stop()
 		_, err := n.DialDirect(t.Context(), []string{"https://pod.test:1"})
-		if got := n.cfg.Unlisted.Handshakes.Load(); err == nil || got != 2 {
+		if got := n.cfg.unlisted.Handshakes.Load(); err == nil || got != 2 {
 			t.Errorf("%d handshakes, want one for each address: %v", got, err)
 		}
 	})
@@ -118,9 +118,9 @@ func TestAHangingHandshakeDoesNotHideANewProcess(t *testing.T) {
 	}()
 	n := New(Config{NodeID: 1, Proxy: noProxy, ElectionTimeout: testElection})
 	defer n.Stop()
-	n.cfg.Unlisted.TimedOut(patience.MaxDoublings)
+	n.cfg.unlisted.TimedOut(patience.MaxDoublings)
 	_, err := n.DialDirect(t.Context(), []string{"https://" + l.Addr().String()})
-	if got := n.cfg.Unlisted.Handshakes.Load(); got != 2 || errors.Is(err, context.DeadlineExceeded) {
+	if got := n.cfg.unlisted.Handshakes.Load(); got != 2 || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("%d handshakes, want one for each process: %v", got, err)
 	}
 }

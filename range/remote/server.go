@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -69,7 +68,7 @@ type Config struct {
 	// Transfer has this node's replica hand a range over: host.Leaders.Transfer.
 	Transfer func(rangeID, node uint64, done func(error))
 	// Deposits is served beside the ranges. May be nil.
-	Deposits *depositrpc.Server
+	Deposits depositpb.DepositsServer
 	// Clock times the stages of writes for their senders. nil: they are not reported.
 	Clock stages.Clock
 }

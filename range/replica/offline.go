@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -16,8 +15,8 @@ type LoggedCommand struct {
 	// Effects are encoded by mvcc, and nil if the command writes nothing. A transaction may have
 	// a reference to a deposit instead.
 	Effects []byte
-	// Deposit is set if the command does nothing but make it.
-	Deposit *deposit.Deposit
+	// Deposit is an encoded deposit, if the command does nothing but make it.
+	Deposit []byte
 	// MetaIndex is that of the deciding entry, or 0 if the range alone decided.
 	MetaIndex uint64
 	// Becomes is the range's next descriptor if the command changes its span.
@@ -42,7 +41,7 @@ func DecodeEntry(term uint64, data []byte) (commands []LoggedCommand, err error)
 			Becomes: cmp.Or(c.split.GetLeft(), c.merge.GetMerged()),
 		}
 		if c.kind == commandDeposit {
-			logged.Deposit = new(c.deposit)
+			logged.Deposit = c.deposit.Append(nil)
 		}
 		if c.kind != commandDiscard {
 			commands = append(commands, logged)

@@ -9,7 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/internal/storage/extsort"
-	"github.com/hawser-kv/hawser/mvcc"
 )
 
 const (
@@ -27,19 +26,17 @@ type indexWriter struct {
 	bytes  int
 }
 
-var _ mvcc.IndexWriter = (*indexWriter)(nil)
-
 func newIndexWriter(in *Incoming, db *pebble.DB) *indexWriter {
 	return &indexWriter{in: in, db: db, sorter: extsort.New(extsort.Config{Create: in.createScratch, MemoryBytes: in.SortBytes})}
 }
 
-// Set implements mvcc.IndexWriter.
+// Set copies a row. Rows may come in any order.
 func (w *indexWriter) Set(key, value []byte) error {
 	w.bytes += len(key) + len(value)
 	return w.sorter.Add(key, value)
 }
 
-// Flush implements mvcc.IndexWriter. The indexes of all ranges overlap, so an ingest deepens level 0
+// Flush makes all rows visible. The indexes of all ranges overlap, so an ingest deepens level 0
 // as the flush of a memtable does. A few rows are not worth that.
 func (w *indexWriter) Flush() error {
 	if w.bytes < w.in.SortBytes/4 {

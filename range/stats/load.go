@@ -178,7 +178,7 @@ func (m *Monitor) measureLoad() {
 	if before.Elapsed == 0 { // the process may be much older than the node
 		before = usage
 	}
-	m.Gauge.Record(usage.sharesSince(before), trends)
+	m.gauge.Record(usage.sharesSince(before), trends)
 
 	crowded := crowdedWorkers(before, usage)
 	for _, r := range m.replicas {

@@ -56,8 +56,6 @@ type Config struct {
 	NodeID uint64
 	// ReadBytes counts the bytes that Node.Reads have returned. May be nil.
 	ReadBytes func(rangeID uint64) int64
-	// Sampler is where the node's reads are observed. The Monitor adds the writes. May be nil.
-	Sampler *load.Sampler
 	// Hurry reports whether sizes must follow a compaction at full speed. May be nil.
 	Hurry func() bool
 	// Tenants returns the tenants, at whose prefixes buckets begin and end. May be nil.
@@ -86,7 +84,17 @@ type Monitor struct {
 	// Buckets is what is known of the keys without reading them.
 	Buckets history.Buckets
 	// Gauge is the load of the node, as of the last tick.
-	Gauge load.Gauge
+	Gauge interface {
+		Utilization() *placementpb.Utilization
+		WriteLoad(rangeID uint64) float64
+	}
+	// Sampler takes the node's reads, with their work in small writes. The Monitor adds the writes.
+	Sampler interface {
+		Observe(rangeID uint64, key []byte, work float64)
+	}
+
+	gauge   load.Gauge
+	sampler load.Sampler
 
 	cfg   Config
 	sizes *sizes
@@ -161,12 +169,11 @@ func New(cfg Config) *Monitor {
 	if cfg.ReadBytes == nil {
 		cfg.ReadBytes = func(uint64) int64 { return 0 }
 	}
-	cfg.Sampler = cmp.Or(cfg.Sampler, new(load.Sampler))
 	m := &Monitor{
 		cfg: cfg, sizes: newSizes(cfg.Data, cmp.Or(cfg.BucketBytes, 2<<20)),
 		rescanBudget: rescanBurst, unreadable: map[string]int{},
 	}
-	m.Buckets = m.sizes
+	m.Buckets, m.Gauge, m.Sampler = m.sizes, &m.gauge, &m.sampler
 	if cfg.Storage != nil {
 		m.sizes.gc = cfg.Storage.MVCC.GC
 		m.checkpoint = &checkpoint{Storage: cfg.Storage, sizes: m.sizes}
@@ -205,9 +212,9 @@ func (m *Monitor) Applied(rangeID uint64, events []mvcc.Event) {
 		return
 	}
 	m.sizes.apply(events)
-	for i := 0; i < len(events) && m.cfg.Sampler.Active(); i++ {
+	for i := 0; i < len(events) && m.sampler.Active(); i++ {
 		kv := events[i].Kv
-		m.cfg.Sampler.Observe(rangeID, kv.Key, load.OfWrites(1, float64(len(kv.Key)+len(kv.Value))))
+		m.sampler.Observe(rangeID, kv.Key, load.OfWrites(1, float64(len(kv.Key)+len(kv.Value))))
 	}
 	m.inbox.Lock()
 	defer m.inbox.Unlock()

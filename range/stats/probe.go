@@ -126,7 +126,7 @@ func (m *Monitor) advanceProbe(r *replica, saturates bool) {
 		s.probe = &probe{}
 	}
 	p := s.probe
-	p.tick(m.cfg.Sampler.Take(id))
+	p.tick(m.sampler.Take(id))
 	r.overloaded = saturates && p.held >= windowTicks
 	incoming, _ := r.desc.Move()
 	switch {
@@ -143,14 +143,14 @@ func (m *Monitor) advanceProbe(r *replica, saturates bool) {
 func (m *Monitor) probeForOrder(r *replica) {
 	if r.split.probe == nil {
 		r.split.probe = &probe{}
-		m.cfg.Sampler.Take(r.desc.RangeId)
+		m.sampler.Take(r.desc.RangeId)
 	}
 	r.split.probe.orderedUntil, r.split.probe.failures = m.ticks+orderTicks, 0
 }
 
 func (m *Monitor) endProbe(r *replica) {
 	if r.split.probe != nil {
-		m.cfg.Sampler.Stop(r.desc.RangeId)
+		m.sampler.Stop(r.desc.RangeId)
 	}
 	r.split.probe, r.overloaded = nil, false
 }

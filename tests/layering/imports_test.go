@@ -107,6 +107,7 @@ internal/timing/pacing                                                     !net 
 internal/timing/patience                                                   !net !os
 internal/timing/turn                                                       !net !os
 internal/timing/waits                                                      !net !os
+internal/upstream      proto/adminpb                                       !net !os
 
 # ranges
 range/shortage                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -119,7 +120,7 @@ range/engine           loglimit durable range/raftlog range/keys range/shortage 
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/host             internal/feature durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/metagroup        range/raftgroup range/replica range/shortage range/store  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/remote           internal/deposit/depositrpc mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+range/remote           mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/peernet          loglimit range/peernet/route                        !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/transport        loglimit range/peernet/...                                   !os !github.com/cockroachdb/pebble/v2 !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
@@ -163,15 +164,15 @@ space/reclaim          internal/extension range/engine                     !net 
 
 # proxy: owns no data, so it never sees the engine
 proxy/internal/fairshare                                                   !time !net !os
-proxy/internal/ratelimit                                                   !net !os
+proxy/userlimit/internal/ratelimit                                                   !net !os
 proxy/admission        internal/codec/kvcodec proxy/internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/scratch         internal/storage/unlinked                           !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 proxy/internal/spill   backup/scratch proxy/internal/fairshare             !time !net !go.etcd.io/raft/v3
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/remote           internal/extension proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/router           internal/deposit internal/storage/gc internal/extension internal/codec/kvcodec internal/feature proxy/internal/spill proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/router           proto/depositpb internal/deposit internal/storage/gc internal/extension internal/codec/kvcodec internal/feature proxy/internal/spill proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/tenant           proxy/internal/spill mvcc proto/placementpb         !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/userlimit        proxy/internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/userlimit        proxy/userlimit/internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/auth             proto/placementpb                                   !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -181,6 +182,7 @@ proxy/audit            logfile loglimit mvcc proto/adminpb proto/electionpb prot
 proxy/tracing          loglimit                                            !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/standby          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/internal/movein  internal/extension proto/adminpb mvcc mvcc/spans proto/placementpb proxy/standby  !net !os
 proxy/gateway          proxy/internal/spill proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            internal/storage/gc internal/process/invariants mvcc mvcc/spans proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -204,7 +206,6 @@ backup/tenantimport    backup/... mvcc proto/adminpb proto/placementpb     !os !
 follow/ingest          internal/feature mvcc proxy/router proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/load            backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/internal/tenantcopy internal/tenancy/bulkload internal/feature backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
-proxy/internal/movein  internal/extension proto/adminpb follow mvcc mvcc/spans proto/placementpb proxy/standby  !net !os
 follow                 internal/extension internal/feature backup/scratch follow/internal/tenantcopy placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load proto/adminpb  !net !os !google.golang.org/grpc
 follow/grpcsource      internal/extension proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2

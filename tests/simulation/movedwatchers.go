@@ -51,7 +51,7 @@ func (s *movedStream) run(ctx context.Context, move *proxy.Move) {
 	for leaves := s.w.time.now + s.w.upTo(6*time.Second); s.w.time.now < leaves; {
 		var current int64
 		if s.w.rng.IntN(10) == 0 { // A request for progress, which is dropped after an error.
-			current, _ = move.History.Revision(ctx)
+			current, _ = move.SourceRevision(ctx)
 		}
 		at, again, err := stream.Advance(ctx, current)
 		if err == nil && at != nil {

@@ -30,18 +30,22 @@ func (s *Server) Start(m *depositpb.DepositRequest, done func(*depositpb.Deposit
 	if m.GetRangeId() == 0 {
 		return status.Error(codes.InvalidArgument, "request names no range")
 	}
-	s.Post(m.RangeId, &deposit.Request{
-		Owner: deposit.Owner{Node: m.OwnerNode, Session: m.OwnerSession, Number: m.OwnerNumber},
-		Term:  m.Term, Session: m.Session, Effects: m.Effects,
-		Done: func(err error) {
-			answer := &depositpb.DepositResponse{LinkFull: errors.Is(err, deposit.ErrLinkFull)}
-			if err != nil {
-				answer.Failure = "deposit failed: " + err.Error()
-			}
-			done(answer)
-		},
+	s.Submit(m, func(err error) {
+		answer := &depositpb.DepositResponse{LinkFull: errors.Is(err, deposit.ErrLinkFull)}
+		if err != nil {
+			answer.Failure = "deposit failed: " + err.Error()
+		}
+		done(answer)
 	})
 	return nil
+}
+
+// Submit gives a deposit to its range without checking the sender. done is deposit.Request.Done.
+func (s *Server) Submit(m *depositpb.DepositRequest, done func(error)) {
+	s.Post(m.RangeId, &deposit.Request{
+		Owner: deposit.Owner{Node: m.OwnerNode, Session: m.OwnerSession, Number: m.OwnerNumber},
+		Term:  m.Term, Session: m.Session, Effects: m.Effects, Done: done,
+	})
 }
 
 // Deposit implements depositpb.DepositsServer. The deposit goes on if the caller leaves.
@@ -63,8 +67,8 @@ type Client struct {
 	ClusterID uint64
 	// Leader returns the node that is believed to lead a range, or 0, and whether that is this one.
 	Leader func(rangeID uint64) (node uint64, here bool)
-	// Local is nil on a server without replicas.
-	Local *Server
+	// Local is Server.Submit, or nil on a server without replicas.
+	Local func(m *depositpb.DepositRequest, done func(error))
 	// Call is remote.Ranges.Call.
 	Call func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
 	// Timeout ends a call that its sender has not cancelled.
@@ -73,21 +77,19 @@ type Client struct {
 
 var errNoLeader = errors.New("deposit failed: no leader is known")
 
-// Send asks one node only, since no other leader has the owner's latch. It does not block.
-func (c *Client) Send(rangeID uint64, r *deposit.Request) (cancel func()) {
-	node, here := c.Leader(rangeID)
+// Send asks one node only, since no other leader has the owner's latch. It fills in the cluster's id, and does
+// not block.
+func (c *Client) Send(m *depositpb.DepositRequest, done func(error)) (cancel func()) {
+	node, here := c.Leader(m.RangeId)
 	switch {
 	case here && c.Local != nil:
-		c.Local.Post(rangeID, r)
+		c.Local(m, done)
 		return func() {}
 	case here || node == 0:
-		r.Done(errNoLeader)
+		done(errNoLeader)
 		return func() {}
 	}
-	m := &depositpb.DepositRequest{
-		ClusterId: c.ClusterID, RangeId: rangeID, Term: r.Term, Session: r.Session, Effects: r.Effects,
-		OwnerNode: r.Owner.Node, OwnerSession: r.Owner.Session, OwnerNumber: r.Owner.Number,
-	}
+	m.ClusterId = c.ClusterID
 	answer := &depositpb.DepositResponse{}
 	return c.Call(node, depositpb.Deposits_Deposit_FullMethodName, m, answer, c.Timeout, func(err error) {
 		switch {
@@ -97,6 +99,6 @@ func (c *Client) Send(rangeID uint64, r *deposit.Request) (cancel func()) {
 		case answer.Failure != "":
 			err = errors.New(answer.Failure)
 		}
-		r.Done(err)
+		done(err)
 	})
 }

@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/mvcc/spans"
 )
 
@@ -118,7 +118,7 @@ func (b *backfill) read(ctx context.Context, h *History) error {
 	return err
 }
 
-func (b *backfill) watch(t *background.Task, c *connection) (follow.Stream, error) {
+func (b *backfill) watch(t *background.Task, c *connection) (upstream.Stream, error) {
 	if !c.ordered {
 		return c.Watch(t, b.found.from)
 	}

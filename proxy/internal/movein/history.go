@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/upstream"
 )
 
 const (
@@ -151,7 +151,7 @@ func (h *History) tail() {
 
 // receive passes whole revisions to visit, for as long as that wants more, and closes the stream. If the stream
 // advances on progress notifications, it asks for them while they are awaited.
-func receive(t *background.Task, stream follow.Stream, from int64, progresses bool, awaited func() bool,
+func receive(t *background.Task, stream upstream.Stream, from int64, progresses bool, awaited func() bool,
 	visit func(events []*mvccpb.Event, through int64) (more bool),
 ) error {
 	defer stream.Close()

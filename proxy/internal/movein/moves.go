@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -82,13 +83,13 @@ func (all *Moves) Set(tenant uint64, s State) {
 	case m.id != s.ID || s.Source == nil && s.Switch == nil:
 		all.byTenant.Delete(tenant)
 		m.Gate.Set(standby.State{})
-		m.History.close()
+		m.history.close()
 		m = nil
 	case s.Switch != nil && m.Switch() == nil:
 		m.switched.Store(s.Switch)
 		m.Gate.Set(standby.State{})
-		m.History.wake()
-		waits.Of(all.Context).After(grace, m.History.close)
+		m.history.wake()
+		waits.Of(all.Context).After(grace, m.history.close)
 	}
 	if s.Source == nil {
 		return
@@ -98,9 +99,9 @@ func (all *Moves) Set(tenant uint64, s State) {
 		defer all.byTenant.Store(tenant, m)
 	}
 	if m.Gate.State().Source != s.Source {
-		m.History.use(s.Dial)
+		m.history.use(s.Dial)
 	}
-	m.History.reach(s.Copied)
+	m.history.reach(s.Copied)
 	next := standby.State{Mode: standby.Following, Source: s.Source}
 	if s.Held {
 		next.Mode = standby.Promoting
@@ -110,14 +111,14 @@ func (all *Moves) Set(tenant uint64, s State) {
 
 func (all *Moves) begin(tenant uint64, s State) *Move {
 	m := &Move{
-		id: s.ID, Gate: standby.New(standby.Config{Cluster: confirmed{}, Timeout: all.Timeout}), History: newHistory(all.Context, s.SourceID, all.Timeout),
-		Lists: newTurns(maxLists),
+		id: s.ID, Gate: standby.New(standby.Config{Cluster: confirmed{}, Timeout: all.Timeout}), history: newHistory(all.Context, s.SourceID, all.Timeout),
+		lists: newTurns(maxLists),
 	}
 	all.count.Add(1)
 	waits.Of(all.Context).Go(func() {
 		defer all.count.Add(-1)
-		if waits.For(m.History.lasts, all.Stopping) {
-			m.History.close()
+		if waits.For(m.history.lasts, all.Stopping) {
+			m.history.close()
 		}
 		all.byTenant.CompareAndDelete(tenant, m)
 	})
@@ -136,13 +137,24 @@ const maxLists = 8
 // Move is one move on one server.
 type Move struct {
 	// Gate is Primary once the move has ended. Unless it was promoted, the tenant is closed then.
-	Gate    *standby.Gate
-	History *History
-	Lists   Turns
+	Gate *standby.Gate
 
+	history  *History
+	lists    Turns
 	id       uint64
 	switched atomic.Pointer[Switch]
 }
+
+// SourceRevision returns the source's current revision.
+func (m *Move) SourceRevision(ctx context.Context) (int64, error) { return m.history.Revision(ctx) }
+
+// ReadEarlier answers a request that the switch follows. The headers have the revision current.
+func (m *Move) ReadEarlier(ctx context.Context, req *mvcc.Request, current int64, maxBytes int) (*mvcc.Result, error) {
+	return m.history.ReadEarlier(ctx, req, current, maxBytes)
+}
+
+// BeginList waits until another list may be fetched from the source.
+func (m *Move) BeginList(ctx context.Context) (end func(), _ error) { return m.lists.Take(ctx) }
 
 // Switch returns nil until the promotion, and for no move.
 func (m *Move) Switch() *Switch {
@@ -158,7 +170,7 @@ func (m *Move) Covers(t *placementpb.Tenant) bool {
 		// The caller's copy of the tenant may be from just before the switch.
 		return t.Created < s.First || t.Created == s.First && t.Import == nil
 	}
-	return m.History.lasts.Err() == nil
+	return m.history.lasts.Err() == nil
 }
 
 // Turns limits concurrent work. It holds the turns that are free.

@@ -13,7 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// IsList reports whether the response to a request can have any number of keys. It then needs one of Move.Lists.
+// IsList reports whether the response to a request can have any number of keys. It then needs a turn from Move.BeginList.
 func IsList(req *mvcc.Request) bool {
 	if r := req.Range; r != nil {
 		return len(r.RangeEnd) > 0 && r.Limit != 1 && !r.CountOnly

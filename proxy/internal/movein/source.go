@@ -9,17 +9,24 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/upstream"
 )
 
-// Source is a follower's source whose watches have previous values.
+// Source is the part of a follow.Source that a move reads. Its watches have previous values.
 type Source interface {
-	follow.Source
-	extension.KeyWatcher[follow.Stream]
+	Identify(t *background.Task) (upstream.Identity, error)
+	Revision(t *background.Task) (int64, error)
+	Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error)
+	Compacted(t *background.Task, known int64) (int64, error)
+	Watch(t *background.Task, from int64) (upstream.Stream, error)
+	extension.KeyWatcher[upstream.Stream]
+	Close()
 }
 
 var errLost = errors.New("the source has lost revisions")
@@ -50,7 +57,7 @@ type connection struct {
 
 // ordersProgress reports whether a source sends a progress notification only after all earlier events. Kubernetes
 // relies on the same versions of etcd for that.
-func ordersProgress(id follow.Identity) bool {
+func ordersProgress(id upstream.Identity) bool {
 	var minor, patch int
 	if _, err := fmt.Sscanf(id.Version, "3.%d.%d", &minor, &patch); id.Hawser || err != nil || id.Proxy {
 		return id.Hawser

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
+	"github.com/hawser-kv/hawser/internal/upstream"
 )
 
 // slowSource is still connecting when its first call ends.
@@ -17,12 +17,12 @@ type slowSource struct {
 	closed chan struct{}
 }
 
-func (s *slowSource) Identify(*background.Task) (follow.Identity, error) {
+func (s *slowSource) Identify(*background.Task) (upstream.Identity, error) {
 	if !s.called {
 		s.called = true
-		return follow.Identity{}, patience.ErrConnecting
+		return upstream.Identity{}, patience.ErrConnecting
 	}
-	return follow.Identity{}, nil
+	return upstream.Identity{}, nil
 }
 
 func (s *slowSource) Close() { close(s.closed) }

@@ -26,7 +26,7 @@ var ErrInterrupted = status.Error(codes.Unavailable, "hawser: the tenant's move 
 
 // Local is the server's side of a Watch stream. It has a twin of each relayed watcher, which gives that its id
 // and takes over at the switch.
-type Local interface {
+type Local = interface {
 	// Send sends events of the source to the client.
 	Send(ctx context.Context, r *pb.WatchResponse, fragment bool) error
 	// Compact cancels a twin as compacted. It does not block.
@@ -78,7 +78,7 @@ func (s *Stream) Add(id int64, r *pb.WatchCreateRequest, from int64) {
 		w.end = nil
 	}
 	s.watchers[id], s.behind[id], s.latest = w, w, max(s.latest, r.StartRevision)
-	recent, _ := s.move.History.newest()
+	recent, _ := s.move.history.newest()
 	s.join(w, recent)
 }
 
@@ -139,7 +139,7 @@ func (s *Stream) Muted(id int64) bool { return s.cancelled[id] || id < 0 && len(
 // Through returns the revision up to which all watchers have their events. It is their progress only if exact is set.
 // reached is a revision that the source is known to have.
 func (s *Stream) Through(reached int64) (revision int64, exact bool) {
-	recent, _ := s.move.History.newest()
+	recent, _ := s.move.history.newest()
 	next := s.next
 	if len(s.behind) == len(s.watchers) {
 		next = math.MaxInt64
@@ -155,7 +155,7 @@ func (s *Stream) Through(reached int64) (revision int64, exact bool) {
 // reached. After the switch it leaves every watcher to its twin, and returns the switch. again, unless nil, ends when
 // there is more to do. ctx must last as long as the stream.
 func (s *Stream) Advance(ctx context.Context, through int64) (_ *Switch, again context.Context, _ error) {
-	h := s.move.History
+	h := s.move.history
 	if len(s.watchers) == 0 {
 		return s.move.Switch(), nil, nil
 	}
@@ -217,7 +217,7 @@ func (s *Stream) cancelCaches(ctx context.Context, at *Switch) {
 
 // drain returns when all watchers have their events up to the source's last revision.
 func (s *Stream) drain(ctx context.Context, final int64) error {
-	h := s.move.History
+	h := s.move.history
 	for {
 		lacking := false
 		for _, w := range s.watchers {
@@ -281,10 +281,10 @@ func (s *Stream) nextBackfill(ctx context.Context, recent run) {
 	if len(waiting) == 0 {
 		return
 	}
-	if len(waiting) <= maxSeparate && s.move.History.filters() {
+	if len(waiting) <= maxSeparate && s.move.history.filters() {
 		waiting = waiting[:1]
 	}
-	s.backfill = s.move.History.startBackfill(ctx, waiting)
+	s.backfill = s.move.history.startBackfill(ctx, waiting)
 }
 
 // endBackfill sends the events that the backfill has found, or cancels the watchers that need compacted ones.

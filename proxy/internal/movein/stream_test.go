@@ -15,14 +15,14 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // memorySource has two events in each revision above 1. Its watches send three at a time, and so split revisions.
 type memorySource struct {
-	follow.Source
+	Source
 	mu        sync.Mutex
 	events    []*mvccpb.Event
 	compacted int64
@@ -47,8 +47,8 @@ func (s *memorySource) write(random *rand.Rand, revisions int) (last int64) {
 	return int64(1 + len(s.events)/2)
 }
 
-func (s *memorySource) Identify(*background.Task) (follow.Identity, error) {
-	return follow.Identity{Version: s.version}, nil
+func (s *memorySource) Identify(*background.Task) (upstream.Identity, error) {
+	return upstream.Identity{Version: s.version}, nil
 }
 func (s *memorySource) Revision(*background.Task) (int64, error) { return s.write(nil, 0), nil }
 func (s *memorySource) Close()                                   {}
@@ -60,11 +60,11 @@ func (s *memorySource) Compacted(_ *background.Task, known int64) (int64, error)
 	return max(s.compacted, known), nil
 }
 
-func (s *memorySource) Watch(_ *background.Task, from int64) (follow.Stream, error) {
+func (s *memorySource) Watch(_ *background.Task, from int64) (upstream.Stream, error) {
 	return &memoryStream{memorySource: s, sent: 2 * int(max(from, 2)-2)}, nil
 }
 
-func (s *memorySource) WatchKeys(_ *background.Task, key, end []byte, from int64) (follow.Stream, error) {
+func (s *memorySource) WatchKeys(_ *background.Task, key, end []byte, from int64) (upstream.Stream, error) {
 	if s.version == "3.5.12" {
 		return nil, errors.New("its progress notifications overtake events")
 	}
@@ -83,7 +83,7 @@ type memoryStream struct {
 
 func (s *memoryStream) RequestProgress() {}
 
-func (s *memoryStream) Next(t *background.Task, _ time.Duration) (follow.Changes, error) {
+func (s *memoryStream) Next(t *background.Task, _ time.Duration) (upstream.Changes, error) {
 	s.mu.Lock()
 	events := s.events[s.sent:min(s.sent+3, len(s.events))]
 	s.mu.Unlock()
@@ -93,7 +93,7 @@ func (s *memoryStream) Next(t *background.Task, _ time.Duration) (follow.Changes
 	if s.skips != nil {
 		events = slices.DeleteFunc(slices.Clone(events), s.skips)
 	}
-	return follow.Changes{Events: events, Through: int64(1 + s.sent/2)}, t.Context().Err()
+	return upstream.Changes{Events: events, Through: int64(1 + s.sent/2)}, t.Context().Err()
 }
 
 // client records what each watcher gets. All ranges are empty at the switch.
