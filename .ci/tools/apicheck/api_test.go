@@ -45,6 +45,7 @@ func TestCompare(t *testing.T) {
 		{"field now promoted", "type T struct{ A int }", "type T struct{ u }; type u struct{ A int }", "", "p.T.A (in literals): removed"},
 		{"wider interface", "type I interface{ A() }", "type I interface{ A(); B() }", "", "p.I: changed"},
 		{"pointer receiver", "type T int; func (T) M() {}", "type T int; func (*T) M() {}", "", "p.T.M: removed"},
+		{"hidden type divided", "type t int; var A *t; func F(*t) {}", "type t int; type u int; var A *t; func F(*u) {}", "", "p.F: p.t has become both"},
 		{"variadic", "func F([]int) {}", "func F(...int) {}", "", "p.F: changed"},
 		{"not comparable", "type T struct{}", "type T struct{ a []int }", "", "p.T (comparable): removed"},
 	} {
@@ -67,6 +68,8 @@ func TestInternalTypes(t *testing.T) {
 		{"field removed", useT, "type T struct{ Next *T }", "internal/q.T.U: removed"},
 		{"method of a field removed", useT, "type T struct{ Next *T; U U }; type U int", "internal/q.U.M: removed"},
 		{"new leak", useT + "; var V []q.U", withT, "p.V: exposes internal/q.U"},
+		{"leak through an exposed type", useT, withT + "; type W int; func (U) N(W) {}", "internal/q.U.N: exposes internal/q.W"},
+		{"new method of an exposed type", useT, withT + "; func (U) N(T) {}", ""},
 		{"alias", useT + "; var V []q.U; type U = q.U", withT, ""},
 	} {
 		current := compile(t, `import "internal/q";`+tc.p, tc.q)

@@ -11,15 +11,27 @@ import (
 // checked. The values of constants may change. A hidden type may move and change its name, but must
 // keep its fields and methods.
 func compare(released, current map[string]*types.Package) (breaks []string, checked int) {
-	c := comparison{moved: movedTypes(released, current), seen: make(map[[2]string]bool)}
-	c.declarations(describe(released, nil), describe(current, c.moved))
+	c := newComparison(released, current)
 	return c.breaks, c.checked
+}
+
+func newComparison(released, current map[string]*types.Package) *comparison {
+	c := &comparison{
+		moved: movedTypes(released, current), seen: make(map[[2]string]bool), successors: make(map[string]string),
+		added: make(map[string]declaration),
+	}
+	c.declarations(describe(released, nil), describe(current, c.moved))
+	return c
 }
 
 type comparison struct {
 	moved map[*types.TypeName]string
 	// seen are the released and current names of the hidden types that were compared.
-	seen    map[[2]string]bool
+	seen map[[2]string]bool
+	// successors has the current name of each hidden type, by its released name.
+	successors map[string]string
+	// added are the fields and methods that the released hidden types have gained.
+	added   map[string]declaration
 	breaks  []string
 	checked int
 }
@@ -35,6 +47,7 @@ func (c *comparison) declarations(old, now map[string]declaration) {
 			c.breaks = append(c.breaks, fmt.Sprintf("%s: changed from %s to %s", name, was.text, is.text))
 		default:
 			for i, t := range was.hidden {
+				c.sameSuccessor(name, t, is.hidden[i])
 				// A pointer that a function only takes gives its caller no value to use.
 				if at := slices.Index(was.inputs, types.Type(t)); at >= 0 {
 					was.inputs = slices.Delete(was.inputs, at, at+1)
@@ -46,14 +59,37 @@ func (c *comparison) declarations(old, now map[string]declaration) {
 	}
 }
 
-func (c *comparison) hiddenType(was, is *types.Named) {
-	if pair := [2]string{was.String(), is.String()}; !c.seen[pair] {
-		c.seen[pair] = true
-		c.declarations(describeType(was.String(), was, nil), describeType(was.String(), is, c.moved))
+// sameSuccessor requires that a hidden type is still one type, because a program can pass the result of one
+// declaration to another.
+func (c *comparison) sameSuccessor(declaration string, was, is *types.Named) {
+	first, ok := c.successors[was.String()]
+	if !ok {
+		c.successors[was.String()] = is.String()
+	} else if first != is.String() {
+		c.breaks = append(c.breaks, fmt.Sprintf("%s: %s has become both %s and %s", declaration, was, first, is))
 	}
 }
 
+func (c *comparison) hiddenType(was, is *types.Named) {
+	if pair := [2]string{was.String(), is.String()}; !c.seen[pair] {
+		c.seen[pair] = true
+		old, now := describeType(was.String(), was, nil), describeType(was.String(), is, c.moved)
+		c.declarations(old, now)
+		maps.Copy(c.added, unreleased(old, now))
+	}
+}
+
+// unreleased returns the declarations of now that old lacks.
+func unreleased(old, now map[string]declaration) map[string]declaration {
+	added := maps.Clone(now)
+	for name := range old {
+		delete(added, name)
+	}
+	return added
+}
+
 // newLeaks returns the unreleased declarations that use an internal type for which no package has an exported alias.
+// A new member of an exposed internal type counts if it exposes a further one.
 func newLeaks(released, current map[string]*types.Package) (leaks []string) {
 	aliased := make(map[*types.TypeName]bool)
 	for _, p := range current {
@@ -65,11 +101,13 @@ func newLeaks(released, current map[string]*types.Package) (leaks []string) {
 			}
 		}
 	}
-	old := describe(released, nil)
-	for name, d := range describe(current, nil) {
-		if _, ok := old[name]; ok {
-			continue
-		}
+	added, c := unreleased(describe(released, nil), describe(current, nil)), newComparison(released, current)
+	exposed := slices.Collect(maps.Values(c.successors))
+	for name, d := range c.added {
+		d.hidden = slices.DeleteFunc(d.hidden, func(t *types.Named) bool { return slices.Contains(exposed, t.String()) })
+		added[name] = d
+	}
+	for name, d := range added {
 		for _, t := range d.hidden {
 			if isInternal(t.Obj().Pkg().Path()) && !aliased[t.Obj()] {
 				leaks = append(leaks, fmt.Sprintf("%s: exposes %s", name, t))

@@ -3,7 +3,9 @@
 //	apicheck RELEASE_DIR MODULE_DIR
 //
 // It leaves out commands and the packages under tests/ and internal/. It does compare the fields and methods of the
-// internal types that exported declarations expose, and rejects a new declaration that exposes one.
+// internal types that exported declarations expose, and rejects a new declaration that exposes one. It does not
+// compare those of a type that functions only take by pointer: a program can make such a value only through
+// reflection or an inferred type parameter.
 //
 // golang.org/x/exp/apidiff does not fit,
 // because it reports every type that has moved to another package and left an alias.
@@ -40,7 +42,7 @@ func run(args []string) error {
 		return err
 	}
 	breaks, checked := compare(released, current)
-	leaks := slices.DeleteFunc(newLeaks(released, current), isAccepted)
+	leaks := newLeaks(released, current)
 	for _, b := range slices.Concat(breaks, leaks) {
 		fmt.Println(b)
 	}
