@@ -20,6 +20,8 @@ type feed struct {
 	attempt int
 	// turn counts the moves to another node.
 	turn int
+	// stays counts the calls of Move that have left it on a busy stream since its last chunk.
+	stays int
 	// previous: the node was asked for previous versions.
 	previous bool
 	// pending are the deletions whose events the history lacks.
@@ -39,12 +41,22 @@ func (x *feed) sources(self uint64) (nodes []uint64) {
 	return nodes
 }
 
+// first returns the index of the source that is asked first. It spreads both the feeds of one node and
+// the followers of one range, and avoids a learner, which may have nothing yet.
+func (x *feed) first(nodes []uint64, self uint64) int {
+	i := int((x.desc.RangeId + self) % uint64(len(nodes)))
+	if !x.desc.HasVoterOn(nodes[i]) {
+		i = (i + 1) % len(nodes)
+	}
+	return i
+}
+
 // turnTo makes a node the one to ask, and reports whether it still has a replica.
 func (x *feed) turnTo(node, self uint64) bool {
 	nodes := x.sources(self)
 	i := slices.Index(nodes, node)
 	if i >= 0 {
-		x.turn = i + len(nodes) - int(x.desc.RangeId)%len(nodes)
+		x.turn = i + len(nodes) - x.first(nodes, self)
 	}
 	return i >= 0
 }
@@ -56,6 +68,8 @@ type feedStream struct {
 	// wanted are the ranges to subscribe to, or to cancel, in order. Guarded by Feeds.mu.
 	wanted []uint64
 	kick   func()
+	// inflow is guarded by Feeds.mu.
+	inflow inflow
 }
 
 // Requests implements FeedHandler.

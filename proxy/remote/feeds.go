@@ -114,6 +114,9 @@ func (f *Feeds) Tick(patience int) {
 		}
 	}
 	f.followPreviousLocked()
+	for _, s := range f.mu.streams { // in any order: each by itself
+		s.inflow.tick(patience)
+	}
 	f.mu.Unlock()
 	if len(switched) > 0 {
 		f.watch.HistoryGrew() // the pending deletions of those feeds no longer count
@@ -164,7 +167,7 @@ func (f *Feeds) askLocked(id uint64, x *feed) {
 	if len(nodes) == 0 {
 		return // the next descriptor may name some
 	}
-	x.node = nodes[(int(id)+x.turn)%len(nodes)] // not all at one node
+	x.node = nodes[(x.first(nodes, f.r.cfg.NodeID)+x.turn)%len(nodes)]
 	if old != x.node {
 		f.cancelLocked(old, id)
 	}
@@ -197,11 +200,16 @@ func (f *Feeds) wantLocked(node, id uint64) {
 	s.kick()
 }
 
-// Move has the feed of a range come from another replica, if there is one: this one lags.
+// Move has the feed of a range come from another replica, if there is one: this one lags. A feed on a
+// busy stream stays for a while, unless CheckLag finds its replica behind.
 func (f *Feeds) Move(rangeID uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if x := f.mu.feeds[rangeID]; x != nil {
+	switch x := f.mu.feeds[rangeID]; {
+	case x == nil:
+	case f.onBusyStreamLocked(x):
+		x.stays++
+	default:
 		x.moveOn()
 		f.askLocked(rangeID, x)
 	}
@@ -289,6 +297,9 @@ func (f *Feeds) request(id, node uint64) *rangepb.FeedsRequest {
 func (f *Feeds) take(node uint64, m *rangepb.FeedsResponse) {
 	id := m.GetRangeId()
 	f.mu.Lock()
+	if s := f.mu.streams[node]; s != nil {
+		s.inflow.current += len(m.GetChunk().GetEvents())
+	}
 	x := f.mu.feeds[id]
 	if x == nil || x.node != node {
 		f.mu.Unlock()
@@ -302,7 +313,7 @@ func (f *Feeds) take(node uint64, m *rangepb.FeedsResponse) {
 		err = f.takeChunk(id, widest, body.Chunk)
 		if err == nil {
 			f.mu.Lock()
-			x.attempt = 0
+			x.attempt, x.stays = 0, 0
 			f.mu.Unlock()
 		}
 	case *rangepb.FeedsResponse_Pending:

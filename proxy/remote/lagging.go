@@ -26,7 +26,8 @@ func (f *Feeds) CheckLag(rangeID uint64, rev int64) {
 }
 
 // seek asks all other replicas of a range with a remote feed for a revision at once. Move alone would
-// try them in turn, and wait at each one that is cut off from its leader.
+// try them in turn, and wait at each one that is cut off from its leader. The node of a busy stream has a
+// head start, because its link is the slowest.
 func (f *Feeds) seek(rangeID uint64, rev int64) {
 	f.mu.Lock()
 	x := f.mu.feeds[rangeID]
@@ -36,16 +37,27 @@ func (f *Feeds) seek(rangeID uint64, rev int64) {
 	}
 	m := &rangepb.AwaitRequest{ClusterId: f.r.cfg.ClusterID, RangeId: rangeID, Epoch: x.desc.Epoch, Revision: rev}
 	nodes, found := x.sources(f.r.cfg.NodeID), false // found is guarded by f.mu
+	source, busy := x.node, f.onBusyStreamLocked(x)
 	f.mu.Unlock()
+	choose := func(node uint64) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if found || f.mu.feeds[rangeID] != x || f.r.ctx.Err() != nil {
+			return
+		}
+		found = true
+		if x.node != node && f.watch.Taken(x.desc.Span()) < rev && x.turnTo(node, f.r.cfg.NodeID) {
+			f.askLocked(rangeID, x)
+		}
+	}
 	for _, node := range nodes {
 		f.r.awaitNext(&replicaSearch{rangeID: rangeID, nodes: []uint64{node}}, m, func(err error) {
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			if err != nil || found || f.mu.feeds[rangeID] != x || f.r.ctx.Err() != nil {
-				return
-			}
-			if found = true; x.node != node && f.watch.Taken(x.desc.Span()) < rev && x.turnTo(node, f.r.cfg.NodeID) {
-				f.askLocked(rangeID, x)
+			switch {
+			case err != nil:
+			case busy && node != source:
+				f.r.cfg.After(f.r.cfg.LostAfter/2, func() { choose(node) })
+			default:
+				choose(node)
 			}
 		})
 	}

@@ -273,7 +273,7 @@ func (s *Server) feed(st *feedStream, f *feed, send func(*rangepb.FeedsResponse)
 			st.mu.Unlock()
 			return nil
 		}
-		if err := s.sendChunk(f, c.chunk, c.events, false, send); err != nil {
+		if err := s.sendPieces(st, f, c.chunk, c.events, false, send); err != nil {
 			return err
 		}
 	}
@@ -339,7 +339,7 @@ func (s *Server) catchUp(st *feedStream, f *feed, send func(*rangepb.FeedsRespon
 		}
 	}
 	if chunk.UpTo > f.sent {
-		if err := s.sendChunk(f, chunk, events, skipped, send); err != nil {
+		if err := s.sendPieces(st, f, chunk, events, skipped, send); err != nil {
 			return err
 		}
 	}
