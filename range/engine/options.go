@@ -24,6 +24,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	e.pace.spareCPU = c.SpareCPU
 	if c.Simulated {
 		e.pace.sleep = func(time.Duration) {}
+		e.pace.untimed = true
 	}
 	l := newLogger(c.Logger)
 	l.halter = &e.halter

@@ -58,7 +58,10 @@ type pacer struct {
 	spareCPU func() bool
 	now      func() time.Time
 	sleep    func(time.Duration)
-	mu       struct {
+	wal      walPriority
+	// untimed leaves the WAL without priority, for a disk whose time is not real.
+	untimed bool
+	mu      struct {
 		sync.Mutex
 		looked          time.Time
 		flushes, merges bool
@@ -91,9 +94,27 @@ func (p *pacer) isWanted() bool {
 
 // mayRest says whether who writes a table of a category may rest.
 func (p *pacer) mayRest(c vfs.DiskWriteCategory) bool {
+	calm, idleCores := p.look(c)
+	return calm && !idleCores
+}
+
+// awaitShare returns when the WAL leaves room for some bytes of a table, or the table cannot wait.
+func (p *pacer) awaitShare(c vfs.DiskWriteCategory, bytes int) (waited bool) {
+	for !p.wal.admit(c, bytes) {
+		if calm, _ := p.look(c); !calm {
+			break
+		}
+		p.sleep(sharePause)
+		waited = true
+	}
+	return waited
+}
+
+// look reports whether the tables of a category can take their time, and if so whether cores are idle.
+func (p *pacer) look(c vfs.DiskWriteCategory) (calm, idleCores bool) {
 	behind := p.behind.Load()
 	if behind == nil || p.waiting.Load() > 0 || p.isWanted() {
-		return false
+		return false, false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,13 +123,10 @@ func (p *pacer) mayRest(c vfs.DiskWriteCategory) bool {
 		p.mu.idleCores = p.idleCores != nil && p.idleCores()
 		p.mu.looked = now
 	}
-	if p.mu.idleCores {
-		return false
-	}
 	if c == flushCategory {
-		return !p.mu.flushes
+		return !p.mu.flushes, p.mu.idleCores
 	}
-	return !p.mu.merges
+	return !p.mu.merges, p.mu.idleCores
 }
 
 // rest sleeps in proportion to the work done.
@@ -133,24 +151,42 @@ type pacedFS struct {
 func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := p.FS.Create(name, c)
 	if err != nil || c != flushCategory && c != mergeCategory && c != rewriteCategory {
-		return f, err
+		return p.timeIfWAL(f, name, err)
 	}
-	return &pacedFile{File: tablefile.Buffer(f), work: pacing.New(paceWork, p.now, func(worked time.Duration) {
+	return &pacedFile{File: tablefile.Buffer(f), pace: p.pacer, category: c, work: pacing.New(paceWork, p.now, func(worked time.Duration) {
 		if p.mayRest(c) {
 			p.rest(worked)
 		}
 	})}, nil
 }
 
+// ReuseForWrite begins a WAL in an old one's file.
+func (p pacedFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := p.FS.ReuseForWrite(oldname, newname, c)
+	return p.timeIfWAL(f, newname, err)
+}
+
+func (p pacedFS) timeIfWAL(f vfs.File, name string, err error) (vfs.File, error) {
+	if err != nil || p.untimed || !isLog(name) {
+		return f, err
+	}
+	return timedWAL{f, p.pacer}, nil
+}
+
 // pacedFile is a table that is written. The engine prepares one block while another is
 // written, and then waits: so whoever writes rests for both.
 type pacedFile struct {
 	vfs.File
-	work *pacing.Pacer
+	work     *pacing.Pacer
+	pace     *pacer
+	category vfs.DiskWriteCategory
 }
 
-// Write appends, and rests if it is time to.
+// Write appends when the disk has room for it, and rests if it is time to.
 func (f *pacedFile) Write(b []byte) (int, error) {
+	if f.pace.awaitShare(f.category, len(b)) {
+		f.work.Begin()
+	}
 	n, err := f.File.Write(b)
 	f.work.Rest()
 	return n, err
