@@ -97,6 +97,7 @@ type Group struct {
 	// heldBack: the leader waits for syncs of other groups (Driver.SetHeldBack).
 	heldBack bool
 	slack    slack
+	marks    commitMarks
 	// durableCommit is the highest commit index in a HardState row that is known to
 	// be durable, committing the same of rows whose sync is in flight.
 	durableCommit, committing uint64
@@ -329,6 +330,7 @@ func (g *Group) Tick() (err error) {
 	defer g.guard(&err)
 	g.tickLeader()
 	g.leaderTicked()
+	g.marks.tick(g.committed, g.election.ticks)
 	g.dirty = g.dirty || g.rn.HasReady()
 	return nil
 }

@@ -8,7 +8,21 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// This file has what a leader knows about voters that are behind.
+// This file has what a leader knows about replicas that are behind.
+
+// commitMarks remembers a leader's commit index of between half an election timeout and a whole one
+// ago. A few large entries can take much longer than that, so their number does not tell who keeps up.
+type commitMarks struct {
+	older, newer uint64
+	ticks        int
+}
+
+func (m *commitMarks) tick(committed uint64, electionTicks int) {
+	m.ticks++
+	if 2*m.ticks >= electionTicks {
+		*m = commitMarks{older: m.newer, newer: committed}
+	}
+}
 
 // eachOtherVoter visits the voters but this replica, if it leads. needsSnapshot says that the log
 // cannot bring the voter up to date.

@@ -34,6 +34,9 @@ func (g *Group) Progress() []*rangepb.ReplicaProgress {
 				r.Down = slices.Contains(g.others.gone, id)
 			}
 			r.CaughtUp = p.State == tracker.StateReplicate && p.Match+nearEntries >= g.committed
+			if r.Learner && p.Match < g.marks.older { // As a voter it could delay commits by as much.
+				r.CaughtUp = false
+			}
 			if p.State != tracker.StateSnapshot && p.Next > 1 { // An empty replica is between two attempts at a snapshot.
 				r.Behind = g.committed - min(p.Match, g.committed)
 			}

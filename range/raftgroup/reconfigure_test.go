@@ -147,3 +147,35 @@ func TestALearnerIsNotDownDuringItsSnapshot(t *testing.T) {
 		t.Errorf("after a failed snapshot: %v", p)
 	}
 }
+
+func TestALearnerThatLacksAnOldEntryHasNotCaughtUp(t *testing.T) {
+	n := newNetwork(t, 1, 2, 3)
+	defer n.close()
+	n.elect(1)
+	n.stabilize()
+	g := n.nodes[1].g
+	must(t, g.ChangeReplica(addLearner(4), nil))
+	n.stabilize()
+	acknowledge := func() {
+		must(t, g.rn.Step(&raftpb.Message{
+			Type: raftpb.MsgAppResp.Enum(), From: new(uint64(4)), To: new(uint64(1)), Term: new(g.term), Index: new(g.committed),
+		}))
+	}
+	acknowledge()
+	must(t, g.Propose([]byte("slow")))
+	n.stabilize()
+	if !g.Progress()[3].CaughtUp {
+		t.Error("an entry in flight counts against the learner")
+	}
+	for range g.election.ticks {
+		must(t, g.Tick())
+		n.stabilize()
+	}
+	if g.Progress()[3].CaughtUp {
+		t.Error("it has caught up although it is an election timeout behind")
+	}
+	acknowledge()
+	if !g.Progress()[3].CaughtUp {
+		t.Error("it has not caught up with the whole log")
+	}
+}
