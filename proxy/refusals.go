@@ -38,7 +38,7 @@ var (
 	responseLimit = limit{"the response does not fit in memory", responseMemory}
 	messageLimit  = limit{"the response exceeds gRPC's limit of 2 GiB", noSetting}
 	requestLimit  = limit{"the request is too large", "--max-request-bytes"}
-	rangeLimit    = limit{"the range's leader holds too many requests", "--memory-limit-bytes of the leader"}
+	rangeLimit    = limit{"the range's leader holds too many requests", "--memory-limit-bytes of the leader, unless its network link is full"}
 	diskLimit     = limit{"the store's quota or disk is full", "--quota-backend-bytes"}
 	watcherCount  = limit{"the user has too many watchers", "hawser limit set --watchers"}
 	userRate      = limit{"the user exceeds a rate limit", "hawser limit set --requests-per-second, --bytes-per-second"}

@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node/internal/flow"
 	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -28,8 +29,10 @@ func newFlowControl(c *Core) flowControl {
 	timeout := cmp.Or(c.cfg.electionTimeout(), time.Second)
 	cfg := flow.Config{
 		Congested: func() bool { return false },
-		Followers: func(rangeID uint64) ([]uint64, uint64) { return followersOf(c.Ranges.Readers, c.NodeID, rangeID) },
-		MaxDelay:  timeout, MaxWait: 2 * timeout, MaxBytes: limits.MaxQueuedBytes,
+		Followers: func(rangeID uint64) ([]*rangepb.Replica, uint64) {
+			return followersOf(c.Ranges.Readers, c.NodeID, rangeID)
+		},
+		MaxDelay: timeout, MaxWait: 2 * timeout, MaxBytes: limits.MaxQueuedBytes,
 	}
 	if c.peers != nil && c.peers.Congested != nil {
 		cfg.Congested, cfg.Delay = c.peers.Congested, c.peers.SendDelay
@@ -38,17 +41,17 @@ func newFlowControl(c *Core) flowControl {
 }
 
 // followersOf is flow.Config.Followers for the node self.
-func followersOf(readers *replica.Readers, self, rangeID uint64) (nodes []uint64, epoch uint64) {
+func followersOf(readers *replica.Readers, self, rangeID uint64) (replicas []*rangepb.Replica, epoch uint64) {
 	if readers.LedIn(rangeID) == 0 {
 		return nil, 0
 	}
 	desc := readers.Known(rangeID)
 	for _, r := range desc.GetReplicas() {
-		if !r.Learner && r.NodeId != self {
-			nodes = append(nodes, r.NodeId)
+		if r.NodeId != self {
+			replicas = append(replicas, r)
 		}
 	}
-	return nodes, desc.GetEpoch()
+	return replicas, desc.GetEpoch()
 }
 
 // admitWrite is host.Config.AdmitWrite. The release of a lock is never held.

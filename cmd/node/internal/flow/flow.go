@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 const (
@@ -25,10 +26,10 @@ type Config struct {
 	Congested func() bool
 	// Delay returns for how long the oldest Raft message to a node has waited.
 	Delay func(node uint64) time.Duration
-	// Followers returns the nodes of the other voters of a range that this node leads, and its epoch.
-	// It returns no nodes for any other range.
-	Followers func(rangeID uint64) (nodes []uint64, epoch uint64)
-	// MaxDelay is the delay from which a minority of the voters is no longer waited for.
+	// Followers returns the other replicas of a range that this node leads, and its epoch.
+	// It returns none for any other range.
+	Followers func(rangeID uint64) (replicas []*rangepb.Replica, epoch uint64)
+	// MaxDelay is the delay from which a minority of the voters is waited for only half of the time.
 	MaxDelay time.Duration
 	// A write is rejected after MaxWait, or if MaxBytes wait in its lane.
 	MaxWait  time.Duration

@@ -8,17 +8,26 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-const value = 16 << 10
+const (
+	value      = 16 << 10
+	turnPeriod = time.Second
+)
 
-// leader leads range 1 with nodes 2 and 3, and range 2 with nodes 4 and 5.
+var replicas = map[uint64][]*rangepb.Replica{
+	1: {{NodeId: 2}, {NodeId: 3}, {NodeId: 6, Learner: true}},
+	2: {{NodeId: 4}, {NodeId: 5}},
+}
+
+// leader leads the ranges in replicas.
 type leader struct {
 	*Controller
 	t                   *testing.T
 	group               *background.Group
 	uncongested         atomic.Bool
-	delays              [6]atomic.Int64
+	delays              [7]atomic.Int64
 	epoch               atomic.Uint64
 	proceeded, rejected atomic.Int64
 }
@@ -29,10 +38,10 @@ func withLeader(t *testing.T, test func(*leader)) {
 		l.Controller = New(Config{
 			Congested: func() bool { return !l.uncongested.Load() },
 			Delay:     func(node uint64) time.Duration { return time.Duration(l.delays[node].Load()) },
-			Followers: func(id uint64) ([]uint64, uint64) {
-				return map[uint64][]uint64{1: {2, 3}, 2: {4, 5}}[id], l.epoch.Load()
+			Followers: func(id uint64) ([]*rangepb.Replica, uint64) {
+				return replicas[id], l.epoch.Load()
 			},
-			MaxDelay: time.Second, MaxWait: 2 * time.Second, MaxBytes: 1000 * value,
+			MaxDelay: turnPeriod, MaxWait: 2 * time.Second, MaxBytes: 1000 * value,
 		})
 		l.Start(l.group)
 		defer l.group.Wait()
@@ -82,7 +91,7 @@ func TestEveryWaitEnds(t *testing.T) {
 			withLeader(t, func(l *leader) {
 				l.delay(2, 2*targetDelay)
 				l.write(1, value)
-				l.after(time.Second, 0, 0)
+				l.after(turnPeriod/2, 0, 0)
 				end(l)
 				l.after(interval, 1, 0)
 			})
@@ -106,15 +115,39 @@ func TestWritesAreRejectedWhileTheQuorumIsBehind(t *testing.T) {
 func TestASlowFollowerIsExcused(t *testing.T) {
 	withLeader(t, func(l *leader) {
 		l.delay(2, 2*targetDelay)
-		l.write(1, value)
-		l.uncongested.Store(true)
-		l.after(interval, 1, 0)
-		l.uncongested.Store(false)
-		l.write(1, value)
-		l.after(excuseTime, 1, 0)
-		l.write(1, value)
-		l.after(time.Second, 0, 0)
+		for _, excused := range []time.Duration{minExcuse, 2 * minExcuse, 4 * minExcuse} {
+			l.write(1, value)
+			l.after(time.Second, 0, 0)
+			l.uncongested.Store(true)
+			l.after(interval, 1, 0)
+			l.uncongested.Store(false)
+			l.after(excused-time.Second, 0, 0)
+			l.write(1, value)
+			l.after(time.Second, 1, 0)
+		}
 	})
+}
+
+func TestAReplicaWithABacklogHasHalfOfTheTimeForAMinute(t *testing.T) {
+	for _, nodes := range [][]int{{2}, {6}, {2, 6}} {
+		withLeader(t, func(l *leader) {
+			for _, node := range nodes {
+				l.delay(node, time.Hour)
+			}
+			for range catchUpTime / turnPeriod {
+				l.write(1, 10)
+				l.write(2, 10)
+				l.after(turnPeriod/2-interval, 1, 0)
+				l.after(turnPeriod/2+interval, 1, 0)
+			}
+			l.after(turnPeriod, 0, 0)
+			l.write(1, 10)
+			l.after(0, 1, 0)
+			l.after(maxExcuse, 0, 0)
+			l.write(1, 10)
+			l.after(0, 0, 0)
+		})
+	}
 }
 
 // A thousand clients write through a model of a link. A write reaches it after the round trip of its grant.

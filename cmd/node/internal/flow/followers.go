@@ -1,30 +1,55 @@
 package flow
 
-import "time"
+import (
+	"time"
+
+	"github.com/hawser-kv/hawser/internal/timing/doubling"
+)
 
 const (
 	// A follower is behind while its messages wait for more than targetDelay.
 	targetDelay = 50 * time.Millisecond
 	// One that was behind within recently of the end of a congestion is slow for a reason of its own.
-	// Waiting for it has emptied the link, so it is excused for excuseTime.
-	recently   = time.Second
-	excuseTime = 10 * time.Minute
+	// Waiting for it has emptied the link, so it is excused. That time doubles while the reason lasts.
+	recently             = time.Second
+	minExcuse, maxExcuse = 10 * time.Second, 10 * time.Minute
+	// A node that catches up gets the longest excuse if it needs more than catchUpTime.
+	catchUpTime = time.Minute
 )
 
-// followers decides which ranges must wait for their voters.
+// followers decides which ranges must wait for their replicas.
 type followers struct {
 	cfg Config
-	// Both are by node.
-	behindAt, excusedUntil map[uint64]time.Time
+	// These are by node.
+	behindAt map[uint64]time.Time
+	excuses  map[uint64]excuse
+	catchUps map[uint64]catchUp
 }
 
+// excuse is a time in which a node is not waited for.
+type excuse struct {
+	until  time.Time
+	length time.Duration
+}
+
+func (e excuse) next(now time.Time) excuse {
+	length := minExcuse
+	if now.Sub(e.until) < maxExcuse {
+		length = doubling.Next(e.length, minExcuse, maxExcuse)
+	}
+	return excuse{until: now.Add(length), length: length}
+}
+
+// catchUp has the first and the last time at which a node was found with one backlog.
+type catchUp struct{ began, seen time.Time }
+
 func newFollowers(cfg Config) followers {
-	return followers{cfg: cfg, behindAt: map[uint64]time.Time{}, excusedUntil: map[uint64]time.Time{}}
+	return followers{cfg: cfg, behindAt: map[uint64]time.Time{}, excuses: map[uint64]excuse{}, catchUps: map[uint64]catchUp{}}
 }
 
 // rangeState is what decides about the writes of one range.
 type rangeState struct {
-	// replicates is set if this node leads the range, and it has other voters.
+	// replicates is set if this node leads the range, and it has other replicas.
 	replicates bool
 	epoch      uint64
 	behind     bool
@@ -35,18 +60,28 @@ func (r rangeState) sendsBack(w *Write) bool {
 	return !r.replicates || w.Epoch != 0 && w.Epoch < r.epoch
 }
 
-// ofRange finds a range behind if its quorum is, or any voter that can keep up. A voter that is left
-// behind cannot take the leadership, and needs a snapshot after each split.
+// ofRange finds a range behind if its quorum is, or any voter that can keep up, or if it is the turn of
+// a replica that catches up. A voter that is left behind cannot take the leadership, and needs a
+// snapshot after each split. A learner's move would not end.
 func (f *followers) ofRange(rangeID uint64, now time.Time) rangeState {
-	nodes, epoch := f.cfg.Followers(rangeID)
-	r := rangeState{replicates: len(nodes) > 0, epoch: epoch}
-	voters, prompt := len(nodes)+1, 1
-	for _, node := range nodes {
+	replicas, epoch := f.cfg.Followers(rangeID)
+	r := rangeState{replicates: len(replicas) > 0, epoch: epoch}
+	voters, prompt := 1, 1
+	for _, replica := range replicas {
+		node, votes := replica.NodeId, 1
+		if replica.Learner {
+			votes = 0
+		}
+		voters += votes
 		switch delay := f.cfg.Delay(node); {
 		case delay <= targetDelay:
-			prompt++
-		case delay < f.cfg.MaxDelay && !now.Before(f.excusedUntil[node]):
+			prompt += votes
+			delete(f.catchUps, node)
+		case now.Before(f.excuses[node].until):
+		case delay < f.cfg.MaxDelay && !replica.Learner:
 			f.behindAt[node] = now
+			r.behind = true
+		case f.hasTurn(node, now):
 			r.behind = true
 		}
 	}
@@ -54,11 +89,29 @@ func (f *followers) ofRange(rangeID uint64, now time.Time) rangeState {
 	return r
 }
 
+// hasTurn reports whether writes now leave the link to a node that catches up. Its connection gets no
+// more than any other, so it would otherwise never gain on them. All nodes have the same turns, or they
+// could hold a range all the time.
+func (f *followers) hasTurn(node uint64, now time.Time) bool {
+	c := f.catchUps[node]
+	if now.Sub(c.seen) > catchUpTime {
+		c.began = now
+	}
+	c.seen = now
+	f.catchUps[node] = c
+	if now.Sub(c.began) > catchUpTime {
+		f.excuses[node] = excuse{until: now.Add(maxExcuse), length: maxExcuse}
+		return false
+	}
+	period := f.cfg.MaxDelay
+	return now.Sub(now.Truncate(period)) < period/2
+}
+
 // excuseSlow is called when writes have waited although the link has room.
 func (f *followers) excuseSlow(now time.Time) {
 	for node, at := range f.behindAt { // in any order: each by itself
 		if now.Sub(at) <= recently {
-			f.excusedUntil[node] = now.Add(excuseTime)
+			f.excuses[node] = f.excuses[node].next(now)
 		}
 	}
 	clear(f.behindAt)
