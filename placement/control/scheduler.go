@@ -19,9 +19,10 @@ const (
 	// range with one huge key cannot be split at all.
 	firstSplitPause = 3 * planner.Second
 	maxSplitOrders  = 8
-	// maxLoadSplitOrders ends the doubling sooner, because a load changes faster than a size.
+	// maxLoadSplitOrders ends the doubling sooner, because a load changes faster than a size. The move of a
+	// hot range waits for as many, since a few large requests take that long to show a boundary.
 	maxLoadSplitOrders = 3
-	// patientSplitOrders is how many orders a rebalance, or the move of a hot range, waits for.
+	// patientSplitOrders is how many orders a rebalance waits for.
 	patientSplitOrders = 2
 )
 
@@ -138,6 +139,7 @@ func (p *scheduler) valid(s *snapshot, a planner.Action) bool {
 	return a.Kind != placementpb.PlacementJob_KIND_MOVE || p.view.stores[a.To].space().Room >= p.table.get(s.ranges[a.Range].id()).figures.bytes
 }
 
+// start begins an action. A range whose move is abandoned gets a new chance to split.
 func (p *scheduler) start(x *rangeEntry, a planner.Action) {
 	switch a.Kind {
 	case placementpb.PlacementJob_KIND_SPLIT:
@@ -145,8 +147,10 @@ func (p *scheduler) start(x *rangeEntry, a planner.Action) {
 	case placementpb.PlacementJob_KIND_MERGE:
 		p.host.StartMerge(x.id())
 	case placementpb.PlacementJob_KIND_MOVE:
+		p.table.edit(x).loadAtMove = a.Load
 		p.reconciler.orderMove(x, a.Order)
 	case planner.KindAbandon:
+		p.table.edit(x).splitOrders = splitOrders{}
 		p.reconciler.abandonMove(x)
 	}
 }
@@ -162,7 +166,11 @@ func (p *scheduler) orderSplit(x *rangeEntry, byLoad bool) {
 	if p.host.OrderSplit(x.id(), live, byLoad) {
 		o := &p.table.edit(x).splitOrders
 		o.byLoad = byLoad
-		if byLoad {
+		switch {
+		case !byLoad:
+		case p.view.now > o.again+loadMemory: // the earlier orders were for another load
+			o.count = 0
+		default:
 			o.count = min(o.count, maxLoadSplitOrders)
 		}
 		o.count, o.again = min(o.count+1, maxSplitOrders), p.view.now+firstSplitPause<<o.count

@@ -68,7 +68,7 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 	for i, x := range s.ranges {
 		f := x.figures.at(s.now)
 		c.Ranges[i] = planner.Range{
-			Group: x.group(!c.Paused), Load: f.load + readShare*f.readLoad, Indivisible: x.indivisible(), Leader: f.leader,
+			Group: x.group(!c.Paused), Load: f.load + readShare*f.readLoad, LoadAtMove: x.loadAtMove, Indivisible: x.indivisible(), Leader: f.leader,
 			Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
 			Overloaded: s.overloaded[x.id()], SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
 			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until, Goal: s.goal(x),

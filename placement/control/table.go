@@ -34,6 +34,8 @@ type rangeState struct {
 	active bool
 	// caughtUp are the nodes whose learners had caught up at the last report.
 	caughtUp []uint64
+	// loadAtMove is planner.Range.LoadAtMove.
+	loadAtMove float64
 	// corrupt are the ids of listed replicas that their nodes have reported corrupt.
 	corrupt []uint64
 	// order is a move that the descriptor does not show yet, and abort gives up the one that
@@ -65,7 +67,7 @@ func (x *rangeState) id() uint64 { return x.Desc.RangeId }
 
 // indivisible reports whether splits by load have failed, or several orders have led to nothing.
 func (x *rangeState) indivisible() bool {
-	return x.figures.indivisible.reason != placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED || x.splitOrders.count > patientSplitOrders
+	return x.figures.indivisible.reason != placementpb.Indivisible_INDIVISIBLE_UNSPECIFIED || x.splitOrders.count > maxLoadSplitOrders
 }
 
 // busy reports that the range is being reconfigured.

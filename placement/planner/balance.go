@@ -64,7 +64,7 @@ func newBalancer(s *step) *balancer {
 	if s.heat.busy {
 		b.loadScale, b.loadFloor = max(b.all.load, minHotLoad), minHotLoad
 	}
-	b.bytesGap, b.loadGap = bytesTolerance*b.all.bytes, max(loadTolerance*b.all.load, b.loadFloor)
+	b.bytesGap, b.loadGap = bytesTolerance*b.all.bytes, max(s.heat.tolerance()*loadTolerance*b.all.load, b.loadFloor)
 	if !s.Thorough {
 		b.bytesGap = max(b.bytesGap, float64(s.MaxBytes/minBytesDivisor))
 	}
@@ -165,8 +165,8 @@ func (b *balancer) relieve(from *Member) bool {
 			return bytes * (bytesGap - hysteresis*bytes), load * (loadGap - hysteresis*load)
 		}
 		i := b.choose(from, to, func(r *Range) float64 {
-			if bytes, load := gains(r); byBytes && bytes > 0 || byLoad && load > 0 {
-				return bytes + load
+			if bytes, load := gains(r); byBytes && bytes > 0 || byLoad && load > 0 && !b.heat.bulky(r) {
+				return b.heat.worth(r, bytes, load)
 			}
 			return 0
 		})

@@ -24,18 +24,18 @@ type Goal struct {
 	takers int
 }
 
-// pursueGoals begins the next moves towards the goals, after a search if there are none. Goals that
+// pursueGoals begins the next moves towards the goals, after a search if one is due. Goals that
 // were found for fewer members are dropped, or a new one would stay empty until all are reached.
 func (b *balancer) pursueGoals() {
 	var goals []Action
 	takers := countTakers(b.layout.members)
 	for i := range b.Ranges {
-		if r := &b.Ranges[i]; r.Goal != nil && r.Goal.takers >= takers && b.goalHolds(r) {
+		if r := &b.Ranges[i]; r.Goal != nil && r.Goal.takers >= takers && !b.outdated(r) && b.goalHolds(r) {
 			goals = append(goals, Action{Kind: KindGoal, Range: i, Goal: r.Goal})
 		}
 	}
-	if len(goals) == 0 && !b.evacuating() && !b.awaitsSplits() {
-		goals = regroup(b)
+	if b.nearlyReached(goals) && !b.evacuating() && !b.awaitsSplits() {
+		goals = append(goals, regroup(b)...)
 	}
 	// A range on its way has partners that it should not keep, so the nearest go first. Under load the
 	// farthest do: after its first move a range can be led by a fresh member, which then sends the other copies.
@@ -55,6 +55,22 @@ func (b *balancer) pursueGoals() {
 		}
 	}
 	b.actions = append(b.actions, goals...)
+}
+
+// outdated reports whether a range's goal was found for another load. All parts of a range that is
+// about to split would inherit it, and go to the same members.
+func (b *balancer) outdated(r *Range) bool {
+	return b.awaitsSplits() || b.exceedsMember(r) && !r.Indivisible
+}
+
+// maxStragglers is how many moving ranges a saturated cluster does not wait for. One large copy can take
+// longer than all others together.
+const maxStragglers = 2
+
+// nearlyReached reports whether the next search is due. It leaves the ranges alone that are moving.
+func (b *balancer) nearlyReached(goals []Action) bool {
+	waits := func(a Action) bool { return b.free[a.Range] }
+	return len(goals) == 0 || len(b.heat.strained) > 0 && len(goals) <= maxStragglers && !slices.ContainsFunc(goals, waits)
 }
 
 func countTakers(members []Member) (takers int) {

@@ -14,6 +14,8 @@ const (
 	coarseFactor = 2
 	// No range below minHotLoad is hot, so a node that is saturated by something else splits nothing.
 	minHotLoad = 8
+	// A range of bulkFactor times the mean size must be hot to move for its load.
+	bulkFactor = 4
 )
 
 // heat is what the members' measures say about the cluster.
@@ -26,6 +28,7 @@ type heat struct {
 	strained []uint64
 	// limit is the load above which a range on one of them is hot. total is that of all ranges.
 	limit, total float64
+	meanWeight   float64
 }
 
 // measureHeat looks at the members that are heard. While each has every range, only leaders can move,
@@ -49,6 +52,7 @@ func (s *step) measureHeat() (h heat) {
 	}
 	for i := range s.Ranges {
 		h.total += s.Ranges[i].Load
+		h.meanWeight += float64(s.Ranges[i].weight()) / float64(len(s.Ranges))
 	}
 	h.limit = max(h.total/float64(rangesPerMember*max(members, 1)), minHotLoad)
 	return h
@@ -56,6 +60,38 @@ func (s *step) measureHeat() (h heat) {
 
 func (s *step) hot(r *Range) bool {
 	return r.Load > s.heat.limit && slices.ContainsFunc(s.heat.strained, func(node uint64) bool { return r.Desc.ReplicaOn(node) != nil })
+}
+
+// exceedsMember reports whether a hot range has more load than a whole member should have.
+func (s *step) exceedsMember(r *Range) bool { return s.hot(r) && r.Load > rangesPerMember*s.heat.limit }
+
+// mustSplit reports whether a range's load has doubled during its move, to more than a member's.
+// It cannot split until the move ends. If no split helps, its next move is left alone.
+func (s *step) mustSplit(r *Range) bool {
+	return !s.Paused && s.exceedsMember(r) && r.Load > 2*r.LoadAtMove
+}
+
+// tolerance scales the margins of load. A saturated member limits the whole cluster, so they are halved,
+// except for a link, which leaders can even out without any copy.
+func (h *heat) tolerance() float64 {
+	if len(h.strained) > 0 && !h.linkFull {
+		return 0.5
+	}
+	return 1
+}
+
+// worth ranks a move of a range by its gain. Copies compete with the load of a saturated member, so
+// the range that relieves it most for each byte then goes first.
+func (h *heat) worth(r *Range, bytesGain, loadGain float64) float64 {
+	if len(h.strained) == 0 || loadGain <= 0 || bytesGain+loadGain <= 0 {
+		return bytesGain + loadGain
+	}
+	return loadGain * h.meanWeight / float64(r.weight())
+}
+
+// bulky reports whether a range is so much larger than its load that it would only hold up the relief.
+func (h *heat) bulky(r *Range) bool {
+	return len(h.strained) > 0 && float64(r.weight()) > bulkFactor*h.meanWeight*max(r.Load/h.limit, 1)
 }
 
 // awaitsSplits reports whether much of the load is about to be divided. Moves that were planned

@@ -63,6 +63,8 @@ type Range struct {
 	Group
 	// Load is the work that it causes on each replica, in small writes per second.
 	Load float64
+	// LoadAtMove is what Load was when a plan last moved it, or 0.
+	LoadAtMove float64
 	// Leader is the node that last led it, or 0.
 	Leader uint64
 	// Calm is the time since it was last split or busy.
@@ -95,6 +97,8 @@ type Action struct {
 	Range int
 	// From and To are the nodes of a move.
 	Order
+	// Load is the range's, for a move.
+	Load float64
 	// Goal is set for KindGoal.
 	Goal *Goal
 }
@@ -299,5 +303,5 @@ func (s *step) move(i int, from, to *Member, reason rangepb.MoveReason) {
 	s.free[i] = false
 	s.noteMove(r, to.NodeID)
 	s.layout.shift(&r.Group, r.Load, from, to)
-	s.actions = append(s.actions, Action{Kind: placementpb.PlacementJob_KIND_MOVE, Range: i, Order: Order{from.NodeID, to.NodeID, reason}})
+	s.actions = append(s.actions, Action{Kind: placementpb.PlacementJob_KIND_MOVE, Range: i, Order: Order{from.NodeID, to.NodeID, reason}, Load: r.Load})
 }

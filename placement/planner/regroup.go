@@ -43,6 +43,7 @@ type measure struct {
 // regrouper is the state of one search. best describes the best prefix of journal.
 type regrouper struct {
 	*draft
+	heat     *heat
 	measures [2]measure
 	opened   []*copyset
 	dropped  map[nodes]bool
@@ -75,10 +76,10 @@ func regroup(b *balancer) []Action {
 	if !b.Thorough {
 		floor = float64(b.MaxBytes / minBytesDivisor)
 	}
-	g := &regrouper{draft: newDraft(b.step), dropped: map[nodes]bool{}, values: make([]float64, len(b.Members))}
+	g := &regrouper{draft: newDraft(b.step), heat: &b.heat, dropped: map[nodes]bool{}, values: make([]float64, len(b.Members))}
 	g.measures = [2]measure{
 		{func(m *Member) float64 { return float64(m.Bytes) }, b.all.bytes, b.bytesScale, max(bytesBand*b.all.bytes, floor/2), max(minBytesGap*b.all.bytes, floor), max(strangerGap*b.all.bytes, floor), rangepb.MoveReason_MOVE_REASON_BYTES},
-		{func(m *Member) float64 { return m.Load }, b.all.load, b.loadScale, max(loadBand*b.all.load, b.loadFloor/2), max(b.loadGap/2, b.loadFloor), b.loadGap, rangepb.MoveReason_MOVE_REASON_LOAD},
+		{func(m *Member) float64 { return m.Load }, b.all.load, b.loadScale, max(b.heat.tolerance()*loadBand*b.all.load, b.loadFloor/2), max(b.loadGap/2, b.loadFloor), b.loadGap, rangepb.MoveReason_MOVE_REASON_LOAD},
 	}
 	stuck := make([]bool, 2*len(g.members))
 	if _, m := g.worst(stuck, 1); m == nil && g.excess() == 0 {
@@ -267,8 +268,8 @@ func (g *regrouper) try(o option, m *measure) bool {
 		r := &g.ranges[i]
 		bytes, load := float64(r.weight())/g.measures[0].scale, r.Load/g.measures[1].scale
 		bytesGain, loadGain := bytes*(gaps[0]-hysteresis*moves*bytes), load*(gaps[1]-hysteresis*moves*load)
-		gain := bytesGain + loadGain
-		if gain <= 0 || m == &g.measures[0] && bytesGain <= 0 || m == &g.measures[1] && loadGain <= 0 {
+		gain := g.heat.worth(r, bytesGain, loadGain)
+		if gain <= 0 || m == &g.measures[0] && bytesGain <= 0 || m == &g.measures[1] && (loadGain <= 0 || g.heat.bulky(r)) {
 			continue
 		}
 		if origin := g.origin[i]; origin != o.from {

@@ -55,7 +55,7 @@ func (s *step) repairable(g *Group) bool {
 }
 
 // abandonMoves gives up the moves that are still copying if their destination is full, or if they
-// are optional and a repair is due. A move off a lost or corrupt replica is itself a repair.
+// are optional and a repair or an urgent split is due. A move off a lost or corrupt replica is itself a repair.
 func (s *step) abandonMoves() {
 	if !s.paced { // a forecast finishes every move
 		return
@@ -77,7 +77,8 @@ func (s *step) abandonMoves() {
 		}
 		source := s.layout.member(from)
 		repairs := source == nil || source.Lost || slices.Contains(r.Corrupt, r.Desc.ReplicaOn(from).ReplicaId)
-		if s.full(to) || s.repairing && optional(reason) && !repairs {
+		obstructs := s.repairing || s.mustSplit(r)
+		if s.full(to) || obstructs && optional(reason) && !repairs {
 			s.actions = append(s.actions, Action{Kind: KindAbandon, Range: i})
 		}
 	}
