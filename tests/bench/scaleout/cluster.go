@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/bench/harness"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
@@ -78,6 +79,28 @@ func (c *cluster) capLinks(bitsPerSecond int) error {
 		}
 	}
 	return nil
+}
+
+// prepare splits some keys into four ranges for each member, and waits for a rebalance.
+func (c *cluster) prepare(ctx context.Context, keys int) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+	var boundaries [][]byte
+	for i, ranges := 1, 4*len(c.Members); i < ranges; i++ {
+		boundaries = append(boundaries, key(i*keys/ranges))
+	}
+	if err := c.Split(ctx, boundaries); err != nil {
+		return err
+	}
+	for poll := false; ; poll = true {
+		job, err := c.Admin().Rebalance(ctx, &adminpb.RebalanceRequest{Poll: poll})
+		if err != nil || job.State != adminpb.JobProgress_STATE_RUNNING {
+			return err
+		}
+		if err := harness.Pause(ctx, time.Second); err != nil {
+			return err
+		}
+	}
 }
 
 // addMember adds a voting member, and returns when it serves.

@@ -27,7 +27,7 @@ type options struct {
 	linkBits, diskBytes        int
 	keys, valueBytes, clients  int
 	duration, window, interval time.Duration
-	compactEvery               time.Duration
+	compactEvery, settle       time.Duration
 }
 
 // scenario is one run. Its text is work/members, or work/etcd for three members of etcd.
@@ -44,7 +44,7 @@ func (s scenario) String() string {
 	return fmt.Sprintf("%s/%d", s.Work, s.Members)
 }
 
-const allScenarios = "puts/etcd,3,6,9,12 guarded/etcd,3,6,9,12 gets/etcd,3,6,9,12 txns/etcd,3,6,9,12 grow/9 disk/3,9 skewed/9 moving/9"
+const allScenarios = "puts/etcd,3,6,9,12 guarded/etcd,3,6,9,12 gets/etcd,3,6,9,12 txns/etcd,3,6,9,12 grow/9 disk/3,9 skewed/9 moving/9 prepared/9"
 
 func parseScenarios(text string) (all []scenario, _ error) {
 	for word := range strings.FieldsSeq(text) {
@@ -90,6 +90,7 @@ func run(ctx context.Context, args []string) error {
 	flags.DurationVar(&o.duration, "duration", 3*time.Minute, "length of a run; grow and moving take half as long again")
 	flags.DurationVar(&o.window, "window", 30*time.Second, "the end of a run that is measured; etcd runs for two of these")
 	flags.DurationVar(&o.interval, "interval", 10*time.Second, "time between samples")
+	flags.DurationVar(&o.settle, "settle", 5*time.Second, "pause between writing the keys and capping the links")
 	flags.DurationVar(&o.compactEvery, "compact", 0, "time between compactions; 0 keeps all history")
 	if err := flags.Parse(args); err != nil {
 		return err

@@ -54,6 +54,15 @@ func (o *options) measure(ctx context.Context, s scenario) (result, error) {
 		if err := l.fill(ctx, c.Conns[0]); err != nil {
 			return result{}, err
 		}
+		if l.work.prepared {
+			if err := c.prepare(ctx, o.keys); err != nil {
+				return result{}, err
+			}
+		}
+		// The fill is many times faster than the cap allows. A watcher would get its last seconds too.
+		if err := harness.Pause(ctx, o.settle); err != nil {
+			return result{}, err
+		}
 		if err := c.capLinks(o.linkBits); err != nil {
 			return result{}, err
 		}

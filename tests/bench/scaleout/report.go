@@ -22,7 +22,7 @@ func ratio(r result, all []result) float64 {
 	switch r.Work {
 	case "disk":
 		base.Etcd = false
-	case "grow", "skewed", "moving":
+	case "grow", "skewed", "moving", "prepared":
 		base.Work = "puts"
 	}
 	for _, other := range all {

@@ -18,17 +18,20 @@ type work struct {
 	watched, grows, capsDisk bool
 	// changes: after a third of the run, the members are added or the hot keys move.
 	changes bool
+	// prepared: an operator splits the keys and rebalances before the load begins.
+	prepared bool
 }
 
 var works = map[string]work{
-	"puts":    {request: (*client).putAny},
-	"guarded": {request: (*client).putGuarded, watched: true},
-	"gets":    {request: (*client).get},
-	"txns":    {request: (*client).putTwo},
-	"grow":    {request: (*client).putAny, grows: true, changes: true},
-	"disk":    {request: (*client).putAny, capsDisk: true},
-	"skewed":  {request: (*client).putSkewed},
-	"moving":  {request: (*client).putHot, changes: true},
+	"puts":     {request: (*client).putAny},
+	"guarded":  {request: (*client).putGuarded, watched: true},
+	"gets":     {request: (*client).get},
+	"txns":     {request: (*client).putTwo},
+	"grow":     {request: (*client).putAny, grows: true, changes: true},
+	"prepared": {request: (*client).putAny, prepared: true},
+	"disk":     {request: (*client).putAny, capsDisk: true},
+	"skewed":   {request: (*client).putSkewed},
+	"moving":   {request: (*client).putHot, changes: true},
 }
 
 // client has one request in flight.
