@@ -169,6 +169,7 @@ func (f *Feeds) askLocked(id uint64, x *feed) {
 	}
 	x.node = nodes[(x.first(nodes, f.r.cfg.NodeID)+x.turn)%len(nodes)]
 	if old != x.node {
+		x.stays = 0
 		f.cancelLocked(old, id)
 	}
 	f.wantLocked(x.node, id)

@@ -47,3 +47,29 @@ func TestAChunkIsSentInPiecesOfWholeRevisions(t *testing.T) {
 		}
 	}
 }
+
+func TestFeedsWithLongQueuesTakeTurns(t *testing.T) {
+	s, kicked := NewServer(Config{ClusterID: 1, Ranges: &bulkyRanges{}}), false
+	session := s.OpenFeeds(func() { kicked = true })
+	defer session.Close()
+	for id := uint64(1); id <= 2; id++ {
+		session.st.mu.feeds[id] = &feed{rangeID: id, sent: 1}
+		for revision := int64(2); revision <= 4; revision++ {
+			kv := &mvccpb.KeyValue{Key: []byte("k"), Value: make([]byte, turnBytes), CreateRevision: 1, ModRevision: revision, Version: 2}
+			s.Applied(rangepb.FeedChunk{RangeID: id, After: revision - 1, UpTo: revision}, []mvcc.Event{{Revision: revision, Kv: kv}})
+		}
+	}
+	var order []uint64
+	for kicked {
+		kicked = false
+		if err := session.Flush(func(m *rangepb.FeedsResponse) error {
+			order = append(order, m.RangeId)
+			return nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !slices.Equal(order, []uint64{1, 2, 1, 2, 1, 2}) || session.st.mu.bytes != 0 {
+		t.Errorf("the feeds sent in the order %d, and %d bytes are left", order, session.st.mu.bytes)
+	}
+}

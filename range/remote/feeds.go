@@ -240,11 +240,7 @@ func (s *Server) feed(st *feedStream, f *feed, send func(*rangepb.FeedsResponse)
 	f.news = false
 	var queue []appliedChunk
 	if !behind {
-		queue = f.queue
-		for i := range queue {
-			st.mu.bytes -= queue[i].bytes
-		}
-		f.queue = nil
+		queue = st.takeTurnLocked(f)
 	}
 	st.mu.Unlock()
 	if canceled {
