@@ -15,12 +15,25 @@ import (
 type commitMarks struct {
 	older, newer uint64
 	ticks        int
+	// left is how many more marks are set. After those, older is 0.
+	left int
+}
+
+// backlogMarks follow a snapshot. A learner that is still late by then may always be, and its range may need it.
+const backlogMarks = 30
+
+// snapshotEnded begins the marks, because the receiver lacks what was committed meanwhile.
+func (m *commitMarks) snapshotEnded(committed uint64) {
+	*m = commitMarks{older: committed, newer: committed, left: backlogMarks}
 }
 
 func (m *commitMarks) tick(committed uint64, electionTicks int) {
 	m.ticks++
-	if 2*m.ticks >= electionTicks {
-		*m = commitMarks{older: m.newer, newer: committed}
+	switch {
+	case m.left == 0:
+		*m = commitMarks{}
+	case 2*m.ticks >= electionTicks:
+		*m = commitMarks{older: m.newer, newer: committed, left: m.left - 1}
 	}
 }
 

@@ -161,6 +161,7 @@ func TestALearnerThatLacksAnOldEntryHasNotCaughtUp(t *testing.T) {
 			Type: raftpb.MsgAppResp.Enum(), From: new(uint64(4)), To: new(uint64(1)), Term: new(g.term), Index: new(g.committed),
 		}))
 	}
+	must(t, g.ReportSnapshot(4, true))
 	acknowledge()
 	must(t, g.Propose([]byte("slow")))
 	n.stabilize()
@@ -177,5 +178,13 @@ func TestALearnerThatLacksAnOldEntryHasNotCaughtUp(t *testing.T) {
 	acknowledge()
 	if !g.Progress()[3].CaughtUp {
 		t.Error("it has not caught up with the whole log")
+	}
+	must(t, g.Propose([]byte("always slow")))
+	for range backlogMarks / 2 * g.election.ticks {
+		must(t, g.Tick())
+		n.stabilize()
+	}
+	if !g.Progress()[3].CaughtUp {
+		t.Error("a learner that is always late would never be promoted")
 	}
 }

@@ -131,6 +131,7 @@ func (g *Group) ReportSnapshot(replica uint64, ok bool) (err error) {
 	}
 	g.dirty = true
 	g.sending = slices.DeleteFunc(g.sending, func(id uint64) bool { return id == replica })
+	g.marks.snapshotEnded(g.committed)
 	g.rn.ReportSnapshot(replica, status)
 	return nil
 }
