@@ -13,8 +13,10 @@ const (
 	// Waiting for it has emptied the link, so it is excused. That time doubles while the reason lasts.
 	recently             = time.Second
 	minExcuse, maxExcuse = 10 * time.Second, 10 * time.Minute
-	// A node that catches up gets the longest excuse if it needs more than catchUpTime.
+	// A node that catches up has turns for catchUpTime, and then none for maxExcuse. Its backlog has
+	// ended if no write has met it for calmPeriods of the turns.
 	catchUpTime = time.Minute
+	calmPeriods = 5
 )
 
 // followers decides which ranges must wait for their replicas.
@@ -76,12 +78,11 @@ func (f *followers) ofRange(rangeID uint64, now time.Time) rangeState {
 		switch delay := f.cfg.Delay(node); {
 		case delay <= targetDelay:
 			prompt += votes
-			delete(f.catchUps, node)
 		case now.Before(f.excuses[node].until):
 		case delay < f.cfg.MaxDelay && !replica.Learner:
 			f.behindAt[node] = now
 			r.behind = true
-		case f.hasTurn(node, now):
+		case delay > f.cfg.MaxDelay/4 && f.hasTurn(node, now):
 			r.behind = true
 		}
 	}
@@ -93,18 +94,13 @@ func (f *followers) ofRange(rangeID uint64, now time.Time) rangeState {
 // more than any other, so it would otherwise never gain on them. All nodes have the same turns, or they
 // could hold a range all the time.
 func (f *followers) hasTurn(node uint64, now time.Time) bool {
-	c := f.catchUps[node]
-	if now.Sub(c.seen) > catchUpTime {
+	c, period := f.catchUps[node], f.cfg.MaxDelay
+	if now.Sub(c.seen) > calmPeriods*period || now.Sub(c.began) > catchUpTime+maxExcuse {
 		c.began = now
 	}
 	c.seen = now
 	f.catchUps[node] = c
-	if now.Sub(c.began) > catchUpTime {
-		f.excuses[node] = excuse{until: now.Add(maxExcuse), length: maxExcuse}
-		return false
-	}
-	period := f.cfg.MaxDelay
-	return now.Sub(now.Truncate(period)) < period/2
+	return now.Sub(c.began) <= catchUpTime && now.Sub(now.Truncate(period)) < period/2
 }
 
 // excuseSlow is called when writes have waited although the link has room.
