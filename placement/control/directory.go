@@ -67,7 +67,7 @@ func (d *Directory) Split(left, right Range) {
 	delete(d.table.overloadedOn, x.id())
 	d.reconciler.splitOff(d.table.insert(rangeState{
 		Range: right, caughtUp: x.caughtUp, figures: x.figures, order: x.order, abort: x.abort, pinnedUntil: x.pinnedUntil,
-		splitFrom: x.id(), splitAt: d.view.now,
+		loadAtMove: x.loadAtMove, splitFrom: x.id(), splitAt: d.view.now,
 	}))
 }
 

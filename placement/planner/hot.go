@@ -14,7 +14,7 @@ const (
 	coarseFactor = 2
 	// No range below minHotLoad is hot, so a node that is saturated by something else splits nothing.
 	minHotLoad = 8
-	// A range of bulkFactor times the mean size must be hot to move for its load.
+	// A bulky range has bulkFactor times the mean size, and that much less load for each byte.
 	bulkFactor = 4
 )
 
@@ -28,7 +28,8 @@ type heat struct {
 	strained []uint64
 	// limit is the load above which a range on one of them is hot. total is that of all ranges.
 	limit, total float64
-	meanWeight   float64
+	// meanLoad and meanWeight are those of a range.
+	meanLoad, meanWeight float64
 }
 
 // measureHeat looks at the members that are heard. While each has every range, only leaders can move,
@@ -54,6 +55,7 @@ func (s *step) measureHeat() (h heat) {
 		h.total += s.Ranges[i].Load
 		h.meanWeight += float64(s.Ranges[i].weight()) / float64(len(s.Ranges))
 	}
+	h.meanLoad = h.total / float64(max(len(s.Ranges), 1))
 	h.limit = max(h.total/float64(rangesPerMember*max(members, 1)), minHotLoad)
 	return h
 }
@@ -91,7 +93,8 @@ func (h *heat) worth(r *Range, bytesGain, loadGain float64) float64 {
 
 // bulky reports whether a range is so much larger than its load that it would only hold up the relief.
 func (h *heat) bulky(r *Range) bool {
-	return len(h.strained) > 0 && float64(r.weight()) > bulkFactor*h.meanWeight*max(r.Load/h.limit, 1)
+	size := float64(r.weight()) / h.meanWeight
+	return len(h.strained) > 0 && size > bulkFactor && size*h.meanLoad > bulkFactor*r.Load
 }
 
 // awaitsSplits reports whether much of the load is about to be divided. Moves that were planned

@@ -239,6 +239,29 @@ func TestSplitOrdersBackOff(t *testing.T) {
 	}
 }
 
+func TestSplitOrdersStartOverForANewLoad(t *testing.T) {
+	m := newElasticModel(t, 1, 1, 5, 1)
+	for _, phase := range []struct {
+		overloaded    bool
+		ticks, orders int
+	}{{true, 300, 4}, {false, 600, 0}, {true, 300, 4}} { // after 0, 3, 9 and 21 s
+		orders := 0
+		for range phase.ticks {
+			m.last = nil
+			st := &placementpb.RangeStats{RangeId: 1, Epoch: m.state.Range(1).Desc.Epoch, Overloaded: phase.overloaded}
+			report := &placementpb.StoreReport{Ranges: []*placementpb.RangeStats{st}}
+			m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: report}})
+			m.tick()
+			if m.last.GetSplitOrder() != nil {
+				orders++
+			}
+		}
+		if orders != phase.orders {
+			t.Errorf("%d orders in the phase %+v", orders, phase)
+		}
+	}
+}
+
 func TestDrainIsAcceptedWhileAMoveOccupiesTheSpareNode(t *testing.T) {
 	m := newElasticModel(t, 1, 4, 3, 1)
 	m.deaf = true
