@@ -63,7 +63,13 @@ func TestCountsFollowUpgradesAndRollbacks(t *testing.T) {
 }
 
 func TestRollbackAfterASnapshot(t *testing.T) {
-	old, current := releasedBinary(t, version4Release.commit), compat.HawserBinary(t)
+	for _, to := range []release{version4Release, version5Release} {
+		t.Run(to.commit, func(t *testing.T) { rollBackAfterASnapshot(t, to) })
+	}
+}
+
+func rollBackAfterASnapshot(t *testing.T, to release) {
+	old, current := releasedBinary(t, to.commit), compat.HawserBinary(t)
 	r := startRolling(t, old, 3)
 	// replaceAll kills every other member, and stops the rest.
 	replaceAll := func(binary string) {

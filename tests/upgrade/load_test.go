@@ -53,10 +53,7 @@ func startLoad(t *testing.T, endpoints []string) *load {
 	check(t, err)
 	renewals, err := l.client.KeepAlive(ctx, lease.ID)
 	check(t, err)
-	l.following.Go(func() {
-		for range renewals {
-		}
-	})
+	l.following.Go(func() { l.followRenewals(ctx, renewals) })
 	l.following.Go(func() { l.watch(ctx, first.Header.Revision+1) })
 	for w := range writers {
 		l.writing.Go(func() {
@@ -69,6 +66,24 @@ func startLoad(t *testing.T, endpoints []string) *load {
 		})
 	}
 	return l
+}
+
+// followRenewals fails the test if the client gives up its lease. The writes since the last renewal tell
+// a fault of keep-alives from a cluster that served nothing.
+func (l *load) followRenewals(ctx context.Context, renewals <-chan *clientv3.LeaseKeepAliveResponse) {
+	acknowledged := func() int {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		return len(l.acknowledged)
+	}
+	last, before := time.Now(), 0
+	for range renewals {
+		last, before = time.Now(), acknowledged()
+	}
+	if ctx.Err() == nil {
+		l.t.Errorf("keep-alives ended %v after the renewal at %s; %d keys were acknowledged meanwhile",
+			time.Since(last), last.UTC().Format(time.TimeOnly), acknowledged()-before)
+	}
 }
 
 func (l *load) write(ctx context.Context, writer, i int) {
@@ -125,7 +140,7 @@ func (l *load) watch(ctx context.Context, from int64) {
 }
 
 // progress waits for more writes and their events, and has a new lease expire. Its watch joins
-// the stream that is already open.
+// the stream that is already open. Writers slow down while only the expiry is missing.
 func (l *load) progress() {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.t.Context(), patience)
@@ -140,10 +155,14 @@ func (l *load) progress() {
 	check(l.t, err)
 	put, err := l.client.Put(ctx, "/app/expiring", "", clientv3.WithLease(lease.ID))
 	check(l.t, err)
-	if resp := <-l.client.Watch(ctx, "/app/expiring", clientv3.WithRev(put.Header.Revision+1)); len(resp.Events) != 1 || resp.Events[0].Type != clientv3.EventTypeDelete {
+	expiry := l.client.Watch(ctx, "/app/expiring", clientv3.WithRev(put.Header.Revision+1))
+	testcluster.Wait(l.t, func() string { return "writes and their events" }, func() bool { return watched() >= want })
+	// The ticker is never stopped, because a writer may still wait for it.
+	usual := l.pace.Swap(time.NewTicker(time.Second / 20))
+	defer l.pace.Store(usual)
+	if resp := <-expiry; len(resp.Events) != 1 || resp.Events[0].Type != clientv3.EventTypeDelete {
 		l.t.Fatalf("the lease does not expire: %+v, %v", resp.Events, resp.Err())
 	}
-	testcluster.Wait(l.t, func() string { return "writes and their events" }, func() bool { return watched() >= want })
 }
 
 // verify stops the writers. Each member must have every acknowledged key at its revision, and
