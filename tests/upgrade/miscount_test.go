@@ -122,6 +122,9 @@ func TestDeleteAfterAPageAndAscendingPuts(t *testing.T) {
 
 func TestUpgradeRescuesAClusterThatAWrongCountStopped(t *testing.T) {
 	for _, from := range releases {
+		if from.version > version4Release.version {
+			break // later releases count right
+		}
 		for _, layout := range []struct {
 			members int
 			split   string
