@@ -239,17 +239,18 @@ func TestSplitOrdersBackOff(t *testing.T) {
 	}
 }
 
-func TestSplitOrdersStartOverForANewLoad(t *testing.T) {
-	m := newElasticModel(t, 1, 1, 5, 1)
+func TestSplitOrdersStartOverAfterAPause(t *testing.T) {
+	m := newElasticModel(t, 1, 3, 3, 1)
 	for _, phase := range []struct {
-		overloaded    bool
+		planning      bool
 		ticks, orders int
 	}{{true, 300, 4}, {false, 600, 0}, {true, 300, 4}} { // after 0, 3, 9 and 21 s
+		m.set(0, &placementpb.Settings{PlannerOff: proto.Bool(!phase.planning)})
 		orders := 0
 		for range phase.ticks {
 			m.last = nil
-			st := &placementpb.RangeStats{RangeId: 1, Epoch: m.state.Range(1).Desc.Epoch, Overloaded: phase.overloaded}
-			report := &placementpb.StoreReport{Ranges: []*placementpb.RangeStats{st}}
+			st := &placementpb.RangeStats{RangeId: 1, Epoch: m.state.Range(1).Desc.Epoch, WritesPerSecond: 1000}
+			report := &placementpb.StoreReport{Ranges: []*placementpb.RangeStats{st}, Utilization: &placementpb.Utilization{Link: 100}}
 			m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: report}})
 			m.tick()
 			if m.last.GetSplitOrder() != nil {
