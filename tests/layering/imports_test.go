@@ -214,7 +214,7 @@ follow/grpcsource      internal/extension proto/placementpb follow follow/ingest
 cmd/version
 cmd/config             logfile                                             !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 cmd/node/internal/linkqueue                                                !os
-cmd/node/internal/flow
+cmd/node/internal/flow proto/rangepb
 cmd/node               cmd/node/internal/flow cmd/node/internal/linkqueue availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser             internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
