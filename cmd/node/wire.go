@@ -276,7 +276,7 @@ func (c *Core) wireStore() error {
 
 // wireRouter has the router revoke expired leases, and gives it the revisions that the node has stored.
 func (c *Core) wireRouter(ids []uint64) {
-	c.expirer = expiry.New(expiry.Config{Logger: c.log, ManyKeys: router.ErrManyKeys, Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
+	c.expirer = expiry.New(expiry.Config{Logger: c.log, ManyKeys: router.ErrManyKeys, Busy: router.ErrTooManyRequests, Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
 		return c.Router.Leasing().StartExpired(leases, exec, done)
 	}})
 	// A revision that is answered before the first cut is not below the forgotten one.

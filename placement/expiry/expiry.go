@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -18,12 +19,20 @@ type Config struct {
 	Revoke func(leases []int64, exec func(func()), done func(error)) (cancel func())
 	// ManyKeys is Revoke's error for leases that have too many keys for one transaction. May be nil.
 	ManyKeys error
-	Logger   *zap.Logger
+	// Busy is Revoke's error while it has no room to wait, as during an election. May be nil.
+	Busy   error
+	Logger *zap.Logger
 }
 
 // largeAtOnce is how many leases of a batch with many keys are revoked at a time. A large lease
 // latches all from its first key to its last, so other writes there queue behind each such revoke.
 const largeAtOnce = 8
+
+// A lease that finds no room is tried again between the sequencer's requests, which are seconds apart.
+const (
+	busyRetries = 2
+	busyPause   = time.Second
+)
 
 // Revoker revokes leases in the batches in which the sequencer names them, and one by one if a
 // batch fails. The sequencer limits the batches in flight, and repeats those that take long or
@@ -67,9 +76,7 @@ func (r *Revoker) Expired(leases []int64) {
 
 // revoke ends leases that are marked as being revoked, and removes the marks.
 func (r *Revoker) revoke(t *background.Task, batch []int64) {
-	err := background.AwaitErr(t, background.Forever, func(done func(error)) func() {
-		return r.cfg.Revoke(batch, t.Group().Exec, done)
-	})
+	err := r.attempt(t, batch)
 	switch {
 	case err == nil || t.Stopped():
 	case len(batch) == 1:
@@ -85,6 +92,22 @@ func (r *Revoker) revoke(t *background.Task, batch []int64) {
 	defer r.mu.Unlock()
 	for _, lease := range batch {
 		delete(r.revoking, lease)
+	}
+}
+
+// attempt calls Revoke, and repeats that a few times for a single lease that finds no room.
+func (r *Revoker) attempt(t *background.Task, batch []int64) error {
+	for retries := 0; ; retries++ {
+		err := background.AwaitErr(t, background.Forever, func(done func(error)) func() {
+			return r.cfg.Revoke(batch, t.Group().Exec, done)
+		})
+		busy := err != nil && errors.Is(err, r.cfg.Busy)
+		if !busy || len(batch) > 1 || retries == busyRetries {
+			return err
+		}
+		if !t.Sleep(busyPause) {
+			return err
+		}
 	}
 }
 

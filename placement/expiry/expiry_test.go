@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -61,4 +63,29 @@ func TestLeasesAreRevokedTogetherOrApartAndNeverTwiceAtOnce(t *testing.T) {
 		r.Expired([]int64{5})
 		expect("cancel [1]", "cancel [2 4]", "cancel [3]")
 	})
+}
+
+func TestALeaseThatFindsNoRoomIsTriedAgainAFewTimes(t *testing.T) {
+	for rejections, want := range map[int32]int32{0: 1, 1: 2, 100: 1 + busyRetries} {
+		synctest.Test(t, func(t *testing.T) {
+			busy := errors.New("busy")
+			var calls atomic.Int32
+			r := New(Config{Logger: zap.NewNop(), Busy: busy, Revoke: func(_ []int64, _ func(func()), done func(error)) func() {
+				if calls.Add(1) <= rejections {
+					done(busy)
+				} else {
+					done(nil)
+				}
+				return func() {}
+			}})
+			g := background.NewGroup(background.System{})
+			defer g.Stop()
+			r.Start(g)
+			r.Expired([]int64{1})
+			<-time.After(time.Minute)
+			if got := calls.Load(); got != want {
+				t.Errorf("%d calls with %d rejections, want %d", got, rejections, want)
+			}
+		})
+	}
 }

@@ -40,6 +40,7 @@ var faultFinders = map[string]Case{
 	"compaction beside a series of snapshots":  {Seed: 424800595212},
 	"repair of a range that lost its leader":   {Seed: 899611668551, With: []Feature{tenantMoves}},
 	"read at a replica that never began":       {Seed: 879971570429},
+	"expiry rejected during an election":       {Seed: 449769320943},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
