@@ -67,11 +67,11 @@ func TestEveryRuleHasAMutant(t *testing.T) {
 
 func TestSampleHasEveryRuleAndRequiredMutant(t *testing.T) {
 	sampled := sample()
-	if len(sampled) != len(sampleFeatures) {
-		t.Errorf("only %d of the sample's %d names are those of mutants", len(sampled), len(sampleFeatures))
+	if len(sampled) != len(sampleWorlds) {
+		t.Errorf("only %d of the sample's %d names are those of mutants", len(sampled), len(sampleWorlds))
 	}
 	for _, m := range allMutants() {
-		if _, ok := sampleFeatures[m.name]; m.required && !ok {
+		if _, ok := sampleWorlds[m.name]; m.required && !ok {
 			t.Errorf("the sample lacks %s", m.name)
 		}
 		if !slices.ContainsFunc(sampled, func(s mutant) bool { return s.rule == m.rule }) {

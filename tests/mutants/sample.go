@@ -1,48 +1,48 @@
 package main
 
-// sampleFeatures names the mutants of the release check: the required ones, and for each rule one that is
-// caught soon. Those that few worlds reach have the features that their worlds must have.
-var sampleFeatures = map[string]string{
+import "strings"
+
+// sampleWorlds names the mutants of the release check: the required ones, and for each rule one that is
+// caught soon. Those that few worlds reach have the explorer's flags that select such worlds.
+var sampleWorlds = map[string]string{
 	"decision-before-commit":         "",
 	"unconfirmed-query":              "",
 	"grant-above-committed-bound":    "",
 	"lost-grant-stays-open":          "",
 	"evaluation-ignores-queue":       "",
 	"query-ignores-epoch":            "",
-	"frontier-takes-newest-cut":      "",
+	"frontier-takes-newest-cut":      "-with proxies,stragglers",
 	"write-passes-read-latch":        "",
-	"grant-before-lease-pair":        "leases",
-	"grant-ignores-auth-revision":    "auth",
+	"grant-before-lease-pair":        "-with leases",
+	"grant-ignores-auth-revision":    "-with auth",
 	"grant-before-activation":        "",
-	"merge-without-freeze":           "merges",
-	"outsider-never-heard":           "many-nodes",
-	"no-fence":                       "deposals",
-	"failover-raises-followed-bound": "following,deposals",
-	"lease-block-is-open":            "tenants",
-	"recovery-trusts-new-users":      "recoveries,auth",
+	"merge-without-freeze":           "-with merges",
+	"outsider-never-heard":           "-only -with many-nodes,moves,crashes",
+	"no-fence":                       "-with deposals",
+	"failover-raises-followed-bound": "-with following,deposals",
+	"lease-block-is-open":            "-with tenants",
+	"recovery-trusts-new-users":      "-with recoveries,partitions",
 	"stuck-owner-holds-again":        "",
-	"import-renumbers-keys":          "tenant-moves",
-	"import-beside-move":             "live-move",
-	"fence-without-consent":          "tenant-moves",
-	"fence-never-lifts":              "outage",
-	"absent-follower-is-near":        "outage",
-	"old-snapshot-keeps-span":        "outage,short-logs,splits",
-	"lost-range-holds-latches":       "lost-ranges",
-	"fence-not-named":                "lost-ranges",
-	"one-rival-ends-a-member":        "wiped-founders",
-	"run-counts-outside-itself":      "thresholds,fills",
+	"import-renumbers-keys":          "-with tenant-moves",
+	"import-beside-move":             "-with live-move",
+	"fence-without-consent":          "-with tenant-moves",
+	"fence-never-lifts":              "-with outage",
+	"absent-follower-is-near":        "-with outage",
+	"old-snapshot-keeps-span":        "-with outage,short-logs,splits",
+	"lost-range-holds-latches":       "-only -with lost-ranges",
+	"fence-not-named":                "",
+	"one-rival-ends-a-member":        "-with wiped-founders",
+	"run-counts-outside-itself":      "-only -with thresholds,fills,splits",
 }
 
 // sample returns the mutants of the release check.
 func sample() (sampled []mutant) {
 	for _, m := range allMutants() {
-		features, ok := sampleFeatures[m.name]
+		flags, ok := sampleWorlds[m.name]
 		if !ok {
 			continue
 		}
-		if features != "" {
-			m.worlds = []string{"-with", features}
-		}
+		m.worlds = strings.Fields(flags)
 		sampled = append(sampled, m)
 	}
 	return sampled
