@@ -83,17 +83,20 @@ func NewLeaders(cfg Config) *Leaders {
 }
 
 // Observe takes how the nodes are that answer at a moment, by id, and who has replicas of a
-// range. It returns the next move, if there is one.
+// range. It returns the next move, if there is one. A node that is left out because it is catching up
+// still gives load away, since that load may be why it lags.
 func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad, replicas func(rangeID uint64) []*rangepb.Replica) (m Move, ok bool) {
 	l.looks++
 	maps.DeleteFunc(l.kept, func(_, until uint64) bool { return until <= l.looks })
-	var nodes []uint64
-	for id, n := range loads { // sorted below
-		if !n.GetLeaving() {
+	var nodes, lagging []uint64
+	for _, id := range slices.Sorted(maps.Keys(loads)) {
+		switch n := loads[id]; {
+		case !n.GetLeaving():
 			nodes = append(nodes, id)
+		case n.GetCatchingUp() && len(n.Leads) > 0:
+			lagging = append(lagging, id)
 		}
 	}
-	slices.Sort(nodes)
 	if !slices.Equal(nodes, l.nodes) || l.since.IsZero() {
 		l.nodes, l.since = nodes, now
 	}
@@ -107,9 +110,10 @@ func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad,
 	}
 	led := ledBy(nodes, loads)
 	if l.busy {
-		if m, led, ok = l.nextByLoad(now, led, loads, replicas); ok {
+		if m, led, ok = l.nextByLoad(now, append(led, ledBy(lagging, loads)...), loads, replicas); ok {
 			return m, true
 		}
+		led = led[:len(nodes)]
 	}
 	if l.gathers(led, replicas) {
 		if m, ok = l.nextToHome(led, replicas); ok {

@@ -207,6 +207,30 @@ func TestLeadersAreCountedBesideAnOlderRelease(t *testing.T) {
 	}
 }
 
+func TestALaggingNodeGivesLeadersAwayAndTakesNone(t *testing.T) {
+	for want, c := range map[string]*cluster{"[4 4 4]": newCluster(8, 2, 2), "[2 5 5]": newCluster(2, 8, 2)} {
+		for _, n := range c.loads {
+			n.Utilization = &placementpb.Utilization{Link: 100}
+			for _, r := range n.Leads {
+				r.WriteLoad = 50
+			}
+		}
+		c.loads[1].Leaving, c.loads[1].CatchingUp = true, true
+		leaders, now := NewLeaders(Config{}), time.Unix(1e9, 0)
+		voters := func(uint64) []*rangepb.Replica { return []*rangepb.Replica{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}} }
+		for range 30 {
+			now = now.Add(time.Second)
+			leaders.ObserveSequencer(now, 2, 100)
+			if m, ok := leaders.Observe(now, c.loads, voters); ok {
+				c.carry(t, m)
+			}
+		}
+		if got := fmt.Sprint([]int{len(c.loads[1].Leads), len(c.loads[2].Leads), len(c.loads[3].Leads)}); got != want {
+			t.Errorf("leaders: %s, want %s", got, want)
+		}
+	}
+}
+
 // crowded returns three members with full links and forty hot ranges, and further members that are empty.
 func crowded(t *testing.T, members int) *model {
 	m := newModel(t, 1, 3, 3, 40)

@@ -98,7 +98,7 @@ func (l *Leaders) burdens(led []share, loads map[uint64]*placementpb.NodeLoad, r
 			w := weighted{id: r.RangeId, load: float64(r.WriteLoad)}
 			_, kept := l.kept[w.id]
 			for _, voter := range replicas(w.id) {
-				if to := byNode[voter.GetNodeId()]; !kept && to != nil && to != b && !overloads(b.peak.Percent, to.peak.Percent) {
+				if to := byNode[voter.GetNodeId()]; !kept && to != nil && to != b && !loads[to.node].Leaving && !overloads(b.peak.Percent, to.peak.Percent) {
 					w.takers = append(w.takers, to)
 				}
 			}
