@@ -111,14 +111,15 @@ func TestEachSuiteRunsOncePerCommit(t *testing.T) {
 	c.check(true, "good pass SIZE=3, slow pass", "slow")
 	c.commit()
 	c.check(true, "good not run, slow pass", "slow", "RELEASE_SUITES=slow")
-	c.check(false, "", "", "RELEASE_SUITES=typo")
+	c.check(false, "good not run, slow pass, bad FAIL", "bad", "RELEASE_SUITES=bad")
 }
 
-func TestOnlyThePlanSetsSizes(t *testing.T) {
-	c := newCheckout(t, "shared good")
-	c.check(false, "", "", "SIZE=1")
-	c.env = append(c.env, "SIZE=1")
-	c.check(true, "good pass", "good")
+func TestARunWithOtherSizesCountsApart(t *testing.T) {
+	c := newCheckout(t, "shared good SIZE=3")
+	c.check(true, "good pass SIZE=3 SIZE=1 MB", "good 1 MB", "SIZE=1 MB")
+	c.check(true, "good pass SIZE=3", "good 3")
+	c.env = append(c.env, "SIZE=2")
+	c.check(true, "good pass SIZE=3 SIZE=2", "good 2")
 }
 
 // The suites ping, pong and meek wait for each other, so they end only if they run at once.
