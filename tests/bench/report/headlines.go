@@ -1,6 +1,6 @@
 package main
 
-// headline renders the README's columns for a figure of a section: etcd and Hawser.
+// headline renders the README's columns for a figure of a section: etcd, and Hawser with any spread.
 func (p *page) headline(id string, c cell) string {
 	if !c.measured() {
 		return "- | " + notMeasured
@@ -8,6 +8,9 @@ func (p *page) headline(id string, c cell) string {
 	value := c.amount(c.Value)
 	if c.loss() {
 		value = "**" + value + "**"
+	}
+	if c.Highest > 0 { // The two medians can be from different rounds.
+		value += ", by round " + c.ratio()
 	}
 	return c.amount(c.Base) + " | " + value + p.OtherBuild(id)
 }
