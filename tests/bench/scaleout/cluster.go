@@ -85,12 +85,11 @@ func (c *cluster) capLinks(bitsPerSecond int) error {
 func (c *cluster) prepare(ctx context.Context, keys int) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
-	var boundaries [][]byte
 	for i, ranges := 1, 4*len(c.Members); i < ranges; i++ {
-		boundaries = append(boundaries, key(i*keys/ranges))
-	}
-	if err := c.Split(ctx, boundaries); err != nil {
-		return err
+		at := &adminpb.SplitRangeRequest_Key{Key: key(i * keys / ranges)}
+		if _, err := c.Admin().SplitRange(ctx, &adminpb.SplitRangeRequest{At: at}); err != nil {
+			return err
+		}
 	}
 	for poll := false; ; poll = true {
 		job, err := c.Admin().Rebalance(ctx, &adminpb.RebalanceRequest{Poll: poll})
