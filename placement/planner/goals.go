@@ -11,6 +11,7 @@ import (
 // With copysets, a range may have to move several replicas, and a member may have to take bytes
 // before it gives others away. Single moves then do not each improve the cluster. So a search
 // (regroup.go) gives ranges goals, and the next search waits until all are reached or given up.
+// A saturated cluster does not wait for the last few (nearlyReached).
 
 // KindGoal is the kind of an Action that the caller must pass to the next plan, as Range.Goal. A
 // plan lists every goal that still holds. Forgetting goals is safe, and may waste moves.
