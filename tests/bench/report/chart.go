@@ -15,7 +15,7 @@ const (
 	plotTop    = 44
 	rowHeight  = 22
 
-	winColor, lossColor = "#0072b2", "#d55e00"
+	winColor, lossColor, tieColor = "#0072b2", "#d55e00", "#999"
 )
 
 // Chart draws the first figure of each row of some sections, and returns a paragraph with the
@@ -44,11 +44,13 @@ func (p *page) Chart(name, title string, ids ...string) string {
 	}
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="13">`+"\n", chartWidth, bottom+26)
 	b.WriteString(`<rect width="100%" height="100%" fill="white"/>` + "\n")
-	text(chartWidth/2, 22, "middle", title+" (log scale; losses in orange)")
+	text(chartWidth/2, 22, "middle", title+" (log scale; losses in orange, ties in grey)")
 	for i, c := range cells {
 		y, color, label := plotTop+i*rowHeight, winColor, c.row.label
 		if c.loss() {
 			color = lossColor
+		} else if c.tie() {
+			color = tieColor
 		}
 		if len(ids) > 1 {
 			label = c.section.title + ": " + label

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/dustin/go-humanize"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 const followID = "follow"
@@ -58,15 +60,40 @@ func extractFollow(out output, into *record) error {
 	return errors.Join(errs...)
 }
 
-// of returns an empty step if there is none.
+// rounds returns the steps of a work on a target.
+func (all following) rounds(work, target string) []followStep {
+	return slices.DeleteFunc(slices.Clone(all), func(s followStep) bool { return s.Work != work || s.Target != target })
+}
+
+// of returns the medians of those steps, with the longest lag of any. The figures are 0 if there is no step.
 func (all following) of(work, target string) followStep {
-	if i := slices.IndexFunc(all, func(s followStep) bool { return s.Work == work && s.Target == target }); i >= 0 {
-		return all[i]
+	rounds := all.rounds(work, target)
+	combined := followStep{
+		Work: work, Target: target,
+		Operations:   harness.Median(rounds, func(s followStep) float64 { return s.Operations }),
+		ServerMicros: harness.Median(rounds, followStep.cpu),
+		P50Millis:    harness.Median(rounds, followStep.p50),
+		P99Millis:    harness.Median(rounds, followStep.p99),
+		PeakMiB:      harness.Median(rounds, followStep.peak),
+		Seconds:      harness.Median(rounds, func(s followStep) float64 { return s.Seconds }),
 	}
-	return followStep{}
+	for _, s := range rounds {
+		combined.MaxMillis = max(combined.MaxMillis, s.MaxMillis)
+	}
+	return combined
+}
+
+// amount renders the median of a value over the rounds of a step, with its unit and spread.
+func (all following) amount(s followStep, value func(followStep) float64, unit string) string {
+	rounds := all.rounds(s.Work, s.Target)
+	return whole(harness.Median(rounds, value)) + unit + spread(rounds, value, whole)
 }
 
 func (s followStep) rate() float64 { return divide(s.Operations, s.Seconds) }
+func (s followStep) cpu() float64  { return s.ServerMicros }
+func (s followStep) p50() float64  { return s.P50Millis }
+func (s followStep) p99() float64  { return s.P99Millis }
+func (s followStep) peak() float64 { return s.PeakMiB }
 
 func whole(v float64) string { return humanize.Comma(int64(math.Round(v))) }
 
@@ -86,12 +113,12 @@ func (all following) rates() string {
 		"|---|---|---|---|---|---|---|---|\n"
 	row := func(label string, s followStep, rest string) {
 		if s.Operations > 0 {
-			text += fmt.Sprintf("| %s | %s | %.0f µs | %s |\n", label, whole(s.rate()), s.ServerMicros, rest)
+			text += fmt.Sprintf("| %s | %s | %s | %s |\n", label, all.amount(s, followStep.rate, ""), all.amount(s, followStep.cpu, " µs"), rest)
 		}
 	}
 	followed := func(label string, s followStep) {
-		row(label, s, fmt.Sprintf("%s | %s | %s ms | %s ms | %s ms", ratioText(divide(s.ServerMicros, etcd.ServerMicros)),
-			ratioText(divide(s.ServerMicros, hawser.ServerMicros)), whole(s.P50Millis), whole(s.P99Millis), whole(s.MaxMillis)))
+		row(label, s, fmt.Sprintf("%s | %s | %s | %s | %s ms", ratioText(divide(s.ServerMicros, etcd.ServerMicros)),
+			ratioText(divide(s.ServerMicros, hawser.ServerMicros)), all.amount(s, followStep.p50, " ms"), all.amount(s, followStep.p99, " ms"), whole(s.MaxMillis)))
 	}
 	row("Puts to etcd alone, at its highest rate", etcd, "- | - | - | - | -")
 	row("Puts to the promoted follower alone, at its highest rate", hawser, "- | - | - | - | -")
@@ -111,7 +138,7 @@ func (all following) memory() string {
 		if s.Operations == 0 {
 			return notMeasured
 		}
-		return fmt.Sprintf("%.0f MiB (%s keys in %.0f s)", s.PeakMiB, whole(s.Operations), s.Seconds)
+		return fmt.Sprintf("%s (%s keys in %.0f s)", all.amount(s, followStep.peak, " MiB"), whole(s.Operations), s.Seconds)
 	}
 	for _, work := range [][2]string{{"load", "During the load"}, {"delete", "During a delete of all keys"}} {
 		small, large := all.of(work[0]+"-small", "follower"), all.of(work[0]+"-large", "follower")

@@ -21,8 +21,5 @@ func (p *page) Headline(id string, row int) string { return p.headline(id, p.row
 // QuietClient renders the p99 beside the bulk writers.
 func (p *page) QuietClient() string {
 	runs := p.results.of(isolationID).Isolation
-	return p.headline(isolationID, cell{
-		column: column{quantity: p99},
-		figure: figure{Base: runs.of("bulk", "etcd").P99Millis, Value: runs.of("bulk", "hawser").P99Millis, Ratio: runs.p99Ratio("bulk")},
-	})
+	return p.headline(isolationID, runs.p99("bulk"))
 }

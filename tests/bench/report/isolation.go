@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 const (
@@ -20,7 +22,7 @@ type isolation struct {
 	Runs     []scenario `json:"runs"`
 }
 
-// scenario is the quiet client beside some loads, on one target.
+// scenario is the quiet client beside some loads, on one target and in one round.
 type scenario struct {
 	Work         string      `json:"work"`
 	Target       string      `json:"target"`
@@ -81,15 +83,48 @@ func (s *section) extractIsolation(out output, into *record) error {
 	return errors.Join(errs...)
 }
 
-// of returns an empty scenario if there is none. all may be nil.
+// rounds returns the runs of a work on a target, in order. all may be nil.
+func (all *isolation) rounds(work, target string) []scenario {
+	if all == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(all.Runs), func(s scenario) bool { return s.Work != work || s.Target != target })
+}
+
+// of combines those runs: latencies and CPU are medians, memory is the highest, and the rest are sums,
+// so that no round's failure is hidden. The scenario is empty if there is no run.
 func (all *isolation) of(work, target string) scenario {
-	if all != nil {
-		if i := slices.IndexFunc(all.Runs, func(s scenario) bool { return s.Work == work && s.Target == target }); i >= 0 {
-			return all.Runs[i]
+	rounds := all.rounds(work, target)
+	combined := scenario{
+		P50Millis:    harness.Median(rounds, scenario.p50),
+		P99Millis:    harness.Median(rounds, scenario.p99),
+		ServerMicros: harness.Median(rounds, func(s scenario) float64 { return s.ServerMicros }),
+	}
+	for _, s := range rounds {
+		combined.Seconds += s.Seconds
+		combined.Errors += s.Errors
+		combined.LeasesLost += s.LeasesLost
+		combined.PeakMiB = max(combined.PeakMiB, s.PeakMiB)
+		for i, load := range s.Loads {
+			if i == len(combined.Loads) {
+				combined.Loads = append(combined.Loads, neighbour{Name: load.Name, Failures: map[string]int{}})
+			}
+			combined.Loads[i].add(load)
 		}
 	}
-	return scenario{}
+	return combined
 }
+
+func (n *neighbour) add(round neighbour) {
+	n.Operations += round.Operations
+	n.Bytes += round.Bytes
+	for message, count := range round.Failures {
+		n.Failures[message] += count
+	}
+}
+
+func (s scenario) p50() float64 { return s.P50Millis }
+func (s scenario) p99() float64 { return s.P99Millis }
 
 // rate is that of the first load.
 func (s scenario) rate() float64 {
@@ -139,9 +174,19 @@ func (all *isolation) slowdown(work string) float64 {
 	return divide(all.of(work, "hawser").P50Millis, all.of("alone", "hawser").P50Millis)
 }
 
-// p99Ratio is the quiet client's p99, relative to etcd.
-func (all *isolation) p99Ratio(work string) float64 {
-	return divide(all.of(work, "hawser").P99Millis, all.of(work, "etcd").P99Millis)
+// p99 compares the quiet client's p99 with that on etcd, round by round.
+func (all *isolation) p99(work string) cell {
+	etcd, hawser := all.rounds(work, "etcd"), all.rounds(work, "hawser")
+	var rounds []figure
+	for i := range min(len(etcd), len(hawser)) {
+		if base, value := etcd[i].P99Millis, hawser[i].P99Millis; base > 0 && value > 0 {
+			rounds = append(rounds, figure{Base: base, Value: value, Ratio: value / base})
+		}
+	}
+	if len(rounds) == 0 {
+		return cell{}
+	}
+	return cell{column: column{quantity: p99}, figure: medians(rounds)}
 }
 
 // throughputRatio is the neighbour's rate, relative to the baseline. A starved neighbour's is just
@@ -167,8 +212,10 @@ func (all *isolation) table(targets ...string) string {
 			if len(s.Loads) > 0 {
 				load = s.Loads[0].cells(s.Seconds)
 			}
-			text += fmt.Sprintf("\n| %s | %s | %.1f ms | %.1f ms | %d | %d | %s | %.0f MiB |", neighbourLabels[work], strings.Replace(target, "hawser", "Hawser", 1),
-				s.P50Millis, s.P99Millis, s.Errors, s.LeasesLost, load, s.PeakMiB)
+			rounds := all.rounds(work, target)
+			text += fmt.Sprintf("\n| %s | %s | %.1f ms%s | %.1f ms%s | %d | %d | %s | %.0f MiB |", neighbourLabels[work], strings.Replace(target, "hawser", "Hawser", 1),
+				s.P50Millis, spread(rounds, scenario.p50, tenths), s.P99Millis, spread(rounds, scenario.p99, tenths),
+				s.Errors, s.LeasesLost, load, s.PeakMiB)
 		}
 	}
 	return text
@@ -193,12 +240,8 @@ func (p *page) IsolationRatios() string {
 	ratios := "| Neighbour | p50, relative to none | p99, relative to etcd | Neighbour's throughput, relative to the baseline |\n|---|---|---|---|\n"
 	for _, work := range isolationWorks[:len(isolationWorks)-1] {
 		if len(all.of(work, "hawser").Loads) > 0 {
-			toEtcd := ratioText(all.p99Ratio(work))
-			if all.p99Ratio(work) > 1 {
-				toEtcd = "**" + toEtcd + "**"
-			}
 			ratios += fmt.Sprintf("| %s | %s | %s | %s |\n", neighbourLabels[work],
-				ratioText(all.slowdown(work)), toEtcd, ratioText(all.throughputRatio(work)))
+				ratioText(all.slowdown(work)), all.p99(work).ratio(), ratioText(all.throughputRatio(work)))
 		}
 	}
 	puts, base, cost := all.of("puts", "hawser"), all.of("puts", "baseline"), notMeasured

@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"text/template"
 
@@ -83,7 +84,7 @@ func (c cell) plainRatio() string {
 	return ratioText(c.Ratio)
 }
 
-// ratio is bold for a loss, and is followed by its spread if it has one.
+// ratio is bold for a loss, and is followed by its spread if it has one. A tie says so.
 func (c cell) ratio() string {
 	if !c.measured() {
 		return notMeasured
@@ -92,7 +93,9 @@ func (c cell) ratio() string {
 	if c.loss() {
 		text = "**" + text + "**"
 	}
-	if c.Highest > 0 {
+	if c.tie() {
+		text += fmt.Sprintf(" (%.2f–%.2f, tie)", c.Lowest, c.Highest)
+	} else if c.Highest > 0 {
 		text += fmt.Sprintf(" (%.2f–%.2f)", c.Lowest, c.Highest)
 	}
 	return text
@@ -118,6 +121,18 @@ func ratioText(ratio float64) string {
 	}
 	return fmt.Sprintf("%.2fx", ratio)
 }
+
+// spread renders the extremes of a value over rounds, after a space. It is empty for a single round.
+func spread[T any](rounds []T, value func(T) float64, format func(float64) string) string {
+	if len(rounds) < 2 {
+		return ""
+	}
+	byValue := func(a, b T) int { return cmp.Compare(value(a), value(b)) }
+	lowest, highest := slices.MinFunc(rounds, byValue), slices.MaxFunc(rounds, byValue)
+	return fmt.Sprintf(" (%s–%s)", format(value(lowest)), format(value(highest)))
+}
+
+func tenths(v float64) string { return fmt.Sprintf("%.1f", v) }
 
 // title says what a cell is outside its table.
 func (c cell) title() string {
@@ -178,6 +193,9 @@ func (p *page) OtherBuild(id string) string {
 // Notes has what qualifies a section's figures, after a space.
 func (p *page) Notes(id string) string {
 	r, text := p.results.of(id), p.OtherBuild(id)
+	if r.Runs > 1 {
+		text += fmt.Sprintf(" (%d runs)", r.Runs)
+	}
 	if r.Failed {
 		text += " **The run failed before its end.**"
 	}

@@ -58,7 +58,7 @@ func TestLossesMissedTargetsAndGapsAreMarked(t *testing.T) {
 			measurement{Work: "obj-put", Target: "hawser-1", Round: round, Operations: rates[1], Seconds: 1, ServerMicros: 60, P99Millis: 21, WrittenBytes: 105})
 	}
 	expect(t, render(t, "large-values", measured...),
-		"| 4 KB put | 2,000/s | 3,600/s | 0.90x (0.50–2.00) | 0.60x (0.60–0.60) | **1.05x** (1.05–1.05) | **1.05x** (1.05–1.05) |\n",
+		"| 4 KB put | 2,000/s | 3,600/s | 0.90x (0.50–2.00, tie) | 0.60x (0.60–0.60) | **1.05x** (1.05–1.05) | **1.05x** (1.05–1.05) |\n",
 		"4 KB put (rate) | ≥ 1.1x | missed |", "4 KB put (CPU) | ≤ 0.95x | met |", "disk space | ≤ 0.5x | not measured |",
 		"| 4 KB get | - | - | not measured | not measured | not measured |  |\n", "The run failed",
 		"`kubernetes` was not run, `large-values` failed")
@@ -97,22 +97,14 @@ func TestASoakThatDoesNotLevelOffMissesItsTarget(t *testing.T) {
 		"not sustained | 0 | missed |", "under 1 GiB | missed |", "under 2 s | met |", "middle one | ≤ 1.1x | missed |", "middle one | ≤ 1.03x | missed |")
 }
 
-func TestAFailedSectionLosesNothingAndTheOthersRun(t *testing.T) {
+// enterTree changes to a new directory with the given executable files.
+func enterTree(t *testing.T, files map[string]string) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	if _, err := harness.DescribeMachine(dir); err != nil {
 		t.Skip(err)
 	}
-	const trips = `{"results": [{"work": "put", "target": "etcd, 3", "value": 20}, {"work": "put", "target": "3x8", "value": 21}]}`
-	for name, text := range map[string]string{
-		"README.md":                      readmeBegin + readmeEnd,
-		"docs/" + resultsFile:            `[{"id": "history", "version": "old"}]`,
-		"bin/hawser":                     "#!/bin/sh\necho '{\"version\": \"new\"}'",
-		"bin/benchmarks/bench":           "#!/bin/sh\nexit 1",
-		"bin/bench-results/history.json": "{}",
-		// The last argument is the file for the results.
-		"bin/benchmarks/roundtrips": "#!/bin/sh\nfor last; do :; done; mkdir -p bin/bench-results; echo '" + trips + "' > $last",
-	} {
+	for name, text := range files {
 		if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -120,6 +112,19 @@ func TestAFailedSectionLosesNothingAndTheOthersRun(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+}
+
+func TestAFailedSectionLosesNothingAndTheOthersRun(t *testing.T) {
+	const trips = `{"results": [{"work": "put", "target": "etcd, 3", "value": 20}, {"work": "put", "target": "3x8", "value": 21}]}`
+	enterTree(t, map[string]string{
+		"README.md":                      readmeBegin + readmeEnd,
+		"docs/" + resultsFile:            `[{"id": "history", "version": "old"}]`,
+		"bin/hawser":                     "#!/bin/sh\necho '{\"version\": \"new\"}'",
+		"bin/benchmarks/bench":           "#!/bin/sh\nexit 1",
+		"bin/bench-results/history.json": "{}",
+		// The last argument is the file for the results.
+		"bin/benchmarks/roundtrips": "#!/bin/sh\nfor last; do :; done; mkdir -p bin/bench-results; echo '" + trips + "' > $last",
+	})
 	if err := run(t.Context(), []string{"-run", "history,round-trips"}); err == nil || !strings.Contains(err.Error(), "-run history") {
 		t.Errorf("got %v, want the failed sections", err)
 	}

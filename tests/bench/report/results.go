@@ -18,6 +18,8 @@ type record struct {
 	Command string           `json:"command,omitempty"`
 	Seconds float64          `json:"seconds,omitempty"`
 	Machine *harness.Machine `json:"machine,omitempty"`
+	// Runs is how often Command ran, if more than once.
+	Runs int `json:"runs,omitempty"`
 	// Failed is set if the run ended with an error. It has the figures up to that.
 	Failed bool `json:"failed,omitempty"`
 	// Caveats qualify the figures.
@@ -75,6 +77,14 @@ type output struct {
 		MemoryLimitBytes float64
 	}
 	Results []measurement
+}
+
+// addRound adds the results of another run, as the given round.
+func (out *output) addRound(round int, run output) {
+	for _, m := range run.Results {
+		m.Round = round
+		out.Results = append(out.Results, m)
+	}
 }
 
 // measurement has the fields of all programs.
@@ -151,13 +161,15 @@ func (s *section) extract(out output, into *record) error {
 		if m.Fixed.Seconds > 0 && !m.Fixed.Sustained {
 			into.Caveats = append(into.Caveats, m.Target+" did not sustain the fixed rate, so the costs are not comparable.")
 		}
-		if m.Fixed.ReadBytesPerWrite >= 1000 && !slices.Contains(into.Caveats, coldCache) {
+		if m.Fixed.ReadBytesPerWrite >= 1000 {
 			into.Caveats = append(into.Caveats, coldCache)
 		}
 		if m.Errors > 0 {
-			into.Caveats = append(into.Caveats, fmt.Sprintf("Failed calls of %s, at all rates: %d.", m.Target, m.Errors))
+			into.Caveats = append(into.Caveats, fmt.Sprintf("Failed calls of %s in round %d, at all rates: %d.", m.Target, m.Round, m.Errors))
 		}
 	}
+	slices.Sort(into.Caveats)
+	into.Caveats = slices.Compact(into.Caveats) // Rounds repeat them.
 	into.Figures = map[string]figure{}
 	for _, r := range s.rows {
 		subject := cmp.Or(r.subject, s.subject)

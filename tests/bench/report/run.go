@@ -91,18 +91,37 @@ func (o *options) runSections(ctx context.Context, chosen []*section) error {
 	return nil
 }
 
-// measure runs a section's program with its data in dir, and takes the figures from its output.
+// repeatedRuns is how often the program of a repeated section runs.
+const repeatedRuns = 3
+
+// measure runs a section's rounds with their data in dir, and takes the figures from their output.
+// A failed run ends the section.
 func (o *options) measure(ctx context.Context, s *section, dir string, into *record) error {
-	defer os.RemoveAll(dir)
-	args, raw := s.args, filepath.Join(o.raw, s.id+".json")
+	args := s.args
 	if o.quick {
 		args += " " + s.quick
 	}
 	words := strings.Fields(args + " " + o.args)
 	into.Command = s.command(strings.Join(words, " "))
+	out, err := o.runProgram(ctx, s, words, dir)
+	for run := 2; s.repeated && !o.quick && err == nil && run <= repeatedRuns; run++ {
+		var next output
+		next, err = o.runProgram(ctx, s, words, dir)
+		out.addRound(run, next)
+		into.Runs = run
+	}
+	if err != nil && len(out.Results) == 0 {
+		return err
+	}
+	return errors.Join(err, s.extract(out, into))
+}
+
+// runProgram runs a section's program once. After an error, the output has what was measured until then.
+func (o *options) runProgram(ctx context.Context, s *section, words []string, dir string) (out output, _ error) {
+	raw := filepath.Join(o.raw, s.id+".json")
 	if earlier, err := os.Stat(raw); err == nil {
 		if err := os.Rename(raw, filepath.Join(o.raw, s.id+earlier.ModTime().UTC().Format("-20060102-150405.000")+".json")); err != nil {
-			return err
+			return out, err
 		}
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, s.limit, fmt.Errorf("not done within %s", s.limit))
@@ -112,15 +131,11 @@ func (o *options) measure(ctx context.Context, s *section, dir string, into *rec
 	// After SIGTERM, the program stops its servers and writes what it has.
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, time.Minute
 	runErr := cmd.Run()
-	// Freeing the blocks of deleted files must not stall the next section.
+	// Freeing the blocks of deleted files must not stall the next run.
 	removeErr := os.RemoveAll(dir)
 	syscall.Sync()
-	var out output
 	err := readJSON(raw, &out)
-	if err == nil {
-		err = s.extract(out, into)
-	}
-	return errors.Join(runErr, context.Cause(ctx), removeErr, err)
+	return out, errors.Join(runErr, context.Cause(ctx), removeErr, err)
 }
 
 func (s *section) pkg() string { return path.Join("tests/bench", s.program) }

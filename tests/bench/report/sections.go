@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// section is one run of a benchmark program, and the figures that the page takes from it.
+// section is a command of a benchmark program, and the figures that the page takes from it.
 type section struct {
 	id, title string
 	// program is a package below tests/bench, or empty for that package itself. quick follows args
@@ -13,6 +13,8 @@ type section struct {
 	program, args, quick string
 	// limit ends a run that hangs.
 	limit time.Duration
+	// repeated is set if the program measures one round, so that it must run once for each. limit is for one run.
+	repeated bool
 	// optional sections are not part of `make bench`.
 	optional bool
 	// members is the cluster size that a recorded run must have, if not 0.
@@ -87,7 +89,7 @@ func writeLoad(rateTarget, cpuTarget float64) []column {
 
 const (
 	soakID          = "soak"
-	quickKube       = "-size 8MB -common 50 -compact-every 1s -duration 2s -settle 1s"
+	quickKube       = "-size 8MB -common 50 -compact-every 1s -duration 2s -settle 1s -rounds 1"
 	quickLoads      = "-rounds 1 -keys 1000 -ops 1000 -one-ops 500 -watch-puts 50 -turns 1 -settle 0"
 	quickNeighbours = "-duration 1s -warmup 200ms -compact-every 300ms -list-size 3MB -writers 3 -listers 2 -pagers 2 -putters 4 -watchers 40 -watch-conns 4"
 )
@@ -104,7 +106,7 @@ var metaLogRows = []row{
 var sections = []section{
 	{
 		id: "kubernetes", title: "Kubernetes workload", program: "kube", limit: 90 * time.Minute, base: "etcd", subject: "hawser", members: 3,
-		args: "-size 500MB -common 500 -compact-every 30s -duration 30s -step 10s", quick: quickKube + " -step 1s -rates 100,200",
+		args: "-size 500MB -common 500 -compact-every 30s -duration 30s -step 10s -rounds 3", quick: quickKube + " -step 1s -rates 100,200",
 		rows: []row{
 			{work: "kube", label: "highest write rate", columns: highestRate.to(1.5)},
 			{work: "kube", label: "CPU per write", columns: cpu.to(0.7)},
@@ -131,7 +133,7 @@ var sections = []section{
 		},
 	},
 	{
-		id: "ranges", title: "Three nodes, 256 B values", limit: 6 * time.Minute, base: "etcd", members: 3,
+		id: "ranges", title: "Three nodes, 256 B values", limit: 6 * time.Minute, repeated: true, base: "etcd", members: 3,
 		args:  "-works random -targets etcd,hawser-1,hawser-4,hawser-64 -members 3 -conns 12 -keys 20000 -random-clients 16,256 -settle 35s",
 		quick: quickLoads,
 		rows: []row{
@@ -152,7 +154,7 @@ var sections = []section{
 		},
 	},
 	{
-		id: "memory", title: "Memory of a small member", limit: 6 * time.Minute, base: "etcd", subject: "hawser-1", members: 3,
+		id: "memory", title: "Memory of a small member", limit: 6 * time.Minute, repeated: true, base: "etcd", subject: "hawser-1", members: 3,
 		args:  "-works random -targets etcd,hawser-1 -members 3 -conns 12 -keys 20000 -random-clients 16 -turns 16 -settle 0 -idle 130s",
 		quick: quickLoads + " -idle 1s",
 		rows: []row{
@@ -172,7 +174,7 @@ var sections = []section{
 		},
 	},
 	{
-		id: "round-trips", title: "Latency with 10 ms between members", program: "roundtrips", limit: 4 * time.Minute, base: "etcd, 3", subject: "3x8",
+		id: "round-trips", title: "Latency with 10 ms between members", program: "roundtrips", limit: 4 * time.Minute, repeated: true, base: "etcd, 3", subject: "3x8",
 		args: "-layouts 3x8 -rows put,get,event,progress,txn-8,busy-put -span 3s", quick: "-span 200ms -settle 200ms",
 		rows: []row{
 			{work: "put", label: "put", columns: latency.to(1.15)},
@@ -184,7 +186,7 @@ var sections = []section{
 		},
 	},
 	{
-		id: "txn-rate", title: "Rate with 10 ms between members", program: "roundtrips", limit: 2 * time.Minute, base: "etcd, 3", subject: "3x8",
+		id: "txn-rate", title: "Rate with 10 ms between members", program: "roundtrips", limit: 2 * time.Minute, repeated: true, base: "etcd, 3", subject: "3x8",
 		args: "-layouts 3x8 -rows txn-rate -span 5s", quick: "-span 200ms -settle 200ms",
 		rows: []row{{work: "txn-rate", label: "transactions over 2 ranges, 24 clients", columns: distantRate.to(1)}},
 	},
@@ -197,8 +199,8 @@ var sections = []section{
 		args: metaLogLoads + " -members 9 -ops 20000 -rounds 3", quick: quickLoads, rows: metaLogRows,
 	},
 	{
-		id: "six-members", title: "Six members", program: "kube", limit: 20 * time.Minute, optional: true, base: "hawser-3", subject: "hawser-6",
-		args: "-size 300MB -range-max 16MiB -members 3,6 -replicas 3 -common 150 -compact-every 10s -duration 40s -settle 5s -search=false", quick: quickKube + " -range-max 2MiB",
+		id: "six-members", title: "Six members", program: "kube", limit: 60 * time.Minute, optional: true, base: "hawser-3", subject: "hawser-6",
+		args: "-size 300MB -range-max 16MiB -members 3,6 -replicas 3 -common 150 -compact-every 10s -duration 40s -settle 5s -search=false -rounds 3", quick: quickKube + " -range-max 2MiB",
 		rows: []row{
 			{work: "kube", label: "busiest node's CPU per write", columns: busiestCPU.to(0.65)},
 			{work: "kube", label: "CPU per write", columns: cpu.to(0)},
@@ -210,7 +212,7 @@ var sections = []section{
 		args: "-size 30GB -soak 30m -common 500 -compact-every 5m", quick: quickKube + " -soak 12s -report-every 2s",
 	},
 	{
-		id: isolationID, title: "Isolation", program: "isolation", limit: 20 * time.Minute, optional: true, members: 3,
+		id: isolationID, title: "Isolation", program: "isolation", limit: 20 * time.Minute, repeated: true, optional: true, members: 3,
 		args: "-baseline bin/releases/740263f/hawser", quick: quickNeighbours,
 	},
 	{
@@ -218,7 +220,7 @@ var sections = []section{
 		args: "-memory -memory-limit-bytes 512MiB", quick: quickNeighbours,
 	},
 	{
-		id: followID, title: "Following", program: "follow", limit: 10 * time.Minute, optional: true, members: 3,
+		id: followID, title: "Following", program: "follow", limit: 10 * time.Minute, repeated: true, optional: true, members: 3,
 		args: "-delay 50ms -memory-limit-bytes 256MiB", quick: "-duration 400ms -clients 8 -small-keys 2000 -large-keys 8000",
 	},
 	// The page has these only if they were recorded.

@@ -83,7 +83,7 @@ func (p *page) isolationTargets() (all []target) {
 		leasesLost += s.LeasesLost
 		all = append(all,
 			atMost(prefix+"p50, relative to no neighbour", runs.slowdown(work), 10),
-			atMost(prefix+"p99", runs.p99Ratio(work), 0.2))
+			atMost(prefix+"p99", runs.p99(work).Ratio, 0.2))
 		if strings.HasPrefix(work, "bulk") {
 			all = append(all, atLeast(prefix+"their throughput, relative to the baseline", runs.throughputRatio(work), 0.7))
 		}

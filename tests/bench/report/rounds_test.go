@@ -1,0 +1,60 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+func TestEverySectionButTheLongOnesHasThreeRounds(t *testing.T) {
+	for _, s := range sections {
+		long := s.id == soakID || s.id == memoryLimitID
+		if !long && s.repeated == strings.Contains(s.args, "-rounds 3") {
+			t.Errorf("%s must either be repeated or have -rounds 3", s.id)
+		}
+	}
+}
+
+func TestAProgramWithoutRoundsIsRepeated(t *testing.T) {
+	enterTree(t, map[string]string{
+		"README.md":           readmeBegin + readmeEnd,
+		"docs/" + resultsFile: "[]",
+		"bin/hawser":          "#!/bin/sh\necho '{}'",
+		// The rates are 100 and 110, 200 and 190, and 300 and 270.
+		"bin/benchmarks/roundtrips": `#!/bin/sh
+for last; do :; done
+mkdir -p bin/bench-results
+echo >> runs
+n=$(wc -l < runs)
+printf '{"results": [{"work": "txn-rate", "target": "etcd, 3", "value": %d}, {"work": "txn-rate", "target": "3x8", "value": %d}]}' \
+	$((100*n)) $((30+80*n)) > $last`,
+	})
+	if err := run(t.Context(), []string{"-run", "txn-rate"}); err != nil {
+		t.Fatal(err)
+	}
+	text, err := os.ReadFile("docs/" + pageFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(t, string(text), "(3 runs)", "| 200/s | 190/s | 0.95x (0.90–1.10, tie) |")
+}
+
+func TestRoundsOfIsolationHideNoFailure(t *testing.T) {
+	var measured []measurement
+	for i, millis := range []float64{300, 100, 200} {
+		loads := []neighbour{{"bulk", 10, 1e7, map[string]int{"too many requests": 2}}}
+		measured = append(measured,
+			measurement{Work: "bulk", Target: "etcd", Seconds: 10, P99Millis: 1000},
+			measurement{Work: "bulk", Target: "hawser", Seconds: 10, P50Millis: 5, P99Millis: millis, LeasesLost: i % 2, PeakMiB: millis, Loads: loads})
+	}
+	expect(t, render(t, isolationID, measured...),
+		"| 200.0 ms (100.0–300.0) | 0 | 1 | 1.0 MB/s | 6 | 0 | 300 MiB |", "| 1,000 ms | 200 ms, by round 0.20x (0.10–0.30) |")
+}
+
+func TestRoundsOfFollowingKeepTheLongestLag(t *testing.T) {
+	var measured []measurement
+	for _, v := range []float64{100, 300, 200} {
+		measured = append(measured, measurement{Work: "half", Target: "follower", Operations: v, Seconds: 1, ServerMicros: v, P99Millis: v, MaxMillis: 4 * v})
+	}
+	expect(t, render(t, followID, measured...), "| 200 (100–300) | 200 µs (100–300) |", "| 200 ms (100–300) | 1,200 ms |", "under 1 s | missed |")
+}
