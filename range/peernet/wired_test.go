@@ -105,6 +105,8 @@ type wired struct {
 	streams []net.Listener
 	// cut refuses connections between nodes 1 and 2.
 	cut bool
+	// probing makes the nodes probe on each tick, instead of being quiet.
+	probing bool
 	// election2 is the election timeout of node 2, if it differs.
 	election2 time.Duration
 }
@@ -112,12 +114,16 @@ type wired struct {
 func wireAddress(id uint64) string { return fmt.Sprintf("node%d:1", id) }
 
 func (w *wired) start(t *testing.T, members uint64) *wired {
-	w.t, w.ports = t, map[string]*wirePort{}
+	w.t = t
+	if w.ports == nil {
+		w.ports = map[string]*wirePort{}
+	}
 	t.Cleanup(func() { w.pace.Store(0); w.box.Close(); <-time.After(time.Minute) })
 	for id := range members + 1 {
 		cfg := Config{ClusterID: 0xc1, NodeID: id, ElectionTimeout: testElection, Proxy: noProxy}
 		cfg.Dial = func(_ context.Context, _, address string) (net.Conn, error) { return w.connect(id, address) }
-		if beQuiet(&cfg); id == 2 && w.election2 != 0 {
+		cfg.Quiet = func() bool { return !w.probing }
+		if id == 2 && w.election2 != 0 {
 			cfg.ElectionTimeout = w.election2
 		}
 		n, port := New(cfg), &wirePort{ctx: t.Context(), backlog: make(chan net.Conn, 1000)}
