@@ -86,7 +86,7 @@ func (c *tenantCopy) awaitLoadTurn(t *background.Task) (end func(), _ error) {
 func (c *tenantCopy) holdsRequests() bool { return c.s.Cluster.State().GetMode() == modePromoting }
 
 func (c *tenantCopy) pacer(t *background.Task) (rest func()) {
-	pacer := tenantcopy.NewPacer(t, c.target.Node)
+	pacer := c.target.Pacer(t)
 	return func() {
 		if !c.holdsRequests() {
 			pacer.Rest()

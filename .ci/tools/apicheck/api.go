@@ -34,8 +34,6 @@ type declaration struct {
 	text string
 	// hidden are the types in text that the program cannot name, in order.
 	hidden []*types.Named
-	// inputs are the types to which the parameters of a function point.
-	inputs []types.Type
 }
 
 // api collects declarations by name.
@@ -79,24 +77,13 @@ func (a *api) addObject(name string, o types.Object) {
 	case *types.Const:
 		a.add(name, "const "+a.text(o.Type()))
 	case *types.Func: // may become a variable
-		a.addFunc(name, o.Type().(*types.Signature))
+		a.add(name, a.text(o.Type()))
 	case *types.Var:
 		a.add(name, a.text(o.Type()))
 		a.add(name+" (assignable)", "")
 	case *types.TypeName:
 		a.addType(name, o.Type())
 	}
-}
-
-func (a *api) addFunc(name string, s *types.Signature) {
-	a.add(name, a.text(s))
-	d := a.declarations[name]
-	for param := range s.Params().Variables() {
-		if p, ok := param.Type().(*types.Pointer); ok {
-			d.inputs = append(d.inputs, p.Elem())
-		}
-	}
-	a.declarations[name] = d
 }
 
 func (a *api) addType(name string, t types.Type) {

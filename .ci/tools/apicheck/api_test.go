@@ -70,6 +70,8 @@ func TestInternalTypes(t *testing.T) {
 		{"new leak", useT + "; var V []q.U", withT, "p.V: exposes internal/q.U"},
 		{"leak through an exposed type", useT, withT + "; type W int; func (U) N(W) {}", "internal/q.U.N: exposes internal/q.W"},
 		{"new method of an exposed type", useT, withT + "; func (U) N(T) {}", ""},
+		{"alias of an exposed type", useT + "; type T = q.T", withT, ""},
+		{"leak through that alias", useT + "; type T = q.T", withT + "; type W int; func (T) N(W) {}", "internal/q.T.N: exposes internal/q.W"},
 		{"alias", useT + "; var V []q.U; type U = q.U", withT, ""},
 	} {
 		current := compile(t, `import "internal/q";`+tc.p, tc.q)
@@ -82,10 +84,12 @@ func TestInternalTypes(t *testing.T) {
 	}
 }
 
-func TestTypeThatIsOnlyTakenMayChange(t *testing.T) {
-	for f, breaks := range map[string]bool{"func F(*t) {}": false, "func F(v *t) *t { return v }": true, "func F(func(*t)) {}": true} {
+func TestTypeThatIsOnlyTakenKeepsItsMembers(t *testing.T) {
+	// A program reaches the field without naming its type.
+	compile(t, `import "q"; func arg[T any](func(*T)) *T { return new(T) }; var _ = arg(q.F).A`, "func F(*t) {}; type t struct{ A int }")
+	for _, f := range []string{"func F(*t) {}", "func F(v *t) *t { return v }", "func F(func(*t)) {}"} {
 		got, _ := compare(compile(t, f+"; type t struct{ A int }", ""), compile(t, f+"; type t struct{}", ""))
-		if (len(got) > 0) != breaks {
+		if !slices.Contains(got, "p.t.A: removed") {
 			t.Errorf("%s: got %q", f, got)
 		}
 	}

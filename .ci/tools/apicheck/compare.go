@@ -48,12 +48,7 @@ func (c *comparison) declarations(old, now map[string]declaration) {
 		default:
 			for i, t := range was.hidden {
 				c.sameSuccessor(name, t, is.hidden[i])
-				// A pointer that a function only takes gives its caller no value to use.
-				if at := slices.Index(was.inputs, types.Type(t)); at >= 0 {
-					was.inputs = slices.Delete(was.inputs, at, at+1)
-				} else {
-					c.hiddenType(t, is.hidden[i])
-				}
+				c.hiddenType(t, is.hidden[i])
 			}
 		}
 	}
@@ -91,18 +86,21 @@ func unreleased(old, now map[string]declaration) map[string]declaration {
 // newLeaks returns the unreleased declarations that use an internal type for which no package has an exported alias.
 // A new member of an exposed internal type counts if it exposes a further one.
 func newLeaks(released, current map[string]*types.Package) (leaks []string) {
+	added, c := unreleased(describe(released, nil), describe(current, nil)), newComparison(released, current)
+	exposed := slices.Collect(maps.Values(c.successors))
 	aliased := make(map[*types.TypeName]bool)
-	for _, p := range current {
+	for path, p := range current {
 		for _, name := range p.Scope().Names() {
 			if alias, ok := p.Scope().Lookup(name).(*types.TypeName); ok && alias.Exported() {
 				if named, ok := types.Unalias(alias.Type()).(*types.Named); ok {
 					aliased[named.Obj()] = true
+					if slices.Contains(exposed, named.String()) { // Only its members in c.added are new.
+						added = unreleased(describeType(path+"."+name, named, nil), added)
+					}
 				}
 			}
 		}
 	}
-	added, c := unreleased(describe(released, nil), describe(current, nil)), newComparison(released, current)
-	exposed := slices.Collect(maps.Values(c.successors))
 	for name, d := range c.added {
 		d.hidden = slices.DeleteFunc(d.hidden, func(t *types.Named) bool { return slices.Contains(exposed, t.String()) })
 		added[name] = d

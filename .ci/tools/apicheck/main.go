@@ -3,9 +3,8 @@
 //	apicheck RELEASE_DIR MODULE_DIR
 //
 // It leaves out commands and the packages under tests/ and internal/. It does compare the fields and methods of the
-// internal types that exported declarations expose, and rejects a new declaration that exposes one. It does not
-// compare those of a type that functions only take by pointer: a program can make such a value only through
-// reflection or an inferred type parameter.
+// internal types that exported declarations expose, and rejects a new declaration that exposes one. That includes a
+// type that functions only take, because a program can make a value of it through an inferred type parameter.
 //
 // golang.org/x/exp/apidiff does not fit,
 // because it reports every type that has moved to another package and left an alias.

@@ -29,8 +29,8 @@ const (
 	slice = time.Millisecond
 )
 
-// NewPacer returns the pacer for a task that downloads, loads or compares a whole source beside other tenants.
-func NewPacer(t *background.Task, n *Node) *pacing.Pacer {
+// Pacer returns the pacer for a task that downloads, loads or compares a whole source beside other tenants.
+func (n *Node) Pacer(t *background.Task) *pacing.Pacer {
 	return pacing.New(slice, t.Now, func(worked time.Duration) {
 		if rest := n.Admission.Yield(worked); rest > 0 {
 			t.Sleep(rest)
@@ -56,7 +56,7 @@ func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options, how
 	keys := liveKeys{scratch.NewSorter(opts.Space, min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))}
 	defer keys.Close() // Only scratch space is at stake.
 	opts.Progress(load.Progress{Stage: load.Reading})
-	if err := keys.read(t, s, NewPacer(t, c.node)); err != nil {
+	if err := keys.read(t, s, c.node.Pacer(t)); err != nil {
 		return err
 	}
 	return c.change(t, func() error {
@@ -84,7 +84,7 @@ func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options, how
 
 // survey measures a snapshot, and checks that it continues the copy's history.
 func (c *Copy) survey(t *background.Task, s *load.Snapshot, keys liveKeys, how Circumstances) (Size, error) {
-	size, pacer := Size{Revision: s.Revision, Leases: int64(len(s.Leases))}, NewPacer(t, c.node)
+	size, pacer := Size{Revision: s.Revision, Leases: int64(len(s.Leases))}, c.node.Pacer(t)
 	check := continuity{compacted: s.Compacted}
 	if check.copied, _ = c.Checkpoint(); check.copied > 0 {
 		check.copy = c.listing(t, 0)
@@ -133,7 +133,7 @@ func (c *Copy) prepare(t *background.Task, size Size, how Circumstances) error {
 
 // fill writes the differences from a snapshot.
 func (c *Copy) fill(t *background.Task, keys liveKeys, size Size, report func(load.Progress)) error {
-	loader, pacer := c.replacer(t, size.Revision), NewPacer(t, c.node)
+	loader, pacer := c.replacer(t, size.Revision), c.node.Pacer(t)
 	progress, reported := load.Progress{Stage: load.Applying, Total: size.Bytes}, int64(-reportBytes)
 	if err := keys.each(func(key importmark.Change) error {
 		if key.Version == 0 {

@@ -45,14 +45,14 @@ func (e UnfitError) Error() string { return string(e) }
 func unfit(format string, args ...any) error { return UnfitError(fmt.Sprintf(format, args...)) }
 
 // Sequencer is the node's session with the sequencer.
-type Sequencer = interface {
+type Sequencer interface {
 	ingest.Sequencer
 	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
 	GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 }
 
 // Node is what all the copies on one node share. It is safe for concurrent use. It is public as
-// follow.TenantNode, so its fields and methods use no type that only this package can name.
+// follow.TenantNode, so its fields and methods must stay compatible.
 type Node struct {
 	Sequencer Sequencer
 	Router    *router.Router
@@ -103,7 +103,7 @@ func (n *Node) BeginLoad(now time.Time) (end func(), ok bool) {
 }
 
 // Size describes a source. Bytes counts its live keys and their values.
-type Size = struct{ Revision, Keys, Bytes, Leases int64 }
+type Size struct{ Revision, Keys, Bytes, Leases int64 }
 
 // CheckRoom returns an UnfitError if a source is too large for a tenant, or its revision for the cluster.
 func (n *Node) CheckRoom(tenant *placementpb.Tenant, s Size) error {
