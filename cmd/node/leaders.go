@@ -30,6 +30,10 @@ func wireLeaders(c *Core) {
 		Voters:            func(rangeID uint64) []*rangepb.Replica { return c.Cluster.Descriptor(rangeID).Voters() },
 		Sequencer:         c.Meta.Leader,
 		TransferSequencer: func(done func(error)) { c.Placement.Transfer(0, done) },
+		Copying: func(rangeID uint64) bool {
+			incoming, _ := c.Cluster.Descriptor(rangeID).Move()
+			return incoming.GetLearner()
+		},
 		FastOn: func() []uint64 {
 			if !feature.FastRangeReports.In(c.Version.Current()) {
 				return nil

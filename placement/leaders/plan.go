@@ -28,6 +28,9 @@ func (b *Balancer) followPlan(t *background.Task, moved func(error)) {
 		}
 		if plan == nil {
 			plan = planner.NewLeaders(cfg.Plan)
+			if cfg.Copying != nil {
+				plan.SpareCopies(cfg.Copying)
+			}
 		}
 		if cfg.FastOn != nil {
 			plan.GatherOnlyFast(cfg.FastOn())

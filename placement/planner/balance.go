@@ -189,7 +189,7 @@ func (b *balancer) choose(from, to *Member, score func(*Range) float64) int {
 	best, bestScore := -1, 0.0
 	for _, i := range b.ranges(from) {
 		r := &b.Ranges[i]
-		if !b.free[i] || r.Bytes > to.Room || from.Excess <= 0 && !b.canSend(r) {
+		if !b.free[i] || r.Bytes > to.Room || from.Excess <= 0 && (!b.canSend(r) || b.sharesRoute(r, to)) {
 			continue
 		}
 		if s := score(r); s > bestScore && r.Desc.ReplicaOn(to.NodeID) == nil && b.keepsZones(r.Desc, from, to) {

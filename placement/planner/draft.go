@@ -64,9 +64,9 @@ type draft struct {
 	pairs    int
 }
 
-// newDraft copies the placement of a step. It ignores the partners of ranges that are changing, or
-// that an operator has placed.
-func newDraft(s *step) *draft {
+// newDraft copies the placement of a step, as it will be when some goals are reached. It ignores the
+// partners of other ranges that are changing, or that an operator has placed.
+func newDraft(s *step, goals []Action) *draft {
 	n := len(s.layout.members)
 	d := &draft{
 		ranges: s.Ranges, members: slices.Clone(s.layout.members), zones: make([]int, n), byNodes: map[nodes]*copyset{},
@@ -80,9 +80,14 @@ func newDraft(s *step) *draft {
 		}
 	}
 	d.limit = newPartnerLimit(holders, s.layout.voters)
+	pursued := make([]bool, len(s.Ranges))
+	for _, a := range goals {
+		pursued[a.Range] = true
+		d.fixAtGoal(s.layout, &s.Ranges[a.Range], a.Goal)
+	}
 	for i := range s.Ranges {
 		r := &s.Ranges[i]
-		if !s.movable(i) && (!s.layout.Steady(&r.Group) || s.layout.AllHeard(r.Desc)) {
+		if pursued[i] || !s.movable(i) && (!s.layout.Steady(&r.Group) || s.layout.AllHeard(r.Desc)) {
 			continue
 		}
 		set := nodes{size: uint16(len(r.Desc.Replicas))}
@@ -98,6 +103,29 @@ func newDraft(s *step) *draft {
 		}
 	}
 	return d
+}
+
+// fixAtGoal counts a range at its goal, from where the draft cannot move it. The layout has counted
+// its current move as finished.
+func (d *draft) fixAtGoal(l Layout, r *Range, goal *Goal) {
+	from, to := r.PendingMove()
+	for _, replica := range r.Desc.Replicas {
+		if node := replica.NodeId; node != from && !slices.Contains(goal.nodes, node) {
+			d.members[l.index[node]].add(&r.Group, r.Load, -1)
+		}
+	}
+	set := nodes{size: uint16(len(goal.nodes))}
+	for at, node := range goal.nodes {
+		set.at[at] = uint16(l.index[node])
+		if m := &d.members[set.at[at]]; node != to && r.Desc.ReplicaOn(node) == nil {
+			m.add(&r.Group, r.Load, 1)
+			m.Room -= r.Bytes
+		}
+	}
+	slices.Sort(set.all())
+	c := d.copyset(set)
+	c.fixed = true
+	d.link(c)
 }
 
 // copyset returns the copyset of some members, which may be empty.

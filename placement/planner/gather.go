@@ -97,7 +97,7 @@ func (l *Leaders) belongsAtHome(voters []*rangepb.Replica) bool {
 func (l *Leaders) nextToHome(led []share, replicas func(uint64) []*rangepb.Replica) (Move, bool) {
 	for _, s := range led {
 		for _, id := range s.ranges {
-			if _, kept := l.kept[id]; !kept && s.node != l.home && l.belongsAtHome(replicas(id)) {
+			if s.node != l.home && l.belongsAtHome(replicas(id)) && !l.stays(id) {
 				return Move{RangeID: id, From: s.node, To: l.home}, true
 			}
 		}
@@ -110,7 +110,7 @@ func (l *Leaders) nextFromHome(led []share, replicas func(uint64) []*rangepb.Rep
 	home := led[slices.Index(l.nodes, l.home)]
 	for _, id := range home.ranges {
 		voters := replicas(id)
-		if _, kept := l.kept[id]; kept || l.belongsAtHome(voters) {
+		if l.belongsAtHome(voters) || l.stays(id) {
 			continue
 		}
 		fewest := len(home.ranges) - 1

@@ -11,7 +11,7 @@ import (
 // With copysets, a range may have to move several replicas, and a member may have to take bytes
 // before it gives others away. Single moves then do not each improve the cluster. So a search
 // (regroup.go) gives ranges goals, and the next search waits until all are reached or given up.
-// A saturated cluster does not wait for the last few (nearlyReached).
+// A saturated cluster cannot wait for its slowest copy. It searches on, from where the goals will lead.
 
 // KindGoal is the kind of an Action that the caller must pass to the next plan, as Range.Goal. A
 // plan lists every goal that still holds. Forgetting goals is safe, and may waste moves.
@@ -35,8 +35,8 @@ func (b *balancer) pursueGoals() {
 			goals = append(goals, Action{Kind: KindGoal, Range: i, Goal: r.Goal})
 		}
 	}
-	if b.nearlyReached(goals) && !b.evacuating() && !b.awaitsSplits() {
-		goals = append(goals, regroup(b)...)
+	if (len(goals) == 0 || len(b.heat.strained) > 0) && !b.evacuating() && !b.awaitsSplits() {
+		goals = append(goals, regroup(b, goals)...)
 	}
 	// A range on its way has partners that it should not keep, so the nearest go first. Under load the
 	// farthest do: after its first move a range can be led by a fresh member, which then sends the other copies.
@@ -50,7 +50,7 @@ func (b *balancer) pursueGoals() {
 			if !b.free[a.Range] || b.saturated() || !b.canSend(r) || a.Goal.distance(r.Desc) != distance {
 				continue
 			}
-			if from, to := b.nextMove(r, a.Goal); b.canReceive(to) && to.Room >= r.Bytes {
+			if from, to := b.nextMove(r, a.Goal); b.canReceive(to) && !b.sharesRoute(r, to) && to.Room >= r.Bytes {
 				b.move(a.Range, from, to, a.Goal.reason)
 			}
 		}
@@ -61,17 +61,7 @@ func (b *balancer) pursueGoals() {
 // outdated reports whether a range's goal was found for another load. All parts of a range that is
 // about to split would inherit it, and go to the same members.
 func (b *balancer) outdated(r *Range) bool {
-	return b.awaitsSplits() || b.exceedsMember(r) && !r.Indivisible
-}
-
-// maxStragglers is how many moving ranges a saturated cluster does not wait for. One large copy can take
-// longer than all others together.
-const maxStragglers = 2
-
-// nearlyReached reports whether the next search is due. It leaves the ranges alone that are moving.
-func (b *balancer) nearlyReached(goals []Action) bool {
-	waits := func(a Action) bool { return b.free[a.Range] }
-	return len(goals) == 0 || len(b.heat.strained) > 0 && len(goals) <= maxStragglers && !slices.ContainsFunc(goals, waits)
+	return b.loadHasShifted() || b.exceedsMember(r) && !r.Indivisible
 }
 
 func countTakers(members []Member) (takers int) {
@@ -111,11 +101,12 @@ func (b *balancer) goalHolds(r *Range) bool {
 
 // nextMove returns the move towards a goal that keeps the range's zones and has the emptiest
 // destination, or nil and nil. Over full links the leader's replica goes first, because its successor
-// then sends the other copies.
+// then sends the other copies, and it goes to a member that can take it now.
 func (b *balancer) nextMove(r *Range, g *Goal) (from, to *Member) {
 	relieves := func(m *Member) int { return count(b.heat.linkFull && m.NodeID == r.Leader) }
+	blocked := func(m *Member) int { return count(b.heat.linkFull && (!b.canReceive(m) || b.sharesRoute(r, m))) }
 	better := func(source, m *Member) bool {
-		return to == nil || cmp.Or(relieves(source)-relieves(from), cmp.Compare(source.Bytes-m.Bytes, from.Bytes-to.Bytes)) > 0
+		return to == nil || cmp.Or(relieves(source)-relieves(from), blocked(to)-blocked(m), cmp.Compare(source.Bytes-m.Bytes, from.Bytes-to.Bytes)) > 0
 	}
 	for _, replica := range r.Desc.Replicas {
 		if slices.Contains(g.nodes, replica.NodeId) {

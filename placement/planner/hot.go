@@ -101,6 +101,10 @@ func (h *heat) bulky(r *Range) bool {
 // without it would have to be corrected by further copies.
 func (s *step) awaitsSplits() bool { return s.dividing > s.heat.total/4 }
 
+// loadHasShifted reports whether one range alone has that much. No search begins in that state, so all
+// goals are from before.
+func (s *step) loadHasShifted() bool { return s.coarsest > s.heat.total/4 }
+
 // overloads reports whether load would go to a saturated member from one that is not even busy, as
 // with a smaller machine.
 func overloads(fromPercent, toPercent int) bool {

@@ -48,7 +48,7 @@ func TestTheLeadersReplicaLeavesAFullLinkFirst(t *testing.T) {
 	}
 	var sources []uint64
 	for _, a := range Plan(&m.Cluster) {
-		if a.Kind == placementpb.PlacementJob_KIND_MOVE {
+		if a.Kind == placementpb.PlacementJob_KIND_MOVE && a.Range < 3 {
 			sources = append(sources, a.From)
 		}
 	}
@@ -102,5 +102,47 @@ func TestColdDataStaysWhileHotRangesSpread(t *testing.T) {
 	m.wantEven(m.usage(), loadOf, loadBand)
 	if after := m.Ranges[0].Desc; after != before {
 		t.Errorf("the large range has moved to %v", after.Replicas)
+	}
+}
+
+func TestASearchCountsRangesAtTheirGoals(t *testing.T) {
+	m := crowded(t, 9)
+	first := Plan(&m.Cluster)
+	m.apply(first)
+	for _, a := range Plan(&m.Cluster) {
+		if a.Kind == KindGoal && !slices.Contains(first, a) {
+			t.Errorf("under the same load, range %d gets the goal %d", a.Range, a.Goal.nodes)
+		}
+	}
+}
+
+func TestCopiesOfOneLeaderGoToDifferentMembers(t *testing.T) {
+	for _, members := range []int{4, 9} {
+		m := crowded(t, members)
+		for i := range m.Ranges {
+			m.Ranges[i].Leader = 1
+			m.Ranges[i].Goal = &Goal{nodes: []uint64{2, 3, 4}, reason: rangepb.MoveReason_MOVE_REASON_LOAD, takers: members}
+		}
+		moves := slices.DeleteFunc(Plan(&m.Cluster), func(a Action) bool { return a.Kind != placementpb.PlacementJob_KIND_MOVE })
+		if len(moves) != 1 {
+			t.Errorf("%d members: the moves are %v", members, moves)
+		}
+	}
+}
+
+func TestGoalsOutlastSplitsButNotAShiftOfTheLoad(t *testing.T) {
+	for _, c := range []struct {
+		loads []float64
+		keeps bool
+	}{{[]float64{300, 300, 300}, true}, {[]float64{900}, false}} {
+		m := crowded(t, 9)
+		goal := &Goal{nodes: []uint64{4, 5, 6}, reason: rangepb.MoveReason_MOVE_REASON_LOAD, takers: 9}
+		m.Ranges[0].Goal = goal
+		for i, work := range c.loads {
+			m.Ranges[1+i].Load = work
+		}
+		if kept := slices.Contains(Plan(&m.Cluster), Action{Kind: KindGoal, Goal: goal}); kept != c.keeps {
+			t.Errorf("beside loads of %.0f, kept = %t", c.loads, kept)
+		}
 	}
 }

@@ -73,13 +73,25 @@ type Leaders struct {
 	// steppedAt is the time of the last step by load, and followUp its second move, or zero.
 	steppedAt time.Time
 	followUp  Move
+	// copying reports whether a range is being copied to a new replica.
+	copying func(rangeID uint64) bool
 	gathering
 }
 
 // NewLeaders returns a plan that has seen nothing yet.
 func NewLeaders(cfg Config) *Leaders {
 	cfg.EnsureDefaults()
-	return &Leaders{cfg: cfg, kept: make(map[uint64]uint64)}
+	return &Leaders{cfg: cfg, kept: make(map[uint64]uint64), copying: func(uint64) bool { return false }}
+}
+
+// SpareCopies leaves a range with its leader while copying reports true for it, because another
+// leader would begin the copy again.
+func (l *Leaders) SpareCopies(copying func(rangeID uint64) bool) { l.copying = copying }
+
+// stays reports whether a range must keep its leader for now.
+func (l *Leaders) stays(rangeID uint64) bool {
+	_, kept := l.kept[rangeID]
+	return kept || l.copying(rangeID)
 }
 
 // Observe takes how the nodes are that answer at a moment, by id, and who has replicas of a
@@ -195,8 +207,7 @@ func (l *Leaders) next(led []share, replicas func(uint64) []*rangepb.Replica) (M
 	})
 	for _, p := range pairs {
 		for _, id := range p.from.ranges {
-			_, kept := l.kept[id]
-			if !kept && slices.ContainsFunc(replicas(id), func(r *rangepb.Replica) bool { return r.GetNodeId() == p.to.node }) {
+			if !l.stays(id) && slices.ContainsFunc(replicas(id), func(r *rangepb.Replica) bool { return r.GetNodeId() == p.to.node }) {
 				return Move{RangeID: id, From: p.from.node, To: p.to.node}, true
 			}
 		}

@@ -121,14 +121,18 @@ type step struct {
 	incoming map[uint64]traffic
 	// outgoing counts the moves that may still need a snapshot, by leader.
 	outgoing map[uint64]int
-	unsized  int
+	// routes has the leader and the destination of each move.
+	routes  map[route]bool
+	unsized int
 	// repairing is set while some range is being repaired, or could be. No optional move begins.
 	repairing bool
 	heat      heat
-	// dividing is the load of the hot ranges that are about to be split.
-	dividing float64
-	actions  []Action
+	// dividing is the load of the hot ranges that are about to be split, and coarsest that of the hottest.
+	dividing, coarsest float64
+	actions            []Action
 }
+
+type route struct{ leader, to uint64 }
 
 type traffic struct {
 	ranges int
@@ -138,7 +142,7 @@ type traffic struct {
 func newStep(c *Cluster, paced bool) *step {
 	s := &step{
 		Cluster: c, layout: c.Layout(), paced: paced,
-		free: make([]bool, len(c.Ranges)), incoming: map[uint64]traffic{}, outgoing: map[uint64]int{},
+		free: make([]bool, len(c.Ranges)), incoming: map[uint64]traffic{}, outgoing: map[uint64]int{}, routes: map[route]bool{},
 	}
 	allHeard := !slices.ContainsFunc(c.Members, func(m Member) bool { return !m.Heard })
 	for i := range c.Ranges {
@@ -200,6 +204,7 @@ func (s *step) split() {
 		if hot && r.Load > coarseFactor*s.heat.limit && !r.Indivisible && s.free[i] {
 			s.free[i] = false
 			s.dividing += r.Load
+			s.coarsest = max(s.coarsest, r.Load)
 		}
 		switch {
 		case !r.Measured || r.Merging || r.SplitOrdered:
@@ -289,11 +294,18 @@ func (s *step) canSend(r *Range) bool {
 	return !s.paced || !s.heat.busy || r.Leader == 0 || s.outgoing[r.Leader] < maxOutgoing
 }
 
+// sharesRoute reports whether a copy of a range to a member would use the connections of another one,
+// while links are full. Connections share a link evenly, so both would take twice as long.
+func (s *step) sharesRoute(r *Range, to *Member) bool {
+	return s.paced && s.heat.linkFull && r.Leader != 0 && s.routes[route{r.Leader, to.NodeID}]
+}
+
 // noteMove counts a move against the limits of the work in progress.
 func (s *step) noteMove(r *Range, to uint64) {
 	if replica := r.Desc.ReplicaOn(to); replica == nil || replica.Learner && !slices.Contains(r.CaughtUp, to) {
 		s.outgoing[r.Leader]++
 	}
+	s.routes[route{r.Leader, to}] = true
 	t := s.incoming[to]
 	s.moves, s.incoming[to] = s.moves+1, traffic{t.ranges + 1, t.bytes + r.Bytes}
 }

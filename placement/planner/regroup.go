@@ -70,13 +70,13 @@ type option struct {
 	strangers int
 }
 
-// regroup returns the goals that keep the limit of partners and balance the members.
-func regroup(b *balancer) []Action {
+// regroup returns the goals that, beside those already pursued, keep the limit of partners and balance the members.
+func regroup(b *balancer, pursued []Action) []Action {
 	floor := 0.0
 	if !b.Thorough {
 		floor = float64(b.MaxBytes / minBytesDivisor)
 	}
-	g := &regrouper{draft: newDraft(b.step), heat: &b.heat, dropped: map[nodes]bool{}, values: make([]float64, len(b.Members))}
+	g := &regrouper{draft: newDraft(b.step, pursued), heat: &b.heat, dropped: map[nodes]bool{}, values: make([]float64, len(b.Members))}
 	g.measures = [2]measure{
 		{func(m *Member) float64 { return float64(m.Bytes) }, b.all.bytes, b.bytesScale, max(bytesBand*b.all.bytes, floor/2), max(minBytesGap*b.all.bytes, floor), max(strangerGap*b.all.bytes, floor), rangepb.MoveReason_MOVE_REASON_BYTES},
 		{func(m *Member) float64 { return m.Load }, b.all.load, b.loadScale, max(b.heat.tolerance()*loadBand*b.all.load, b.loadFloor/2), max(b.loadGap/2, b.loadFloor), b.loadGap, rangepb.MoveReason_MOVE_REASON_LOAD},

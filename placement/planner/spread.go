@@ -21,6 +21,8 @@ const (
 	settleTime   = 30 * time.Second
 	// sequencerShare of all load stands for the grants and cuts on the sequencer's node.
 	sequencerShare = 0.015
+	// copyShare of the mean stands for each copy that a node sends while links are the limit.
+	copyShare = 0.6
 	// chainRanges is how many of a node's heaviest ranges are tried in steps of two moves.
 	chainRanges = 16
 )
@@ -31,6 +33,8 @@ type burden struct {
 	peak   load.Peak
 	sum    float64
 	ranges []weighted
+	// copies counts the ranges that it sends to new replicas.
+	copies int
 }
 
 type weighted struct {
@@ -78,7 +82,8 @@ func (l *Leaders) nextByLoad(now time.Time, led []share, loads map[uint64]*place
 	return Move{}, idle, false
 }
 
-// burdens divides what each node leads into the ranges with writes and those without.
+// burdens divides what each node leads into the ranges with writes and those without. A burden includes
+// the sequencer and the copies, so that their nodes lead less.
 func (l *Leaders) burdens(led []share, loads map[uint64]*placementpb.NodeLoad, replicas func(uint64) []*rangepb.Replica) (nodes []*burden, idle []share) {
 	byNode, total := map[uint64]*burden{}, 0.0
 	for _, s := range led {
@@ -91,12 +96,13 @@ func (l *Leaders) burdens(led []share, loads map[uint64]*placementpb.NodeLoad, r
 			if _, leads := slices.BinarySearch(s.ranges, r.RangeId); !leads {
 				continue
 			}
+			b.copies += count(l.copying(r.RangeId))
 			if !(r.WriteLoad > 0) {
 				rest.ranges = append(rest.ranges, r.RangeId)
 				continue
 			}
 			w := weighted{id: r.RangeId, load: float64(r.WriteLoad)}
-			_, kept := l.kept[w.id]
+			kept := l.stays(w.id)
 			for _, voter := range replicas(w.id) {
 				if to := byNode[voter.GetNodeId()]; !kept && to != nil && to != b && !loads[to.node].Leaving && !overloads(b.peak.Percent, to.peak.Percent) {
 					w.takers = append(w.takers, to)
@@ -112,6 +118,11 @@ func (l *Leaders) burdens(led []share, loads map[uint64]*placementpb.NodeLoad, r
 	}
 	if home := byNode[l.home]; home != nil {
 		home.sum += sequencerShare * total
+	}
+	if slices.ContainsFunc(nodes, func(b *burden) bool { return b.peak.Resource == load.Link }) {
+		for _, b := range nodes {
+			b.sum += copyShare * float64(min(b.copies, maxOutgoing)) * total / float64(len(nodes))
+		}
 	}
 	return nodes, idle
 }
