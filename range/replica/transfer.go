@@ -53,7 +53,7 @@ type transfer struct {
 	phase    transferPhase
 	// to is the node that was asked for, 0 for any; heir the replica that was chosen.
 	to, heir uint64
-	// began is the tick in which it was asked for.
+	// began is the tick in which it was asked for, and then that of the offer.
 	began uint64
 	done  []func(error)
 }
@@ -159,7 +159,9 @@ func (t *transfer) step(tick uint64, has hands) error {
 	if _, _, caughtUp := g.Heir(t.heir); !caughtUp {
 		return nil
 	}
-	t.phase = transferOffered
+	// The heir gets a whole election timeout. If it campaigned after this leader went on, the writes
+	// since then would have an unknown fate.
+	t.phase, t.began = transferOffered, tick
 	return g.TransferLeader(t.heir)
 }
 
