@@ -2,7 +2,6 @@ package linkqueue
 
 import (
 	"net"
-	"slices"
 	"time"
 )
 
@@ -37,7 +36,8 @@ func (s *socket) limit(linkRate float64) {
 	}
 }
 
-// limitedConn writes in pieces while its socket is limited, because the kernel checks only between two writes.
+// limitedConn writes in separate pieces while its socket is limited. The kernel checks the limit only
+// when it begins a packet, and would let one that waits grow to 64 KiB.
 type limitedConn struct {
 	*net.TCPConn
 	socket *socket
@@ -48,8 +48,8 @@ func (c limitedConn) Write(b []byte) (written int, _ error) {
 	if size == 0 || len(b) <= size {
 		return c.TCPConn.Write(b)
 	}
-	for piece := range slices.Chunk(b, size) {
-		n, err := c.TCPConn.Write(piece)
+	for written < len(b) {
+		n, err := writeRecord(c.socket.conn, b[written:min(written+size, len(b))])
 		written += n
 		if err != nil {
 			return written, err

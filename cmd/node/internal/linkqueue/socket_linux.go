@@ -1,6 +1,8 @@
 package linkqueue
 
 import (
+	"cmp"
+	"os"
 	"syscall"
 	"time"
 
@@ -39,4 +41,18 @@ func limitBuffer(conn syscall.RawConn, size int) bool {
 func limitUnsent(conn syscall.RawConn, size int) {
 	// Without it, a full link only takes longer to calm down.
 	_ = conn.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, size) })
+}
+
+// writeRecord writes at least a part of b, to which the kernel appends no later bytes.
+func writeRecord(conn syscall.RawConn, b []byte) (written int, _ error) {
+	var failure error
+	err := conn.Write(func(fd uintptr) (done bool) {
+		for {
+			written, failure = unix.SendmsgN(int(fd), b, nil, nil, unix.MSG_EOR|unix.MSG_NOSIGNAL)
+			if failure != unix.EINTR {
+				return failure != unix.EAGAIN
+			}
+		}
+	})
+	return written, cmp.Or(err, os.NewSyscallError("sendmsg", failure))
 }

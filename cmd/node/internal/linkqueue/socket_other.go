@@ -2,10 +2,15 @@
 
 package linkqueue
 
-import "syscall"
+import (
+	"errors"
+	"syscall"
+)
 
 func read(syscall.RawConn) (_ state, ok bool) { return state{}, false }
 
 func limitBuffer(syscall.RawConn, int) bool { return false }
 
 func limitUnsent(syscall.RawConn, int) {}
+
+func writeRecord(syscall.RawConn, []byte) (int, error) { return 0, errors.ErrUnsupported }
