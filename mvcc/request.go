@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -25,6 +26,16 @@ type Request struct {
 	Abandoned *atomic.Bool
 	// Stages, if not nil, records where the request's time goes. This package only carries it.
 	Stages *stages.Record
+	// Stopwatch, if not nil, has run since the request's timeout began. This package only carries it.
+	Stopwatch interface{ Elapsed() time.Duration }
+}
+
+// Age returns how much of the request's timeout has passed, or 0 if that is unknown.
+func (r *Request) Age() time.Duration {
+	if r.Stopwatch == nil {
+		return 0
+	}
+	return max(r.Stopwatch.Elapsed(), 0)
 }
 
 // Access is a span of keys that a request may touch.

@@ -65,7 +65,7 @@ func (f flowControl) admitWrite(rangeID uint64, w *replica.Write, post func(uint
 		bytes = kvcodec.Size(w.Req.Txn)
 	}
 	f.Admit(flow.Write{
-		RangeID: rangeID, Epoch: w.Epoch, Bytes: bytes,
+		RangeID: rangeID, Epoch: w.Epoch, Bytes: bytes, Age: w.Req.Age(),
 		Proceed: func() { post(rangeID, w) }, Reject: func() { w.Refuse(errLinkFull) },
 	})
 }

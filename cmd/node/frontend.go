@@ -161,7 +161,10 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	kc.Router.Defer = func(d *placementpb.Deferral) {
 		f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deferral{Deferral: d}})
 	}
-	kc.Router.Fenced = f.Standby.fenced
+	kc.Router.Fenced, kc.Router.Now = f.Standby.fenced, f.cfg.Now
+	if f.peers != nil {
+		kc.Ranges.Congested, kc.Router.Congested = f.peers.Congested, f.peers.Congested
+	}
 	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }
 	if f.peers != nil && f.peers.TuneKeyspace != nil {
 		f.peers.TuneKeyspace(&kc)

@@ -473,7 +473,10 @@ type WriteRequest struct {
 	AnswerNoEffect bool `protobuf:"varint,8,opt,name=answer_no_effect,json=answerNoEffect,proto3" json:"answer_no_effect,omitempty"`
 	// delegated asks the node to run the whole request as if its own client had sent it (cluster
 	// version 3). range_id is the first of its ranges, if it has any.
-	Delegated     bool `protobuf:"varint,9,opt,name=delegated,proto3" json:"delegated,omitempty"`
+	Delegated bool `protobuf:"varint,9,opt,name=delegated,proto3" json:"delegated,omitempty"`
+	// age_ms is how much of the request's timeout had passed when it was sent. A node with a full link
+	// holds it that much less. Releases up to 0.6.0 omit and ignore it.
+	AgeMs         uint32 `protobuf:"varint,12,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -600,6 +603,13 @@ func (x *WriteRequest) GetDelegated() bool {
 		return x.Delegated
 	}
 	return false
+}
+
+func (x *WriteRequest) GetAgeMs() uint32 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
 }
 
 type isWriteRequest_Request interface {
@@ -3101,7 +3111,7 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12+\n" +
 	"\x04span\x18\x03 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x18\n" +
 	"\aresolve\x18\x04 \x01(\x03R\aresolve\x12\x14\n" +
-	"\x05floor\x182 \x01(\x03R\x05floor\"\xd3\x02\n" +
+	"\x05floor\x182 \x01(\x03R\x05floor\"\xea\x02\n" +
 	"\fWriteRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
@@ -3115,7 +3125,8 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\frevoke_lease\x18\v \x01(\x03H\x00R\vrevokeLease\x12\x16\n" +
 	"\x06permit\x18\a \x01(\x04R\x06permit\x12(\n" +
 	"\x10answer_no_effect\x18\b \x01(\bR\x0eanswerNoEffect\x12\x1c\n" +
-	"\tdelegated\x18\t \x01(\bR\tdelegatedB\t\n" +
+	"\tdelegated\x18\t \x01(\bR\tdelegated\x12\x15\n" +
+	"\x06age_ms\x18\f \x01(\rR\x05ageMsB\t\n" +
 	"\arequest\"\xab\x01\n" +
 	"\rWriteResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x1b\n" +

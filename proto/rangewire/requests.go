@@ -3,6 +3,7 @@ package rangewire
 import (
 	"fmt"
 	"math"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -29,7 +30,7 @@ const (
 
 // AppendWrite puts a request of a client into m.
 func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
-	m.Permit = r.Permit
+	m.Permit, m.AgeMs = r.Permit, uint32(r.Age().Milliseconds())
 	switch {
 	case r.Put != nil:
 		b, err := kvcodec.Marshal(r.Put)
@@ -51,10 +52,18 @@ func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 	return fmt.Errorf("%w: write without content", ErrMalformed)
 }
 
+// ageAtSending is the stopwatch of another node's request, in milliseconds. It does not run on.
+type ageAtSending uint32
+
+func (ms ageAtSending) Elapsed() time.Duration { return time.Duration(ms) * time.Millisecond }
+
 // WriteOf returns the request of a client in m. It passes mvcc.CheckRequest, whatever the
 // number of its operations, and may change something. A large value shares its memory with m.
 func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	r := &mvcc.Request{Permit: m.GetPermit()}
+	if ms := m.GetAgeMs(); ms > 0 {
+		r.Stopwatch = ageAtSending(ms)
+	}
 	var err error
 	switch b := m.GetRequest().(type) {
 	case *rangepb.WriteRequest_Put:

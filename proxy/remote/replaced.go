@@ -103,9 +103,10 @@ func (l *leaderCalls) age(c *leaderCall) error {
 	case c.ticks > replacedTicks:
 		leader = l.r.knownOf(c.rangeID).leader
 	}
+	congested := l.r.cfg.Congested != nil && l.r.cfg.Congested()
 	if leader == l.node {
 		c.replaced = 0
-	} else if leader != 0 {
+	} else if leader != 0 && !congested {
 		c.replaced++
 	}
 	c.ticks++

@@ -21,12 +21,16 @@ func TestReplacedLeaderHasTimeToAnswer(t *testing.T) {
 		follows  map[time.Duration]uint64
 		answerAt time.Duration
 		givenUp  bool
+		// congested is for how long the link of this node is.
+		congested time.Duration
 	}{
-		{"in time", map[time.Duration]uint64{2990 * ms: 30}, 3980 * ms, false},
-		{"too late", map[time.Duration]uint64{2990 * ms: 30}, 4300 * ms, true},
-		{"nobody leads", map[time.Duration]uint64{10 * ms: 0}, time.Minute, false},
-		{"longer than CallTimeout", nil, 3 * time.Minute, true},
-		{"it led again between", map[time.Duration]uint64{10 * ms: 30, 900 * ms: 20, 1900 * ms: 30}, 2800 * ms, false},
+		{"in time", map[time.Duration]uint64{2990 * ms: 30}, 3980 * ms, false, 0},
+		{"too late", map[time.Duration]uint64{2990 * ms: 30}, 4300 * ms, true, 0},
+		{"behind a full link", map[time.Duration]uint64{10 * ms: 30}, 4300 * ms, false, 4 * time.Second},
+		{"long after a full link", map[time.Duration]uint64{10 * ms: 30}, 4300 * ms, true, 2 * time.Second},
+		{"nobody leads", map[time.Duration]uint64{10 * ms: 0}, time.Minute, false, 0},
+		{"longer than CallTimeout", nil, 3 * time.Minute, true, 0},
+		{"it led again between", map[time.Duration]uint64{10 * ms: 30, 900 * ms: 20, 1900 * ms: 30}, 2800 * ms, false, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -37,6 +41,8 @@ func TestReplacedLeaderHasTimeToAnswer(t *testing.T) {
 				}
 				cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(wire{2: {t: t, write: appliedAfter(tt.answerAt, 9)}})
 				cfg.Local = here
+				began := time.Now()
+				cfg.Congested = func() bool { return time.Since(began) < tt.congested }
 				answered := make(chan rangepb.WriteAnswer, 1)
 				newRanges(t, cfg).Write(1, 1, onePut, func(_ *mvcc.Result, a rangepb.WriteAnswer) { answered <- a })
 				a := <-answered

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -47,5 +48,64 @@ func TestADepositThatDoesNotSucceed(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+type stoppedWatch time.Duration
+
+func (s stoppedWatch) Elapsed() time.Duration { return time.Duration(s) }
+
+// The holder of a latch may wait for a full link for longer than another request has left.
+func TestALargeTransactionIsRejectedBeforeItsWaitForALatchTimesOut(t *testing.T) {
+	for _, age := range []time.Duration{0, 4 * time.Second} {
+		w := newWorld(t, 1, "m")
+		w.sendCut()
+		cfg := &w.router.cfg
+		cfg.DepositBytes, cfg.RequestTimeout = 1, 7*time.Second
+		cfg.Version = func() placementpb.Version { return 6 }
+		cfg.Deposit = func(*depositpb.DepositRequest, func(error)) func() { panic("a deposit without its latch") }
+		first, second := w.ranges[w.dir[0].RangeId], w.ranges[w.dir[1].RangeId]
+		second.latches[1<<40] = []mvcc.Access{{Start: []byte("z"), Write: true}}
+		req := putBoth("a", "z")
+		req.Stopwatch = stoppedWatch(age)
+		o := w.start(req)
+		for (!o.done || len(w.events) > 0) && w.now < time.Minute && w.step() {
+			continue
+		}
+		if left := cfg.RequestTimeout - age - w.now; !errors.Is(o.err, ErrTooManyRequests) || left <= 0 || left > time.Second {
+			t.Errorf("at an age of %s, with %s left: %v", age, left, o.err)
+		}
+		if len(w.log) > 0 || len(first.latches) > 0 {
+			t.Errorf("%d commits, and %d latches remain", len(w.log), len(first.latches))
+		}
+	}
+}
+
+func TestWhichWritesAreNotSentAgainAfterASplit(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		congested bool
+		bytes     int
+		age       time.Duration
+		want      error
+	}{
+		{"an old value behind a full link", true, 16 << 10, 4 * time.Second, ErrTooManyRequests},
+		{"a link with room", false, 16 << 10, 4 * time.Second, nil},
+		{"a small write", true, 100, 4 * time.Second, nil},
+		{"time enough", true, 16 << 10, 3 * time.Second, nil},
+	} {
+		w := newWorld(t, 1)
+		w.sendCut()
+		cfg, now := &w.router.cfg, time.Unix(1e9, 0)
+		cfg.RequestTimeout = 7 * time.Second
+		cfg.Congested = func() bool { return c.congested }
+		cfg.Now = func() time.Time { return now }
+		o := w.start(put("z", string(make([]byte, c.bytes))))
+		now = now.Add(c.age)
+		w.splitNow("m")
+		w.run(o)
+		if applied := len(w.log) > 0; !errors.Is(o.err, c.want) || applied != (c.want == nil) {
+			t.Errorf("%s: applied: %t, error: %v", c.name, applied, o.err)
+		}
 	}
 }

@@ -57,7 +57,7 @@ func (o *write) coordinate() {
 	o.r.counters.transactions.Add(1)
 	if o.coordinated++; o.coordinated == 1 {
 		o.age = o.r.answered.Load() + 1
-		o.depositDeadline = newDepositDeadline(&o.r.cfg, o.size)
+		o.depositDeadline.Store(newDepositDeadline(o))
 	}
 	if peers := o.r.peers(); peers != nil && !o.ordered && len(parts) > 1 {
 		// On this node key order costs no round trip, and a conflict no second attempt.
@@ -183,7 +183,7 @@ func (m *multi) commit(c *placementpb.TxnCommit) {
 		send()
 	}}
 	try := o.call.begin()
-	d.start(depositors, m.pieces, o.depositDeadline)
+	d.start(depositors, m.pieces, o.depositDeadline.Load())
 	o.call.made(try, d.end)
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime"
 	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -37,7 +38,11 @@ type clientWrite struct {
 	write
 	request   mvcc.Request
 	abandoned atomic.Bool
+	began     time.Time
 }
+
+// Elapsed implements mvcc.Request.Stopwatch.
+func (o *clientWrite) Elapsed() time.Duration { return o.r.cfg.Now().Sub(o.began) }
 
 func (o *clientWrite) abandon() {
 	o.abandoned.Store(true)
@@ -49,6 +54,9 @@ func (r *Router) start(req *mvcc.Request, share *Share, gated bool, exec Exec, d
 	if !req.IsReadOnly() {
 		o := &clientWrite{write: write{r: r, share: share, gated: gated, exec: exec, done: done}, request: *req}
 		o.req, o.request.Abandoned = &o.request, &o.abandoned
+		if r.cfg.Now != nil {
+			o.began, o.request.Stopwatch = r.cfg.Now(), o
+		}
 		o.start()
 		return o.abandon
 	}

@@ -61,6 +61,10 @@ type Config struct {
 	// After calls f once, d from now, unless stopped before. nil:
 	// time.AfterFunc.
 	After func(d time.Duration, f func()) (stop func())
+	// Now gives writes their age, by which a leader with a full link rejects them in time. May be nil.
+	Now func() time.Time
+	// Congested reports whether this node's link has had a queue lately. May be nil.
+	Congested func() bool
 	// RequestTimeout ends a request on the server's side (etcd/X8). 0:
 	// 7 s, etcd's default of 5 s + 2 election timeouts.
 	RequestTimeout time.Duration

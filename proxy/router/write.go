@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -63,8 +64,8 @@ type write struct {
 	// node had answered at the first, plus one.
 	coordinated int
 	age         int64
-	// depositDeadline runs from that first attempt. May be nil.
-	depositDeadline *depositDeadline
+	// depositDeadline runs from that first attempt. It may hold nil.
+	depositDeadline atomic.Pointer[depositDeadline]
 	// call is the write to one range, the commit or the closing of leases that is under way.
 	call sequencerCall
 
@@ -132,6 +133,12 @@ func (o *write) isExpiry() bool { return o.revoke != nil && o.revoke.expired }
 
 var errHeld = errors.New("router: the ranges hold too many writes")
 
+func (o *write) hasEnded() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.mu.ended
+}
+
 func (o *write) cancel() { o.leave() }
 
 // leave leaves the write. What was sent goes on; latches are given back. It reports
@@ -143,6 +150,7 @@ func (o *write) leave() (underWay bool) {
 	m, rd, turn, deferral := o.mu.multi, o.mu.read, o.mu.turn, o.mu.deferral
 	o.mu.deferral = 0
 	o.mu.Unlock()
+	o.depositDeadline.Load().stop()
 	o.openLeases() // S ignores it if the commit came before
 	o.endTurn(turn, deferral)
 	if rd != nil {
@@ -165,6 +173,7 @@ func (o *write) finish(res *mvcc.Result, err error) {
 	turn, deferral := o.mu.turn, o.mu.deferral
 	o.mu.deferral = 0
 	o.mu.Unlock()
+	o.depositDeadline.Load().stop()
 	o.endTurn(turn, deferral)
 	o.done(res, err)
 }
@@ -239,7 +248,7 @@ func (o *write) env() mvcc.Env {
 	return env
 }
 
-// again starts over: with the newer directory, or after a backoff.
+// again starts over, with the newer directory or after a backoff, unless a full link leaves no time for that.
 func (o *write) again(err error) {
 	o.req.Stages.Enter(stages.Queue)
 	var re *rangepb.Error
@@ -249,6 +258,10 @@ func (o *write) again(err error) {
 	if o.delegated {
 		// The sender retries. A request that lingered here would share this node's fate.
 		o.finish(nil, &rangepb.Error{Kind: rangepb.Dropped})
+		return
+	}
+	if isSentBack(err) && o.tooLateToResend() {
+		o.finish(nil, errNoTimeLeft)
 		return
 	}
 	if isSentBack(err) {

@@ -4,6 +4,7 @@ package flow
 
 import (
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -18,6 +19,8 @@ const (
 	smallBytes = 1 << 10
 	// overheadBytes is about what a write costs beside its own bytes.
 	overheadBytes = 256
+	// A write of any age may wait for MaxWait divided by minWaitDivisor, so that a short queue rejects nothing.
+	minWaitDivisor = 8
 )
 
 // Config is what a Controller works with. Its functions must not block.
@@ -31,7 +34,7 @@ type Config struct {
 	Followers func(rangeID uint64) (replicas []*rangepb.Replica, epoch uint64)
 	// MaxDelay is the delay from which a minority of the voters is waited for only half of the time.
 	MaxDelay time.Duration
-	// A write is rejected after MaxWait, or if MaxBytes wait in its lane.
+	// A write is rejected at the age of MaxWait, or if MaxBytes wait in its lane.
 	MaxWait  time.Duration
 	MaxBytes int
 }
@@ -42,6 +45,8 @@ type Write struct {
 	// Epoch is the range's as the sender knows it, or 0.
 	Epoch uint64
 	Bytes int
+	// Age is how long it has waited elsewhere.
+	Age time.Duration
 	// One of these is called once. They must not block.
 	Proceed, Reject func()
 }
@@ -114,7 +119,7 @@ func (c *Controller) admit(w Write) (decision func()) {
 	case l.bytes >= c.cfg.MaxBytes:
 		return w.Reject
 	}
-	l.waiting = append(l.waiting, waiter{w, now})
+	l.insert(waiter{w, now.Add(max(c.cfg.MaxWait-w.Age, c.cfg.MaxWait/minWaitDivisor))})
 	l.bytes += w.cost()
 	l.held[w.RangeID] = true
 	c.wake.Notify()
@@ -148,13 +153,9 @@ func (c *Controller) releaseLane(l *lane, now time.Time) (decisions []func()) {
 		}
 		decision := w.Proceed
 		switch {
-		case open:
-		case r.sendsBack(&w.Write):
-			if now.Sub(w.since) > c.cfg.MaxWait*2/3 { // it has no time to wait again
-				decision = w.Reject
-			}
+		case open, r.sendsBack(&w.Write):
 		case !r.behind && l.pace.take(now, w.cost()):
-		case now.Sub(w.since) >= c.cfg.MaxWait:
+		case !now.Before(w.until):
 			decision = w.Reject
 		default:
 			l.paced = l.paced || !r.behind
@@ -183,7 +184,13 @@ type lane struct {
 
 func newLane() lane { return lane{held: map[uint64]bool{}} }
 
+// insert keeps the waiting writes in the order of their deadlines, so that one that was sent back keeps its place.
+func (l *lane) insert(w waiter) {
+	at := sort.Search(len(l.waiting), func(i int) bool { return l.waiting[i].until.After(w.until) })
+	l.waiting = slices.Insert(l.waiting, at, w)
+}
+
 type waiter struct {
 	Write
-	since time.Time
+	until time.Time
 }

@@ -112,6 +112,20 @@ func TestWritesAreRejectedWhileTheQuorumIsBehind(t *testing.T) {
 	})
 }
 
+func TestEarlierWaitsCountTowardsTheLimit(t *testing.T) {
+	withLeader(t, func(l *leader) {
+		l.delay(2, time.Minute)
+		l.delay(3, time.Minute)
+		for _, age := range []time.Duration{0, time.Second, time.Hour} {
+			l.Admit(Write{RangeID: 1, Bytes: value, Age: age, Proceed: func() { l.proceeded.Add(1) }, Reject: func() { l.rejected.Add(1) }})
+		}
+		l.after(200*time.Millisecond, 0, 0)
+		l.after(200*time.Millisecond, 0, 1)
+		l.after(time.Second, 0, 1)
+		l.after(time.Second, 0, 1)
+	})
+}
+
 func TestASlowFollowerIsExcused(t *testing.T) {
 	withLeader(t, func(l *leader) {
 		l.delay(2, 2*targetDelay)

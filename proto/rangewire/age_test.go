@@ -1,0 +1,25 @@
+package rangewire
+
+import (
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+func TestAWriteKeepsItsAgeOnAnotherNode(t *testing.T) {
+	var m rangepb.WriteRequest
+	if err := AppendWrite(&m, &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}, Stopwatch: ageAtSending(1500)}); err != nil {
+		t.Fatal(err)
+	}
+	received, err := WriteOf(&m)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if age := received.Age(); age != 1500*time.Millisecond {
+		t.Errorf("the age is %s", age)
+	}
+}

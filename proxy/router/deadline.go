@@ -1,0 +1,107 @@
+package router
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// This file rejects the large writes that full links would otherwise let time out. A client can repeat a
+// rejected write, whereas a timeout leaves its result unknown.
+
+var errNoTimeLeft = clientError(&rangepb.Error{Kind: rangepb.Busy, Err: errors.New("router: too little time is left for the write")})
+
+// tooLateToResend reports whether a large write has used half of its time, and would have to cross this
+// node's full link again.
+func (o *write) tooLateToResend() bool {
+	cfg := &o.r.cfg
+	return cfg.Congested != nil && cfg.Congested() && o.size >= int64(cfg.DepositBytes) && o.req.Age() > cfg.RequestTimeout/2
+}
+
+// depositDeadline fails a transaction as overloaded that still waits for deposits or latches shortly before
+// its request times out. Its attempts, and the holders of those latches, may each have waited for a full link.
+// watch and stop do nothing on nil.
+type depositDeadline struct {
+	mu sync.Mutex
+	// write is nil once it has ended, so that the timers do not keep its values.
+	write  *write
+	passed bool
+	// current is the wait for deposits in progress, or nil.
+	current *depositing
+}
+
+// newDepositDeadline leaves an election timeout for the rest. It returns nil for a request that is
+// too small for a deposit.
+func newDepositDeadline(o *write) *depositDeadline {
+	cfg := &o.r.cfg
+	if cfg.Deposit == nil || o.revoke != nil || o.size < int64(cfg.DepositBytes) {
+		return nil
+	}
+	l := &depositDeadline{write: o}
+	reserve := min(cfg.ElectionTimeout, cfg.RequestTimeout/2)
+	cfg.After(max(cfg.RequestTimeout-reserve-o.req.Age(), 0), func() {
+		// With slack the node itself is slow, and the request gets more time.
+		if cfg.Slack() == 0 && l.pass() {
+			cfg.After(reserve/2, l.rejectUncommitted)
+		}
+	})
+	return l
+}
+
+// pass hurries the deposits from now on, and reports whether the write is still under way.
+func (l *depositDeadline) pass() (underWay bool) {
+	l.mu.Lock()
+	l.passed = true
+	d, o := l.current, l.write
+	l.mu.Unlock()
+	if d != nil {
+		d.hurry()
+	}
+	return o != nil
+}
+
+// rejectUncommitted ends the write if it has no effect so far. Otherwise it
+// tries again, because a refused commit leads to another attempt.
+func (l *depositDeadline) rejectUncommitted() {
+	l.mu.Lock()
+	o, d := l.write, l.current
+	l.mu.Unlock()
+	if o == nil {
+		return
+	}
+	if d != nil {
+		d.giveUp()
+	}
+	o.exec(func() {
+		if o.hasEnded() {
+			return
+		}
+		if !o.cancelBeforeCommit() {
+			o.r.cfg.After(maxBackoff, l.rejectUncommitted)
+		} else if o.leave() {
+			o.done(nil, errNoTimeLeft)
+		}
+	})
+}
+
+// watch applies the deadline to a wait, and reports whether it has passed already.
+func (l *depositDeadline) watch(d *depositing) (passed bool) {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.current = d
+	return l.passed
+}
+
+// stop takes the end of the write.
+func (l *depositDeadline) stop() {
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.write = nil
+}
