@@ -117,7 +117,7 @@ func (d *draft) fixAtGoal(l Layout, r *Range, goal *Goal) {
 	set := nodes{size: uint16(len(goal.nodes))}
 	for at, node := range goal.nodes {
 		set.at[at] = uint16(l.index[node])
-		if m := &d.members[set.at[at]]; node != to && r.Desc.ReplicaOn(node) == nil {
+		if m := &d.members[set.at[at]]; node == from || node != to && r.Desc.ReplicaOn(node) == nil {
 			m.add(&r.Group, r.Load, 1)
 			m.Room -= r.Bytes
 		}

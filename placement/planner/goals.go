@@ -35,7 +35,7 @@ func (b *balancer) pursueGoals() {
 			goals = append(goals, Action{Kind: KindGoal, Range: i, Goal: r.Goal})
 		}
 	}
-	if (len(goals) == 0 || len(b.heat.strained) > 0) && !b.evacuating() && !b.awaitsSplits() {
+	if (len(goals) == 0 || b.mayAddGoals()) && !b.evacuating() && !b.awaitsSplits() {
 		goals = append(goals, regroup(b, goals)...)
 	}
 	// A range on its way has partners that it should not keep, so the nearest go first. Under load the
@@ -62,6 +62,13 @@ func (b *balancer) pursueGoals() {
 // about to split would inherit it, and go to the same members.
 func (b *balancer) outdated(r *Range) bool {
 	return b.loadHasShifted() || b.exceedsMember(r) && !r.Indivisible
+}
+
+// mayAddGoals reports whether a search is due although goals remain. A draft would miscount a range
+// that this plan has moved away from its goal.
+func (b *balancer) mayAddGoals() bool {
+	isMove := func(a Action) bool { return a.Kind == placementpb.PlacementJob_KIND_MOVE }
+	return len(b.heat.strained) > 0 && !b.saturated() && !slices.ContainsFunc(b.actions, isMove)
 }
 
 func countTakers(members []Member) (takers int) {

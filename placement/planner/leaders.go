@@ -73,25 +73,26 @@ type Leaders struct {
 	// steppedAt is the time of the last step by load, and followUp its second move, or zero.
 	steppedAt time.Time
 	followUp  Move
-	// copying reports whether a range is being copied to a new replica.
-	copying func(rangeID uint64) bool
+	copies    copies
 	gathering
 }
 
 // NewLeaders returns a plan that has seen nothing yet.
 func NewLeaders(cfg Config) *Leaders {
 	cfg.EnsureDefaults()
-	return &Leaders{cfg: cfg, kept: make(map[uint64]uint64), copying: func(uint64) bool { return false }}
+	return &Leaders{cfg: cfg, kept: make(map[uint64]uint64)}
 }
 
 // SpareCopies leaves a range with its leader while copying reports true for it, because another
-// leader would begin the copy again.
-func (l *Leaders) SpareCopies(copying func(rangeID uint64) bool) { l.copying = copying }
+// leader would begin the copy again. That lasts for ten minutes at most.
+func (l *Leaders) SpareCopies(copying func(rangeID uint64) bool) {
+	l.copies = copies{copying: copying, since: map[uint64]time.Time{}}
+}
 
 // stays reports whether a range must keep its leader for now.
 func (l *Leaders) stays(rangeID uint64) bool {
 	_, kept := l.kept[rangeID]
-	return kept || l.copying(rangeID)
+	return kept || l.copies.has(rangeID)
 }
 
 // Observe takes how the nodes are that answer at a moment, by id, and who has replicas of a
@@ -99,6 +100,7 @@ func (l *Leaders) stays(rangeID uint64) bool {
 // still gives load away, since that load may be why it lags.
 func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad, replicas func(rangeID uint64) []*rangepb.Replica) (m Move, ok bool) {
 	l.looks++
+	l.copies.advance(now)
 	maps.DeleteFunc(l.kept, func(_, until uint64) bool { return until <= l.looks })
 	var nodes, lagging []uint64
 	for _, id := range slices.Sorted(maps.Keys(loads)) {

@@ -50,6 +50,7 @@ type rangeTruth struct {
 func newSlowCopies(t *testing.T, seed uint64, members int) *slowCopies {
 	c := &slowCopies{model: newModel(t, seed, members, 3, 1), leaders: NewLeaders(Config{}), truth: map[uint64]*rangeTruth{1: {share: 1}}}
 	c.Copysets = true
+	c.leaders.SpareCopies(func(id uint64) bool { return c.Ranges[id-1].Order != nil })
 	c.Ranges[0].Load, c.Ranges[0].Bytes, c.Ranges[0].Leader = linkPuts/2*putLoad, 20*mib, 1
 	return c
 }
@@ -160,7 +161,6 @@ func (c *slowCopies) moveLeader() {
 	}
 	now := time.Unix(int64(c.second), 0)
 	c.leaders.ObserveSequencer(now, 1, 100)
-	c.leaders.SpareCopies(func(id uint64) bool { return c.Ranges[id-1].Order != nil })
 	if m, ok := c.leaders.Observe(now, loads, func(id uint64) []*rangepb.Replica { return c.Ranges[id-1].Desc.Replicas }); ok {
 		c.Ranges[m.RangeID-1].Leader = m.To
 		if truth := c.truth[m.RangeID]; truth.sent > 0 && truth.changing == 0 {
@@ -221,5 +221,20 @@ func TestALeaderStaysWhileItSendsACopy(t *testing.T) {
 	c.pass(120)
 	if c.lastMove == 0 || c.restarts > 0 {
 		t.Errorf("%d copies began again; the last move was in second %d", c.restarts, c.lastMove)
+	}
+}
+
+func TestAStuckCopyDoesNotKeepItsLeaderForGood(t *testing.T) {
+	l, copying, now := NewLeaders(Config{}), true, time.Unix(0, 0)
+	l.SpareCopies(func(uint64) bool { return copying })
+	for i, step := range []struct {
+		after          time.Duration
+		copying, stays bool
+	}{{0, true, true}, {maxCopyTime / 2, true, true}, {maxCopyTime / 2, true, false}, {0, false, false}, {0, true, true}} {
+		now, copying = now.Add(step.after), step.copying
+		l.Observe(now, nil, nil)
+		if l.stays(1) != step.stays {
+			t.Errorf("step %d: want stays = %t", i, step.stays)
+		}
 	}
 }
