@@ -24,15 +24,16 @@ type flowControl struct {
 func newFlowControl(c *Core) flowControl {
 	limits := c.cfg.Limits
 	limits.EnsureDefaults()
-	// A write waits for two election timeouts. That leaves 5 s of its request's timeout, and a
-	// coordinator waits for a deposit for three.
+	// A write waits for two election timeouts, because a coordinator waits for a deposit for three. It also
+	// leaves most of its request's timeout for its copies and its answer, which cross the same link.
 	timeout := cmp.Or(c.cfg.electionTimeout(), time.Second)
+	maxWait := min(2*timeout, c.cfg.Router.RequestTimeout/5*2)
 	cfg := flow.Config{
 		Congested: func() bool { return false },
 		Followers: func(rangeID uint64) ([]*rangepb.Replica, uint64) {
 			return followersOf(c.Ranges.Readers, c.NodeID, rangeID)
 		},
-		MaxDelay: timeout, MaxWait: 2 * timeout, MaxBytes: limits.MaxQueuedBytes,
+		MaxDelay: timeout, MaxWait: maxWait, MaxBytes: limits.MaxQueuedBytes,
 	}
 	if c.peers != nil && c.peers.Congested != nil {
 		cfg.Congested, cfg.Delay = c.peers.Congested, c.peers.SendDelay

@@ -86,8 +86,8 @@ type Config struct {
 	// follows another leader: an election timeout. A node whose disk stands still answers pings,
 	// but not these. 0: 1 s.
 	ReplacedAfter time.Duration
-	// Congested reports whether this node's link has had a queue lately. That time does not count
-	// towards ReplacedAfter, because the write may not have left yet. May be nil.
+	// Congested reports whether this node's link has had a queue lately. ReplacedAfter is then
+	// longer, because the write may not have left yet. May be nil.
 	Congested func() bool
 	// LostAfter is how long one replica has to resolve a revision, or to be woken, before the
 	// next one is asked. 0: 1 s.

@@ -14,6 +14,9 @@ var errReplaced = errors.New("remote: another node leads by now")
 // replacedTicks is how many ticks make Config.ReplacedAfter.
 const replacedTicks = 4
 
+// congestedFactor multiplies that time while the link of this node is full.
+const congestedFactor = 3
+
 // leaderCalls gives up the writes and latches that wait too long at one node. They share a timer,
 // because one for each is a noticeable part of the cost of a write.
 //
@@ -103,10 +106,10 @@ func (l *leaderCalls) age(c *leaderCall) error {
 	case c.ticks > replacedTicks:
 		leader = l.r.knownOf(c.rangeID).leader
 	}
-	congested := l.r.cfg.Congested != nil && l.r.cfg.Congested()
+	excused := c.ticks%congestedFactor != 0 && l.r.cfg.Congested != nil && l.r.cfg.Congested()
 	if leader == l.node {
 		c.replaced = 0
-	} else if leader != 0 && !congested {
+	} else if leader != 0 && !excused {
 		c.replaced++
 	}
 	c.ticks++

@@ -26,8 +26,8 @@ func TestReplacedLeaderHasTimeToAnswer(t *testing.T) {
 	}{
 		{"in time", map[time.Duration]uint64{2990 * ms: 30}, 3980 * ms, false, 0},
 		{"too late", map[time.Duration]uint64{2990 * ms: 30}, 4300 * ms, true, 0},
-		{"behind a full link", map[time.Duration]uint64{10 * ms: 30}, 4300 * ms, false, 4 * time.Second},
-		{"long after a full link", map[time.Duration]uint64{10 * ms: 30}, 4300 * ms, true, 2 * time.Second},
+		{"behind a full link", map[time.Duration]uint64{10 * ms: 30}, 3000 * ms, false, time.Hour},
+		{"too late even for a full link", map[time.Duration]uint64{10 * ms: 30}, 4300 * ms, true, time.Hour},
 		{"nobody leads", map[time.Duration]uint64{10 * ms: 0}, time.Minute, false, 0},
 		{"longer than CallTimeout", nil, 3 * time.Minute, true, 0},
 		{"it led again between", map[time.Duration]uint64{10 * ms: 30, 900 * ms: 20, 1900 * ms: 30}, 2800 * ms, false, 0},

@@ -31,11 +31,11 @@ type depositDeadline struct {
 	current *depositing
 }
 
-// newDepositDeadline leaves an election timeout for the rest. It returns nil for a request that is
-// too small for a deposit.
+// newDepositDeadline leaves an election timeout for the rest. It returns nil for a request that
+// cannot have a deposit.
 func newDepositDeadline(o *write) *depositDeadline {
 	cfg := &o.r.cfg
-	if cfg.Deposit == nil || o.revoke != nil || o.size < int64(cfg.DepositBytes) {
+	if o.revoke != nil || o.size < int64(cfg.DepositBytes) || !cfg.deposits() {
 		return nil
 	}
 	l := &depositDeadline{write: o}
@@ -67,7 +67,7 @@ func (l *depositDeadline) rejectUncommitted() {
 	l.mu.Lock()
 	o, d := l.write, l.current
 	l.mu.Unlock()
-	if o == nil {
+	if o == nil || o.r.cfg.Slack() > 0 {
 		return
 	}
 	if d != nil {

@@ -35,10 +35,15 @@ type depositing struct {
 	ended, overloaded bool
 }
 
+// deposits reports whether transactions may use deposits.
+func (c *Config) deposits() bool {
+	return c.Deposit != nil && c.Version != nil && feature.Deposits.In(c.Version())
+}
+
 // depositors returns the indexes of the participants whose effects are to be deposited.
 func (r *Router) depositors(commit *placementpb.TxnCommit) (indexes []int) {
 	cfg := &r.cfg
-	if cfg.Deposit == nil || len(commit.Revokes) > 0 || cfg.Version == nil || !feature.Deposits.In(cfg.Version()) {
+	if !cfg.deposits() || len(commit.Revokes) > 0 {
 		return nil
 	}
 	for i, p := range commit.Participants {

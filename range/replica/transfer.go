@@ -32,7 +32,7 @@ func (t *Transfer) Refuse(err error) {
 var (
 	// ErrNoHeir: the node has no replica of the range that could lead it.
 	ErrNoHeir = errors.New("replica: no such heir")
-	// ErrKept: the range was not handed over within an election timeout, or is on its way
+	// ErrKept: the range was not handed over in time, or is on its way
 	// to another node.
 	ErrKept = errors.New("replica: leadership was not handed over")
 )
@@ -40,7 +40,7 @@ var (
 // transfer is how a leader hands its range over:
 //
 //	asked ──► draining ──► offered ──► another leads
-//	  └───────────┴────────────┴──► given up after an election timeout: it leads on
+//	  └───────────┴────────────┴──► given up an election timeout after asking, or offering: it leads on
 //
 // Nothing is in the leader's hands when another takes over. What raft drops in the middle
 // makes all wrong that was evaluated after it, and of what is in the log and not applied

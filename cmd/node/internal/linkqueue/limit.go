@@ -45,7 +45,7 @@ type limitedConn struct {
 
 func (c limitedConn) Write(b []byte) (written int, _ error) {
 	size := int(c.socket.buffer.Load() / 2)
-	if size == 0 || len(b) <= size {
+	if size == 0 {
 		return c.TCPConn.Write(b)
 	}
 	for written < len(b) {
