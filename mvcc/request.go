@@ -30,14 +30,6 @@ type Request struct {
 	Stopwatch interface{ Elapsed() time.Duration }
 }
 
-// Age returns how much of the request's timeout has passed, or 0 if that is unknown.
-func (r *Request) Age() time.Duration {
-	if r.Stopwatch == nil {
-		return 0
-	}
-	return max(r.Stopwatch.Elapsed(), 0)
-}
-
 // Access is a span of keys that a request may touch.
 type Access struct {
 	Start []byte

@@ -65,8 +65,12 @@ func (f flowControl) admitWrite(rangeID uint64, w *replica.Write, post func(uint
 	if w.Req.Txn != nil {
 		bytes = kvcodec.Size(w.Req.Txn)
 	}
+	var age time.Duration
+	if w.Req.Stopwatch != nil {
+		age = w.Req.Stopwatch.Elapsed()
+	}
 	f.Admit(flow.Write{
-		RangeID: rangeID, Epoch: w.Epoch, Bytes: bytes, Age: w.Req.Age(),
+		RangeID: rangeID, Epoch: w.Epoch, Bytes: bytes, Age: age,
 		Proceed: func() { post(rangeID, w) }, Reject: func() { w.Refuse(errLinkFull) },
 	})
 }

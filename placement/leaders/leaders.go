@@ -36,7 +36,7 @@ type Config struct {
 	Transfer func(rangeID, to uint64, done func(error)) (cancel func())
 	// Voters returns the voters of a range, or none if it is unknown.
 	Voters func(rangeID uint64) []*rangepb.Replica
-	// Copying is the argument of planner.Leaders.SpareCopies. It may be nil.
+	// Copying is planner.Leaders.Copying. It may be nil.
 	Copying func(rangeID uint64) bool
 	// Sequencer returns the id of the sequencer's node.
 	Sequencer func() uint64

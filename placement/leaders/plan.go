@@ -28,9 +28,7 @@ func (b *Balancer) followPlan(t *background.Task, moved func(error)) {
 		}
 		if plan == nil {
 			plan = planner.NewLeaders(cfg.Plan)
-			if cfg.Copying != nil {
-				plan.SpareCopies(cfg.Copying)
-			}
+			plan.Copying = cfg.Copying
 		}
 		if cfg.FastOn != nil {
 			plan.GatherOnlyFast(cfg.FastOn())

@@ -8,7 +8,7 @@ import (
 // maxCopyTime ends the protection of a copy, because one that is stuck may never be abandoned.
 const maxCopyTime = 10 * time.Minute
 
-// copies finds the ranges that a leader is sending to a new replica. The zero value finds none.
+// copies finds the ranges that a leader is sending to a new replica.
 type copies struct {
 	copying func(rangeID uint64) bool
 	now     time.Time
@@ -16,9 +16,9 @@ type copies struct {
 	since map[uint64]time.Time
 }
 
-// advance forgets the copies that have ended.
-func (c *copies) advance(now time.Time) {
-	c.now = now
+// advance begins a look, and forgets the copies that have ended. copying may be nil.
+func (c *copies) advance(now time.Time, copying func(rangeID uint64) bool) {
+	c.now, c.copying = now, copying
 	maps.DeleteFunc(c.since, func(id uint64, _ time.Time) bool { return !c.copying(id) })
 }
 

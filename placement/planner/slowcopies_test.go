@@ -50,7 +50,7 @@ type rangeTruth struct {
 func newSlowCopies(t *testing.T, seed uint64, members int) *slowCopies {
 	c := &slowCopies{model: newModel(t, seed, members, 3, 1), leaders: NewLeaders(Config{}), truth: map[uint64]*rangeTruth{1: {share: 1}}}
 	c.Copysets = true
-	c.leaders.SpareCopies(func(id uint64) bool { return c.Ranges[id-1].Order != nil })
+	c.leaders.Copying = func(id uint64) bool { return c.Ranges[id-1].Order != nil }
 	c.Ranges[0].Load, c.Ranges[0].Bytes, c.Ranges[0].Leader = linkPuts/2*putLoad, 20*mib, 1
 	return c
 }
@@ -226,7 +226,7 @@ func TestALeaderStaysWhileItSendsACopy(t *testing.T) {
 
 func TestAStuckCopyDoesNotKeepItsLeaderForGood(t *testing.T) {
 	l, copying, now := NewLeaders(Config{}), true, time.Unix(0, 0)
-	l.SpareCopies(func(uint64) bool { return copying })
+	l.Copying = func(uint64) bool { return copying }
 	for i, step := range []struct {
 		after          time.Duration
 		copying, stays bool

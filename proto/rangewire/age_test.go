@@ -19,7 +19,7 @@ func TestAWriteKeepsItsAgeOnAnotherNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if age := received.Age(); age != 1500*time.Millisecond {
+	if age := received.Stopwatch.Elapsed(); age != 1500*time.Millisecond {
 		t.Errorf("the age is %s", age)
 	}
 }

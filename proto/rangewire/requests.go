@@ -30,7 +30,10 @@ const (
 
 // AppendWrite puts a request of a client into m.
 func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
-	m.Permit, m.AgeMs = r.Permit, uint32(r.Age().Milliseconds())
+	m.Permit = r.Permit
+	if r.Stopwatch != nil {
+		m.AgeMs = uint32(r.Stopwatch.Elapsed().Milliseconds())
+	}
 	switch {
 	case r.Put != nil:
 		b, err := kvcodec.Marshal(r.Put)

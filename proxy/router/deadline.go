@@ -3,6 +3,7 @@ package router
 import (
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -12,11 +13,19 @@ import (
 
 var errNoTimeLeft = clientError(&rangepb.Error{Kind: rangepb.Busy, Err: errors.New("router: too little time is left for the write")})
 
+// timeUsed returns how much of the request's timeout has passed, or 0 if that is unknown.
+func (o *write) timeUsed() time.Duration {
+	if o.req.Stopwatch == nil {
+		return 0
+	}
+	return o.req.Stopwatch.Elapsed()
+}
+
 // tooLateToResend reports whether a large write has used half of its time, and would have to cross this
 // node's full link again.
 func (o *write) tooLateToResend() bool {
 	cfg := &o.r.cfg
-	return cfg.Congested != nil && cfg.Congested() && o.size >= int64(cfg.DepositBytes) && o.req.Age() > cfg.RequestTimeout/2
+	return cfg.Congested != nil && cfg.Congested() && o.size >= int64(cfg.DepositBytes) && o.timeUsed() > cfg.RequestTimeout/2
 }
 
 // depositDeadline fails a transaction as overloaded that still waits for deposits or latches shortly before
@@ -40,7 +49,7 @@ func newDepositDeadline(o *write) *depositDeadline {
 	}
 	l := &depositDeadline{write: o}
 	reserve := min(cfg.ElectionTimeout, cfg.RequestTimeout/2)
-	cfg.After(max(cfg.RequestTimeout-reserve-o.req.Age(), 0), func() {
+	cfg.After(max(cfg.RequestTimeout-reserve-o.timeUsed(), 0), func() {
 		// With slack the node itself is slow, and the request gets more time.
 		if cfg.Slack() == 0 && l.pass() {
 			cfg.After(reserve/2, l.rejectUncommitted)

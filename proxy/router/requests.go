@@ -42,7 +42,7 @@ type clientWrite struct {
 }
 
 // Elapsed implements mvcc.Request.Stopwatch.
-func (o *clientWrite) Elapsed() time.Duration { return o.r.cfg.Now().Sub(o.began) }
+func (o *clientWrite) Elapsed() time.Duration { return max(o.r.cfg.Now().Sub(o.began), 0) }
 
 func (o *clientWrite) abandon() {
 	o.abandoned.Store(true)
