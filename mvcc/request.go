@@ -3,7 +3,6 @@ package mvcc
 import (
 	"bytes"
 	"sync/atomic"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -27,7 +26,7 @@ type Request struct {
 	// Stages, if not nil, records where the request's time goes. This package only carries it.
 	Stages *stages.Record
 	// Stopwatch, if not nil, has run since the request's timeout began. This package only carries it.
-	Stopwatch interface{ Elapsed() time.Duration }
+	Stopwatch interface{ Milliseconds() int64 }
 }
 
 // Access is a span of keys that a request may touch.

@@ -67,7 +67,7 @@ func (f flowControl) admitWrite(rangeID uint64, w *replica.Write, post func(uint
 	}
 	var age time.Duration
 	if w.Req.Stopwatch != nil {
-		age = w.Req.Stopwatch.Elapsed()
+		age = time.Duration(w.Req.Stopwatch.Milliseconds()) * time.Millisecond
 	}
 	f.Admit(flow.Write{
 		RangeID: rangeID, Epoch: w.Epoch, Bytes: bytes, Age: age,

@@ -12,14 +12,14 @@ import (
 
 func TestAWriteKeepsItsAgeOnAnotherNode(t *testing.T) {
 	var m rangepb.WriteRequest
-	if err := AppendWrite(&m, &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}, Stopwatch: ageAtSending(1500)}); err != nil {
+	if err := AppendWrite(&m, &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}, Stopwatch: 1500 * time.Millisecond}); err != nil {
 		t.Fatal(err)
 	}
 	received, err := WriteOf(&m)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if age := received.Stopwatch.Elapsed(); age != 1500*time.Millisecond {
-		t.Errorf("the age is %s", age)
+	if age := received.Stopwatch.Milliseconds(); age != 1500 {
+		t.Errorf("the age is %d ms", age)
 	}
 }

@@ -3,7 +3,6 @@ package rangewire
 import (
 	"fmt"
 	"math"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -32,7 +31,7 @@ const (
 func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 	m.Permit = r.Permit
 	if r.Stopwatch != nil {
-		m.AgeMs = uint32(r.Stopwatch.Elapsed().Milliseconds())
+		m.AgeMs = uint32(r.Stopwatch.Milliseconds())
 	}
 	switch {
 	case r.Put != nil:
@@ -58,7 +57,7 @@ func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 // ageAtSending is the stopwatch of another node's request, in milliseconds. It does not run on.
 type ageAtSending uint32
 
-func (ms ageAtSending) Elapsed() time.Duration { return time.Duration(ms) * time.Millisecond }
+func (ms ageAtSending) Milliseconds() int64 { return int64(ms) }
 
 // WriteOf returns the request of a client in m. It passes mvcc.CheckRequest, whatever the
 // number of its operations, and may change something. A large value shares its memory with m.

@@ -18,7 +18,7 @@ func (o *write) timeUsed() time.Duration {
 	if o.req.Stopwatch == nil {
 		return 0
 	}
-	return o.req.Stopwatch.Elapsed()
+	return time.Duration(o.req.Stopwatch.Milliseconds()) * time.Millisecond
 }
 
 // tooLateToResend reports whether a large write has used half of its time, and would have to cross this

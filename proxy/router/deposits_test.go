@@ -51,10 +51,6 @@ func TestADepositThatDoesNotSucceed(t *testing.T) {
 	}
 }
 
-type stoppedWatch time.Duration
-
-func (s stoppedWatch) Elapsed() time.Duration { return time.Duration(s) }
-
 // The holder of a latch may wait for a full link for longer than another request has left.
 func TestALargeTransactionIsRejectedBeforeItsWaitForALatchTimesOut(t *testing.T) {
 	for _, age := range []time.Duration{0, 4 * time.Second} {
@@ -67,7 +63,7 @@ func TestALargeTransactionIsRejectedBeforeItsWaitForALatchTimesOut(t *testing.T)
 		first, second := w.ranges[w.dir[0].RangeId], w.ranges[w.dir[1].RangeId]
 		second.latches[1<<40] = []mvcc.Access{{Start: []byte("z"), Write: true}}
 		req := putBoth("a", "z")
-		req.Stopwatch = stoppedWatch(age)
+		req.Stopwatch = age
 		o := w.start(req)
 		for (!o.done || len(w.events) > 0) && w.now < time.Minute && w.step() {
 			continue

@@ -41,8 +41,8 @@ type clientWrite struct {
 	began     time.Time
 }
 
-// Elapsed implements mvcc.Request.Stopwatch.
-func (o *clientWrite) Elapsed() time.Duration { return max(o.r.cfg.Now().Sub(o.began), 0) }
+// Milliseconds implements mvcc.Request.Stopwatch.
+func (o *clientWrite) Milliseconds() int64 { return max(o.r.cfg.Now().Sub(o.began).Milliseconds(), 0) }
 
 func (o *clientWrite) abandon() {
 	o.abandoned.Store(true)

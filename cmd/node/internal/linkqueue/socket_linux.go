@@ -2,7 +2,6 @@ package linkqueue
 
 import (
 	"cmp"
-	"os"
 	"syscall"
 	"time"
 
@@ -54,5 +53,5 @@ func writeRecord(conn syscall.RawConn, b []byte) (written int, _ error) {
 			}
 		}
 	})
-	return written, cmp.Or(err, os.NewSyscallError("sendmsg", failure))
+	return written, cmp.Or(err, failure)
 }
