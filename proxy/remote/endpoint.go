@@ -91,7 +91,7 @@ func (c *contact) send(m *rangepb.WriteRequest, timing *stages.Record, done func
 		done(nil, err)
 		return nothing
 	}
-	call := &leaderCall{rangeID: m.RangeId}
+	call := &leaderCall{rangeID: m.RangeId, write: true}
 	timing.Forwarded(c.node)
 	c.calls.Add(1)
 	pending := peer.Write(m, func(out *rangepb.WriteResponse, err error) {

@@ -87,7 +87,7 @@ type Config struct {
 	// but not these. 0: 1 s.
 	ReplacedAfter time.Duration
 	// Congested reports whether this node's link has had a queue lately. ReplacedAfter is then
-	// longer, because the write may not have left yet. May be nil.
+	// longer for a write, because it may not have left yet. May be nil.
 	Congested func() bool
 	// LostAfter is how long one replica has to resolve a revision, or to be woken, before the
 	// next one is asked. 0: 1 s.

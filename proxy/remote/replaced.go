@@ -14,7 +14,7 @@ var errReplaced = errors.New("remote: another node leads by now")
 // replacedTicks is how many ticks make Config.ReplacedAfter.
 const replacedTicks = 4
 
-// congestedFactor multiplies that time while the link of this node is full.
+// congestedFactor multiplies that time for a write while the link of this node is full.
 const congestedFactor = 3
 
 // leaderCalls gives up the writes and latches that wait too long at one node. They share a timer,
@@ -34,9 +34,11 @@ type leaderCalls struct {
 // leaderCall is a write or a latch at the leader of a range. Guarded by leaderCalls.mu.
 type leaderCall struct {
 	rangeID uint64
-	cancel  func()
-	elem    *list.Element
-	ended   bool
+	// write is false for a latch, which does not wait behind values.
+	write  bool
+	cancel func()
+	elem   *list.Element
+	ended  bool
 	// givenUp is errReplaced or context.DeadlineExceeded once the call is cancelled.
 	givenUp error
 	// ticks is the call's age, and replaced counts the ticks at which another node led, since this
@@ -106,7 +108,7 @@ func (l *leaderCalls) age(c *leaderCall) error {
 	case c.ticks > replacedTicks:
 		leader = l.r.knownOf(c.rangeID).leader
 	}
-	excused := c.ticks%congestedFactor != 0 && l.r.cfg.Congested != nil && l.r.cfg.Congested()
+	excused := c.write && c.ticks%congestedFactor != 0 && l.r.cfg.Congested != nil && l.r.cfg.Congested()
 	if leader == l.node {
 		c.replaced = 0
 	} else if leader != 0 && !excused {

@@ -55,7 +55,8 @@ func TestReplacedLeaderHasTimeToAnswer(t *testing.T) {
 	}
 }
 
-// A latch is given up like a write, and its transaction may begin again.
+// A latch is given up like a write, and its transaction may begin again. A full link gives it
+// no more time, because it does not wait behind values.
 func TestLatchAtAReplacedLeaderIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		here := &node{t: t}
@@ -63,6 +64,7 @@ func TestLatchAtAReplacedLeaderIsDropped(t *testing.T) {
 		old := &node{t: t, unlatched: make(chan uint64, 4), latch: func(func(rangepb.LatchAnswer)) { here.leader.Store(30) }}
 		cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(wire{2: old})
 		cfg.Local = here
+		cfg.Congested = func() bool { return true }
 		owner, spans := &placementpb.TxnID{NodeId: 1, Session: 2, Number: 3}, []mvcc.Access{{Start: []byte("a"), End: []byte("b")}}
 		began, answered := time.Now(), make(chan rangepb.LatchAnswer, 1)
 		newRanges(t, cfg).Latch(1, 1, owner, spans, func(a rangepb.LatchAnswer) { answered <- a })
