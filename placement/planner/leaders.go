@@ -60,7 +60,7 @@ type Move struct{ RangeID, From, To uint64 }
 // goes on until no move brings two nodes closer. Each move goes from a node to one that has
 // at least two leaders fewer, so none is ever taken back while the ranges stay the same.
 type Leaders struct {
-	// Copying reports whether a range is being copied to a new replica. It then keeps its leader, for ten
+	// Copying reports whether a range is being copied for a move. It then keeps its leader, for ten
 	// minutes at most, because another would begin the copy again. It may be nil, and is set before any call.
 	Copying func(rangeID uint64) bool
 

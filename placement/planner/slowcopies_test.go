@@ -238,3 +238,19 @@ func TestAStuckCopyDoesNotKeepItsLeaderForGood(t *testing.T) {
 		}
 	}
 }
+
+// The link is the highest measure of an idle node too.
+func TestCopiesAreABurdenOnlyWhileALinkIsBusy(t *testing.T) {
+	for link, burdened := range map[uint32]bool{10: false, load.Busy: true} {
+		l := NewLeaders(Config{})
+		l.copies.advance(time.Unix(0, 0), func(uint64) bool { return true })
+		loads := map[uint64]*placementpb.NodeLoad{
+			1: {Utilization: &placementpb.Utilization{Cpu: 80}, Leads: []*placementpb.LedRange{{RangeId: 1, WriteLoad: 100}}},
+			2: {Utilization: &placementpb.Utilization{Cpu: 4, Link: link}},
+		}
+		nodes, _ := l.burdens([]share{{node: 1, ranges: []uint64{1}}, {node: 2}}, loads, func(uint64) []*rangepb.Replica { return nil })
+		if got := nodes[0].sum; (got > 100) != burdened {
+			t.Errorf("beside a link at %d%%, a load of 100 and one copy weigh %g", link, got)
+		}
+	}
+}

@@ -119,7 +119,7 @@ func (l *Leaders) burdens(led []share, loads map[uint64]*placementpb.NodeLoad, r
 	if home := byNode[l.home]; home != nil {
 		home.sum += sequencerShare * total
 	}
-	if slices.ContainsFunc(nodes, func(b *burden) bool { return b.peak.Resource == load.Link }) {
+	if slices.ContainsFunc(nodes, func(b *burden) bool { return b.peak.Resource == load.Link && b.peak.Percent >= load.Busy }) {
 		for _, b := range nodes {
 			b.sum += copyShare * float64(min(b.copies, maxOutgoing)) * total / float64(len(nodes))
 		}
