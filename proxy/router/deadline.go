@@ -30,12 +30,13 @@ func (o *write) tooLateToResend() bool {
 
 // depositDeadline fails a transaction as overloaded that still waits for deposits or latches shortly before
 // its request times out. Its attempts, and the holders of those latches, may each have waited for a full link.
-// watch and stop do nothing on nil.
+// watch, hasExpired and stop accept nil.
 type depositDeadline struct {
 	mu sync.Mutex
 	// write is nil once it has ended, so that the timers do not keep its values.
-	write  *write
-	passed bool
+	write *write
+	// From passed on, deposits are hurried. From expired on, no further attempt begins.
+	passed, expired bool
 	// current is the wait for deposits in progress, or nil.
 	current *depositing
 }
@@ -71,7 +72,7 @@ func (l *depositDeadline) pass() (underWay bool) {
 }
 
 // rejectUncommitted ends the write if it has no effect so far. Otherwise it
-// tries again, because a refused commit leads to another attempt.
+// tries again, because the write may be about to begin an attempt.
 func (l *depositDeadline) rejectUncommitted() {
 	l.mu.Lock()
 	o, d := l.write, l.current
@@ -79,6 +80,7 @@ func (l *depositDeadline) rejectUncommitted() {
 	if o == nil || o.r.cfg.Slack() > 0 {
 		return
 	}
+	l.expire()
 	if d != nil {
 		d.giveUp()
 	}
@@ -92,6 +94,21 @@ func (l *depositDeadline) rejectUncommitted() {
 			o.done(nil, errNoTimeLeft)
 		}
 	})
+}
+
+func (l *depositDeadline) expire() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.expired = true
+}
+
+func (l *depositDeadline) hasExpired() bool {
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.expired
 }
 
 // watch applies the deadline to a wait, and reports whether it has passed already.

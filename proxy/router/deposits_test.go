@@ -105,3 +105,48 @@ func TestWhichWritesAreNotSentAgainAfterASplit(t *testing.T) {
 		}
 	}
 }
+
+// depositWorld has two ranges, and a deadline for every transaction. Its deposits fail, so commits carry their effects.
+func depositWorld(t *testing.T) *world {
+	w := newWorld(t, 1, "m")
+	w.sendCut()
+	cfg := &w.router.cfg
+	cfg.DepositBytes, cfg.RequestTimeout = 1, 7*time.Second
+	cfg.Version = func() placementpb.Version { return 6 }
+	cfg.Deposit = func(_ *depositpb.DepositRequest, done func(error)) func() {
+		w.post("deposit", func() { done(errors.New("the latch has ended")) })
+		return func() {}
+	}
+	return w
+}
+
+// It spends all its time in backoffs, where no attempt can be cancelled.
+func TestALargeTransactionWhoseAttemptsFailAtOnceIsRejectedInTime(t *testing.T) {
+	w := depositWorld(t)
+	w.refuseTxn = 100
+	o := w.start(putBoth("a", "z"))
+	for !o.done && w.now < time.Minute && w.step() {
+		continue
+	}
+	if left := w.router.cfg.RequestTimeout - w.now; !errors.Is(o.err, ErrTooManyRequests) || left <= 0 || left > time.Second {
+		t.Errorf("with %s left: %v", left, o.err)
+	}
+}
+
+// A rejection promises that nothing was written.
+func TestASentCommitIsNotRejectedAtTheDeadline(t *testing.T) {
+	w := depositWorld(t)
+	w.silent = true
+	o := w.start(putBoth("a", "z"))
+	for w.now < 2*w.router.cfg.RequestTimeout && w.step() {
+		continue
+	}
+	if errors.Is(o.err, ErrTooManyRequests) {
+		t.Errorf("after %s: %v", w.now, o.err)
+	}
+	for id, r := range w.ranges {
+		if len(r.latches) == 0 {
+			t.Errorf("range %d is not latched, so the commit is not in flight", id)
+		}
+	}
+}

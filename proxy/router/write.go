@@ -248,7 +248,7 @@ func (o *write) env() mvcc.Env {
 	return env
 }
 
-// again starts over, with the newer directory or after a backoff, unless a full link leaves no time for that.
+// again starts over, with the newer directory or after a backoff, unless a large write has no time left for that.
 func (o *write) again(err error) {
 	o.req.Stages.Enter(stages.Queue)
 	var re *rangepb.Error
@@ -260,7 +260,7 @@ func (o *write) again(err error) {
 		o.finish(nil, &rangepb.Error{Kind: rangepb.Dropped})
 		return
 	}
-	if isSentBack(err) && o.tooLateToResend() {
+	if o.depositDeadline.Load().hasExpired() || isSentBack(err) && o.tooLateToResend() {
 		o.finish(nil, errNoTimeLeft)
 		return
 	}

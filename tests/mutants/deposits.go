@@ -33,7 +33,13 @@ var depositMutants = []mutant{
 	{
 		name: "deposit-at-any-version", rule: "R7",
 		change: "A coordinator makes deposits while members of an earlier release may run.",
-		edits:  []edit{{"proxy/router/deposits.go", "!feature.Deposits.In(", "!feature.Delegation.In("}},
+		edits:  []edit{{"proxy/router/deposits.go", "feature.Deposits.In(", "feature.Delegation.In("}},
+	},
+	{
+		name: "sent-commit-rejected", rule: "R7",
+		change: "A transaction is rejected at its deadline although its commit has been sent.",
+		edits:  []edit{{"proxy/router/deadline.go", "if !o.cancelBeforeCommit() {", "if o.cancelBeforeCommit(); false {"}},
+		test:   &unitTest{"./proxy/router", "TestASentCommitIsNotRejectedAtTheDeadline"},
 	},
 	{
 		name: "deposit-discarded-unregistered", rule: "R7",
