@@ -16,27 +16,27 @@ type (
 	RangeChecker = admin.RangeChecker
 )
 
+// newAdmin returns the admin service for clients.
 func (s *Server) newAdmin() *admin.Service {
 	cfg := s.adminConfig()
-	if all, ok := cfg.Backups.(backups); ok {
+	if storage := s.cfg.extensions().backups; storage != nil {
+		all := backups{storage: storage, admission: s.cfg.Admission}
+		cfg.Backups = all
 		cfg.TenantBackups = (&tenantBackups{backups: all, guard: s.cfg.Guard, clusterID: cfg.ClusterID}).forCaller
 	}
 	return admin.New(cfg)
 }
 
+// adminConfig has all but the source of backups, which depends on the caller.
 func (s *Server) adminConfig() admin.Config {
 	c := &s.cfg
-	cfg := admin.Config{
+	return admin.Config{
 		ClusterID: c.ClusterID, MemberID: c.MemberID, Version: c.Version, RequestTimeout: c.RequestTimeout, Draining: s.draining,
 		Access: adminAccess{c.Guard}, Router: c.Router, Replicas: c.Replicas, Members: adminMembers{c.Members, c.Guard, c.RequestTimeout},
 		Leader: c.Meta.Leader, Alarms: c.warnings().on, Placement: c.Placement, ClusterVersion: c.ClusterVersion,
 		Policy: c.Policy, Inspector: c.Inspector, NodeLoads: c.NodeLoads, TransferLeader: c.TransferLeader, Diagnose: c.Diagnose,
 		Follower: c.Follower, OpenMoves: c.OpenMoves, Tenants: adminTenants{c.Guard, c.Router}, History: c.History, Now: c.Now,
 	}
-	if storage := c.extensions().backups; storage != nil {
-		cfg.Backups = backups{storage: storage, admission: s.cfg.Admission}
-	}
-	return cfg
 }
 
 // adminAccess implements admin.Access.

@@ -22,14 +22,14 @@ import (
 func (s *Server) WithOwnBackups(use func(grpc.ClientConnInterface) error) error {
 	cfg := s.adminConfig()
 	cfg.Access, cfg.Draining = trusted{cfg.Access}, nil
-	if b, ok := cfg.Backups.(backups); ok {
-		b.readsHeld = true
-		cfg.Backups = b
+	storage := s.cfg.extensions().backups
+	if storage != nil {
+		cfg.Backups = backups{storage: storage, admission: s.cfg.Admission, readsHeld: true}
 	}
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(math.MaxInt32), grpc.WaitForHandlers(true))
 	defer server.Stop()
 	adminpb.RegisterAdminServer(server, admin.New(cfg))
-	adminpb.RegisterHoldsServer(server, holdsServer{access: cfg.Access, storage: s.cfg.extensions().backups})
+	adminpb.RegisterHoldsServer(server, holdsServer{access: cfg.Access, storage: storage})
 	pb.RegisterKVServer(server, ownReads{router: s.cfg.Router})
 	pb.RegisterLeaseServer(server, ownReads{router: s.cfg.Router})
 	conn, err := serveInProcess(server)

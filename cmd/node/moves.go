@@ -41,7 +41,7 @@ type moveGates struct {
 // open lets a server forward over gRPC.
 func (g *moveGates) open(n *process, f *Frontend) {
 	g.Context, g.Stopping = context.Background(), n.stopping
-	g.openWith(f, proxy.MoveDialer{Members: grpcsource.DialMembers, Source: dialRelay})
+	g.openWith(f, proxy.MoveDialer{Members: grpcsource.DialMembers, Source: dialMoveSource})
 }
 
 func (g *moveGates) openWith(f *Frontend, dialer proxy.MoveDialer) {
@@ -76,14 +76,14 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 	g.Set(tenant, next)
 }
 
-// The sources of grpcsource have both interfaces, so dialRelay's assertion holds.
+// The sources of grpcsource have both interfaces, so dialMoveSource's assertion holds.
 var _ proxy.MoveSource = interface {
 	follow.Source
 	extension.KeyWatcher[follow.Stream]
 }(nil)
 
-// dialRelay adapts the released result of grpcsource.Open.
-func dialRelay(settings *adminpb.FollowSource) (proxy.MoveSource, error) {
+// dialMoveSource adapts the released result of grpcsource.Open.
+func dialMoveSource(settings *adminpb.FollowSource) (proxy.MoveSource, error) {
 	settings = proto.CloneOf(settings)
 	settings.PreviousValues = true
 	source, err := grpcsource.Open(settings)
