@@ -7,6 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -44,7 +45,7 @@ func (a *Admin) update(t *background.Task, edit func(*draft) error) (*adminpb.Fo
 	var upgrade *placementpb.UpgradeError
 	switch {
 	case errors.As(err, &upgrade):
-		return nil, refuse("following needs cluster version 3: %v", err)
+		return nil, refuse("following needs cluster version %d: %v", feature.Following.Since(), err)
 	case errors.Is(err, ingest.ErrNotEmpty):
 		return nil, errNotEmpty
 	case errors.Is(err, ingest.ErrIncomplete):

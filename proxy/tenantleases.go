@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -22,7 +23,8 @@ import (
 // This file has the guard's rules for the leases of tenants (R15). Ids are stored ones.
 
 var errTenantLeaseID = status.Errorf(codes.InvalidArgument,
-	"hawser: a tenant's lease id is between 1 and %d below cluster version 5; give 0 to have one chosen, or run `hawser upgrade finish`", placementpb.TenantLeaseIDs-1)
+	"hawser: a tenant's lease id is between 1 and %d below cluster version %d; give 0 to have one chosen, or run `hawser upgrade finish`",
+	placementpb.TenantLeaseIDs-1, feature.WideLeaseIDs.Since())
 
 // inOwnBlock reports whether the id alone shows that a lease, if it exists, is of the caller's tenant.
 func (c *caller) inOwnBlock(id int64) bool {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -38,7 +39,7 @@ func checkHistoryQuota(asked *adminpb.HistoryQuota, changed []*adminpb.Tenant) e
 	if asked.Bytes == nil && asked.Refuse == nil || len(changed) == 0 || changed[0].HistoryQuota != nil {
 		return nil
 	}
-	return failf(exitPrecondition, "the server has applied everything but the history quota, which needs cluster version 5: upgrade every member, then run `hawser upgrade finish`")
+	return failf(exitPrecondition, "the server has applied everything but the history quota; %s", feature.HistoryQuotas.Refusal())
 }
 
 // historyAction names what happens above a history quota.

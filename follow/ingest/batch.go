@@ -100,7 +100,7 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 	return nil
 }
 
-var errImportNeedsUpgrade = errors.New("the source has imported keys, which need cluster version 5: upgrade every member, then run `hawser upgrade finish`")
+var errImportNeedsUpgrade = errors.New("the source has imported keys; " + feature.Imports.Refusal())
 
 // ErrTooLarge matches the error of a revision that exceeds the limit of a write.
 var ErrTooLarge = mvcc.ErrTooLarge

@@ -229,7 +229,7 @@ func (c *Cluster) ask(t *background.Task, r *placementpb.FollowRequest) (*placem
 		return res, mvcc.ErrFutureRev
 	case placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION:
 		if r.Ingest != nil {
-			return res, errors.New("the source's tenants need cluster version 4, and their read-only users 5; upgrade every member, then run `hawser upgrade finish`")
+			return res, fmt.Errorf("the source's tenants need cluster version %d, and their %s", feature.Tenants.Since(), feature.ReadOnlyUsers.Refusal())
 		}
 		return res, &placementpb.UpgradeError{Version: feature.Following.Since(), Blockers: res.Blockers}
 	}

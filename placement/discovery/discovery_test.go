@@ -57,7 +57,7 @@ func TestFindJoinsOneClusterThatAcceptsProxies(t *testing.T) {
 	}{
 		{servers{"b": v2}, ""},
 		{servers{"a": v1, "b": v2}, ""},
-		{servers{"a": v1}, "proxies need version 2"},
+		{servers{"a": v1}, "proxies need cluster version 2"},
 		{servers{"a": v2, "b": described(8, placementpb.Version2, "y")}, "two clusters, 7 and 8"},
 		{servers{}, "b: refused"},
 	} {

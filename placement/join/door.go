@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -139,7 +140,7 @@ func (d *Door) change(t *background.Task, candidate *placementpb.FoundingMember,
 
 var (
 	errNoQuorum = errors.New("it has no quorum; start the other members, or see `hawser recover plan` if most have lost their data")
-	errVersion  = errors.New("joining needs cluster version 3; start and upgrade all members, then run `hawser upgrade finish`")
+	errVersion  = errors.New(feature.Joins.Refusal())
 	// errUnknownRequest is the answer of a sequencer from before --join.
 	errUnknownRequest = errors.New("the sequencer rejects the request as invalid")
 )

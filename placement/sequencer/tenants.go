@@ -44,7 +44,7 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 	}
 	if addsLeaseSecret(c) || isImportStep(c) {
 		if !feature.WideLeaseIDs.In(s.version.proposed.Number()) {
-			return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "imports and wide lease ids need cluster version 5"}
+			return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "imports and " + feature.WideLeaseIDs.Refusal()}
 		}
 		c.Tenant.LeaseSecret, c.Tenant.Created = s.cfg.NewSecret()[:leaseid.SecretBytes], s.bound.revision() // each step takes what it needs
 	}

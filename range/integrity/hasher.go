@@ -172,7 +172,7 @@ func (h *Hasher) admit(clusterID uint64) error {
 		return err
 	}
 	if !feature.ReplicaChecks.In(h.cfg.Version()) {
-		return status.Error(codes.Aborted, "the node is not at cluster version 2 yet")
+		return status.Errorf(codes.Aborted, "the node is not at cluster version %d yet", feature.ReplicaChecks.Since())
 	}
 	return nil
 }

@@ -149,7 +149,7 @@ placement/client       internal/feature proto/placementpb                  !time
 placement/retry        proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/leaders      placement/planner proto/rangepb proto/placementpb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/membership   durable placement/client placement/meta placement/retry range/keys proto/rangepb proto/placementpb  !os !go.etcd.io/raft/v3
-placement/join         durable placement/membership placement/retry proto/placementpb   !net/http !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/join         internal/feature durable placement/membership placement/retry proto/placementpb   !net/http !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/etcddiscovery   !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement/discovery    placement/membership proto/placementpb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/remote       internal/process/invariants loglimit placement/client proto/placementpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
