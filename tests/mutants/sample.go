@@ -18,7 +18,7 @@ var sampleWorlds = map[string]string{
 	"grant-before-activation":        "",
 	"merge-without-freeze":           "-with merges",
 	"outsider-never-heard":           "-only -with many-nodes,moves,crashes",
-	"no-fence":                       "-with deposals",
+	"no-fence":                       "-with deposals,no-spares",
 	"failover-raises-followed-bound": "-with following,deposals",
 	"lease-block-is-open":            "-with tenants",
 	"recovery-trusts-new-users":      "-with recoveries,partitions",

@@ -29,6 +29,22 @@ func TestCompatibleFeaturesMeet(t *testing.T) {
 	}
 }
 
+// Only these have fast ranges and fences, and they are what most users run.
+func TestAQuarterOfTheClustersHaveNoSpareNodes(t *testing.T) {
+	const seeds = 2000
+	small := 0
+	for seed := range uint64(seeds) {
+		features, _ := Case{Seed: seed}.Features()
+		if !slices.Contains(features, spareNodes) && !slices.Contains(features, singleNode) {
+			small++
+		}
+	}
+	if small < seeds/4 {
+		t.Errorf("%d of %d seeds draw a cluster without spare nodes", small, seeds)
+	}
+	t.Log(small, "of", seeds)
+}
+
 // Shrinking starts from the list of a seed's features, which must give the same world.
 func TestListedFeaturesGiveTheSameWorld(t *testing.T) {
 	for seed := range uint64(200) {

@@ -25,6 +25,7 @@ const (
 	oldVersion     Feature = "old-version"
 	upgrade        Feature = "upgrade"
 	spareNodes     Feature = "spare-nodes"
+	noSpares       Feature = "no-spares"
 	fiveVoters     Feature = "five-voters"
 	manyNodes      Feature = "many-nodes"
 	nineNodes      Feature = "nine-nodes"
@@ -108,6 +109,7 @@ var featureRules = []featureRule{
 		followSource, tenantMoves, divergence, derivedDamage, readErrors, wipes, memberChanges,
 		lastingOutage, halfWorking, zoneLoss, wipedFounders, thirtyNodes, autoSplits, backupSchedule, recoveries, ballast, crowd, fills, scrubs, writePressure,
 	}},
+	{feature: noSpares, percent: 30, excludes: []Feature{spareNodes}},
 	{feature: joins, percent: 6},
 	{feature: twins, percent: 5, needs: []Feature{joins}},
 	{feature: followSource, percent: 10, needs: []Feature{leaseUse}, excludes: []Feature{joins, ballast, recoveries, divergence}},

@@ -53,7 +53,7 @@ func TestSeedsThatFoundFaults(t *testing.T) {
 			if !slices.Contains(c.With, tenantMoves) { // These features are younger than its seed.
 				c.Without = append(c.Without, tenantMoves, tenantSource)
 			}
-			c.Without = append(c.Without, drills) // So is this one.
+			c.Without = append(c.Without, drills, noSpares) // So are these.
 			if _, err := Simulate(c.options()); err != nil {
 				t.Errorf("%.3000v\nto see it again: %s", err, c.Command())
 			}
