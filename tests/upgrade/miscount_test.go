@@ -29,6 +29,8 @@ type miscount struct {
 	ctx context.Context
 	// before is the revision before the delete.
 	before int64
+	// countedRight is set if the answer to the delete has the number of its keys.
+	countedRight bool
 }
 
 // runMiscount makes those calls. Unless it is empty, it splits at a key after the page.
@@ -49,8 +51,26 @@ func runMiscount(t *testing.T, binary string, members int, split string) *miscou
 		must(t)(adminpb.NewAdminClient(c.ActiveConnection()).SplitRange(ctx, &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: []byte(split)}}))
 	}
 	m.fill(c, 500, miscountedKeys)
-	_, _ = c.Delete(ctx, "k/", clientv3.WithPrefix()) // a release may stop before it answers
+	deleted, err := c.Delete(ctx, "k/", clientv3.WithPrefix()) // a release may stop before it answers
+	m.countedRight = err == nil && deleted.Deleted == miscountedKeys
 	return m
+}
+
+// provokeMiscount returns a cluster of a release that has counted wrongly. On a busy machine, the same calls
+// sometimes give the right count, and it then starts another cluster.
+func provokeMiscount(t *testing.T, binary string, members int, split string) *miscount {
+	const attempts = 5
+	for range attempts {
+		m := runMiscount(t, binary, members, split)
+		if !m.countedRight {
+			return m
+		}
+		for _, member := range m.Members {
+			member.Kill()
+		}
+	}
+	t.Fatalf("the release has counted right %d times", attempts)
+	return nil
 }
 
 func (m *miscount) fill(c *clientv3.Client, from, to int) {
@@ -130,7 +150,7 @@ func TestUpgradeRescuesAClusterThatAWrongCountStopped(t *testing.T) {
 			split   string
 		}{{1, ""}, {3, ""}, {3, "k/08"}, {5, ""}} {
 			t.Run(fmt.Sprintf("%s-%d-split=%t", from.commit, layout.members, layout.split != ""), func(t *testing.T) {
-				m := runMiscount(t, releasedBinary(t, from.commit), layout.members, layout.split)
+				m := provokeMiscount(t, releasedBinary(t, from.commit), layout.members, layout.split)
 				stopped := min(layout.members, 3)
 				m.awaitAlarms(stopped)
 				if _, err := m.Client(t).Get(m.ctx, "k/5999"); !errors.Is(err, rpctypes.ErrCorrupt) {
