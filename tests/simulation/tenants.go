@@ -174,7 +174,7 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 		switch {
 		case errors.Is(err, mvcc.ErrCompacted):
 			w.sightings.count(compactedTenant, true)
-			if highest := max(l.asked[t.Id], t.Created); revision >= highest && t.Name == simTenants[0].Name && !l.wrongClocksExpireHistory() {
+			if highest := max(l.asked[t.Id], t.Created); revision >= highest && t.Name == simTenants[0].Name && !w.wrongClocksExpireHistory() {
 				w.failed(fmt.Errorf("tenant %s is compacted above %d, but has only asked for %d", t.Name, revision, highest))
 			}
 		case err != nil:
@@ -216,8 +216,8 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 
 // wrongClocksExpireHistory reports whether even the longest retention can pass. At cluster version 5, each
 // new sequencer adds up to half of it by its own wall clock (R15).
-func (l *landlord) wrongClocksExpireHistory() bool {
-	return l.w.opt.ClockSteps > 0 && l.w.opt.MaxVersion == placementpb.Version5
+func (w *world) wrongClocksExpireHistory() bool {
+	return w.opt.Tenants && w.opt.ClockSteps > 0 && w.opt.MaxVersion == placementpb.Version5
 }
 
 // lastChange returns the newest revision that any node stores under a prefix.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"math"
 	"math/rand/v2"
 	"runtime/debug"
 	"time"
@@ -419,9 +420,14 @@ func (w *world) close() error {
 	return errors.Join(errs...)
 }
 
+// compactionPolicy returns the nodes' auto-compaction, or nil for none.
 func (w *world) compactionPolicy() *autocompact.Policy {
-	if w.opt.AutoCompaction == 0 {
-		return nil
+	switch {
+	case w.opt.AutoCompaction > 0:
+		return autocompact.Periodic(w.opt.AutoCompaction)
+	case w.wrongClocksExpireHistory():
+		// Without a policy, the keys outside the tenants have a retention, which could pass the truth.
+		return autocompact.Revisions(math.MaxInt64)
 	}
-	return autocompact.Periodic(w.opt.AutoCompaction)
+	return nil
 }
