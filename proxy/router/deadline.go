@@ -35,7 +35,7 @@ type depositDeadline struct {
 	mu sync.Mutex
 	// write is nil once it has ended, so that the timers do not keep its values.
 	write *write
-	// From passed on, deposits are hurried. From expired on, no further attempt begins.
+	// From passed on, deposits are hurried. From expired on, a failed attempt is not retried.
 	passed, expired bool
 	// current is the wait for deposits in progress, or nil.
 	current *depositing
