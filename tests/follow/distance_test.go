@@ -107,7 +107,7 @@ func TestReadingTTLsDoesNotStarveASlowSource(t *testing.T) {
 	s.follow(etcd.settings())
 	w := r.keepWriting(etcd.Client)
 	w.awaitFollowed(s)
-	r.must(etcd.Delete(r.ctx, "large/", clientv3.WithPrefix()))
+	r.deleteLargePrefix(etcd.Client, "large/")
 	w.awaitFollowed(s)
 
 	began := time.Now()
@@ -140,6 +140,18 @@ func (r rig) putBatches(c *clientv3.Client, batches int) {
 	})
 }
 
+// deleteLargePrefix repeats the delete after a timeout. On a busy machine, etcd 3.4 needs longer for
+// 100,000 keys than its own request timeout.
+func (r rig) deleteLargePrefix(c *clientv3.Client, prefix string) {
+	r.await("the delete", func() bool {
+		resp, err := c.Delete(r.ctx, prefix, clientv3.WithPrefix())
+		if !errors.Is(err, rpctypes.ErrTimeout) {
+			r.must(resp, err)
+		}
+		return err == nil
+	})
+}
+
 // The test logs the pause. It would time out if a step took one round trip per lease or key.
 func TestALargeDistantSource(t *testing.T) {
 	onlyInLongRuns(t)
@@ -150,14 +162,7 @@ func TestALargeDistantSource(t *testing.T) {
 	r.putBatches(etcd.Client, batches)
 	s.follow(r.linkTo(etcd.cluster.Members[0]).settings)
 	r.grantLeases(etcd.Client, leases/2)
-	// On a busy machine, etcd 3.4 needs longer for this delete than its own request timeout.
-	r.await("the delete", func() bool {
-		resp, err := etcd.Delete(r.ctx, "large/0/", clientv3.WithPrefix())
-		if !errors.Is(err, rpctypes.ErrTimeout) {
-			r.must(resp, err)
-		}
-		return err == nil
-	})
+	r.deleteLargePrefix(etcd.Client, "large/0/")
 	status, err := etcd.Status(r.ctx, etcd.Endpoints()[0])
 	if r.must(status, err); strings.HasPrefix(status.Version, "3.4.") {
 		// The delete has made it slow. docs/reference/standby.md advises this restart.
