@@ -18,6 +18,8 @@ TEST_TIMEOUT ?= 30m
 LONG_TIMEOUT ?= 4h
 # Packages of tests/ that test-long leaves out, such as crash,compat.
 LONG_OMIT    ?=
+# A regexp of tests that race-concurrent leaves out.
+RACE_SKIP    ?=
 FUZZTIME     ?= 20s
 COMPAT_OPS   ?= 100000
 BULK_TIME    ?= 10m
@@ -147,7 +149,8 @@ CONCURRENT_MVCC_TEST := TestListsOverLongHistoriesEqualTheModel
 
 .PHONY: race-concurrent
 race-concurrent: ## race-unit without the slow packages that start no goroutine
-	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(filter-out $(SEQUENTIAL) $(MODULE)/mvcc,$(UNIT_TESTS))
+	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) -skip '$(RACE_SKIP)' $(TESTFLAGS) \
+		$(filter-out $(SEQUENTIAL) $(MODULE)/mvcc,$(UNIT_TESTS))
 	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) -run '^$(CONCURRENT_MVCC_TEST)$$' $(TESTFLAGS) ./mvcc
 
 .PHONY: race-cluster
@@ -530,7 +533,7 @@ hunt-sim: ## fresh seeds for HUNT_MINUTES of CPU time on this commit; lists all 
 
 .PHONY: hunt
 hunt: ## the random suites at their full sizes, all mutants, and every test under the race detector (many hours)
-	$(MAKE) --keep-going hunt-sim test-long crash limits compat fuzz mutants race
+	$(MAKE) --keep-going hunt-sim test-long crash limits compat follow-old-etcd fuzz mutants race
 
 $(TOOLS)/.generate: .ci/tools/go.mod .ci/tools/go.sum $(wildcard .ci/tools/protogen/*.go)
 	mkdir -p $(TOOLS)

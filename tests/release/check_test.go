@@ -44,6 +44,7 @@ func newCheckout(t *testing.T, plan ...string) checkout {
 	c := checkout{t, ctx, t.TempDir(), []string{"PATH=" + os.Getenv("PATH")}}
 	c.write("Makefile", read(t, "../../Makefile")+standIns)
 	c.write(".ci/release-check", read(t, "../../.ci/release-check"))
+	c.write(".ci/goflags", read(t, "../../.ci/goflags"))
 	c.write(".ci/release-plan", strings.Join(plan, "\n")+"\n")
 	c.write(".gitignore", "/bin/\n")
 	c.git("init")
