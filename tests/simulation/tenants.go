@@ -214,11 +214,9 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 	})
 }
 
-// wrongClocksExpireHistory reports whether even the longest retention can pass. At cluster version 5, each
-// new sequencer adds up to half of it by its own wall clock (R15).
-func (w *world) wrongClocksExpireHistory() bool {
-	return w.opt.Tenants && w.opt.ClockSteps > 0 && w.opt.MaxVersion == placementpb.Version5
-}
+// wrongClocksExpireHistory reports whether even the longest retention can pass. Each new sequencer adds up to
+// half of it by the date (R15), which follows a majority of wrong clocks, or a single one after a blackout.
+func (w *world) wrongClocksExpireHistory() bool { return w.opt.Tenants && w.opt.ClockSteps > 0 }
 
 // lastChange returns the newest revision that any node stores under a prefix.
 func (l *landlord) lastChange(t *placementpb.Tenant) (last int64) {
