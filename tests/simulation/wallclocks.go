@@ -29,6 +29,10 @@ func (n *simNode) now() time.Time {
 	return wallclock.At(startTime.Add(monotonic+skew), monotonic)
 }
 
+// settledAge is the age from which a steady time is compared. A new one gives way to an older one when the sequencer
+// hears of that, and each server learns of it with the answer to its next question.
+const settledAge = 2 * time.Second
+
 // checkSteadyTime checks that the servers with a session agree on the time by which tokens expire. That
 // holds while they all reach the sequencer.
 func (w *world) checkSteadyTime() error {
@@ -39,7 +43,7 @@ func (w *world) checkSteadyTime() error {
 		}
 		if _, _, ok := n.front().Client.Session(); ok {
 			origin, elapsed := n.front().Clocks().Steady(n.now())
-			if origin == 0 { // The cluster version is too low, or has just risen.
+			if origin == 0 || elapsed < settledAge { // The cluster version is too low, or has just risen.
 				continue
 			}
 			times = append(times, time.Unix(0, origin).Add(elapsed))
