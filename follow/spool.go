@@ -157,15 +157,15 @@ func (p *spool) Close() {
 	p.free()
 }
 
-// watchAhead opens the session's stream before a snapshot is fetched, and spools it.
-func (s *session) watchAhead(t *background.Task) error {
+// watchAhead opens the session's stream before a snapshot is fetched, and spools it. It returns the stream's first revision.
+func (s *session) watchAhead(t *background.Task) (from int64, _ error) {
 	from, err := s.sourceRevision(t)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	stream, err := s.source.Watch(t, from)
 	if err != nil {
-		return fmt.Errorf("watch the source: %w", err)
+		return 0, fmt.Errorf("watch the source: %w", err)
 	}
 	p := &spool{Stream: stream, space: s.Load.Space}
 	p.space.BesideServer = true
@@ -174,5 +174,5 @@ func (s *session) watchAhead(t *background.Task) error {
 		p.fill(t, s.ended)
 		return nil
 	})
-	return nil
+	return from, nil
 }

@@ -18,6 +18,8 @@ type tenantCopy struct {
 	*tenantcopy.Copy
 	target *tenantTarget
 	s      *session
+	// spooledFrom is the first revision of the watch that precedes a load. It belongs to the session's first task.
+	spooledFrom int64
 
 	mu sync.Mutex
 	// last has seen the stream's changes from the revision from on, and all of those up to through.
@@ -37,9 +39,16 @@ func (c *tenantCopy) checkSource(t *background.Task) error {
 }
 
 // beforeLoad lets the load take any time, which it may need beside busy neighbours.
-func (c *tenantCopy) beforeLoad(t *background.Task) error { return c.s.watchAhead(t) }
+func (c *tenantCopy) beforeLoad(t *background.Task) (err error) {
+	c.spooledFrom, err = c.s.watchAhead(t)
+	return err
+}
 
+// takeSnapshot drops the source's users. It rejects a snapshot from before the watch, since neither has the changes between them.
 func (c *tenantCopy) takeSnapshot(snapshot *load.Snapshot) error {
+	if snapshot.Revision < c.spooledFrom {
+		return fmt.Errorf("the source has sent a snapshot of revision %d after it had reached %d", snapshot.Revision, c.spooledFrom)
+	}
 	if len(snapshot.Auth.State.GetTenants()) > 0 {
 		return errShared
 	}

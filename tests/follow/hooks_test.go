@@ -52,6 +52,8 @@ type hooks struct {
 	watchedFrom, stalledAt atomic.Int64
 	// paused keeps the watch from reading on, and held says that this has taken effect.
 	paused, held atomic.Bool
+	// exchange, unless nil, returns what the follower gets in place of a snapshot.
+	exchange func(*load.Snapshot) (*load.Snapshot, error)
 	// storageVersion, unless empty, is the one that the source seems to have.
 	storageVersion string
 	// maxVersion, unless 0, is the highest cluster version of an arrival.
@@ -162,6 +164,9 @@ func (s *hookedSource) Snapshot(t *background.Task, opts load.Options) (*load.Sn
 	snapshot, err := s.Source.Snapshot(t, opts)
 	if err == nil {
 		err = s.hooks.run(t, afterSnapshot)
+	}
+	if err == nil && s.hooks.exchange != nil {
+		return s.hooks.exchange(snapshot)
 	}
 	return snapshot, err
 }

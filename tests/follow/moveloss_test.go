@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,6 +22,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/processes"
@@ -108,6 +111,35 @@ func TestMoveInKeepsTheOnlyCopyOfAnEmptiedSource(t *testing.T) {
 	}
 	r.must(a.force())
 	r.wantWritable(a.user, true)
+}
+
+// A member that lags can send such a snapshot. The revisions of Hawser may have gaps, so the watch does not show what is missing.
+func TestMoveInSkipsNoChangeBetweenAnOldSnapshotAndItsWatch(t *testing.T) {
+	r, h := longMove(t), new(hooks)
+	source := r.hawser(1, nil)
+	r.must(source.Put(r.ctx, "deleted", "before the old snapshot"))
+	var old *load.Snapshot
+	var downloads atomic.Int64
+	h.exchange = func(current *load.Snapshot) (*load.Snapshot, error) {
+		switch downloads.Add(1) {
+		case 1:
+			old = current
+			_, deleteErr := source.Delete(r.ctx, "deleted")
+			_, putErr := source.Put(r.ctx, "watched", "")
+			return nil, cmp.Or(deleteErr, putErr, errors.New("the download is interrupted"))
+		case 2:
+			return old, current.Close()
+		}
+		return current, nil
+	}
+	a := r.arrival(1, h)
+	r.must(nil, a.start(source.settings(), false))
+	a.awaitRevision(4)
+	got, err := a.root.Get(r.ctx, "a/deleted")
+	if r.must(got, err); got.Count != 0 {
+		t.Fatalf("after %d downloads, the copy has the deleted key: %v", downloads.Load(), got.Kvs)
+	}
+	a.wantMoved(source.Client, a.promote())
 }
 
 func TestMoveInFromADeadSource(t *testing.T) {

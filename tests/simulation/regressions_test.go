@@ -41,6 +41,7 @@ var faultFinders = map[string]Case{
 	"repair of a range that lost its leader":   {Seed: 899611668551, With: []Feature{tenantMoves}},
 	"read at a replica that never began":       {Seed: 879971570429},
 	"expiry rejected during an election":       {Seed: 449769320943},
+	"snapshot from before a move's watch":      {Seed: 1660648693877, With: []Feature{tenantMoves}},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
