@@ -39,7 +39,9 @@ func (r rig) pileUp(c *clientv3.Client, puts, valueBytes int) int64 {
 	writing.Wait()
 	resp, err := c.Put(r.ctx, "pile/end", "")
 	r.must(resp, err)
-	r.await("the puts in the source's size", func() bool { return used()-before >= int64(puts*valueBytes) })
+	// The earlier size may count pages that a snapshot held, and that are free by now.
+	growth := int64(puts*valueBytes) * 9 / 10
+	r.await("the puts in the source's size", func() bool { return used()-before >= growth })
 	return resp.Header.Revision
 }
 

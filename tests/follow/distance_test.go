@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -163,8 +162,7 @@ func TestALargeDistantSource(t *testing.T) {
 	s.follow(r.linkTo(etcd.cluster.Members[0]).settings)
 	r.grantLeases(etcd.Client, leases/2)
 	r.deleteLargePrefix(etcd.Client, "large/0/")
-	status, err := etcd.Status(r.ctx, etcd.Endpoints()[0])
-	if r.must(status, err); strings.HasPrefix(status.Version, "3.4.") {
+	if r.isEtcd34(etcd) {
 		// The delete has made it slow. docs/reference/standby.md advises this restart.
 		m := etcd.cluster.Members[0]
 		r.must(m, errors.Join(m.Terminate(r.ctx), m.Start(), etcd.cluster.Await(r.ctx, m)))

@@ -148,7 +148,8 @@ func TestResumedWatchersReadOnlyTheirKeysAtTheSource(t *testing.T) {
 		}
 		r.must(a.user.Put(r.ctx, "watched", "later"))
 	}
-	if n := sent() - before; n > 100 {
+	// etcd 3.4.16 may report progress before the events, so the server must watch all its keys.
+	if n := sent() - before; n > 100 && !r.isEtcd34(etcd) {
 		t.Errorf("the source has sent %v events", n)
 	}
 }

@@ -95,6 +95,13 @@ func (r rig) etcd(opt processes.Options) realEtcd {
 	return realEtcd{c, c.Client(r), opt.Dir}
 }
 
+// isEtcd34 reports whether a source is the old one of `make follow-old-etcd`.
+func (r rig) isEtcd34(e realEtcd) bool {
+	status, err := e.Status(r.ctx, e.Endpoints()[0])
+	r.must(status, err)
+	return strings.HasPrefix(status.Version, "3.4.")
+}
+
 func (e realEtcd) settings() *adminpb.FollowSource {
 	s := new(adminpb.FollowSource)
 	for _, m := range e.cluster.Members {
