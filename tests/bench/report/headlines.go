@@ -1,18 +1,8 @@
 package main
 
-// headline renders the README's columns for a figure of a section: etcd, and Hawser with any spread.
+// headline renders the README's columns for a figure of a section: etcd, Hawser, and their ratio with any spread.
 func (p *page) headline(id string, c cell) string {
-	if !c.measured() {
-		return "- | " + notMeasured
-	}
-	value := c.amount(c.Value)
-	if c.loss() {
-		value = "**" + value + "**"
-	}
-	if c.Highest > 0 { // The two medians can be from different rounds.
-		value += ", by round " + c.ratio()
-	}
-	return c.amount(c.Base) + " | " + value + p.OtherBuild(id)
+	return c.amount(c.Base) + " | " + c.amount(c.Value) + " | " + c.ratio() + p.OtherBuild(id)
 }
 
 // Headline renders a row's first figure.

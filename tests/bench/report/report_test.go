@@ -78,7 +78,7 @@ func TestAHighestRateOfZeroIsALoss(t *testing.T) {
 func TestTheREADMEMarksALoss(t *testing.T) {
 	etcd := measurement{Work: "txn2", Target: "etcd", Operations: 2000, Seconds: 1}
 	hawser := measurement{Work: "txn2", Target: "hawser-8", Operations: 1000, Seconds: 1}
-	expect(t, render(t, "meta-log", etcd, hawser), "over two ranges | 2,000/s | **1,000/s** |")
+	expect(t, render(t, "meta-log", etcd, hawser), "in different ranges | 2,000/s | 1,000/s | **0.50x** |")
 }
 
 func TestAFailedRerunWithFewerFiguresIsNotKept(t *testing.T) {
