@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -214,9 +215,12 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 	})
 }
 
-// wrongClocksExpireHistory reports whether even the longest retention can pass. Each new sequencer adds up to
-// half of it by the date (R15), which follows a majority of wrong clocks, or a single one after a blackout.
-func (w *world) wrongClocksExpireHistory() bool { return w.opt.Tenants && w.opt.ClockSteps > 0 }
+// wrongClocksExpireHistory reports whether even the longest retention can pass. With a stored timeline, each new
+// sequencer adds up to half of it by the date (R15), which follows a majority of wrong clocks, or a single one after a blackout.
+func (w *world) wrongClocksExpireHistory() bool {
+	hasTimeline := w.opt.MaxVersion == 0 || w.opt.Upgrade || feature.Timeline.In(w.opt.MaxVersion)
+	return w.opt.Tenants && w.opt.ClockSteps > 0 && hasTimeline
+}
 
 // lastChange returns the newest revision that any node stores under a prefix.
 func (l *landlord) lastChange(t *placementpb.Tenant) (last int64) {
