@@ -80,10 +80,12 @@ func (a *arrival) interfere() error {
 }
 
 // promote makes attempts until one succeeds. Most have no faults until they hold requests, and the last none at all.
+// The last also keep their sequencer, because each new one repeats the changes since the checkpoint.
 func (a *arrival) promote() error {
-	w, faults := a.w, a.w.opt.Faults
-	defer func() { w.opt.Faults = faults }()
+	w, faults, noTransfers := a.w, a.w.opt.Faults, a.w.opt.NoTransfers
+	defer func() { w.opt.Faults, w.opt.NoTransfers = faults, noTransfers }()
 	for attempts := 1; ; attempts++ {
+		w.opt.NoTransfers = noTransfers || attempts > faultyAttempts
 		faulty := faults && attempts <= faultyAttempts
 		if w.opt.Faults = faulty && w.rng.IntN(3) == 0; !w.opt.Faults {
 			w.healed()
