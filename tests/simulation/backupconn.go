@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -106,7 +107,8 @@ func (s *backupStream) RecvMsg(m any) error {
 	return asStatus(s.conn.read(s.after, m.(*adminpb.BackupResponse)))
 }
 
-// read returns the changes after a revision, or all versions.
+// read returns the changes after a revision, or all versions. As on a server, the header of a full backup has the
+// floors with which it was read. That of the keys outside falls when a new tenant takes those of a removed one.
 func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 	add := func(v *mvcc.Version) {
 		out.Versions = append(out.Versions, &adminpb.BackupVersion{
@@ -118,17 +120,20 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 	loading := c.core.Standby.Complete()
 	var at router.Point
 	var pieces []rangepb.Piece
+	var floors retained.Floors
 	err := background.AwaitErr(c.t, backupCallTimeout, func(done func(error)) func() {
 		return c.core.Router.StartOpenKeyspace(c.t.Group().Exec, func(p router.Point, all []rangepb.Piece) error {
 			if at, pieces, out.Versions = p, all, nil; after > 0 {
 				return nil
 			}
-			tenants, floors := c.core.BackupSource().Floors(p)
+			var tenants *placementpb.TenantSet
+			tenants, floors = c.core.BackupSource().Floors(p)
 			return c.readAll(p, floors.Split(tenants, all), add)
 		}, done)
 	})
 	if err == nil && after > 0 {
 		err = c.readChanges(&at, pieces, after, add)
+		_, floors = c.core.BackupSource().Floors(at)
 	}
 	if err == nil { // as on a server, no backup has an unfinished load
 		err = cmp.Or(loading, c.core.Standby.CompleteAt(at.Revision))
@@ -137,7 +142,6 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 		return err
 	}
 	out.Header = &adminpb.BackupHeader{ClusterId: c.core.ClusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: c.core.Clocks().Date(c.t.Now()).UnixNano()}
-	_, floors := c.core.BackupSource().Floors(at)
 	out.Header.Floors, out.Header.Compacted = floors, min(floors.Highest(at.Compacted), cmp.Or(after, at.Revision))
 	out.Header.Auth, err = proto.MarshalOptions{Deterministic: true}.Marshal(c.core.Auth.View().Snapshot())
 	return err
