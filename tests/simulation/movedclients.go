@@ -73,10 +73,11 @@ func atSource(local *bool, call func(context.Context, standby.Session) error) st
 	}
 }
 
-// answered reports whether a call has the source's answer. Without faults, none may fail.
-func (a *arrival) answered(move *proxy.Move, local bool, err error) bool {
+// answered reports whether a call has the source's answer. Without faults, none may fail, unless its
+// server has stopped, as a removed member does.
+func (a *arrival) answered(ctx context.Context, move *proxy.Move, local bool, err error) bool {
 	a.w.note("forwarded call: local %t, %v", local, err)
-	if err != nil && a.faultless {
+	if err != nil && a.faultless && ctx.Err() == nil {
 		a.w.failed(fmt.Errorf("a moved client's call has failed without a fault (R19): %w", err))
 	}
 	a.w.sightings.count(heldCall, local && move.Switch() != nil)
@@ -91,7 +92,7 @@ func (a *arrival) forwardPut(ctx context.Context, move *proxy.Move) {
 	err := move.Gate.Write(ctx, nil, atSource(&put.local, func(ctx context.Context, s standby.Session) error {
 		return s.Call(ctx, pb.KV_Put_FullMethodName, req, resp)
 	}))
-	if a.answered(move, put.local, err) {
+	if a.answered(ctx, move, put.local, err) {
 		put.revision = resp.Header.Revision
 	}
 }
@@ -102,7 +103,7 @@ func (a *arrival) forwardRead(ctx context.Context, move *proxy.Move) {
 		resp.Reset()
 		return s.Call(ctx, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}, resp)
 	}))
-	if !a.answered(move, local, err) {
+	if !a.answered(ctx, move, local, err) {
 		return
 	}
 	same := func(x, y *mvccpb.KeyValue) bool { return proto.Equal(x, y) }
@@ -118,7 +119,7 @@ func (a *arrival) forwardRenewal(ctx context.Context, move *proxy.Move) {
 		resp, err = s.KeepAlive(ctx, id)
 		return err
 	}))
-	if ttl, lives := a.source.leases[id]; a.answered(move, local, err) && lives && resp.TTL != ttl {
+	if ttl, lives := a.source.leases[id]; a.answered(ctx, move, local, err) && lives && resp.TTL != ttl {
 		a.w.failed(fmt.Errorf("the renewal of a lease of %d s has got {%v} (R19)", ttl, resp))
 	}
 }
