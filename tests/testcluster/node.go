@@ -22,6 +22,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/ports"
 )
 
 // Options say how a node is started. The zero value is a node as a user starts
@@ -48,12 +49,12 @@ const (
 	waitLimit = 2 * time.Minute
 )
 
-// config returns the configuration of a node with its data in dir.
-func (o *Options) config(dir string) node.Config {
+// config returns the configuration of a node with its data in dir, which serves clients at address.
+func (o *Options) config(dir, address string) node.Config {
 	cfg := node.Config{FS: o.FS, Logger: o.Logger, TuneServer: o.TuneServer}
 	cfg.DataDir = dir
 	cfg.Shards = max(config.DefaultShards(), 2) // Ranges must run in parallel on a small machine too.
-	cfg.ListenClientURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
+	cfg.ListenClientURLs = []url.URL{{Scheme: "http", Host: address}}
 	if o.Configure != nil {
 		o.Configure(&cfg.Config)
 	}
@@ -124,10 +125,11 @@ func (n *Node) TryRestart() error {
 	return n.TryRestartUntil(ctx)
 }
 
-// TryRestartUntil is TryRestart, and gives up when ctx ends.
+// TryRestartUntil is TryRestart, and gives up when ctx ends. Each start takes a new port, which stays
+// reserved until the test ends, so a caller of a stopped node cannot reach the server of another test.
 func (n *Node) TryRestartUntil(ctx context.Context) error {
 	n.tb.Helper()
-	started, err := node.Start(ctx, n.opt.config(n.dir))
+	started, err := node.Start(ctx, n.opt.config(n.dir, ports.Loopback(n.tb)))
 	if err != nil {
 		return err
 	}

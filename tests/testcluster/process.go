@@ -112,7 +112,7 @@ func serve(opt processOptions, in io.Reader, out io.Writer) error {
 		TuneServer: func(c *proxy.Config) { c.HeaderTimeout = opt.HeaderTimeout },
 	}
 	ctx := context.Background()
-	n, err := node.Start(ctx, o.config(opt.Dir))
+	n, err := node.Start(ctx, o.config(opt.Dir, "127.0.0.1:0"))
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/tests/ports"
 )
 
 // Proxy is a standalone proxy in the test's process.
@@ -37,7 +38,7 @@ func TryProxy(tb testing.TB, opt Options, peerURLs ...string) (*Proxy, error) {
 		}
 		seeds[i] = *u
 	}
-	cfg := opt.config("")
+	cfg := opt.config("", ports.Loopback(tb))
 	if cfg.ElectionTimeout == 0 {
 		cfg.ElectionTimeout = patience
 	}
