@@ -28,6 +28,9 @@ type damager struct {
 	// victim may have wrong counts, and is nil if no node does. It gets so many more of them.
 	victim *simNode
 	more   int
+	// variant is the one kind of damage that the victim's counts get. Opposite kinds could cancel out
+	// in memory after the first was stored, which no scrub sees before a restart.
+	variant int
 	// The victim is repaired once all its replicas have passed twice, because the first check may have
 	// begun before the damage. since is when the current wait began, on its clock.
 	passes int
@@ -90,10 +93,14 @@ func (d *damager) act() error {
 	return nil
 }
 
+// damageCounts makes a count wrong on the victim, or makes n the victim.
 func (d *damager) damageCounts(n *simNode, key []byte) error {
 	w := d.w
 	d.more--
-	if done, err := n.core.MVCC.DamageForTesting(mismatch.Counts, key, w.rng.IntN(100)); !done {
+	if d.victim == nil {
+		d.variant = w.rng.IntN(100)
+	}
+	if done, err := n.core.MVCC.DamageForTesting(mismatch.Counts, key, d.variant); !done {
 		return err
 	}
 	if d.victim == nil {
