@@ -80,7 +80,8 @@ func (a *arrival) interfere() error {
 }
 
 // promote makes attempts until one succeeds. Most have no faults until they hold requests, and the last none at all.
-// The last also keep their sequencer, because each new one repeats the changes since the checkpoint.
+// The last and the slow ones also keep their sequencer, because each new one repeats the changes since the
+// checkpoint, and the comparison.
 func (a *arrival) promote() error {
 	w, faults, noTransfers := a.w, a.w.opt.Faults, a.w.opt.NoTransfers
 	defer func() { w.opt.Faults, w.opt.NoTransfers = faults, noTransfers }()
@@ -99,7 +100,11 @@ func (a *arrival) promote() error {
 		}
 		var p *adminpb.FollowPromotion
 		var seen *placementpb.FollowState
+		slowAfter := w.time.now + stageTime/2
 		ended := func() bool {
+			if w.time.now > slowAfter {
+				w.opt.NoTransfers = true
+			}
 			if a.move != seen {
 				seen, p = a.move, follow.RecordOf(a.move).Promotion
 			}
