@@ -18,7 +18,9 @@ const (
 	attritionReplicas = 3
 	// repairedWithin is how long replicas and votes may take to leave a member that has failed.
 	repairedWithin = repairAfter + 25*time.Second
-	zones          = 3
+	// longestAvoidance is how long the planner may avoid a member after its fault has ended.
+	longestAvoidance = 4 * time.Minute
+	zones            = 3
 )
 
 // attritionOptions are the features of the same names.
@@ -64,7 +66,8 @@ func (w *world) runAttrition() error {
 	return nil
 }
 
-// prepare lets the clients rest, and gives every range three replicas.
+// prepare lets the clients rest, gives every range three replicas, and waits until the planner has
+// forgiven the earlier faults.
 func (a *attrition) prepare() error {
 	w := a.w
 	w.restsUntil = w.time.now + time.Hour
@@ -79,7 +82,27 @@ func (a *attrition) prepare() error {
 	if err := w.setUntilDone(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: attritionReplicas}); err != nil {
 		return err
 	}
-	return a.awaitRepair(restWithin)
+	if err := a.awaitRepair(restWithin); err != nil {
+		return err
+	}
+	return a.awaitStores("the end of every avoidance", longestAvoidance+repairedWithin, func(stores []*placementpb.StoreStatus) bool {
+		return !slices.ContainsFunc(stores, func(s *placementpb.StoreStatus) bool { return s.UnfitReason != "" })
+	})
+}
+
+// awaitStores asks for the status of the members once a second, until it is as wanted.
+func (a *attrition) awaitStores(what string, limit time.Duration, wanted func([]*placementpb.StoreStatus) bool) error {
+	w := a.w
+	seen, nextAsk := false, w.time.now
+	return w.stepUntil(what, limit, func() bool {
+		if w.time.now >= nextAsk {
+			nextAsk = w.time.now + time.Second
+			a.working()[0].core.Client.Placement(&placementpb.PlacementRequest{Permit: placementpb.Unchecked}, func(r *placementpb.PlacementResult, err error) {
+				seen = seen || err == nil && wanted(r.GetStatus().GetStores())
+			})
+		}
+		return seen
+	})
 }
 
 func (a *attrition) works(n *simNode) bool { return !slices.Contains(a.failed, n) }

@@ -70,17 +70,10 @@ func (a *attrition) stallForGood(n *simNode) error {
 		return err
 	}
 	w.stats.Sightings[repairedStall]++
-	named, nextAsk := false, w.time.now
-	return w.stepUntil("naming the stalled disk", repairedWithin, func() bool {
-		if w.time.now >= nextAsk {
-			nextAsk = w.time.now + time.Second
-			a.working()[0].core.Client.Placement(&placementpb.PlacementRequest{Permit: placementpb.Unchecked}, func(r *placementpb.PlacementResult, _ error) {
-				named = named || slices.ContainsFunc(r.GetStatus().GetStores(), func(s *placementpb.StoreStatus) bool {
-					return s.NodeId == n.id() && s.UnfitReason == placementpb.UnfitDiskStalled
-				})
-			})
-		}
-		return named
+	return a.awaitStores("naming the stalled disk", repairedWithin, func(stores []*placementpb.StoreStatus) bool {
+		return slices.ContainsFunc(stores, func(s *placementpb.StoreStatus) bool {
+			return s.NodeId == n.id() && s.UnfitReason == placementpb.UnfitDiskStalled
+		})
 	})
 }
 
