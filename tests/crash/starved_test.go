@@ -60,7 +60,7 @@ var connectedPeer = regexp.MustCompile(`"connected to peer","peer":"(\w+)"`)
 // abandon and repeat their slow handshakes, no amount of it is enough, so the limit is on that and not on the
 // clock. The ration is too small for a sequencer of so many members, so it ends before they must be ready.
 func startStarved(t *testing.T, members []*processes.Member) {
-	const budget = 3 * time.Second
+	const budget = 6 * time.Second
 	share := 0.02 // of a core, for each member
 	if os.Getenv("HAWSER_MANY_MEMBERS") != "" {
 		share = 0.01 // Even pings then wait for many seconds.
