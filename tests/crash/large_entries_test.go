@@ -33,7 +33,8 @@ type largeEntries struct {
 }
 
 func startLargeEntries(t *testing.T, binary string, splits ...string) *largeEntries {
-	c := &largeEntries{T: t, Cluster: processes.Run(t, processes.Options{Binary: binary, Dir: testcluster.Dir(t)})}
+	options := processes.Options{Binary: binary, Dir: testcluster.Dir(t), Flags: []string{"--enable-pprof"}}
+	c := &largeEntries{T: t, Cluster: processes.Run(t, options)}
 	for _, m := range c.Members {
 		c.clients = append(c.clients, c.Client(t, m))
 	}
@@ -174,9 +175,13 @@ func (c *largeEntries) logPeaks() {
 	}
 }
 
-// logBacklog logs what can delay a write: each member's write pressure, and its replicas of the
-// first so many ranges.
+// logBacklog logs what can delay a write: each member's goroutines, its write pressure, and its
+// replicas of the first so many ranges.
 func (c *largeEntries) logBacklog(ranges int) {
+	for _, m := range c.Members {
+		_, stacks, err := m.Get(within(c.T), "/debug/pprof/goroutine?debug=1")
+		c.Log(m.Name, stacks, err)
+	}
 	gauges := regexp.MustCompile(`(?m)^hawser_engine_(write_pressure|memtable).*`)
 	for i, m := range c.Members {
 		_, metrics, err := m.Get(within(c.T), "/metrics")

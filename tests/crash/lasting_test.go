@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -134,8 +135,11 @@ func (f lastingFault) run(t *testing.T) {
 	run := l.finish(false)
 	for _, op := range run.Ops {
 		if op.Call > steady && op.Err != "" && !strings.Contains(op.Err, "required revision") {
-			t.Errorf("client %d during the fault: %s", op.Client, op.Err)
+			t.Errorf("during the fault, %v: %s", op, op.Err)
 		}
+	}
+	if t.Failed() {
+		logLongTimeouts(t, servers)
 	}
 	t.Logf("%d requests, %d watches and %d leases were checked during the fault", len(run.Ops), len(run.Watches), len(run.Leases))
 	stopHammering()
@@ -160,6 +164,18 @@ func (f lastingFault) run(t *testing.T) {
 	for _, m := range members {
 		awaitPage(t, m, "/readyz", "ok\n")
 		awaitPage(t, m, "/metrics", `hawser_outage{reason="nodes-down"} 0`)
+	}
+}
+
+var longTimeout = regexp.MustCompile(`.*"time spent":"[\d.]+s".*request timed out.*`)
+
+// logLongTimeouts logs where requests spent their time before a server gave up. The hammering clients
+// push those lines out of the ends of the logs, which a failed test prints.
+func logLongTimeouts(t *testing.T, servers []*processes.Member) {
+	const most = 20
+	for _, m := range servers {
+		lines := longTimeout.FindAllString(m.Log(math.MaxInt), -1)
+		t.Logf("the last timeouts of %s:\n%s", m.Name, strings.Join(lines[max(0, len(lines)-most):], "\n"))
 	}
 }
 
