@@ -69,7 +69,7 @@ func (l *liveness) check() {
 	}
 	directory := l.o.directory()
 	for _, d := range directory {
-		if !l.available(d) {
+		if holder := l.holder(d, directory); !l.available(d) || holder != d && !l.available(holder) {
 			l.excused[[2]string{string(d.Start), string(d.End)}] = w.time.now
 		}
 	}
@@ -100,6 +100,27 @@ func (l *liveness) metaAwaitsSnapshot() bool {
 			return t.out.Group == keys.MetaGroupID && t.alive() && t.chunks > 0 && t.out.IsUrgent()
 		})
 	})
+}
+
+// holder returns d, unless no survivor has applied the split that creates it. Its keys then need the
+// quorum of the range that still has them.
+func (l *liveness) holder(d *rangepb.RangeDescriptor, directory []*rangepb.RangeDescriptor) *rangepb.RangeDescriptor {
+	live, _ := l.o.liveVoters(d)
+	holder := d
+	for _, n := range live {
+		if n.down {
+			continue
+		}
+		if n.core.Ranges.Readers.Known(d.RangeId) != nil {
+			return d
+		}
+		for _, other := range directory {
+			if own := n.core.Ranges.Readers.Known(other.RangeId); own != nil && own.Span().Contains(d.Start) {
+				holder = other
+			}
+		}
+	}
+	return holder
 }
 
 // available reports whether a range has a quorum that waits for no snapshot.
