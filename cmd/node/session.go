@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
@@ -16,7 +17,6 @@ var sessionKey = keys.Node("session")
 // nextSession takes the node's next block of session numbers: a session is
 // never used twice, over restarts too (R3).
 func (c *Core) nextSession() (uint64, error) {
-	const block = 1 << 20
 	var last uint64
 	v, closer, err := c.DB.Get(sessionKey)
 	switch {
@@ -34,7 +34,7 @@ func (c *Core) nextSession() (uint64, error) {
 	case !errors.Is(err, pebble.ErrNotFound):
 		return 0, err
 	}
-	next := last + block
+	next := last + placementpb.SessionsPerStart
 	if err := c.DB.Set(sessionKey, binary.BigEndian.AppendUint64(nil, next), pebble.Sync); err != nil {
 		return 0, err
 	}

@@ -27,7 +27,7 @@ const (
 	lagTimeouts = 30
 	// loneTimeouts is how long one node must fail to reach it, if no other tries.
 	loneTimeouts = 15
-	// lateTimeouts after a snapshot has arrived, an earlier sender may still report it as stuck.
+	// lateTimeouts after a snapshot has arrived or its recipient has restarted, a sender may still report it as stuck.
 	lateTimeouts = 5
 	// An unfit member is avoided for a time that doubles with each relapse.
 	firstAvoidance, maxAvoidance = 30 * planner.Second, 4 * planner.Minute
@@ -106,6 +106,20 @@ func (f *fitness) blame(now planner.Millis, reason, cause string) {
 // forgive ends the member's avoidance.
 func (f *fitness) forgive() { f.avoidance, f.until, f.unconnected = 0, 0, streak{} }
 
+// Subscribed takes a member's new session. One that has restarted is no longer avoided, even if
+// it was back too soon to count as down.
+func (d *Directory) Subscribed(nodeID, session uint64) {
+	v := d.view
+	st := v.stores[nodeID]
+	starts := (session-1)/placementpb.SessionsPerStart + 1
+	if st.starts != 0 && st.starts != starts {
+		st.fitness.forgive()
+		st.restartSettled = v.now + v.timeouts(lateTimeouts)
+	}
+	st.starts = starts
+	v.stores[nodeID] = st
+}
+
 // confirms takes a node's failure to reach the member, and reports whether it is not the only one.
 func (f *fitness) confirms(sender uint64, now planner.Millis) bool {
 	if !f.unconnected.active || now-f.unconnected.last > streakGap {
@@ -131,7 +145,8 @@ func (d *Directory) snapshotStuck(sender uint64, stuck *placementpb.StuckSnapsho
 	r, name := d.replica(ref)
 	st := v.stores[r.GetNodeId()]
 	f := &st.fitness
-	if !v.member(r.GetNodeId()).Heard || f.stuck == ref && v.now < f.settled {
+	outdated := v.now < st.restartSettled || f.stuck == ref && v.now < f.settled
+	if outdated || !v.member(r.GetNodeId()).Heard {
 		return
 	}
 	f.stuck, f.settled = ref, 0
@@ -145,17 +160,21 @@ func (d *Directory) snapshotStuck(sender uint64, stuck *placementpb.StuckSnapsho
 	v.stores[r.NodeId] = st
 }
 
-// snapshotDelivered clears a member once a snapshot has reached the replica that was stuck. Others
-// prove nothing: small ones may arrive while a large one never does.
+// snapshotDelivered clears a member once a snapshot has reached the replica that was stuck, even if
+// that has been removed since. Others prove nothing: small ones may arrive while a large one never does.
 func (d *Directory) snapshotDelivered(ref replicaRef) {
 	v := d.view
-	r, _ := d.replica(ref)
-	st, ok := v.stores[r.GetNodeId()]
-	if f := &st.fitness; ok && f.stuck == ref && f.settled == 0 {
-		if f.behind, f.settled = (streak{}), v.now+v.timeouts(lateTimeouts); f.reason == unfitSnapshotsFail {
+	for _, m := range v.members {
+		st := v.stores[m.NodeID]
+		f := &st.fitness
+		if f.stuck != ref || f.settled != 0 {
+			continue
+		}
+		f.behind, f.settled = streak{}, v.now+v.timeouts(lateTimeouts)
+		if f.reason == unfitSnapshotsFail {
 			f.forgive()
 		}
-		v.stores[r.NodeId] = st
+		v.stores[m.NodeID] = st
 	}
 }
 

@@ -38,6 +38,67 @@ func TestRepairsAvoidAnUnfitMemberForAWhile(t *testing.T) {
 	m.wantOutcome(outcomeDone, "", m.run(move))
 }
 
+func TestRestartEndsAnAvoidanceThoughTheMemberWasNeverDown(t *testing.T) {
+	m := newElasticModel(t, 1, 5, 3, 4)
+	m.set(0, &placementpb.Settings{RepairAfterMs: new(uint64(500))})
+	m.unfit, m.down[2] = 4, true
+	m.until("the repair", func() bool { m.reportStuck(); return m.replicasOn(2)+m.replicasOn(4) == 0 })
+	m.unfit = 0
+
+	m.subscribe(4)
+	m.tick()
+	if m.unfitness(4) == "" {
+		t.Fatal("a new session of the same process has ended the avoidance")
+	}
+
+	m.sessions[4] = placementpb.SessionsPerStart
+	m.subscribe(4)
+	m.tick()
+	if cause := m.unfitness(4); cause != "" {
+		t.Errorf("the member is still unfit after its restart: %s", cause)
+	}
+}
+
+// stuckOnNodeTwo returns a cluster in which node 2 is unfit, and what repeats the report against it.
+func stuckOnNodeTwo(t *testing.T) (m *elasticModel, report func()) {
+	m = newElasticModel(t, 1, 4, 3, 1)
+	report = func() {
+		m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{
+			DiskFree: 1 << 40, StuckSnapshots: []*placementpb.StuckSnapshot{{RangeId: 1, ReplicaId: 2, Cause: "no inodes"}},
+		}}})
+	}
+	m.until("the finding", func() bool { report(); return m.unfitness(2) != "" })
+	return m, report
+}
+
+func TestReportFromBeforeARestartDoesNotCount(t *testing.T) {
+	m, report := stuckOnNodeTwo(t)
+	m.sessions[2] = placementpb.SessionsPerStart
+	m.subscribe(2)
+	report()
+	for range 200 { // The voter counts as behind for 15 s after the last report that counts.
+		m.tick()
+	}
+	if cause := m.unfitness(2); cause != "" {
+		t.Errorf("after the restart: %s", cause)
+	}
+	m.until("a relapse", func() bool { report(); return m.unfitness(2) != "" })
+}
+
+func TestSnapshotClearsAMemberWhoseReplicaHasLeftSince(t *testing.T) {
+	m, _ := stuckOnNodeTwo(t)
+	m.wantOutcome(outcomeDone, "", m.run(&placementpb.PlacementRequest{Action: actionMove, RangeId: 1, NodeId: 2, TargetNodeId: 4}))
+	if m.unfitness(2) == "" {
+		t.Fatal("the avoidance has ended by itself")
+	}
+	m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{
+		DiskFree: 1 << 40, DeliveredSnapshots: []*placementpb.ReplicaRef{{RangeId: 1, ReplicaId: 2}},
+	}}})
+	if m.tick(); m.unfitness(2) != "" {
+		t.Errorf("after the snapshot: %s", m.unfitness(2))
+	}
+}
+
 func TestRepairKeepsTryingItsOnlyDestination(t *testing.T) {
 	m := newElasticModel(t, 1, 4, 3, 1)
 	m.set(0, &placementpb.Settings{RepairAfterMs: new(uint64(500))})

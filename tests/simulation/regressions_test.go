@@ -42,6 +42,7 @@ var faultFinders = map[string]Case{
 	"read at a replica that never began":       {Seed: 879971570429},
 	"expiry rejected during an election":       {Seed: 449769320943},
 	"snapshot from before a move's watch":      {Seed: 1660648693877, With: []Feature{tenantMoves}},
+	"avoidance that outlasts a restart":        {Seed: 8851465275908},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
