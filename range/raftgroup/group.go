@@ -98,6 +98,7 @@ type Group struct {
 	heldBack bool
 	slack    slack
 	marks    commitMarks
+	resent   resendCache
 	// durableCommit is the highest commit index in a HardState row that is known to
 	// be durable, committing the same of rows whose sync is in flight.
 	durableCommit, committing uint64
@@ -155,7 +156,7 @@ func New(cfg Config) (g *Group, err error) {
 		ID:                        cfg.ReplicaID,
 		ElectionTick:              cfg.ElectionTicks,
 		HeartbeatTick:             cfg.HeartbeatTicks,
-		Storage:                   storage{cfg.Log, cfg.Snapshots},
+		Storage:                   storage{cfg.Log, cfg.Snapshots, &g.resent},
 		Applied:                   index,
 		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             maxSizePerMsg,
@@ -321,6 +322,7 @@ func (g *Group) Tick() (err error) {
 		return g.failed
 	}
 	g.Unblock()
+	g.resent.tick()
 	if g.state != raft.StateLeader {
 		return g.tickElection()
 	}

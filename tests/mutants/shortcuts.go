@@ -238,6 +238,12 @@ var shortcutMutants = []mutant{
 		test:   &unitTest{"./range/raftlog", "TestLongLogLoadsWithoutBeingRead"},
 	},
 	{
+		name: "resend-takes-older-entry", rule: shortcutRule,
+		change: "A leader answers with a cached large entry that precedes the one that a follower needs.",
+		edits:  []edit{{"range/raftgroup/resend.go", "r.entry.GetIndex() == index", "r.entry.GetIndex() <= index"}},
+		test:   &unitTest{"./range/raftgroup", "TestLargeEntryIsReadOnceForAllProbes"},
+	},
+	{
 		name: "wave-never-ends", rule: shortcutRule,
 		change: "Gathered writes wait without a limit for a range that cannot commit.",
 		edits:  []edit{{"range/store/gather.go", "func() { g.end(wave) }", "func() {}"}},
