@@ -40,9 +40,9 @@ type store struct {
 	downSince planner.Millis
 	fitness   fitness
 	// starts is the number of the start to which its newest session belongs, or 0 before the first.
-	// Reports of stuck snapshots may be about an earlier start until the time restartSettled.
-	starts         uint64
-	restartSettled planner.Millis
+	starts uint64
+	// retriedBy is the time until which reports of stuck snapshots may be about an earlier start, or 0.
+	retriedBy planner.Millis
 	// saturated is the resource that it last ran out of. It counts until saturatedUntil.
 	saturated      load.Resource
 	saturatedUntil planner.Millis

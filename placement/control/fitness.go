@@ -27,10 +27,12 @@ const (
 	lagTimeouts = 30
 	// loneTimeouts is how long one node must fail to reach it, if no other tries.
 	loneTimeouts = 15
-	// lateTimeouts after a snapshot has arrived or its recipient has restarted, a sender may still report it as stuck.
+	// lateTimeouts after a snapshot has arrived, an earlier sender may still report it as stuck.
 	lateTimeouts = 5
 	// An unfit member is avoided for a time that doubles with each relapse.
 	firstAvoidance, maxAvoidance = 30 * planner.Second, 4 * planner.Minute
+	// retryAfterRestart is how long senders may take to try again, and to stop reporting a failure from before a restart.
+	retryAfterRestart = 15 * planner.Second
 	// streakGap without a report ends a streak. It covers a change of the range's leader.
 	streakGap = 15 * planner.Second
 )
@@ -106,15 +108,18 @@ func (f *fitness) blame(now planner.Millis, reason, cause string) {
 // forgive ends the member's avoidance.
 func (f *fitness) forgive() { f.avoidance, f.until, f.unconnected = 0, 0, streak{} }
 
-// Subscribed takes a member's new session. One that has restarted is no longer avoided, even if
-// it was back too soon to count as down.
+// Subscribed takes a member's new session. A restart ends its avoidance, even if it was back too soon
+// to count as down. Its voters still count as behind until their snapshots arrive.
 func (d *Directory) Subscribed(nodeID, session uint64) {
 	v := d.view
 	st := v.stores[nodeID]
 	starts := (session-1)/placementpb.SessionsPerStart + 1
 	if st.starts != 0 && st.starts != starts {
 		st.fitness.forgive()
-		st.restartSettled = v.now + v.timeouts(lateTimeouts)
+		// A member that keeps restarting is blamed for at least half of the time.
+		if st.retriedBy == 0 || v.now >= st.retriedBy+retryAfterRestart {
+			st.retriedBy = v.now + retryAfterRestart
+		}
 	}
 	st.starts = starts
 	v.stores[nodeID] = st
@@ -145,8 +150,11 @@ func (d *Directory) snapshotStuck(sender uint64, stuck *placementpb.StuckSnapsho
 	r, name := d.replica(ref)
 	st := v.stores[r.GetNodeId()]
 	f := &st.fitness
-	outdated := v.now < st.restartSettled || f.stuck == ref && v.now < f.settled
-	if outdated || !v.member(r.GetNodeId()).Heard {
+	if !v.member(r.GetNodeId()).Heard || f.stuck == ref && v.now < f.settled {
+		return
+	}
+	// The report may be from before a restart. If the move were given up, no snapshot would clear the member.
+	if r.Learner && v.now < st.retriedBy {
 		return
 	}
 	f.stuck, f.settled = ref, 0
@@ -181,6 +189,8 @@ func (d *Directory) snapshotDelivered(ref replicaRef) {
 // learnerWatch is what the reports of a range's leaders show of one learner on a live member.
 type learnerWatch struct {
 	replicaID uint64
+	// starts is that of the member's store. A restart begins a new watch.
+	starts uint64
 	// unheard: leaders do not hear it. handedOver: one of them was asked to let another try.
 	unheard    streak
 	handedOver bool
@@ -234,8 +244,9 @@ func (d *Directory) judgeLearners(x *rangeEntry, progress []*rangepb.ReplicaProg
 		if !r.GetLearner() || !v.member(r.NodeId).Heard {
 			continue
 		}
-		w, st := learnerWatch{replicaID: p.ReplicaId}, v.stores[r.NodeId]
-		if i := slices.IndexFunc(before, func(w learnerWatch) bool { return w.replicaID == p.ReplicaId }); i >= 0 {
+		st := v.stores[r.NodeId]
+		w := learnerWatch{replicaID: p.ReplicaId, starts: st.starts}
+		if i := slices.IndexFunc(before, func(b learnerWatch) bool { return b.replicaID == w.replicaID && b.starts == w.starts }); i >= 0 {
 			w = before[i]
 		}
 		if w.lags(p, v.now) >= v.timeouts(lagTimeouts) && p.Heard && p.Behind > 0 {

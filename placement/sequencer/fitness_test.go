@@ -19,6 +19,13 @@ func (m *elasticModel) reportStuck() {
 	m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: report}})
 }
 
+// restart has a node subscribe with its next block of sessions, without having been down.
+func (m *elasticModel) restart(node uint64) {
+	const block = placementpb.SessionsPerStart
+	m.sessions[node] = (m.sessions[node]/block + 1) * block
+	m.subscribe(node)
+}
+
 func (m *elasticModel) unfitness(node uint64) string {
 	return m.askPlacement(&placementpb.PlacementRequest{}).Status.Stores[node-1].Unfit
 }
@@ -51,42 +58,73 @@ func TestRestartEndsAnAvoidanceThoughTheMemberWasNeverDown(t *testing.T) {
 		t.Fatal("a new session of the same process has ended the avoidance")
 	}
 
-	m.sessions[4] = placementpb.SessionsPerStart
-	m.subscribe(4)
+	m.restart(4)
 	m.tick()
 	if cause := m.unfitness(4); cause != "" {
 		t.Errorf("the member is still unfit after its restart: %s", cause)
 	}
 }
 
-// stuckOnNodeTwo returns a cluster in which node 2 is unfit, and what repeats the report against it.
-func stuckOnNodeTwo(t *testing.T) (m *elasticModel, report func()) {
-	m = newElasticModel(t, 1, 4, 3, 1)
-	report = func() {
-		m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{
-			DiskFree: 1 << 40, StuckSnapshots: []*placementpb.StuckSnapshot{{RangeId: 1, ReplicaId: 2, Cause: "no inodes"}},
-		}}})
-	}
-	m.until("the finding", func() bool { report(); return m.unfitness(2) != "" })
-	return m, report
+// withStuckLearner returns a cluster whose repair has only node 4 to go to, and that learner does not catch up.
+func withStuckLearner(t *testing.T) *elasticModel {
+	m := newElasticModel(t, 1, 4, 3, 1)
+	m.set(0, &placementpb.Settings{RepairAfterMs: new(uint64(500))})
+	m.unfit, m.down[2] = 4, true
+	m.until("the learner", func() bool { return m.ranges[1].ReplicaOn(4) != nil })
+	return m
 }
 
-func TestReportFromBeforeARestartDoesNotCount(t *testing.T) {
-	m, report := stuckOnNodeTwo(t)
-	m.sessions[2] = placementpb.SessionsPerStart
-	m.subscribe(2)
-	report()
-	for range 200 { // The voter counts as behind for 15 s after the last report that counts.
-		m.tick()
+func TestReportsFromBeforeARestartDoNotCount(t *testing.T) {
+	m := withStuckLearner(t)
+	m.until("the finding", func() bool { m.reportStuck(); return m.unfitness(4) != "" })
+	m.restart(4)
+	for i := range 120 { // A sender pauses for up to 10 s.
+		m.reportStuck()
+		if m.tick(); m.unfitness(4) != "" {
+			t.Fatalf("%d ticks after the restart: %s", i, m.unfitness(4))
+		}
 	}
-	if cause := m.unfitness(2); cause != "" {
-		t.Errorf("after the restart: %s", cause)
+	m.until("a relapse", func() bool { m.reportStuck(); return m.unfitness(4) != "" })
+}
+
+func TestMemberThatKeepsRestartingIsStillBlamed(t *testing.T) {
+	m := withStuckLearner(t)
+	const ticks = 900
+	unfit := 0
+	for i := range ticks {
+		if i%30 == 0 {
+			m.restart(4)
+		}
+		m.reportStuck()
+		if m.tick(); m.unfitness(4) != "" {
+			unfit++
+		}
 	}
-	m.until("a relapse", func() bool { report(); return m.unfitness(2) != "" })
+	if unfit < ticks/3 {
+		t.Errorf("it was unfit for %d of %d ticks", unfit, ticks)
+	}
+}
+
+func TestRestartGivesALaggingLearnerNewTime(t *testing.T) {
+	m := withStuckLearner(t)
+	m.amend = func(_ *placementpb.ReplicaPoll, all []*rangepb.ReplicaProgress) {
+		if len(all) > 3 {
+			all[3].Behind = 500
+		}
+	}
+	m.until("the finding", func() bool { return m.unfitness(4) != "" })
+	m.restart(4)
+	for i := range 100 {
+		if m.tick(); m.unfitness(4) != "" {
+			t.Fatalf("%d ticks after the restart: %s", i, m.unfitness(4))
+		}
+	}
 }
 
 func TestSnapshotClearsAMemberWhoseReplicaHasLeftSince(t *testing.T) {
-	m, _ := stuckOnNodeTwo(t)
+	m := newElasticModel(t, 1, 4, 3, 1)
+	m.unfit = 2
+	m.until("the finding", func() bool { m.reportStuck(); return m.unfitness(2) != "" })
 	m.wantOutcome(outcomeDone, "", m.run(&placementpb.PlacementRequest{Action: actionMove, RangeId: 1, NodeId: 2, TargetNodeId: 4}))
 	if m.unfitness(2) == "" {
 		t.Fatal("the avoidance has ended by itself")
