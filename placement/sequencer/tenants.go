@@ -21,7 +21,7 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 	if !feature.Tenants.In(s.version.proposed.Number()) {
 		return nil, &placementpb.AuthError{
 			Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT,
-			Message: placementpb.TenantsNeedUpgrade,
+			Message: feature.Tenants.Refusal(),
 		}
 	}
 	if c.GetTenant().GetHistory() != nil && !feature.HistoryQuotas.In(s.version.proposed.Number()) {

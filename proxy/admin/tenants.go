@@ -60,7 +60,7 @@ func (s *tenantService) changeTenant(ctx context.Context, c *placementpb.TenantC
 	}
 	// The sequencer checks this too, unless it is of an earlier release.
 	if v := s.c.clusterVersion; v != nil && v.Current() != 0 && !feature.Tenants.In(v.Current()) {
-		return status.Error(codes.FailedPrecondition, "hawser: "+placementpb.TenantsNeedUpgrade)
+		return feature.Tenants.Err()
 	}
 	if v := s.c.clusterVersion; c.Tenant.History != nil && v != nil && v.Current() != 0 && !feature.HistoryQuotas.In(v.Current()) {
 		return feature.HistoryQuotas.Err()
