@@ -57,10 +57,10 @@ func (s *session) watchRevisions() int64 { return cmp.Or(s.WatchRevisions, defau
 
 // sizer returns nil if every backlog should come by watch. Hawser reads its history in pages.
 func (s *session) sizer() Sizer {
-	if sizer, ok := s.source.(Sizer); ok && !s.identity.Hawser {
-		return sizer
+	if s.identity.Hawser {
+		return nil
 	}
-	return nil
+	return s.abilities.sizer
 }
 
 // measureBacklog is backlogAt for a caller that does not know the source's compacted revision.

@@ -7,7 +7,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -15,11 +14,10 @@ import (
 // hold takes or renews this cluster's hold at a revision, or with 0 at the source's current one. It returns
 // nil if the source knows no holds.
 func (s *session) hold(t *background.Task, revision int64) (*adminpb.HoldResponse, error) {
-	source, ok := s.source.(extension.Holder)
-	if !ok {
+	if s.abilities.holder == nil {
 		return nil, nil
 	}
-	held, err := source.Hold(t, &adminpb.HoldRequest{Owner: fmt.Sprintf("standby %x", s.ClusterID), Revision: revision})
+	held, err := s.abilities.holder.Hold(t, &adminpb.HoldRequest{Owner: fmt.Sprintf("standby %x", s.ClusterID), Revision: revision})
 	if err != nil {
 		return nil, fmt.Errorf("hold the source's history: %w", err)
 	}

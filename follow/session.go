@@ -28,6 +28,7 @@ type session struct {
 	// wasComplete is when the copy last had all of the source's changes, as of the takeover.
 	wasComplete time.Time
 	source      Source
+	abilities   abilities
 	// identity is set before any task but the first starts, and stream before live.
 	identity Identity
 	stream   Stream
@@ -76,6 +77,7 @@ func (s *session) run(t *background.Task) (err error) {
 	if s.source, err = s.Dial(s.record.Source); err != nil {
 		return err
 	}
+	s.abilities = abilitiesOf(s.source)
 	s.spawn(t, s.copyChanges)
 	s.spawn(t, s.keepReporting)
 	s.supervise(t)

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -16,10 +15,10 @@ const progressInterval = 10 * time.Millisecond
 
 // checkConsent lets a promotion fail before it holds any request.
 func (s *session) checkConsent(t *background.Task) error {
-	if source, ok := s.source.(extension.Consenter); ok {
-		return source.MayFence(t)
+	if s.abilities.consenter == nil {
+		return nil
 	}
-	return nil
+	return s.abilities.consenter.MayFence(t)
 }
 
 // paceProgress keeps the copy at the source's revision, for which linearizable reads wait. The revisions of a

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -23,6 +24,8 @@ type Tracker struct {
 	nodeID        uint64
 	electionTicks int
 	local         Node
+	// spanner is local, or nil if that does not know the spans of its replicas.
+	spanner extension.Spanner
 
 	// cuts has its own lock, so that a cut never waits for a read of the engine. mu comes first.
 	cuts struct {
@@ -101,6 +104,7 @@ const maxSplitNudges = 16
 // New returns the tracker of a node. joined says that it was added to a running cluster.
 func New(nodeID uint64, electionTicks int, joined bool, local Node) *Tracker {
 	u := &Tracker{nodeID: nodeID, electionTicks: electionTicks, local: local}
+	u.spanner, _ = local.(extension.Spanner)
 	u.mu.joining, u.mu.skipped = joined, map[uint64]rangeGoal{}
 	return u
 }

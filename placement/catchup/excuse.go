@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -33,12 +32,11 @@ func (u *Tracker) Excuse(ranges []uint64) {
 // ranges. This node cannot get them before that replica has advanced (R11).
 func (u *Tracker) withMissedSplits(lost []uint64) []uint64 {
 	all := slices.Clone(lost)
-	local, ok := u.local.(extension.Spanner)
-	if !ok {
+	if u.spanner == nil {
 		return all
 	}
 	for _, id := range lost {
-		held, ok := local.Span(id)
+		held, ok := u.spanner.Span(id)
 		if d := u.descriptor(id); !ok || d == nil || d.Span().Covers(held) {
 			continue
 		}

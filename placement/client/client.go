@@ -120,6 +120,9 @@ func (c *Config) Validate() error {
 // it, or the request is sent whenever a sequencer is reached, however late that is.
 type Client struct {
 	cfg Config
+	// prober and recaller are the link, or nil if it lacks their methods.
+	prober   Prober
+	recaller Recaller
 
 	mu struct {
 		sync.Mutex
@@ -187,6 +190,8 @@ func New(cfg Config) (*Client, error) {
 	}
 	cfg.MaxCalls = cmp.Or(cfg.MaxCalls, 100_000)
 	c := &Client{cfg: cfg}
+	c.prober, _ = cfg.Link.(Prober)
+	c.recaller, _ = cfg.Link.(Recaller)
 	c.mu.session = cfg.FirstSession - 1
 	c.mu.calls = map[uint64]*call{}
 	c.mu.txns = map[owner]uint64{}

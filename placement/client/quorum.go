@@ -95,8 +95,7 @@ func needsConfirmation(m *placementpb.ToSequencer) bool {
 
 // probe gives a request that is about to leave a new probe, if this node collects its own quorum.
 func (c *Client) probe(m *placementpb.ToSequencer) {
-	link, ok := c.cfg.Link.(Prober)
-	if !ok || !needsConfirmation(m) {
+	if c.prober == nil || !needsConfirmation(m) {
 		return
 	}
 	c.mu.Lock()
@@ -112,7 +111,7 @@ func (c *Client) probe(m *placementpb.ToSequencer) {
 	c.mu.Unlock()
 	for _, id := range voters {
 		if id != c.cfg.NodeID {
-			link.Probe(id, &placementpb.ToSequencer{ClusterId: m.ClusterId, NodeId: m.NodeId, Session: m.Session, Probe: m.Probe,
+			c.prober.Probe(id, &placementpb.ToSequencer{ClusterId: m.ClusterId, NodeId: m.NodeId, Session: m.Session, Probe: m.Probe,
 				Body: &placementpb.ToSequencer_Witness{Witness: &placementpb.Probe{}}})
 		}
 	}

@@ -13,13 +13,12 @@ type Recaller interface {
 func (c *Client) transmit(k *call, m *placementpb.ToSequencer) {
 	c.probe(m)
 	c.askTime(m)
-	link, ok := c.cfg.Link.(Recaller)
-	if !ok {
+	if c.recaller == nil {
 		c.cfg.Link.Receive(m)
 		return
 	}
 	session := m.Session // the link owns m afterwards
-	recall := link.ReceiveRecallable(m)
+	recall := c.recaller.ReceiveRecallable(m)
 	if recall == nil {
 		return
 	}

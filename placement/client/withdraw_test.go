@@ -40,7 +40,7 @@ func TestWithdrawnCallsAreNotSentAndFreeTheirPlace(t *testing.T) {
 
 func TestWithdrawalAfterSending(t *testing.T) {
 	f, c, _ := newTest(t)
-	c.cfg.Link = queueingS{f}
+	c.recaller = queueingS{f}
 	c.Start()
 	f.say(1, 10, &placementpb.Cut{First: true})
 	f.take()

@@ -101,7 +101,9 @@ type Config struct {
 type Compactor struct {
 	cfg   Config
 	store gc.Store
-	kick  background.Signal
+	// preparer is the store, or nil if it needs no preparation.
+	preparer Preparer
+	kick     background.Signal
 	// own is the group of Start.
 	own *background.Group
 	// preparing is true between the steps of a Preparer, which are not spread.
@@ -143,13 +145,14 @@ func New(cfg Config) *Compactor {
 	if cfg.CompleteByKey == nil {
 		cfg.CompleteByKey = func() gc.Thresholds { return gc.Uniform(max(cfg.Complete(), cfg.Store.Forgotten())) }
 	}
-	return &Compactor{cfg: cfg, store: store}
+	preparer, _ := cfg.Store.(Preparer)
+	return &Compactor{cfg: cfg, store: store, preparer: preparer}
 }
 
 // Request tells the compacted revision. It only grows.
 func (c *Compactor) Request(revision int64) {
-	if p, ok := c.cfg.Store.(Preparer); ok {
-		p.Requested(revision)
+	if c.preparer != nil {
+		c.preparer.Requested(revision)
 	}
 	c.mu.Lock()
 	grew := revision > c.mu.requested
@@ -248,8 +251,8 @@ func (c *Compactor) held() bool { return c.cfg.Hold != nil && c.cfg.Hold() }
 // prepare does a step of what must precede the removal of all keys' history below a revision, and
 // reports whether more remains.
 func (c *Compactor) prepare(revision int64) (more bool) {
-	if p, ok := c.cfg.Store.(Preparer); ok && revision > c.cfg.Store.Forgotten() {
-		more = p.Prepare(revision)
+	if c.preparer != nil && revision > c.cfg.Store.Forgotten() {
+		more = c.preparer.Prepare(revision)
 	}
 	c.preparing.Store(more)
 	return more

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -77,6 +78,8 @@ type Config struct {
 type Server struct {
 	rangepb.UnimplementedRangesServer
 	cfg Config
+	// pinner is cfg.Ranges, or nil if those serve no backups.
+	pinner extension.VersionPinner
 	// reading has room for the reads under way.
 	reading chan struct{}
 	feeds   feeds
@@ -88,7 +91,8 @@ type Server struct {
 
 // NewServer returns a server; Register makes gRPC serve it.
 func NewServer(cfg Config) *Server {
-	return &Server{cfg: cfg, reading: make(chan struct{}, maxReading)}
+	pinner, _ := cfg.Ranges.(extension.VersionPinner)
+	return &Server{cfg: cfg, pinner: pinner, reading: make(chan struct{}, maxReading)}
 }
 
 // Register registers the services of ranges and deposits.

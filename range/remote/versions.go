@@ -7,15 +7,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 )
 
 // Versions pins the versions of pieces and streams them. The pin ends with the stream.
 func (s *Server) Versions(m *rangepb.VersionsRequest, stream rangepb.Ranges_VersionsServer) error {
-	pinner, ok := s.cfg.Ranges.(extension.VersionPinner)
-	if !ok {
+	if s.pinner == nil {
 		return status.Error(codes.Unimplemented, "this node serves no backups")
 	}
 	pieces, err := s.eventPieces(&rangepb.EventsRequest{ClusterId: m.GetClusterId(), Pieces: m.GetPieces(), FromRevision: 1, UpTo: m.GetRevision()})
@@ -32,7 +30,7 @@ func (s *Server) Versions(m *rangepb.VersionsRequest, stream rangepb.Ranges_Vers
 		return err
 	}
 	defer s.endReading()
-	pinned, err := pinner.PinVersions(m.GetRevision(), m.GetCompacted(), pieces)
+	pinned, err := s.pinner.PinVersions(m.GetRevision(), m.GetCompacted(), pieces)
 	if err != nil {
 		return fail(err)
 	}
