@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/internal/process/starts"
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
@@ -34,7 +34,7 @@ func (c *Core) nextSession() (uint64, error) {
 	case !errors.Is(err, pebble.ErrNotFound):
 		return 0, err
 	}
-	next := last + placementpb.SessionsPerStart
+	next := last + starts.Sessions
 	if err := c.DB.Set(sessionKey, binary.BigEndian.AppendUint64(nil, next), pebble.Sync); err != nil {
 		return 0, err
 	}

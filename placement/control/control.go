@@ -104,10 +104,11 @@ func New(cfg Config, cluster Cluster, host Ranges) *Controller {
 	}
 }
 
-// Tick advances the clock, polls the ranges that are being reconfigured, and undoes promotions
-// that nobody asks for any more.
+// Tick advances the clock, notes restarts, polls the ranges that are being reconfigured, and undoes
+// promotions that nobody asks for any more.
 func (c *Controller) Tick() {
 	c.view.now += planner.Millis(c.view.cfg.TickMillis)
+	c.view.observeStarts(c.reconciler.cluster.Sessions())
 	c.Upgrade.tick()
 	c.reconciler.tick()
 	c.Members.tick()

@@ -39,8 +39,8 @@ type store struct {
 	down      bool
 	downSince planner.Millis
 	fitness   fitness
-	// starts is the number of the start to which its newest session belongs, or 0 before the first.
-	starts uint64
+	// start is the number of the start to which its newest session belongs, or 0 before the first.
+	start uint64
 	// retriedBy is the time until which reports of stuck snapshots may be about an earlier start, or 0.
 	retriedBy planner.Millis
 	// saturated is the resource that it last ran out of. It counts until saturatedUntil.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/process/starts"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -108,21 +109,28 @@ func (f *fitness) blame(now planner.Millis, reason, cause string) {
 // forgive ends the member's avoidance.
 func (f *fitness) forgive() { f.avoidance, f.until, f.unconnected = 0, 0, streak{} }
 
-// Subscribed takes a member's new session. A restart ends its avoidance, even if it was back too soon
-// to count as down. Its voters still count as behind until their snapshots arrive.
-func (d *Directory) Subscribed(nodeID, session uint64) {
-	v := d.view
-	st := v.stores[nodeID]
-	starts := (session-1)/placementpb.SessionsPerStart + 1
-	if st.starts != 0 && st.starts != starts {
-		st.fitness.forgive()
-		// A member that keeps restarting is blamed for at least half of the time.
-		if st.retriedBy == 0 || v.now >= st.retriedBy+retryAfterRestart {
-			st.retriedBy = v.now + retryAfterRestart
+// observeStarts finds the members that have restarted, even if they were back too soon to count as down.
+func (v *view) observeStarts(sessions []Session) {
+	for _, n := range sessions {
+		st, start := v.stores[n.NodeID], starts.Of(n.Number)
+		if n.Proxy || start == st.start {
+			continue
 		}
+		if st.start != 0 {
+			st.restarted(v.now)
+		}
+		st.start = start
+		v.stores[n.NodeID] = st
 	}
-	st.starts = starts
-	v.stores[nodeID] = st
+}
+
+// restarted ends the member's avoidance. Its voters still count as behind until their snapshots arrive.
+func (st *store) restarted(now planner.Millis) {
+	st.fitness.forgive()
+	// One that keeps restarting can be blamed for at least half of the time.
+	if st.retriedBy == 0 || now >= st.retriedBy+retryAfterRestart {
+		st.retriedBy = now + retryAfterRestart
+	}
 }
 
 // confirms takes a node's failure to reach the member, and reports whether it is not the only one.
@@ -189,8 +197,8 @@ func (d *Directory) snapshotDelivered(ref replicaRef) {
 // learnerWatch is what the reports of a range's leaders show of one learner on a live member.
 type learnerWatch struct {
 	replicaID uint64
-	// starts is that of the member's store. A restart begins a new watch.
-	starts uint64
+	// start is that of the member's store. A restart begins a new watch.
+	start uint64
 	// unheard: leaders do not hear it. handedOver: one of them was asked to let another try.
 	unheard    streak
 	handedOver bool
@@ -245,8 +253,8 @@ func (d *Directory) judgeLearners(x *rangeEntry, progress []*rangepb.ReplicaProg
 			continue
 		}
 		st := v.stores[r.NodeId]
-		w := learnerWatch{replicaID: p.ReplicaId, starts: st.starts}
-		if i := slices.IndexFunc(before, func(b learnerWatch) bool { return b.replicaID == w.replicaID && b.starts == w.starts }); i >= 0 {
+		w := learnerWatch{replicaID: p.ReplicaId, start: st.start}
+		if i := slices.IndexFunc(before, func(b learnerWatch) bool { return b.replicaID == w.replicaID && b.start == w.start }); i >= 0 {
 			w = before[i]
 		}
 		if w.lags(p, v.now) >= v.timeouts(lagTimeouts) && p.Heard && p.Behind > 0 {

@@ -40,6 +40,8 @@ type Session struct {
 	NodeID       uint64
 	Proxy, Ended bool
 	Support
+	// Number is 0 before the node's first session.
+	Number uint64
 }
 
 // Step returns what cuts ask of the nodes, or nil.

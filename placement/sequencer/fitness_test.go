@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawser-kv/hawser/internal/process/starts"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -21,8 +22,7 @@ func (m *elasticModel) reportStuck() {
 
 // restart has a node subscribe with its next block of sessions, without having been down.
 func (m *elasticModel) restart(node uint64) {
-	const block = placementpb.SessionsPerStart
-	m.sessions[node] = (m.sessions[node]/block + 1) * block
+	m.sessions[node] = starts.Of(m.sessions[node]) * starts.Sessions
 	m.subscribe(node)
 }
 

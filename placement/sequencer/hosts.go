@@ -22,7 +22,7 @@ func (h clusterHost) Permits(permit uint64) bool { return h.s.authentication.per
 
 func (h clusterHost) Sessions() (sessions []control.Session) {
 	for _, n := range h.s.sessions.order {
-		sessions = append(sessions, control.Session{NodeID: n.id, Proxy: h.s.isProxy(n), Ended: n.ended, Support: n.support})
+		sessions = append(sessions, control.Session{NodeID: n.id, Number: n.session, Proxy: h.s.isProxy(n), Ended: n.ended, Support: n.support})
 	}
 	return sessions
 }

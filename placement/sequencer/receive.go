@@ -229,9 +229,6 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 	s.control.Upgrade.RaiseIfPrepared()
 	n.revokes = m.GetSubscribe().GetRevokesLeases()
 	s.heard(n)
-	if !s.isProxy(n) {
-		s.control.Directory.Subscribed(n.id, n.session)
-	}
 	s.sessions.setReplica(n, m.GetSubscribe().GetMetaReplica())
 	s.closeRanges(n)
 	if s.phase == serving {

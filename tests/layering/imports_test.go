@@ -82,6 +82,7 @@ internal/feature       proto/placementpb                                   !time
 internal/process/fatal                                                     !net
 internal/process/inprocess
 internal/process/invariants                                                !time !net
+internal/process/starts                                                    !time !net !os
 internal/storage/extsort                                                   !time !net !os
 internal/storage/gc    mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/storage/mismatch                                                  !time !net !os
