@@ -136,7 +136,7 @@ func startScaleSequencer(b *testing.B) string {
 	own, err := client.New(scaleClient(0, n.svc))
 	check(b, err)
 	n.svc.Attach(scaleNodeID(0), own.Deliver)
-	address, stopServer := serveScale(b, 0, n.svc)
+	address, stopServer := serveScale(b, ServerConfig{NodeID: scaleNodeID(0), Service: n.svc, ReceiveAll: n.svc.ReceiveAll})
 	stop := make(chan struct{})
 	var worker sync.WaitGroup
 	worker.Go(func() {
@@ -178,9 +178,11 @@ func scaleClient(node int, link client.Link) client.Config {
 	return cfg
 }
 
-func serveScale(t testing.TB, node int, service Service) (address string, stop func()) {
+// serveScale serves a node of the test cluster on loopback.
+func serveScale(t testing.TB, cfg ServerConfig) (address string, stop func()) {
+	cfg.ClusterID = testCluster
 	g := grpc.NewServer(grpc.InitialWindowSize(scaleWindow), grpc.InitialConnWindowSize(scaleWindow), grpc.WaitForHandlers(true))
-	NewServer(ServerConfig{ClusterID: testCluster, NodeID: scaleNodeID(node), Service: service}).Register(g)
+	NewServer(cfg).Register(g)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	go func() { _ = g.Serve(l) }() // until it is stopped

@@ -38,7 +38,7 @@ func BenchmarkScaleNodes(b *testing.B) {
 		b.Skip("BenchmarkHundredNodes starts it")
 	}
 	for i := 1; i < scaleVoters; i++ {
-		addresses[i], _ = serveScale(b, i, &scaleWitness{id: scaleNodeID(i)})
+		addresses[i], _ = serveScale(b, ServerConfig{NodeID: scaleNodeID(i), Service: &scaleWitness{id: scaleNodeID(i)}})
 	}
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin) // until the benchmark closes it, or dies
