@@ -1,4 +1,5 @@
-// Command bench runs the programs etcd and hawser of its own directory in turns, and prints their medians.
+// Command bench runs the programs etcd and hawser of its own directory in turns, and prints their medians
+// with the spread of their ratios.
 package main
 
 import (
@@ -9,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 
 	"example.com/outside/probe"
 )
@@ -43,15 +45,26 @@ func main() {
 			}
 		}
 	}
-	row := func(name string, etcd, hawser float64) {
-		fmt.Printf("| %s | %.1f | %.1f | %.2f |\n", name, etcd, hawser, hawser/etcd)
-	}
 	fmt.Println("| | etcd | Hawser | Ratio |\n|---|---|---|---|")
 	for _, f := range figures {
-		row(f.Name, probe.Median(values["etcd"][f.Name]), probe.Median(values["hawser"][f.Name]))
+		printRow(f.Name, values["etcd"][f.Name], values["hawser"][f.Name])
 	}
 	size := func(program string) float64 {
 		return float64(probe.Must(os.Stat(filepath.Join(dir, program))).Size()) / (1 << 20)
 	}
-	row("Added to a stripped binary that has the client, MiB", size("etcd")-size("client"), size("hawser")-size("client"))
+	added := func(program string) []float64 { return []float64{size(program) - size("client")} }
+	printRow("Added to a stripped binary that has the client, MiB", added("etcd"), added("hawser"))
+}
+
+// printRow prints the medians of a figure and of its ratios within rounds, with the spread of those.
+func printRow(name string, etcd, hawser []float64) {
+	ratios := make([]float64, len(etcd))
+	for round := range ratios {
+		ratios[round] = hawser[round] / etcd[round]
+	}
+	spread := ""
+	if len(ratios) > 1 {
+		spread = fmt.Sprintf(" (%.2f–%.2f)", slices.Min(ratios), slices.Max(ratios))
+	}
+	fmt.Printf("| %s | %.1f | %.1f | %.2fx%s |\n", name, probe.Median(etcd), probe.Median(hawser), probe.Median(ratios), spread)
 }
