@@ -8,6 +8,9 @@ func (p *page) headline(id string, c cell) string {
 // Headline renders a row's first figure.
 func (p *page) Headline(id string, row int) string { return p.headline(id, p.rows(id)[row][0]) }
 
+// HeadlineCPU renders the second figure of a row that has the columns of load.
+func (p *page) HeadlineCPU(id string, row int) string { return p.headline(id, p.rows(id)[row][1]) }
+
 // QuietClient renders the p99 beside the bulk writers.
 func (p *page) QuietClient() string {
 	runs := p.results.of(isolationID).Isolation

@@ -205,6 +205,7 @@ var sections = []section{
 			{work: "kube", label: "busiest node's CPU per write", columns: busiestCPU.to(0.65)},
 			{work: "kube", label: "CPU per write", columns: cpu.to(0)},
 			{work: "kube", label: "p99 of writes", columns: writeP99.to(1.5)},
+			{work: "kube", label: "median list latency", columns: listP50.to(0)},
 		},
 	},
 	{
