@@ -161,8 +161,7 @@ func (s *section) extract(out output, into *record) error {
 		if m.Fixed.Seconds > 0 && !m.Fixed.Sustained {
 			into.Caveats = append(into.Caveats, m.Target+" did not sustain the fixed rate, so the costs are not comparable.")
 		}
-		// It matters in a comparison with etcd, which maps its database.
-		if s.base == "etcd" && m.Fixed.ReadBytesPerWrite >= 1000 {
+		if m.Fixed.ReadBytesPerWrite >= 1000 {
 			into.Caveats = append(into.Caveats, coldCache)
 		}
 		if m.Errors > 0 {
