@@ -52,6 +52,13 @@ var headlines = []benchmark{
 		},
 	},
 	{
+		name: "puts", program: "bench", outputFlag: "-json", work: "random256", rounds: 3,
+		args: "-works random -targets hawser-64 -members 3 -conns 12 -keys 5000 -random-clients 256 -turns 4 -settle 1s",
+		figures: []figure{
+			{"Small puts of 256 clients on 64 ranges: CPU, µs", lower, cpu},
+		},
+	},
+	{
 		name: "transactions", program: "bench", outputFlag: "-json", work: "txn2", rounds: 3,
 		args: "-works txn2 -targets hawser-8 -members 3 -conns 18 -keys 20000 -ops 20000 -rounds 1",
 		figures: []figure{
