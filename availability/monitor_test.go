@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // monitored is five nodes with monitors, and an election timeout of a second. Range 1 is on nodes 1 to 3.
@@ -98,7 +99,7 @@ func (c *monitored) wantLog(t *testing.T, node uint64, want ...string) {
 }
 
 func TestOutageIsLoggedWhenItChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := startMonitors(t)
 		if c.pass(time.Hour, 5, false); c.messages != 0 {
 			t.Errorf("%d messages while all is well", c.messages)
@@ -138,7 +139,7 @@ func TestOutageIsLoggedWhenItChanges(t *testing.T) {
 }
 
 func TestWaitingNodeLearnsOfItsExcuse(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := startMonitors(t)
 		want := func(when string, excused, unavailable bool) {
 			t.Helper()

@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // withGroup runs a test on the system runtime and a fake clock.
 func withGroup(t *testing.T, test func(*testing.T, *background.Group)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g := background.NewGroup(background.System{})
 		defer g.Wait()
 		defer g.Stop()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // lateRuntime resumes a parked task only when all other tasks have returned or are waiting.
@@ -25,7 +26,7 @@ func (l lateThread) Park(timeout time.Duration) bool {
 // A stop cancels the calls of the tasks, so their results are incomplete even if all have returned.
 func TestParallelReportsAStopAfterAllTasksReturned(t *testing.T) {
 	for _, stop := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			g := background.NewGroup(lateRuntime{})
 			defer g.Wait()
 			defer g.Stop()

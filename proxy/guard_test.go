@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -20,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // onView is a state in which authentication is on and a user may do what is his: keys
@@ -158,7 +158,7 @@ func TestTokenOfTheFutureDoesNotRead(t *testing.T) {
 // A request that S refuses for a newer state is checked again when the node has it, or
 // after a while; never for another error, nor when the client has left.
 func TestStaleRequestsAreCheckedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &states{view: onView{revision: 5}, changed: make(chan struct{})}
 		g := NewGuard(s, names{}, false)
 		c, err := g.who(withMetadata(t.Context(), "token", "u"))

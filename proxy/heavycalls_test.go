@@ -12,10 +12,11 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestHeavyCallsRestOnlyBesideAnotherTenant(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var h heavyCalls
 		advance := func(d time.Duration) { <-time.After(d) } // the bubble's clock
 		enter := func(tenant uint64, kind heavyKind, wait time.Duration) (leave func()) {
@@ -55,7 +56,7 @@ func TestBurstsOfEventsTakeTurns(t *testing.T) {
 		watchers int
 		wait     time.Duration
 	}{{"a", burstEvents - 1, 0}, {"a", 2*burstEvents + 1, longestTurn}, {"root", burstEvents, 0}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			service := watch.NewService(watch.NewFrontier(), watch.Config{})
 			service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 			service.Step()

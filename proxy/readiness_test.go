@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // etcd's client repeats an Unavailable read after 25 ms, and logs each attempt.
 func TestFailedHealthProbeIsNotRepeatedAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const etcdctlTimeout = 5 * time.Second
 		ctx, cancel := context.WithTimeout(t.Context(), etcdctlTimeout)
 		defer cancel()

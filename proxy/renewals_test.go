@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 type scriptedKeepAlives struct{ requests, responses []int64 }
@@ -46,7 +47,7 @@ func TestRenewalsOverlapAndStayInOrder(t *testing.T) {
 		{"of one lease", 10, []int64{3, 3, 3}, []int64{3, 3, 3}, nil, 9 * time.Second},
 		{"with an error", 10, []int64{5, 4, 3}, []int64{5}, errRenewal, 5 * time.Second},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			stream, began := &scriptedKeepAlives{requests: tc.requests}, time.Now()
 			err := renewals{slots: fairshare.NewSlots(tc.slots), patience: time.Hour}.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
 				<-time.After(time.Duration(id) * time.Second)
@@ -65,7 +66,7 @@ func TestRenewalsOverlapAndStayInOrder(t *testing.T) {
 // The renewal of lease 9 waits for a minute, as for a revoke that needs an unavailable range.
 func TestStuckRenewalHoldsUpNoOtherLease(t *testing.T) {
 	for _, slots := range []int{0, 1} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			r, began := renewals{slots: fairshare.NewSlots(slots), patience: renewalPatience}, time.Now()
 			stream, revoked := &scriptedKeepAlives{requests: []int64{1, 9, 2, 9, 1, 9, 2}}, began.Add(time.Minute)
 			err := r.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
@@ -88,7 +89,7 @@ func TestStuckRenewalHoldsUpNoOtherLease(t *testing.T) {
 }
 
 func TestRenewalsOverlapBesideAFlood(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r := renewals{slots: fairshare.NewSlots(8), patience: time.Hour}
 		serve := func(principal string, took time.Duration, leases ...int64) {
 			err := r.of(principal).serve(t.Context(), &scriptedKeepAlives{requests: leases}, func(id int64) (*pb.LeaseKeepAliveResponse, error) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -12,10 +11,11 @@ import (
 
 	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestSlowReaderKeepsMoreThanItsShareOnlyWhileNobodyWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const patience = 8 * time.Second
 		responses, tenant := router.NewResponsesWithReserve(32<<20), "slow"
 		responses.Identify = func(context.Context) fairshare.Client {

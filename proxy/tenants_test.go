@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // tenancyView is a state of authentication with at most one tenant, which has one user.
@@ -90,7 +90,7 @@ func TestUserWhoLeavesGetsNoSnapshot(t *testing.T) {
 
 // A file takes disk space until its client has read it, which may be never.
 func TestTenantHoldsOneSnapshotAtATime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var turns snapshotTurns
 		built := 0
 		save := func(ctx context.Context, tenant uint64) (SnapshotFile, error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // queriedStream is a Watch call whose queries the test answers. It runs in a synctest bubble.
@@ -67,7 +68,7 @@ func (s *queriedStream) answer(revision int64) {
 }
 
 func TestPipelinedWatchRequestsShareQueries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const requests = 2000
 		s := openQueriedStream(t, requests)
 		for id := int64(1); id <= requests/2; id++ {
@@ -90,7 +91,7 @@ func TestPipelinedWatchRequestsShareQueries(t *testing.T) {
 }
 
 func TestWatchRequestTakesNoAnswerToAnEarlierQuery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := openQueriedStream(t, 2)
 		s.create(1, []byte("k"))
 		synctest.Wait()
@@ -106,7 +107,7 @@ func TestWatchRequestTakesNoAnswerToAnEarlierQuery(t *testing.T) {
 
 func TestWatchStreamReadsLittleAhead(t *testing.T) {
 	for keyBytes, most := range map[int]int{1: 300, 1 << 20: 1} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			const requests = 1000
 			s, key := openQueriedStream(t, requests), make([]byte, keyBytes)
 			for range requests {
@@ -140,7 +141,7 @@ func TestBatchQueryChecksEachPermit(t *testing.T) {
 }
 
 func TestEachProgressRequestWaitsForAQuery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const requests = 100
 		s := openQueriedStream(t, requests)
 		for range requests {
@@ -155,7 +156,7 @@ func TestEachProgressRequestWaitsForAQuery(t *testing.T) {
 }
 
 func TestWatchBatchAsksAgainAfterWaitingForItsClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		// Any response fills this stream, and the client buffers one.
 		s := openLimitedStream(t, 1, watch.Limits{StreamBytes: 1})
 		for id := range int64(4) {
@@ -180,7 +181,7 @@ func TestWatchBatchAsksAgainAfterWaitingForItsClient(t *testing.T) {
 
 func TestProgressWaitsForNoQueryIfTheRevisionIsKnown(t *testing.T) {
 	for _, known := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			s := openQueriedStream(t, 3)
 			s.known.Store(known)
 			s.create(1, []byte("k"))

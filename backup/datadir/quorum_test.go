@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -13,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // Each letter is another member: u is up, d is down, h hangs, l starts late, o runs an earlier
@@ -23,7 +23,7 @@ func TestQuorumSearch(t *testing.T) {
 		"ud": true, "od": true, "ld": true, "hu": true, "hhuu": true,
 		"dd": false, "hh": false, "xx": false, "uddd": false,
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			members := &placementpb.NodeList{Nodes: []*placementpb.Node{{NodeId: 1}}}
 			for i, kind := range peers {
 				members.Nodes = append(members.Nodes, &placementpb.Node{NodeId: uint64(i + 2), PeerUrls: []string{fmt.Sprintf("%c", kind)}})

@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 const interval = time.Minute
@@ -124,7 +125,7 @@ func catalogOf(t *testing.T, bucket *memstore.Bucket) []*archive.Backup {
 }
 
 func TestEachIntervalHasAFileAndRetentionBoundsThem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		bucket := memstore.New(time.Now)
 		c := startEmptyCluster(t, 1, bucket)
 		pass(5*time.Hour + interval/2)
@@ -157,7 +158,7 @@ func TestEachIntervalHasAFileAndRetentionBoundsThem(t *testing.T) {
 }
 
 func TestCorruptBackupKeepsItsPredecessor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		bucket := memstore.New(time.Now)
 		c := startEmptyCluster(t, 1, bucket)
 		pass(90 * time.Minute)
@@ -178,7 +179,7 @@ func TestCorruptBackupKeepsItsPredecessor(t *testing.T) {
 }
 
 func TestMissingIncrementStartsAFullBackup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		bucket := memstore.New(time.Now)
 		startEmptyCluster(t, 1, bucket)
 		pass(5*interval + interval/2)
@@ -191,7 +192,7 @@ func TestMissingIncrementStartsAFullBackup(t *testing.T) {
 }
 
 func TestOneOfTwoClustersWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		bucket := memstore.New(time.Now)
 		bucket.Set("stray.hbk", []byte("listed last"))
 		clusters := []*emptyCluster{startEmptyCluster(t, 1, bucket), nil}
@@ -237,7 +238,7 @@ func TestCopyLeavesTheLocationToALiveCluster(t *testing.T) {
 		"no readable file":    {1, 1, interval},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				bucket := memstore.New(time.Now)
 				original := startEmptyCluster(t, 1, bucket)
 				pass(time.Duration(c.files)*interval - interval*3/4)
@@ -295,7 +296,7 @@ func TestCopyLeavesTheLocationToAClusterThatChangesItsRhythm(t *testing.T) {
 		}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				bucket := memstore.New(time.Now)
 				original := startEmptyCluster(t, 1, bucket)
 				pass(interval / 4)
@@ -313,7 +314,7 @@ func TestCopyLeavesTheLocationToAClusterThatChangesItsRhythm(t *testing.T) {
 }
 
 func TestOwnUnreadableBackupIsReplacedAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		bucket := memstore.New(time.Now)
 		startEmptyCluster(t, 1, bucket)
 		pass(interval / 2)
@@ -329,7 +330,7 @@ func TestOwnUnreadableBackupIsReplacedAtOnce(t *testing.T) {
 }
 
 func TestFullBackupByHandEndsTheWaitForAnotherCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		bucket := memstore.New(time.Now)
 		gone := startEmptyClusterEvery(t, 1, bucket, time.Hour)
 		pass(interval)
@@ -352,7 +353,7 @@ func TestFullBackupByHandEndsTheWaitForAnotherCluster(t *testing.T) {
 }
 
 func TestAnIncrementListsOnlyItsOwnBackup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		bucket := memstore.New(time.Now)
 		c := startEmptyCluster(t, 1, bucket)
 		pass(2*time.Hour + 10*interval + interval/2)

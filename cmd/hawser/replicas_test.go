@@ -6,11 +6,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // replicating is a cluster that finishes one range between two calls for its status.
@@ -78,7 +78,7 @@ func TestWaitForReplicasRetriesAndThenFails(t *testing.T) {
 		"a stall":         {members: 3, left: 1, fails: true},
 		"too few members": {members: 2, left: 1, warns: true},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			settings, err := parseSettings([]string{"replicas=3"})
 			if err != nil {
 				t.Fatal(err)

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/tests/bubble"
 	"github.com/hawser-kv/hawser/tests/certificates"
 )
 
@@ -236,7 +237,7 @@ func TestSilentClientsAreDropped(t *testing.T) {
 	}
 	as, now := ca.Client(t), time.Now()
 	as.ServerName, as.Time = "localhost", func() time.Time { return now } // the bubble has another
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const silent = 10_000
 		pipes := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 		refused := make(chan error, silent)

@@ -6,8 +6,9 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestWindowFollowsTheSource(t *testing.T) {
@@ -20,7 +21,7 @@ func TestWindowFollowsTheSource(t *testing.T) {
 		"overestimated": {roundTrip: 401 * time.Millisecond, rise: -400 * time.Millisecond, service: 5 * time.Millisecond, total: 51 * time.Second},
 		"slow":          {roundTrip: time.Millisecond, service: 5 * time.Millisecond, total: 51 * time.Second},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			cpu, served, began := make(chan struct{}, 1), make([]time.Duration, calls), time.Now()
 			err := inRounds(calls, c.roundTrip, func(i int) error {
 				// Calls share a connection, so those that leave together are delayed alike.

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // planOf returns node 3's plan for ranges with these voters. Node 1 is silent.
@@ -32,7 +32,7 @@ func TestOrderOfCalls(t *testing.T) {
 		"321":         {3: Next, 1: Done},
 		"321 stale 2": {2: Next},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var got string
 			rounds := Rounds[Verdict]{
 				Ask: func(_ *background.Task, node uint64, _ []*Part) (Verdict, error) {

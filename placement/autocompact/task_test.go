@@ -2,7 +2,6 @@ package autocompact
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -10,11 +9,12 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // Every member runs a scheduler, so most find that another was first.
 func TestCompactionByAnotherNodeCountsAsDone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		core, warnings := observer.New(zap.WarnLevel)
 		g := background.NewGroup(background.System{})
 		calls := 0

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -14,11 +13,12 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // run runs a task on a fake clock.
 func run(t *testing.T, test func(*testing.T, *background.Task)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		background.Run(t.Context(), func(task *background.Task) {
 			defer task.Group().Stop()
 			test(t, task)

@@ -13,10 +13,11 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestLeasesAreRevokedTogetherOrApartAndNeverTwiceAtOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		var calls []string
 		record := func(call string) {
@@ -67,7 +68,7 @@ func TestLeasesAreRevokedTogetherOrApartAndNeverTwiceAtOnce(t *testing.T) {
 
 func TestALeaseThatFindsNoRoomIsTriedAgainAFewTimes(t *testing.T) {
 	for rejections, want := range map[int32]int32{0: 1, 1: 2, 100: 1 + busyRetries} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			busy := errors.New("busy")
 			var calls atomic.Int32
 			r := New(Config{Logger: zap.NewNop(), Busy: busy, Revoke: func(_ []int64, _ func(func()), done func(error)) func() {

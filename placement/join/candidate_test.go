@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -14,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 var seeds = []string{"http://a.test:1", "http://b.test:1", "http://c.test:1"}
@@ -86,7 +86,7 @@ func run(c *Candidate) (ticket Ticket, outcome string) {
 }
 
 func TestFoundersShareOneAgreementAndSeed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		h, choices := hosts{}, byte(0)
 		all := []*Candidate{h.candidate(0, 1), h.candidate(1, 2), h.candidate(2, 3)}
 		for _, c := range all {
@@ -137,7 +137,7 @@ func TestWhatPreventsFounding(t *testing.T) {
 		}, "fails: --join"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				h := hosts{}
 				first := h.candidate(0, 1)
 				h.candidate(1, 2)
@@ -153,7 +153,7 @@ func TestWhatPreventsFounding(t *testing.T) {
 // The node that agreed may be running elsewhere, so not even a cluster without an election gives its seat away.
 func TestOnlyTheNodeThatAgreedTakesAFoundersSeat(t *testing.T) {
 	for id, seats := range map[uint64]bool{3: true, 4: false} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			h, f := hosts{}, agreed(9, seeds...)
 			h.member(0, f, false)
 			h.member(1, f, false)
@@ -166,7 +166,7 @@ func TestOnlyTheNodeThatAgreedTakesAFoundersSeat(t *testing.T) {
 
 // The first founder shows an agreement, loses its disk, and confirms a new one before the answer arrives.
 func TestConfirmationVoidsAnAgreementInFlight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		h := hosts{}
 		c, lost := h.candidate(1, 2), h.member(0, agreed(9, seeds...), false)
 		next, reborn := hosts{}.member(0, agreed(10, seeds...), false), h.node(0, 5)

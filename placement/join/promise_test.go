@@ -8,13 +8,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // machine is a disk with a process, at one of the seeds. Several may have the same seed.
@@ -202,7 +202,7 @@ func (w *world) clusters() (all, withQuorum int) {
 
 func eachSeed(t *testing.T, seeds uint64, test func(t *testing.T, seed uint64)) {
 	for seed := range seeds {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, seed) }) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { bubble.Test(t, func(t *testing.T) { test(t, seed) }) })
 	}
 }
 
@@ -292,7 +292,7 @@ func TestPromiseHoldsWhenMostFoundersAreGone(t *testing.T) {
 
 // The backup of the first attempt could not be restored, and the nodes restart.
 func TestSameFoundersChooseTheBackupAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		promises := make([]*placementpb.JoinPromise, len(seeds))
 		for attempt := range uint64(2) {
 			h := hosts{}
@@ -318,7 +318,7 @@ func TestSameFoundersChooseTheBackupAgain(t *testing.T) {
 }
 
 func TestNothingIsPromisedThatCannotBeStored(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		h := hosts{}
 		first := h.candidate(0, 1)
 		h.candidate(1, 2)

@@ -9,11 +9,12 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // A busy disk is not probed. An idle one is probed once until it answers.
 func TestPulseProbesAnIdleDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var syncs, probes atomic.Uint64
 		var slack atomic.Int64
 		var answer background.Signal

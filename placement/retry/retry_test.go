@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestWhileNotServing(t *testing.T) {
@@ -26,7 +26,7 @@ func TestWhileNotServing(t *testing.T) {
 		"timeout of an answer": {reasons{notServing}, time.Second, context.DeadlineExceeded, 2, 1},
 		"stopped":              {nil, background.Forever, context.Canceled, 1, 1},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			attempts, withdrawn := 0, 0

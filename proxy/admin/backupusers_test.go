@@ -4,13 +4,13 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // advancingBackups gains a revision with each attempt, and records the revisions of the headers.
@@ -36,7 +36,7 @@ func (b *advancingBackups) Send(m *adminpb.BackupResponse) error {
 }
 
 func TestBackupRestartsForNewerGrants(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		for granted, want := range map[int64]int64{1: 1, 3: 3, 99: 1 + backupRestarts} {
 			b := &advancingBackups{granted: granted}
 			out := &backupStream{Backups: b, stream: b, ctx: t.Context(), now: time.Now}

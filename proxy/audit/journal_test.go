@@ -18,6 +18,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 	"gopkg.in/natefinch/lumberjack.v2"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // disk is a file with limited space, whose writes can stall.
@@ -89,7 +91,7 @@ func elapse(d time.Duration) {
 func TestAFullOrStalledDiskLeavesACountedGap(t *testing.T) {
 	for _, fault := range []string{"full", "stalled"} {
 		t.Run(fault, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				d := &disk{space: 1000} // ends inside a line
 				if fault == "stalled" {
 					d.stalled = make(chan struct{})
@@ -137,7 +139,7 @@ func TestStartAndStopDoNotWaitForTheDisk(t *testing.T) {
 		"write has none": func(chan struct{}) (io.WriteCloser, error) { return &disk{}, nil },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				release, began := make(chan struct{}), time.Now()
 				defer close(release)
 				core, logs := observer.New(zap.WarnLevel)

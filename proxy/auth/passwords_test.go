@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestPasswordsAreHashedAndCompared(t *testing.T) {
@@ -58,7 +60,7 @@ func TestPasswordsAreHashedAndCompared(t *testing.T) {
 // One who waits for his turn waits behind others of his name, and for one of each
 // other name: who tries passwords of one user keeps no other from his.
 func TestTurnsGoRoundTheUsers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		turns := newTurns(1, 100, 50)
 		var got []string
 		wait := func(ctx context.Context, key, name string) {
@@ -107,7 +109,7 @@ func TestPasswordsTakeAQuarterOfTheCores(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			for i := range slots {
 				if err := p.turns.acquire(t.Context(), fmt.Sprint(i)); err != nil {
 					t.Fatal(err)
@@ -144,7 +146,7 @@ func TestTooManyWaitForTheirPasswords(t *testing.T) {
 			t.Errorf("%s: %v", key, err)
 		}
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		turns := newTurns(0, 3, 2)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

@@ -29,6 +29,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // feedNode is a node whose replicas apply what the test tells them to, and which serves
@@ -438,7 +439,7 @@ func (s halfBrokenStream) RecvMsg(any) error {
 }
 
 func TestFeedsLeaveAStreamThatCannotSend(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := newLayout([]string{""}, []uint64{2, 3})
 		var asked atomic.Int64
 		cfg := l.config(nil)

@@ -3,13 +3,13 @@ package remote
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // feedPeer sends no events by itself, and leaves the answers to calls to a test.
@@ -39,7 +39,7 @@ func TestALaggingFeedStaysOnlyOnABusyStream(t *testing.T) {
 		"a replica that lags":     {bytes: busyBytes, nudges: 1, sourceErr: errors.New("unresolved")},
 		"a turn that never comes": {bytes: busyBytes, nudges: maxStays},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			l := newLayout([]string{""}, []uint64{2, 3})
 			cfg, id := l.config(nil), l.ranges[0].RangeId
 			var source uint64

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // pausedConn leads to a node that answers no unary call before resumed is closed.
@@ -67,7 +68,7 @@ func awaitOf(r *Ranges) error {
 // is of unknown fate, and the next one goes elsewhere at once. A node that answers pings again
 // is asked again, and may take its time.
 func TestWritesPassOverASilentNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r, resume := withPausedNode(t, wire{2: {t: t, write: appliedAfter(time.Minute, 2)}, 3: {t: t, write: appliedAfter(0, 3)}})
 		began := time.Now()
 		var re *rangepb.Error
@@ -88,7 +89,7 @@ func TestWritesPassOverASilentNode(t *testing.T) {
 
 // The first read waits until the node is found silent, and no other does.
 func TestReadsPassOverASilentNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r, _ := withPausedNode(t, wire{2: {t: t}, 3: {t: t}})
 		r.cfg.LostAfter = time.Minute
 		began := time.Now()
@@ -104,7 +105,7 @@ func TestReadsPassOverASilentNode(t *testing.T) {
 // A replica that is cut off from its leader, or whose disk stands still, answers pings and
 // resolves nothing.
 func TestReadPassesOverAReplicaThatIsBehind(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r, resume := withPausedNode(t, wire{2: {t: t, behind: true}, 3: {t: t}})
 		resume()
 		began := time.Now()
@@ -123,7 +124,7 @@ func (olderConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) e
 
 // To ask about a node begins the pings. An older release ends its silence by refusing them.
 func TestSilenceOfAnOlderReleaseEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		conn := pausedConn{olderConn{}, make(chan struct{})}
 		r := New(Config{SilentAfter: time.Second, Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil }})
 		defer r.Close()
@@ -140,7 +141,7 @@ func TestSilenceOfAnOlderReleaseEnds(t *testing.T) {
 
 // The copies of a large write can pause a process. Giving up its calls would fail that write.
 func TestALargeWriteExcusesSilenceForAWhile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		conn := pausedConn{olderConn{}, make(chan struct{})}
 		r := New(Config{
 			SilentAfter: time.Second, Slack: func() time.Duration { return 5 * time.Second },

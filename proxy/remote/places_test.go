@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // learner is a node whose replicas have resolved one revision, or have no data while that is 0.
@@ -153,7 +154,7 @@ func TestReplicaThatDoesNotArriveIsNudged(t *testing.T) {
 
 // Node 3 is asked first and has no data. No call waits for it.
 func TestReplicaWithoutDataIsPassedOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		woken := make(chan uint64, 2)
 		noData := &rangepb.Error{Kind: rangepb.Stale, RangeID: 1}
 		empty := &node{t: t, id: 3, empty: true, behind: true, write: says(noData),
@@ -197,7 +198,7 @@ func TestWritesFollowANewReplicaSet(t *testing.T) {
 }
 
 func TestRemovedMemberIsForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var dialled atomic.Int64
 		nodes := wire{2: {t: t, write: func(func(*mvcc.Result, rangepb.WriteAnswer)) {}}}
 		cfg := newLayout([]string{""}, []uint64{2}).config(nodes)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -16,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // roundTrip is what each call over a slowLink takes on the clock of a synctest bubble. Time passes
@@ -101,7 +101,7 @@ func replay(t *testing.T, store *mvcc.Store, from, last int64, link *slowLink, p
 }
 
 func TestRoundTripsOfAWatchFromHistory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var requests []*mvcc.Request
 		for i := range 2500 {
 			requests = append(requests, putOf(fmt.Sprintf("%c%d", "ax"[i%2], i%50), fmt.Sprint(i)))
@@ -125,7 +125,7 @@ func TestRoundTripsOfAWatchFromHistory(t *testing.T) {
 
 // The previous versions of a large delete are neither held at once nor fetched twice.
 func TestPreviousVersionsOfALargeDelete(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const keys, size = 1500, 16 << 10
 		var requests []*mvcc.Request
 		value := strings.Repeat("v", size)
@@ -149,7 +149,7 @@ func TestLocalPreviousVersionsAreReadInParallel(t *testing.T) {
 		{256, 10, 256, 256, 256 / localReads},
 		{256, 1 << 20, 4, 4 + localReads, 2},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			value := make([]byte, c.valueBytes)
 			h := &History{Feeds: &Feeds{r: &Ranges{}}}
 			h.HerePrevious = func(key []byte, revision int64) (*mvccpb.KeyValue, error) {

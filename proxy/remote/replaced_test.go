@@ -3,12 +3,12 @@ package remote
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // A write waits at node 2, and the replica here hears that node 3 leads. However long the write
@@ -33,7 +33,7 @@ func TestReplacedLeaderHasTimeToAnswer(t *testing.T) {
 		{"it led again between", map[time.Duration]uint64{10 * ms: 30, 900 * ms: 20, 1900 * ms: 30}, 2800 * ms, false, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				here := &node{t: t}
 				here.leader.Store(20)
 				for at, leader := range tt.follows {
@@ -58,7 +58,7 @@ func TestReplacedLeaderHasTimeToAnswer(t *testing.T) {
 // A latch is given up like a write, and its transaction may begin again. A full link gives it
 // no more time, because it does not wait behind values.
 func TestLatchAtAReplacedLeaderIsDropped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		here := &node{t: t}
 		here.leader.Store(20)
 		old := &node{t: t, unlatched: make(chan uint64, 4), latch: func(func(rangepb.LatchAnswer)) { here.leader.Store(30) }}

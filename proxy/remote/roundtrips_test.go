@@ -5,17 +5,17 @@ import (
 	"reflect"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // A delete holds its latches while it confirms that the ranges without counted keys are empty.
 func TestRoundTripsOfASparseDelete(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const ranges = 1000
 		var requests []*mvcc.Request
 		starts := []string{""}
@@ -55,7 +55,7 @@ func TestRoundTripsOfASparseDelete(t *testing.T) {
 
 // No read waits for a round trip per range or per key.
 func TestRoundTripsOfReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const ranges, keysPerRange, lease = 100, 10, 7
 		var requests []*mvcc.Request
 		var keys [][]byte

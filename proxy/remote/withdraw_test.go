@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // connectingConn opens no stream before connected is closed, like a gRPC connection that dials.
@@ -34,7 +35,7 @@ func startWrite(r *Ranges) (answered chan rangepb.WriteAnswer, withdraw func()) 
 }
 
 func TestUnsentWriteAndLatchAreWithdrawn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var writes, latches atomic.Int64
 		n := &node{t: t, latch: func(func(rangepb.LatchAnswer)) { latches.Add(1) }}
 		n.write = func(done func(*mvcc.Result, rangepb.WriteAnswer)) {
@@ -70,7 +71,7 @@ func TestUnsentWriteAndLatchAreWithdrawn(t *testing.T) {
 func TestWithdrawnWriteGoesToNoOtherNode(t *testing.T) {
 	for _, first := range []uint64{1, 2} { // this node, and another
 		for _, answer := range []rangepb.WriteAnswer{{NoEffect: true}, {Err: &rangepb.Error{Kind: rangepb.NotLeader, RangeID: 1, Leader: 30}}} {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				arrived := make(chan func(*mvcc.Result, rangepb.WriteAnswer), 1)
 				slow := &node{t: t, write: func(done func(*mvcc.Result, rangepb.WriteAnswer)) { arrived <- done }}
 				next := &node{t: t, write: func(func(*mvcc.Result, rangepb.WriteAnswer)) { t.Error("the write was forwarded") }}

@@ -3,11 +3,11 @@ package router
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // slowRevoke is a sequencer that revokes a lease until a time, and then answers last, if that is not nil.
@@ -31,7 +31,7 @@ func TestKeepAliveOutlastsARevokeButNotASilentSequencer(t *testing.T) {
 		mvcc.ErrLeaseNotFound: {Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND},
 		ErrTimeout:            nil,
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			revoke := slowRevoke{until: time.Now().Add(time.Minute), last: last}
 			r, err := New(Config{Ranges: fakeRanges{}, Sequencer: fakeSequencer{}, Leases: revoke})
 			if err != nil {

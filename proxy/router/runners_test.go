@@ -4,11 +4,13 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // The bubble also fails the test if a goroutine outlives the stop.
 func TestRunnersNeverQueueAndKeepFewGoroutines(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		stopped := make(chan struct{})
 		defer close(stopped)
 		p := &runners{next: make(chan func()), stopped: stopped}

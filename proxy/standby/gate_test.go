@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // cluster is at revision 1. confirm may be nil.
@@ -49,7 +50,7 @@ func TestAWriteAcrossAPromotion(t *testing.T) {
 		"no space":              {rpctypes.ErrGRPCNoSpace, Primary, []string{"source"}, rpctypes.ErrGRPCNoSpace},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				g, source := forwarding()
 				var got []string
 				done := make(chan error, 1)
@@ -76,7 +77,7 @@ func TestAWriteAcrossAPromotion(t *testing.T) {
 }
 
 func TestAFenceWithoutAPromotionIsReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g, _ := forwarding()
 		err := g.Write(t.Context(), nil, func(context.Context, *Source) error { return rpctypes.ErrGRPCCorrupt })
 		if !errors.Is(err, rpctypes.ErrGRPCCorrupt) {
@@ -86,7 +87,7 @@ func TestAFenceWithoutAPromotionIsReported(t *testing.T) {
 }
 
 func TestAForcedPromotionEndsTheWaitForTheSource(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g, _ := forwarding()
 		err := g.Read(t.Context(), nil, func(ctx context.Context, s *Source) error {
 			if s != nil {
@@ -102,7 +103,7 @@ func TestAForcedPromotionEndsTheWaitForTheSource(t *testing.T) {
 }
 
 func TestAHeldRequestReservesMemoryUntilItRunsHere(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g, _ := forwarding()
 		g.Set(State{Mode: Promoting})
 		reserved, full := false, errors.New("full")
@@ -142,7 +143,7 @@ func TestALocalWriteUnderAnOutdatedState(t *testing.T) {
 		err      error
 	}{"follower": {Following, 2, nil}, "fenced": {Fenced, 1, ErrFenced}, "fence released": {Primary, 2, nil}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				g, source := forwarding()
 				g.Set(State{})
 				time.AfterFunc(time.Millisecond, func() { g.Set(State{Mode: c.news, Source: source}) })
@@ -229,7 +230,7 @@ func TestAnAnswerOfTheSourceDoesNotOutlastAPromotion(t *testing.T) {
 }
 
 func TestAPromotionDoesNotHoldRenewalsOrProbes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g, source := forwarding()
 		g.Set(State{Mode: Promoting, Source: source})
 		var at *Source

@@ -5,13 +5,14 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // fakeMember holds calls as etcd does: all while it hangs, and without a leader those that require none.
@@ -51,7 +52,7 @@ func TestReadsAndLaterWritesAvoidAFaultyMember(t *testing.T) {
 		"no leader": {&fakeMember{leaderless: true}, 0}, "silent": {&fakeMember{hangs: true}, slowAfter},
 		"stopping": {&fakeMember{err: rpctypes.ErrGRPCStopped}, 0},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			source, began := sourceOf(c.faulty, new(fakeMember), new(fakeMember)), time.Now()
 			for range 10 {
 				_, err := source.revision.get(t.Context())
@@ -74,7 +75,7 @@ func TestAWriteGoesToAnotherMemberOnlyIfItHadNoEffect(t *testing.T) {
 		"no leader": {&fakeMember{leaderless: true}, true}, "silent": {&fakeMember{hangs: true}, false},
 		"timeout": {&fakeMember{err: rpctypes.ErrGRPCTimeoutDueToLeaderFail}, false},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			other := new(fakeMember)
 			session := sourceOf(c.faulty, other).As("")
 			if err := session.Call(t.Context(), "", nil, nil); (err == nil) != c.repeated || (other.calls.Load() == 1) != c.repeated {
@@ -88,7 +89,7 @@ func TestAWriteGoesToAnotherMemberOnlyIfItHadNoEffect(t *testing.T) {
 }
 
 func TestAClientThatRequiresALeaderDoesNotWaitForOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		source, began := sourceOf(&fakeMember{leaderless: true}, &fakeMember{leaderless: true}), time.Now()
 		err := source.As("").Call(metadata.NewIncomingContext(t.Context(), requireLeader()), "", nil, nil)
 		if !leaderless(err) || time.Since(began) > 0 {

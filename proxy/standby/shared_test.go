@@ -4,10 +4,12 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestCallersShareOnlyAQueryThatBeginsAfterThem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		queries, answer := 0, make(chan struct{})
 		s := shared[int]{query: func(context.Context) (int, error) {
 			queries++

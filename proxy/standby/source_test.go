@@ -5,13 +5,14 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // scripted answers calls with its errors in turn, and then succeeds.
@@ -41,7 +42,7 @@ func TestWhatAClientLearnsOfTheSourcesErrors(t *testing.T) {
 		"a fence":                   {[]error{ErrFenced}, ErrFenced},
 		"no connection":             {[]error{status.Error(codes.Unavailable, "refused")}, status.Error(codes.Unavailable, unreachable+"refused")},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			source := NewSource(SourceConfig{Callers: &scripted{errs: c.errs}, Timeout: time.Second})
 			if err := source.As("token").Call(t.Context(), "", nil, nil); !errors.Is(err, c.want) {
 				t.Errorf("%s: got %v, want %v", name, err, c.want)

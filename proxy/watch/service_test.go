@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // A client that asks and asks and reads nothing fills its stream's queue and no
@@ -26,7 +27,7 @@ func TestRequestsWaitForAClientThatDoesNotRead(t *testing.T) {
 		{"refused", func(c *Client) { c.Create(CreateRequest{Start: []byte("k"), StartRevision: -1, Current: 1}) }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				f := NewFrontier()
 				f.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 				limits := Limits{StreamBytes: 10_000}
@@ -73,7 +74,7 @@ func (h slowHistory) PickEvents(int64, int64, func(mvcc.EventRow) (want, more bo
 // Watchers that come one after the other while history is read gather for the
 // next read, also when a reader would be free: it rests for as long as it read.
 func TestReadersRestSoThatWatchersGather(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const watchers, takes = 1000, 10 * time.Millisecond
 		f := NewFrontier()
 		f.Cut(&placementpb.Cut{Revision: 5, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})

@@ -3,8 +3,9 @@ package compactor
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // fakeStore needs a number of steps for each compaction.
@@ -145,7 +146,7 @@ func TestWritersHaveTwoThirdsOfTheTime(t *testing.T) {
 		{time.Millisecond, 11 * time.Millisecond},
 		{100 * time.Millisecond, 300 * time.Millisecond},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			s := &slowStore{step: c.step}
 			comp := New(Config{Store: s, Complete: func() int64 { return 100 }, Pause: 10 * time.Millisecond, Spread: -1})
 			ended := make(chan error, 1)
@@ -223,7 +224,7 @@ func TestMuchToDoIsSpread(t *testing.T) {
 		{10_000, false, false, 11 * 9_999 * time.Millisecond, 11 * 10_001 * time.Millisecond},
 		{100_000, false, false, 3 * time.Minute, 4 * time.Minute}, // the backlog shortens the pauses
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			s := &longStore{slowStore{step: time.Millisecond}, c.steps, make(chan struct{})}
 			comp := New(Config{Store: s, Complete: func() int64 { return 100 }, Hurry: func() bool { return c.short }})
 			comp.Start(func(err error) { t.Error(err) })
@@ -285,7 +286,7 @@ func (s *busyStore) CompactStep(events int) (bool, error) {
 // TestRemovalKeepsUp: compactions that come faster than one takes do not hold up
 // the removal: at most two minutes' worth of what may go is left.
 func TestRemovalKeepsUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &busyStore{began: time.Now()}
 		c := New(Config{Store: s, Complete: s.revision})
 		c.Start(func(err error) { t.Error(err) })

@@ -4,11 +4,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // A table of 8 MiB is written beside a WAL that syncs without a pause.
@@ -29,7 +30,7 @@ func TestTablesGiveWayToAWALThatLacksBandwidth(t *testing.T) {
 		"a caller waits":         {category: flushCategory, syncBytes: 256 << 10, syncTime: slow, logsFor: time.Hour, hurried: true},
 		"the WAL's writers stop": {category: flushCategory, syncBytes: 256 << 10, syncTime: slow, logsFor: 3 * time.Second, want: 3 * time.Second},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			p := newPacer()
 			p.idleCores = func() bool { return true }
 			p.behind.Store(new(func() (flushes, merges bool) { return c.behind, c.behind }))

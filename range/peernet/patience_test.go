@@ -6,10 +6,10 @@ import (
 	"net"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/timing/patience"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {
@@ -18,7 +18,7 @@ func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {
 		"http://slow.test:1":  {2, 2, 2, 2, 2, 2, 2},
 		"https://gone.test:1": {2, 2, 2, 2, 2, 2, 2},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			n := New(Config{NodeID: 1, Proxy: noProxy, Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
 				if address == "gone.test:1" {
 					<-ctx.Done()
@@ -60,7 +60,7 @@ type connTo struct {
 func (c connTo) RemoteAddr() net.Addr { return &net.TCPAddr{IP: c.ip} }
 
 func TestAHangingHandshakeDoesNotHideANewAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		replaced := time.Now().Add(time.Second)
 		n := New(Config{NodeID: 1, Proxy: noProxy, Dial: func(context.Context, string, string) (net.Conn, error) {
 			silent, _ := net.Pipe()
@@ -79,7 +79,7 @@ func TestAHangingHandshakeDoesNotHideANewAddress(t *testing.T) {
 
 func TestDialPatientlyRetriesOnlySlowHandshakes(t *testing.T) {
 	for url, want := range map[string]time.Duration{"https://slow.test:1": 14 * time.Second, "http://slow.test:1": 2 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			n := New(Config{Proxy: noProxy, Dial: func(context.Context, string, string) (net.Conn, error) {
 				silent, _ := net.Pipe()
 				return silent, nil

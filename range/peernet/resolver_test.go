@@ -7,8 +7,9 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // answering is a Resolver that has no names for addresses.
@@ -21,7 +22,7 @@ func (answering) LookupAddr(context.Context, string) ([]string, error) {
 }
 
 func TestSlowLookupServesTheNextCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var delay, last atomic.Int64
 		r := &PatientResolver{next: answering(func() ([]netip.Addr, error) {
 			<-time.After(time.Duration(delay.Load()))

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestTLSDialsTakeTurns(t *testing.T) {
@@ -19,7 +21,7 @@ func TestTLSDialsTakeTurns(t *testing.T) {
 		"https://gone.test:1": {maxTurns, 80 * time.Millisecond},
 		"http://slow.test:1":  {peers, 0},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var dials atomic.Int64
 			all, began := make(chan struct{}), time.Now()
 			n := New(Config{NodeID: 1, Proxy: noProxy, Dial: func(ctx context.Context, _, address string) (net.Conn, error) {

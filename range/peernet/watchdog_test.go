@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/hawser-kv/hawser/tests/bubble"
 	"github.com/hawser-kv/hawser/tests/silence"
 )
 
@@ -52,7 +52,7 @@ func TestStreamSurvivesADroppedConnection(t *testing.T) {
 }
 
 func TestRepeatedDropsAmongThirtyMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := new(wired).start(t, 30)
 		dialler, acceptor, _ := w.open(1)
 		for range 4 {
@@ -82,7 +82,7 @@ func TestStreamSurvivesTheDropOfAllConnections(t *testing.T) {
 }
 
 func TestLostAnswerIsRepeated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := new(wired).start(t, 2)
 		dialler, acceptor, legs := w.open(0)
 		w.carry(dialler, acceptor, 100, promise)
@@ -92,7 +92,7 @@ func TestLostAnswerIsRepeated(t *testing.T) {
 }
 
 func TestLateRecallKeepsTheNewConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := new(wired).start(t, 2)
 		dialler, acceptor, legs := w.open(1)
 		legs[0].Drop(silence.Both)
@@ -110,7 +110,7 @@ func TestLateRecallKeepsTheNewConnection(t *testing.T) {
 }
 
 func TestAcceptorLearnsOfALostClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dialler, acceptor, legs := new(wired).start(t, 2).open(1)
 		legs[0].Drop(silence.Both)
 		_ = dialler.Close()
@@ -122,7 +122,7 @@ func TestAcceptorLearnsOfALostClose(t *testing.T) {
 }
 
 func TestIdleStreamCostsOnlyItsKeepalives(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := new(wired).start(t, 3)
 		dialler, acceptor, _ := w.open(1)
 		const ping = 17

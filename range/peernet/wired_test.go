@@ -11,9 +11,9 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/hawser-kv/hawser/tests/bubble"
 	"github.com/hawser-kv/hawser/tests/silence"
 )
 
@@ -237,5 +237,5 @@ func (w *wired) bytes() (sum int64) {
 }
 
 func virtually(t *testing.T, name string, test func(*testing.T)) {
-	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+	t.Run(name, func(t *testing.T) { bubble.Test(t, test) })
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 type smallWrite struct{ refused error }
@@ -81,7 +83,7 @@ func TestSmallWritesGatherOnlyUnderSaturation(t *testing.T) {
 		{name: "fault", waits: saturated, then: func(s *Store) { s.fail(fault) }, stay: true, refused: fault},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				var members [4]replicating
 				s, err := Open(Config{
 					DB: db, Loader: func(id uint64) (Member, error) { return &members[id], nil },
@@ -132,7 +134,7 @@ func TestSmallWritesGatherOnlyUnderSaturation(t *testing.T) {
 }
 
 func TestStopwatchLeavesOutTheSleep(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := stopwatch{base: time.Now()}
 		w.arm()
 		for range 3 {

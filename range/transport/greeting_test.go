@@ -6,17 +6,17 @@ import (
 	"net"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/range/peernet"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // A greeting that times out closes its connection, and the next one costs the slow peer a TLS handshake more.
 func TestASlowGreetingLengthensTheNext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		waits := make(chan time.Duration, 4)
 		silent := func(ctx context.Context, _ *grpc.StreamDesc, _ *grpc.ClientConn, _ string, _ grpc.Streamer, _ ...grpc.CallOption) (grpc.ClientStream, error) {
 			began := time.Now()

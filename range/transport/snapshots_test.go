@@ -10,13 +10,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/tests/bubble"
 	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/ports"
 )
@@ -314,7 +314,7 @@ func TestUrgentSnapshotGoesFirst(t *testing.T) {
 }
 
 func TestOtherSnapshotsGiveWayWhileUrgentChunksFlow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var p precedence
 		waited := func() time.Duration {
 			began := time.Now()
@@ -357,7 +357,7 @@ func TestSupersededSnapshotEndsWhileItsSenderIsSilent(t *testing.T) {
 }
 
 func TestUrgentSnapshotsGiveWayToAnAcceptedDemandedOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var tr Transport
 		closed := make(chan struct{})
 		close(closed)

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 type fakeAlarms struct{ raised atomic.Bool }
@@ -72,7 +73,7 @@ func TestQuotaIsUsedUpByTables(t *testing.T) {
 // Puts that do not fit beside a running one wait for it in order. One that gives up raises no
 // alarm and holds up no other.
 func TestPutsWaitForRunningOnes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var inUse atomic.Int64
 		var alarms fakeAlarms
 		q := withUse(&inUse, &alarms)
@@ -110,7 +111,7 @@ func TestPutsWaitForRunningOnes(t *testing.T) {
 }
 
 func TestAlarmReturnsOnlyWithTheNextWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var inUse, revision atomic.Int64
 		var alarms fakeAlarms
 		q := withUse(&inUse, &alarms)
@@ -137,7 +138,7 @@ func TestAlarmReturnsOnlyWithTheNextWrite(t *testing.T) {
 }
 
 func TestAdmitDoesNotOutwaitAStuckFlush(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var alarms fakeAlarms
 		q := New(Config{Bytes: 100, InUse: func() int64 { return 200 }, Alarms: &alarms, Logger: zap.NewNop(),
 			Flush: func(ctx context.Context) error {
@@ -153,7 +154,7 @@ func TestAdmitDoesNotOutwaitAStuckFlush(t *testing.T) {
 
 // A put for a stalled range runs until its timeout. Others are decided without it where they can be.
 func TestPutsDoNotOutwaitAStuckOne(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var alarms fakeAlarms
 		inUse := int64(80)
 		q := New(Config{Bytes: 100, InUse: func() int64 { return inUse }, Alarms: &alarms, Logger: zap.NewNop(), Flush: func(context.Context) error {

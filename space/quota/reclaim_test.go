@@ -5,12 +5,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // reclaiming returns a full quota of 100 bytes. A flush lowers its use to flushed, and Reclaim
@@ -51,7 +51,7 @@ func TestPutsShareOneWaitForSpaceBeforeTheAlarm(t *testing.T) {
 		"too little is freed": {flushed: 90, reclaimed: 85, needs: time.Second, took: time.Second},
 		"it never ends":       {flushed: 90, needs: time.Hour, took: reclaimPatience},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			q, alarms := reclaiming(t, c.flushed, c.reclaimed, c.needs)
 			began := time.Now()
 			var puts sync.WaitGroup
@@ -69,7 +69,7 @@ func TestPutsShareOneWaitForSpaceBeforeTheAlarm(t *testing.T) {
 }
 
 func TestImpatientPutsStillRaiseTheAlarm(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		q, alarms := reclaiming(t, 90, 0, time.Hour)
 		for i, want := range []bool{false, true} {
 			ctx, cancel := context.WithTimeout(t.Context(), reclaimPatience*3/4)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 type fakeProcess struct {
@@ -21,7 +22,7 @@ func (p *fakeProcess) TrimNative() { p.Lock(); defer p.Unlock(); p.fragments = 0
 func (p *fakeProcess) LimitHeap(bytes int64) { p.Lock(); defer p.Unlock(); p.heap = bytes }
 
 func TestHeapGivesWayToNativeMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g, p := background.NewGroup(background.System{}), &fakeProcess{}
 		defer g.Wait()
 		defer g.Stop()

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 const (
@@ -72,7 +72,7 @@ func (b bursts) Allocated() uint64 {
 
 func TestIdleReleasesAndWakesDespiteAStuckFlush(t *testing.T) {
 	for _, lowDisk := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			c, g := make(calls, 100), background.NewGroup(background.System{})
 			Idle{
 				Heap: bursts{c, time.Now()}, Engine: c, ReleaseVersions: func() { c <- "versions" }, LowDisk: func() bool { return lowDisk },

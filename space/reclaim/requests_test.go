@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/zap"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // slowEngine estimates no garbage.
@@ -42,7 +42,7 @@ func TestRequestedCompactionsArePacedAndLogged(t *testing.T) {
 		"long":    {slowEngine{needs: 5 * s}, [3]time.Duration{5 * s, 10 * s, 0}, 2},
 		"failing": {slowEngine{err: errors.New("full")}, [3]time.Duration{0, s, s}, 1},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var removed atomic.Int64
 			core, logs := observer.New(zap.InfoLevel)
 			no := func() bool { return false }

@@ -7,12 +7,13 @@ import (
 	"maps"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // Neighbours of the load are in different namespaces, and ranges end where a
@@ -100,7 +101,7 @@ func TestLoadsEnd(t *testing.T) {
 	if !errors.Is(err, broken) {
 		t.Errorf("got %v", err)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m, err := closedLoop(t.Context(), p, 4, 1<<30, 10*time.Second, func(context.Context, pb.KVClient, int) error {
 			<-time.After(4 * time.Second)
 			return nil

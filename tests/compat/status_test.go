@@ -4,11 +4,12 @@ import (
 	"context"
 	"math"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // laggingAlarm responds as three members in turn. The first lists the error during the first lag calls.
@@ -34,7 +35,7 @@ func TestAMembersStatusMayLagButMustCatchUp(t *testing.T) {
 		lag       uint64
 		differs   bool
 	}{{alarm, 10, false}, {alarm, math.MaxUint64, true}, {"etcdserver: no leader", 10, true}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			r := &Runner{
 				a:   &side{patience: time.Second, maint: &laggingAlarm{}},
 				b:   &side{patience: time.Second, maint: &laggingAlarm{lag: c.lag, errorText: c.errorText}},

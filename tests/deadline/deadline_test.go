@@ -3,12 +3,13 @@ package deadline
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // recorder counts failures instead of reporting them.
@@ -40,7 +41,7 @@ func invokeSilent(ctx context.Context, _ string, _, _ any, _ *grpc.ClientConn, _
 }
 
 func TestReceiveFailsOnlyWhenNothingComes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r, c := &recorder{TB: t}, make(chan int, 1)
 		c <- 7
 		if v := Receive(r, c); v != 7 || r.failures != 0 {
@@ -74,7 +75,7 @@ func TestHangingCallsFailUnlessTheyMayWait(t *testing.T) {
 		{"watch", stream(&grpc.StreamDesc{ServerStreams: true, ClientStreams: true}), false, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer time.AfterFunc(time.Hour, cancel).Stop()
 				if tt.deadline {

@@ -37,7 +37,7 @@ func TestNoTestSleeps(t *testing.T) {
 		}
 		calls(f, "time", "Sleep", func(c *ast.CallExpr) {
 			t.Errorf("%s: time.Sleep makes a test slow and flaky: wait for the condition (a channel, a ticker with a deadline), "+
-				"drive ticks by hand, or use testing/synctest", f.position(c))
+				"drive ticks by hand, or use tests/bubble", f.position(c))
 		})
 	}
 }
@@ -46,7 +46,7 @@ func TestNoTestSleeps(t *testing.T) {
 // of synctest.
 func TestNoTestSleepsOnATimer(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if !f.isTest || slices.ContainsFunc(f.syntax.Imports, func(i *ast.ImportSpec) bool { return i.Path.Value == `"testing/synctest"` }) {
+		if !f.isTest || slices.ContainsFunc(f.syntax.Imports, importsFakeClock) {
 			continue
 		}
 		allowed, timers := map[ast.Node]bool{}, map[ast.Expr]bool{}
@@ -57,10 +57,25 @@ func TestNoTestSleepsOnATimer(t *testing.T) {
 				allowed[n.Comm] = true
 			case *ast.UnaryExpr:
 				if timers[n.X] {
-					t.Errorf("%s: this sleeps: wait for the condition, or use testing/synctest", f.position(n))
+					t.Errorf("%s: this sleeps: wait for the condition, or use tests/bubble", f.position(n))
 				}
 			}
 			return !allowed[n]
+		})
+	}
+}
+
+func importsFakeClock(i *ast.ImportSpec) bool {
+	return i.Path.Value == `"testing/synctest"` || strings.HasSuffix(i.Path.Value, `/tests/bubble"`)
+}
+
+func TestBubblesAreSafeForTheRaceDetector(t *testing.T) {
+	for _, f := range goFiles(t) {
+		if path.Dir(f.name) == "tests/bubble" {
+			continue
+		}
+		calls(f, "synctest", "Test", func(c *ast.CallExpr) {
+			t.Errorf("%s: this can crash the race detector: call Test of tests/bubble", f.position(c))
 		})
 	}
 }

@@ -14,10 +14,12 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestDrainWaitsForDirectCallsAndStopCancelsThem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		e, errConnection := NewEndpoint(), errors.New("left to the connection")
 		served, stop := context.WithCancel(t.Context())
 		e.ServeDirect(Service{Context: served, Cancel: stop, Desc: &grpc.ServiceDesc{ServiceName: "s", Methods: []grpc.MethodDesc{{
@@ -58,7 +60,7 @@ func TestDrainWaitsForDirectCallsAndStopCancelsThem(t *testing.T) {
 }
 
 func TestAStalledHandlerDoesNotOutlastTheDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		e, disk := NewEndpoint(), make(chan struct{})
 		e.ServeDirect(Service{Context: t.Context(), Codec: encoding.GetCodecV2("proto"), Desc: &grpc.ServiceDesc{ServiceName: "s", Methods: []grpc.MethodDesc{{
 			MethodName: "Read",

@@ -4,11 +4,12 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestCallRepeatsOnlyWhatIsSafe(t *testing.T) {
@@ -24,7 +25,7 @@ func TestCallRepeatsOnlyWhatIsSafe(t *testing.T) {
 		{rpctypes.ErrGRPCTimeout, timedOut, transientTries},
 		{rpctypes.ErrGRPCRequestTooManyRequests, nil, 1 + int(limitPatience/clientPause)},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			tries := 0
 			got, err := Call(t.Context(), Client{Timeout: time.Second, Transient: c.transient}, func(context.Context, int, ...grpc.CallOption) (int, error) {
 				tries++

@@ -5,12 +5,13 @@ import (
 	"io"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestTableLengthensOnlyTheTimeoutsOfSlowHandshakes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var table Table
 		timeOut := func(url string, handshakes uint64) float64 {
 			began := time.Now()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // Each task holds its turn for ten seconds. The second gives up while it waits, and the third
@@ -19,7 +20,7 @@ func TestTurnsPassOverTasksThatStop(t *testing.T) {
 }
 
 func checkTurns(t *testing.T, take func(*Lock, *background.Task) (release func(), _ error)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var (
 			q     Lock
 			tasks sync.WaitGroup

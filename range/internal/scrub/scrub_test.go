@@ -4,7 +4,6 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 // keyAt numbers the keys from 0 to last, where both are ends of the keyspace.
@@ -74,7 +74,7 @@ func TestEveryPartIsCheckedAboutOncePerInterval(t *testing.T) {
 		nodes  uint64
 		uptime time.Duration
 	}{"all up": {3, days * 24 * time.Hour}, "one down": {2, days * 24 * time.Hour}, "restarts within a range": {3, 6 * time.Minute}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			j := &Journal{rows: rows{guard: func(func() error) error { return nil }}}
 			j.mu.parts = []part{{}}
 			var mu sync.Mutex
@@ -119,7 +119,7 @@ func TestEveryPartIsCheckedAboutOncePerInterval(t *testing.T) {
 
 func TestScansShareOneBudget(t *testing.T) {
 	for _, scans := range []int{1, 5} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var b Budget
 			runFor(time.Minute, func(g *background.Group) {
 				for range scans {
@@ -138,7 +138,7 @@ func TestScansShareOneBudget(t *testing.T) {
 }
 
 func TestAGrowingRangeHoldsUpNoOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		j := &Journal{rows: rows{guard: func(func() error) error { return nil }}}
 		j.mu.parts = []part{{}}
 		checked := map[uint64]bool{}

@@ -3,8 +3,9 @@ package main
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 func TestAStallDelaysEveryCallBehindIt(t *testing.T) {
@@ -12,7 +13,7 @@ func TestAStallDelaysEveryCallBehindIt(t *testing.T) {
 		maxBacklog   time.Duration
 		late, unsent int
 	}{{time.Minute, 200, 0}, {time.Second, 2, 998}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			late := 0
 			unsent := schedule(t.Context(), 100, 10*time.Second, c.maxBacklog, 1, func() func(int, time.Time) {
 				return func(i int, due time.Time) {
@@ -32,7 +33,7 @@ func TestAStallDelaysEveryCallBehindIt(t *testing.T) {
 }
 
 func TestAStepOfTwoPeriodsHasTwoCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		calls := 0

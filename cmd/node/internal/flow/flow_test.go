@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/bubble"
 )
 
 const (
@@ -33,7 +34,7 @@ type leader struct {
 }
 
 func withLeader(t *testing.T, test func(*leader)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := &leader{t: t, group: background.NewGroup(background.System{})}
 		l.Controller = New(Config{
 			Congested: func() bool { return !l.uncongested.Load() },
