@@ -533,7 +533,7 @@ hunt-sim: ## fresh seeds for HUNT_MINUTES of CPU time on this commit; lists all 
 
 .PHONY: hunt
 hunt: ## the random suites at their full sizes, all mutants, and every test under the race detector (many hours)
-	$(MAKE) --keep-going hunt-sim test-long crash limits compat follow-old-etcd fuzz mutants race
+	$(MAKE) --keep-going hunt-sim test-long crash limits compat upgrade follow-old-etcd fuzz mutants race
 
 $(TOOLS)/.generate: .ci/tools/go.mod .ci/tools/go.sum $(wildcard .ci/tools/protogen/*.go)
 	mkdir -p $(TOOLS)
