@@ -171,7 +171,7 @@ func TestALargeDistantSource(t *testing.T) {
 	}
 
 	w, began := r.keepWriting(etcd.Client), time.Now()
-	p := s.promote()
+	p := s.promoteWithManyLeases()
 	w.stop()
 	t.Logf("the promotion took %v, compared %d keys and paused for %d ms", time.Since(began), p.ComparedKeys, p.PauseMs)
 	r.await("the log line", func() bool { return s.logs.FilterMessage("promoted this cluster").Len() > 0 })
@@ -186,4 +186,22 @@ func TestALargeDistantSource(t *testing.T) {
 	if len(got.Leases) != len(want.Leases) || len(got.Leases) < leases {
 		t.Errorf("the source has %d leases, and the follower %d", len(want.Leases), len(got.Leases))
 	}
+}
+
+// promoteWithManyLeases is promote with only the test's own time limit. The follower first reads each lease's TTL
+// from the source, which takes minutes on a busy machine.
+func (s *site) promoteWithManyLeases() *adminpb.FollowPromotion {
+	s.Helper()
+	attempt := s.beginPromotion()
+	follower := s.cluster.Nodes[0].Inside().Core()
+	for poll := time.Tick(100 * time.Millisecond); s.ctx.Err() == nil; <-poll {
+		if p := follower.FollowStatus().Promotion; p.GetAttempt() == attempt && p.EndedUnixMs != 0 {
+			break
+		}
+	}
+	p := s.outcome(attempt)
+	if p.Step != adminpb.FollowPromotion_STEP_DONE {
+		s.Fatalf("the promotion failed: %v", p)
+	}
+	return p
 }
