@@ -150,7 +150,7 @@ CONCURRENT_MVCC_TEST := TestListsOverLongHistoriesEqualTheModel
 .PHONY: race-concurrent
 race-concurrent: ## race-unit without the slow packages that start no goroutine
 	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) -skip '$(RACE_SKIP)' $(TESTFLAGS) \
-		$(filter-out $(SEQUENTIAL) $(MODULE)/mvcc,$(UNIT_TESTS))
+		$(filter-out $(SEQUENTIAL) $(MODULE)/mvcc,$(UNIT_TESTS)) ./tests/bubble
 	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) -run '^$(CONCURRENT_MVCC_TEST)$$' $(TESTFLAGS) ./mvcc
 
 .PHONY: race-cluster
