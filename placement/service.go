@@ -94,7 +94,9 @@ type link struct {
 	spare   []*placementpb.FromSequencer
 	// delivering: a goroutine delivers the queue; others only add to it.
 	delivering bool
-	question   timeQuestion
+	// urgent is set from a cut that changes more than R and m until the queue is delivered.
+	urgent   bool
+	question timeQuestion
 }
 
 // Open loads the meta state from the engine. Errors are those of meta.Load.
@@ -206,12 +208,15 @@ func (s *Service) expectEntry(m *placementpb.ToSequencer) {
 
 // Query answers a query at once, or says that it cannot; then the caller sends
 // it with Receive. marks must have the length of ranges; marks[i] becomes m of
-// ranges[i] (R5).
+// ranges[i] (R5). It does not overtake an urgent cut, because the node takes an
+// answer as proof that its copy of the cluster's state is current.
 func (s *Service) Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool) {
 	s.mu.Lock()
-	revision, compacted, ok = s.mu.seq.QueryNow(nodeID, session, permit, ranges, marks)
-	s.mu.Unlock()
-	return revision, compacted, ok
+	defer s.mu.Unlock()
+	if l := s.mu.links[nodeID]; l != nil && l.urgent {
+		return 0, 0, false
+	}
+	return s.mu.seq.QueryNow(nodeID, session, permit, ranges, marks)
 }
 
 // HandOver stops S without leaving a gap in the revisions (R2) and calls done
@@ -307,6 +312,7 @@ func (s *Service) readyLocked() {
 		for _, e := range out.Messages {
 			if l := s.mu.links[e.NodeID]; l != nil {
 				s.enqueueLocked(l, e.Message)
+				l.urgent = l.urgent || out.UrgentCuts
 			}
 		}
 	}
@@ -347,7 +353,7 @@ func (s *Service) unlockAndDeliver() {
 			s.mu.Lock()
 			l.spare = batch
 		}
-		l.delivering = false
+		l.delivering, l.urgent = false, false
 	}
 	wake := s.mu.wanted && !s.mu.awake
 	s.mu.awake = s.mu.awake || wake

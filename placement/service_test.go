@@ -90,9 +90,11 @@ type testNode struct {
 	woken  atomic.Int64
 	ranges func(id uint64, m *placementpb.FromSequencer)
 
-	mu       sync.Mutex
-	cuts     []*placementpb.Cut
-	sessions []uint64
+	mu   sync.Mutex
+	cuts []*placementpb.Cut
+	// beforeCut, unless nil, runs while a cut is being delivered.
+	beforeCut func()
+	sessions  []uint64
 }
 
 func open(t testing.TB, db *pebble.DB, term, session uint64, boundaries ...string) *testNode {
@@ -121,6 +123,9 @@ func open(t testing.TB, db *pebble.DB, term, session uint64, boundaries ...strin
 			n.sessions = append(n.sessions, session)
 		},
 		Cut: func(c *placementpb.Cut) {
+			if n.beforeCut != nil {
+				n.beforeCut()
+			}
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			n.cuts = append(n.cuts, c)
@@ -234,6 +239,40 @@ func TestSoleVoterAnswersInline(t *testing.T) {
 	last := n.cuts[len(n.cuts)-1]
 	if !n.cuts[0].First || last.First || last.Revision != 4 || len(last.Marks) != 1 || last.Marks[0].Revision != 4 {
 		t.Fatalf("cuts %v", n.cuts)
+	}
+}
+
+// A server takes the answer to a query as proof that it has heard of every earlier change of the
+// cluster's state. So a sole voter's shortcut must not overtake a cut that has one.
+func TestQueryWaitsForAnUndeliveredChange(t *testing.T) {
+	n := open(t, memDB(t), 2, 1)
+	n.group.run(t)
+	n.register(1, 5)
+	n.group.run(t)
+	var asked, answered, overtook int
+	n.beforeCut = func() {
+		asked++
+		delivered := len(n.cuts)
+		n.c.Query(0, nil, func(*placementpb.QueryAnswer, error) {
+			answered++
+			if len(n.cuts) == delivered {
+				overtook++
+			}
+		})
+	}
+
+	n.grant(1, 5, 1)
+	n.group.run(t)
+	if asked != 1 || overtook != 1 {
+		t.Fatalf("a cut with only revisions: %d queries, and %d answers that did not wait", asked, overtook)
+	}
+
+	asked, answered, overtook = 0, 0, 0
+	alarm := &placementpb.Alarm{MemberId: 1, Kind: int32(placementpb.AlarmKind_ALARM_KIND_NOSPACE)}
+	n.c.Alarm(placementpb.AlarmAction_ALARM_ACTION_RAISE, alarm, func(*placementpb.AlarmResult, error) {})
+	n.group.run(t)
+	if asked != 1 || answered != 1 || overtook != 0 {
+		t.Fatalf("a cut with an alarm: %d queries, %d answers, %d before the cut", asked, answered, overtook)
 	}
 }
 
@@ -382,7 +421,7 @@ func TestCallbacksMayCallTheService(t *testing.T) {
 	var revision int64
 	n.c.Compact(0, 1, func(r *placementpb.CompactResult, err error) {
 		n.svc.Receive(&placementpb.ToSequencer{ClusterId: 8})
-		revision = n.query(1).Compacted
+		n.c.Query(0, nil, func(a *placementpb.QueryAnswer, _ error) { revision = a.GetCompacted() })
 	})
 	n.group.run(t)
 	if revision != 1 {

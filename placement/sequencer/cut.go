@@ -33,7 +33,7 @@ func (s *Sequencer) flushCuts() {
 	c.forgetSent()
 }
 
-// sendCuts visits every node, so a single request must not cause it.
+// sendCuts sends the cuts that are due. It visits every node, so a single request must not cause it.
 func (s *Sequencer) sendCuts() {
 	c := &s.changes
 	recent := c.recent()
@@ -43,6 +43,7 @@ func (s *Sequencer) sendCuts() {
 		case n.session == 0 || n.ended:
 		case !n.began:
 			s.firstCut(n)
+			s.out.UrgentCuts = true
 		case c.now && n.mayNeedCut(c):
 			cut := n.nextCut(recent)
 			if cut == nil {
@@ -59,6 +60,9 @@ func (s *Sequencer) sendCuts() {
 			s.following.fill(cut, n.cut)
 			s.membership.fill(cut, n.cut)
 			s.speech.cut(n, cut)
+			if n.cut < c.urgent {
+				s.out.UrgentCuts = true
+			}
 			n.cut = c.newest
 			n.pace.sent++
 		}

@@ -15,6 +15,8 @@ type Output struct {
 	Round uint64
 	// Messages to nodes.
 	Messages []Envelope
+	// UrgentCuts is set if a cut among the messages changes more than R and m.
+	UrgentCuts bool
 	// CutsDue: some node's newest cut is older than what S has said since, or proposals wait.
 	// The driver calls Cut soon (R6).
 	CutsDue bool
@@ -36,7 +38,7 @@ type Envelope struct {
 func (s *Sequencer) Ready() Output {
 	s.out.Proposals = s.out.Proposals[:0]
 	s.out.Messages = s.speech.swap(s.out.Messages)
-	s.out.Round, s.out.CutsDue = 0, false
+	s.out.Round, s.out.CutsDue, s.out.UrgentCuts = 0, false, false
 	if s.phase == idle {
 		return s.out
 	}
