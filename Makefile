@@ -20,6 +20,8 @@ LONG_TIMEOUT ?= 4h
 LONG_OMIT    ?=
 # A regexp of tests that race-concurrent leaves out.
 RACE_SKIP    ?=
+# A regexp of stages that guest-stages leaves out.
+GUEST_SKIP   ?=
 FUZZTIME     ?= 20s
 COMPAT_OPS   ?= 100000
 BULK_TIME    ?= 10m
@@ -502,7 +504,7 @@ guest-stages: bin/guest/disk.img $(GUEST_RELEASE)/dist/SHA256SUMS $(TOOLS)/umoci
 	helm=$$(.ci/program HAWSER_HELM helm kubernetes-helm) && apiserver=$$(.ci/program KUBE_APISERVER kube-apiserver kubernetes-server=1.34) && \
 		HAWSER_HELM=$$helm KUBE_APISERVER=$$apiserver HAWSER_GUEST=$(CURDIR)/bin/guest \
 		HAWSER_DIST=$(CURDIR)/dist HAWSER_RELEASE_DIST=$(CURDIR)/$(GUEST_RELEASE)/dist \
-		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/guest
+		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) -skip '$(GUEST_SKIP)' $(TESTFLAGS) ./tests/guest
 
 bin/guest/disk.img: tests/guest/build
 	tests/guest/build $(@D)
@@ -533,7 +535,7 @@ hunt-sim: ## fresh seeds for HUNT_MINUTES of CPU time on this commit; lists all 
 
 .PHONY: hunt
 hunt: ## the random suites at their full sizes, all mutants, and every test under the race detector (many hours)
-	$(MAKE) --keep-going hunt-sim test-long crash limits compat upgrade follow-old-etcd fuzz mutants race
+	$(MAKE) --keep-going hunt-sim test-long crash limits many-members guest compat upgrade follow-old-etcd fuzz mutants race
 
 $(TOOLS)/.generate: .ci/tools/go.mod .ci/tools/go.sum $(wildcard .ci/tools/protogen/*.go)
 	mkdir -p $(TOOLS)
