@@ -57,11 +57,30 @@ func (f *injectedFile) Close() error {
 	return errors.Join(f.File.Close(), f.inject(errorfs.Op{Kind: errorfs.OpFileClose, Path: f.name}))
 }
 
+// cloneableFS can be cloned while a halted engine still finishes an operation. MemFS.Link takes the
+// lock of clones for reading twice, and so deadlocks with a clone that begins in between.
+type cloneableFS struct {
+	*vfs.MemFS
+	linking sync.Mutex
+}
+
+func (fs *cloneableFS) Link(old, name string) error {
+	fs.linking.Lock()
+	defer fs.linking.Unlock()
+	return fs.MemFS.Link(old, name)
+}
+
+func (fs *cloneableFS) CrashClone(cfg vfs.CrashCloneCfg) *vfs.MemFS {
+	fs.linking.Lock()
+	defer fs.linking.Unlock()
+	return fs.MemFS.CrashClone(cfg)
+}
+
 // modelled is an engine and the states that it may have after a restart. Each key is a letter and
 // a digit.
 type modelled struct {
 	*Engine
-	mem *vfs.MemFS
+	mem *cloneableFS
 	mu  sync.Mutex
 	// acked has all acknowledged changes, and tried also the one that has not succeeded yet.
 	acked, tried map[string]string
@@ -81,7 +100,7 @@ func modelConfig(fs vfs.FS) Config {
 func openModelled(t *testing.T, abort func(error), inject errorfs.InjectorFunc) *modelled {
 	t.Helper()
 	var armed atomic.Bool
-	m := &modelled{mem: vfs.NewCrashableMem(), acked: map[string]string{}}
+	m := &modelled{mem: &cloneableFS{MemFS: vfs.NewCrashableMem()}, acked: map[string]string{}}
 	cfg := modelConfig(injected(m.mem, func(op errorfs.Op) error {
 		if !armed.Load() {
 			return nil
