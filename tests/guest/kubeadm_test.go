@@ -65,9 +65,12 @@ func TestKubeadm(t *testing.T) {
 	s.run("kubeadm init phase certs all --config kubeadm.yaml; touch /etc/kubernetes/manifests/kube-apiserver.yaml; "+writePod, "")
 	s.awaitPod(etcdImage + " 0")
 	want := s.run(`etcdctl put /registry/a 1; etcdctl put /registry/b 2 --lease $(etcdctl lease grant 100000 | cut -d' ' -f2); `+contents, `\[.*lease.*\]`)
-	expect := func(image string) {
+	// A manifest that returns is the same pod to the kubelet, which counts its earlier start as a restart
+	// until it has removed that one's logs.
+	const firstStart, secondStart = "0", "[01]"
+	expect := func(image, restarts string) {
 		t.Helper()
-		s.awaitPod(regexp.QuoteMeta(image) + " 0")
+		s.awaitPod(regexp.QuoteMeta(image) + " " + restarts)
 		s.run(contents, regexp.QuoteMeta(want))
 	}
 
@@ -86,7 +89,7 @@ func TestKubeadm(t *testing.T) {
 			"--initial-cluster=cp1=https://10.0.0.1:2380,%[2]s=https://%[1]s:2380", address, name, rename.Replace(flags)), "")
 	}
 	s.run(restore, "Restored")
-	expect(image)
+	expect(image, firstStart)
 	hash := s.await(compare, `^https://10.0.0.\d:2379, (\d+)`)
 	s.run(compare+startAPI, `^(https://10.0.0.\d:2379, `+hash+`\b[^\n]*\n){3}$`)
 	want = s.run("etcdctl put /registry/c 3; "+contents, `\[.*\]`)
@@ -95,14 +98,14 @@ func TestKubeadm(t *testing.T) {
 	s.run(stop+"systemctl stop cp2 cp3", "Snapshot saved")
 	back := strings.NewReplacer("hawser snapshot", "etcdutl snapshot", "${image:?}", etcdImage).Replace(restore)
 	s.run(regexp.MustCompile(`,cp2=\S+`).ReplaceAllString(back, ""), "restored snapshot")
-	expect(etcdImage)
+	expect(etcdImage, secondStart)
 	s.run(startAPI, "")
 
 	// Under one node, with a watch open.
 	s.run("etcdctl watch --prefix --rev 1 / >watched 2>&1 & watcher=$!", "")
 	s.await("cat watched", "/registry/b")
 	s.run(block("save before.db"), "Snapshot saved")
-	expect(image)
+	expect(image, secondStart)
 	s.run("test -f /var/lib/etcd/member/snap; etcdctl put /after swap", "OK")
 	s.await("cat watched", "/after\nswap")
 
