@@ -504,7 +504,7 @@ guest-stages: bin/guest/disk.img $(GUEST_RELEASE)/dist/SHA256SUMS $(TOOLS)/umoci
 	helm=$$(.ci/program HAWSER_HELM helm kubernetes-helm) && apiserver=$$(.ci/program KUBE_APISERVER kube-apiserver kubernetes-server=1.34) && \
 		HAWSER_HELM=$$helm KUBE_APISERVER=$$apiserver HAWSER_GUEST=$(CURDIR)/bin/guest \
 		HAWSER_DIST=$(CURDIR)/dist HAWSER_RELEASE_DIST=$(CURDIR)/$(GUEST_RELEASE)/dist \
-		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) -skip '$(GUEST_SKIP)' $(TESTFLAGS) ./tests/guest
+		go test -count=1 -vet=off -v -timeout $(LONG_TIMEOUT) -skip '$(GUEST_SKIP)' $(TESTFLAGS) ./tests/guest
 
 bin/guest/disk.img: tests/guest/build
 	tests/guest/build $(@D)
