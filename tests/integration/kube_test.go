@@ -246,7 +246,8 @@ func TestKubernetes(t *testing.T) {
 		}
 	}
 	for i := range 6 {
-		reach(int64(50 * (i + 1)))
+		// Without new writes, this round would compact the same revision as the last.
+		reach(writes.Load() + 50)
 		stays.Split(fmt.Sprintf("%s%02d", podPrefix, 5*(i+1)))
 		if _, rev, err := list(t.Context(), client, eventPrefix); err != nil {
 			t.Fatal(err)
