@@ -209,7 +209,7 @@ func (s *Service) expectEntry(m *placementpb.ToSequencer) {
 // Query answers a query at once, or says that it cannot; then the caller sends
 // it with Receive. marks must have the length of ranges; marks[i] becomes m of
 // ranges[i] (R5). It does not overtake an urgent cut, because the node takes an
-// answer as proof that its copy of the cluster's state is current.
+// answer as proof that its copy of the cluster's state has every acknowledged change.
 func (s *Service) Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
