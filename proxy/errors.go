@@ -118,13 +118,16 @@ var tenantCodes = map[placementpb.AuthRefusal]codes.Code{
 // toGRPC returns the error that a client of etcd would see. What is a gRPC
 // status already, or the end of the client's context (etcd/E2), passes; what
 // the table does not know is Unknown with its text (etcd/E4).
-// The error of a request that met a limit remembers which, for the log.
+// For the log, the error remembers which limit the request met, or why its outcome is unknown.
 func toGRPC(err error) error {
 	if err == nil {
 		return nil
 	}
 	if l, ok := limitOf(err); ok {
 		return &refusal{etcdError(err), l}
+	}
+	if errors.Is(err, router.ErrUnknownFate) {
+		return &ambiguousError{etcdError(err), err}
 	}
 	return etcdError(err)
 }

@@ -25,6 +25,7 @@ type calls struct {
 	slowRequest time.Duration
 	logger      *zap.Logger
 	refusals    *refusalLog
+	ambiguities *ambiguityLog
 	// user names the caller of a slow request, or returns "".
 	user func(context.Context) string
 	// inner runs between unaryInterceptor and the handler.
@@ -141,8 +142,10 @@ func (v *versions) count(version string) {
 	c.Inc()
 }
 
+// newCalls returns the interceptors' state. The caller sets refusals, user and inner, and binds the methods.
 func newCalls(m *Metrics, meta Meta, members Members, slow time.Duration, logger *zap.Logger) *calls {
 	c := &calls{meta: meta, members: members, slowRequest: slow, logger: logger, methods: make(map[string]*methodMetrics), failures: m.streamFailures, changes: m.leaderChanges}
+	c.ambiguities = newAmbiguityLog(logger)
 	c.unary = versions{vec: m.clientRequests, kind: "unary", bound: make(map[string]prometheus.Counter)}
 	c.stream = versions{vec: m.clientRequests, kind: "stream", bound: make(map[string]prometheus.Counter)}
 	c.leaderStreams.cancels = make(map[*leaderStream]struct{})
@@ -175,6 +178,7 @@ func requiresLeader(ctx context.Context) bool {
 	return len(vs) > 0 && vs[0] == rpctypes.MetadataHasLeader
 }
 
+// unaryInterceptor admits and counts a call, and logs it if it is refused, ambiguous or slow.
 func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	m := c.methods[info.FullMethod]
 	m.started.Inc()
@@ -192,6 +196,7 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 	m.done(start, err)
 	if err != nil {
 		c.refusals.failed(ctx, info.FullMethod, req, err)
+		c.ambiguities.failed(ctx, info.FullMethod, err)
 	}
 	if took := time.Since(start); took > c.slowRequest {
 		c.logSlow(ctx, info.FullMethod, took, req, resp, err)

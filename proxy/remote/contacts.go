@@ -23,6 +23,9 @@ var (
 	errClosed  = fmt.Errorf("%w: the proxy is closed", ErrNotSent)
 )
 
+// errPingOverdue ends a write in flight. Unlike errSilent, it does not prove that nothing was sent.
+var errPingOverdue = errors.New("no answer to a ping")
+
 // contacts are the other nodes. A contact begins when the node is first asked for something, and
 // ends when the node leaves the member list.
 type contacts struct {
@@ -174,6 +177,17 @@ func (c *contact) peer() (Peer, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.link, c.down
+}
+
+// explain adds the node to the error of a write, and its silence, which would show only as a cancellation.
+func (c *contact) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	if _, down := c.peer(); errors.Is(down, errSilent) {
+		err = fmt.Errorf("%w: %w", errPingOverdue, err)
+	}
+	return fmt.Errorf("node %x: %w", c.node, err)
 }
 
 // end fails the node's calls for good.

@@ -97,7 +97,7 @@ func (c *contact) send(m *rangepb.WriteRequest, timing *stages.Record, done func
 	pending := peer.Write(m, func(out *rangepb.WriteResponse, err error) {
 		c.calls.Add(-1)
 		timing.Answered(out.GetStages())
-		done(out, c.leaderCalls.end(call, err))
+		done(out, c.explain(c.leaderCalls.end(call, err)))
 	})
 	c.leaderCalls.watch(call, pending.Cancel)
 	return pending.Withdraw

@@ -74,6 +74,8 @@ func TestWritesPassOverASilentNode(t *testing.T) {
 		var re *rangepb.Error
 		if _, a := writeOf(r); !errors.As(a.Err, &re) || re.Kind != rangepb.Unknown {
 			t.Errorf("the write under way: %+v", a)
+		} else if !errors.Is(a.Err, errPingOverdue) {
+			t.Errorf("its error lacks the cause: %v", a.Err)
 		}
 		if _, a := writeOf(r); a.Revision != 3 || time.Since(began) > 2*time.Second {
 			t.Errorf("the next one, after %v: %+v", time.Since(began), a)
