@@ -89,6 +89,11 @@ func (all following) amount(s followStep, value func(followStep) float64, unit s
 	return whole(harness.Median(rounds, value)) + unit + spread(rounds, value, whole)
 }
 
+// ratio compares a value of two steps, round by round.
+func (all following) ratio(s, base followStep, value func(followStep) float64) cell {
+	return compareRounds(all.rounds(base.Work, base.Target), all.rounds(s.Work, s.Target), value)
+}
+
 func (s followStep) rate() float64 { return divide(s.Operations, s.Seconds) }
 func (s followStep) cpu() float64  { return s.ServerMicros }
 func (s followStep) p50() float64  { return s.P50Millis }
@@ -107,6 +112,7 @@ func (p *page) Follow() string {
 	return text + all.rates() + "\n" + all.memory()
 }
 
+// rates renders the table of CPU and lag.
 func (all following) rates() string {
 	etcd, hawser := all.of("put", "etcd"), all.of("put", "hawser")
 	text := "| Load | Revisions/s | CPU per revision | Relative to a put to etcd | Relative to a put to Hawser | Lag p50 | Lag p99 | Longest lag |\n" +
@@ -117,8 +123,8 @@ func (all following) rates() string {
 		}
 	}
 	followed := func(label string, s followStep) {
-		row(label, s, fmt.Sprintf("%s | %s | %s | %s | %s ms", ratioText(divide(s.ServerMicros, etcd.ServerMicros)),
-			ratioText(divide(s.ServerMicros, hawser.ServerMicros)), all.amount(s, followStep.p50, " ms"), all.amount(s, followStep.p99, " ms"), whole(s.MaxMillis)))
+		row(label, s, fmt.Sprintf("%s | %s | %s | %s | %s ms", all.ratio(s, etcd, followStep.cpu).ratio(),
+			all.ratio(s, hawser, followStep.cpu).ratio(), all.amount(s, followStep.p50, " ms"), all.amount(s, followStep.p99, " ms"), whole(s.MaxMillis)))
 	}
 	row("Puts to etcd alone, at its highest rate", etcd, "- | - | - | - | -")
 	row("Puts to the promoted follower alone, at its highest rate", hawser, "- | - | - | - | -")
@@ -128,10 +134,11 @@ func (all following) rates() string {
 }
 
 // memoryGrowth is the peak memory of a work on the large store, relative to the small one.
-func (all following) memoryGrowth(work string) float64 {
-	return divide(all.of(work+"-large", "follower").PeakMiB, all.of(work+"-small", "follower").PeakMiB)
+func (all following) memoryGrowth(work string) cell {
+	return all.ratio(all.of(work+"-large", "follower"), all.of(work+"-small", "follower"), followStep.peak)
 }
 
+// memory renders the table of peak memory.
 func (all following) memory() string {
 	text := "| Peak memory of a node | Small store | Large store | Ratio |\n|---|---|---|---|"
 	cell := func(s followStep) string {
@@ -142,7 +149,7 @@ func (all following) memory() string {
 	}
 	for _, work := range [][2]string{{"load", "During the load"}, {"delete", "During a delete of all keys"}} {
 		small, large := all.of(work[0]+"-small", "follower"), all.of(work[0]+"-large", "follower")
-		text += fmt.Sprintf("\n| %s | %s | %s | %s |", work[1], cell(small), cell(large), ratioText(all.memoryGrowth(work[0])))
+		text += fmt.Sprintf("\n| %s | %s | %s | %s |", work[1], cell(small), cell(large), all.memoryGrowth(work[0]).ratio())
 	}
 	return text
 }

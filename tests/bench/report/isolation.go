@@ -134,14 +134,23 @@ func (s scenario) rate() float64 {
 	return divide(s.Loads[0].Operations, s.Seconds)
 }
 
-// cells renders a load's throughput, rejections and other errors, the latter by cause.
-func (n neighbour) cells(seconds float64) string {
-	throughput := fmt.Sprintf("%.1f MB/s", n.Bytes/1e6/seconds)
+// megabyteRate is that of the first load.
+func (s scenario) megabyteRate() float64 {
+	if len(s.Loads) == 0 {
+		return 0
+	}
+	return divide(s.Loads[0].Bytes/1e6, s.Seconds)
+}
+
+// cells renders a load's throughput, rejections and other errors, the latter by cause. If it is the
+// first load of several rounds, they give the throughput its spread.
+func (n neighbour) cells(seconds float64, rounds ...scenario) string {
+	throughput := fmt.Sprintf("%.1f MB/s", n.Bytes/1e6/seconds) + spread(rounds, scenario.megabyteRate, tenths)
 	switch {
 	case n.Operations == 0:
 		throughput = fmt.Sprintf("no call succeeded in %.0f s", seconds)
 	case n.Name == "storm":
-		throughput = fmt.Sprintf("%.0f watchers/s", n.Operations/seconds)
+		throughput = whole(n.Operations/seconds) + " watchers/s" + spread(rounds, scenario.rate, whole)
 	case n.Name == "compact":
 		throughput = fmt.Sprintf("%.0f in total", n.Operations)
 	case n.Bytes/seconds < 1e5:
@@ -176,17 +185,9 @@ func (all *isolation) slowdown(work string) float64 {
 
 // p99 compares the quiet client's p99 with that on etcd, round by round.
 func (all *isolation) p99(work string) cell {
-	etcd, hawser := all.rounds(work, "etcd"), all.rounds(work, "hawser")
-	var rounds []figure
-	for i := range min(len(etcd), len(hawser)) {
-		if base, value := etcd[i].P99Millis, hawser[i].P99Millis; base > 0 && value > 0 {
-			rounds = append(rounds, figure{Base: base, Value: value, Ratio: value / base})
-		}
-	}
-	if len(rounds) == 0 {
-		return cell{}
-	}
-	return cell{column: column{quantity: p99}, figure: medians(rounds)}
+	c := compareRounds(all.rounds(work, "etcd"), all.rounds(work, "hawser"), scenario.p99)
+	c.quantity = p99
+	return c
 }
 
 // throughputRatio is the neighbour's rate, relative to the baseline. A starved neighbour's is just
@@ -209,10 +210,10 @@ func (all *isolation) table(targets ...string) string {
 			if s.Seconds == 0 {
 				continue
 			}
-			if len(s.Loads) > 0 {
-				load = s.Loads[0].cells(s.Seconds)
-			}
 			rounds := all.rounds(work, target)
+			if len(s.Loads) > 0 {
+				load = s.Loads[0].cells(s.Seconds, rounds...)
+			}
 			text += fmt.Sprintf("\n| %s | %s | %.1f ms%s | %.1f ms%s | %d | %d | %s | %.0f MiB |", neighbourLabels[work], strings.Replace(target, "hawser", "Hawser", 1),
 				s.P50Millis, spread(rounds, scenario.p50, tenths), s.P99Millis, spread(rounds, scenario.p99, tenths),
 				s.Errors, s.LeasesLost, load, s.PeakMiB)

@@ -64,6 +64,20 @@ type cell struct {
 	figure
 }
 
+// compareRounds returns the cell of a cost, from the rounds in which both sides have it.
+func compareRounds[T any](bases, subjects []T, cost func(T) float64) cell {
+	var rounds []figure
+	for i := range min(len(bases), len(subjects)) {
+		if base, value := cost(bases[i]), cost(subjects[i]); base > 0 && value > 0 {
+			rounds = append(rounds, figure{Base: base, Value: value, Ratio: value / base})
+		}
+	}
+	if len(rounds) == 0 {
+		return cell{}
+	}
+	return cell{figure: medians(rounds)}
+}
+
 func (c cell) measured() bool { return c.Ratio > 0 }
 
 // loss reports whether the figure is worse than its base, and not a tie.
@@ -182,9 +196,13 @@ func (p *page) Comparison(id, base, subject string) string {
 	return text
 }
 
-// OtherBuild names a record's build after a space, unless it is that of the page.
+// OtherBuild names a record's build and processor after a space, as far as they differ from the page's.
 func (p *page) OtherBuild(id string) string {
-	if r := p.results.of(id); r.ID != "" && r.Version != p.main().Version {
+	r, main := p.results.of(id), p.main()
+	if r.Machine != nil && main.Machine != nil && r.Machine.CPU != main.Machine.CPU {
+		return fmt.Sprintf(" (build `%s`, on %d cores of %s)", r.Version, r.Machine.Cores, r.Machine.CPU)
+	}
+	if r.ID != "" && r.Version != main.Version {
 		return fmt.Sprintf(" (build `%s`)", r.Version)
 	}
 	return ""

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 func TestEverySectionButTheLongOnesHasThreeRounds(t *testing.T) {
@@ -42,13 +44,13 @@ printf '{"results": [{"work": "txn-rate", "target": "etcd, 3", "value": %d}, {"w
 func TestRoundsOfIsolationHideNoFailure(t *testing.T) {
 	var measured []measurement
 	for i, millis := range []float64{300, 100, 200} {
-		loads := []neighbour{{"bulk", 10, 1e7, map[string]int{"too many requests": 2}}}
+		loads := []neighbour{{"bulk", 10, millis * 1e5, map[string]int{"too many requests": 2}}}
 		measured = append(measured,
 			measurement{Work: "bulk", Target: "etcd", Seconds: 10, P99Millis: 1000},
 			measurement{Work: "bulk", Target: "hawser", Seconds: 10, P50Millis: 5, P99Millis: millis, LeasesLost: i % 2, PeakMiB: millis, Loads: loads})
 	}
 	expect(t, render(t, isolationID, measured...),
-		"| 200.0 ms (100.0–300.0) | 0 | 1 | 1.0 MB/s | 6 | 0 | 300 MiB |", "| 1,000 ms | 200 ms | 0.20x (0.10–0.30) |")
+		"| 200.0 ms (100.0–300.0) | 0 | 1 | 2.0 MB/s (1.0–3.0) | 6 | 0 | 300 MiB |", "| 1,000 ms | 200 ms | 0.20x (0.10–0.30) |")
 }
 
 func TestRoundsOfFollowingKeepTheLongestLag(t *testing.T) {
@@ -57,4 +59,22 @@ func TestRoundsOfFollowingKeepTheLongestLag(t *testing.T) {
 		measured = append(measured, measurement{Work: "half", Target: "follower", Operations: v, Seconds: 1, ServerMicros: v, P99Millis: v, MaxMillis: 4 * v})
 	}
 	expect(t, render(t, followID, measured...), "| 200 (100–300) | 200 µs (100–300) |", "| 200 ms (100–300) | 1,200 ms |", "under 1 s | missed |")
+}
+
+func TestAFollowersRatiosHaveTheirSpread(t *testing.T) {
+	var measured []measurement
+	for _, micros := range []float64{90, 120, 110} {
+		measured = append(measured,
+			measurement{Work: "put", Target: "etcd", Operations: 1, Seconds: 1, ServerMicros: 100},
+			measurement{Work: "full", Target: "follower", Operations: 1, Seconds: 1, ServerMicros: micros})
+	}
+	expect(t, render(t, followID, measured...), "| 1.10x (0.90–1.20, tie) |")
+}
+
+func TestASectionFromAnotherMachineSaysSo(t *testing.T) {
+	p := &page{results: results{
+		{ID: "kubernetes", Version: "1", Machine: &harness.Machine{Cores: 2, CPU: "Xeon"}},
+		{ID: soakID, Version: "1", Machine: &harness.Machine{Cores: 4, CPU: "EPYC"}},
+	}}
+	expect(t, p.Notes(soakID), "on 4 cores of EPYC")
 }

@@ -101,7 +101,7 @@ func (p *page) followTargets() (all []target) {
 		all = append(all, atMost("Following at "+load+" load: CPU per revision, relative to the cheaper put", divide(steps.of(load, "follower").ServerMicros, cheaperPut), 1))
 	}
 	for _, work := range []string{"load", "delete"} {
-		all = append(all, atMost("Following: peak memory of a "+work+", large store relative to the small one", steps.memoryGrowth(work), levelMemory))
+		all = append(all, atMost("Following: peak memory of a "+work+", large store relative to the small one", steps.memoryGrowth(work).Ratio, levelMemory))
 	}
 	half := steps.of("half", "follower")
 	return append(all, target{"Following at half load: longest lag", "under 1 s", half.Operations > 0, half.MaxMillis >= maxLagMillis})
