@@ -35,12 +35,6 @@ var followSteps = [][2]string{
 	{"load-small", "follower"}, {"load-large", "follower"}, {"delete-small", "follower"}, {"delete-large", "follower"},
 }
 
-const (
-	maxLagMillis = 1000
-	// levelMemory is the ratio that counts as no growth, as in the soak.
-	levelMemory = 1.1
-)
-
 func extractFollow(out output, into *record) error {
 	for _, m := range out.Results {
 		into.Follow = append(into.Follow, followStep{

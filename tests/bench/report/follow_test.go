@@ -12,7 +12,7 @@ func TestAFollowerIsComparedWithBothPutsAndWithTheSmallStore(t *testing.T) {
 		measurement{Work: "load-large", Target: "follower", Operations: 4000, Seconds: 8, PeakMiB: 150},
 		measurement{Work: "delete-small", Target: "follower", Operations: 1000, Seconds: 1, PeakMiB: 110}),
 		"| 7,000 | 100 µs | 0.50x | **2.00x** | 90 ms | 200 ms | 300 ms |",
-		"1,200 ms |", "under 1 s | missed |", "cheaper put | ≤ 1x | missed |", "did not sustain half of its highest rate",
-		"| 100 MiB (1,000 keys in 2 s) | 150 MiB (4,000 keys in 8 s) | **1.50x** |", "small one | ≤ 1.1x | missed |",
+		"1,200 ms |", "did not sustain half of its highest rate",
+		"| 100 MiB (1,000 keys in 2 s) | 150 MiB (4,000 keys in 8 s) | **1.50x** |",
 		"| 110 MiB (1,000 keys in 1 s) | not measured | not measured |", "The run failed")
 }

@@ -232,7 +232,7 @@ func (p *page) Isolation() string {
 	return text + all.table("etcd", "hawser")
 }
 
-// IsolationRatios renders the baseline's figures, and the ratios that have targets.
+// IsolationRatios renders the baseline's figures, and Hawser's ratios.
 func (p *page) IsolationRatios() string {
 	all := p.results.of(isolationID).Isolation
 	if all == nil {

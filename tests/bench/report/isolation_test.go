@@ -15,8 +15,8 @@ func TestIsolationRatiosHaveTheirOwnBases(t *testing.T) {
 		measurement{Work: "puts", Target: "hawser", Seconds: 10, ServerMicros: 102}),
 		"| 64 bulk writers | Hawser | 30.0 ms | 100.0 ms | 0 | 1 | 24.0 MB/s | 7 | 1 overtaken by a compaction, 3 timed out, 2 unclassified | 300 MiB |",
 		"| 64 bulk writers | 15x | 0.10x | 0.60x |", "bulk writers | 1,000 ms | 100 ms |",
-		"≤ 10x | missed |", "≤ 0.2x | met |", "≥ 0.7x | missed |", "leases lost | 0 | missed |",
-		"102 µs against 100 µs, or 1.02x", "≤ 1.03x | met |", "The run failed")
+		"≤ 0.2x | met |", "leases lost | 0 | missed |",
+		"102 µs against 100 µs, or 1.02x", "The run failed")
 }
 
 func TestMemoryAboveTheLimitMissesItsTarget(t *testing.T) {

@@ -196,29 +196,17 @@ func (p *page) Comparison(id, base, subject string) string {
 	return text
 }
 
-// OtherBuild names a record's build and processor after a space, as far as they differ from the page's.
-func (p *page) OtherBuild(id string) string {
-	r, main := p.results.of(id), p.main()
-	if r.Machine != nil && main.Machine != nil && r.Machine.CPU != main.Machine.CPU {
-		return fmt.Sprintf(" (build `%s`, on %d cores of %s)", r.Version, r.Machine.Cores, r.Machine.CPU)
-	}
-	if r.ID != "" && r.Version != main.Version {
-		return fmt.Sprintf(" (build `%s`)", r.Version)
-	}
-	return ""
-}
-
-// Notes has what qualifies a section's figures, after a space.
+// Notes follows a section's command. It has the number of runs, and then a paragraph with whatever qualifies the figures.
 func (p *page) Notes(id string) string {
-	r, text := p.results.of(id), p.OtherBuild(id)
+	r, text := p.results.of(id), ""
 	if r.Runs > 1 {
 		text += fmt.Sprintf(" (%d runs)", r.Runs)
 	}
 	if r.Failed {
-		text += " **The run failed before its end.**"
+		text += "\n\n**The run failed before its end.**"
 	}
-	for _, caveat := range r.Caveats {
-		text += " **" + caveat + "**"
+	if len(r.Caveats) > 0 {
+		text += "\n\n" + strings.Join(r.Caveats, " ")
 	}
 	return text
 }
@@ -297,19 +285,25 @@ func (p *page) SoakDrift() string {
 		return "This is not measured yet."
 	}
 	text := "| Median | Middle third | Last third | Ratio |\n|---|---|---|---|"
-	for _, col := range drifting {
-		c := cell{column: col, figure: s.Drift[col.name]}
+	for _, q := range drifting {
+		c := cell{column: column{quantity: q}, figure: s.Drift[q.name]}
 		text += fmt.Sprintf("\n| %s | %s | %s | %s |", c.name, c.amount(c.Base), c.amount(c.Value), c.ratio())
 	}
 	return text
 }
 
-// OtherRuns renders the records that are text, as a table. stress selects those of stress runs, or the rest.
+// kubeMoveID is the record whose text has a section of its own.
+const kubeMoveID = "kube-follow"
+
+// KubeMove renders the result of moving Kubernetes from etcd.
+func (p *page) KubeMove() string { return p.results.of(kubeMoveID).Text }
+
+// OtherRuns renders the other records that are text, as a table. stress selects those of stress runs, or the rest.
 func (p *page) OtherRuns(stress bool) string {
 	text := "| Run | Result | Command |\n|---|---|---|"
 	for _, r := range p.results {
-		if r.Text != "" && r.Stress == stress {
-			text += fmt.Sprintf("\n| %s | %s%s | `%s` |", r.Title, r.Text, p.OtherBuild(r.ID), r.Command)
+		if r.Text != "" && r.Stress == stress && r.ID != kubeMoveID {
+			text += fmt.Sprintf("\n| %s | %s | `%s` |", r.Title, r.Text, r.Command)
 		}
 	}
 	return text

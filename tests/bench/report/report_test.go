@@ -49,7 +49,7 @@ func expect(t *testing.T, text string, parts ...string) {
 	}
 }
 
-func TestLossesMissedTargetsAndGapsAreMarked(t *testing.T) {
+func TestLossesAndGapsAreMarked(t *testing.T) {
 	var measured []measurement
 	// The ratios are 0.5, 0.9 and 2, which is a tie; the ratio of the medians would be 1.8.
 	for round, rates := range [][2]float64{{8000, 4000}, {2000, 1800}, {1800, 3600}} {
@@ -59,7 +59,7 @@ func TestLossesMissedTargetsAndGapsAreMarked(t *testing.T) {
 	}
 	expect(t, render(t, "large-values", measured...),
 		"| 4 KB put | 2,000/s | 3,600/s | 0.90x (0.50–2.00, tie) | 0.60x (0.60–0.60) | **1.05x** (1.05–1.05) | **1.05x** (1.05–1.05) |\n",
-		"4 KB put (rate) | ≥ 1.1x | missed |", "4 KB put (CPU) | ≤ 0.95x | met |", "disk space | ≤ 0.5x | not measured |",
+		"disk space | ≤ 0.5x | not measured |",
 		"| 4 KB get | - | - | not measured | not measured | not measured |  |\n", "The run failed",
 		"`kubernetes` was not run, `large-values` failed")
 }
@@ -88,13 +88,13 @@ func TestAFailedRerunWithFewerFiguresIsNotKept(t *testing.T) {
 	}
 }
 
-func TestASoakThatDoesNotLevelOffMissesItsTarget(t *testing.T) {
+func TestASoakShowsItsDriftAndMissesItsTarget(t *testing.T) {
 	m := measurement{Target: "hawser", RestartSeconds: 0.5}
 	for _, mib := range []float64{100, 800, 1200} {
 		m.Soak = append(m.Soak, period{Sustained: mib < 1000, Writes: 500, Seconds: 1, WriteP99Millis: 9, DiskBytes: 1e9 + mib*1e5, ResidentBytes: mib * mebibyte, PeakResidentBytes: mib * mebibyte})
 	}
 	expect(t, render(t, soakID, m), "| 0 | 1 | 1,200 MiB | 0.50 s |", "| memory | 800 MiB | 1,200 MiB | **1.50x** |",
-		"not sustained | 0 | missed |", "under 1 GiB | missed |", "under 2 s | met |", "middle one | ≤ 1.1x | missed |", "middle one | ≤ 1.03x | missed |")
+		"not sustained | 0 | missed |")
 }
 
 // enterTree changes to a new directory with the given executable files.

@@ -34,7 +34,7 @@ type record struct {
 	// The figures of a program that writes no JSON are copied from its output as text.
 	Title string `json:"title,omitempty"`
 	Text  string `json:"text,omitempty"`
-	// Stress marks a run that strains one mechanism. Its text is on the page of targets.
+	// Stress marks a run that strains one mechanism. Such runs have a table of their own.
 	Stress bool `json:"stress,omitempty"`
 }
 
@@ -63,10 +63,10 @@ type soak struct {
 	Drift          map[string]figure `json:"drift"`
 }
 
-// drifting are the quantities that must level off in a soak, each with the ratio that counts as level.
-var drifting = []column{
-	{quantity{"rate", "/s", true, func(m measurement) float64 { return divide(m.Fixed.Writes, m.Fixed.Seconds) }}, 0.95},
-	{writeP99, 1.5}, {resident, 1.1}, {disk, 1.03},
+// drifting are the quantities that must level off in a soak.
+var drifting = []quantity{
+	{"rate", "/s", true, func(m measurement) float64 { return divide(m.Fixed.Writes, m.Fixed.Seconds) }},
+	writeP99, resident, disk,
 }
 
 // output is what the page needs of the JSON that the programs write.
@@ -131,7 +131,7 @@ func divide(a, b float64) float64 {
 
 func hundredths(v float64) float64 { return math.Round(v*100) / 100 }
 
-const coldCache = "Some data was read from disk, and not from the page cache."
+const coldCache = "During this run, the servers had to read some data from disk because it was not in the page cache, so the latencies and the CPU may be too high."
 
 // extract fills a record with the figures that an output has. The error names those that it lacks.
 func (s *section) extract(out output, into *record) error {

@@ -58,7 +58,7 @@ func TestRoundsOfFollowingKeepTheLongestLag(t *testing.T) {
 	for _, v := range []float64{100, 300, 200} {
 		measured = append(measured, measurement{Work: "half", Target: "follower", Operations: v, Seconds: 1, ServerMicros: v, P99Millis: v, MaxMillis: 4 * v})
 	}
-	expect(t, render(t, followID, measured...), "| 200 (100–300) | 200 µs (100–300) |", "| 200 ms (100–300) | 1,200 ms |", "under 1 s | missed |")
+	expect(t, render(t, followID, measured...), "| 200 (100–300) | 200 µs (100–300) |", "| 200 ms (100–300) | 1,200 ms |")
 }
 
 func TestAFollowersRatiosHaveTheirSpread(t *testing.T) {
@@ -76,5 +76,15 @@ func TestASectionFromAnotherMachineSaysSo(t *testing.T) {
 		{ID: "kubernetes", Version: "1", Machine: &harness.Machine{Cores: 2, CPU: "Xeon"}},
 		{ID: soakID, Version: "1", Machine: &harness.Machine{Cores: 4, CPU: "EPYC"}},
 	}}
-	expect(t, p.Notes(soakID), "on 4 cores of EPYC")
+	expect(t, p.Builds(), "| `1`, on 4 cores of EPYC | Soak |")
+}
+
+func TestEachBuildIsNamedOnceWithItsFigures(t *testing.T) {
+	p := &page{results: results{
+		{ID: "kubernetes", Version: "new"},
+		{ID: "history", Version: "new"},
+		{ID: soakID, Version: "old"},
+		{ID: "failover", Version: "old", Title: "Failover", Text: "1 s"},
+	}}
+	expect(t, p.Builds(), "| `old` | Soak; Failover |\n| `new` | All others |")
 }

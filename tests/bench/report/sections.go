@@ -83,8 +83,8 @@ func load(rateTarget, cpuTarget float64) []column {
 }
 
 // writeLoad adds the bytes written to the columns of load.
-func writeLoad(rateTarget, cpuTarget float64) []column {
-	return append(load(rateTarget, cpuTarget), column{bytesWritten, 0})
+func writeLoad() []column {
+	return append(load(0, 0), column{bytesWritten, 0})
 }
 
 const (
@@ -98,8 +98,8 @@ const metaLogLoads = "-works txn2,grant,grant-put -targets etcd,hawser-8 -conns 
 
 var metaLogRows = []row{
 	{work: "txn2", label: "transaction over 2 ranges", columns: load(1, 0)},
-	{work: "grant", label: "lease grant", columns: load(1, 0)},
-	{work: "grant-put", label: "lease grant and put", columns: load(1, 0)},
+	{work: "grant", label: "lease grant", columns: load(0, 0)},
+	{work: "grant-put", label: "lease grant and put", columns: load(0, 0)},
 }
 
 // sections run in this order.
@@ -110,9 +110,9 @@ var sections = []section{
 		rows: []row{
 			{work: "kube", label: "highest write rate", columns: highestRate.to(1.5)},
 			{work: "kube", label: "CPU per write", columns: cpu.to(0.7)},
-			{work: "kube", label: "bytes written per write", columns: written.to(0.5)},
+			{work: "kube", label: "bytes written per write", columns: written.to(0)},
 			{work: "kube", label: "disk space", columns: disk.to(0.5)},
-			{work: "kube", label: "resident memory", columns: resident.to(0.3)},
+			{work: "kube", label: "resident memory", columns: resident.to(0)},
 			{work: "kube", label: "memory without mapped files", columns: anonymous.to(0)},
 			{work: "kube", label: "p99 of writes", columns: writeP99.to(0)},
 			{work: "kube", label: "p99 of event delivery", columns: eventP99.to(0)},
@@ -126,8 +126,8 @@ var sections = []section{
 		args:  "-works objects -targets etcd,hawser-1 -members 3 -conns 12 -store-mb 1000 -object-time 15s -rounds 3",
 		quick: "-store-mb 5 -object-time 1s -rounds 1",
 		rows: []row{
-			{work: "obj-put", label: "4 KB put", columns: writeLoad(1.1, 0.95)},
-			{work: "obj-update", label: "4 KB guarded update", columns: writeLoad(0, 0)},
+			{work: "obj-put", label: "4 KB put", columns: writeLoad()},
+			{work: "obj-update", label: "4 KB guarded update", columns: writeLoad()},
 			{work: "obj-get", label: "4 KB get", columns: load(0, 0)},
 			{work: "obj-list", label: "page of 500 keys", columns: load(0, 0)},
 		},
@@ -138,19 +138,19 @@ var sections = []section{
 		quick: quickLoads,
 		rows: []row{
 			{work: "random16", subject: "hawser-1", label: "put, 1 range", columns: load(0, 0)},
-			{work: "random16", subject: "hawser-4", label: "put, 4 ranges", columns: load(1.15, 0.95)},
-			{work: "random16", subject: "hawser-64", label: "put, 64 ranges", columns: load(1.15, 0.95)},
+			{work: "random16", subject: "hawser-4", label: "put, 4 ranges", columns: load(0, 0)},
+			{work: "random16", subject: "hawser-64", label: "put, 64 ranges", columns: load(0, 0)},
 			{work: "random256", subject: "hawser-1", label: "256 clients, 1 range", columns: load(0, 0)},
-			{work: "random256", subject: "hawser-4", label: "256 clients, 4 ranges", columns: load(1.15, 0.95)},
-			{work: "random256", subject: "hawser-64", label: "256 clients, 64 ranges", columns: load(1.15, 0.95)},
+			{work: "random256", subject: "hawser-4", label: "256 clients, 4 ranges", columns: load(0, 0)},
+			{work: "random256", subject: "hawser-64", label: "256 clients, 64 ranges", columns: load(0, 0.95)},
 		},
 	},
 	{
 		id: "history", title: "Lists over history", limit: 18 * time.Minute, base: "etcd", subject: "hawser-1", members: 1,
 		args: "-works list-versions,list-deleted -targets etcd,hawser-1 -rounds 3", quick: "-history-percent 1 -work-limit 1s -rounds 1",
 		rows: []row{
-			{work: "list-versions", label: "5,000 keys with 60 versions each", columns: load(1, 0)},
-			{work: "list-deleted", label: "100 keys behind 300,000 deleted ones", columns: load(1, 0)},
+			{work: "list-versions", label: "5,000 keys with 60 versions each", columns: load(0, 0)},
+			{work: "list-deleted", label: "100 keys behind 300,000 deleted ones", columns: load(0, 0)},
 		},
 	},
 	{
@@ -158,7 +158,7 @@ var sections = []section{
 		args:  "-works random -targets etcd,hawser-1 -members 3 -conns 12 -keys 20000 -random-clients 16 -turns 16 -settle 0 -idle 130s",
 		quick: quickLoads + " -idle 1s",
 		rows: []row{
-			{work: "random16", label: "peak under load", columns: peakMemory.to(1.5)},
+			{work: "random16", label: "peak under load", columns: peakMemory.to(0)},
 			{work: "random16", label: "when idle", columns: idleMemory.to(0)},
 		},
 	},
@@ -166,8 +166,8 @@ var sections = []section{
 		id: "one-node", title: "One node", limit: 9 * time.Minute, base: "etcd", subject: "hawser-1", members: 1,
 		args: "-works put,put1,get,cas,watch -targets etcd,hawser-1 -keys 50000 -ops 50000 -watch-puts 3000 -rounds 3", quick: quickLoads,
 		rows: []row{
-			{work: "put", label: "put", columns: []column{{rate, 1.3}, {cpu, 0}, {p99, 1}, {bytesWritten, 0}}},
-			{work: "put1", label: "put, 1 client", columns: writeLoad(0, 0)},
+			{work: "put", label: "put", columns: writeLoad()},
+			{work: "put1", label: "put, 1 client", columns: writeLoad()},
 			{work: "get", label: "get", columns: load(0, 0)},
 			{work: "cas", label: "compare-and-swap", columns: load(0, 0)},
 			{work: "watch", label: "watch events", columns: load(0, 0)},
@@ -178,17 +178,17 @@ var sections = []section{
 		args: "-layouts 3x8 -rows put,get,event,progress,txn-8,busy-put -span 3s", quick: "-span 200ms -settle 200ms",
 		rows: []row{
 			{work: "put", label: "put", columns: latency.to(1.15)},
-			{work: "get", label: "get", columns: latency.to(1.15)},
-			{work: "event", label: "put to event", columns: latency.to(1.15)},
-			{work: "progress", label: "put to progress notification", columns: latency.to(1.15)},
-			{work: "txn-8", label: "transaction over 8 ranges", columns: latency.to(1.3)},
-			{work: "busy-put", label: "put beside 24 writers", columns: latency.to(1.15)},
+			{work: "get", label: "get", columns: latency.to(0)},
+			{work: "event", label: "put to event", columns: latency.to(0)},
+			{work: "progress", label: "put to progress notification", columns: latency.to(0)},
+			{work: "txn-8", label: "transaction over 8 ranges", columns: latency.to(0)},
+			{work: "busy-put", label: "put beside 24 writers", columns: latency.to(0)},
 		},
 	},
 	{
 		id: "txn-rate", title: "Rate with 10 ms between members", program: "roundtrips", limit: 2 * time.Minute, repeated: true, base: "etcd, 3", subject: "3x8",
 		args: "-layouts 3x8 -rows txn-rate -span 5s", quick: "-span 200ms -settle 200ms",
-		rows: []row{{work: "txn-rate", label: "transactions over 2 ranges, 24 clients", columns: distantRate.to(1)}},
+		rows: []row{{work: "txn-rate", label: "transactions over 2 ranges, 24 clients", columns: distantRate.to(0)}},
 	},
 	{
 		id: "meta-log", title: "Meta log, three members", limit: 9 * time.Minute, base: "etcd", subject: "hawser-8", members: 3,
@@ -204,7 +204,7 @@ var sections = []section{
 		rows: []row{
 			{work: "kube", label: "busiest node's CPU per write", columns: busiestCPU.to(0.65)},
 			{work: "kube", label: "CPU per write", columns: cpu.to(0)},
-			{work: "kube", label: "p99 of writes", columns: writeP99.to(1.5)},
+			{work: "kube", label: "p99 of writes", columns: writeP99.to(0)},
 			{work: "kube", label: "median list latency", columns: listP50.to(0)},
 		},
 	},

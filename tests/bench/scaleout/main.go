@@ -137,7 +137,7 @@ func run(ctx context.Context, args []string) error {
 	if err := os.MkdirAll(filepath.Dir(*plot), 0o755); err != nil {
 		return err
 	}
-	return os.WriteFile(*plot, []byte(chart(results)), 0o644)
+	return os.WriteFile(*plot, []byte(chart(results, o.conditions())), 0o644)
 }
 
 func readResults(file string) (results []result, _ error) {

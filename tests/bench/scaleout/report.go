@@ -59,9 +59,28 @@ func table(results []result) string {
 	return rows.String() + failures.String()
 }
 
-// chart returns an SVG image of the ratios against the members.
-func chart(results []result) string {
-	const left, right, top, bottom = 60.0, 500.0, 60.0, 340.0
+// conditions returns the lines that a reader of the chart needs to judge its ratios.
+func (o *options) conditions() []string {
+	return []string{
+		fmt.Sprintf("Each member's link was capped at %g Mbit/s, and values had %g KiB.", float64(o.linkBits)/1e6, float64(o.valueBytes)/1024),
+		fmt.Sprintf("Each range had %d replicas. All members ran on one machine, and each point is one run.", replicas),
+		"These ratios do not apply to members that are limited by their CPU.",
+	}
+}
+
+// etcdRate returns etcd's rate under a work, or 0 without that run.
+func etcdRate(work string, all []result) float64 {
+	for _, r := range all {
+		if r.Work == work && r.Etcd {
+			return r.Rate
+		}
+	}
+	return 0
+}
+
+// chart returns an SVG image of the ratios against the members, with the conditions and etcd's rates.
+func chart(results []result, conditions []string) string {
+	const left, right, top, bottom = 60.0, 480.0, 100.0, 380.0
 	members, highest := 2*replicas, 2.0
 	for _, r := range results {
 		members, highest = max(members, r.Members), max(highest, math.Ceil(ratio(r, results)))
@@ -72,10 +91,12 @@ func chart(results []result) string {
 	text := func(x, y float64, anchor, colour, text string) {
 		fmt.Fprintf(&b, "<text x=\"%.0f\" y=\"%.0f\" text-anchor=%q fill=%q>%s</text>\n", x, y, anchor, colour, text)
 	}
-	b.WriteString(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 700 390" font-family="sans-serif" font-size="13">` + "\n")
-	b.WriteString(`<rect width="700" height="390" fill="white"/>` + "\n")
-	text(left, 22, "start", "black", "Saturated rate, as a multiple of three etcd members")
-	text(left, 40, "start", "#555", "All members ran on one machine, each behind a link with the same cap.")
+	b.WriteString(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 760 430" font-family="sans-serif" font-size="13">` + "\n")
+	b.WriteString(`<rect width="760" height="430" fill="white"/>` + "\n")
+	text(left, 22, "start", "black", "Highest rate over slow links, as a multiple of three etcd members")
+	for i, line := range conditions {
+		text(left, 42+18*float64(i), "start", "#555", line)
+	}
 	for line := 0.0; line <= highest; line++ {
 		fmt.Fprintf(&b, "<path d=\"M%.0f %.0fH%.0f\" stroke=\"#ddd\"/>\n", left, y(line), right)
 		text(left-10, y(line)+4, "end", "#555", fmt.Sprintf("%.0fx", line))
@@ -96,7 +117,8 @@ func chart(results []result) string {
 		}
 		if len(points) > 0 {
 			fmt.Fprintf(&b, "<polyline points=%q fill=\"none\" stroke=%q stroke-width=\"2\"/>\n", strings.Join(points, " "), series.colour)
-			text(right+20, top+20*float64(i), "start", series.colour, "● "+series.label)
+			legend := fmt.Sprintf("● %s (etcd: %.0f/s)", series.label, etcdRate(series.work, results))
+			text(right+16, top+20*float64(i), "start", series.colour, legend)
 		}
 	}
 	return b.String() + "</svg>\n"
