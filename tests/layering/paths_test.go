@@ -40,16 +40,22 @@ func missingPaths(text string, exists func(name string) bool) (missing []string)
 }
 
 func TestArchitectureNamesExistingPaths(t *testing.T) {
-	root := moduleRoot(t)
-	text, err := os.ReadFile(filepath.Join(root, "ARCHITECTURE.md"))
-	if err != nil {
-		t.Fatal(err)
+	root, texts := moduleRoot(t), packageTables(t)
+	for _, page := range []string{"ARCHITECTURE.md", "cmd/DESIGN.md", sharedPage} {
+		text, err := os.ReadFile(filepath.Join(root, page))
+		if err != nil {
+			t.Fatal(err)
+		}
+		texts[page] = string(text)
 	}
-	for _, name := range missingPaths(string(text), func(name string) bool {
+	exists := func(name string) bool {
 		_, err := os.Stat(filepath.Join(root, name))
 		return err == nil
-	}) {
-		t.Errorf("ARCHITECTURE.md names %s, which does not exist: name the code's new place", name)
+	}
+	for _, page := range sortedKeys(texts) {
+		for _, name := range missingPaths(texts[page], exists) {
+			t.Errorf("%s names %s, which does not exist: name the code's new place", page, name)
+		}
 	}
 }
 
