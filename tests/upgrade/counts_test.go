@@ -63,7 +63,7 @@ func TestCountsFollowUpgradesAndRollbacks(t *testing.T) {
 }
 
 func TestRollbackAfterASnapshot(t *testing.T) {
-	for _, to := range []release{version4Release, version5Release} {
+	for _, to := range []release{version4Release, version5Release, version6Release} {
 		t.Run(to.commit, func(t *testing.T) { rollBackAfterASnapshot(t, to) })
 	}
 }

@@ -44,7 +44,7 @@ type fixture struct {
 var fixtures = []fixture{
 	{"904331f", 1, false, 1}, {"23f513a", 1, true, 1}, {"23f513a", 3, true, 1}, {"740263f", 1, true, 2}, {"740263f", 3, true, 2},
 	{"483ed28", 1, true, 3}, {"483ed28", 3, true, 3}, {"e0529a7", 1, true, 4}, {"e0529a7", 3, true, 4},
-	{"05564a2", 1, true, 5}, {"05564a2", 3, true, 5},
+	{"05564a2", 1, true, 5}, {"05564a2", 3, true, 5}, {"2975f40", 1, true, 6}, {"2975f40", 3, true, 6},
 }
 
 // unpack returns a directory with the contents of the archive.

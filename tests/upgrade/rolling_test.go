@@ -36,7 +36,8 @@ var (
 	version3Release = release{"483ed28", placementpb.Version3}
 	version4Release = release{"e0529a7", placementpb.Version4}
 	version5Release = release{"05564a2", placementpb.Version5}
-	releases        = []release{version1Release, version2Release, version3Release, version4Release, version5Release}
+	version6Release = release{"2975f40", placementpb.Version6}
+	releases        = []release{version1Release, version2Release, version3Release, version4Release, version5Release, version6Release}
 )
 
 // raisedFrom is what `hawser upgrade finish` prints.

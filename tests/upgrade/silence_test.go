@@ -30,7 +30,7 @@ func TestDroppedConnectionsAreReplaced(t *testing.T) {
 		}
 		c.dropEach(conns)
 	})
-	for _, commit := range []string{"740263f", "483ed28", "e0529a7", "05564a2"} {
+	for _, commit := range []string{"740263f", "483ed28", "e0529a7", "05564a2", "2975f40"} {
 		t.Run(commit, func(t *testing.T) {
 			c := startSilenceable(t, releasedBinary(t, commit))
 			status, err := c.clients[0].Status(deadline.Context(t), c.Members[0].ClientURL())
