@@ -99,6 +99,29 @@ func TestMarkdownLinksResolve(t *testing.T) {
 	}
 }
 
+// isManualPage reports whether a page is written for users. The two indexes and the page that forwards an old link
+// are left out, because they must lead to the pages for contributors.
+func isManualPage(name string) bool {
+	inManual := path.Dir(name) == "docs" || path.Dir(name) == "docs/reference"
+	return inManual && path.Ext(name) == ".md" && name != "docs/README.md" && name != "docs/revisions.md"
+}
+
+func TestManualDoesNotLinkToDesignPages(t *testing.T) {
+	forContributors := regexp.MustCompile(`\]\([^)]*(DESIGN\.md|ARCHITECTURE\.md|internals/)[^)]*\)`)
+	for _, name := range moduleFiles(t) {
+		if !isManualPage(name) {
+			continue
+		}
+		text, err := os.ReadFile(filepath.Join(moduleRoot(t), name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, link := range forContributors.FindAllString(string(text), -1) {
+			t.Errorf("%s links to %s: state what an operator needs in the manual, and drop the link", name, link[1:])
+		}
+	}
+}
+
 func TestBrokenLinksAreFound(t *testing.T) {
 	got := brokenLinks(map[string]string{
 		"a.md": "# Top\n[ok](d/b.md#the---flag-r4) [ok](d/b.md#x-1) [ok](#top) [ok](https://example.com) `[code](no.md)`\n" +
