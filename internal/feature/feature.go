@@ -24,9 +24,11 @@ func (f Feature) Since() placementpb.Version { return f.since }
 // In reports whether a cluster version allows the feature. The unknown version, 0, allows none.
 func (f Feature) In(v placementpb.Version) bool { return v >= f.since }
 
-// Refusal tells an operator why the feature is not available, and what to do.
+// Refusal tells an operator why the feature is not available, and what to do. A member that has not
+// started holds the version back too.
 func (f Feature) Refusal() string {
-	return fmt.Sprintf("%s need cluster version %d: upgrade every member, then run `hawser upgrade finish`", f.subject, f.since)
+	return fmt.Sprintf("%s need cluster version %d: upgrade every member, then run `hawser upgrade finish` "+
+		"(start all members first; a new or restored cluster needs only all its members to start)", f.subject, f.since)
 }
 
 // Err returns the refusal as the error of a gRPC call.

@@ -140,7 +140,7 @@ func (d *Door) change(t *background.Task, candidate *placementpb.FoundingMember,
 
 var (
 	errNoQuorum = errors.New("it has no quorum; start the other members, or see `hawser recover plan` if most have lost their data")
-	errVersion  = errors.New(feature.Joins.Refusal() + " (a restored cluster needs only all its members to start)")
+	errVersion  = errors.New(feature.Joins.Refusal())
 	// errUnknownRequest is the answer of a sequencer from before --join.
 	errUnknownRequest = errors.New("the sequencer rejects the request as invalid")
 )

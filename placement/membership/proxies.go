@@ -11,7 +11,7 @@ import (
 )
 
 // ErrProxyVersion is why a cluster that has not finished its first upgrade refuses standalone proxies.
-var ErrProxyVersion = errors.New(feature.Proxies.Refusal() + " (a new cluster needs only all its members to start)")
+var ErrProxyVersion = errors.New(feature.Proxies.Refusal())
 
 // AdmitProxy returns why a standalone proxy may not talk to the sequencer on this member, or nil.
 func (m *View) AdmitProxy(id uint64, version *Version) error {

@@ -28,7 +28,7 @@ func TestRefusalsTakeTheirVersionFromTheTable(t *testing.T) {
 		})
 	}
 	// It was released as a constant.
-	if want := feature.Tenants.Refusal(); placementpb.TenantsNeedUpgrade != want {
-		t.Errorf("placementpb.TenantsNeedUpgrade is %q, want %q", placementpb.TenantsNeedUpgrade, want)
+	if want := feature.Tenants.Refusal(); !strings.HasPrefix(want, placementpb.TenantsNeedUpgrade) {
+		t.Errorf("placementpb.TenantsNeedUpgrade is %q, want the beginning of %q", placementpb.TenantsNeedUpgrade, want)
 	}
 }
