@@ -94,9 +94,10 @@ type link struct {
 	spare   []*placementpb.FromSequencer
 	// delivering: a goroutine delivers the queue; others only add to it.
 	delivering bool
-	// urgent is set from a cut that changes more than R and m until the queue is delivered.
-	urgent   bool
-	question timeQuestion
+	// These say that a cut that changes more than R and m is in the queue, or in the batch that is
+	// being delivered.
+	urgentQueued, urgentInBatch bool
+	question                    timeQuestion
 }
 
 // Open loads the meta state from the engine. Errors are those of meta.Load.
@@ -213,7 +214,7 @@ func (s *Service) expectEntry(m *placementpb.ToSequencer) {
 func (s *Service) Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if l := s.mu.links[nodeID]; l != nil && l.urgent {
+	if l := s.mu.links[nodeID]; l != nil && (l.urgentQueued || l.urgentInBatch) {
 		return 0, 0, false
 	}
 	return s.mu.seq.QueryNow(nodeID, session, permit, ranges, marks)
@@ -312,7 +313,7 @@ func (s *Service) readyLocked() {
 		for _, e := range out.Messages {
 			if l := s.mu.links[e.NodeID]; l != nil {
 				s.enqueueLocked(l, e.Message)
-				l.urgent = l.urgent || out.UrgentCuts
+				l.urgentQueued = l.urgentQueued || out.UrgentCuts
 			}
 		}
 	}
@@ -345,6 +346,8 @@ func (s *Service) unlockAndDeliver() {
 		for len(l.queue) > 0 {
 			batch := l.queue
 			l.queue = l.spare[:0]
+			l.urgentInBatch = l.urgentQueued
+			l.urgentQueued = false
 			s.mu.Unlock()
 			for _, m := range batch {
 				l.deliver(m)
@@ -352,8 +355,9 @@ func (s *Service) unlockAndDeliver() {
 			clear(batch)
 			s.mu.Lock()
 			l.spare = batch
+			l.urgentInBatch = false
 		}
-		l.delivering, l.urgent = false, false
+		l.delivering = false
 	}
 	wake := s.mu.wanted && !s.mu.awake
 	s.mu.awake = s.mu.awake || wake

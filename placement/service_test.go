@@ -616,3 +616,33 @@ func BenchmarkGrantInline(b *testing.B) {
 	}
 	b.ReportMetric(float64(granted)/(cpuSeconds(b)-before), "grants/cpu-s")
 }
+
+// Reads that the shortcut declines are answered through the queue. Steady ones keep it from running
+// empty, which must not keep the shortcut off.
+func TestShortcutReturnsOnceTheChangeIsDelivered(t *testing.T) {
+	n := open(t, memDB(t), 2, 1)
+	n.group.run(t)
+	const reads = 100
+	queued := 0
+	var read func()
+	read = func() {
+		returned := false
+		n.c.Query(0, nil, func(*placementpb.QueryAnswer, error) {
+			if !returned {
+				return
+			}
+			if queued++; queued < reads {
+				read()
+			}
+		})
+		returned = true
+	}
+	n.beforeCut = read
+
+	alarm := &placementpb.Alarm{MemberId: 1, Kind: int32(placementpb.AlarmKind_ALARM_KIND_NOSPACE)}
+	n.c.Alarm(placementpb.AlarmAction_ALARM_ACTION_RAISE, alarm, func(*placementpb.AlarmResult, error) {})
+	n.group.run(t)
+	if queued != 1 {
+		t.Errorf("%d reads went through the queue, want only the one during the cut", queued)
+	}
+}
