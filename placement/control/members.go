@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/capacity/voters"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -281,12 +282,25 @@ func nextMembers(v *view) *placementpb.NodeList {
 // propose proposes to add a member, or to replace its peer URLs and role.
 func (c *Members) propose(m *placementpb.Node) {
 	next := nextMembers(c.view)
+	if m.Role.Leaving() {
+		next.Header.FormerVoters = c.formerVoters(m.NodeId)
+	}
 	if known := next.Get(m.NodeId); known != nil {
 		known.PeerUrls, known.Role, known.AutoPromote, known.Successor = m.PeerUrls, m.Role, m.AutoPromote, m.Successor
 	} else {
 		addMember(next, m)
 	}
 	c.cluster.ProposeMembers(next)
+}
+
+// formerVoters returns what a member's removal records as the size that the cluster has had. Removing
+// a working voter of four is taken as the choice of a cluster of three.
+func (c *Members) formerVoters(leaving uint64) uint32 {
+	const chosen = 3
+	if c.proposed().Get(leaving).GetRole() == roleVoter && c.view.member(leaving).Heard && c.votersWithout(leaving).all == chosen {
+		return chosen
+	}
+	return uint32(voters.Peak(c.proposed()))
 }
 
 func addMember(next *placementpb.NodeList, m *placementpb.Node) {

@@ -6595,8 +6595,11 @@ type MembershipHeader struct {
 	Replicas        uint32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	NextMetaReplica uint64 `protobuf:"varint,3,opt,name=next_meta_replica,json=nextMetaReplica,proto3" json:"next_meta_replica,omitempty"`
 	// removed are the ids of former members, in the order of their removal.
-	Removed       []uint64  `protobuf:"varint,4,rep,packed,name=removed,proto3" json:"removed,omitempty"`
-	Settings      *Settings `protobuf:"bytes,5,opt,name=settings,proto3" json:"settings,omitempty"`
+	Removed  []uint64  `protobuf:"varint,4,rep,packed,name=removed,proto3" json:"removed,omitempty"`
+	Settings *Settings `protobuf:"bytes,5,opt,name=settings,proto3" json:"settings,omitempty"`
+	// former_voters is the most voters that the cluster had before a removal, for its status. Releases up
+	// to 0.7.0 keep it unchanged.
+	FormerVoters  uint32 `protobuf:"varint,6,opt,name=former_voters,json=formerVoters,proto3" json:"former_voters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6664,6 +6667,13 @@ func (x *MembershipHeader) GetSettings() *Settings {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *MembershipHeader) GetFormerVoters() uint32 {
+	if x != nil {
+		return x.FormerVoters
+	}
+	return 0
 }
 
 // Configuration is what operators have set in a cluster, as backups keep it.
@@ -10828,7 +10838,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\tsuccessor\x18[ \x01(\x04R\tsuccessor\"x\n" +
 	"\bNodeList\x12.\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.placementpb.NodeR\x05nodes\x12<\n" +
-	"\x06header\x18F \x01(\v2$.hawser.placementpb.MembershipHeaderR\x06header\"\xce\x01\n" +
+	"\x06header\x18F \x01(\v2$.hawser.placementpb.MembershipHeaderR\x06header\"\xf3\x01\n" +
 	"\x10MembershipHeader\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -10836,7 +10846,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12*\n" +
 	"\x11next_meta_replica\x18\x03 \x01(\x04R\x0fnextMetaReplica\x12\x18\n" +
 	"\aremoved\x18\x04 \x03(\x04R\aremoved\x128\n" +
-	"\bsettings\x18\x05 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\"}\n" +
+	"\bsettings\x18\x05 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x12#\n" +
+	"\rformer_voters\x18\x06 \x01(\rR\fformerVoters\"}\n" +
 	"\rConfiguration\x128\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x122\n" +
 	"\x06policy\x18\x02 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\"\xb7\x03\n" +

@@ -72,6 +72,7 @@ internal/access/permit                                                     !time
 internal/capacity/load proto/placementpb                                   !net !os
 internal/capacity/machine                                                  !time !net !os
 internal/capacity/rangesize proto/placementpb                              !time !net !os
+internal/capacity/voters proto/placementpb                                 !time !net !os
 internal/codec/fields                                                      !time !net !os
 internal/codec/kvcodec internal/process/invariants                         !time !net !os
 internal/codec/pbregistry
