@@ -3,6 +3,7 @@ package router
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/feature"
@@ -29,10 +30,29 @@ type depositing struct {
 	then func(overloaded bool)
 
 	mu sync.Mutex
-	// open counts the deposits without an answer, and cleanups run at the end.
-	open              int
-	cleanups          []func()
-	ended, overloaded bool
+	// Of the deposits that were sent, open have no answer and failed have an error. cleanups run at the end.
+	sent, open, failed int
+	cleanups           []func()
+	ended, overloaded  bool
+}
+
+// depositCounters are the counters of Stats that concern deposits.
+type depositCounters struct {
+	sent, rejected atomic.Uint64
+	// The fallbacks, by reason.
+	failed, timeout, unavailable, tooLarge, deletes, clusterVersion atomic.Uint64
+}
+
+func (c *depositCounters) fill(s *Stats) {
+	s.Deposits = c.sent.Load()
+	s.RejectedDeposits = c.rejected.Load()
+	f := &s.DepositFallbacks
+	f.Failed = c.failed.Load()
+	f.Timeout = c.timeout.Load()
+	f.Unavailable = c.unavailable.Load()
+	f.TooLarge = c.tooLarge.Load()
+	f.Delete = c.deletes.Load()
+	f.ClusterVersion = c.clusterVersion.Load()
 }
 
 // deposits reports whether transactions may use deposits.
@@ -40,14 +60,24 @@ func (c *Config) deposits() bool {
 	return c.Deposit != nil && c.Version != nil && feature.Deposits.In(c.Version())
 }
 
-// depositors returns the indexes of the participants whose effects are to be deposited.
+// depositors returns the indexes of the participants whose effects are to be deposited. It counts
+// the other large effects as fallbacks.
 func (r *Router) depositors(commit *placementpb.TxnCommit) (indexes []int) {
 	cfg := &r.cfg
-	if !cfg.deposits() || len(commit.Revokes) > 0 {
+	if cfg.Deposit == nil {
 		return nil
 	}
+	counts := &r.counters.deposits
 	for i, p := range commit.Participants {
-		if size := len(p.Effects); size >= cfg.DepositBytes && size <= maxDepositBytes && !mvcc.MayHaveSpan(p.Effects) {
+		switch size := len(p.Effects); {
+		case size < cfg.DepositBytes:
+		case !cfg.deposits():
+			counts.clusterVersion.Add(1)
+		case len(commit.Revokes) > 0 || mvcc.MayHaveSpan(p.Effects):
+			counts.deletes.Add(1)
+		case size > maxDepositBytes:
+			counts.tooLarge.Add(1)
+		default:
 			indexes = append(indexes, i)
 		}
 	}
@@ -56,16 +86,18 @@ func (r *Router) depositors(commit *placementpb.TxnCommit) (indexes []int) {
 
 // start sends the deposits of some participants. pieces are the latched keys of all of them. deadline may be nil.
 func (d *depositing) start(indexes []int, pieces []rangepb.Piece, deadline *depositDeadline) {
+	d.sent, d.open = len(indexes), len(indexes)
+	counts := &d.r.counters.deposits
+	counts.sent.Add(uint64(d.sent))
 	d.atEnd(func() { deadline.watch(nil) })
 	if passed := deadline.watch(d); passed {
 		d.hurry()
 	}
-	d.open = len(indexes)
-	d.atEnd(d.r.cfg.After(depositTimeouts*d.r.cfg.ElectionTimeout, d.end))
+	d.atEnd(d.r.cfg.After(depositTimeouts*d.r.cfg.ElectionTimeout, func() { d.endAs(&counts.timeout) }))
 	owner := deposit.OwnerOf(d.commit.Owner)
 	for _, i := range indexes {
 		p, reference := d.commit.Participants[i], deposit.Reference{Owner: owner, Span: pieces[i].Span()}
-		call := d.r.outages.begin(p.RangeId, 0, d.end)
+		call := d.r.outages.begin(p.RangeId, 0, func() { d.endAs(&counts.unavailable) })
 		request := &depositpb.DepositRequest{
 			RangeId: p.RangeId, Term: p.Term, Session: p.Session, Effects: p.Effects,
 			OwnerNode: owner.Node, OwnerSession: owner.Session, OwnerNumber: owner.Number,
@@ -90,11 +122,14 @@ func (d *depositing) answered(p *placementpb.Participant, reference deposit.Refe
 	if err == nil && !d.ended {
 		p.Effects = reference.Encode()
 	}
+	if err != nil {
+		d.failed++
+	}
 	d.open--
 	last := d.open == 0
 	d.mu.Unlock()
 	if last {
-		d.end()
+		d.endAs(&d.r.counters.deposits.failed)
 	}
 }
 
@@ -122,14 +157,25 @@ func (d *depositing) atEnd(f func()) {
 	}
 }
 
-// end stops waiting. Only its first call has an effect.
-func (d *depositing) end() {
+// end stops waiting for an attempt that is cancelled or overloaded, which is no fallback.
+func (d *depositing) end() { d.endAs(nil) }
+
+// endAs stops waiting. Only its first call has an effect. unanswered is the counter of fallbacks for the
+// deposits without an answer, or nil if the commit will not be sent.
+func (d *depositing) endAs(unanswered *atomic.Uint64) {
 	d.mu.Lock()
 	ended, cleanups, overloaded := d.ended, d.cleanups, d.overloaded
+	open, failed := d.open, d.failed
 	d.ended, d.cleanups = true, nil
 	d.mu.Unlock()
 	if ended {
 		return
+	}
+	if counts := &d.r.counters.deposits; overloaded {
+		counts.rejected.Add(uint64(d.sent))
+	} else if unanswered != nil {
+		counts.failed.Add(uint64(failed))
+		unanswered.Add(uint64(open))
 	}
 	for _, f := range cleanups {
 		f()

@@ -2,6 +2,8 @@ package router
 
 import (
 	"errors"
+	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // Effects that a full link has held up must not go through the sequencer instead.
@@ -17,10 +20,11 @@ func TestADepositThatDoesNotSucceed(t *testing.T) {
 		name string
 		// Without an answer, the deposit outlasts the request.
 		answer, want error
+		counts       string
 	}{
-		{"another leader", errors.New("the latch has ended"), nil},
-		{"a full link", deposit.ErrLinkFull, ErrTooManyRequests},
-		{"no time left", nil, ErrTooManyRequests},
+		{"another leader", errors.New("the latch has ended"), nil, "2 sent, 0 rejected, map[failed:2]"},
+		{"a full link", deposit.ErrLinkFull, ErrTooManyRequests, "2 sent, 2 rejected, map[]"},
+		{"no time left", nil, ErrTooManyRequests, "2 sent, 2 rejected, map[]"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t, 1, "m")
@@ -47,7 +51,70 @@ func TestADepositThatDoesNotSucceed(t *testing.T) {
 					t.Errorf("range %d is still latched", id)
 				}
 			}
+			if got := depositCounts(w.router); got != c.counts {
+				t.Errorf("counted %s, want %s", got, c.counts)
+			}
 		})
+	}
+}
+
+// depositCounts leaves out the reasons that have not occurred.
+func depositCounts(r *Router) string {
+	s := r.Stats()
+	f := s.DepositFallbacks
+	fallbacks := map[string]uint64{
+		"failed": f.Failed, "timeout": f.Timeout, "unavailable": f.Unavailable, "too-large": f.TooLarge, "delete": f.Delete, "cluster-version": f.ClusterVersion,
+	}
+	maps.DeleteFunc(fallbacks, func(_ string, n uint64) bool { return n == 0 })
+	return fmt.Sprintf("%d sent, %d rejected, %v", s.Deposits, s.RejectedDeposits, fallbacks)
+}
+
+func TestFallbacksOfUnansweredDepositsAreCounted(t *testing.T) {
+	for want, end := range map[string]func(*world, *depositing){
+		"2 sent, 0 rejected, map[timeout:1]": func(w *world, d *depositing) {
+			for !d.ended && w.step() {
+				continue
+			}
+		},
+		"2 sent, 0 rejected, map[unavailable:1]": func(w *world, d *depositing) {
+			w.refuseLatch = 100
+			for !d.ended && w.step() {
+				continue
+			}
+		},
+		"2 sent, 0 rejected, map[]": func(_ *world, d *depositing) { d.end() },
+	} {
+		w := depositWorld(t)
+		w.router.cfg.Deposit = func(m *depositpb.DepositRequest, done func(error)) func() {
+			if m.RangeId == 1 {
+				done(nil)
+				return func() {}
+			}
+			return func() { done(errors.New("cancelled")) }
+		}
+		commit := &placementpb.TxnCommit{Participants: []*placementpb.Participant{{RangeId: 1}, {RangeId: 2}}}
+		d := &depositing{r: w.router, commit: commit, then: func(bool) {}}
+		d.start([]int{0, 1}, make([]rangepb.Piece, 2), nil)
+		end(w, d)
+		if got := depositCounts(w.router); got != want {
+			t.Errorf("counted %s, want %s", got, want)
+		}
+	}
+}
+
+func TestLargeEffectsWithoutADepositAreCounted(t *testing.T) {
+	w := depositWorld(t)
+	w.router.cfg.DepositBytes = 100
+	commitOf := func(bytes int) *placementpb.TxnCommit {
+		return &placementpb.TxnCommit{Participants: []*placementpb.Participant{{Effects: make([]byte, bytes)}, {Effects: make([]byte, 99)}}}
+	}
+	revoke := commitOf(100)
+	revoke.Revokes = []int64{1}
+	deposits := len(w.router.depositors(commitOf(100))) + len(w.router.depositors(revoke)) + len(w.router.depositors(commitOf(maxDepositBytes+1)))
+	w.router.cfg.Version = func() placementpb.Version { return 5 }
+	deposits += len(w.router.depositors(commitOf(100)))
+	if got := depositCounts(w.router); deposits != 1 || got != "0 sent, 0 rejected, map[cluster-version:1 delete:1 too-large:1]" {
+		t.Errorf("%d deposits, and counted %s", deposits, got)
 	}
 }
 

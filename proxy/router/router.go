@@ -323,22 +323,32 @@ type Stats struct {
 	RoomWaits uint64
 	// OutageWaits are tries of requests that needed an unavailable range.
 	OutageWaits uint64
+	// Deposits were sent, one for each range with large effects in an attempt of a transaction.
+	// RejectedDeposits are those of attempts that were given up because of overload.
+	Deposits, RejectedDeposits uint64
+	// DepositFallbacks are large effects that went to the sequencer instead. Their deposit failed, had no answer
+	// in time, or was given up because a range of the transaction is unavailable. For the other reasons none was sent.
+	DepositFallbacks struct{ Failed, Timeout, Unavailable, TooLarge, Delete, ClusterVersion uint64 }
 }
 
 type counters struct {
 	transactions, transactionRetries, transactionRecuts, readRetries, writeRetries, rereads, slowReads, failedQueries, roomWaits, outageWaits atomic.Uint64
+
+	deposits depositCounters
 }
 
 // Stats returns the router's counters.
 func (r *Router) Stats() Stats {
 	c := &r.counters
-	return Stats{
+	s := Stats{
 		Transactions: c.transactions.Load(), TransactionRetries: c.transactionRetries.Load(),
 		TransactionRecuts: c.transactionRecuts.Load(),
 		ReadRetries:       c.readRetries.Load(), WriteRetries: c.writeRetries.Load(), Rereads: c.rereads.Load(),
 		SlowReads: c.slowReads.Load(), FailedQueries: c.failedQueries.Load(),
 		RoomWaits: c.roomWaits.Load(), OutageWaits: c.outageWaits.Load(),
 	}
+	c.deposits.fill(&s)
+	return s
 }
 
 // Cut takes a cut of the node's subscription; the calls come in order. An error
