@@ -59,6 +59,8 @@ type Report struct {
 	Outages []Outage
 	// Fence is nil unless that outage has the reason Fenced.
 	Fence *Fence
+	// CatchingUp is true for the nodes that are known to be catching up.
+	CatchingUp map[uint64]bool
 
 	// lost are the ranges without a quorum, ascending by id.
 	lost []RangeState
@@ -66,6 +68,7 @@ type Report struct {
 
 // Diagnose returns what is unavailable.
 func (s Survey) Diagnose() (r Report) {
+	r.CatchingUp = s.catchingUp()
 	if !s.Serving {
 		var o Outage
 		if o, r.Fence = s.fenceOutage(); r.Fence == nil {

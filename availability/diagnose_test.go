@@ -101,6 +101,8 @@ func TestDiagnosis(t *testing.T) {
 		"a majority without a sequencer": {three(), []change{down(1), unserved}, "no-sequencer[][1]", "2 of the meta group's 3 voters answer", nil},
 		"unknown voters may have a quorum": {healthy(7), []change{down(1, 2, 3, 4), unserved},
 			"no-sequencer[][1 2 3 4]", "3 of 7 members answer", nil},
+		"two live voters without a meta quorum": {healthy(5, []uint64{1, 2, 3}), []change{down(1, 4, 5), stall(2, 1, 6), stall(3, 1, 7), unserved},
+			"no-quorum[][1 4 5]", "", nil},
 		"an unreported promotion": {five(), []change{down(1, 4), stall(2, 1, 7), stall(3, 1, 7), promoted(3)},
 			"nodes-down[1][1 4]", "", []uint64{2, 3, 5}},
 		"a promotion that only a current replica knows": {five(), []change{down(1, 4), stall(2, 1, 7), promoted(3)},

@@ -66,6 +66,35 @@ func (x RangeState) excuses(node uint64) bool {
 // RangeStates returns the state of each range.
 func (s Survey) RangeStates() iter.Seq[RangeState] { return s.statesOf(s.Ranges) }
 
+// knowsLag reports whether it means anything that a replica waits. It does while a sequencer serves or
+// has a fence. Otherwise ranges need not elect leaders, and nothing says what a replica should have.
+func (s Survey) knowsLag() bool {
+	for _, load := range s.Loads {
+		if len(load.Fence.GetRanges()) > 0 {
+			return true
+		}
+	}
+	return s.Serving
+}
+
+// catchingUp returns the nodes that are known to be catching up. Until the sequencer serves, any node
+// may wait for writes that were in flight, so only one that is behind another replica counts.
+func (s Survey) catchingUp() map[uint64]bool {
+	nodes := make(map[uint64]bool)
+	if s.Serving {
+		for node, load := range s.Loads {
+			nodes[node] = load.CatchingUp
+		}
+		return nodes
+	}
+	for x := range s.RangeStates() {
+		for _, node := range x.behind {
+			nodes[node] = s.Loads[node].CatchingUp
+		}
+	}
+	return nodes
+}
+
 type replicaID struct{ rangeID, id uint64 }
 
 // statesOf returns the state of each of the given ranges.
@@ -80,9 +109,10 @@ func (s Survey) statesOf(ranges []*rangepb.RangeDescriptor) iter.Seq[RangeState]
 	for _, load := range s.Loads {
 		note(load.CorruptReplicas)
 	}
+	knowsLag := s.knowsLag()
 	return func(yield func(RangeState) bool) {
 		for _, d := range ranges {
-			if !yield(s.stateOf(d, corrupt)) {
+			if !yield(s.stateOf(d, corrupt, knowsLag)) {
 				return
 			}
 		}
@@ -103,7 +133,8 @@ func (s Survey) newest(d *rangepb.RangeDescriptor) *rangepb.RangeDescriptor {
 
 // stateOf returns the state of a range under its newest replica set. A voter that the directory does
 // not record as one reports no lag, so it is no evidence against a replica that is ahead of another.
-func (s Survey) stateOf(recorded *rangepb.RangeDescriptor, corrupt map[replicaID]bool) RangeState {
+// Without knowsLag, no replica counts as waiting.
+func (s Survey) stateOf(recorded *rangepb.RangeDescriptor, corrupt map[replicaID]bool, knowsLag bool) RangeState {
 	type stalled struct {
 		node  uint64
 		at    *placementpb.StalledReplica
@@ -125,7 +156,7 @@ func (s Survey) stateOf(recorded *rangepb.RangeDescriptor, corrupt map[replicaID
 		case !load.CatchingUp && !load.DiskStalled:
 			x.CaughtUp++
 		}
-		if at, waits := stalledAt(load, d.RangeId); waits {
+		if at, waits := stalledAt(load, d.RangeId); waits && knowsLag {
 			waiting = append(waiting, stalled{voter.NodeId, at, load.Leaving})
 		} else {
 			x.Working++

@@ -62,6 +62,8 @@ type (
 		// These two are null if the server runs 0.5.0 or earlier.
 		MetaFailuresSurvived  *uint32 `json:"meta_failures_survived"`
 		RangeFailuresSurvived *uint32 `json:"range_failures_survived"`
+		// FailuresWanted is null if the setting replicas is unknown, or the server runs 0.7.0 or earlier.
+		FailuresWanted *uint32 `json:"failures_wanted"`
 		// Fence is null unless a new sequencer waits before it serves.
 		Fence *fenceJSON `json:"fence"`
 		// Backup is null while scheduled backups are off.
@@ -140,7 +142,7 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		FailuresSurvived: r.FailuresSurvived, Bytes: r.Bytes, Imbalance: r.Imbalance, Jobs: r.Jobs, Settings: settingsOf(r.Settings),
 		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: orEmpty(r.Unknown), Backup: backupStatusOf(r.Backup),
 		Follow: clusterFollowOf(r.Follow), MetaVoters: r.MetaVoters, Scrub: scrubStatusOf(r.Scrub),
-		MetaFailuresSurvived: r.MetaFailuresSurvived, RangeFailuresSurvived: r.RangeFailuresSurvived,
+		MetaFailuresSurvived: r.MetaFailuresSurvived, RangeFailuresSurvived: r.RangeFailuresSurvived, FailuresWanted: r.FailuresWanted,
 	}
 	for _, n := range r.Nodes {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{
@@ -197,14 +199,30 @@ func (st clusterStatusJSON) leadersText() string {
 	return decimal(leaders) + " (an idle range needs none until its next write)"
 }
 
-// writeClusterStatus prints the status as tables. Without all, that of a large cluster is abridged.
-func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
-	names, up := make(map[uint64]string), 0
+// nodesText says how many nodes are up. Learners are counted apart, because they help no quorum.
+func (st clusterStatusJSON) nodesText() string {
+	var voters, up, learners uint64
 	for _, n := range st.Nodes {
-		names[n.ID] = n.Name
+		if n.Role == "learner" {
+			learners++
+			continue
+		}
+		voters++
 		if n.Alive && n.UnfitReason == "" {
 			up++
 		}
+	}
+	if learners == 0 {
+		return fmt.Sprintf("%d of %d up", up, voters)
+	}
+	return fmt.Sprintf("%d of %s up, %s", up, counted(voters, "voter"), counted(learners, "learner"))
+}
+
+// writeClusterStatus prints the status as tables. Without all, that of a large cluster is abridged.
+func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
+	names := make(map[uint64]string)
+	for _, n := range st.Nodes {
+		names[n.ID] = n.Name
 	}
 	listed, problems, note := st.Nodes, st.Problems, ""
 	if !all {
@@ -245,9 +263,12 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 	if meta, ranges := st.MetaFailuresSurvived, st.RangeFailuresSurvived; meta != nil && ranges != nil {
 		survives += fmt.Sprintf(" (meta group %d, ranges %d)", *meta, *ranges)
 	}
+	if wanted := st.FailuresWanted; wanted != nil && *wanted > st.FailuresSurvived {
+		survives += fmt.Sprintf(", but the settings ask for %d", *wanted)
+	}
 	replicas := known(st.Settings.Replicas, "unknown", replicasText)
 	summary := [][]string{
-		{"Nodes", fmt.Sprintf("%d of %d up, %s", up, len(st.Nodes), sequencer)},
+		{"Nodes", st.nodesText() + ", " + sequencer},
 		{"Survives", survives},
 		{"Ranges", fmt.Sprintf("%d (%d unavailable, %d under-replicated), replicas=%s", st.Ranges, st.UnavailableRanges, st.UnderReplicatedRanges, replicas)},
 		{"Leaders", st.leadersText()},

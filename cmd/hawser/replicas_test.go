@@ -37,6 +37,7 @@ func TestSettingReplicasWaitsForThem(t *testing.T) {
 		{"replicas=3", "ranges-under-replicated", 0, false},
 		{"replicas=3", "node-down", 2, true},
 		{"replicas=3", "planner-off", 2, true},
+		{"replicas=3", "too-few-voters", 2, true},
 		{"replicas=3 --no-wait", "", 3, false},
 		{"planner=on", "", 3, false},
 	} {

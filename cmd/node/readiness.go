@@ -33,11 +33,12 @@ func (r readiness) Await(ctx context.Context, revision int64) error {
 	return nil
 }
 
-// Status implements proxy.Readiness.
+// Status implements proxy.Readiness. A node that is cut off cannot know whether it is behind, and
+// reports the missing leader instead.
 func (r readiness) Status(ctx context.Context, revision int64) (index, applied uint64, behind bool) {
 	behind = r.poll(ctx, 1, func(s catchup.State) bool { return !s.Undecided }).Behind
 	index, applied = r.c.catchUp.Indexes(revision)
-	return index, applied, behind
+	return index, applied, behind && !r.CutOff()
 }
 
 // poll returns the first state that is done, or the last one within so many election timeouts.

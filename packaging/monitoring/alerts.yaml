@@ -63,6 +63,14 @@ groups:
         annotations:
           summary: Some ranges have fewer working voters than the target.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#repair
+      - alert: HawserFailureToleranceLow
+        # The series move with the sequencer, which must not restart the wait.
+        expr: max by (job) (hawser_cluster_failures_wanted{job=~"hawser.*"} - hawser_cluster_failures_survived) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The cluster survives fewer node failures than its settings ask for. Run `hawser cluster status`, which names the node to start, promote or add.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#failures-survived
       - alert: HawserPeerRelayed
         expr: hawser_peer_relayed{job=~"hawser.*"} > 0
         for: 5m

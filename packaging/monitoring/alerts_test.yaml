@@ -135,6 +135,24 @@ tests:
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#repair
   - interval: 1m
     input_series:
+      # The sequencer moves after 50 minutes. The cluster of one member is never alerted on.
+      - {series: 'hawser_cluster_failures_survived{job="hawser", instance="n1"}', values: 1+0x10 0+0x39 stale}
+      - {series: 'hawser_cluster_failures_wanted{job="hawser", instance="n1"}', values: 1+0x50 stale}
+      - {series: 'hawser_cluster_failures_survived{job="hawser", instance="n2"}', values: _x51 0+0x20}
+      - {series: 'hawser_cluster_failures_wanted{job="hawser", instance="n2"}', values: _x51 1+0x20}
+      - {series: 'hawser_cluster_failures_survived{job="hawser-one", instance="n3"}', values: 0+0x70}
+      - {series: 'hawser_cluster_failures_wanted{job="hawser-one", instance="n3"}', values: 0+0x70}
+    alert_rule_test:
+      - {alertname: HawserFailureToleranceLow, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserFailureToleranceLow
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, severity: warning}
+            exp_annotations:
+              summary: The cluster survives fewer node failures than its settings ask for. Run `hawser cluster status`, which names the node to start, promote or add.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#failures-survived
+  - interval: 1m
+    input_series:
       - {series: 'hawser_peer_relayed{job="hawser", instance="n1"}', values: 0+0x10 1+0x60}
     alert_rule_test:
       - {alertname: HawserPeerRelayed, eval_time: 11m, exp_alerts: []}

@@ -1196,6 +1196,8 @@ type ClusterStatusResponse struct {
 	// failures_survived is the smaller of these two. Releases up to 0.5.0 send neither.
 	MetaFailuresSurvived  *uint32 `protobuf:"varint,33,opt,name=meta_failures_survived,json=metaFailuresSurvived,proto3,oneof" json:"meta_failures_survived,omitempty"`
 	RangeFailuresSurvived *uint32 `protobuf:"varint,34,opt,name=range_failures_survived,json=rangeFailuresSurvived,proto3,oneof" json:"range_failures_survived,omitempty"`
+	// failures_wanted is how many failures the settings ask the cluster to survive. Releases up to 0.7.0 omit it.
+	FailuresWanted *uint32 `protobuf:"varint,35,opt,name=failures_wanted,json=failuresWanted,proto3,oneof" json:"failures_wanted,omitempty"`
 	// bottleneck is absent while no member is saturated, and in releases up to 0.6.0. It does not affect health.
 	Bottleneck    *Bottleneck `protobuf:"bytes,40,opt,name=bottleneck,proto3" json:"bottleneck,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1389,6 +1391,13 @@ func (x *ClusterStatusResponse) GetMetaFailuresSurvived() uint32 {
 func (x *ClusterStatusResponse) GetRangeFailuresSurvived() uint32 {
 	if x != nil && x.RangeFailuresSurvived != nil {
 		return *x.RangeFailuresSurvived
+	}
+	return 0
+}
+
+func (x *ClusterStatusResponse) GetFailuresWanted() uint32 {
+	if x != nil && x.FailuresWanted != nil {
+		return *x.FailuresWanted
 	}
 	return 0
 }
@@ -1953,7 +1962,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xfb\b\n" +
+	"\x14ClusterStatusRequest\"\xbd\t\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -1980,7 +1989,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x06follow\x18\x1f \x01(\v2\x1c.hawser.adminpb.FollowStatusR\x06follow\x121\n" +
 	"\x05scrub\x18  \x01(\v2\x1b.hawser.adminpb.ScrubStatusR\x05scrub\x129\n" +
 	"\x16meta_failures_survived\x18! \x01(\rH\x03R\x14metaFailuresSurvived\x88\x01\x01\x12;\n" +
-	"\x17range_failures_survived\x18\" \x01(\rH\x04R\x15rangeFailuresSurvived\x88\x01\x01\x12:\n" +
+	"\x17range_failures_survived\x18\" \x01(\rH\x04R\x15rangeFailuresSurvived\x88\x01\x01\x12,\n" +
+	"\x0ffailures_wanted\x18# \x01(\rH\x05R\x0efailuresWanted\x88\x01\x01\x12:\n" +
 	"\n" +
 	"bottleneck\x18( \x01(\v2\x1a.hawser.adminpb.BottleneckR\n" +
 	"bottleneckB\b\n" +
@@ -1989,7 +1999,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"_imbalanceB\a\n" +
 	"\x05_jobsB\x19\n" +
 	"\x17_meta_failures_survivedB\x1a\n" +
-	"\x18_range_failures_survived\"\xa4\x01\n" +
+	"\x18_range_failures_survivedB\x12\n" +
+	"\x10_failures_wanted\"\xa4\x01\n" +
 	"\n" +
 	"Bottleneck\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1a\n" +

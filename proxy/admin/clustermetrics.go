@@ -22,6 +22,8 @@ var (
 	descUnavailable      = desc("hawser_cluster_ranges_unavailable", "Ranges without a majority of working voters.")
 	descUnderReplicated  = desc("hawser_cluster_ranges_under_replicated", "Available ranges with fewer working voters than the target.")
 	descFailuresSurvived = desc("hawser_cluster_failures_survived", "How many more nodes can fail without making anything unavailable.")
+	descFailuresWanted   = desc("hawser_cluster_failures_wanted", "How many node failures the settings ask the cluster to survive.")
+	descClusterMembers   = desc("hawser_cluster_members", "Members by role: voter, learner or leaving.", "role")
 	descClusterNodes     = desc("hawser_cluster_nodes", "Members by state: up if they answer the sequencer's node, otherwise down.", "state")
 	descClusterBytes     = desc("hawser_cluster_bytes", "Size of one copy of the data, including old versions.")
 	descImbalance        = desc("hawser_cluster_imbalance_ratio", "Largest deviation of a node's bytes from the mean, as a fraction of the mean.")
@@ -88,10 +90,15 @@ func (v *clusterView) metrics() (all []prometheus.Metric) {
 	gauge(descUnderReplicated, float64(st.UnderReplicatedRanges))
 	gauge(descFailuresSurvived, float64(st.FailuresSurvived))
 	gauge(descPlannerEnabled, bit(st.Settings.GetPlanner() && v.version != placementpb.Version1))
+	if st.FailuresWanted != nil {
+		gauge(descFailuresWanted, float64(*st.FailuresWanted))
+	}
 	up := 0.0
+	roles := make(map[string]float64)
 	for _, n := range st.Nodes {
 		id := placementpb.NodeID(n.NodeId).String()
 		up += bit(n.Alive)
+		roles[n.Role]++
 		gauge(descNodeReplicas, float64(n.Replicas), id, n.Name)
 		gauge(descNodeUnfit, bit(n.UnfitReason != ""), id, n.Name, n.UnfitReason)
 		if n.Leaders != nil {
@@ -103,6 +110,9 @@ func (v *clusterView) metrics() (all []prometheus.Metric) {
 	}
 	gauge(descClusterNodes, up, "up")
 	gauge(descClusterNodes, float64(len(st.Nodes))-up, "down")
+	for _, role := range []string{"voter", "learner", "leaving"} {
+		gauge(descClusterMembers, roles[role], role)
+	}
 	if st.Bytes != nil {
 		gauge(descClusterBytes, float64(*st.Bytes))
 		gauge(descImbalance, st.GetImbalance())

@@ -128,12 +128,16 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 		resp.Jobs = new(uint64(len(v.memberJobs.Jobs) + len(v.planner.GetJobs())))
 	}
 	r := v.replication(int(resp.Settings.GetReplicas()))
+	for _, n := range resp.Nodes {
+		n.CatchingUp = r.report.CatchingUp[n.NodeId]
+	}
 	resp.UnavailableRanges, resp.UnderReplicatedRanges = uint64(len(r.unavailable)), uint64(len(r.underReplicated))
 	var meta, ranges uint32
 	if v.quorum {
 		meta, ranges = uint32(max(0, r.metaMargin)), uint32(max(0, r.rangeMargin))
 	}
 	resp.FailuresSurvived, resp.MetaFailuresSurvived, resp.RangeFailuresSurvived = min(meta, ranges), &meta, &ranges
+	resp.FailuresWanted = r.tolerance.failuresWanted()
 	if f := r.report.Fence; f != nil {
 		resp.Fence = &adminpb.FenceStatus{SequencerNodeId: f.Sequencer, PredecessorNodeId: f.Predecessor, RangeIds: f.Ranges}
 	}
@@ -150,6 +154,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	case !v.quorum:
 		resp.Unknown = []string{
 			"Sizes, balance and jobs are unknown without a quorum.",
+			"So is whether the nodes that answer have caught up. A range counts as available if most of its voters answer.",
 			"Members, ranges and settings are the last that this server has seen. If it is cut off, the other nodes may be working.",
 		}
 	case v.version == placementpb.Version1 && v.isStarting():
@@ -199,7 +204,6 @@ func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 		n := &adminpb.NodeStatus{NodeId: m.NodeId, Name: m.Name, Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining, Replicas: replicas[m.NodeId]}
 		if load := v.loads[m.NodeId]; load != nil {
 			n.Alive, n.Leaders, n.DiskUsed, n.DiskFree = true, new(uint64(len(load.Leads))), &load.DiskUsed, &load.DiskFree
-			n.CatchingUp = load.CatchingUp
 			n.ClockSkewMs = load.ClockSkewMs
 		}
 		if store := v.store(m.NodeId); store != nil {
@@ -246,9 +250,11 @@ func imbalance(nodes []*adminpb.NodeStatus) float64 {
 
 // replication is the state of all Raft groups.
 type replication struct {
-	// target is the number of voters that each range should have, or 0 if it is unknown.
-	target                       int
-	unavailable, underReplicated []uint64
+	tolerance tolerance
+	// target is the number of voters that each range can have with the present members, or 0 if it is unknown.
+	target int
+	// underReplicated ranges have fewer working voters than that, or than tolerance needs. repairable are the former.
+	unavailable, underReplicated, repairable []uint64
 	// metaMargin is the number of working voters above a majority in the meta group, and rangeMargin
 	// the least in any range. A node that is catching up or has a stalled disk counts in no group.
 	metaMargin, rangeMargin int
@@ -279,6 +285,7 @@ func (v *clusterView) replication(replicas int) replication {
 	}
 	survey := v.availability()
 	r := replication{target: min(replicas, len(voting)), rangeMargin: len(voting), lostOn: map[uint64]uint64{}, report: survey.Diagnose()}
+	r.tolerance = toleranceOf(v.nodes, replicas)
 	var fenced []uint64
 	if r.report.Fence != nil {
 		fenced = r.report.Fence.Ranges
@@ -290,9 +297,13 @@ func (v *clusterView) replication(replicas int) replication {
 				r.lostOn[replica.NodeId] = cmp.Or(r.lostOn[replica.NodeId], x.Desc.RangeId)
 			}
 		}
-		if id := x.Desc.RangeId; x.Reason() != "" || slices.Contains(fenced, id) {
+		switch id := x.Desc.RangeId; {
+		case x.Reason() != "" || slices.Contains(fenced, id):
 			r.unavailable = append(r.unavailable, id)
-		} else if x.Working < cmp.Or(r.target, x.Voters) {
+		case x.Working < cmp.Or(r.target, x.Voters):
+			r.underReplicated = append(r.underReplicated, id)
+			r.repairable = append(r.repairable, id)
+		case x.Working < r.tolerance.needed:
 			r.underReplicated = append(r.underReplicated, id)
 		}
 	}

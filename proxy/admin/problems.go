@@ -33,11 +33,16 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 	for _, n := range st.Nodes {
 		found = append(found, v.nodeProblems(n, st.Settings, r.lostOn[n.NodeId])...)
 	}
-	if len(r.underReplicated) > 0 {
-		found = append(found, &adminpb.Problem{
-			Kind: "ranges-under-replicated", RangeIds: firstRanges(r.underReplicated), Command: "hawser job list",
-			Message: fmt.Sprintf("Working voters are below the target in %d of %d ranges.", len(r.underReplicated), st.Ranges),
-		})
+	found = append(found, v.toleranceProblems(r.tolerance)...)
+	if len(r.repairable) > 0 {
+		p := &adminpb.Problem{
+			Kind: "ranges-under-replicated", RangeIds: firstRanges(r.repairable), Command: "hawser job list",
+			Message: fmt.Sprintf("Working voters are below the target in %d of %d ranges.", len(r.repairable), st.Ranges),
+		}
+		if !v.quorum { // jobs are unknown
+			p.Command = "hawser node list"
+		}
+		found = append(found, p)
 	}
 	blocked := slices.DeleteFunc(slices.Clone(v.planner.GetJobs()), func(j *placementpb.PlacementJob) bool { return j.Blocked == "" })
 	for _, j := range blocked[:min(len(blocked), listedJobs)] {

@@ -26,11 +26,29 @@ function withoutSequencer({ fence, problems }) {
   return problems.some((p) => p.reason === 'no-sequencer') ? 'No sequencer' : 'No quorum';
 }
 
+// nodesTile counts learners apart, because they help no quorum.
+function nodesTile({ nodes }) {
+  const voters = nodes.filter((n) => n.role !== 'learner');
+  const learners = nodes.length - voters.length;
+  const up = voters.filter((n) => n.alive && !n.unfitReason).length;
+  const unfit = nodes.filter((n) => n.unfitReason).length;
+  const down = nodes.filter((n) => !n.alive && !n.unfitReason).length;
+  const behind = nodes.filter((n) => n.catchingUp).length;
+  const notes = [
+    learners && `${plural(learners, 'learner')} without a vote`,
+    down && `${down} not answering`, unfit && `${unfit} unfit`, behind && `${behind} catching up`,
+  ];
+  return tile('nodes-up', learners ? 'Voters' : 'Nodes', `${up} of ${voters.length} up`, notes.filter(Boolean).join(', ') || 'all answering',
+    down || unfit ? 'bad' : behind ? 'warn' : '');
+}
+
+function survivesTile({ failuresSurvived, failuresWanted, metaFailuresSurvived, rangeFailuresSurvived }) {
+  const tooFew = failuresSurvived < failuresWanted;
+  const note = `meta group ${metaFailuresSurvived}, ranges ${rangeFailuresSurvived}`;
+  return tile('survives', 'Survives', plural(failuresSurvived, 'failure'), tooFew ? `${note}; should be ${failuresWanted}` : note, tooFew ? 'warn' : '');
+}
+
 function showSummary(status) {
-  const up = status.nodes.filter((n) => n.alive && !n.unfitReason).length;
-  const unfit = status.nodes.filter((n) => n.unfitReason).length;
-  const down = status.nodes.length - up - unfit;
-  const behind = status.nodes.filter((n) => n.catchingUp).length;
   const unavailable = Number(status.unavailableRanges);
   const weak = Number(status.underReplicatedRanges);
   const health = status.quorum ? status.health[0].toUpperCase() + status.health.slice(1) : withoutSequencer(status);
@@ -38,12 +56,8 @@ function showSummary(status) {
   const replication = [unavailable && `${count(unavailable)} unavailable`, weak && `${count(weak)} under-replicated`];
   show($('#summary .body'),
     tile('health', 'Health', health, status.problems.length ? plural(status.problems.length, 'problem') : 'no problems', tone),
-    tile('survives', 'Survives', plural(status.failuresSurvived, 'failure'),
-      `meta group ${status.metaFailuresSurvived}, ranges ${status.rangeFailuresSurvived}`,
-      (down || unfit || behind) && !status.failuresSurvived ? 'warn' : ''),
-    tile('nodes-up', 'Nodes', `${up} of ${status.nodes.length} up`,
-      [down && `${down} not answering`, unfit && `${unfit} unfit`, behind && `${behind} catching up`].filter(Boolean).join(', ') || 'all answering',
-      down || unfit ? 'bad' : behind ? 'warn' : ''),
+    survivesTile(status),
+    nodesTile(status),
     tile('range-count', 'Ranges', count(status.ranges), replication.filter(Boolean).join(', ') || 'fully replicated',
       unavailable ? 'bad' : weak ? 'warn' : ''),
     tile('data', 'Data', size(status.bytes), 'one copy, with history'),
@@ -97,7 +111,8 @@ function ordered({ nodes, problems, sequencerNodeId }) {
 
 function showNodes(status) {
   const name = (n) => {
-    const tags = [n.nodeId === status.sequencerNodeId && 'sequencer', n.role !== 'voter' && n.role, n.draining && 'draining', n.zone];
+    const drain = n.draining && (Number(n.replicas) ? 'draining' : 'drained');
+    const tags = [n.nodeId === status.sequencerNodeId && 'sequencer', n.role !== 'voter' && n.role, drain, n.zone];
     const cell = el('span', '', el('strong', '', n.name || hexID(n.nodeId)), ...tags.filter(Boolean).map((t) => el('span', 'tag', t)));
     cell.title = `Node ${hexID(n.nodeId)}`;
     return cell;

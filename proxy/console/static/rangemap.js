@@ -12,6 +12,9 @@ const axisLabelWidth = 130;
 // mapColumns is how many columns are still wide enough to point at.
 export const mapColumns = () => Math.max(16, Math.min(256, Math.floor(innerWidth / 6)));
 
+// A learner that has caught up keeps its replicas, without votes, until it is promoted.
+const awaitsPromotion = (node) => node.role === 'learner' && node.alive && !node.catchingUp;
+
 export function showRangeMap({ nodeIds, columns }, status) {
   // index is the node's place in each column's lists.
   const nodes = nodeIds
@@ -26,7 +29,7 @@ export function showRangeMap({ nodeIds, columns }, status) {
   const step = (width - left) / columns.length;
   const gap = step > 12 ? 2 : 1;
   const colors = Object.fromEntries(
-    ['track', 'accent', 'soft', 'learner', 'lost', 'bad', 'warn-fill', 'muted', 'text'].map((c) => [c, color(c)]));
+    ['track', 'accent', 'soft', 'learner', 'no-vote', 'lost', 'bad', 'warn-fill', 'muted', 'text'].map((c) => [c, color(c)]));
   const fill = (column, y, height, shade) => {
     const x = Math.round(left + column * step);
     context.fillStyle = colors[shade];
@@ -43,7 +46,7 @@ export function showRangeMap({ nodeIds, columns }, status) {
     columns.forEach((c, i) => {
       fill(i, top, height, 'track');
       const shares = node.alive
-        ? [[c.leaders[row], 'accent'], [c.voters[row] - c.leaders[row], 'soft'], [c.learners[row], 'learner']]
+        ? [[c.leaders[row], 'accent'], [c.voters[row] - c.leaders[row], 'soft'], [c.learners[row], awaitsPromotion(node) ? 'no-vote' : 'learner']]
         : [[c.voters[row] + c.learners[row], 'lost']];
       let bottom = top + height;
       for (const [ranges, shade] of shares.filter(([ranges]) => ranges > 0)) {
@@ -74,16 +77,18 @@ export function showRangeMap({ nodeIds, columns }, status) {
     const i = Math.floor((x - left) / step);
     const c = columns[i];
     if (!c) return '';
-    const on = (counts) => {
-      const holders = nodes.filter((n) => counts[n.index]);
+    const on = (counts, among = nodes) => {
+      const holders = among.filter((n) => counts[n.index]);
       return holders.length > namedNodes ? plural(holders.length, 'node') : holders.map(name).join(', ');
     };
+    const copying = on(c.learners, nodes.filter((n) => n.alive && !awaitsPromotion(n)));
+    const waiting = on(c.learners, nodes.filter(awaitsPromotion));
     return [
       c.ranges === 1 ? `Range ${c.firstRangeId}` : `${plural(c.ranges, 'range')} from range ${c.firstRangeId}`,
       `${startText(c.start)} to ${columns[i + 1] ? startText(columns[i + 1].start) : '(end)'}`,
       size(c.bytes), `${rate(c.writesPerSecond)} writes/s`, `on ${on(c.voters)}`,
       on(c.leaders) ? `led by ${on(c.leaders)}` : !c.unavailable && 'idle, so no leader',
-      on(c.learners) && `copying to ${on(c.learners)}`,
+      copying && `copying to ${copying}`, waiting && `without a vote on ${waiting}`,
       c.unavailable && `${c.unavailable} unavailable`, c.underReplicated && `${c.underReplicated} under-replicated`,
     ].filter(Boolean).join(' · ');
   });

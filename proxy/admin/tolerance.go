@@ -1,0 +1,106 @@
+package admin
+
+import (
+	"fmt"
+
+	"github.com/hawser-kv/hawser/internal/capacity/voters"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// tolerance compares the members with the number of failures that the settings ask to survive.
+type tolerance struct {
+	// voters counts the voting members that stay, whether or not they are up.
+	voters int
+	// needed is the fewest voters that survive those failures. It is odd, or 0 if the setting is unknown.
+	needed int
+}
+
+// toleranceOf takes the setting replicas, or 0 if it is unknown. A cluster that has never had a second
+// voter asks for none. With auto, a cluster asks for as many voters as it has had, and two ask for a third.
+func toleranceOf(members *placementpb.NodeList, replicas int) tolerance {
+	var t tolerance
+	for _, n := range members.GetNodes() {
+		if n.Role == placementpb.MemberRole_MEMBER_ROLE_VOTER {
+			t.voters++
+		}
+	}
+	if replicas == 0 {
+		return t
+	}
+	asked := replicas
+	switch peak := voters.Peak(members); {
+	case peak <= 1:
+		asked = 1
+	case replicas != placementpb.AutoReplicas:
+	case peak == 2 && t.voters > 1:
+		asked = 3
+	default:
+		asked = min(peak, replicas)
+	}
+	t.needed = 2*failuresOf(asked) + 1
+	return t
+}
+
+// failuresOf returns how many failures a Raft group of n voters survives.
+func failuresOf(n int) int { return (n - 1) / 2 }
+
+// neededInMeta is needed, for the meta group.
+func (t tolerance) neededInMeta() int { return min(t.needed, placementpb.MaxMetaVoters) }
+
+// failuresWanted returns how many failures the whole cluster should survive, or nil if that is unknown.
+func (t tolerance) failuresWanted() *uint32 {
+	if t.needed == 0 {
+		return nil
+	}
+	return new(uint32(failuresOf(t.neededInMeta())))
+}
+
+// toleranceProblems returns what would limit the failures survived even if all members were up. Their
+// remedies need a quorum, so there are none without one.
+func (v *clusterView) toleranceProblems(t tolerance) (found []*adminpb.Problem) {
+	if !v.quorum {
+		return nil
+	}
+	if t.voters < t.needed {
+		found = append(found, v.tooFewVoters(t))
+	}
+	if have, possible := len(v.metaVoters), min(t.neededInMeta(), t.voters); have > 0 && have < possible {
+		found = append(found, &adminpb.Problem{
+			Kind: "meta-under-replicated", Command: "hawser job list",
+			Message: fmt.Sprintf("The meta group has %d of the %d voters that it needs. A member gets its vote once it has caught up.", have, possible),
+		})
+	}
+	return found
+}
+
+// tooFewVoters advises the promotion of a learner if there is one, and otherwise a new member.
+func (v *clusterView) tooFewVoters(t tolerance) *adminpb.Problem {
+	p := &adminpb.Problem{
+		Kind: "too-few-voters",
+		Message: fmt.Sprintf("The cluster survives fewer failures than the setting replicas asks for: it has %d of the %d voting members that it needs. ",
+			t.voters, t.needed),
+	}
+	switch learner := v.nextVoter(); {
+	case learner == nil:
+		p.Message += fmt.Sprintf("Add a member and promote it, or accept this size with 'hawser cluster set replicas=%d'.", t.voters)
+		p.Command = "etcdctl member add NAME --learner --peer-urls=URL"
+	case learner.AutoPromote:
+		p.Message += fmt.Sprintf("Node %s is joining, and will vote once it has caught up.", v.nodeLabel(learner.NodeId))
+		p.NodeId, p.Command = learner.NodeId, "hawser job list"
+	default:
+		p.Message += fmt.Sprintf("Node %s is a learner, and has no vote until you promote it.", v.nodeLabel(learner.NodeId))
+		p.NodeId, p.Command = learner.NodeId, fmt.Sprintf("etcdctl member promote %x", learner.NodeId)
+	}
+	return p
+}
+
+// nextVoter returns a learner that stays and answers, or nil.
+func (v *clusterView) nextVoter() *placementpb.Node {
+	for _, n := range v.nodes.GetNodes() {
+		if n.Role.IsLearner() && !n.Role.Leaving() && v.loads[n.NodeId] != nil {
+			return n
+		}
+	}
+	return nil
+}
