@@ -45,6 +45,14 @@ func (c *memberConn) prompt() {
 	_ = c.Invoke(ctx, "/"+serviceName+"/Prompt", &emptypb.Empty{}, &emptypb.Empty{}) // the refusal is the answer
 }
 
+// redial ends gRPC's pause after a failed dial. In any other state, gRPC may be adding to the
+// subchannels that a reset reads without a lock.
+func (c *memberConn) redial() {
+	if c.GetState() == connectivity.TransientFailure {
+		c.ResetConnectBackoff()
+	}
+}
+
 // closer returns a function that closes the socket in use now, and never a later one. Take it
 // before a call, and use it if the call is refused. A call that itself caused the dial closes
 // nothing; its retry does.

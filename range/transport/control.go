@@ -84,11 +84,7 @@ func (c *controlLane) take(spare []outgoing, open bool) []outgoing {
 
 // sendControl keeps a control stream open until ctx ends.
 func (p *peer) sendControl(ctx context.Context) {
-	// The main stream has just shown that the node is there. In any other state, gRPC may be adding
-	// to the subchannels that a reset reads without a lock.
-	if p.control.conn.GetState() == connectivity.TransientFailure {
-		p.control.conn.ResetConnectBackoff()
-	}
+	p.control.conn.redial() // The main stream has just shown that the node is there.
 	for {
 		closeSocket := p.control.conn.closer()
 		if opened := p.streamControl(ctx); !opened && ctx.Err() == nil {

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
@@ -33,6 +34,10 @@ type peer struct {
 	// demand is the precedence of demanded snapshots over other urgent ones. It is per peer, because a
 	// slow receiver would otherwise keep the sender from serving the others.
 	demand precedence
+	// called has an element once the node has opened a stream while the one to it is down.
+	called chan struct{}
+	// hurried is when that last ended a pause. It belongs to run.
+	hurried time.Time
 	// greetings lengthens the timeout of handshake.
 	greetings patience.Patience
 	log       *zap.Logger
@@ -81,6 +86,7 @@ func newPeer(t *Transport, node uint64, conn, snapshots, control *memberConn) *p
 		log: t.log.With(zap.String("peer", fmt.Sprintf("%x", node))),
 	}
 	p.wakeBulk = make(chan struct{}, 1)
+	p.called = make(chan struct{}, 1)
 	p.control.conn, p.control.wake = control, make(chan struct{}, 1)
 	p.mu.bulk = bulkQueue{threshold: t.cfg.TargetFrameBytes, limit: t.cfg.MaxQueuedBytes, newest: make(map[replicaKey]*raftpb.Message)}
 	p.mu.repeats = repeats{grace: t.cfg.Network.ElectionTimeout / 2, newest: make(map[replicaKey]lastAppend)}
@@ -232,13 +238,36 @@ func (p *peer) run() {
 		if time.Since(began) > p.t.cfg.MaxBackoff {
 			pause = p.t.cfg.MinBackoff // it was there for a while
 		}
-		select {
-		case <-p.ctx.Done():
-		case <-time.After(pause):
-		}
+		p.backOff(pause)
 		// What came meanwhile would be old when the node is there again.
 		p.dropQueued()
 		pause = doubling.Next(pause, p.t.cfg.MinBackoff, p.t.cfg.MaxBackoff)
+	}
+}
+
+// backOff waits before the next stream. If the node calls meanwhile, it only waits for a new connection,
+// because a node that has restarted is not ready before it hears from here. That happens once in
+// MaxBackoff at most, or two nodes whose streams break at once would drive each other.
+func (p *peer) backOff(pause time.Duration) {
+	ctx, cancel := context.WithTimeout(p.ctx, pause)
+	defer cancel()
+	called := p.called
+	if time.Since(p.hurried) < p.t.cfg.MaxBackoff {
+		called = nil
+	}
+	select {
+	case <-ctx.Done():
+	case <-called:
+		p.hurried = time.Now()
+		p.conn.redial()
+		p.conn.WaitForStateChange(ctx, connectivity.TransientFailure)
+	}
+}
+
+// heardFrom takes the news that the node has opened a stream to this one.
+func (p *peer) heardFrom() {
+	if !p.up.Load() {
+		signal(p.called)
 	}
 }
 
@@ -435,6 +464,10 @@ func (p *peer) address() zap.Field {
 func (p *peer) arrived() {
 	p.up.Store(true)
 	p.away.Store(false)
+	select {
+	case <-p.called: // It says nothing about the next outage.
+	default:
+	}
 	p.log.Info("connected to peer", p.address())
 	// Start scripts for etcd, such as Bitnami's, wait for these words.
 	p.log.Info("established TCP streaming connection with remote peer", p.address())

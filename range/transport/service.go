@@ -153,6 +153,9 @@ func (t *Transport) frames(s grpc.ServerStream) error {
 		if !first {
 			continue
 		}
+		if p := t.peer(node); p != nil {
+			p.heardFrom()
+		}
 		hello, err := t.frameOf(node, nil)
 		if err != nil {
 			return err

@@ -301,6 +301,25 @@ func TestNodeThatGoesAndComesBack(t *testing.T) {
 	})
 }
 
+// A member that restarts is ready only when it hears its leader, which must not wait out a pause.
+func TestNodeThatCallsIsDialledAtOnce(t *testing.T) {
+	a := newHost(t, testCluster, 1, func(c *Config) { c.MinBackoff, c.MaxBackoff = time.Hour, time.Hour })
+	b := newHost(t, testCluster, 2, nil)
+	b.srv.Stop()
+	if err := a.SetPeer(b.id, b.addr); err != nil {
+		t.Fatal(err)
+	}
+	until(t, "a dial fails", func() bool { return a.logged("is unreachable") == 1 })
+	b.serve(b.addr)
+	b.meeting.Lock()
+	err := b.SetPeer(a.id, a.addr)
+	b.meeting.Unlock()
+	if err != nil {
+		t.Fatal(err)
+	}
+	until(t, "it is dialled again", func() bool { return a.up(2) })
+}
+
 // A node of another cluster, one that has the address of another, and one that is no
 // member are refused on both ends, with a line in the log that says why, once.
 func TestStrangersAreRefused(t *testing.T) {
