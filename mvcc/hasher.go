@@ -6,6 +6,8 @@ import (
 	"hash/crc32"
 	"math"
 	"slices"
+
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // DefaultHashEntries is how many versions a Hasher holds: 48 MiB of sums, which a
@@ -48,6 +50,7 @@ type Hasher struct {
 	// sortErr is the Sorter's first error.
 	sortErr error
 	record  [hashRecordBytes]byte
+	plain   plainHash
 }
 
 // Sorter is an external sort of records by key.
@@ -119,6 +122,9 @@ func (h *Hasher) wants(revision int64, sub uint32) bool {
 
 // Add takes a version of the walk under way.
 func (h *Hasher) Add(e HashEntry) {
+	if invariants.Enabled {
+		h.plain.add(e)
+	}
 	h.live = h.live || e.Live
 	if at := e.place(); at.compare(h.after) <= 0 || at.compare(h.upTo) > 0 || e.OnlyIfEmpty && h.live {
 		return
@@ -199,6 +205,9 @@ func (h *Hasher) sort() {
 
 // EndWalk ends a walk over all spans. It reports whether there must be another.
 func (h *Hasher) EndWalk() (again bool) {
+	if invariants.Enabled {
+		defer h.verifySum(&again)
+	}
 	h.walks++
 	if h.Sorter != nil {
 		return h.sumSorted() != nil // the next walk meets an error of Pause again

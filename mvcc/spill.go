@@ -9,6 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // Spill keeps the rows of a response outside memory. Its errors end the evaluation.
@@ -79,6 +81,8 @@ type spilledRange struct {
 	rows int64
 	// values is nil unless the rows come without the values that the response needs.
 	values *lateValues
+	// last is the row before the next. Only the invariants build keeps it.
+	last *mvccpb.KeyValue
 }
 
 // spillRows fills resp from a view at the request's revision.
@@ -155,6 +159,9 @@ func (p *RangePlan) visitRows(v View, opt ScanOptions, visit func(*mvccpb.KeyVal
 
 // add takes the next row of the response, or sets More if it is beyond the limit.
 func (s *spilledRange) add(kv *mvccpb.KeyValue) (err error) {
+	if invariants.Enabled {
+		s.verifyNext(kv)
+	}
 	if s.rows > 0 && s.rows == s.req.GetLimit() {
 		s.resp.More = true
 		return nil

@@ -4,6 +4,8 @@ package extsort
 import (
 	"errors"
 	"io"
+
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // File is an empty temporary file. Closing it frees its space.
@@ -40,6 +42,8 @@ type Sorter struct {
 	spare batch
 	done  chan error
 	err   error
+	// added is kept only in the invariants build.
+	added tally
 }
 
 // New returns an empty sorter.
@@ -54,6 +58,9 @@ func (s *Sorter) Add(key, value []byte) error {
 		}
 	}
 	s.batch.add(key, value, limit)
+	if invariants.Enabled {
+		s.added.add(key, value)
+	}
 	return nil
 }
 
@@ -98,6 +105,13 @@ func (s *Sorter) wait() error {
 // Each visits all records in key order. The arguments of visit are valid during the call. It may be
 // called again, but nothing may be added afterwards.
 func (s *Sorter) Each(visit func(key, value []byte) error) error {
+	if invariants.Enabled {
+		return s.verifyEach(visit)
+	}
+	return s.each(visit)
+}
+
+func (s *Sorter) each(visit func(key, value []byte) error) error {
 	if s.runs == nil {
 		return s.batch.each(func(r record) error { return visit(r.key(), r.value()) })
 	}

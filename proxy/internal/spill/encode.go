@@ -8,6 +8,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // Encode returns the protobuf encoding of a response that has a header, with its placeholders expanded. The
@@ -17,6 +19,9 @@ func Encode(response proto.Message, file io.ReaderAt, release func()) (mem.Buffe
 	fields, err := s.message(response.ProtoReflect())
 	if err != nil {
 		return nil, err
+	}
+	if invariants.Enabled {
+		verifyEncoding(fields, response, file)
 	}
 	// Fields may come in any order. The header, which is the first, becomes the trailer.
 	return append(fields[1:], s.trailer(fields[0].ReadOnlyData(), release)), nil
