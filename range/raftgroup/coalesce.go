@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // maxJoinedBytes bounds the entries of a joined append, so that no small entry and no commit index
@@ -14,6 +16,10 @@ const maxJoinedBytes = 32 << 10
 // sends an append for each proposal and each new commit index, and answers each append. Only messages
 // that leave together are joined, so none is delayed.
 func coalesce(msgs []*raftpb.Message) []*raftpb.Message {
+	var separate []plainMessage
+	if invariants.Enabled {
+		separate = plainMessages(msgs)
+	}
 	kept, newest := msgs[:0], make([]joinable, 0, 8)
 	for _, m := range msgs {
 		next := joinable{m: m}
@@ -30,6 +36,9 @@ func coalesce(msgs []*raftpb.Message) []*raftpb.Message {
 		}
 		m.Entries = slices.Clip(m.Entries) // the array may be that of raft's log
 		kept = append(kept, m)
+	}
+	if invariants.Enabled {
+		verifyJoined(kept, separate)
 	}
 	return kept
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
@@ -163,6 +164,9 @@ func (l *Log) loadEntries() error {
 			return fmt.Errorf("entry %d has term %d after term %d: %w", index, e.GetTerm(), last, ErrCorrupt)
 		}
 		l.push(e, uint32(len(row)))
+		if invariants.Enabled {
+			l.rowSums.note(index, row)
+		}
 		if index <= l.applied.index {
 			l.dropTail(index)
 		}
@@ -177,6 +181,9 @@ func (l *Log) loadEntries() error {
 	if errors.Is(err, errLongLog) {
 		if err = l.skipApplied(); err == nil {
 			err = l.scan(l.last+1, 0, load)
+		}
+		if invariants.Enabled && err == nil {
+			l.verifyTerms()
 		}
 	}
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/shortage"
 )
@@ -77,6 +78,9 @@ type Log struct {
 	short bool
 
 	keyBuf, rowBuf []byte
+
+	// rowSums is kept only in the invariants build.
+	rowSums rowSums
 }
 
 var _ raft.Storage = (*Log)(nil)
@@ -215,6 +219,14 @@ func (l *Log) Snapshot() (*raftpb.Snapshot, error) {
 // survives but ErrCompacted, so that is the answer to a shortage, too: then raft wants a
 // snapshot, and Snapshot has none.
 func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+	entries, err := l.entries(lo, hi, maxSize)
+	if invariants.Enabled && err == nil {
+		l.verifyEntries(entries, lo, hi)
+	}
+	return entries, err
+}
+
+func (l *Log) entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	l.short = false
 	switch {
 	case lo <= l.trunc.index:

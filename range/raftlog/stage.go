@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
@@ -33,6 +34,9 @@ func (l *Log) Append(b *pebble.Batch, entries []*raftpb.Entry) error {
 		op := b.SetDeferred(len(l.keyBuf), size)
 		copy(op.Key, l.keyBuf)
 		putEntry(op.Value, l.keyBuf, e)
+		if invariants.Enabled {
+			l.rowSums.note(e.GetIndex(), op.Value)
+		}
 		if err := op.Finish(); err != nil {
 			return err
 		}

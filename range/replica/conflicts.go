@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc/spans"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -37,6 +38,8 @@ type conflicts struct {
 	unblocked func(*ticket)
 	// nodes counts what was looked at.
 	nodes int
+	// plain is kept only in the invariants build.
+	plain plainConflicts
 }
 
 // access is one span that a request touches: [start, end), end empty meaning the
@@ -81,6 +84,10 @@ func (c *conflicts) enter(t *ticket) bool {
 	t.place = c.newest
 	t.sorted = len(t.accesses) >= minSortedSpans && len(c.sorted) < maxSortedRequests && ascendingWrites(t.accesses)
 	t.waitFor(c.blockerOf(t))
+	if invariants.Enabled {
+		c.plain = append(c.plain, t)
+		c.plain.verifyBlocker(t)
+	}
 	if t.sorted {
 		c.sorted = append(c.sorted, t)
 		return t.blocker == nil
@@ -99,6 +106,9 @@ func (c *conflicts) leave(t *ticket) {
 		return
 	}
 	t.left = true
+	if invariants.Enabled {
+		c.plain.remove(t)
+	}
 	if t.sorted {
 		c.sorted = slices.DeleteFunc(c.sorted, func(other *ticket) bool { return other == t })
 	} else {
@@ -119,6 +129,9 @@ func (c *conflicts) leave(t *ticket) {
 	for _, w := range waiters {
 		w.stopWaiting()
 		w.waitFor(c.blockerOf(w))
+		if invariants.Enabled {
+			c.plain.verifyBlocker(w)
+		}
 		if w.blocker == nil {
 			c.unblocked(w)
 		}

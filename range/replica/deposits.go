@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -128,10 +129,16 @@ func (a *applier) decodeEffects(c *decodedCommand) (err error) {
 		encoded = c.deposit.Effects
 	}
 	c.decoded, err = a.work.decode(encoded)
+	if invariants.Enabled && err == nil && c.kind == commandTxn {
+		verifyReference(c.effects, c.decoded)
+	}
 	return err
 }
 
 func (a *applier) addDeposit(b *pebble.Batch, d deposit.Deposit) error {
+	if invariants.Enabled {
+		verifyFirstDeposit(&a.deposits, d)
+	}
 	d.Effects = bytes.Clone(d.Effects) // It would keep its whole entry in memory.
 	a.deposits.Add(d)
 	return deposit.WriteRow(b, a.staged.desc.RangeId, d)

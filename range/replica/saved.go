@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/internal/clip"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -163,11 +164,15 @@ const rangeStateFormat = 1
 // appendRangeState encodes a rangepb.RangeState, without reflection because every apply writes one.
 func appendRangeState(dst []byte, resolved int64) []byte {
 	const formatField, resolvedField = 1, 2
+	start := len(dst)
 	dst = protowire.AppendVarint(protowire.AppendTag(dst, formatField, protowire.VarintType), rangeStateFormat)
-	if resolved == 0 {
-		return dst
+	if resolved != 0 {
+		dst = protowire.AppendVarint(protowire.AppendTag(dst, resolvedField, protowire.VarintType), uint64(resolved))
 	}
-	return protowire.AppendVarint(protowire.AppendTag(dst, resolvedField, protowire.VarintType), uint64(resolved))
+	if invariants.Enabled {
+		verifyRangeState(dst[start:], resolved)
+	}
+	return dst
 }
 
 func decodeRangeState(b []byte) (resolved int64, err error) {
