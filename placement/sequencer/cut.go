@@ -1,6 +1,9 @@
 package sequencer
 
-import "github.com/hawser-kv/hawser/proto/placementpb"
+import (
+	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
 
 // Cut makes the next Ready bring every node's cut up to date (R6). Drivers
 // call it soon after Ready said that cuts are due; calls coalesce.
@@ -60,6 +63,9 @@ func (s *Sequencer) sendCuts() {
 			s.following.fill(cut, n.cut)
 			s.membership.fill(cut, n.cut)
 			s.speech.cut(n, cut)
+			if invariants.Enabled {
+				verifyCut(&s.directory, n, cut)
+			}
 			if n.cut < c.urgent {
 				s.out.UrgentCuts = true
 			}
@@ -88,6 +94,9 @@ func (s *Sequencer) firstCut(n *node) {
 	s.speech.cut(n, cut)
 	n.cut, n.began = s.changes.newest, true
 	n.scope.whole, n.scope.examined = n.cut, n.cut
+	if invariants.Enabled {
+		verifyCut(&s.directory, n, cut)
+	}
 	s.directory.all(func(x *ledger) {
 		if x.committed == nil || !x.active || x.open || !s.speech.settled(x.outbox.barrier) {
 			return

@@ -23,6 +23,8 @@ type cutScope struct {
 	examined uint64
 	// filter has ranges, too. Every change is compared with every scope, and few match.
 	filter rangeFilter
+	// told is kept only in the invariants build.
+	told toldMarks
 }
 
 // rangeFilter is a set of range ids with false positives.

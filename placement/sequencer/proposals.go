@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -46,6 +47,8 @@ type proposal struct {
 	joined, bytes int
 	// answers leave when it is applied, unless the session that they answer is over.
 	answers []Envelope
+	// separate is kept only in the invariants build.
+	separate []separatePart
 }
 
 // propose adds an entry and returns its number.
@@ -137,6 +140,9 @@ func (q *proposals) flushReports() {
 
 // send appends the entries that were not sent yet.
 func (q *proposals) send(to []*placementpb.MetaCommand) []*placementpb.MetaCommand {
+	if invariants.Enabled {
+		verifyShared(q.queue[len(q.queue)-q.unsent:])
+	}
 	for _, p := range q.queue[len(q.queue)-q.unsent:] {
 		to = append(to, p.command)
 	}

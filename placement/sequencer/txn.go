@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -76,6 +77,9 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 		if !part.Writes() {
 			s.speech.unlatch(x, to, t.Owner)
 			continue
+		}
+		if invariants.Enabled {
+			p.separate = append(p.separate, separatePartOf(part, t.Owner, first, x.last))
 		}
 		entry, isNew := p.write(part, t.Owner, first)
 		x.mark(entry.Revision)
