@@ -41,6 +41,7 @@ func (f *fixture) measureHistory(method placementpb.MeasureHistoryRequest_Method
 			})
 		},
 	}
+	meter.NoteCounted(0, f.rev)
 	spansHistory := meter.Measure(f.t.Context(), &placementpb.MeasureHistoryRequest{Method: method, Spans: spans}).Spans
 	return spansHistory, scanned
 }
@@ -124,7 +125,7 @@ func TestHistoryOfTenantsEqualsTheModel(t *testing.T) {
 			}
 			floor, cutoff := floors[i], f.rev-rng.Int64N(1+rng.Int64N(f.rev))
 			ask := func(method placementpb.MeasureHistoryRequest_Method, enough int64) *placementpb.SpanHistory {
-				answers, _ := f.measureHistory(method, &placementpb.HistorySpan{Start: tenants[i].Prefix, End: tenants[i].End(), Floor: floor, Cutoff: cutoff, Enough: enough})
+				answers, _ := f.measureHistory(method, &placementpb.HistorySpan{Start: tenants[i].Prefix, End: tenants[i].End(), Resolve: f.rev, Floor: floor, Cutoff: cutoff, Enough: enough})
 				return answers[0]
 			}
 			last := model.lastChange(floor, cutoff)

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -75,6 +76,8 @@ type Meter struct {
 	// reading is held for reading during a scan, and guards stopped.
 	reading sync.RWMutex
 	stopped bool
+	// counted is kept only in the invariants build.
+	counted sync.Map
 }
 
 // Start starts a task after whose end the data is not read any more.
@@ -102,6 +105,8 @@ type reading struct {
 	ctx    context.Context
 	method placementpb.MeasureHistoryRequest_Method
 	rows   int
+	// verified counts the versions that the invariants build has read beyond those.
+	verified int64
 }
 
 func (x *reading) answer(s *placementpb.HistorySpan) *placementpb.SpanHistory {
@@ -115,6 +120,9 @@ func (x *reading) answer(s *placementpb.HistorySpan) *placementpb.SpanHistory {
 	replacements := x.meter.Replacements()
 	if span.IsEmpty() || x.method < lastChange || x.method > estimate || !x.meter.Ready(s) {
 		return &placementpb.SpanHistory{Refused: true}
+	}
+	if invariants.Enabled {
+		x.verifyBuckets(span, s, replacements)
 	}
 	var err error
 	if buckets := x.meter.Buckets.In(span); x.method == lastChange {

@@ -1,0 +1,60 @@
+package history
+
+import (
+	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// verifiedVersions is how many versions the checks of one request read.
+const verifiedVersions = 8192
+
+// NoteCounted tells the invariants build that the buckets have a range's events up to a revision.
+// That comes a moment after the replica has resolved it.
+func (m *Meter) NoteCounted(rangeID uint64, revision int64) { m.counted.Store(rangeID, revision) }
+
+// verifyBuckets compares what lets a measurement skip a bucket with the bucket's versions. Bytes are
+// not compared, because the estimate for a value changes when it moves to a blob file.
+func (x *reading) verifyBuckets(span rangepb.Span, s *placementpb.HistorySpan, replacements int64) {
+	noted, _ := x.meter.counted.Load(s.RangeId)
+	counted, _ := noted.(int64)
+	upTo := min(counted, s.Resolve)
+	if upTo <= s.Floor {
+		return
+	}
+	for _, b := range x.meter.Buckets.In(span) {
+		if b.Memo == nil || x.verified+b.Versions > verifiedVersions {
+			continue
+		}
+		remembered := b.remembered(s.Floor)
+		var changed, freed int64
+		plain := reading{meter: x.meter, ctx: x.ctx}
+		err := plain.scan(b.Span, func(revision, superseded, _ int64, tombstone bool) {
+			if s.Floor < revision && revision <= upTo {
+				changed = max(changed, revision)
+			}
+			if s.Floor < superseded && superseded <= upTo && !tombstone {
+				freed = max(freed, superseded)
+			}
+		})
+		x.verified += int64(plain.rows)
+		if err != nil || x.meter.Replacements() != replacements {
+			return
+		}
+		if b.Latest < max(changed, freed) || b.Garbage == 0 && freed > 0 {
+			invariants.Failf("buckets: %v has its last change at %d and %d old versions; a scan finds a change at %d, and a version superseded at %d",
+				b.Span, b.Latest, b.Garbage, changed, freed)
+		}
+		if remembered != nil && remembered.lastStep() < freed {
+			invariants.Failf("buckets: the remembered history of %v ends at %d; a scan finds a version superseded at %d", b.Span, remembered.lastStep(), freed)
+		}
+	}
+}
+
+// lastStep returns the revision at which a compaction frees all of the history, or 0 if there is none.
+func (s *sizes) lastStep() int64 {
+	if len(s.steps) == 0 {
+		return 0
+	}
+	return s.steps[len(s.steps)-1].revision
+}
