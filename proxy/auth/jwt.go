@@ -16,6 +16,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/internal/timing/durations"
 )
 
@@ -206,36 +207,15 @@ func (t *jwtTokens) Identify(token string, _ uint64) (Identity, bool) {
 	t.known.RLock()
 	c, ok := t.known.tokens[token]
 	t.known.RUnlock()
-	if ok && (c.expires.IsZero() || t.now().Before(c.expires)) {
+	if now := t.now(); ok && (c.expires.IsZero() || now.Before(c.expires)) {
+		if invariants.Enabled {
+			t.verifyKnown(token, c, now)
+		}
 		return t.identity(c), true
 	}
-	parsed, err := t.parser.Parse(token, func(token *jwt.Token) (any, error) {
-		// The token names its method: whoever takes its word can be made to take a
-		// public key for a shared secret.
-		if token.Method.Alg() != t.method.Alg() {
-			return nil, errOtherMethod
-		}
-		return t.verify, nil
-	})
-	if err != nil || !parsed.Valid {
-		return Identity{}, false
-	}
-	claims, ok := parsed.Claims.(jwt.MapClaims)
+	c, ok = t.parse(t.parser, token)
 	if !ok {
 		return Identity{}, false
-	}
-	user, ok := claims["username"].(string)
-	if !ok {
-		return Identity{}, false
-	}
-	revision, ok := claims["revision"].(float64)
-	if !ok || !(revision >= 0 && revision < 1<<63) {
-		return Identity{}, false
-	}
-	c = jwtClaims{Identity: Identity{User: user, Revision: uint64(revision)}}
-	c.login, _ = claims[loginClaim].(string)
-	if exp, err := claims.GetExpirationTime(); err == nil && exp != nil {
-		c.expires = exp.Time
 	}
 	t.known.Lock()
 	if len(t.known.tokens) >= maxKnownTokens {
@@ -244,6 +224,39 @@ func (t *jwtTokens) Identify(token string, _ uint64) (Identity, bool) {
 	t.known.tokens[token] = c
 	t.known.Unlock()
 	return t.identity(c), true
+}
+
+// parse verifies a token's signature and times, and returns its claims.
+func (t *jwtTokens) parse(parser *jwt.Parser, token string) (jwtClaims, bool) {
+	parsed, err := parser.Parse(token, func(token *jwt.Token) (any, error) {
+		// The token names its method: whoever takes its word can be made to take a
+		// public key for a shared secret.
+		if token.Method.Alg() != t.method.Alg() {
+			return nil, errOtherMethod
+		}
+		return t.verify, nil
+	})
+	if err != nil || !parsed.Valid {
+		return jwtClaims{}, false
+	}
+	claims, ok := parsed.Claims.(jwt.MapClaims)
+	if !ok {
+		return jwtClaims{}, false
+	}
+	user, ok := claims["username"].(string)
+	if !ok {
+		return jwtClaims{}, false
+	}
+	revision, ok := claims["revision"].(float64)
+	if !ok || !(revision >= 0 && revision < 1<<63) {
+		return jwtClaims{}, false
+	}
+	c := jwtClaims{Identity: Identity{User: user, Revision: uint64(revision)}}
+	c.login, _ = claims[loginClaim].(string)
+	if exp, err := claims.GetExpirationTime(); err == nil && exp != nil {
+		c.expires = exp.Time
+	}
+	return c, true
 }
 
 // Share takes the source of password hashes.

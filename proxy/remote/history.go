@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -88,6 +89,9 @@ func (h *History) Scan(scan *watch.Scan) error {
 	if err != nil {
 		return later(err)
 	}
+	if invariants.Enabled {
+		verifySources(sources, scan)
+	}
 	if len(sources) == 1 && sources[0].node == h.Feeds.r.cfg.NodeID && h.Here != nil {
 		return h.here(scan.Spans, scan.After, scan.UpTo, scan.Pick, scan.Take)
 	}
@@ -98,6 +102,7 @@ func (h *History) Scan(scan *watch.Scan) error {
 // left and its position is the lowest.
 func (h *History) merge(sources []*source, scan *watch.Scan) error {
 	page := page{upTo: scan.UpTo, needs: scan.Needs, revisions: scan.Revisions}
+	var last mvcc.Place
 	for len(sources) > 0 {
 		first := slices.MinFunc(sources, func(a, b *source) int { return comparePlaces(a.head(), b.head()) })
 		if len(first.events) == 0 {
@@ -110,6 +115,9 @@ func (h *History) merge(sources []*source, scan *watch.Scan) error {
 			}
 			page.revisions = 0 // the estimate was too low
 			continue
+		}
+		if invariants.Enabled {
+			last = verifyNext(first.head(), last, sources, scan)
 		}
 		e := first.events[0]
 		first.events = first.events[1:]
@@ -227,6 +235,9 @@ func (h *History) read(s *source, p page) error {
 		return later(err)
 	case slices.ContainsFunc(part.Pending, p.needs):
 		return later(mvcc.ErrPending)
+	}
+	if invariants.Enabled {
+		verifyPage(part, s.next)
 	}
 	s.events, s.next = part.Events, part.Next
 	return nil

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/extension"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -123,6 +124,9 @@ func (v *view) Prefetch(spans []mvcc.Access) {
 			v.points[string(b.keys[j])] = kv
 		}
 	}
+	if invariants.Enabled {
+		v.verifyPoints(batches)
+	}
 }
 
 // PrefetchHeads is Prefetch for a reader that looks at no value. From now on, Get omits those of remote keys.
@@ -148,6 +152,9 @@ func (v *view) scanKeys(keys [][]byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 		}
 		if err != nil {
 			return err
+		}
+		if invariants.Enabled {
+			verifyVersions([][]byte{key}, []*mvccpb.KeyValue{kv})
 		}
 		if kv == nil {
 			continue
@@ -208,6 +215,9 @@ func (v *view) Heads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
 	}
 	for _, b := range batches {
 		heads = append(heads, b.versions...)
+	}
+	if invariants.Enabled {
+		verifyVersions(keys, heads)
 	}
 	return heads, nil
 }

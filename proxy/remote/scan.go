@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/extension"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -90,6 +91,8 @@ type scan struct {
 // fetch is a chunk that is under way.
 type fetch struct {
 	done chan struct{}
+	// span is what was asked for.
+	span rangepb.Span
 	scanChunk
 	err error
 }
@@ -109,7 +112,7 @@ func (f *fetch) await(pacer mvcc.Pacer) {
 // begin asks for the rows of a part in a span. The chunks of later parts are not paced, so that
 // a list of many small ranges does not wait once for each.
 func (s *scan) begin(p *part, span rangepb.Span, maxBytes uint32, paced bool) *fetch {
-	f := &fetch{done: make(chan struct{})}
+	f := &fetch{done: make(chan struct{}), span: span}
 	op := &rangepb.ReadOp{
 		Span:     &rangepb.KeySpan{Start: span.Start, End: span.End},
 		KeysOnly: s.opt.KeysOnly, Plain: s.opt.Plain, Descending: s.opt.Descending,
@@ -193,12 +196,16 @@ func (s *scan) visit(i int, fn func(*mvccpb.KeyValue) (bool, error)) (more bool,
 	next := s.first[i]
 	s.first[i] = nil
 	size := 0
+	rest := unreadKeys{span: clip}
 	for next != nil {
 		f := next
 		next = nil
 		f.await(s.opt.Pacer)
 		if f.err != nil {
 			return false, f.err
+		}
+		if invariants.Enabled {
+			rest.verifyChunk(f, s.opt.Descending)
 		}
 		s.noteOmitted(&f.scanChunk)
 		size += f.size + int(f.omittedBytes)
@@ -216,6 +223,9 @@ func (s *scan) visit(i int, fn func(*mvccpb.KeyValue) (bool, error)) (more bool,
 			s.bounded = false
 			next = s.begin(p, f.rest(clip), s.v.r.cfg.ChunkBytes, true)
 		}
+	}
+	if invariants.Enabled {
+		rest.verifyNone()
 	}
 	s.widen(size)
 	return true, nil

@@ -11,6 +11,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -90,6 +91,8 @@ type view struct {
 	// counted has the last count of each range elsewhere. A wide delete counts its whole span and then
 	// each range again, which must not cost a round trip for each.
 	counted map[uint64]spanCount
+	// answered is kept only in the invariants build.
+	answered answeredCounts
 }
 
 type spanCount struct {
@@ -235,10 +238,16 @@ func (v *view) Count(start, end []byte) (int64, error) {
 			return err
 		}
 		counts[i] = max(out.Results[0].GetCount(), 0)
+		if invariants.Enabled {
+			v.answered.note(v.rev, clip, counts[i])
+		}
 		return nil
 	})
 	if err != nil {
 		return 0, err
+	}
+	if invariants.Enabled {
+		v.verifyCounts(parts, span, counts)
 	}
 	var n int64
 	for i, c := range counts {

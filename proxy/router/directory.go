@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/btree"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -149,6 +150,9 @@ func (d *Directory) Newer(hints []*rangepb.RangeDescriptor) *Directory {
 	n, err := d.with(fresh, nil)
 	if err != nil {
 		return d
+	}
+	if invariants.Enabled {
+		verifyHinted(n, d)
 	}
 	return n
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -28,6 +29,9 @@ type leaseLookup struct {
 
 func (k *leaseLookup) fetch(ranges Ranges, limit int) error {
 	some, next, err := ranges.LeaseKeys(k.lease, k.piece, limit)
+	if invariants.Enabled && err == nil {
+		k.verifyPage(some, next)
+	}
 	k.keys, k.piece.Start, k.done = append(k.keys, some...), next, len(next) == 0
 	return err
 }
@@ -48,6 +52,7 @@ func (l Leasing) eachKeys(leases []int64, pieces []rangepb.Piece, f func(lease i
 		}
 	}
 	all := len(leases) * len(pieces)
+	pairs := leasePairs{leases: leases, pieces: pieces}
 	for from := 0; from < all; from += leaseLookupsAtOnce {
 		lookups := make([]leaseLookup, min(leaseLookupsAtOnce, all-from))
 		for i := range lookups {
@@ -65,10 +70,16 @@ func (l Leasing) eachKeys(leases []int64, pieces []rangepb.Piece, f func(lease i
 					return err
 				}
 			}
+			if invariants.Enabled {
+				pairs.verifyNext(k)
+			}
 			if err := f(k.lease, k.keys); err != nil {
 				return err
 			}
 		}
+	}
+	if invariants.Enabled {
+		pairs.verifyNoneLeft()
 	}
 	return nil
 }
@@ -94,6 +105,9 @@ func (l Leasing) localKeys(leases []int64, pieces []rangepb.Piece) (found [][][]
 			}
 			if err != nil || next != nil || size > maxTogetherBytes {
 				return cmp.Or(err, ErrManyKeys)
+			}
+			if invariants.Enabled {
+				verifyOneLookup(lease, pieces, keys, next, outside)
 			}
 			found[i] = slices.DeleteFunc(keys, outside)
 		}

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -88,6 +89,9 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 				}
 				resp.Count += rest
 			}
+		}
+		if invariants.Enabled {
+			s.plain.verifyChunk(req, resp, last)
 		}
 		size := proto.Size(resp)
 		pause(s.pacer)
@@ -180,6 +184,8 @@ type stream struct {
 	pacer mvcc.Pacer
 	// reserved holds the memory of the next chunk.
 	reserved *Share
+	// plain is kept only in the invariants build.
+	plain plainStream
 }
 
 // readAt is Router.readAt for a part of the stream, which holds so many bytes of rows. A stream that
@@ -243,6 +249,9 @@ func (s *stream) read(ctx context.Context, keys int64) (chunk, error) {
 		})
 		if err != nil {
 			return chunk{}, err
+		}
+		if invariants.Enabled {
+			s.plain.verifyRead(s.req, keysOf(segment), s.rev, c.kvs[len(kvs):], c.more)
 		}
 		s.permit = placementpb.Unchecked // the revision is pinned
 		switch {

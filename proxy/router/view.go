@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/extension"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -34,6 +35,9 @@ func prefetch(v mvcc.OpenView, spans []mvcc.Access) {
 // these need not cross the network.
 func prefetchFor(v mvcc.OpenView, req *mvcc.Request, spans []mvcc.Access) {
 	if p, ok := v.(extension.Prefetcher); ok && req.Txn != nil && !readsValues(req.Txn) {
+		if invariants.Enabled {
+			verifyIgnoresValues(req.Txn)
+		}
 		p.PrefetchHeads(spans)
 		return
 	}

@@ -250,6 +250,10 @@ func (h *Hub) Step() {
 		h.shed(h.buffer.half())
 	}
 	h.answerProgress()
+	if invariants.Enabled {
+		h.verifyQueuedBytes()
+		h.verifyUnfollowed()
+	}
 }
 
 // eachTouched calls fn for the watchers that were touched, those of a stream
@@ -290,6 +294,9 @@ func (h *Hub) emit(w *watcher) {
 			h.fallBehind(w, pos)
 		} else { // a deletion of a span came in the same dispatch
 			w.pos = max(pos, w.min-1)
+		}
+		if invariants.Enabled {
+			w.verifyResumesAt(events[0].revision)
 		}
 		return
 	}

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -260,6 +261,9 @@ func (s *Stream) push(r *Response, force bool) bool {
 	}
 	if r.NumEvents() > 0 {
 		s.newest = max(s.newest, r.lastRevision())
+	}
+	if invariants.Enabled {
+		s.verifyQueued(r)
 	}
 	r.bytes = responseOverhead + eventReference*len(r.events)
 	for _, e := range r.events {

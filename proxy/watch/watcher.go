@@ -3,6 +3,8 @@ package watch
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // watcher is one watch of one stream.
@@ -54,6 +56,8 @@ type watcher struct {
 	sent bool
 	// batch collects the events of the dispatch under way.
 	batch []*event
+	// queued is the revision of its last queued event. Only the invariants build keeps it.
+	queued int64
 }
 
 func (w *watcher) wants(e *event) bool { return e.revision >= w.min && w.wantsKind(e.delete) }
@@ -120,6 +124,9 @@ func (r *Response) message(m *mvccpb.Event, e *event, previous PreviousReader) (
 	m.Kv, m.Type = e.kv, eventType(e.delete)
 	if r.wantsPrevious(e) {
 		m.PrevKv, err = e.previousKV(previous)
+		if invariants.Enabled {
+			r.verifyPrevious(e, m.PrevKv)
+		}
 	}
 	return err
 }

@@ -14,6 +14,8 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // Service is a gRPC service with what its server does around each unary call.
@@ -140,6 +142,9 @@ func (d *direct) call(caller context.Context, handler grpc.MethodHandler, reques
 	}
 	md, _ := metadata.FromOutgoingContext(caller)
 	c := &call{ctx: metadata.NewIncomingContext(ctx, md), handler: handler, request: request, done: make(chan error), abandoned: caller.Done()}
+	if invariants.Enabled {
+		d.verifyContext(c.ctx, caller)
+	}
 	select {
 	case d.work <- c:
 	default:
