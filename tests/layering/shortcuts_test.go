@@ -35,6 +35,9 @@ func TestEveryShortcutNamesATestThatExists(t *testing.T) {
 			if len(names) == 0 {
 				t.Errorf("%s: name the test that crosses this shortcut: %s", page, row)
 			}
+			if strings.HasSuffix(row, "| |") {
+				t.Errorf("%s: name the check of this shortcut, or say why it needs none: %s", page, row)
+			}
 			for _, name := range names {
 				if !exists[name] {
 					t.Errorf("%s names %s, which does not exist: name the test that crosses its shortcut now", page, name)
