@@ -43,6 +43,7 @@ func TestABatchOfNewKeysFindsTheOneThatExists(t *testing.T) {
 
 func TestSortedWritesOfAnOverlayReadAsItsTree(t *testing.T) {
 	base, rng := newHistory(t).s.Latest(), rand.New(rand.NewPCG(1, 2))
+	base.s.damaged.Store(true) // No evaluation would make these effects, so their counts are not the store's.
 	quick, plain, most := NewOverlay(), NewOverlay(), 0
 	for rev := int64(100); rev < 700; rev++ {
 		effs, key := make([]Effect, minSortedEffects-1+rng.IntN(4)), rng.IntN(150)
