@@ -25,6 +25,7 @@ const module = "github.com/hawser-kv/hawser"
 // "must never". A "+" is an exception from that.
 //
 // A shared leaf needs no mention if the package could make all of the leaf's imports itself.
+// Any package may import internal/process/invariants.
 //
 // proxy, range and placement never import each other: they share messages in
 // proto and interfaces that each declares for itself; cmd/node wires them.
@@ -84,7 +85,7 @@ internal/process/fatal                                                     !net
 internal/process/inprocess
 internal/process/invariants                                                !time !net
 internal/process/starts                                                    !time !net !os
-internal/storage/extsort internal/process/invariants                       !time !net !os
+internal/storage/extsort                                                   !time !net !os
 internal/storage/gc    mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/storage/mismatch                                                  !time !net !os
 internal/storage/outline                                                   !time !net !os
@@ -95,7 +96,7 @@ internal/tenancy/bulkload                                                  !net 
 internal/tenancy/cutover proto/placementpb                                 !time !net !os !google.golang.org/grpc
 internal/tenancy/departure proto/placementpb                               !time !net !os !google.golang.org/grpc
 internal/tenancy/floors internal/storage/gc proto/placementpb              !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-internal/tenancy/history internal/process/invariants mvcc proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/tenancy/history mvcc proto/placementpb proto/rangepb              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/tenancy/hold  proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/tenancy/importmark                                                !time !net !os !google.golang.org/grpc
 internal/tenancy/leaseid                                                   !time !net !os !google.golang.org/grpc
@@ -140,7 +141,7 @@ placement/auth/authtext placement/auth proto/placementpb                   !time
 placement/lease        internal/process/invariants -                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/meta         internal/tenancy/floors durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 placement/control      internal/capacity/load internal/feature space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/sequencer    internal/process/invariants internal/tenancy/hold internal/tenancy/floors internal/feature placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/sequencer    internal/tenancy/hold internal/tenancy/floors internal/feature placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/contact      -  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/catchup      internal/extension placement/contact placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/expiry       -  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -172,7 +173,7 @@ backup/scratch         internal/storage/unlinked                           !time
 proxy/internal/spill   backup/scratch proxy/internal/fairshare             !time !net !go.etcd.io/raft/v3
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/remote           internal/extension proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/router           internal/process/invariants proto/depositpb internal/deposit internal/storage/gc internal/extension internal/codec/kvcodec internal/feature proxy/internal/spill proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/router           proto/depositpb internal/deposit internal/storage/gc internal/extension internal/codec/kvcodec internal/feature proxy/internal/spill proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/tenant           proxy/internal/spill mvcc proto/placementpb         !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/userlimit        proxy/userlimit/internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -310,7 +311,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 		}
 		return "", false
 	}
-	if matchesAny(r.allowed, ours) {
+	if matchesAny(r.allowed, ours) || ours == "internal/process/invariants" {
 		return "", false
 	}
 	refused := func(imported string) bool {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // faultyFile counts reads, and fails the one with the number failing.
@@ -43,12 +44,16 @@ func TestAResponseIsReadAsItIsSentAndIsWholeOrUndecodable(t *testing.T) {
 		t.Fatalf("%d bytes became %v", content.Len(), spilled)
 	}
 	for failing := range blocks + 1 {
-		file := &faultyFile{ReaderAt: bytes.NewReader(content.Bytes()), failing: failing}
+		file := &faultyFile{ReaderAt: bytes.NewReader(content.Bytes())}
 		released := make(chan bool, 2)
 		buffers, err := Encode(spilled, file, func() { released <- true })
 		if err != nil {
 			t.Fatal(err)
 		}
+		if invariants.Enabled { // Its check has read the file.
+			file.reads = 0
+		}
+		file.failing = failing
 		reader := buffers.Reader()
 		buffers.Free()
 		if file.reads > 1 || len(released) > 0 {
