@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 )
@@ -59,6 +60,9 @@ type Catalog struct {
 	Backups []*Backup
 	// Strays are the files that have the suffix of a backup file, but not the name of one.
 	Strays []string
+
+	// now is when the directory was read.
+	now time.Time
 }
 
 // List reads the summaries of all files of a directory. Errors: ErrNotCovered if it has no backup.
@@ -74,7 +78,7 @@ func (l Location) List() (*Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Catalog{Strays: strays}
+	c := &Catalog{Strays: strays, now: l.now()}
 	for _, i := range rank(extents).order {
 		b, err := chains[i].load()
 		if err != nil {

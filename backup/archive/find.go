@@ -14,10 +14,10 @@ func (l Location) Find(s Selector) (*Point, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := new(Catalog)
+	c := &Catalog{now: l.now()}
 	for _, i := range rank(extents).order {
 		b := chains[i].outline(extents[i])
-		if len(b.Files) == 0 || !s.Time.IsZero() && !b.Files[0].Time.After(s.Time) && b.Last().Time.After(s.Time) {
+		if len(b.Files) == 0 || !s.Time.IsZero() && !b.endsShowDates(s.Time, c.now.Add(dateSlack)) {
 			if err := b.complete(); err != nil {
 				return nil, err
 			}

@@ -86,6 +86,9 @@ type Summary struct {
 	// Interval is how often the cluster that wrote the file adds one. A file made by hand repeats
 	// its predecessor's, so it is 0 only where no backup was scheduled.
 	Interval time.Duration `json:"interval_ns,omitempty"`
+	// DatesInOrder marks an increment up to which no file of its backup is dated before its parent. Releases
+	// up to 0.7.0 do not set it, so without it the dates must be read.
+	DatesInOrder bool `json:"dates_in_order,omitempty"`
 	// OfTenant marks a full backup that a tenant's user took, whose keys lack the tenant's prefix.
 	OfTenant bool `json:"of_tenant,omitempty"`
 }

@@ -47,11 +47,12 @@ func (p *Point) FindTTLs(ctx context.Context, ids []int64) (map[int64]int64, err
 	return found, search(others, false)
 }
 
-// otherFiles returns the other files that may have a lease of the point, by their distance in time.
+// otherFiles returns the other files that may have a lease of the point, by their distance in revisions.
 // A full backup lists all leases, so they are those of the point's own backup, of its two neighbours,
 // and of the backups that were running at its revision.
 func (p *Point) otherFiles() (others []*File, _ error) {
 	at := p.position()
+	earlier := 0
 	for i, b := range p.directory {
 		e := b.extent
 		running := e.last != nil && e.first.Revision <= p.Revision && p.Revision <= e.last.Revision
@@ -65,9 +66,12 @@ func (p *Point) otherFiles() (others []*File, _ error) {
 		} else {
 			others = append(others, b.Files...)
 		}
+		if i < at {
+			earlier = len(others)
+		}
 	}
-	slices.SortStableFunc(others, func(a, b *File) int {
-		return cmp.Compare(a.Time.Sub(p.File().Time).Abs(), b.Time.Sub(p.File().Time).Abs())
-	})
+	slices.Reverse(others[:earlier]) // Of the files with one revision, the nearest comes first.
+	distance := func(f *File) int64 { return max(f.Revision-p.File().Revision, p.File().Revision-f.Revision) }
+	slices.SortStableFunc(others, func(a, b *File) int { return cmp.Compare(distance(a), distance(b)) })
 	return others, nil
 }

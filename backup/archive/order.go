@@ -1,9 +1,11 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +24,8 @@ type extent struct {
 	first, last *Summary
 	// unread is why a file that may be intact was passed over. The backup may then end later than last.
 	unread error
+	// merged is true if the location shows that a number was given out twice, in several directories.
+	merged bool
 }
 
 func numberOf(id string) int {
@@ -65,17 +69,23 @@ func extentsOf(chains []chain) (all []extent, _ error) {
 		}
 		all = append(all, e)
 	}
+	if slices.Contains(slices.Collect(maps.Values(ownersOf(all))), "") {
+		for i := range all {
+			all[i].merged = true
+		}
+	}
 	return all, nil
 }
 
 // claims reports whether two of the revision, the time and the number say that e is newer than
-// other. Each alone can mislead: after a rollback, with a wrong clock, and in merged directories.
+// other. Each alone can mislead: after a rollback, with a wrong clock, and in merged directories. The
+// first two can mislead together, so they overrule the number only in a directory that is known to be merged.
 func (e extent) claims(other extent) bool {
 	a, b := e.last, other.last
 	higher := a.ClusterID == b.ClusterID && a.Revision >= b.Revision
 	numbered := e.number > other.number
 	switch {
-	case higher && a.Time.After(b.Time):
+	case higher && a.Time.After(b.Time) && (numbered || e.merged):
 		return true
 	case a.ClusterID == b.ClusterID && a.Lineage == b.Lineage:
 		return higher && numbered
@@ -113,7 +123,12 @@ func rank(all []extent) (r ranking) {
 			unknown = append(unknown, i)
 		}
 	}
-	slices.SortStableFunc(known, func(i, j int) int { return all[i].last.Time.Compare(all[j].last.Time) })
+	slices.SortStableFunc(known, func(i, j int) int {
+		if all[i].merged {
+			return all[i].last.Time.Compare(all[j].last.Time)
+		}
+		return cmp.Compare(all[i].number, all[j].number)
+	})
 	// Correct the order where clocks differed. supersedes is only a partial order, so no sort can.
 	for i := range known {
 		for j := i; j > 0 && all[known[j-1]].supersedes(all[known[j]]); j-- {
@@ -133,7 +148,16 @@ func rank(all []extent) (r ranking) {
 // successors returns a test of whether a backup was followed by another in its own directory: the
 // next number exists, and nothing shows that its own number was given out twice.
 func successors(all []extent) func(extent) bool {
-	present, owners := make(map[int]bool), make(map[int]string)
+	present, owners := make(map[int]bool), ownersOf(all)
+	for _, e := range all {
+		present[e.number] = true
+	}
+	return func(e extent) bool { return present[e.number+1] && owners[e.number] == e.id }
+}
+
+// ownersOf returns the ID that has each number, among the backups and their lineages, or "" if several have it.
+func ownersOf(all []extent) map[int]string {
+	owners := make(map[int]string)
 	own := func(id string) {
 		if owner, taken := owners[numberOf(id)]; !taken {
 			owners[numberOf(id)] = id
@@ -142,12 +166,12 @@ func successors(all []extent) func(extent) bool {
 		}
 	}
 	for _, e := range all {
-		present[e.number] = true
-		if own(e.id); e.last != nil {
+		own(e.id)
+		if e.last != nil && numberOf(e.last.Lineage) > 0 {
 			own(e.last.Lineage)
 		}
 	}
-	return func(e extent) bool { return present[e.number+1] && owners[e.number] == e.id }
+	return owners
 }
 
 // newest returns the position of the newest extent, or of one without summaries that may be the

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -91,7 +92,7 @@ func (c *Catalog) find(s Selector) (*Point, error) {
 	case s.Revision != 0:
 		return atRevision(backups, s.Revision)
 	case !s.Time.IsZero():
-		return atTime(backups, s.Time)
+		return atTime(backups, s.Time, cmp.Or(c.now, time.Now()))
 	}
 	b, err := (&Catalog{Backups: backups}).Newest()
 	switch {
@@ -147,12 +148,23 @@ func atRevision(backups []*Backup, revision int64) (*Point, error) {
 	return nil, notCovered("for revision %d", revision)
 }
 
-// atTime returns the newest file that is not later than t.
-func atTime(backups []*Backup, t time.Time) (*Point, error) {
+// atTime returns the newest file that was saved at or before t.
+func atTime(backups []*Backup, t, now time.Time) (*Point, error) {
+	// saved counts the files of each backup that were.
+	saved := make(map[string]int)
+	for _, all := range timelinesOf(backups) {
+		files, err := all.upTo(t, now)
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range files {
+			saved[f.Backup]++
+		}
+	}
 	var cut Catalog
 	for _, b := range backups {
-		if b = b.upTo(t); b != nil {
-			cut.Backups = append(cut.Backups, b)
+		if saved[b.ID] > 0 || len(b.Files) == 0 {
+			cut.Backups = append(cut.Backups, b.asOf(t, saved[b.ID]))
 		}
 	}
 	if len(cut.Backups) == 0 {
@@ -161,17 +173,13 @@ func atTime(backups []*Backup, t time.Time) (*Point, error) {
 	return cut.find(Selector{})
 }
 
-// upTo returns the backup as it was at t, or nil if it had not begun.
-func (b *Backup) upTo(t time.Time) *Backup {
+// asOf returns the backup as it was at t, when it had so many of its files. Its problem stays if the
+// damaged file may have been saved by then.
+func (b *Backup) asOf(t time.Time, files int) *Backup {
 	cut := *b
-	switch later := slices.IndexFunc(b.Files, func(f *File) bool { return f.Time.After(t) }); {
-	case later == 0:
-		return nil
-	case later > 0:
-		cut.Files, cut.Problem = b.Files[:later], nil
+	if files < len(b.Files) || files > 0 && b.Last().Time.Equal(t) {
+		cut.Files, cut.Problem = b.Files[:files], nil
 		cut.extent.last = &cut.Last().Summary
-	case len(b.Files) > 0 && b.Last().Time.Equal(t):
-		cut.Problem, cut.extent.last = nil, &b.Last().Summary
 	}
 	return &cut
 }

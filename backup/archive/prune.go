@@ -7,12 +7,16 @@ import (
 	"time"
 )
 
+// pruneSlack is how far in the future a date must be before Prune takes it for wrong, and not its own clock.
+const pruneSlack = time.Hour
+
 // Prune removes the backups of a cluster that no restore of a time from before on needs, and returns
 // their IDs. Cluster 0 means all. A backup goes only if a newer one of its lineage had begun by then
 // and is intact, which Prune checks by reading all of it. So a cluster that starts again empty never
-// removes what its predecessor left. Prune decrypts nothing, and may run beside a Writer. Errors:
-// ErrDamaged if a backup stays because the newer ones are corrupt, or the error of a file that could
-// not be read, whose backup stays.
+// removes what its predecessor left. A date that is behind that of an earlier file does not show when
+// a backup began. Prune decrypts nothing, and may run beside a Writer. Errors: ErrDamaged if a backup
+// stays because the newer ones are corrupt, or the error of a file that could not be read, whose
+// backup stays.
 func (d *Dir) Prune(before time.Time, clusterID uint64) (removed []string, _ error) {
 	chains, _, err := d.location.scan()
 	if errors.Is(err, ErrNotCovered) || err == nil && len(chains) == 1 {
@@ -33,15 +37,25 @@ func (d *Dir) Prune(before time.Time, clusterID uint64) (removed []string, _ err
 		}
 		return foreign || e.last == nil || e.unread != nil
 	})
+	present := d.location.now().Add(pruneSlack)
 	gone := make(map[int]bool)
+	var behind map[string]bool
 	for at := len(order) - 1; at > 0; at-- {
 		keeper := extents[order[at]]
 		older := slices.DeleteFunc(slices.Clone(order[:at]), func(i int) bool {
 			last := extents[i].last
 			return gone[i] || last.Lineage != keeper.last.Lineage || last.ClusterID != keeper.last.ClusterID ||
-				!keeper.supersedes(extents[i]) || last.Time.After(before)
+				!keeper.supersedes(extents[i]) || last.Time.After(before) && !last.Time.After(present)
 		})
 		if gone[order[at]] || keeper.first.Time.After(before) || len(older) == 0 {
+			continue
+		}
+		if behind == nil {
+			if behind, err = begunBehind(chains, extents, present); err != nil {
+				return nil, err
+			}
+		}
+		if behind[keeper.id] {
 			continue
 		}
 		if err := chains[order[at]].checkDigests(); errors.Is(err, ErrDamaged) {
@@ -61,6 +75,33 @@ func (d *Dir) Prune(before time.Time, clusterID uint64) (removed []string, _ err
 		}
 	}
 	return removed, problem
+}
+
+// begunBehind returns the IDs of the backups whose full backup is dated before a file that precedes it.
+func begunBehind(chains []chain, extents []extent, present time.Time) (map[string]bool, error) {
+	var backups []*Backup
+	for i, e := range extents {
+		if e.last == nil || e.unread != nil {
+			continue
+		}
+		b := chains[i].outline(e)
+		if !b.endsShowDates(present.Add(dateSlack)) {
+			// If a file cannot be read, the ends must do. Prune reports that only for a backup that it needs.
+			if err := b.complete(); errors.Is(err, ErrUnavailable) {
+				return nil, err
+			}
+		}
+		backups = append(backups, b)
+	}
+	behind := make(map[string]bool)
+	for _, files := range timelinesOf(backups) {
+		for i, rival := range files.behind(present) {
+			if rival != nil && files[i].Sequence == 0 {
+				behind[files[i].Backup] = true
+			}
+		}
+	}
+	return behind, nil
 }
 
 // checkDigests reads all files of the chain.

@@ -196,6 +196,7 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 		p := parent.File
 		started, s.Interval = parent.Started, p.Interval
 		s.Backup, s.Sequence, s.Parent, s.Lineage, s.After, old = p.Backup, p.Sequence+1, p.digest, p.Lineage, p.Revision, parent.State
+		s.DatesInOrder = p.datesInOrder() && !s.Time.Before(p.Time)
 		w.backup, w.sequence = s.Backup, s.Sequence
 		for _, witness := range p.Witnesses {
 			w.witnesses = w.witnesses.offer(witness)

@@ -83,12 +83,13 @@ func Create(ctx context.Context, path string, opts Options) error {
 	if err != nil {
 		return err
 	}
-	dir, err := archive.Location{Store: store, Recipients: opts.Recipients}.Lock()
+	expiry := &pruner{retention: opts.Retention, report: opts.Pruned}
+	dir, err := archive.Location{Store: store, Recipients: opts.Recipients, Now: func() time.Time { return expiry.date }}.Lock()
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	expiry := &pruner{dir: dir, retention: opts.Retention, report: opts.Pruned}
+	expiry.dir = dir
 	defer expiry.wait(storeCtx)
 	defer endCalls()
 	j := &job{Options: opts, dir: dir, cluster: cluster, holder: holderOf(path)}

@@ -18,8 +18,9 @@ type pruner struct {
 	retention time.Duration
 	report    func(removed []string, err error)
 
-	started time.Time
-	expiry  clusterclock.Expiry
+	// started is when the last pruning began, and date is the cluster's date then.
+	started, date time.Time
+	expiry        clusterclock.Expiry
 	// running is nil while there is no pruning.
 	running chan pruned
 }
@@ -38,6 +39,7 @@ func (p *pruner) poll(ctx context.Context, clusterID uint64, date time.Time) {
 		return
 	}
 	p.started, p.running = time.Now(), make(chan pruned, 1)
+	p.date = date
 	go func(result chan<- pruned, before time.Time) {
 		removed, err := p.dir.Prune(before, clusterID)
 		result <- pruned{removed, err}
