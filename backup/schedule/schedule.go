@@ -32,6 +32,8 @@ const (
 	minPause = time.Second
 	// maxPrunePause is the longest time between two looks for expired backups.
 	maxPrunePause = time.Hour
+	// maxDateJump is how far the date may jump before a backup is taken at once, so that its age is right again.
+	maxDateJump = time.Minute
 	// holder owns the hold of the scheduled backups.
 	holder = "scheduled backup"
 )
@@ -96,6 +98,8 @@ type term struct {
 	began    time.Time
 	revision int64
 	file     string
+	// beganDate is what the date was at began.
+	beganDate time.Time
 	// promised is the interval that the last file records, or 0. A waiting cluster relies on it.
 	promised time.Duration
 	// After a failure, pause is not 0 and the next backup begins at retry.
@@ -150,7 +154,7 @@ func (s *scheduler) step(t *background.Task) time.Duration {
 	if state := s.cfg.Progress.State(); !proto.Equal(state.After(m.report, s.cfg.NodeID), state) {
 		s.cfg.Report(m.report)
 	}
-	switch wait := s.due(policy).Sub(now); {
+	switch wait := s.due(policy, now).Sub(now); {
 	case s.attempt != nil:
 	case m.prunable && policy.Retention > 0 && now.Sub(m.pruned) >= min(policy.Retention/4, maxPrunePause):
 		s.prune(t, policy)
@@ -173,10 +177,14 @@ func (s *scheduler) tendHold(policy placementpb.BackupPolicy) {
 	}
 }
 
-// due returns when the next backup begins. A floor beyond the last one brings it forward only as far as
-// its hold needs, because some tenant may compact in every second.
-func (s *scheduler) due(policy placementpb.BackupPolicy) time.Time {
+// due returns when the next backup begins. A jump of the date brings it forward. A floor beyond the last
+// one does so only as far as its hold needs, because some tenant may compact in every second.
+func (s *scheduler) due(policy placementpb.BackupPolicy, now time.Time) time.Time {
 	m := s.term
+	expected := m.beganDate.Add(now.Sub(m.began))
+	if m.pause == 0 && clusterclock.Convert(s.cfg.Date, now).Sub(expected).Abs() > maxDateJump {
+		return m.began.Add(min(policy.Interval, minPause))
+	}
 	due := m.due(policy, s.cfg.Progress.compacted.Load())
 	if s.cfg.Holds == nil || m.pause > 0 || s.cfg.HighestFloor() <= m.revision {
 		return due
@@ -210,7 +218,7 @@ func (s *scheduler) follow(policy placementpb.BackupPolicy, now time.Time) {
 	}
 	// A new writer keeps its predecessor's rhythm, unless the date was set back.
 	if last := time.UnixMilli(state.GetSuccessUnixMs()); old == nil && state.GetError() == "" && !last.After(date) {
-		s.term.began = clusterclock.Local(last, date, now)
+		s.term.began, s.term.beganDate = clusterclock.Local(last, date, now), last
 	}
 }
 
@@ -245,6 +253,7 @@ func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) 
 	m, began, own := s.term, t.Now(), s.term.file
 	m.began, m.prunable = began, false
 	date := clusterclock.Convert(s.cfg.Date, began)
+	m.beganDate = date
 	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
 		file, err := m.writer.backUp(ctx, t, policy, own, date)
 		return func(now time.Time) {
@@ -270,9 +279,10 @@ func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) 
 func (s *scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
 	m, began := s.term, t.Now()
 	m.pruned, m.prunable = began, false
-	before := m.expiry.Cutoff(clusterclock.Convert(s.cfg.Date, began), began, policy.Retention)
+	date := clusterclock.Convert(s.cfg.Date, began)
+	before := m.expiry.Cutoff(date, began, policy.Retention)
 	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
-		err := m.writer.prune(ctx, t, before)
+		err := m.writer.prune(ctx, t, before, date)
 		return func(time.Time) {
 			if m.pruneErr = ""; err != nil {
 				m.pruneErr = "cannot remove expired backups: " + errorText(err)

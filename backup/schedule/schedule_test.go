@@ -34,6 +34,12 @@ type emptyCluster struct {
 	cutOff, deaf atomic.Bool
 	// listed counts the files in all its listings.
 	listed atomic.Int64
+	// ahead is how far its date is ahead of the fake clock.
+	ahead atomic.Int64
+}
+
+func (c *emptyCluster) date(now time.Time) time.Time {
+	return now.Round(0).Add(time.Duration(c.ahead.Load()))
 }
 
 type countingStore struct {
@@ -64,7 +70,7 @@ func startEmptyClusterEvery(t *testing.T, id uint64, bucket *memstore.Bucket, in
 		return nil
 	})
 	Start(g, Config{
-		NodeID: 1, Progress: &c.progress, Leads: func() bool { return !c.follows.Load() }, Logger: zap.NewNop(),
+		NodeID: 1, Progress: &c.progress, Leads: func() bool { return !c.follows.Load() }, Date: c.date, Logger: zap.NewNop(),
 		Policy: func() placementpb.BackupPolicy {
 			return placementpb.BackupPolicy{URL: "s3://bucket", Interval: time.Duration(c.interval.Load()), FullInterval: time.Hour, Retention: 2 * time.Hour}
 		},
@@ -91,7 +97,7 @@ func (c *emptyCluster) Invoke(_ context.Context, _ string, _, out any, _ ...grpc
 }
 
 func (c *emptyCluster) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
-	return &headerStream{header: &adminpb.BackupHeader{ClusterId: c.id, Revision: 1, Compacted: -1, UnixNanos: time.Now().UnixNano()}}, nil
+	return &headerStream{header: &adminpb.BackupHeader{ClusterId: c.id, Revision: 1, Compacted: -1, UnixNanos: c.date(time.Now()).UnixNano()}}, nil
 }
 
 type headerStream struct {

@@ -251,9 +251,10 @@ func backupOf(file string) string {
 }
 
 // prune removes this cluster's backups that no restore of a time from before on needs. It follows a
-// successful backUp.
-func (w *writer) prune(ctx context.Context, t *background.Task, before time.Time) error {
+// successful backUp. date is the cluster's.
+func (w *writer) prune(ctx context.Context, t *background.Task, before, date time.Time) error {
 	err := w.access.open(ctx, t, w.url, w.recipients, func(_ online.Cluster, location archive.Location) error {
+		location.Now = func() time.Time { return date }
 		dir, err := location.Lock()
 		if err != nil {
 			return err

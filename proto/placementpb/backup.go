@@ -111,13 +111,14 @@ func (s *BackupState) Of(url string) *BackupState {
 	return s
 }
 
-// Age returns the time since the last success or, without one, since the location was first used.
+// Age returns the time since the last success or, without one, since the location was first used. If the
+// date was set back beyond that, the age is unknown. It counts as the distance, since 0 would hide a stale backup.
 func (s *BackupState) Age(now time.Time) time.Duration {
 	since := s.GetSuccessUnixMs()
 	if since == 0 {
 		since = s.GetSinceUnixMs()
 	}
-	return max(now.Sub(time.UnixMilli(since)), 0)
+	return now.Sub(time.UnixMilli(since)).Abs()
 }
 
 // After returns the state that follows a node's report. A repeated report changes nothing. s may be
