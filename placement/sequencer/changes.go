@@ -23,6 +23,8 @@ type changes struct {
 	urgent uint64
 	// now: the next Ready brings every node's cut up to date.
 	now bool
+	// last: it does so although a planned transfer has begun.
+	last bool
 	// quietTicks counts the ticks since the change with the number ticked.
 	quietTicks int
 	ticked     uint64
@@ -67,6 +69,21 @@ func (c *changes) remove(x *ledger) {
 	e.prev, e.next = nil, nil
 	c.urgent = c.newest
 	c.removals = append(c.removals, removal{x.id, e.number})
+}
+
+// oweLastCuts has the next Ready bring every node a whole cut with the final R, if the sequencer was serving.
+// The successor raises the m of active ranges to that R, so no later cut could show a recovery that they were idle up to it.
+func (c *changes) oweLastCuts(serving bool, nodes []*node) {
+	c.last = serving
+	if !serving {
+		return
+	}
+	c.now = true
+	for _, n := range nodes {
+		if n.began && n.scope.whole < c.newest {
+			n.scope.wholeDue, c.sent = true, 0
+		}
+	}
 }
 
 func (c *changes) tick() {

@@ -12,10 +12,12 @@ func (s *Sequencer) Cut() { s.changes.now, s.proposals.due = true, true }
 // flushCuts sends the first cut of each session that has begun, and after Cut
 // what changed to every node (R6).
 func (s *Sequencer) flushCuts() {
-	if s.phase != serving {
+	c := &s.changes
+	last := c.last && s.phase == handingOver
+	c.last = false
+	if s.phase != serving && !last {
 		return
 	}
-	c := &s.changes
 	if c.sent == c.newest {
 		c.now = false
 		return

@@ -250,9 +250,9 @@ func (s *Sequencer) Confirmed(round uint64) {
 	}
 }
 
-// HandOver stops S on purpose without leaving a gap (R2): from now on nothing
-// is granted, answered or cut; when HandedOver says so, the bound is the last
-// revision handed out and leadership may move or the process may end.
+// HandOver stops the sequencer without leaving a gap (R2). From now on it grants and answers
+// nothing, and the next Ready has its last cuts. Once HandedOver says so, the bound is the last
+// revision that was granted, and leadership may move or the process may end.
 func (s *Sequencer) HandOver() {
 	switch s.phase {
 	case starting, serving:
@@ -260,6 +260,7 @@ func (s *Sequencer) HandOver() {
 			s.phase = handedOver
 			return
 		}
+		s.changes.oweLastCuts(s.phase == serving, s.sessions.order)
 		if s.fence.lifted() {
 			s.fast.clear() // nothing is granted any more, so the successor needs no fence
 		}
