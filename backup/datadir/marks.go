@@ -11,7 +11,7 @@ import (
 // marksPerTick bounds the rate at which marks are stored, to a few kilobytes a tick.
 const marksPerTick = 100
 
-// MarkWriter keeps a node's newest cut on disk, for a recovery.
+// MarkWriter keeps what a node's cuts have proven on disk, for a recovery.
 type MarkWriter struct {
 	Marks  *recovery.Marks
 	Engine *engine.Engine

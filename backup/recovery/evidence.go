@@ -74,6 +74,7 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 		return nil, err
 	}
 	e.doubtDeposedSources()
+	e.trustAppliedEntries()
 	e.stopBeforeLostDeposits()
 	e.readMarks()
 	e.countQuorums()
@@ -106,7 +107,8 @@ func (e *evidence) tile() {
 }
 
 // readFloors reads the GC thresholds. Removal keeps the newest state, so a threshold above a piece's last
-// change takes nothing that a revision from that change on needs.
+// change takes nothing that a revision from that change on needs. The source resolves past that change in
+// a failover, which its log shows.
 func (e *evidence) readFloors() error {
 	for _, p := range e.pieces {
 		if p.source == nil {
@@ -116,7 +118,8 @@ func (e *evidence) readFloors() error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.source.on.Dir, err)
 		}
-		e.floor, e.newest = max(e.floor, min(floor, p.resolved)), max(e.newest, floor)
+		e.floor = max(e.floor, p.source.unchangedSince(p.Span, min(floor, p.resolved)))
+		e.newest = max(e.newest, floor)
 	}
 	return nil
 }
@@ -241,6 +244,24 @@ func (e *evidence) doubtDeposedSources() {
 	}
 }
 
+// trustAppliedEntries ends the doubt about the entries of a source that another replica has applied. Two
+// logs that end in one term agree as far as both reach.
+func (e *evidence) trustAppliedEntries() {
+	type rangeTerm struct{ rangeID, lastTerm uint64 }
+	committed := make(map[rangeTerm]int64)
+	for _, s := range e.survivors {
+		for _, r := range s.replicas {
+			log := rangeTerm{r.applied.RangeId, r.lastTerm}
+			committed[log] = max(committed[log], r.appliedResolved)
+		}
+	}
+	for _, p := range e.pieces {
+		if r := p.source; r != nil && r.doubtfulFrom > 0 {
+			r.doubtfulFrom = max(r.doubtfulFrom, committed[rangeTerm{r.applied.RangeId, r.lastTerm}]+1)
+		}
+	}
+}
+
 // addDecided adds the effects of a range's step, or notes that their deposit is lost.
 func (e *evidence) addDecided(rangeID uint64, step *placementpb.Step) error {
 	effects, lost, err := e.deposits.effectsOf(rangeID, step)
@@ -279,6 +300,7 @@ func (e *evidence) readMarks() {
 				p.proven, p.behind = append(p.proven, quiet{m.last, s.cut}, m.before), max(p.behind, m.last)
 			}
 		}
+		e.readEarlierMarks(s)
 	}
 	for _, r := range e.meta.state.Ranges() {
 		for _, p := range e.pieces.of(r.Desc) {
@@ -290,6 +312,19 @@ func (e *evidence) readMarks() {
 			}
 			if p.behind = max(p.behind, r.Mark); !stored {
 				p.likely = append(p.likely, quiet{r.Mark, min(e.meta.state.Bound, e.unknownTxn-1)})
+			}
+		}
+	}
+}
+
+func (e *evidence) readEarlierMarks(s *survivor) {
+	// In any order: reach tries all intervals.
+	for id, marks := range s.earlier {
+		for _, m := range marks {
+			if d := e.descriptors[rangeEpoch{id, m.epoch}]; d != nil {
+				for _, p := range e.pieces.of(d) {
+					p.proven = append(p.proven, m.quiet)
+				}
 			}
 		}
 	}

@@ -34,14 +34,40 @@ type mark struct {
 	before quiet
 }
 
-// Marks follows a node's cuts, so that the newest can be stored. A stopped node's data alone cannot
-// tell an idle range from one that has fallen behind. The zero value is ready for concurrent use.
+// Marks follows a node's cuts, so that what they prove can be stored. A stopped node's data alone cannot
+// tell an idle range from one that has fallen behind. The zero value is ready for concurrent use, but
+// only one task may store.
 type Marks struct {
 	mu       sync.Mutex
 	revision int64
 	ranges   map[uint64]*mark
 	changed  bool
+	// earlier is by range. It is nil on a node that has stored no marks, because only Store prunes it.
+	earlier  map[uint64]*earlierMarks
+	replicas func(rangeID uint64) (resolved int64, held bool)
 	users    authMarker
+}
+
+// Load continues from the stored marks. It precedes the first cut. replicas reports whether the node has a
+// replica of a range, and what that has resolved. After an error, m works without the rows that it could not read.
+func (m *Marks) Load(r pebble.Reader, replicas func(rangeID uint64) (resolved int64, held bool)) error {
+	revision, marks, marksErr := readMarks(r)
+	earlier, earlierErr := readEarlier(r)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.revision, m.replicas = revision, replicas
+	if len(marks) > 0 || len(earlier) > 0 {
+		m.ranges = make(map[uint64]*mark, len(marks))
+		m.earlier = make(map[uint64]*earlierMarks, len(earlier))
+	}
+	for i := range marks {
+		m.ranges[marks[i].rangeID] = &marks[i]
+	}
+	// In any order: they go into a map.
+	for id, stored := range earlier {
+		m.earlier[id] = &earlierMarks{marks: slices.Clone(stored), stored: stored}
+	}
+	return errors.Join(marksErr, earlierErr)
 }
 
 // Users takes the node's auth state after a cut at a revision.
@@ -59,30 +85,81 @@ func (m *Marks) Cut(cut *placementpb.Cut) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	old := m.ranges
-	if cut.First || old == nil {
-		m.ranges = make(map[uint64]*mark, len(cut.Descriptors))
+	if cut.First || m.ranges == nil {
+		m.beginSubscription(cut)
 	}
 	for _, d := range cut.Descriptors {
-		one := old[d.RangeId]
-		if one == nil || one.epoch != d.Epoch {
-			one = &mark{rangeID: d.RangeId, epoch: d.Epoch}
+		if one := m.ranges[d.RangeId]; one == nil || one.epoch != d.Epoch {
+			m.retire(d.RangeId, !cut.First)
+			m.ranges[d.RangeId] = &mark{rangeID: d.RangeId, epoch: d.Epoch}
 		}
-		m.ranges[d.RangeId] = one
 	}
 	for _, id := range cut.Removed {
-		delete(m.ranges, id)
+		m.retire(id, true)
 	}
 	for _, said := range cut.Marks {
 		if one := m.ranges[said.RangeId]; one != nil && one.last != said.Revision {
-			if one.last != 0 && one.last < m.revision {
-				one.before = quiet{one.last, m.revision}
-			}
+			m.endInterval(one, quiet{one.last, m.revision}, !cut.First)
 			one.last, m.changed = said.Revision, true
 		}
 	}
 	m.changed = m.changed || cut.Revision != m.revision || len(cut.Descriptors) > 0 || len(cut.Removed) > 0
 	m.revision = cut.Revision
+}
+
+// beginSubscription retires the marks that a first cut does not continue: those of ranges that are gone,
+// and all if its revision is lower than the last.
+func (m *Marks) beginSubscription(cut *placementpb.Cut) {
+	if m.ranges == nil {
+		m.ranges = make(map[uint64]*mark, len(cut.Descriptors))
+	}
+	listed := make(map[uint64]bool, len(cut.Descriptors))
+	for _, d := range cut.Descriptors {
+		listed[d.RangeId] = true
+	}
+	// In any order: each range has its own earlier marks.
+	for id := range m.ranges {
+		if !listed[id] || cut.Revision < m.revision {
+			m.retire(id, !listed[id])
+		}
+	}
+}
+
+// endInterval makes an interval that has ended the one before. A planned transfer leaves no gap after the
+// previous one, so any number of them take no space.
+func (m *Marks) endInterval(one *mark, ended quiet, superseded bool) {
+	if e := m.earlier[one.rangeID]; e != nil && superseded {
+		e.supersede()
+	}
+	switch {
+	case ended.isEmpty():
+	case one.before.after <= ended.after && ended.after <= one.before.upTo:
+		one.before.upTo = max(one.before.upTo, ended.upTo)
+	default:
+		m.keep(one.rangeID, earlierMark{one.epoch, one.before, superseded})
+		one.before = ended
+	}
+}
+
+// retire moves the intervals of a range's mark, if it has one, to its earlier marks.
+func (m *Marks) retire(rangeID uint64, superseded bool) {
+	one := m.ranges[rangeID]
+	if one == nil {
+		return
+	}
+	m.endInterval(one, quiet{after: one.last, upTo: m.revision}, superseded)
+	m.keep(rangeID, earlierMark{one.epoch, one.before, superseded})
+	delete(m.ranges, rangeID)
+}
+
+func (m *Marks) keep(rangeID uint64, earlier earlierMark) {
+	if m.earlier == nil || earlier.isEmpty() {
+		return
+	}
+	if m.earlier[rangeID] == nil {
+		m.earlier[rangeID] = new(earlierMarks)
+	}
+	m.earlier[rangeID].add(earlier)
 }
 
 // StoreUsers is Store for the auth mark alone.
@@ -96,27 +173,35 @@ func (m *Marks) StoreUsers(w pebble.Writer) error {
 	return w.Set(authMarkKey, row, pebble.NoSync)
 }
 
-// Store writes the newest cut and auth mark, without an fsync, unless they are stored already. It returns
-// the number of ranges that it wrote.
+// Store writes what has changed of the newest cut, the earlier marks and the auth mark, without an fsync.
+// It returns the number of ranges that it wrote or looked at.
 func (m *Marks) Store(w pebble.Writer) (ranges int, err error) {
 	if err := m.StoreUsers(w); err != nil {
 		return 0, err
 	}
-	m.mu.Lock()
-	if !m.changed {
-		m.mu.Unlock()
-		return 0, nil
+	// The marks row is encoded first and written last, so that no interval leaves it before it is in another.
+	row, encoded := m.nextRow()
+	ranges, err = m.storeEarlier(w)
+	if err == nil && row != nil {
+		err = w.Set(marksKey, row, pebble.NoSync)
 	}
-	row := binary.AppendUvarint(marksRows.Begin(nil), uint64(m.revision))
+	return max(ranges, encoded), err
+}
+
+// nextRow returns the marks row and the number of its ranges, or nil if it is unchanged.
+func (m *Marks) nextRow() (row []byte, ranges int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.changed {
+		return nil, 0
+	}
+	m.changed = false
+	row = appendVarints(marksRows.Begin(nil), uint64(m.revision))
 	for _, id := range slices.Sorted(maps.Keys(m.ranges)) {
 		one := m.ranges[id]
-		for _, n := range [...]uint64{id, one.epoch, uint64(one.last), uint64(one.before.after), uint64(one.before.upTo)} {
-			row = binary.AppendUvarint(row, n)
-		}
+		row = appendVarints(row, id, one.epoch, uint64(one.last), uint64(one.before.after), uint64(one.before.upTo))
 	}
-	ranges, m.changed = len(m.ranges), false
-	m.mu.Unlock()
-	return ranges, w.Set(marksKey, marksRows.Seal(row, 0, marksKey), pebble.NoSync)
+	return marksRows.Seal(row, 0, marksKey), len(m.ranges)
 }
 
 // readMarks returns the stored cut. Its revision is 0 if there is none.
@@ -129,20 +214,37 @@ func readMarks(r pebble.Reader) (revision int64, marks []mark, err error) {
 		return 0, nil, err
 	}
 	defer closer.Close()
-	rest, err := marksRows.Open("marks row", marksKey, row)
-	next := func() uint64 {
-		v, n := binary.Uvarint(rest)
-		if n <= 0 && err == nil {
-			err = errors.New("a number is cut off")
-		}
-		rest = rest[max(n, 0):]
-		return v
+	var in varints
+	in.rest, in.err = marksRows.Open("marks row", marksKey, row)
+	for revision = int64(in.next()); in.more(); {
+		marks = append(marks, mark{in.next(), in.next(), int64(in.next()), quiet{int64(in.next()), int64(in.next())}})
 	}
-	for revision = int64(next()); len(rest) > 0 && err == nil; {
-		marks = append(marks, mark{next(), next(), int64(next()), quiet{int64(next()), int64(next())}})
-	}
-	if err != nil {
-		return 0, nil, fmt.Errorf("marks row: %w", err)
+	if in.err != nil {
+		return 0, nil, fmt.Errorf("marks row: %w", in.err)
 	}
 	return revision, marks, nil
+}
+
+func appendVarints(dst []byte, numbers ...uint64) []byte {
+	for _, n := range numbers {
+		dst = binary.AppendUvarint(dst, n)
+	}
+	return dst
+}
+
+// varints reads the numbers of a row, and keeps the first error.
+type varints struct {
+	rest []byte
+	err  error
+}
+
+func (v *varints) more() bool { return len(v.rest) > 0 && v.err == nil }
+
+func (v *varints) next() uint64 {
+	number, size := binary.Uvarint(v.rest)
+	if size <= 0 && v.err == nil {
+		v.err = errors.New("a number is cut off")
+	}
+	v.rest = v.rest[max(size, 0):]
+	return number
 }

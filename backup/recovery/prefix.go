@@ -8,6 +8,9 @@ import (
 // quiet says that a span has no change above after, up to and including upTo.
 type quiet struct{ after, upTo int64 }
 
+// isEmpty reports whether an interval of a mark says nothing. An m of 0 is unknown.
+func (q quiet) isEmpty() bool { return q.after == 0 || q.after >= q.upTo }
+
 // reach returns how far the piece is complete, given that it is up to revision.
 func (p *piece) reach(revision int64, assume bool) int64 {
 	if p.source == nil {

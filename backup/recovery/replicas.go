@@ -37,6 +37,7 @@ type survivor struct {
 	// cut is the revision of marks, or 0.
 	cut      int64
 	marks    []mark
+	earlier  map[uint64][]earlierMark
 	authMark authMark
 	// partialIndex is true if the revision index may lack any revision.
 	partialIndex bool
@@ -50,6 +51,8 @@ type heldReplica struct {
 	on *survivor
 	// applied is the descriptor of the data in the engine.
 	applied *rangepb.RangeDescriptor
+	// appliedResolved is what that data has resolved.
+	appliedResolved int64
 	// stages has the applied descriptor, and one more for each change of the span in the tail.
 	stages []stage
 	// tail has the effects of the unapplied entries.
@@ -60,6 +63,8 @@ type heldReplica struct {
 	writes   []loggedWrite
 	txns     []loggedTxn
 	lastTerm uint64
+	// loggedFrom is a revision above which writes and txns have every change of the applied span, or 0.
+	loggedFrom int64
 	// doubtfulFrom is the revision after those that precede an unapplied registration in the last term, or 0.
 	// A registration appends decided entries and then a Resolve. Unless that commits, a later leader may
 	// have written below them (R3).
@@ -113,6 +118,9 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 	if s.cut, s.marks, err = readMarks(s.DB); err != nil {
 		warn("%s: %v", s.Dir, err)
 	}
+	if s.earlier, err = readEarlier(s.DB); err != nil {
+		warn("%s: %v", s.Dir, err)
+	}
 	if s.authMark, err = readAuthMark(s.DB); err != nil {
 		warn("%s: %v", s.Dir, err)
 	}
@@ -146,6 +154,7 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 		return nil, err
 	}
 	r := &heldReplica{on: s, applied: saved.Descriptor, stages: []stage{{desc: saved.Descriptor, resolved: saved.Resolved}}}
+	r.appliedResolved = saved.Resolved
 	if r.deposits, err = deposit.Load(s.DB, id); err != nil {
 		return nil, err
 	}
@@ -198,6 +207,9 @@ func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
 		r.txns = append(r.txns, loggedTxn{c.Revision, c.MetaIndex})
 	}
 	if applied {
+		if r.loggedFrom == 0 && c.Epoch == r.applied.Epoch {
+			r.loggedFrom = c.Revision
+		}
 		return nil
 	}
 	r.doubt(c, now.resolved)
@@ -228,6 +240,25 @@ func (r *heldReplica) doubt(c *replica.LoggedCommand, resolved int64) {
 	default:
 		r.decidedFrom = cmp.Or(r.decidedFrom, resolved+1)
 	}
+}
+
+// unchangedSince returns the lowest revision at which the log shows a span to be as it is at the given one.
+func (r *heldReplica) unchangedSince(span rangepb.Span, revision int64) int64 {
+	if r.loggedFrom == 0 || r.loggedFrom > revision || !r.applied.Span().Covers(span) {
+		return revision
+	}
+	since := r.loggedFrom
+	for _, w := range r.writes {
+		if w.revision <= revision {
+			since = max(since, w.revision)
+		}
+	}
+	for _, t := range r.txns {
+		if t.revision <= revision {
+			since = max(since, t.revision)
+		}
+	}
+	return since
 }
 
 // isVoterOf reports whether this replica is one of the voters of d.

@@ -306,6 +306,7 @@ func (c *Core) open() (err error) {
 	if c.incarnation, err = membership.OpenIncarnation(c.DB, c.cfg.Random); err != nil {
 		return c.explain("incarnation", err)
 	}
+	loadMarks(c)
 	c.knowMembers(c.incarnation, c.founding.List())
 	c.copyFrontend()
 	switch {

@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"sync"
 
+	"go.uber.org/zap"
+
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
@@ -75,6 +77,25 @@ func forceOf(n *Node) *datadir.Force {
 			n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs)
 			return discover, err
 		},
+	}
+}
+
+// loadMarks continues from what earlier cuts have proven. A node can run without that.
+func loadMarks(c *Core) {
+	err := c.marks.Load(c.DB, func(rangeID uint64) (resolved int64, held bool) {
+		directory := c.Router.Directory()
+		if directory == nil {
+			return 0, true // Nothing is dropped before the first cut.
+		}
+		d := directory.ByID(rangeID)
+		if d != nil && d.ReplicaOn(c.NodeID) == nil {
+			return 0, false // Readers would ask the engine each time.
+		}
+		resolved, held = c.Ranges.Readers.Resolved(rangeID)
+		return resolved, held || d != nil
+	})
+	if err != nil {
+		c.log.Warn("failed to read the stored cuts; a recovery from this member may keep fewer writes", zap.Error(err))
 	}
 }
 
