@@ -118,4 +118,24 @@ var scaleMutants = []mutant{
 		change: "A stored cut says that a range was idle up to the cut which announced its next change.",
 		edits:  []edit{{"backup/recovery/marks.go", "quiet{one.last, m.revision}", "quiet{one.last, cut.Revision}"}},
 	},
+	{
+		name: "recovery-forgets-earlier-marks", rule: "R6",
+		change: "A member remembers only one interval in which a range was idle.",
+		edits:  []edit{{"backup/recovery/earlier.go", "if alike < maxEarlier {", "if false {"}},
+	},
+	{
+		name: "recovery-forgets-marks-at-restart", rule: "R6",
+		change: "A member that restarts replaces what its earlier cuts have proven.",
+		edits:  []edit{{"backup/recovery/marks.go", "m.ranges[marks[i].rangeID] = &marks[i]", "_ = i"}},
+	},
+	{
+		name: "recovery-ignores-earlier-marks", rule: "R6", test: &unitTest{"./tests/simulation", "TestRecoveryAfterManyFailovers"},
+		change: "A recovery uses only the newest two intervals in which a range was idle.",
+		edits:  []edit{{"backup/recovery/evidence.go", "e.readEarlierMarks(s)", ""}},
+	},
+	{
+		name: "recovery-bridges-a-failover", rule: "R6",
+		change: "A member takes a range for idle during the revisions that a failover has skipped.",
+		edits:  []edit{{"backup/recovery/marks.go", " && ended.after <= one.before.upTo:", " && !one.before.isEmpty() && !superseded:"}},
+	},
 }

@@ -126,6 +126,7 @@ func (n *simNode) start() error {
 	}
 	n.core = core
 	n.keepTokens()
+	n.w.auditor.started(n)
 	if err := n.w.promises.kept(n); err != nil {
 		return err
 	}

@@ -1,17 +1,11 @@
 package simulation
 
 import (
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"sort"
 
-	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
@@ -28,6 +22,8 @@ type quietClaim struct {
 type quietAudit struct {
 	// open are the claims that the history has not reached.
 	open []quietClaim
+	// proofs are the claims that a node must not forget.
+	proofs proofLedger
 }
 
 // quietAuditTicks is the interval between two looks at a node.
@@ -39,7 +35,7 @@ func (a *auditor) ticked(n *simNode) error {
 		return nil
 	}
 	a.quiet.readFrontier(n)
-	if err := a.quiet.readStoredCut(n); err != nil {
+	if err := a.quiet.readStoredCuts(n); err != nil {
 		return err
 	}
 	return a.quiet.check(a.w.run.Truth)
@@ -68,46 +64,18 @@ func (a *quietAudit) readFrontier(n *simNode) {
 	}
 }
 
-// readStoredCut takes what a recovery would rely on, for the ranges that still have their stored epoch.
-func (a *quietAudit) readStoredCut(n *simNode) error {
-	numbers, err := storedCut(n.core.DB)
-	if len(numbers) == 0 {
+// readStoredCuts takes what a recovery would rely on, for the ranges that still have their stored epoch.
+func (a *quietAudit) readStoredCuts(n *simNode) error {
+	cuts, err := readStoredCuts(n.core.DB)
+	if err != nil {
 		return err
 	}
-	revision := numbers[0]
-	for mark := range slices.Chunk(numbers[1:], numbersPerMark) {
-		id, epoch, last, earlierLast, earlierRevision := mark[0], mark[1], mark[2], mark[3], mark[4]
-		if d := n.core.Router.Directory().ByID(uint64(id)); d != nil && d.Epoch == uint64(epoch) && last != 0 {
-			a.add(quietClaim{n.index, "stored cut", d.Span(), last, revision})
-			a.add(quietClaim{n.index, "earlier stored cut", d.Span(), earlierLast, earlierRevision})
+	for _, q := range slices.Concat(cuts.current, cuts.ended) {
+		if d := n.core.Router.Directory().ByID(q.rangeID); d != nil && d.Epoch == q.epoch {
+			a.add(quietClaim{n.index, "stored cuts", d.Span(), q.after, q.upTo})
 		}
 	}
-	return nil
-}
-
-const numbersPerMark = 5
-
-// storedCut returns the numbers in the row of recovery.Marks, or none if there is no row.
-func storedCut(db pebble.Reader) (numbers []int64, err error) {
-	key := keys.Node("marks")
-	row, closer, err := db.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
-	} else if err != nil {
-		return nil, err
-	}
-	defer closer.Close()
-	rest, err := durable.Rows{Format: 1, BigEndian: true}.Open("marks row", key, row)
-	if err != nil {
-		return nil, err
-	}
-	for number, size := binary.Uvarint(rest); size > 0; number, size = binary.Uvarint(rest) {
-		numbers, rest = append(numbers, int64(number)), rest[size:]
-	}
-	if len(rest) > 0 || len(numbers)%numbersPerMark != 1 {
-		return nil, fmt.Errorf("the marks row %x is malformed", row)
-	}
-	return numbers, nil
+	return a.proofs.look(n, cuts)
 }
 
 // check judges the oldest claims, as far as the history reaches.

@@ -76,7 +76,8 @@ func (h *rehearsals) from(nodes []*simNode) {
 	}
 }
 
-// rehearse reads the keys that a recovery would keep. It consents to every loss but torn transactions.
+// rehearse reads the keys that a recovery would keep. It consents to every loss but torn transactions, and
+// fails if the plan proves less than it could.
 func (r *recovered) rehearse(nodes []*simNode) error {
 	var survivors []recovery.Survivor
 	for _, n := range nodes {
@@ -86,6 +87,11 @@ func (r *recovered) rehearse(nodes []*simNode) error {
 	plan, err := recovery.NewPlan(ctx, survivors, recovery.Options{AllowEmptySpans: !r.majority, AllowOldMeta: true, AllowExposedKeys: true})
 	if err != nil {
 		return err
+	}
+	if a := nodes[0].w.auditor; a != nil {
+		if err := a.quiet.proofs.checkPlan(plan, nodes); err != nil {
+			return err
+		}
 	}
 	state, err := plan.State(ctx)
 	if err != nil {
