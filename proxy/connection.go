@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bufio"
 	"context"
 	"net"
 	"sync/atomic"
@@ -9,6 +10,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proxy/internal/h2split"
 )
 
 const (
@@ -93,7 +96,10 @@ func (c *connection) awaitTurn(ctx context.Context) (hasTurn bool, err error) {
 	}
 }
 
-// numbered gives each gRPC connection its state.
+// readBufferBytes is the size of gRPC's own read buffer by default.
+const readBufferBytes = 32 << 10
+
+// numbered gives each gRPC connection its state, and a read buffer.
 type numbered struct {
 	credentials.TransportCredentials
 	last *atomic.Uint64
@@ -113,10 +119,20 @@ func (n numbered) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	if c.host, _, err = net.SplitHostPort(c.address); err != nil {
 		c.host = c.Network()
 	}
+	if _, isBuffered := conn.(*h2split.Conn); !isBuffered {
+		conn = buffered{conn, bufio.NewReaderSize(conn, readBufferBytes)}
+	}
 	return addressed{conn, c}, info, nil
 }
 
 func (n numbered) Clone() credentials.TransportCredentials { return n }
+
+type buffered struct {
+	net.Conn
+	in *bufio.Reader
+}
+
+func (c buffered) Read(b []byte) (int, error) { return c.in.Read(b) }
 
 type addressed struct {
 	net.Conn

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/hawser-kv/hawser/proxy/internal/h2split"
 )
 
 // errNotReady is the state of a node that has not joined its cluster since it started.
@@ -39,17 +41,41 @@ func (s *Server) awaitReady(ctx context.Context, limit time.Duration) error {
 
 // heldUntilReady delays the handshake of gRPC connections until the server is ready. A
 // client balances only over established connections, so it uses its other endpoints in the
-// meantime. Connections that wait too long are closed, to leave room for probes.
+// meantime. Connections that wait too long are closed, to leave room for probes. One
+// that begins with a request other than a gRPC call, such as a probe, does not wait.
 type heldUntilReady struct {
 	credentials.TransportCredentials
 	server *Server
 }
 
 func (h heldUntilReady) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	if err := h.server.awaitReady(context.Background(), h.server.cfg.HeaderTimeout); err != nil {
-		return nil, nil, err
+	if !h.server.isReady() {
+		if err := h.hold(c); err != nil {
+			return nil, nil, err
+		}
 	}
 	return h.TransportCredentials.ServerHandshake(c)
+}
+
+func (h heldUntilReady) hold(c net.Conn) error {
+	timeout := h.server.cfg.HeaderTimeout
+	shared, ok := c.(*h2split.Conn)
+	if !ok {
+		return h.server.awaitReady(context.Background(), timeout)
+	}
+	waiting, end := context.WithCancel(context.Background())
+	defer end()
+	waited := make(chan error, 1)
+	go func() {
+		waited <- h.server.awaitReady(waiting, timeout)
+		end()
+	}()
+	if !shared.BeginsWithHTTP(waiting) {
+		if err := <-waited; err != nil {
+			return err
+		}
+	}
+	return c.SetDeadline(time.Now().Add(timeout)) // for the rest of gRPC's handshake
 }
 
 func (h heldUntilReady) Clone() credentials.TransportCredentials { return h }

@@ -25,6 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/internal/h2split"
 )
 
 // maxHeaderBytes bounds the metadata of a request: tokens are some kilobytes at
@@ -60,6 +61,8 @@ type Server struct {
 	metrics *Metrics
 	grpc    *grpc.Server
 	http    *http.Server
+	// http2 shares the HTTP/2 connections of Serve between grpc and the handler of http.
+	http2 h2split.Config
 	// metricsHTTP serves what ServeMetrics serves.
 	metricsHTTP *http.Server
 	health      *health.Server
@@ -149,6 +152,7 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		grpc.ConnectionTimeout(cfg.HeaderTimeout),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.KeepaliveMinTime, PermitWithoutStream: false}),
 		grpc.NumStreamWorkers(workers),
+		grpc.ReadBufferSize(0), // numbered buffers the connections that h2split does not.
 		grpc.InitialWindowSize(streamWindow), grpc.InitialConnWindowSize(connWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.KeepaliveInterval, Timeout: cfg.KeepaliveTimeout}),
 	)...)
@@ -168,7 +172,10 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	}
 	around.bindMethods(s.metrics, s.grpc, cfg.ExtensiveMetrics)
 
-	s.http, s.metricsHTTP = s.newHTTPServer(s.newHandler()), s.newHTTPServer(s.newMetricsHandler())
+	handler := s.newHandler()
+	s.http = s.newHTTPServer(handler)
+	s.http2 = s.newHTTP2(handler)
+	s.metricsHTTP = s.newHTTPServer(s.newMetricsHandler())
 	if cfg.Embedded != nil {
 		s.serveEmbedded(services.kv, codec, unary, lastConnection.Add(1))
 	}
@@ -248,15 +255,15 @@ func (s *Server) RequestTimeout() time.Duration { return s.cfg.RequestTimeout }
 var ErrServerStopped = errors.New("proxy: server stopped")
 
 // Serve serves gRPC and HTTP on l until Stop, or until l fails. The first bytes
-// of a connection tell which it speaks; they must come within HeaderTimeout. It
-// may be called for several listeners; it closes l.
+// of a connection tell whether it speaks HTTP/2, which may carry both; they must come
+// within HeaderTimeout. It may be called for several listeners; it closes l.
 func (s *Server) Serve(l net.Listener) error {
 	if !s.track(l, 2) {
 		return ErrServerStopped
 	}
 	mux := cmux.New(l)
 	mux.SetReadTimeout(s.cfg.HeaderTimeout)
-	grpcL := mux.Match(cmux.HTTP2())
+	grpcL := splitListener{mux.Match(cmux.HTTP2()), &s.http2}
 	httpL := mux.Match(cmux.Any())
 	go func() {
 		defer s.running.Done()
@@ -326,6 +333,7 @@ func (s *Server) Drain(ctx context.Context) error {
 	case <-done:
 	case <-ctx.Done():
 		err = errors.Join(err, ctx.Err())
+		s.http2.HTTP.Close()
 		s.grpc.Stop()
 		s.cfg.Embedded.Stop()
 		<-done
@@ -349,6 +357,7 @@ func (s *Server) Stop() {
 	default:
 		close(s.stop)
 	}
+	s.http2.HTTP.Close() // first, because gRPC waits for the connections that it has drained
 	s.grpc.Stop()
 	s.cfg.Embedded.Stop()
 	if s.gateway != nil {

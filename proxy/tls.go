@@ -9,11 +9,14 @@ import (
 	"github.com/soheilhy/cmux"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/hawser-kv/hawser/proxy/internal/h2split"
 )
 
 // tlsState returns what the TLS handshake of a connection found out; nil: it has none.
 // Listeners give connections with the handshake done.
 func tlsState(c net.Conn) *tls.ConnectionState {
+	c = h2split.Client(c)
 	if sniffed, ok := c.(*cmux.MuxConn); ok {
 		c = sniffed.Conn
 	}

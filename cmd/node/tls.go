@@ -37,9 +37,8 @@ func (n *process) clientTLS() (*tls.Config, error) {
 		return nil, fmt.Errorf("TLS for clients: %w", err)
 	}
 	info.ConfigureCRLVerification(t)
-	// Clients of gRPC offer h2 alone. Others that offer both get HTTP/1.1, which our HTTP
-	// endpoints speak beside gRPC.
-	t.NextProtos = []string{"http/1.1", "h2"}
+	// A reverse proxy offers both, and needs h2 for gRPC.
+	t.NextProtos = []string{"h2", "http/1.1"}
 	return t, nil
 }
 

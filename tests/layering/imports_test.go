@@ -170,6 +170,7 @@ proxy/internal/fairshare                                                   !time
 proxy/userlimit/internal/ratelimit                                                   !net !os
 proxy/admission        internal/codec/kvcodec proxy/internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/scratch         internal/storage/unlinked                           !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+proxy/internal/h2split                                                     !os !google.golang.org/grpc
 proxy/internal/spill   backup/scratch proxy/internal/fairshare             !time !net !go.etcd.io/raft/v3
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/remote           internal/extension proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
