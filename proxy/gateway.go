@@ -1,18 +1,16 @@
 package proxy
 
 import (
-	"context"
-	"net"
 	"net/http"
 
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proxy/gateway"
+	"github.com/hawser-kv/hawser/proxy/router"
 )
 
 // jsonGateway is etcd's JSON gateway, and the gRPC server that it calls in this process:
@@ -21,26 +19,26 @@ import (
 // (etcd/A5), only by a token.
 type jsonGateway struct {
 	*gateway.Gateway
-	server *grpc.Server
-	conn   *grpc.ClientConn
+	server    *grpc.Server
+	conn      *grpc.ClientConn
+	responses *router.Responses
+	// sent counts the bytes of the responses that the codec does not see.
+	sent prometheus.Counter
 }
 
-// newJSONGateway returns a gateway to a server, on which services are registered, and
-// begins to serve it.
-func newJSONGateway(server *grpc.Server, cfg *Config, refusals *refusalLog) (*jsonGateway, error) {
-	conn, err := serveInProcess(server)
+// newJSONGateway returns a gateway to the services, which has a server with the given options and interceptors.
+func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOption, unary grpc.UnaryServerInterceptor, stream grpc.StreamServerInterceptor) (_ *jsonGateway, err error) {
+	g := &jsonGateway{responses: s.cfg.Router.Responses(), sent: s.metrics.sentBytes}
+	g.server = grpc.NewServer(append(options, grpc.UnaryInterceptor(g.unary(unary)), grpc.StreamInterceptor(g.stream(stream)))...)
+	services.register(g.server)
+	g.conn, err = serveInProcess(g.server)
 	if err != nil {
 		return nil, err
 	}
-	g, err := gateway.New(conn, gateway.Config{
-		MaxMessageBytes: cfg.MaxRequestBytes + grpcOverheadBytes, Patience: answerTimeouts * cfg.HeaderTimeout,
-		Hold: func(ctx context.Context, bytes int64) (func(), error) {
-			release, err := holdAnswer(ctx, cfg, bytes)
-			refusals.failed(ctx, "JSON gateway", nil, err)
-			return release, err
-		},
+	g.Gateway, err = gateway.New(g.conn, gateway.Config{
+		MaxMessageBytes: s.cfg.MaxRequestBytes + grpcOverheadBytes, Patience: answerTimeouts * s.cfg.HeaderTimeout,
 	})
-	return &jsonGateway{g, server, conn}, err
+	return g, err
 }
 
 // serveGateway refuses who would be known by the certificate that he shows: over the
@@ -59,25 +57,6 @@ func (s *Server) serveGateway(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	s.gateway.ServeHTTP(w, r)
-}
-
-// uncountedAnswerBytes is at most the size from which router.Responses counts a response.
-const uncountedAnswerBytes = 32 << 10
-
-// holdAnswer waits for the memory of a large answer, as long as a read does. ctx is that of the gateway's
-// call, which is turned into the handler's, so that the answer counts for the same client.
-func holdAnswer(ctx context.Context, cfg *Config, bytes int64) (release func(), err error) {
-	if bytes > uncountedAnswerBytes {
-		sent, _ := metadata.FromOutgoingContext(ctx)
-		ctx = peer.NewContext(metadata.NewIncomingContext(ctx, sent), &peer.Peer{Addr: &net.UnixAddr{Net: inProcessNetwork}})
-	}
-	responses := cfg.Router.Responses()
-	share := responses.NewShare()
-	if err := responses.WaitAtMost(ctx, cfg.RequestTimeout/2, share, bytes); err != nil {
-		share.Release()
-		return nil, toGRPC(err)
-	}
-	return share.Release, nil
 }
 
 // stop ends every call.

@@ -135,9 +135,6 @@ func TestDrainLetsRequestsOverHTTP2End(t *testing.T) {
 	go func() {
 		<-began
 		go func() { drained <- s.Drain(t.Context()) }()
-		for c.Available() > 0 { // until the client knows
-			<-time.After(time.Millisecond)
-		}
 		// gRPC closes its side at most a second after its last call.
 		select {
 		case err := <-drained:

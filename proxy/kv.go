@@ -84,7 +84,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	if len(r.RangeEnd) > 0 && connectionOf(ctx) != nil { // a caller within the process would copy the response
+	if len(r.RangeEnd) > 0 && !copiesResponses(ctx) {
 		ctx = router.WithLargeList(ctx)
 	}
 	res, share, err := s.read(ctx, c, req)

@@ -46,7 +46,7 @@ func (s *Server) serveOn(l net.Listener, serve func(net.Listener) error) error {
 func (s *Server) newHTTPServer(h http.Handler) *http.Server {
 	return &http.Server{
 		Handler:           dropSlow(showTLS(s.awaitedByStop(h)), s.cfg.HeaderTimeout),
-		ConnContext:       withTLS,
+		ConnContext:       withConn,
 		ReadHeaderTimeout: s.cfg.HeaderTimeout,
 		IdleTimeout:       2 * time.Minute,
 		MaxHeaderBytes:    maxHeaderBytes,

@@ -267,7 +267,7 @@ func (w *relayedWatchers) Send(ctx context.Context, r *pb.WatchResponse, fragmen
 		return errLeftTenant
 	}
 	s.rates.spendEvents(s.rates.size(r))
-	return w.server.sendResponse(ctx, r, fragment, s.Watch_WatchServer.Send)
+	return w.server.sendRelayed(ctx, r, fragment, s.Watch_WatchServer.Send)
 }
 
 func (w *relayedWatchers) Compact(id, revision int64) { w.client.Compact(id, revision) }

@@ -130,6 +130,7 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	around.inner = cfg.Guard.confineUnary(cfg.Guard.sameTenant(cfg.ClusterID, limits.unary))
 	// A fresh token is awaited first, so that the audit log can name its user.
 	unary := fresh.unary(s.observers.unary(around.unaryInterceptor))
+	stream := fresh.stream(s.observers.stream(around.streamInterceptor))
 	workers := uint32(streamWorkers)
 	if cfg.Embedded != nil {
 		workers = embeddedStreamWorkers
@@ -137,8 +138,6 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(codec),
 		s.observers.serverOption(),
-		grpc.UnaryInterceptor(unary),
-		grpc.StreamInterceptor(fresh.stream(s.observers.stream(around.streamInterceptor))),
 		grpc.ChainStreamInterceptor(cfg.Guard.confineStream(limits.stream)),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
@@ -147,6 +146,8 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		grpc.WaitForHandlers(true),
 	}
 	s.grpc = grpc.NewServer(append(slices.Clip(calls),
+		grpc.UnaryInterceptor(unary),
+		grpc.StreamInterceptor(stream),
 		grpc.Creds(heldUntilReady{numbered{newSecured(), lastConnection}, s}),
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
 		grpc.ConnectionTimeout(cfg.HeaderTimeout),
@@ -164,9 +165,7 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		return nil, fmt.Errorf("proxy: cluster metrics: %w", err)
 	}
 	if !cfg.NoGateway {
-		own := grpc.NewServer(append(calls, grpc.ChainUnaryInterceptor(s.passFileToGateway))...)
-		services.register(own)
-		if s.gateway, err = newJSONGateway(own, &s.cfg, s.refusals); err != nil {
+		if s.gateway, err = s.newJSONGateway(services, calls, unary, stream); err != nil {
 			return nil, fmt.Errorf("proxy: JSON gateway: %w", err)
 		}
 	}

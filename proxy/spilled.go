@@ -40,22 +40,11 @@ func (s *Server) enableSpilling() {
 	}
 }
 
-// passFileToGateway is an interceptor of the JSON gateway's calls. It keeps the codec from expanding a
-// spilled response, which the gateway would receive in memory.
-func (s *Server) passFileToGateway(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	resp, err := handler(ctx, req)
-	if err == nil && spill.Bytes(resp) > 0 {
-		share := s.cfg.Router.Responses().Attached(resp)
-		s.gateway.Adopt(ctx, share.File(), share.Release)
-	}
-	return resp, err
-}
-
 // spillIfTooLarge sends the encoded events of a watch response from a scratch file, if cause says that they do
 // not fit in memory. Otherwise it returns cause. A caller within the process would hold them all anyway,
 // and so would the compressor of a stream. events is read again after a wait for scratch space.
 func (s *watchServer) spillIfTooLarge(ctx context.Context, cause error, r *watch.Response, events iter.Seq2[[]byte, error], stream *boundStream) error {
-	if _, large := errors.AsType[*router.ResponseTooLargeError](cause); !large || connectionOf(ctx) == nil || isCompressed(ctx) {
+	if _, large := errors.AsType[*router.ResponseTooLargeError](cause); !large || copiesResponses(ctx) || isCompressed(ctx) {
 		return cause
 	}
 	wr := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: r.Revision}, WatchId: r.WatchID}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/hawser-kv/hawser/proxy/internal/h2split"
+	"github.com/hawser-kv/hawser/proxy/internal/largejson"
 )
 
 // tlsState returns what the TLS handshake of a connection found out; nil: it has none.
@@ -52,8 +53,9 @@ func (s secured) Clone() credentials.TransportCredentials { return s }
 // tlsKey is of the connection's state in the context of its HTTP requests.
 type tlsKey struct{}
 
-func withTLS(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, tlsKey{}, tlsState(c))
+// withConn is the ConnContext of the HTTP servers.
+func withConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(largejson.WithConn(ctx, c), tlsKey{}, tlsState(c))
 }
 
 // showTLS fills http.Request.TLS, which net/http does only where no other protocol

@@ -318,8 +318,24 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead 
 	return responses[n:], nil
 }
 
-// sendQueued sends a response of the watch service, from a scratch file if memory cannot hold it.
+// sendQueued sends a response of the watch service, in several if it joins more revisions than the client can take.
 func (s *watchServer) sendQueued(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream *boundStream) error {
+	liveBytes, historyBytes := joinLimits(ctx)
+	for r != nil {
+		part, rest, err := r.Cut(liveBytes, historyBytes, previous)
+		if err == nil {
+			err = s.sendPart(ctx, part, previous, stream)
+		}
+		if err != nil {
+			return err
+		}
+		r = rest
+	}
+	return nil
+}
+
+// sendPart sends one response, from a scratch file if memory cannot hold it.
+func (s *watchServer) sendPart(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream *boundStream) error {
 	if r.Packed() {
 		return s.sendPacked(ctx, r, previous, stream)
 	}

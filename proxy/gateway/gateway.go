@@ -6,10 +6,7 @@ package gateway
 import (
 	"context"
 	"net/http"
-	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/websocket"
@@ -17,7 +14,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	etcdgw "go.etcd.io/etcd/api/v3/etcdserverpb/gw"
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 )
 
 // Prefix is where the paths of the API begin.
@@ -34,7 +30,7 @@ type Config struct {
 	// nothing of an answer that is there, and how long it has to close a WebSocket whose
 	// call has ended.
 	Patience time.Duration
-	// Hold is called with the memory that an answer takes until it has been written; it may
+	// Hold, unless nil, is called with the memory that an answer takes until it has been written; it may
 	// wait for it, or refuse with an error of gRPC. release gives it back.
 	Hold func(ctx context.Context, bytes int64) (release func(), err error)
 }
@@ -43,9 +39,6 @@ type Config struct {
 type Gateway struct {
 	cfg Config
 	mux *runtime.ServeMux
-	// exchanges has the context of each request in flight, by the id of its exchange.
-	exchanges sync.Map
-	lastID    atomic.Uint64
 }
 
 // New returns a gateway to the services behind conn.
@@ -53,9 +46,9 @@ func New(conn grpc.ClientConnInterface, cfg Config) (*Gateway, error) {
 	g := &Gateway{cfg: cfg}
 	g.mux = runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler()),
-		runtime.WithForwardResponseRewriter(holdAnswer),
+		runtime.WithForwardResponseRewriter(prepareAnswer),
 		runtime.WithMetadata(describeClient),
-		runtime.WithMetadata(nameExchange),
+		runtime.WithMetadata(nameSlot),
 		runtime.WithErrorHandler(writeError),
 		runtime.WithStreamErrorHandler(streamError),
 	)
@@ -88,12 +81,9 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (g *Gateway) serve(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	x := newExchange(g.cfg, w, r, cancel)
+	x := newExchange(g.cfg, w, r.WithContext(ctx), cancel)
 	defer x.end()
 	r = r.WithContext(context.WithValue(ctx, exchangeKey{}, x))
-	x.id = strconv.FormatUint(g.lastID.Add(1), 10)
-	g.exchanges.Store(x.id, r.Context())
-	defer g.exchanges.Delete(x.id)
 	r.Body = &x.request
 	g.mux.ServeHTTP(&x.answer, r)
 }
@@ -106,15 +96,4 @@ func RewriteOldPaths(h http.Handler) http.Handler {
 		}
 		h.ServeHTTP(w, r)
 	})
-}
-
-// holdAnswer has the memory of an answer counted before it is written, except for a long list.
-func holdAnswer(ctx context.Context, m proto.Message) (any, error) {
-	x := exchangeOf(ctx)
-	list := detachLongList(m)
-	if err := x.hold(ctx, proto.Size(m)); err != nil {
-		return m, err
-	}
-	x.answer.list = list
-	return m, nil
 }

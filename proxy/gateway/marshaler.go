@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
@@ -22,8 +23,11 @@ func newMarshaler() *marshaler {
 	}}
 }
 
-// Marshal makes a large answer once, or twice in a stream; JSONPb copies it up to four
-// times.
+// Delimiter is empty, because each message of a stream has its own newline. Written separately, that
+// could become a chunk of HTTP, which some clients take for a message.
+func (*marshaler) Delimiter() []byte { return nil }
+
+// Marshal makes an answer once, or twice in a stream; JSONPb copies it up to four times.
 func (m *marshaler) Marshal(v any) ([]byte, error) {
 	if answer, ok := v.(proto.Message); ok {
 		return m.marshal(answer)
@@ -33,7 +37,8 @@ func (m *marshaler) Marshal(v any) ([]byte, error) {
 			return m.marshalResult(result)
 		}
 	}
-	return m.JSONPb.Marshal(v) // errors in a stream
+	text, err := m.JSONPb.Marshal(v) // an error in a stream
+	return append(text, '\n'), err
 }
 
 func (m *marshaler) marshal(answer proto.Message) ([]byte, error) {
@@ -53,7 +58,7 @@ func (m *marshaler) marshalResult(result proto.Message) ([]byte, error) {
 	out.Grow(len(spaced) + 16)
 	out.WriteString(`{"result":`)
 	err = json.Compact(&out, spaced)
-	out.WriteByte('}')
+	out.WriteString("}\n")
 	return out.Bytes(), err
 }
 
@@ -67,7 +72,12 @@ func (m *marshaler) NewDecoder(r io.Reader) runtime.Decoder {
 	}
 	return runtime.DecoderFunc(func(v any) error {
 		body.read = 0
-		err := decoder.Decode(v)
+		var err error
+		if txn, ok := v.(*pb.TxnRequest); ok {
+			err = m.decodeTxn(body, txn)
+		} else {
+			err = decoder.Decode(v)
+		}
 		if err != nil {
 			_, _ = io.Copy(io.Discard, body) // its error has ended the call
 		}

@@ -46,7 +46,9 @@ func (g *Gateway) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return // it has answered
 	}
-	conn.SetReadLimit(jsonFactor*int64(g.cfg.MaxMessageBytes) - readAhead)
+	if r.URL.Path != txnPath { // That has its own limits.
+		conn.SetReadLimit(jsonFactor*int64(g.cfg.MaxMessageBytes) - readAhead)
+	}
 
 	left := make(chan struct{})
 	go func() {

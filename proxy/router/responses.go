@@ -357,7 +357,7 @@ func (s *Share) Hold(kv *mvccpb.KeyValue) error {
 // Hold.
 func (s *Share) HoldEncoded(n int64) error { return s.holdBytes(n, n) }
 
-// holdBytes counts n bytes that are sent and take memory. A response that can spill gets no room beyond spillBytes.
+// holdBytes counts n bytes that are sent and take memory. A response that can spill gets no room beyond its ceiling.
 func (s *Share) holdBytes(n, memory int64) error {
 	s.wire += n
 	s.used += memory
@@ -368,7 +368,7 @@ func (s *Share) holdBytes(n, memory int64) error {
 		return nil
 	}
 	s.identify()
-	if s.maySpill() && s.used > s.spillBytes() {
+	if s.maySpill() && s.used > s.ceiling() {
 		return s.outgrow()
 	}
 	if s.used > s.ceiling() {
@@ -379,12 +379,8 @@ func (s *Share) holdBytes(n, memory int64) error {
 		s.oversize = true
 	}
 	// Some more, so that not every row asks, but no more than there is.
-	most := s.ceiling()
-	if s.maySpill() {
-		most = s.spillBytes()
-	}
-	err := s.grow(min(s.used+s.used/8+smallResponseBytes, most))
-	if err != nil && s.maySpill() && s.need >= s.spillBytes() { // It would wait until it is alone.
+	err := s.grow(min(s.used+s.used/8+smallResponseBytes, s.ceiling()))
+	if err != nil && s.maySpill() && s.need >= s.ceiling() { // It would wait until it is alone.
 		return s.outgrow()
 	}
 	return err

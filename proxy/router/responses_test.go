@@ -273,21 +273,3 @@ func TestAnAttachedShareDoesNotKeepItsCall(t *testing.T) {
 	}
 	share.Release()
 }
-
-// The JSON gateway needs several times a response that stays in memory, and fails if that exceeds the limit.
-func TestTheGatewaysResponseSpillsAtItsPartOfTheLimit(t *testing.T) {
-	const rowBytes = 20_000
-	for limit := int64(MinResponseBytes); limit < 2*MinResponseBytes; limit += MinResponseBytes / 16 {
-		r := NewResponses(limit)
-		r.CreateFile = func(string) (ScratchFile, error) { return nil, errors.ErrUnsupported }
-		s := r.NewShare()
-		s.translator = storedRows{}
-		held := int64(0)
-		for s.HoldEncoded(rowBytes) == nil {
-			held += rowBytes
-		}
-		if most := limit / inProcessCopies; !s.spills || held > most || held <= most-rowBytes {
-			t.Errorf("of %d bytes, %d stay in memory; then it spills: %t", limit, held, s.spills)
-		}
-	}
-}

@@ -30,23 +30,11 @@ type storedRows struct{}
 
 func (storedRows) Row(kv *mvccpb.KeyValue) (*mvccpb.KeyValue, error) { return kv, nil }
 
-const (
-	// sortEntryBytes is the memory of a row in the index of a sort.
-	sortEntryBytes = 16
-	// inProcessCopies is how often the JSON gateway holds a response that has not spilled.
-	inProcessCopies = 4
-)
+// sortEntryBytes is the memory of a row in the index of a sort.
+const sortEntryBytes = 16
 
 // maySpill reports whether the response is in memory and can move to a file.
 func (s *Share) maySpill() bool { return s.translator != nil && !s.spills && s.of.CreateFile != nil }
-
-// spillBytes returns the memory beyond which a response spills.
-func (s *Share) spillBytes() int64 {
-	if s.client.Connection == 0 {
-		return s.ceiling() / inProcessCopies
-	}
-	return s.ceiling()
-}
 
 // isShed reports whether the response is rejected where it would spill. An overloaded node sheds a list
 // that is no page, because reading it twice and writing it would stall every client.

@@ -286,7 +286,7 @@ func (h *Hub) emit(w *watcher) {
 	events := w.batch
 	w.batch = nil
 	last := events[len(events)-1].revision
-	r := &Response{WatchID: w.id, Revision: last, Fragment: w.fragment, prevKV: w.prevKV, compacted: w.compacted, events: events}
+	r := &Response{WatchID: w.id, Revision: last, Fragment: w.fragment, prevKV: w.prevKV, compacted: w.compacted, events: events, live: true}
 	if w.stream.withheld(r) != 0 || !w.stream.push(r, false) {
 		// The client reads its stream slowly: the watcher falls behind, and costs nothing
 		// until the stream's queue is drained.

@@ -80,6 +80,7 @@ type Response struct {
 	CompactRevision int64
 	Fragment        bool // the watcher asked for fragments
 	prevKV          bool
+	live            bool  // the events are not from history
 	compacted       int64 // as the watcher's
 	events          []*event
 	// packed are the events behind those.

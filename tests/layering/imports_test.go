@@ -171,6 +171,8 @@ proxy/userlimit/internal/ratelimit                                              
 proxy/admission        internal/codec/kvcodec proxy/internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/scratch         internal/storage/unlinked                           !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 proxy/internal/h2split                                                     !os !google.golang.org/grpc
+proxy/internal/joining                                                     !time !net !os
+proxy/internal/largejson proxy/internal/spill                              !time !os
 proxy/internal/spill   backup/scratch proxy/internal/fairshare             !time !net !go.etcd.io/raft/v3
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/remote           internal/extension proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -187,8 +189,8 @@ proxy/tracing          loglimit                                            !net 
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/standby          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/internal/movein  internal/extension proto/adminpb mvcc mvcc/spans proto/placementpb proxy/standby  !net !os
-proxy/gateway          proxy/internal/spill proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/watch            internal/storage/gc internal/process/invariants mvcc mvcc/spans proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/gateway          proxy/internal/largejson proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/watch            proxy/internal/joining internal/storage/gc internal/process/invariants mvcc mvcc/spans proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy                  internal/storage/gc internal/deposit/depositrpc internal/tenancy/floors backup/scratch proxy/internal/movein proxy/internal/fairshare loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 

@@ -1,0 +1,120 @@
+package embed_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/hawser-kv/hawser/embed"
+	"github.com/hawser-kv/hawser/embed/embedtest"
+	"github.com/hawser-kv/hawser/tests/certificates"
+	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/ports"
+)
+
+// offering connects with an ALPN list, and returns the connection and what was negotiated. It speaks HTTP/2 if that
+// was negotiated or is forced.
+func offering(t *testing.T, address string, as *tls.Config, alpn []string, force bool) (*http.ClientConn, string) {
+	t.Helper()
+	as.NextProtos = alpn
+	conn, err := tls.Dial("tcp", address, as)
+	if err != nil {
+		t.Fatal(err)
+	}
+	negotiated := conn.ConnectionState().NegotiatedProtocol
+	web := &http.Transport{
+		Protocols:   new(http.Protocols),
+		DialContext: func(context.Context, string, string) (net.Conn, error) { return struct{ net.Conn }{conn}, nil },
+	}
+	web.Protocols.SetUnencryptedHTTP2(force || negotiated == "h2")
+	web.Protocols.SetHTTP1(!web.Protocols.UnencryptedHTTP2())
+	client, err := web.NewClientConn(t.Context(), "http", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	return client, negotiated
+}
+
+// answerOf returns the body of a response, followed by its gRPC status.
+func answerOf(t *testing.T, c *http.ClientConn, method, path, contentType string, body []byte) string {
+	t.Helper()
+	r, err := http.NewRequestWithContext(deadline.Context(t), method, "http://localhost"+path, bytes.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header.Set("Content-Type", contentType)
+	resp, err := c.RoundTrip(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text) + " status=" + resp.Header.Get("Grpc-Status") + resp.Trailer.Get("Grpc-Status")
+}
+
+func TestATLSPortServesEveryOfferOfProtocols(t *testing.T) {
+	ca := certificates.NewAuthority(t)
+	own := ca.Issue(t, "server", nil)
+	address := ports.Loopback(t)
+	store := embedtest.Start(t, func(c *embed.Config) {
+		c.ListenClientUrls = []url.URL{{Scheme: "https", Host: address}}
+		c.AdvertiseClientUrls = c.ListenClientUrls
+		c.ClientTLSInfo = transport.TLSInfo{CertFile: own.Cert, KeyFile: own.Key, TrustedCAFile: ca.File, ClientCertAuth: true}
+	}).Client()
+	ctx := deadline.Context(t)
+	_, err := store.UserAddWithOptions(ctx, "root", "", &clientv3.UserAddOptions{NoPassword: true})
+	if err == nil {
+		_, err = store.UserGrantRole(ctx, "root", "root")
+	}
+	if err == nil {
+		_, err = store.AuthEnable(ctx)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Status 9 is "user name not found". A call without any user gets 3.
+	for user, status := range map[string]string{"root": "status=0", "stranger": "status=9"} {
+		shown := ca.Issue(t, user, nil)
+		for _, offer := range []struct {
+			alpn  []string
+			force bool
+			want  string
+		}{
+			{[]string{"h2"}, false, "h2"}, {[]string{"h2", "http/1.1"}, false, "h2"}, {[]string{"http/1.1", "h2"}, false, "h2"},
+			{[]string{"http/1.1"}, false, "http/1.1"}, {[]string{"http/1.1"}, true, "http/1.1"}, {nil, false, ""}, {nil, true, ""},
+		} {
+			c, negotiated := offering(t, address, ca.Client(t, shown), offer.alpn, offer.force)
+			if negotiated != offer.want {
+				t.Errorf("%v: negotiated %q", offer, negotiated)
+			}
+			want := func(method, path, contentType string, body []byte, text string) {
+				t.Helper()
+				if got := answerOf(t, c, method, path, contentType, body); !strings.Contains(got, text) {
+					t.Errorf("%v as %s: %s is %q, want %q", offer, user, path, got, text)
+				}
+			}
+			for range 2 {
+				if offer.force || negotiated == "h2" {
+					emptyMessage := make([]byte, 5)
+					want(http.MethodPost, pb.Auth_UserList_FullMethodName, "application/grpc", emptyMessage, status)
+				}
+				want(http.MethodGet, "/health", "", nil, `"health":"true"`)
+				want(http.MethodPost, "/v3/kv/range", "application/json", nil, "CommonName of client")
+			}
+		}
+	}
+}

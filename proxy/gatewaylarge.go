@@ -1,0 +1,98 @@
+package proxy
+
+import (
+	"context"
+	"io"
+	"net"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proxy/internal/largejson"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
+)
+
+// The gateway's calls pass large responses by reference, with the memory or the file that they hold. So a response
+// needs no more of either than over gRPC. These interceptors must be the outermost: the others must see the real response.
+
+// gatewayCallKey marks the context of a call that the JSON gateway makes.
+type gatewayCallKey struct{}
+
+func isGatewayCall(ctx context.Context) bool { return ctx.Value(gatewayCallKey{}) != nil }
+
+// copiesResponses reports whether the caller is within the process, and would get a second copy of a large response.
+func copiesResponses(ctx context.Context) bool {
+	return connectionOf(ctx) == nil && !isGatewayCall(ctx)
+}
+
+func (g *jsonGateway) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
+	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		resp, err := next(context.WithValue(ctx, gatewayCallKey{}, true), req, info, handler)
+		if err != nil {
+			return nil, err
+		}
+		m := resp.(proto.Message)
+		size := proto.Size(m)
+		if share := g.responses.Attached(resp); share != nil {
+			g.Adopt(ctx, share.File(), share.Release)
+		} else if size < largejson.MinBytes {
+			return resp, nil
+		}
+		g.sent.Add(float64(size + spill.Bytes(resp)))
+		return largejson.Pass(ctx, m), nil
+	}
+}
+
+func (g *jsonGateway) stream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
+	return func(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+		return next(srv, gatewayStream{stream, context.WithValue(stream.Context(), gatewayCallKey{}, true), g}, info, handler)
+	}
+}
+
+type gatewayStream struct {
+	grpc.ServerStream
+	ctx     context.Context
+	gateway *jsonGateway
+}
+
+func (s gatewayStream) Context() context.Context { return s.ctx }
+
+func (s gatewayStream) SendMsg(m any) error {
+	if p, ok := m.(*packedResponse); ok {
+		return s.sendPacked(p)
+	}
+	size := proto.Size(m.(proto.Message))
+	if share := s.gateway.responses.Attached(m); share != nil {
+		defer share.Release()
+	} else if size < largejson.MinBytes {
+		return s.ServerStream.SendMsg(m)
+	}
+	s.gateway.sent.Add(float64(size))
+	return largejson.Send(s.ServerStream, m.(proto.Message), nil)
+}
+
+func (s gatewayStream) sendPacked(p *packedResponse) error {
+	size := len(p.frame) + int(p.fileBytes)
+	for _, encoded := range p.events {
+		size += len(encoded)
+	}
+	if p.share != nil {
+		defer p.share.Release()
+	} else if size < largejson.MinBytes {
+		return s.ServerStream.SendMsg(p)
+	}
+	frame := new(pb.WatchResponse)
+	if err := proto.Unmarshal(p.frame, frame); err != nil {
+		return err
+	}
+	s.gateway.sent.Add(float64(size))
+	return largejson.Send(s.ServerStream, frame, func() io.Reader {
+		if p.file != nil {
+			return io.NewSectionReader(p.file, 0, p.fileBytes)
+		}
+		events := net.Buffers(slices.Clone(p.events)) // Reading changes the list.
+		return &events
+	})
+}

@@ -1,0 +1,159 @@
+// Package largejson takes large responses from the services to the JSON gateway, and writes their JSON in pieces.
+//
+// A response that crossed the gateway's gRPC connection would be in memory several times. So it is passed by
+// reference, through the slot of its HTTP request, and gRPC carries a stand-in that keeps its place in the call.
+package largejson
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+)
+
+// MinBytes is the size from which a response is large.
+const MinBytes = 64 << 10
+
+// Answer is a response whose JSON is never in memory as a whole.
+type Answer struct {
+	message proto.Message
+	// file has the rows of the message's placeholders. It may be nil.
+	file io.ReaderAt
+	// events, unless nil, reads the events of a WatchResponse in wire format.
+	events func() io.Reader
+	// done is nil unless a sender waits.
+	done chan struct{}
+}
+
+// Done says that the answer is no longer needed. Call it once.
+func (a *Answer) Done() {
+	if a.done != nil {
+		close(a.done)
+	}
+}
+
+// Slot is where the services leave things for one HTTP request.
+type Slot struct {
+	id      string
+	request context.Context
+	// file is that of Adopt, and passed the response that the next stand-in is for. Either may be nil.
+	file   atomic.Pointer[io.ReaderAt]
+	passed atomic.Pointer[Answer]
+}
+
+// slots has those of all gateways of the process, by id.
+var (
+	slots  sync.Map
+	lastID atomic.Uint64
+)
+
+// slotHeader is the metadata whose last value is the id of a call's slot.
+const slotHeader = "hawser-gateway-exchange"
+
+// Open returns the slot of a request, which the caller closes.
+func Open(request context.Context) *Slot {
+	s := &Slot{id: strconv.FormatUint(lastID.Add(1), 10), request: request}
+	slots.Store(s.id, s)
+	return s
+}
+
+// Close forgets the slot.
+func (s *Slot) Close() { slots.Delete(s.id) }
+
+// Metadata must come last in that of the request's calls.
+func (s *Slot) Metadata() metadata.MD { return metadata.MD{slotHeader: {s.id}} }
+
+// slotOf returns the slot of a gateway's call, or nil if its request has ended.
+func slotOf(call context.Context) *Slot {
+	ids := metadata.ValueFromIncomingContext(call, slotHeader)
+	found, _ := slots.Load(ids[len(ids)-1])
+	s, _ := found.(*Slot)
+	return s
+}
+
+// standInField is the content of a stand-in: a field that no response has.
+var standInField = protowire.AppendVarint(protowire.AppendTag(nil, protowire.MaxValidNumber, protowire.VarintType), 0)
+
+// pass leaves an answer in the slot of a call, and returns its stand-in.
+func pass(call context.Context, a *Answer) proto.Message {
+	if s := slotOf(call); s != nil {
+		s.passed.Store(a)
+	}
+	standIn := new(emptypb.Empty)
+	standIn.ProtoReflect().SetUnknown(standInField)
+	return standIn
+}
+
+// Adopt takes what the response to a gateway's unary call holds. file, which may be nil, has the rows of its
+// placeholders. release is called when the request has ended.
+func Adopt(call context.Context, file io.ReaderAt, release func()) {
+	s := slotOf(call)
+	if s == nil {
+		release()
+		return
+	}
+	if file != nil {
+		s.file.Store(&file)
+	}
+	context.AfterFunc(s.request, release)
+}
+
+// Pass takes the response to a gateway's unary call, and returns the message to send in its place.
+func Pass(call context.Context, response proto.Message) proto.Message {
+	return pass(call, &Answer{message: response})
+}
+
+// Send is SendMsg for a gateway's stream, and returns when the response has been written. events, unless nil,
+// returns a new reader of the events of a WatchResponse, in wire format. The response then has none.
+func Send(stream grpc.ServerStream, response proto.Message, events func() io.Reader) error {
+	call := stream.Context()
+	done := make(chan struct{})
+	if err := stream.SendMsg(pass(call, &Answer{message: response, events: events, done: done})); err != nil {
+		return err
+	}
+	select {
+	case <-done:
+		return nil
+	case <-call.Done():
+		return call.Err()
+	}
+}
+
+// Take returns the answer for a message that the gateway has received, or nil if the message is small and complete.
+func (s *Slot) Take(received proto.Message) *Answer {
+	file := s.file.Load()
+	var a *Answer
+	switch {
+	case bytes.Equal(received.ProtoReflect().GetUnknown(), standInField):
+		a = s.passed.Swap(nil)
+	case file != nil || proto.Size(received) >= MinBytes:
+		a = &Answer{message: received}
+	}
+	if a != nil && file != nil {
+		a.file = *file
+	}
+	return a
+}
+
+// connKey is the key of a request's net.Conn in its context.
+type connKey struct{}
+
+// WithConn is a ConnContext for the gateway's http.Server. Without it, a large message of a stream is held as JSON.
+func WithConn(ctx context.Context, c net.Conn) context.Context {
+	return context.WithValue(ctx, connKey{}, c)
+}
+
+// ConnOf returns the connection of a request, or nil.
+func ConnOf(request context.Context) net.Conn {
+	c, _ := request.Value(connKey{}).(net.Conn)
+	return c
+}
