@@ -302,6 +302,22 @@ coredns: build ## CoreDNS serves records from three members, which are killed in
 	coredns=$$(.ci/program HAWSER_COREDNS coredns coredns) && HAWSER_COREDNS=$$coredns HAWSER_BINARY=$(CURDIR)/bin/hawser \
 		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestCoreDNS$$' $(TESTFLAGS) ./tests/clients
 
+# Debian's Python, which has Debian's modules.
+PYTHON ?= /usr/bin/python3
+
+.PHONY: python-clients
+python-clients: build ## etcd3gw and python-etcd3 watch concurrent writers (Debian: python3-etcd3gw and python3-etcd3)
+	@$(PYTHON) -c 'import etcd3, etcd3gw' || { echo "run .ci/debian python3-etcd3gw python3-etcd3, or name another Python in PYTHON" >&2; exit 1; }
+	HAWSER_PYTHON=$$(command -v $(PYTHON)) HAWSER_BINARY=$(CURDIR)/bin/hawser \
+		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestPython' $(TESTFLAGS) ./tests/clients
+
+.PHONY: reverse-proxies
+reverse-proxies: build ## Traefik and HAProxy in front of a client port (HAWSER_TRAEFIK and HAWSER_HAPROXY name the binaries)
+	traefik=$$(.ci/program HAWSER_TRAEFIK traefik traefik) && \
+		{ haproxy=$${HAWSER_HAPROXY:-$$(PATH=$$PATH:/usr/sbin; command -v haproxy)} || { echo "run .ci/debian haproxy, or set HAWSER_HAPROXY" >&2; exit 1; }; } && \
+		HAWSER_TRAEFIK=$$traefik HAWSER_HAPROXY=$$haproxy HAWSER_BINARY=$(CURDIR)/bin/hawser \
+		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestBehind' $(TESTFLAGS) ./tests/clients
+
 .PHONY: s3
 s3: build ## backups in a real object store, SeaweedFS on loopback (HAWSER_WEED names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/s3 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
