@@ -96,17 +96,18 @@ func (s Space) EncodedEvents(encoded []byte) ([]byte, error) {
 const reportedBytes = 2 << 10
 
 // Version translates a version for a snapshot, and reports whether the tenant sees it. A deletion at or
-// before its creation would name a predecessor's key. An imported version moves to its source revision, where the
-// caller must give it a sub-revision of its own.
+// before its creation would name a predecessor's key. A version moves to the mod revision that the tenant is shown,
+// where the caller must give it a sub-revision of its own.
 func (s Space) Version(v *mvcc.Version) (visible bool) {
 	key, ok := s.Key(v.Key)
 	v.Key, v.Lease = append(v.Key[:0], key...), s.Lease(v.Lease)
-	if v.SourceRevision != 0 {
-		v.Revision, v.SourceRevision = v.SourceRevision, 0
+	if v.SourceRevision != 0 && s.t.GetSourceRevisions() {
+		v.Revision = v.SourceRevision
 		if importmark.Ordinary.Allows(v.CreateRevision, v.Number, v.Revision) {
 			v.Origin = importmark.Ordinary
 		}
 	}
+	v.SourceRevision = 0
 	return ok && !(v.Tombstone && v.Revision <= s.t.GetCreated())
 }
 
@@ -150,6 +151,15 @@ func (s Space) fill(kv, stored *mvccpb.KeyValue) error {
 		return ErrForeignKey
 	}
 	kv.Key, kv.Value, kv.Lease = key, stored.Value, s.Lease(stored.Lease)
-	kv.CreateRevision, kv.ModRevision, kv.Version = stored.CreateRevision, importmark.Shown(stored), stored.Version
+	kv.CreateRevision, kv.ModRevision, kv.Version = stored.CreateRevision, s.modRevision(stored), stored.Version
 	return nil
+}
+
+// modRevision returns the one that the tenant is shown, and that its requests use. Only a tenant that keeps source
+// revisions sees them: in any other, they are left from a predecessor's import (R18).
+func (s Space) modRevision(stored *mvccpb.KeyValue) int64 {
+	if s.t.GetSourceRevisions() {
+		return importmark.Shown(stored)
+	}
+	return stored.ModRevision
 }
