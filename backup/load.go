@@ -12,8 +12,10 @@ import (
 	"github.com/hawser-kv/hawser/internal/storage/extsort"
 	"github.com/hawser-kv/hawser/internal/storage/outline"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // Load cuts the versions into ranges and ingests them into a new engine, with their events, lease
@@ -71,6 +73,8 @@ type loader struct {
 	deriver mvcc.Deriver
 	// outline is that of the current range.
 	outline outline.Outline
+	// warned is the last tenant that noteLostSource has warned of.
+	warned *placementpb.Tenant
 }
 
 func (l *loader) add(key, row []byte) error {
@@ -91,6 +95,7 @@ func (l *loader) add(key, row []byte) error {
 	if err != nil {
 		return err
 	}
+	l.noteLostSource(v)
 	l.rangeBytes += int64(len(v.Key)+len(v.Value)) + versionWeight
 	l.current, l.newer = l.newer, l.current
 	if l.tables == nil {
@@ -101,6 +106,23 @@ func (l *loader) add(key, row []byte) error {
 	}
 	l.outline.Add(key, row)
 	return l.tables.set(key, row)
+}
+
+// noteLostSource warns of a tenant that keeps source revisions, at its first imported version without one (R18).
+func (l *loader) noteLostSource(v *mvcc.Version) {
+	if v.Origin == importmark.Ordinary || v.SourceRevision != 0 {
+		return
+	}
+	t := leaseowner.TenantAt(l.Meta.Auth.Tenants(), v.Key)
+	if t == l.warned || !t.GetSourceRevisions() || t.Import != nil {
+		return
+	}
+	l.warned = t
+	warning := fmt.Sprintf("The imported keys of tenant %q have new mod revisions, because release 0.6.0 has copied them without their source's", t.Name)
+	if l.opts.BumpRevision == 0 {
+		warning += "; restart its clients, or restore with --bump-revision so that they list their keys again"
+	}
+	l.Warnings = append(l.Warnings, warning)
 }
 
 func (l *loader) createScratch() (extsort.File, error) { return l.space.Create() }

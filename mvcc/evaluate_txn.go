@@ -219,6 +219,7 @@ func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {
 			return nil, err
 		}
 	}
+	v = guarded(v, rr)
 	if e.env.Spill != nil {
 		if err := spillRows(v, rr, e.env, &r.response); !errors.Is(err, errFilteredLater) {
 			e.note(&r.header)
@@ -247,7 +248,7 @@ func (e *evaluator) rangeOp(rr *pb.RangeRequest) (*pb.ResponseOp, error) {
 // compareHolds evaluates a compare, which must hold for every key of its
 // interval. Without a key it compares with zeros, but a value is never equal,
 // unequal or anything to that of a missing key (etcd/T4). One that needs a mod revision that an
-// import has not kept gets ErrCompacted (R18).
+// import has not kept, or a copy has lost, gets ErrCompacted (R18).
 func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 	if len(c.GetRangeEnd()) == 0 {
 		if c.GetTarget() == pb.Compare_VALUE {
@@ -258,7 +259,7 @@ func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 			return err == nil && kv != nil && compares(bytes.Compare(kv.Value, c.GetValue()), c.GetResult()), err
 		}
 		h, err := e.baseHead(c.GetKey())
-		if err == nil && h.version > 0 && importmark.Undecided(c, h.createRevision, h.modRevision) {
+		if err == nil && h.version > 0 && importmark.Undecided(c, h.createRevision, h.modRevision, h.sourceRevision) {
 			err = ErrCompacted
 		}
 		return err == nil && compareHead(h, c), err
@@ -290,7 +291,8 @@ func compareRow(kv *mvccpb.KeyValue, c *pb.Compare) (holds, undecided bool) {
 	if c.GetTarget() == pb.Compare_VALUE {
 		return compares(bytes.Compare(kv.Value, c.GetValue()), c.GetResult()), false
 	}
-	return compareHead(headOf(kv), c), importmark.Undecided(c, kv.CreateRevision, kv.ModRevision)
+	h := headOf(kv)
+	return compareHead(h, c), importmark.Undecided(c, h.createRevision, h.modRevision, h.sourceRevision)
 }
 
 // compareHead compares with what the request gives for the target; a target

@@ -125,6 +125,46 @@ func chooseModRevision(request proto.Message, own, source int64) int64 {
 func copyShown(to, from *pb.RangeRequest) *pb.RangeRequest {
 	if importmark.UsesShown(from) {
 		importmark.UseShown(to)
+		importmark.CopyGuard(to, from)
 	}
 	return to
+}
+
+// guarded returns the view from which to read a range, for which v has the right revision.
+func guarded(v View, r *pb.RangeRequest) View {
+	if importmark.Guarded(r) {
+		return guardedView{v, r}
+	}
+	return v
+}
+
+var errLostSource = fmt.Errorf("%w: %w", ErrCompacted, importmark.ErrLost)
+
+// guardedView returns errLostSource at a key that has lost the source revision which a range's filter needs (R18).
+type guardedView struct {
+	View
+	req *pb.RangeRequest
+}
+
+func (v guardedView) Get(key []byte) (*mvccpb.KeyValue, error) {
+	kv, err := v.View.Get(key)
+	if kv != nil && importmark.FilterUndecided(v.req, kv) {
+		return nil, errLostSource
+	}
+	return kv, err
+}
+
+func (v guardedView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
+	undecided := false
+	err := v.View.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
+		if importmark.FilterUndecided(v.req, kv) {
+			undecided = true
+			return false, nil
+		}
+		return fn(kv)
+	})
+	if err == nil && undecided {
+		return errLostSource
+	}
+	return err
 }

@@ -247,7 +247,7 @@ func EvaluateRange(v View, r *pb.RangeRequest, response Holder) (*pb.RangeRespon
 			return nil, err
 		}
 	}
-	piece, err := p.readAll(at)
+	piece, err := p.readAll(guarded(at, r))
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 )
 
 // Selection says which rows of a scan its caller needs, for predicate pushdown. It is a hint: a view
@@ -101,6 +103,8 @@ func (s *Sieve) Add(kv *mvccpb.KeyValue) (more bool) {
 	case s.selection.Compare != nil:
 		holds, undecided := compareRow(kv, s.selection.Compare)
 		return holds && !undecided
+	case importmark.FilterUndecided(r, kv):
+		return false // The reader gets the last row.
 	case !passes(kv, r):
 	case r.GetLimit() <= 0:
 		s.selected = append(s.selected, kv)

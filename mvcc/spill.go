@@ -70,7 +70,7 @@ func spillRange(v View, r *pb.RangeRequest, env Env) (_ *pb.RangeResponse, err e
 		}
 	}
 	resp := &pb.RangeResponse{Header: &pb.ResponseHeader{}}
-	return resp, spillRows(v, r, env, resp)
+	return resp, spillRows(guarded(v, r), r, env, resp)
 }
 
 // spilledRange is a range whose rows go to a Spill.

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -196,7 +197,7 @@ func (r *Router) planTxn(req *mvcc.Request, share *Share, res *mvcc.Result) read
 // forgotten turns the error of a view whose revision was forgotten after it was
 // opened into one that asks the sequencer (S) again.
 func forgotten(err error) error {
-	if errors.Is(err, mvcc.ErrCompacted) {
+	if errors.Is(err, mvcc.ErrCompacted) && !errors.Is(err, importmark.ErrLost) {
 		return errAskAgain
 	}
 	return err

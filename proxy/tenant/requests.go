@@ -46,6 +46,7 @@ func (s Space) rangeRequest(r *pb.RangeRequest) *pb.RangeRequest {
 	case s.t.SourceRevisions:
 		if stored.MinModRevision != 0 || stored.MaxModRevision != 0 || stored.SortTarget == pb.RangeRequest_MOD {
 			importmark.UseShown(stored)
+			importmark.GuardRange(stored, s.t.ImportCeiling, s.t.Created)
 		}
 	case importmark.OfSource(stored.MaxModRevision, s.t.ImportCeiling):
 		stored.Revision = 1 // below the floor, because the filter would hide all imported keys
@@ -90,6 +91,7 @@ func (s Space) compare(c *pb.Compare) *pb.Compare {
 		importmark.MarkCompare(stored, s.t.ImportCeiling, s.t.Created)
 	} else if stored.Target == pb.Compare_MOD {
 		importmark.UseShown(stored)
+		importmark.GuardCompare(stored, s.t.ImportCeiling, s.t.Created)
 	}
 	return stored
 }

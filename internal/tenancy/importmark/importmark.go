@@ -25,6 +25,9 @@ const (
 	// SourceField follows it. It has the source's mod revisions in a key-value or a transaction, and asks for them in
 	// a range or a compare.
 	SourceField protowire.Number = 7006
+	// LostField is in a range or a compare that uses source revisions, and names one. It has the revision at which
+	// the import has ended. A version up to that without a source revision has lost it.
+	LostField protowire.Number = 7007
 	// MaxNumber bounds the revision and the key versions of a source, so that no import uses them up.
 	MaxNumber = 1 << 50
 )
