@@ -27,6 +27,8 @@ type Source struct {
 	LeaseTenants map[int64]uint64
 	// Translate, unless nil, changes a version or leaves it out. It may add to Leases.
 	Translate func(*mvcc.Version) (keep bool, err error)
+	// Complete, unless nil, follows the last Translate. It returns deletions to add, and may lower Compacted.
+	Complete func() []mvcc.Version
 }
 
 const (
@@ -76,7 +78,14 @@ func sortByRevision(source *Source, sorter *scratch.Sorter, pace *pacer) error {
 		encoder etcdfile.RowEncoder
 		lastKey []byte
 	)
-	return source.Versions.Each(func(key, row []byte) error {
+	add := func(v *mvcc.Version) error {
+		key, value, err := encoder.Encode(v)
+		if err != nil {
+			return err
+		}
+		return sorter.Add(key, value)
+	}
+	err := source.Versions.Each(func(key, row []byte) error {
 		if err := cmp.Or(v.DecodeRow(key, row), pace.step(len(key)+max(len(row), len(v.Value)))); err != nil {
 			return err
 		}
@@ -91,12 +100,17 @@ func sortByRevision(source *Source, sorter *scratch.Sorter, pace *pacer) error {
 				source.Leases[v.Lease] = endedLeaseTTL
 			}
 		}
-		key, value, err := encoder.Encode(&v)
-		if err != nil {
+		return add(&v)
+	})
+	if err != nil || source.Complete == nil {
+		return err
+	}
+	for _, deletion := range source.Complete() {
+		if err := add(&deletion); err != nil {
 			return err
 		}
-		return sorter.Add(key, value)
-	})
+	}
+	return nil
 }
 
 // state leaves out the remaining time of leases: an etcd without lease checkpoints would renew a

@@ -3,13 +3,17 @@ package follow
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -69,6 +73,20 @@ func (clusterCopy) open(*background.Task) error        { return nil }
 func (clusterCopy) checkSource(*background.Task) error { return nil }
 func (clusterCopy) beforeLoad(*background.Task) error  { return nil }
 func (clusterCopy) takeSnapshot(*load.Snapshot) error  { return nil }
+
+// checkShown finds the keys that release 0.6.0 has copied, here or at the source, without their source revisions (R18).
+func (c clusterCopy) checkShown(ours, theirs []*mvccpb.KeyValue) error {
+	for i, kv := range ours {
+		if importmark.Shown(kv) == importmark.Shown(theirs[i]) {
+			continue
+		}
+		if t := leaseowner.TenantAt(c.s.tenants(), kv.Key); t.GetSourceRevisions() {
+			return fmt.Errorf("tenant %q would see other mod revisions here than at the source, because release 0.6.0 has "+
+				"copied its import without them; follow the source from an empty cluster, and promote that one", t.Name)
+		}
+	}
+	return nil
+}
 
 func (c clusterCopy) load(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {
 	return load.Load(t, c.s.Cluster, c.Writer, snapshot, opts)

@@ -37,11 +37,13 @@ type page struct {
 	keys, bytes int64
 	// next is nil after the last page.
 	next []byte
+	// unfit is the result of localCopy.checkShown. It stands in the way of a promotion, but not of following.
+	unfit error
 }
 
 // compareAll compares every key, each page at the revision that is applied by then. It thus needs no
-// revision to stay uncompacted for long.
-func (s *session) compareAll(t *background.Task) (keys int64, err error) {
+// revision to stay uncompacted for long. For a promotion, it also compares what tenants are shown.
+func (s *session) compareAll(t *background.Task, forPromotion bool) (keys int64, err error) {
 	maxKeys := cmp.Or(s.PageKeys, defaultPageKeys)
 	start, limit, attempts := firstKey, min(sampleKeys, maxKeys), 0
 	for rest := s.writer.pacer(t); start != nil; rest() {
@@ -53,6 +55,9 @@ func (s *session) compareAll(t *background.Task) (keys int64, err error) {
 			}
 			limit = max(limit/4, 1) // It may have been too large.
 			continue
+		}
+		if forPromotion && p.unfit != nil {
+			return 0, p.unfit
 		}
 		start, keys, attempts = p.next, keys+p.keys, 0
 		limit = max(min(p.keys*pageBytes/max(p.bytes, 1), 4*limit, maxKeys), 1)
@@ -85,6 +90,7 @@ func (s *session) comparePage(t *background.Task, start []byte, limit, revision 
 	if key := firstUnmatched(ours.Kvs, theirs.Kvs); key != nil {
 		return p, s.confirmUnmatched(t, key, revision)
 	}
+	p.unfit = s.writer.checkShown(ours.Kvs, theirs.Kvs)
 	return p, compareKeys(ours.Kvs, theirs.Kvs, revision)
 }
 
@@ -163,7 +169,7 @@ func (s *session) checkCount(t *background.Task, revision int64) error {
 	if ours.Count == theirs.Count {
 		return nil
 	}
-	_, err = s.compareAll(t)
+	_, err = s.compareAll(t, false)
 	return otherHistory(err)
 }
 

@@ -134,7 +134,7 @@ func (s *session) compareWhileServing(t *background.Task, token uint64) (keys in
 	if err := s.catchUp(t); err != nil {
 		return 0, err
 	}
-	if keys, err = s.compareAll(t); err != nil {
+	if keys, err = s.compareAll(t, true); err != nil {
 		return 0, err
 	}
 	release, ok := s.take(t, &s.leasesTurn)

@@ -60,6 +60,9 @@ type localCopy interface {
 	open(*background.Task) error
 	// checkSource refuses a source that has become unfit, before a promotion.
 	checkSource(*background.Task) error
+	// checkShown refuses a promotion after which a tenant would see other mod revisions than at the source. It takes
+	// the same keys as the copy and the source have them.
+	checkShown(ours, theirs []*mvccpb.KeyValue) error
 	// beforeLoad precedes the download for a load. It may open the session's stream.
 	beforeLoad(*background.Task) error
 	// takeSnapshot sees a snapshot before it is loaded, and may change it.

@@ -6,11 +6,16 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // tenantCopy has the source's live keys. It keeps its own users, and gives way to its neighbours.
@@ -25,11 +30,17 @@ type tenantCopy struct {
 	// last has seen the stream's changes from the revision from on, and all of those up to through.
 	last          cutover.Tracker
 	from, through int64
+	// earlier is the source's cutover at the checkpoint with which the session began, or at its load. It may be nil.
+	earlier *placementpb.Cutover
 }
 
 func (g *tenantTarget) newCopy(s *session, _ *ingest.Writer) localCopy {
 	failed := func(err error) { s.end(fmt.Errorf("copy into the tenant: %w", err)) }
-	return &tenantCopy{Copy: tenantcopy.New(g.Node, s.Cluster, g.state, s.first.State, failed), target: g, s: s}
+	c := &tenantCopy{Copy: tenantcopy.New(g.Node, s.Cluster, g.state, s.first.State, failed), target: g, s: s}
+	if recorded := new(placementpb.Cutover); proto.Unmarshal(s.record.LastChange, recorded) == nil {
+		c.earlier = recorded
+	}
+	return c
 }
 
 func (c *tenantCopy) open(t *background.Task) error { return c.Open(t, c.s.source) }
@@ -37,6 +48,9 @@ func (c *tenantCopy) open(t *background.Task) error { return c.Open(t, c.s.sourc
 func (c *tenantCopy) checkSource(t *background.Task) error {
 	return checkUnshared(t, c.s.Config, c.s.source, c.s.identity)
 }
+
+// checkShown has nothing to add, because Range returns the mod revisions that the tenant is shown.
+func (*tenantCopy) checkShown(_, _ []*mvccpb.KeyValue) error { return nil }
 
 // beforeLoad lets the load take any time, which it may need beside busy neighbours.
 func (c *tenantCopy) beforeLoad(t *background.Task) (err error) {
@@ -56,8 +70,25 @@ func (c *tenantCopy) takeSnapshot(snapshot *load.Snapshot) error {
 	return nil
 }
 
+// load also finds the source's last change. A Hawser's revision rises without one, so its stream may not have it.
 func (c *tenantCopy) load(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {
-	return c.Load(t, snapshot, opts, tenantcopy.Circumstances{Unattended: c.s.first.State.Mode != modeLoading, Diverged: c.s.record.Diverged})
+	var last cutover.Tracker
+	noting := *snapshot
+	noting.Versions = func(visit func(*mvcc.Version) error) error {
+		last = cutover.Tracker{}
+		return snapshot.Versions(func(v *mvcc.Version) error {
+			last.Note(v.Revision, v.Key)
+			return visit(v)
+		})
+	}
+	how := tenantcopy.Circumstances{Unattended: c.s.first.State.Mode != modeLoading, Diverged: c.s.record.Diverged}
+	if err := c.Load(t, &noting, opts, how); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.earlier = last.Cutover(max(snapshot.Compacted, emptyRevision), snapshot.Revision, true)
+	return nil
 }
 
 func (*tenantCopy) storeAuth(*background.Task, load.Auth) (changed bool, _ error) { return false, nil }
@@ -124,7 +155,27 @@ func (c *tenantCopy) saw(from int64, changes Changes) {
 	}
 }
 
-func (c *tenantCopy) report(d *draft) { d.state.Copied, d.state.CopiedAt = c.Checkpoint() }
+// report records the checkpoint, and the source's last change if that precedes it. The next session's stream begins
+// at the checkpoint, and so has any other.
+func (c *tenantCopy) report(d *draft) {
+	d.state.Copied, d.state.CopiedAt = c.Checkpoint()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	at := c.earlier
+	if c.from != 0 && c.from < d.state.Copied {
+		at = c.cutoverAt(d.state.Copied)
+	}
+	d.record.LastChange = nil
+	if at.GetLast() == d.state.Copied && at.GetFirst() < at.GetLast() {
+		d.record.LastChange, _ = proto.Marshal(at) // It has only numbers and bytes.
+	}
+}
+
+// cutoverAt returns the source's cutover at a revision that the stream has reached. The caller holds mu.
+func (c *tenantCopy) cutoverAt(revision int64) *placementpb.Cutover {
+	// Revision 1 has no change.
+	return c.last.Continue(c.earlier, c.from, revision, c.through >= c.from || c.from == emptyRevision)
+}
 
 func (c *tenantCopy) reported(t *background.Task) {
 	_ = c.Trim(t) // The next report tries again.
@@ -152,7 +203,7 @@ func (c *tenantCopy) promoted(d *draft, final int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.target.tenant().GetSourceRevisions() {
-		// Revision 1 has no change.
-		d.state.Cutover = c.last.Cutover(c.from, final, c.through >= c.from || c.from == emptyRevision)
+		d.state.Cutover = c.cutoverAt(final)
 	}
+	d.record.LastChange = nil
 }

@@ -10,7 +10,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -159,6 +162,7 @@ func mayReadTenants(v AuthView, user string, r *pb.WatchResponse) error {
 // confineWatcher translates a watcher's request, and applies the floors of its keys.
 func (g *Guard) confineWatcher(ctx context.Context, c *caller, r *watch.CreateRequest) {
 	r.Start, r.End = c.space.WatchInterval(r.Start, r.End)
+	asked := r.StartRevision
 	r.StartRevision = c.space.WatchStart(r.StartRevision, r.Current)
 	g.noteLegacyWatcher(ctx, c, r)
 	if floor := g.floorsFor(ctx, c); floor != nil {
@@ -169,5 +173,19 @@ func (g *Guard) confineWatcher(ctx context.Context, c *caller, r *watch.CreateRe
 			lowest = min(lowest, r.Current)
 		}
 		r.Compacted = max(r.Compacted, lowest)
+	}
+	if t := c.space.Tenant(); t != nil && standby.FromFollower(ctx) {
+		answerAsCopied(t, asked, r)
+	}
+}
+
+// answerAsCopied makes a follower's confined watcher agree with the tenant's reads and snapshots (R20). After a read
+// has failed, the follower watches from that revision to learn where its copy must be compacted.
+func answerAsCopied(t *placementpb.Tenant, asked int64, r *watch.CreateRequest) {
+	if r.Compacted > t.Created && cutover.Read(t, asked) == t.Created {
+		r.StartRevision = asked
+	}
+	if oldest := cutover.Oldest(t, r.Compacted); r.StartRevision < oldest {
+		r.Compacted = oldest
 	}
 }

@@ -66,14 +66,15 @@ func (s *Saver) openTenant(ctx context.Context, of Tenant) (*backup.Source, erro
 	// of a key counts, since the others may name any number of ended leases.
 	asked := map[int64]bool{0: true}
 	var lastKey []byte
-	var imported uint32
+	imported := newImportedState(t)
+	source.Complete = func() (deletions []mvcc.Version) {
+		source.Compacted, deletions = imported.lastChange(source.Compacted)
+		return deletions
+	}
 	source.Translate = func(v *mvcc.Version) (keep bool, _ error) {
 		stored, newest := v.Lease, !bytes.Equal(v.Key, lastKey)
 		lastKey = append(lastKey[:0], v.Key...)
-		if v.SourceRevision != 0 { // It moves to that revision. A follower's load may need a free place before it.
-			v.Sub = 2*imported + 1
-			imported++
-		}
+		imported.place(v)
 		if keep = of.Version(t, v); !keep || !newest || asked[stored] || ttls[stored] > 0 || placementpb.LeaseBlock(stored) == t.Id {
 			return keep, nil
 		}

@@ -40,10 +40,19 @@ func (s *source) Compacted(t *background.Task, known int64) (int64, error) {
 		watch, err := s.openWatch(ctx, &pb.WatchCreateRequest{Key: []byte{0}, StartRevision: probe})
 		for err == nil {
 			var resp *pb.WatchResponse
-			if resp, err = watch.Recv(); resp.GetCompactRevision() > known {
+			resp, err = watch.Recv()
+			switch {
+			case resp.GetCompactRevision() > known:
 				return resp.CompactRevision, s.checkHeader(resp.Header)
-			} else if resp.GetCanceled() {
+			case resp.GetCanceled() && s.isTenant() && resp.CancelReason == "":
+				return known, s.checkHeader(resp.Header)
+			case resp.GetCanceled():
 				err = cancellation(resp)
+			case resp.GetCreated() && s.isTenant():
+				// A tenant continues a watch from just after its cutover, where it has no state (R18). The answer to this
+				// follows any news of a compaction.
+				cancel := &pb.WatchCancelRequest{WatchId: resp.WatchId}
+				err = watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: cancel}})
 			}
 		}
 		return known, err

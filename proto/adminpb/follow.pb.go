@@ -1001,7 +1001,10 @@ type FollowRecord struct {
 	// forwarded meanwhile.
 	Diverged bool `protobuf:"varint,17,opt,name=diverged,proto3" json:"diverged,omitempty"`
 	// shared is true from a tenant's halt for a source that has tenants, until the next start. Nothing is forwarded then either.
-	Shared        bool `protobuf:"varint,18,opt,name=shared,proto3" json:"shared,omitempty"`
+	Shared bool `protobuf:"varint,18,opt,name=shared,proto3" json:"shared,omitempty"`
+	// last_change is the encoded Cutover that a tenant would get at its checkpoint. It counts only while it ends there,
+	// because release 0.7.0 keeps it unchanged.
+	LastChange    []byte `protobuf:"bytes,19,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1160,6 +1163,13 @@ func (x *FollowRecord) GetShared() bool {
 		return x.Shared
 	}
 	return false
+}
+
+func (x *FollowRecord) GetLastChange() []byte {
+	if x != nil {
+		return x.LastChange
+	}
+	return nil
 }
 
 // FollowReport is the follower task's last report of its progress.
@@ -1369,7 +1379,7 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x0eSTEP_COMPARING\x10\x01\x12\x12\n" +
 	"\x0eSTEP_SWITCHING\x10\x02\x12\r\n" +
 	"\tSTEP_DONE\x10\x03\x12\x0f\n" +
-	"\vSTEP_FAILED\x10\x04\"\x99\x05\n" +
+	"\vSTEP_FAILED\x10\x04\"\xba\x05\n" +
 	"\fFollowRecord\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12*\n" +
 	"\x11source_cluster_id\x18\x02 \x01(\x04R\x0fsourceClusterId\x12(\n" +
@@ -1392,7 +1402,9 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\n" +
 	"auth_blind\x18\x10 \x01(\bR\tauthBlind\x12\x1a\n" +
 	"\bdiverged\x18\x11 \x01(\bR\bdiverged\x12\x16\n" +
-	"\x06shared\x18\x12 \x01(\bR\x06shared\"\xf9\x02\n" +
+	"\x06shared\x18\x12 \x01(\bR\x06shared\x12\x1f\n" +
+	"\vlast_change\x18\x13 \x01(\fR\n" +
+	"lastChange\"\xf9\x02\n" +
 	"\fFollowReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x17\n" +
 	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\x12'\n" +

@@ -32,9 +32,22 @@ func of(t *placementpb.Tenant) *placementpb.Cutover {
 	return t.GetCutover()
 }
 
+// Oldest returns the revision at which a copy of a tenant with a floor is compacted. While the floor is the created
+// revision, that is the first one from which a watcher of the source continues. t may be nil.
+func Oldest(t *placementpb.Tenant, floor int64) int64 {
+	switch c := of(t); {
+	case c == nil || floor != t.Created:
+		return floor
+	case c.HasKeys:
+		return c.First
+	default:
+		return c.First + 1
+	}
+}
+
 // Read returns the cluster's revision for one at which a tenant reads. t may be nil.
 func Read(t *placementpb.Tenant, revision int64) int64 {
-	if c := of(t); c != nil && c.First <= revision && revision <= c.Last {
+	if c := of(t); c != nil && c.First <= revision && revision <= max(c.Last, Oldest(t, t.Created)) {
 		return t.Created
 	}
 	return revision
@@ -79,6 +92,17 @@ func (t *Tracker) Cutover(from, last int64, complete bool) *placementpb.Cutover 
 			c.Keys = append(c.Keys, t.keys...)
 		}
 	}
+	return c
+}
+
+// Continue is Cutover for a source that had the cutover earlier, which may be nil. If that has ended at from, and
+// nothing has changed since, its last change remains the source's.
+func (t *Tracker) Continue(earlier *placementpb.Cutover, from, last int64, complete bool) *placementpb.Cutover {
+	if earlier.GetLast() != from || earlier.GetFirst() >= from || t.revision >= from {
+		return t.Cutover(from, last, complete)
+	}
+	c := proto.CloneOf(earlier)
+	c.Last = last
 	return c
 }
 
