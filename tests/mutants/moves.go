@@ -38,6 +38,24 @@ var moveMutants = []mutant{
 		edits:  []edit{{"proxy/tenant/requests.go", "stored.Revision = 1 //", "stored.Revision += 0 //"}},
 	},
 	{
+		name: "successor-sees-source-revisions", rule: "R18",
+		change: "A tenant is shown the source revisions of its predecessor's keys.",
+		edits:  []edit{{"proxy/tenant/responses.go", "if s.t.GetSourceRevisions() {", "if true {"}},
+		test:   &unitTest{"./tests/follow", "TestSuccessorOfAnImportedTenantComparesWithWhatItIsShown"},
+	},
+	{
+		name: "lost-revision-compares", rule: "R18",
+		change: "A key that has lost its source revision compares as changed.",
+		edits:  []edit{{"internal/tenancy/importmark/compare.go", "sourceRevision == 0 &&", "false &&"}},
+		test:   &unitTest{"./tests/follow", "TestOldRevisionsNeverCompareWronglyInACopyThatHasLostThem"},
+	},
+	{
+		name: "snapshot-drops-cutover", rule: "R18",
+		change: "A tenant's snapshot is compacted at its created revision.",
+		edits:  []edit{{"backup/export/imported.go", "compacted == floor || s.later", "true"}},
+		test:   &unitTest{"./tests/follow", "TestFollowerKeepsAsMuchOfACutoverAsItsTenant"},
+	},
+	{
 		name: "load-rejects-imports", rule: "R18",
 		change: "A standby's load takes a key that was imported and then changed for a contradiction.",
 		edits:  []edit{{"follow/load/compare.go", "(t.Import != nil || t.Created > c.applied)", "false"}},
