@@ -212,6 +212,7 @@ func (s *skewedStore) step(action, key string) {
 		_, err := s.s.DamageForTesting(mismatch.Counts, []byte(key), s.rng.IntN(5))
 		s.must(err)
 		s.damaged = true
+		s.opts.DamagedForTesting = true // for the store after a crash
 	case "scrub":
 		s.scrub()
 	case "scrub behind":
