@@ -45,8 +45,9 @@ func (x *reading) verifyBuckets(span rangepb.Span, s *placementpb.HistorySpan, r
 			invariants.Failf("buckets: %v has its last change at %d and %d old versions; a scan finds a change at %d, and a version superseded at %d",
 				b.Span, b.Latest, b.Garbage, changed, freed)
 		}
-		if remembered != nil && remembered.lastStep() < freed {
-			invariants.Failf("buckets: the remembered history of %v ends at %d; a scan finds a version superseded at %d", b.Span, remembered.lastStep(), freed)
+		if remembered != nil && (remembered.latest < changed || remembered.lastStep() < freed) {
+			invariants.Failf("buckets: %v is remembered as of %d, with history up to %d; a scan finds a change at %d, and a version superseded at %d",
+				b.Span, remembered.latest, remembered.lastStep(), changed, freed)
 		}
 	}
 }
