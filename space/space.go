@@ -3,24 +3,32 @@
 // never causes what the others reject:
 //
 //	free disk space          below it, a node
-//	512 MiB, or 10%          receives a replica only if no other node can
-//	384 MiB, or 5%           gives replicas away
-//	320 MiB                  accepts no new replica; having rejected puts, still does
-//	256 MiB                  rejects puts
+//	2 reserves, or 10%       receives a replica only if no other node can
+//	1.5 reserves, or 5%      gives replicas away
+//	1.25 reserves            accepts no new replica; having rejected puts, still does
+//	1 reserve                rejects puts
+//
+// The reserve is a quarter of the volume, and at most 256 MiB.
 package space
 
-import "math"
+import (
+	"cmp"
+	"math"
+)
 
 const (
 	// Reserve is the free disk space, in bytes, that is kept for deletes, compactions and work in
-	// flight.
+	// flight. A small volume has less: see ReserveOf.
 	Reserve = 256 << 20
 
-	receiveBytes, receiveShare   = 2 * Reserve, 0.1
-	giveAwayBytes, giveAwayShare = Reserve + Reserve/2, 0.05
+	receiveReserves, receiveShare   = 2, 0.1
+	giveAwayReserves, giveAwayShare = 1.5, 0.05
 	// The margins on the quota are larger, since one alarm stops the puts of all nodes.
 	receiveQuotaShare, giveAwayQuotaShare = 0.8, 0.9
 )
+
+// ReserveOf returns the reserve of a volume of the given size, which is 0 if it is unknown.
+func ReserveOf(volumeBytes uint64) uint64 { return min(cmp.Or(volumeBytes/4, Reserve), Reserve) }
 
 // Clear returns the free disk space from which a node is clear of a reserve: it accepts new
 // replicas, and puts again.
@@ -36,21 +44,26 @@ type Usage struct {
 	Quota uint64
 	// FreeKnown says that the node has read Free, so that 0 means a full disk.
 	FreeKnown bool
+	// Reserve is that of the node's volume. Releases up to 0.7.0 report 0, and keep the largest.
+	Reserve uint64
 }
+
+// ReserveBytes returns the free disk space below which the node rejects puts.
+func (u Usage) ReserveBytes() uint64 { return min(cmp.Or(u.Reserve, Reserve), Reserve) }
 
 func (u Usage) unreadable() bool { return u.Free == 0 && !u.FreeKnown }
 
 // RejectsPuts reports whether the disk is known to be below the reserve.
-func (u Usage) RejectsPuts() bool { return !u.unreadable() && u.Free < Reserve }
+func (u Usage) RejectsPuts() bool { return !u.unreadable() && u.Free < u.ReserveBytes() }
 
 // Room returns how many more bytes of replicas the node should receive. It may be negative.
 func (u Usage) Room() int64 {
-	return u.above(max(receiveBytes, receiveShare*u.disk()), receiveQuotaShare)
+	return u.above(max(receiveReserves*float64(u.ReserveBytes()), receiveShare*u.disk()), receiveQuotaShare)
 }
 
 // Excess, if positive, is how many bytes of replicas the node should give away.
 func (u Usage) Excess() int64 {
-	return -u.above(max(giveAwayBytes, giveAwayShare*u.disk()), giveAwayQuotaShare)
+	return -u.above(max(giveAwayReserves*float64(u.ReserveBytes()), giveAwayShare*u.disk()), giveAwayQuotaShare)
 }
 
 // Capacity returns how many more bytes of replicas the node can hold at most. It is not less
@@ -59,7 +72,7 @@ func (u Usage) Capacity() int64 {
 	if u.unreadable() {
 		u.Free = math.MaxUint64
 	}
-	return u.above(float64(Clear(Reserve)), 1)
+	return u.above(float64(Clear(u.ReserveBytes())), 1)
 }
 
 // largest keeps sums of the results far from overflowing.

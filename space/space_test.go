@@ -41,3 +41,19 @@ func TestLimitsAreOrdered(t *testing.T) {
 		}
 	}
 }
+
+func TestLimitsFollowASmallVolume(t *testing.T) {
+	for volume, want := range map[uint64]uint64{0: Reserve, 200 << 20: 50 << 20, 256 << 20: 64 << 20, 1 << 30: Reserve, 1 << 40: Reserve} {
+		if got := ReserveOf(volume); got != want {
+			t.Errorf("a volume of %d bytes has a reserve of %d, want %d", volume, got, want)
+		}
+	}
+	empty := Usage{Used: 2 << 20, Free: 180 << 20, FreeKnown: true, Reserve: ReserveOf(200 << 20)}
+	if empty.RejectsPuts() || empty.Room() <= 0 || empty.Excess() > 0 || empty.Capacity() < empty.Room() {
+		t.Errorf("an empty volume: rejects puts %t, room %d, excess %d, capacity %d", empty.RejectsPuts(), empty.Room(), empty.Excess(), empty.Capacity())
+	}
+	empty.Reserve = 0
+	if !empty.RejectsPuts() {
+		t.Error("a node that reports no reserve must count with the largest")
+	}
+}

@@ -127,7 +127,13 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		Heap:     c.Heap,
 		Store: store.Config{
 			Shards: c.Shards, MetaShard: true,
-			TickInterval: c.HeartbeatInterval, ReserveBytes: space.Reserve,
+			TickInterval: c.HeartbeatInterval,
+			Reserve: func() uint64 {
+				if n.core == nil {
+					return space.Reserve
+				}
+				return n.core.engine.ReserveBytes()
+			},
 			FreeBytes: func() (uint64, error) {
 				if n.core == nil {
 					return space.Reserve * 2, nil // opening: looked at with the first tick

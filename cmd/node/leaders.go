@@ -19,6 +19,11 @@ func wireLeaders(c *Core) {
 			s := c.Store.Stats()
 			return s.Syncs - uint64(s.Syncing)
 		},
+		// The revision shows the writes that have not reached this node's WAL, or never will.
+		Activity: func() uint64 {
+			revision, _ := c.Frontier.Revision()
+			return uint64(revision) + c.Store.Stats().Syncs + c.engine.WrittenBytes()
+		},
 		Probe: probe, Timeout: c.cfg.electionTimeout(),
 		Slack:  c.cfg.slack.left,
 		Logger: c.log,

@@ -30,7 +30,7 @@ func wireSpace(c *Core) {
 	c.Policy.Meter.Sizes = meteredData{c}
 	c.copyFrontend()
 	c.reclaimer = reclaim.NewDisk(reclaim.Config{
-		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes,
+		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes, ReserveBytes: c.engine.ReserveBytes(),
 		LogBytes: func() int64 { return c.Ranges.LogBytes() },
 		Removed:  c.collections.Load,
 		LowDisk:  c.LowSpace, OverQuota: c.Quota.Exceeded, Alarmed: set.NoSpace,

@@ -154,7 +154,7 @@ func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 	c := n.c
 	free, unreadable := c.engine.FreeBytes() // 0 keeps replicas away from a disk that cannot be read
 	report := &placementpb.StoreReport{
-		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
+		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, DiskReserve: c.engine.ReserveBytes(), Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
 		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), Utilization: utilizationOf(c),
 	}
 	report.StuckSnapshots, report.DeliveredSnapshots = c.Ranges.Snapshots.Findings()
@@ -183,7 +183,7 @@ func reportStall(c *Core) {
 		last := c.Statistics.last.Load()
 		c.Client.ReportStore(&placementpb.StoreReport{
 			DiskUsed: last.GetDiskUsed(), DiskFree: last.GetDiskFree(), DiskFreeKnown: last.GetDiskFreeKnown(), Quota: last.GetQuota(),
-			Corrupt: last.GetCorrupt(), DiskStalled: true,
+			DiskReserve: last.GetDiskReserve(), Corrupt: last.GetCorrupt(), DiskStalled: true,
 		})
 	}
 }

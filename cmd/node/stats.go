@@ -31,7 +31,7 @@ func (c *Core) Stats() proxy.Stats {
 	}
 	s.Leases, s.ExpiredLeases = leases.Leases, leases.Waiting
 	s.LeasesGranted, s.LeasesRenewed, s.LeasesRevoked, s.LeasesExpired = leases.Granted, leases.Renewed, leases.Revoked, leases.Expired
-	s.RemovedVersions, s.ReserveBytes, s.Compacted = c.MVCC.Removed(), c.cfg.Store.ReserveBytes, max(s.Compacted, c.MVCC.Forgotten())
+	s.RemovedVersions, s.ReserveBytes, s.Compacted = c.MVCC.Removed(), c.engine.ReserveBytes(), max(s.Compacted, c.MVCC.Forgotten())
 	s.FsyncNanoseconds, s.WALBytes = engine.LogWriter.FsyncLatency, engine.WAL.BytesWritten
 	s.Rounds, s.Commits, s.Syncs = rounds.Rounds, rounds.Commits, rounds.Syncs
 	return s

@@ -10,7 +10,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/store"
-	"github.com/hawser-kv/hawser/space"
 )
 
 // giveUpTimeout bounds the hand-over of a start that is given up.
@@ -154,7 +153,7 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 // slow disk must not keep the node from its end.
 func (n *Node) flush(ctx context.Context) {
 	free, err := n.core.engine.FreeBytes()
-	if err == nil && free < space.Reserve {
+	if err == nil && free < n.core.engine.ReserveBytes() {
 		err = store.ErrNoSpace
 	}
 	if err == nil {

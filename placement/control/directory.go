@@ -152,7 +152,8 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 	st := d.view.stores[nodeID]
 	st.corrupt = d.corruptReported(nodeID, st.corrupt, report.Corrupt)
 	st.report = &placementpb.StoreReport{
-		DiskUsed: report.DiskUsed, DiskFree: report.DiskFree, DiskFreeKnown: report.DiskFreeKnown, Quota: report.Quota, Utilization: report.Utilization,
+		DiskUsed: report.DiskUsed, DiskFree: report.DiskFree, DiskFreeKnown: report.DiskFreeKnown, DiskReserve: report.DiskReserve,
+		Quota: report.Quota, Utilization: report.Utilization,
 	}
 	if peak := load.PeakOf(report.Utilization); peak.Percent >= load.Saturated {
 		st.saturated, st.saturatedUntil = peak.Resource, d.view.now+saturationMemory

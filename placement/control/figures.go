@@ -54,7 +54,7 @@ func (st store) space() planner.Usage {
 	if r == nil {
 		return planner.Usage{Room: math.MaxInt64 / 2, Unreported: true}
 	}
-	u := space.Usage{Used: r.DiskUsed, Free: r.DiskFree, Quota: r.Quota, FreeKnown: r.DiskFreeKnown}
+	u := space.Usage{Used: r.DiskUsed, Free: r.DiskFree, Quota: r.Quota, FreeKnown: r.DiskFreeKnown, Reserve: r.DiskReserve}
 	return planner.Usage{Room: u.Room(), Excess: u.Excess(), Margin: u.Capacity() - u.Room()}
 }
 

@@ -13,6 +13,9 @@ import (
 type PulseConfig struct {
 	// Syncs counts the syncs that have finished, whoever asked for them.
 	Syncs func() uint64
+	// Activity, unless nil, returns a number that changes with each write of the node or its cluster, but
+	// not with a probe. It may wait for the disk.
+	Activity func() uint64
 	// Probe syncs the disk and waits for it.
 	Probe func(*background.Task)
 	// Timeout is how long a probe may take. Slack returns the extra time for a large write.
@@ -21,8 +24,9 @@ type PulseConfig struct {
 	Logger  *zap.Logger
 }
 
-// Pulse detects a disk stall, even while nothing is written: a leader on a stalled disk would
-// keep the first write waiting. It probes the disk if no sync has finished since its last check.
+// Pulse detects a disk stall. It probes the disk if no sync has finished since its last check, although
+// something was written since its last probe. So what needs no sync is durable soon after a load ends, and
+// an idle cluster leaves its disks alone.
 type Pulse struct {
 	cfg PulseConfig
 	// probe is the one in flight, or nil.
@@ -30,6 +34,8 @@ type Pulse struct {
 	// seen and logged belong to the checking task.
 	seen   uint64
 	logged bool
+	// probed is the activity before the last probe. It belongs to the probe in flight.
+	probed uint64
 }
 
 type probe struct {
@@ -53,7 +59,9 @@ func (p *Pulse) check(g *background.Group) {
 			p.probe.Store(&probe{clock: g, began: g.Now()})
 			g.Go(func(t *background.Task) {
 				defer p.probe.Store(nil)
-				p.cfg.Probe(t)
+				if p.isDue() {
+					p.cfg.Probe(t)
+				}
 			})
 		}
 	}
@@ -65,6 +73,16 @@ func (p *Pulse) check(g *background.Group) {
 		p.cfg.Logger.Warn(message, zap.Bool("stands-still", stalled))
 		p.logged = stalled
 	}
+}
+
+// isDue reports whether anything was written since it last returned true.
+func (p *Pulse) isDue() bool {
+	if p.cfg.Activity == nil {
+		return true
+	}
+	before := p.probed
+	p.probed = p.cfg.Activity()
+	return p.probed != before
 }
 
 // Stalled reports whether a probe has taken too long. It is safe for concurrent use.

@@ -47,3 +47,37 @@ func TestPulseProbesAnIdleDisk(t *testing.T) {
 		after(fitnessInterval, "the next check", 2, false)
 	})
 }
+
+func TestPulseProbesOnlyAfterAWrite(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var activity, probes atomic.Uint64
+		var hangs atomic.Bool
+		p := NewPulse(PulseConfig{
+			Syncs: func() uint64 { return 0 }, Activity: activity.Load,
+			Probe: func(t *background.Task) {
+				probes.Add(1)
+				if hangs.Load() {
+					t.Sleep(background.Forever)
+				}
+			},
+			Timeout: time.Second, Slack: func() time.Duration { return 0 }, Logger: zap.NewNop(),
+		})
+		g := background.NewGroup(background.System{})
+		defer g.Stop()
+		p.Start(g)
+		after := func(d time.Duration, what string, wantProbes uint64, wantStalled bool) {
+			t.Helper()
+			<-time.After(d)
+			synctest.Wait()
+			if probes.Load() != wantProbes || p.Stalled() != wantStalled {
+				t.Fatalf("%s: %d probes, stalled %v", what, probes.Load(), p.Stalled())
+			}
+		}
+		after(time.Minute, "no write", 0, false)
+		activity.Add(1)
+		after(time.Minute, "one write", 1, false)
+		hangs.Store(true)
+		activity.Add(1)
+		after(fitnessInterval+time.Second, "a write to a stalled disk", 2, true)
+	})
+}

@@ -393,6 +393,8 @@ type NodeLoad struct {
 	// disk_free_known and disk_stalled are as in StoreReport.
 	DiskFreeKnown bool `protobuf:"varint,22,opt,name=disk_free_known,json=diskFreeKnown,proto3" json:"disk_free_known,omitempty"`
 	DiskStalled   bool `protobuf:"varint,23,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
+	// disk_reserve is as in StoreReport.
+	DiskReserve uint64 `protobuf:"varint,60,opt,name=disk_reserve,json=diskReserve,proto3" json:"disk_reserve,omitempty"`
 	// clock_skew_ms is how far the wall clock is ahead of the cluster's date. Releases up to 0.6.0 omit it.
 	ClockSkewMs   *int64       `protobuf:"zigzag64,30,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
 	Utilization   *Utilization `protobuf:"bytes,40,opt,name=utilization,proto3" json:"utilization,omitempty"`
@@ -533,6 +535,13 @@ func (x *NodeLoad) GetDiskStalled() bool {
 		return x.DiskStalled
 	}
 	return false
+}
+
+func (x *NodeLoad) GetDiskReserve() uint64 {
+	if x != nil {
+		return x.DiskReserve
+	}
+	return 0
 }
 
 func (x *NodeLoad) GetClockSkewMs() int64 {
@@ -760,7 +769,7 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x0estored_version\x18\x03 \x01(\rR\rstoredVersion\",\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xb8\x06\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xdb\x06\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
@@ -781,7 +790,8 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12&\n" +
 	"\x0fdisk_free_known\x18\x16 \x01(\bR\rdiskFreeKnown\x12!\n" +
-	"\fdisk_stalled\x18\x17 \x01(\bR\vdiskStalled\x12'\n" +
+	"\fdisk_stalled\x18\x17 \x01(\bR\vdiskStalled\x12!\n" +
+	"\fdisk_reserve\x18< \x01(\x04R\vdiskReserve\x12'\n" +
 	"\rclock_skew_ms\x18\x1e \x01(\x12H\x00R\vclockSkewMs\x88\x01\x01\x12A\n" +
 	"\vutilization\x18( \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilizationB\x10\n" +
 	"\x0e_clock_skew_ms\"X\n" +

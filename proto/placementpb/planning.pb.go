@@ -518,8 +518,11 @@ type StoreReport struct {
 	// delivered_snapshots are some of the replicas that have taken one from the node since its last report.
 	DeliveredSnapshots []*ReplicaRef `protobuf:"bytes,45,rep,name=delivered_snapshots,json=deliveredSnapshots,proto3" json:"delivered_snapshots,omitempty"`
 	Utilization        *Utilization  `protobuf:"bytes,50,opt,name=utilization,proto3" json:"utilization,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// disk_reserve is the free space below which the node rejects puts. Releases up to 0.7.0 omit it,
+	// and keep 256 MiB.
+	DiskReserve   uint64 `protobuf:"varint,60,opt,name=disk_reserve,json=diskReserve,proto3" json:"disk_reserve,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StoreReport) Reset() {
@@ -620,6 +623,13 @@ func (x *StoreReport) GetUtilization() *Utilization {
 		return x.Utilization
 	}
 	return nil
+}
+
+func (x *StoreReport) GetDiskReserve() uint64 {
+	if x != nil {
+		return x.DiskReserve
+	}
+	return 0
 }
 
 // StuckSnapshot names a replica whose snapshots keep failing, or do not advance.
@@ -1474,7 +1484,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\t_watchersB\t\n" +
 	"\a_leasesB\x14\n" +
 	"\x12_retention_secondsB\x10\n" +
-	"\x0e_history_bytes\"\xfa\x03\n" +
+	"\x0e_history_bytes\"\x9d\x04\n" +
 	"\vStoreReport\x12\x1b\n" +
 	"\tdisk_used\x18\x01 \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\x02 \x01(\x04R\bdiskFree\x12\x14\n" +
@@ -1485,7 +1495,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\fdisk_stalled\x18\a \x01(\bR\vdiskStalled\x12J\n" +
 	"\x0fstuck_snapshots\x18\b \x03(\v2!.hawser.placementpb.StuckSnapshotR\x0estuckSnapshots\x12O\n" +
 	"\x13delivered_snapshots\x18- \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\x12deliveredSnapshots\x12A\n" +
-	"\vutilization\x182 \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilization\"\x84\x01\n" +
+	"\vutilization\x182 \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilization\x12!\n" +
+	"\fdisk_reserve\x18< \x01(\x04R\vdiskReserve\"\x84\x01\n" +
 	"\rStuckSnapshot\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +

@@ -183,8 +183,9 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	default:
 		add("node-down", remove, "does not answer. Start it, or remove it if it is lost.")
 	}
-	if (space.Usage{Free: n.GetDiskFree(), FreeKnown: v.loads[n.NodeId].GetDiskFreeKnown()}).RejectsPuts() {
-		add("disk-low", "hawser node list", "has less than %d MiB of free disk space and rejects the puts of its clients. Free space; see docs/troubleshooting.md.", space.Reserve>>20)
+	disk := space.Usage{Free: n.GetDiskFree(), FreeKnown: v.loads[n.NodeId].GetDiskFreeKnown(), Reserve: v.loads[n.NodeId].GetDiskReserve()}
+	if disk.RejectsPuts() {
+		add("disk-low", "hawser node list", "has less than %d MiB of free disk space and rejects the puts of its clients. Free space; see docs/troubleshooting.md.", disk.ReserveBytes()>>20)
 	} else if store.GetFull() {
 		add("disk-full", "hawser rebalance --dry-run", "has too little space to receive replicas. Enlarge its disk or quota, or add a node.")
 	}

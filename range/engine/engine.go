@@ -123,6 +123,12 @@ type Engine struct {
 	filtersExceedCache atomic.Bool
 	// abandoned is set by Abandon.
 	abandoned atomic.Bool
+	// volumeBytes is the size of the disk, or 0 if it is unknown.
+	volumeBytes atomic.Uint64
+	// emptyRecordBytes is what syncEmptyRecord has added to the WAL.
+	emptyRecordBytes atomic.Uint64
+	// releasedAt is WrittenBytes before the last ReleaseMemTables that succeeded.
+	releasedAt atomic.Uint64
 }
 
 // Open locks a data directory, or makes a new one, checks it and opens its
@@ -132,8 +138,6 @@ func Open(cfg Config) (_ *Engine, err error) {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
-	memory := memoryFor(cfg)
-	cfg.CacheBytes, cfg.MemTableBytes = memory.cache, memory.memTable
 	newID := func() Identity {
 		cluster, node := cfg.NewIDs()
 		return Identity{Format: formatFor(cfg.ClusterVersion), ClusterID: cluster, NodeID: node}
@@ -145,7 +149,12 @@ func Open(cfg Config) (_ *Engine, err error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memory, simulated: cfg.Simulated, discard: cfg.Discard}
+	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memoryFor(cfg), simulated: cfg.Simulated, discard: cfg.Discard}
+	_, _ = e.FreeBytes() // It notes the volume's size. One that is unknown counts as large.
+	if cfg.MemTableBytes == 0 {
+		e.memory.memTable = fitMemTable(e.memory.memTable, e.ReserveBytes())
+	}
+	cfg.CacheBytes, cfg.MemTableBytes = e.memory.cache, e.memory.memTable
 	e.halter.abort = cfg.Abort
 	e.halter.survived = func(err error) { e.Fault.Set(err) }
 	e.cuts.halter, e.cuts.needs = &e.halter, e.cutNeeds

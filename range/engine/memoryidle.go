@@ -13,12 +13,16 @@ func (e *Engine) SetIdle(idle bool) {
 }
 
 // ReleaseMemTables flushes, and replaces the memtables with new ones, which take no physical memory
-// until they are written to.
+// until they are written to. If nothing was written since it last did, it leaves the disk alone.
 //
 // Pebble alternates between two memtables. It allocates another only while the flushed one is still
 // being read, and of those that nobody reads it keeps the last. So three are pinned and flushed in
 // turn, and the third, which is new, is released last.
 func (e *Engine) ReleaseMemTables(ctx context.Context) (err error) {
+	written := e.WrittenBytes()
+	if written == e.releasedAt.Load() {
+		return e.Fault.Err()
+	}
 	var pins []func() error
 	for len(pins) < 3 && err == nil {
 		err = e.Fault.Write(func() error {
@@ -38,6 +42,9 @@ func (e *Engine) ReleaseMemTables(ctx context.Context) (err error) {
 		for _, unpin := range pins {
 			err = errors.Join(err, unpin())
 		}
+	}
+	if err == nil {
+		e.releasedAt.Store(written)
 	}
 	return err
 }

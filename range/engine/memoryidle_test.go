@@ -63,3 +63,24 @@ func TestAYoungLogIsNotFlushedEarly(t *testing.T) {
 		}
 	}
 }
+
+func TestMemTablesAreReleasedOnlyAfterAWrite(t *testing.T) {
+	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &blobStore{Engine: e, t: t}
+	defer s.close()
+	for i, writes := range []bool{true, false, false, true} {
+		before := e.WrittenBytes()
+		s.must(e.ProbeWrite())
+		if writes {
+			s.must(e.DB.Set(userKey(i), nil, pebble.NoSync))
+		}
+		e.logs.rotated.Store(false)
+		s.must(e.ReleaseMemTables(t.Context()))
+		if rotated, grown := e.logs.rotated.Load(), e.WrittenBytes() != before; rotated != writes || grown != writes {
+			t.Errorf("step %d: a new WAL %t, more written bytes %t", i, rotated, grown)
+		}
+	}
+}

@@ -29,7 +29,7 @@ func (e *Engine) beginFlush() (flushed <-chan struct{}, err error) {
 	err = e.Fault.Write(func() (err error) {
 		// A process that outlives a halt can recover from a failed sync, but not from a failure of
 		// the WAL rotation that a flush begins.
-		if err := e.DB.LogData(nil, pebble.Sync); err != nil {
+		if err := e.syncEmptyRecord(); err != nil {
 			return err
 		}
 		flushed, err = e.DB.AsyncFlush()

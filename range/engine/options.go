@@ -36,6 +36,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 		return nil, fmt.Errorf("%s: %w", e.dir.path, err)
 	}
 	o := mvcc.EngineOptions(e.logs)
+	fitLevels(o, e.ReserveBytes())
 	o.Logger, o.EventListener = l, events(l, e.spare)
 	failed := o.EventListener.BackgroundError
 	o.EventListener.BackgroundError = func(err error) { e.failed.Store(true); failed(err) }

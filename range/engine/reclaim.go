@@ -8,6 +8,8 @@ const (
 	minGarbageBytes = 64 << 20
 	quotaPart       = 16
 	garbagePart     = 4
+	// reservePart of the disk's reserve also bounds minGarbageBytes.
+	reservePart = 4
 	// flushLooks is how many looks there are at least between two flushes for the
 	// sake of what was removed, unless room is short.
 	flushLooks = 30
@@ -54,6 +56,11 @@ func NewReclaimer(quotaBytes int64) *Reclaimer {
 		r.minGarbage = min(r.minGarbage, quotaBytes/quotaPart)
 	}
 	return r
+}
+
+// FitReserve keeps the garbage that is not worth a merge well below the reserve of a small volume.
+func (r *Reclaimer) FitReserve(reserve uint64) {
+	r.minGarbage = min(r.minGarbage, int64(reserve)/reservePart)
 }
 
 // WantsFlush looks whether the engine should be flushed, given up to which

@@ -27,9 +27,9 @@ func (s *Store) TakesSnapshot(replaces bool) bool {
 		return true // the free space could never be read
 	}
 	if replaces {
-		return free >= s.cfg.ReserveBytes/2
+		return free >= s.cfg.Reserve()/2
 	}
-	return free >= space.Clear(s.cfg.ReserveBytes)
+	return free >= space.Clear(s.cfg.Reserve())
 }
 
 // PollSpace looks how much room there is. Start does it every tick.
@@ -43,7 +43,7 @@ func (s *Store) PollSpace() error {
 		return fmt.Errorf("store: free space: %w", err)
 	}
 	s.free.Store(free)
-	enough, was := s.cfg.ReserveBytes, s.low.Load()
+	enough, was := s.cfg.Reserve(), s.low.Load()
 	if was {
 		enough = space.Clear(enough)
 	}
@@ -54,7 +54,7 @@ func (s *Store) PollSpace() error {
 			message = "low disk space; rejecting writes that add data"
 		}
 		s.cfg.Logger.Warn(message, zap.Bool("low", low), zap.Uint64("free-bytes", free),
-			zap.Uint64("reserve-bytes", s.cfg.ReserveBytes))
+			zap.Uint64("reserve-bytes", s.cfg.Reserve()))
 	}
 	return nil
 }

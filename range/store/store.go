@@ -86,6 +86,8 @@ type Config struct {
 	// ReserveBytes is the room that is left for what is under way, compactions
 	// and deletes. Default 256 MiB.
 	ReserveBytes uint64
+	// Reserve, unless nil, replaces ReserveBytes for a disk whose size can change. It must not block.
+	Reserve func() uint64
 
 	// Timings are told how long things take. Under Start only: who drives the store
 	// itself has a time of its own.
@@ -126,7 +128,10 @@ func (c *Config) ensureDefaults() {
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, 4<<20)
 	c.MaxPasses = cmp.Or(c.MaxPasses, 16)
 	c.MaxItems = cmp.Or(c.MaxItems, 1024)
-	c.ReserveBytes = cmp.Or(c.ReserveBytes, space.Reserve)
+	if c.Reserve == nil {
+		fixed := cmp.Or(c.ReserveBytes, space.Reserve)
+		c.Reserve = func() uint64 { return fixed }
+	}
 }
 
 func (c *Config) validate() error {
