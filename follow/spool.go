@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// A spool has its first spoolMemory bytes in memory, and the rest in a scratch file. At maxSpoolBytes it stops
-	// reading, and the source may then compact past its watch.
+	// A spool has its first spoolMemory bytes in memory, and the rest in a scratch file. At maxSpoolBytes, or without
+	// space, it stops reading, and the source may then compact past its watch.
 	spoolMemory, maxSpoolBytes = 1 << 20, 4 << 30
 	// spoolPoll is how long a spool takes to hand its stream over.
 	spoolPoll = 20 * time.Millisecond
@@ -54,7 +54,7 @@ type spooled struct {
 func (p *spool) fill(t *background.Task, ended func() bool) {
 	defer p.filled.Store(true)
 	var err error
-	for offset := int64(0); err == nil && offset < maxSpoolBytes && !p.caughtUp.Load() && !ended() && !t.Stopped(); {
+	for offset := int64(0); err == nil && p.mayGrow(offset) && !p.caughtUp.Load() && !ended() && !t.Stopped(); {
 		var changes Changes
 		if changes, err = p.Stream.Next(t, spoolPoll); err == nil {
 			offset, err = p.add(changes, offset)
@@ -63,6 +63,11 @@ func (p *spool) fill(t *background.Task, ended func() bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.err = err
+}
+
+// mayGrow reports whether a spool whose file has the given size may take more changes.
+func (p *spool) mayGrow(size int64) bool {
+	return size == 0 || size < maxSpoolBytes && p.space.Require(spoolMemory) == nil
 }
 
 // add keeps changes. It takes and returns the size of the file.
@@ -81,7 +86,7 @@ func (p *spool) add(changes Changes, offset int64) (int64, error) {
 		return offset, nil
 	}
 	if p.file == nil {
-		file, err := p.space.Create()
+		file, err := p.space.Open()
 		if err != nil {
 			return offset, err
 		}

@@ -145,9 +145,10 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		// Who stops a server closes the engine next, that handlers may still read.
 		grpc.WaitForHandlers(true),
 	}
+	spilled := spilledSender{codec}
 	s.grpc = grpc.NewServer(append(slices.Clip(calls),
-		grpc.UnaryInterceptor(unary),
-		grpc.StreamInterceptor(stream),
+		grpc.UnaryInterceptor(spilled.unary(unary)),
+		grpc.StreamInterceptor(spilled.stream(stream)),
 		grpc.Creds(heldUntilReady{numbered{newSecured(), lastConnection}, s}),
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
 		grpc.ConnectionTimeout(cfg.HeaderTimeout),

@@ -3,11 +3,16 @@ package proxy
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"io"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/backup/scratch"
 )
 
 // SnapshotFile is a complete etcd database. Close frees it.
@@ -50,7 +55,11 @@ func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer, pace 
 	sum, buffer := sha256.New(), make([]byte, snapshotChunkBytes)
 	for sent, size := int64(0), file.Size(); sent < size; {
 		blob := buffer[:min(int64(len(buffer)), size-sent)]
-		if _, err := file.ReadAt(blob, sent); err != nil {
+		_, err := file.ReadAt(blob, sent)
+		if errors.Is(err, scratch.ErrNoSpace) {
+			return status.Errorf(codes.ResourceExhausted, "hawser: cannot send the snapshot: %v", err)
+		}
+		if err != nil {
 			return err
 		}
 		sent += int64(len(blob))

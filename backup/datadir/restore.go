@@ -23,13 +23,14 @@ import (
 	"github.com/hawser-kv/hawser/internal/process/fatal"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/space"
 )
 
 const (
 	// restoreCacheBytes is the engine's cache during a restore, which reads each block once.
 	restoreCacheBytes = 16 << 20
-	// scratchMarginBytes of the disk stay free of scratch files.
-	scratchMarginBytes = 64 << 20
+	// A restore leaves a quarter of the disk's reserve free of scratch files.
+	reservePerMarginByte = 4
 )
 
 // Target describes the data directory that a restore creates.
@@ -162,7 +163,8 @@ func ScratchSpace(fs vfs.FS, dir string, free func() (uint64, error)) scratch.Sp
 	if fs != vfs.Default {
 		dir = os.TempDir() // Scratch files are real ones.
 	}
-	return scratch.Space{Dir: dir, Reserve: scratchMarginBytes, Free: free}
+	usage, _ := vfs.Default.GetDiskUsage(dir) // A volume of unknown size counts as large.
+	return scratch.Space{Dir: dir, Reserve: int64(space.ReserveOf(usage.TotalBytes) / reservePerMarginByte), Free: free}
 }
 
 func (j *restoreJob) read(ctx context.Context, space scratch.Space) (*backup.Restore, error) {

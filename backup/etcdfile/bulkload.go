@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"hash/fnv"
-	"os"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
 )
@@ -19,9 +18,8 @@ const (
 // bulkLoader builds a bbolt database that has only the key bucket, bottom-up from sorted rows and
 // with sequential writes. The library would search its tree and allocate for each row.
 type bulkLoader struct {
-	file      *os.File
+	file      *scratch.File
 	space     scratch.Space
-	writeback *scratch.Writeback
 	out       *bufio.Writer
 	pageBytes int
 	// pages counts those that were written. The free space is checked again at page checkAt.
@@ -42,8 +40,8 @@ type childPage struct {
 	firstKey []byte
 }
 
-func newBulkLoader(file *os.File, space scratch.Space, writeback *scratch.Writeback, pageBytes int) *bulkLoader {
-	l := &bulkLoader{file: file, space: space, writeback: writeback, pageBytes: pageBytes, pages: 2, out: bufio.NewWriterSize(file, bulkWriteBytes)}
+func newBulkLoader(file *scratch.File, space scratch.Space, pageBytes int) *bulkLoader {
+	l := &bulkLoader{file: file, space: space, pageBytes: pageBytes, pages: 2, out: bufio.NewWriterSize(file, bulkWriteBytes)}
 	_, _ = l.out.Write(make([]byte, 2*pageBytes)) // The meta pages' place fits the buffer.
 	return l
 }
@@ -158,10 +156,8 @@ func (l *bulkLoader) writePage(page []byte) error {
 	pages := len(l.buffer) / l.pageBytes
 	le.PutUint32(l.buffer[12:], uint32(pages-1))
 	l.pages += uint64(pages)
-	if _, err := l.out.Write(l.buffer); err != nil {
-		return err
-	}
-	return l.writeback.Grown(int64(l.pages)*int64(l.pageBytes) - int64(l.out.Buffered()))
+	_, err := l.out.Write(l.buffer)
+	return err
 }
 
 // finish completes the tree, and writes the root bucket, an empty freelist and the meta pages.

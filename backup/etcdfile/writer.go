@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/storage/unlinked"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -29,11 +28,12 @@ const (
 type Writer struct {
 	space scratch.Space
 	// keys writes the key bucket. Finish then opens file as db, which closes it.
-	keys      *bulkLoader
-	file      *os.File
-	writeback *scratch.Writeback
-	db        *bbolt.DB
-	tx        *bbolt.Tx
+	keys *bulkLoader
+	file *scratch.File
+	db   *bbolt.DB
+	// tx and grown, which takes the file's size, are valid only while the file is pinned.
+	tx    *bbolt.Tx
+	grown func(size int64) error
 
 	// bucket is the open bucket of tx, if its name is not empty.
 	bucket     *bbolt.Bucket
@@ -51,12 +51,12 @@ func NewWriter(space scratch.Space, rowBytes int64) (*Writer, error) {
 	for pageBytes < largePageBytes && int64(pageBytes) < rowsPerPage*rowBytes {
 		pageBytes *= 2
 	}
-	file, err := space.Create()
+	file, err := space.Open()
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{space: space, file: file, writeback: space.Writeback(file)}
-	w.keys = newBulkLoader(file, space, w.writeback, pageBytes)
+	w := &Writer{space: space, file: file}
+	w.keys = newBulkLoader(file, space, pageBytes)
 	return w, nil
 }
 
@@ -77,14 +77,11 @@ func (w *Writer) AddRow(key, value []byte) error {
 	return w.keys.add(key, value)
 }
 
-// open completes the key bucket, and begins a transaction for the others.
-func (w *Writer) open() (err error) {
-	if err := w.keys.finish(); err != nil {
-		return err
-	}
+// open begins a transaction on a file whose key bucket is complete.
+func (w *Writer) open(file *os.File) (err error) {
 	w.db, err = bbolt.Open("snapshot", 0o600, &bbolt.Options{
 		NoSync: true, NoGrowSync: true,
-		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return w.file, nil },
+		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return file, nil },
 	})
 	if err == nil {
 		w.tx, err = w.db.Begin(true)
@@ -121,7 +118,7 @@ func (w *Writer) commit() (err error) {
 	if w.tx, err = w.db.Begin(true); err != nil {
 		return err
 	}
-	return w.writeback.Grown(w.tx.Size())
+	return w.grown(w.tx.Size())
 }
 
 // Finish adds the state and completes the database.
@@ -134,7 +131,24 @@ func (w *Writer) Finish(s *State) error {
 			return err
 		}
 	}
-	if err := w.open(); err != nil {
+	if err := w.keys.finish(); err != nil {
+		return err
+	}
+	// bbolt maps the file into memory. Without a transaction, it reads none of the mapped pages.
+	return w.file.Pin(func(file *os.File, grown func(int64) error) error {
+		w.grown = grown
+		err := w.putState(file, s)
+		if w.tx != nil {
+			err = errors.Join(err, w.tx.Rollback())
+			w.tx = nil
+		}
+		return err
+	})
+}
+
+// putState adds all buckets but that of the keys.
+func (w *Writer) putState(file *os.File, s *State) error {
+	if err := w.open(file); err != nil {
 		return err
 	}
 	for _, step := range []func(*State) error{w.putMeta, w.putLeases, w.putAuth} {
@@ -151,7 +165,7 @@ func (w *Writer) Finish(s *State) error {
 		return err
 	}
 	w.size = w.tx.Size()
-	return w.file.Truncate(w.size) // The last pages may be free and never written.
+	return file.Truncate(w.size) // The last pages may be free and never written.
 }
 
 func (w *Writer) putMeta(s *State) error {
@@ -210,14 +224,9 @@ func (w *Writer) ReadAt(p []byte, offset int64) (int, error) { return w.file.Rea
 
 // Close discards the database and frees its space.
 func (w *Writer) Close() error {
-	var err error
-	if w.tx != nil {
-		err = w.tx.Rollback()
-		w.tx = nil
-	}
-	unlinked.Release(w.file) // Without a transaction, bbolt reads none of its mapped pages.
 	if w.db == nil {
 		return w.file.Close()
 	}
-	return errors.Join(err, w.db.Close())
+	w.file.Discard()
+	return w.db.Close()
 }

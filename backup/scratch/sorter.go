@@ -1,11 +1,6 @@
 package scratch
 
-import (
-	"os"
-
-	"github.com/hawser-kv/hawser/internal/storage/extsort"
-	"github.com/hawser-kv/hawser/internal/storage/unlinked"
-)
+import "github.com/hawser-kv/hawser/internal/storage/extsort"
 
 // DefaultSortBytes is the memory budget of a Sorter.
 const DefaultSortBytes = 24 << 20
@@ -44,31 +39,10 @@ func (s *Sorter) Each(visit func(key, value []byte) error) error { return s.sort
 // Close frees the sorter's memory and disk space. It may be called again.
 func (s *Sorter) Close() error { return s.sorter.Close() }
 
-// runFile is a scratch file that is written back as it grows.
-type runFile struct {
-	*os.File
-	size      int64
-	writeback *Writeback
-}
-
 func (s Space) createRunFile() (extsort.File, error) {
-	file, err := s.Create()
+	file, err := s.Open()
 	if err != nil {
-		return nil, err
+		return nil, err // not a nil *File in an interface
 	}
-	return &runFile{File: file, writeback: s.Writeback(file)}, nil
-}
-
-func (f *runFile) Write(p []byte) (int, error) {
-	n, err := f.File.Write(p)
-	if err != nil {
-		return n, err
-	}
-	f.size += int64(n)
-	return n, f.writeback.Grown(f.size)
-}
-
-func (f *runFile) Close() error {
-	unlinked.Release(f.File)
-	return f.File.Close()
+	return file, nil
 }

@@ -1,5 +1,5 @@
 // Package scratch provides temporary files that cannot outlive the process, and an external sort
-// over them.
+// over them. Beside a server, the files give way to its data.
 package scratch
 
 import (
@@ -23,10 +23,19 @@ type Space struct {
 	Free func() (uint64, error)
 	// BesideServer means that a running server needs the same disk and processors.
 	BesideServer bool
+	// Registry, unless nil, gets the files from Open.
+	Registry *Registry
+	// HasMemory is set if Dir is in memory. It reports whether the process can spare so many bytes for all
+	// the files of Registry.
+	HasMemory func(bytes int64) bool
 }
 
 // Require returns ErrNoSpace unless size more bytes can be written.
 func (s Space) Require(size int64) error {
+	if s.HasMemory != nil && !s.HasMemory(s.Registry.Bytes()+size) {
+		return fmt.Errorf("%w: %s is in memory, and %d MiB more would exceed the memory limit; raise that, or set TMPDIR to a directory on a disk",
+			ErrNoSpace, s.Dir, size>>20+1)
+	}
 	free, err := s.free()
 	if errors.Is(err, vfs.ErrUnsupported) {
 		return nil // a write that does not fit fails by itself
@@ -50,7 +59,7 @@ func (s Space) free() (uint64, error) {
 }
 
 // Create returns an empty file that has no name. The system frees its space when it is closed or
-// the process dies.
+// the process dies. It never gives way, so a server uses Open.
 func (s Space) Create() (*os.File, error) {
 	f, err := os.CreateTemp(s.Dir, "scratch")
 	if err != nil {

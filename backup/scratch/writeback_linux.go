@@ -1,9 +1,7 @@
 package scratch
 
 import (
-	"fmt"
 	"os"
-	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -17,14 +15,4 @@ func startWriteback(file *os.File, offset, length int64) error {
 		return nil // Where the call is not available, the kernel writes in its own time.
 	}
 	return &os.PathError{Op: "write back", Path: file.Name(), Err: err}
-}
-
-// dirtyThreshold returns the amount of dirty data at which the kernel starts to write back, or 0 if
-// it is unknown.
-func dirtyThreshold() int64 {
-	stats, _ := os.ReadFile("/proc/vmstat") // Without the file, the scan finds nothing.
-	_, rest, _ := strings.Cut(string(stats), "\nnr_dirty_background_threshold ")
-	var pages int64
-	_, _ = fmt.Sscan(rest, &pages)
-	return pages * int64(os.Getpagesize())
 }

@@ -6,5 +6,3 @@ import "os"
 
 // startWriteback does nothing: only Linux can write back a part of a file.
 func startWriteback(*os.File, int64, int64) error { return nil }
-
-func dirtyThreshold() int64 { return 0 }

@@ -29,7 +29,7 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 	here := history{host: c.Ranges, ranges: c.Ranges.History, missed: x.missed, lost: x.loseHistory}
 	x.history.Here, x.history.HereEvents, x.history.HerePrevious = here, here.events, here.previous
 	c.cfg.Router.Slack = c.cfg.slack.left
-	newSorter := func() mvcc.Sorter { return scratch.NewSorter(scratchSpaceOf(c), scratch.DefaultSortBytes) }
+	newSorter := func() mvcc.Sorter { return scratch.NewSorter(c.scratch.forWork(), scratch.DefaultSortBytes) }
 	c.cfg.Router.NewHashSorter = newSorter
 	c.MVCC.CompactionHashes.NewSorter = newSorter
 	c.cfg.Router.ReadLatest = func(pieces []rangepb.Piece, read func(mvcc.View) error) error {

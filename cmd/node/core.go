@@ -96,6 +96,8 @@ type CoreConfig struct {
 	Requests admission.Config
 	// Ceiling keeps the process under its memory limit.
 	Ceiling reclaim.Ceiling
+	// hasMemory reports whether the process can spare so many bytes for scratch files. nil: they need none.
+	hasMemory func(bytes int64) bool
 	// LogCacheBytes is that of host.Config.
 	LogCacheBytes int64
 	// Compactor says how gently the compactor works; what it works on is filled in.
@@ -235,6 +237,8 @@ type Core struct {
 	// Leaders moves the leaders of ranges, and pulse detects a disk stall.
 	Leaders *leaders.Balancer
 	pulse   *leaders.Pulse
+	// scratch is where the node keeps its scratch files.
+	scratch *scratchPlace
 
 	saver *export.Saver
 	// backupHold passes compactions to the Compactor.

@@ -109,7 +109,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	atLeast := func(d time.Duration) int { return ticks(d) + 1 }
 	front := n.frontendConfig()
 	return CoreConfig{
-		slack: &n.slack, link: &n.link, allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, machine: n.machine,
+		slack: &n.slack, link: &n.link, allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, machine: n.machine, hasMemory: n.hasMemoryForFiles,
 		Logger: front.Logger, MemberPolicy: front.MemberPolicy, ElectionTicks: front.ElectionTicks, Watch: front.Watch, Router: front.Router,
 		Requests: front.Requests, Ceiling: front.Ceiling, Follow: front.Follow, LogCacheBytes: n.memory.RaftLog,
 		Engine: engine.Config{
@@ -139,7 +139,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 					return space.Reserve * 2, nil // opening: looked at with the first tick
 				}
 				n.core.engine.Poll()
-				return n.core.engine.FreeBytes()
+				return freeForData(n.core)
 			},
 		},
 		QuotaBytes: c.QuotaBackendBytes, CorruptCheckTime: c.CorruptCheckTime, AutoCompaction: compactionPolicy(c.Config),

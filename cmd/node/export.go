@@ -5,29 +5,19 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/export"
-	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/standby"
-	"github.com/hawser-kv/hawser/space"
 )
-
-// scratchSpaceOf returns the place for a running node's temporary files.
-func scratchSpaceOf(c *Core) scratch.Space {
-	s := datadir.ScratchSpace(c.cfg.Engine.FS, c.engine.Dir(), c.engine.FreeBytes)
-	s.Reserve, s.BesideServer = s.Reserve+space.Reserve, true
-	return s
-}
 
 // newSaver returns what builds a node's snapshots.
 func newSaver(c *Core) *export.Saver {
 	leasing, local := c.Router.Leasing(), export.ForScan(c.engine, c.Ranges.PinVersions)
 	return export.NewSaver(export.Config{
-		Engine: c.engine, Scratch: scratchSpaceOf(c), SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
+		Engine: c.engine, Scratch: c.scratch.forWork(), SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
 		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log, AllowExposedKeys: c.cfg.allowExposedKeys,
 		Pin: func(ctx context.Context) (revision, compacted int64, _ mvcc.PinnedVersions, _ error) {
 			// etcd's format has one compacted revision (R17).

@@ -73,7 +73,7 @@ func (f *Frontend) changedBetween(t *background.Task, after, through int64) (boo
 func startFollower(c *Core, g *background.Group) {
 	cfg := c.followConfig()
 	if cfg.Load.Space.Dir == "" {
-		cfg.Load.Space = scratchSpaceOf(c)
+		cfg.Load.Space = c.scratch.forWork()
 	}
 	follow.Start(g, cfg)
 	c.Moves.Start(g, cfg.Options)

@@ -13,7 +13,7 @@ import (
 // NodeLoad says how busy this node is, and what it waits for.
 func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	used, _ := c.Size()
-	free, unreadable := c.engine.FreeBytes()
+	free, unreadable := freeForData(c)
 	behind, lagging := c.catchUp.Lagging()
 	leads := c.Ranges.Leads()
 	for _, r := range leads {

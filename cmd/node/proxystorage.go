@@ -21,9 +21,13 @@ import (
 
 // services returns what stands in for a member's data in etcd's services.
 func (p *Proxy) services() ownServices {
+	place := temporaryScratch()
+	if place != nil {
+		place.Start(p.tasks, p.log)
+	}
 	return ownServices{
 		Meta: proxyMeta{&p.front.Meta, p}, Storage: proxyStorage{p}, Replicas: noReplicas{}, Stats: p.front.watchStats,
-		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(nil), Scratch: proxyScratch(p.log),
+		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(nil), Scratch: place.forResponses(p.log),
 		LocalRead: func() error { return nil }, // a restart would not bring the cluster back
 		Leases:    func() *placementpb.LeaseListed { return nil },
 	}

@@ -42,7 +42,7 @@ func (n *Node) services() ownServices {
 		Meta: &c.Meta, Storage: c, Replicas: replicasOf(c), Stats: c.Stats, BusiestRanges: c.busiestRanges,
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Inspector: c.Statistics.inspector, Readiness: readiness{c},
 		LocalRead: func() error { return c.engine.ProbeRead(keys.Node("founding")) },
-		Leases:    c.localLeases, AwaitFloors: compacting{c}.awaitFloors, Scratch: responseScratch(scratchSpaceOf(c)),
+		Leases:    c.localLeases, AwaitFloors: compacting{c}.awaitFloors, Scratch: c.scratch.forResponses(c.log),
 	}
 }
 

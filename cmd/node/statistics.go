@@ -152,7 +152,7 @@ func (n *monitoredNode) Session() ([2]uint64, bool) {
 // Report sends the sequencer the figures of some ranges, and the state of the store.
 func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 	c := n.c
-	free, unreadable := c.engine.FreeBytes() // 0 keeps replicas away from a disk that cannot be read
+	free, unreadable := freeForData(c) // 0 keeps replicas away from a disk that cannot be read
 	report := &placementpb.StoreReport{
 		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, DiskReserve: c.engine.ReserveBytes(), Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
 		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), Utilization: utilizationOf(c),

@@ -50,6 +50,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 		g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })
 	}
 	c.reclaimer.Start(g)
+	c.scratch.Start(g, c.log)
 	if !c.cfg.embedded {
 		reclaim.StartMemory(g, c.Router.Responses().Held)
 	}

@@ -36,6 +36,7 @@ func (c *Core) wire() error {
 	if err != nil {
 		return c.explain("list of the replicas", err)
 	}
+	c.scratch = memberScratch(c)
 	c.wireStatistics()
 	c.catchUp = catchup.New(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c})
 	// The meta group is read first, as the node cannot be without it: if it is damaged,

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -24,7 +23,7 @@ const spaceCheckBytes = 4 << 20
 // stream's Recv. The caller closes the result. Errors: those of recv, scratch.ErrNoSpace,
 // etcdfile.ErrDamaged, etcdfile.ErrNotEtcd, etcdfile.ErrNewerVersion.
 func Receive(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), opts Options) (*Snapshot, error) {
-	file, err := opts.space().Create()
+	file, err := opts.space().Open()
 	if err != nil {
 		return nil, opts.explain(err)
 	}
@@ -71,8 +70,8 @@ func (o Options) explain(err error) error {
 	return err
 }
 
-func download(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), file *os.File, opts Options) (size int64, err error) {
-	m, writeback := opts.begin(ctx, Downloading, 0), opts.space().Writeback(file)
+func download(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), file *scratch.File, opts Options) (size int64, err error) {
+	m := opts.begin(ctx, Downloading, 0)
 	var nextCheck int64
 	for {
 		part, err := recv()
@@ -93,13 +92,13 @@ func download(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, 
 			return 0, err
 		}
 		size += int64(len(part.Blob))
-		if err := errors.Join(writeback.Grown(size), m.step(len(part.Blob))); err != nil {
+		if err := m.step(len(part.Blob)); err != nil {
 			return 0, err
 		}
 	}
 }
 
-func open(ctx context.Context, file *os.File, size int64, opts Options) (_ *Snapshot, err error) {
+func open(ctx context.Context, file *scratch.File, size int64, opts Options) (_ *Snapshot, err error) {
 	defer func() {
 		// The advice in ErrNoChecksum is for a file that the operator gave.
 		switch {

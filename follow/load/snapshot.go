@@ -4,12 +4,10 @@ package load
 
 import (
 	"cmp"
-	"os"
 	"slices"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/internal/storage/unlinked"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -29,7 +27,7 @@ type Snapshot struct {
 	// Skipped is not in the file. The caller sets it if the source was promoted by force.
 	Skipped Skipped
 
-	file *os.File
+	file *scratch.File
 }
 
 // Close frees the snapshot's scratch space.
@@ -38,7 +36,6 @@ func (s *Snapshot) Close() error {
 	if s.file = nil; file == nil {
 		return nil
 	}
-	unlinked.Release(file)
 	return file.Close()
 }
 

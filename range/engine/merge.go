@@ -71,7 +71,7 @@ func (e *Engine) mergeTables(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, p := range pieces(levels, bytes.Compare) {
+	for _, p := range pieces(levels, min(pieceBytes, e.ReserveBytes()/reservePerPieceByte), bytes.Compare) {
 		if err := e.Fault.Write(func() error { return e.DB.Compact(ctx, p.start, p.end, false) }); err != nil {
 			return err
 		}
@@ -84,11 +84,11 @@ type piece struct{ start, end []byte }
 
 // pieces returns what to merge: all keys, cut where tables of the lowest level
 // begin, without the pieces in which no table has a deletion.
-func pieces(levels [][]pebble.SSTableInfo, compare pebble.Compare) (out []piece) {
+func pieces(levels [][]pebble.SSTableInfo, pieceSize uint64, compare pebble.Compare) (out []piece) {
 	bounds := [][]byte{{0}}
 	var size uint64
 	for _, t := range levels[len(levels)-1] {
-		if size >= pieceBytes {
+		if size >= pieceSize {
 			bounds = append(bounds, t.Smallest.UserKey)
 			size = 0
 		}

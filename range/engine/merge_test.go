@@ -21,7 +21,7 @@ func TestMergeLeavesOutWhatHasNoDeletions(t *testing.T) {
 		{table("a", "z", 10, 0)},
 		{table("a", "c", pieceBytes, 0), table("d", "g", pieceBytes, 0), table("h", "k", pieceBytes/2, 0), table("l", "o", pieceBytes, 0), table("p", "z", 10, 0)},
 	}
-	got := pieces(levels, bytes.Compare)
+	got := pieces(levels, pieceBytes, bytes.Compare)
 	want := []piece{{[]byte("d"), []byte("h")}, {[]byte("h"), []byte("p")}}
 	if len(got) != len(want) {
 		t.Fatalf("got %q, want %q", got, want)
@@ -31,7 +31,7 @@ func TestMergeLeavesOutWhatHasNoDeletions(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	if got := pieces(make([][]pebble.SSTableInfo, 7), bytes.Compare); len(got) != 0 {
+	if got := pieces(make([][]pebble.SSTableInfo, 7), pieceBytes, bytes.Compare); len(got) != 0 {
 		t.Errorf("an empty engine is merged: %q", got)
 	}
 }
@@ -46,7 +46,7 @@ func TestPlanningAMergeTakesFewComparisonsPerTable(t *testing.T) {
 		level[i].Properties = &sstable.Properties{CommonProperties: sstable.CommonProperties{NumDeletions: uint64(i % 2)}}
 	}
 	comparisons := 0
-	got := pieces([][]pebble.SSTableInfo{level}, func(a, b []byte) int {
+	got := pieces([][]pebble.SSTableInfo{level}, pieceBytes, func(a, b []byte) int {
 		comparisons++
 		return bytes.Compare(a, b)
 	})

@@ -14,6 +14,8 @@ const (
 	// An LSM compaction rewrites the base level, or one SSTable and about ten that it overlaps.
 	reservePerBaseLevelByte = 4
 	reservePerTableByte     = 24
+	// A merge rewrites a piece of the lowest level, and what overlaps it.
+	reservePerPieceByte = 8
 )
 
 // fitMemTable returns the default size of a memtable beside the given reserve.

@@ -87,6 +87,7 @@ func TestMemberWhoseSyncsNeverReturnIsRepaired(t *testing.T) {
 	holder.Restart()
 	e.via = spare.Client()
 	gate.Shut()
+	writeEverywhere(t, e.via, "stalled") // An idle cluster does not touch its disks.
 	e.awaitStatus("the repair", repairedDespite(idOf(holder), "completes no sync"))
 	writeEverywhere(t, e.via, "v")
 	gate.Open()

@@ -119,7 +119,7 @@ range/raftlog          durable range/keys range/shortage                   !time
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
 range/internal/clip    durable mvcc proto/rangepb range/keys               !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/replica          stages range/internal/clip durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
-range/engine           loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc mvcc/keys  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/engine           loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc mvcc/keys space  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/host             internal/feature durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/metagroup        range/raftgroup range/replica range/shortage range/store  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
@@ -169,7 +169,7 @@ space/reclaim          internal/extension range/engine                     !net 
 proxy/internal/fairshare                                                   !time !net !os
 proxy/userlimit/internal/ratelimit                                                   !net !os
 proxy/admission        internal/codec/kvcodec proxy/internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-backup/scratch         internal/storage/unlinked                           !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+backup/scratch         internal/storage/unlinked range/cgroup              !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 proxy/internal/h2split                                                     !os !google.golang.org/grpc
 proxy/internal/joining                                                     !time !net !os
 proxy/internal/largejson proxy/internal/spill                              !time !os
@@ -201,7 +201,7 @@ backup/archive/memstore backup/archive                                     !net 
 backup/pasted                                                              !time !net !os
 backup/archive         backup/pasted durable mvcc                          !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/s3              backup/archive backup/pasted                        !go.etcd.io/raft/v3 !google.golang.org/grpc
-backup/datadir         backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
+backup/datadir         backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/... space  !net !go.etcd.io/raft/v3
 backup/export          backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
 backup/schedule        backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup/online          placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2

@@ -10,8 +10,9 @@ import (
 	"google.golang.org/grpc/mem"
 )
 
-// gRPC takes a message as a list of buffers, and asks for a buffer's data only when it writes that to the
-// network. The buffers here embed a nil mem.Buffer for its unexported methods, which only a receiver calls.
+// An encoded message is a list of buffers, which read the file only when they are asked for their data. A
+// Sender does that for the network. The buffers embed a nil mem.Buffer for its unexported methods, which only
+// a receiver calls.
 
 // source is the file of one message.
 type source struct {

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
@@ -62,7 +62,7 @@ func (p *Pool) Create(principal string) (*File, error) {
 	if !p.files.Take(principal) {
 		return nil, ErrBusy
 	}
-	f, err := p.space.Create()
+	f, err := p.space.Open()
 	if err != nil {
 		p.files.Give(principal)
 		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
@@ -70,7 +70,9 @@ func (p *Pool) Create(principal string) (*File, error) {
 		}
 		return nil, p.unavailable(err)
 	}
-	return &File{pool: p, principal: principal, file: f, writeback: p.space.Writeback(f), tail: make([]byte, 0, blockBytes)}, nil
+	file := &File{pool: p, principal: principal, file: f, tail: make([]byte, 0, blockBytes)}
+	f.OnRevoke(file.returnGrants)
+	return file, nil
 }
 
 func (p *Pool) unavailable(cause error) error {
@@ -82,7 +84,7 @@ func (p *Pool) unavailable(cause error) error {
 // several files, it must also leave as much of the disk as its other files hold.
 func (p *Pool) grant(f *File) error {
 	p.mu.Lock()
-	if f.closed {
+	if f.closing.Load() {
 		p.mu.Unlock()
 		return ErrBusy
 	}
@@ -111,14 +113,13 @@ func (p *Pool) grant(f *File) error {
 type File struct {
 	pool      *Pool
 	principal string
-	file      *os.File
-	writeback *scratch.Writeback
+	file      *scratch.File
 	// tail follows the flushed bytes. It is read from memory, so no flush can fail after a commit.
 	tail    []byte
 	flushed int64
-	// granted and closed are guarded by the pool's mutex.
+	// granted is guarded by the pool's mutex. closing is set before Close returns it.
 	granted int64
-	closed  bool
+	closing atomic.Bool
 }
 
 // Write appends to the file. The error is ErrBusy or ErrUnavailable.
@@ -147,9 +148,6 @@ func (f *File) flush() error {
 	}
 	f.flushed += blockBytes
 	f.tail = f.tail[:0]
-	if err := f.writeback.Grown(f.flushed); err != nil {
-		return f.pool.unavailable(err)
-	}
 	return nil
 }
 
@@ -157,7 +155,7 @@ func (f *File) flush() error {
 func (f *File) ReadAt(p []byte, offset int64) (n int, err error) {
 	if offset < f.flushed {
 		n, err = f.file.ReadAt(p[:min(int64(len(p)), f.flushed-offset)], offset)
-		if errors.Is(err, os.ErrClosed) { // The client has left.
+		if err != nil && f.closing.Load() { // The client has left.
 			return n, err
 		}
 		if err != nil {
@@ -175,12 +173,18 @@ func (f *File) ReadAt(p []byte, offset int64) (n int, err error) {
 
 // Close frees the file's space. It must be called once.
 func (f *File) Close() error {
+	f.closing.Store(true)
 	err := f.file.Close()
+	f.pool.files.Give(f.principal)
+	f.returnGrants()
+	return err
+}
+
+// returnGrants gives the pool back the space of a file that has lost its content.
+func (f *File) returnGrants() {
 	p := f.pool
-	p.files.Give(f.principal)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	f.closed = true
 	p.mu.bytes.Add(f.principal, -f.granted)
-	return err
+	f.granted = 0
 }
