@@ -107,9 +107,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 	var format outputFormat
 	format.addFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return withBackupExitCode(a.untilSignal(cmd.Context(), func(ctx context.Context) error {
-			return a.verifyBackups(ctx, args[0], identityFiles, format)
-		}))
+		return withBackupExitCode(unchangedIfInterrupted(a.verifyBackups(cmd.Context(), args[0], identityFiles, format)))
 	}
 	return cmd
 }

@@ -51,13 +51,12 @@ func (a *app) backupCreateCommand() *cobra.Command {
 		defer dialer.close()
 		report := &backupReport{stdout: a.stdout, stderr: a.stderr, format: format}
 		opts.Dial, opts.Observer, opts.Open, opts.Pruned = dialer.dial, report, a.openBackupStore, report.pruned
-		return a.untilSignal(cmd.Context(), func(ctx context.Context) error {
-			err := online.Create(ctx, args[0], opts)
-			if errors.Is(err, context.Canceled) {
-				return errors.New("interrupted; the unfinished file was removed")
-			}
-			return errors.Join(dialer.explain(err), report.err)
-		})
+		defer a.writingFiles()()
+		err = online.Create(cmd.Context(), args[0], opts)
+		if errors.Is(err, context.Canceled) {
+			return fmt.Errorf("%w; the unfinished file was removed", errInterrupted)
+		}
+		return errors.Join(dialer.explain(err), report.err)
 	}
 	return cmd
 }

@@ -26,24 +26,23 @@ func (a *app) backupPruneCommand() *cobra.Command {
 		if !cmd.Flags().Changed("retention") || *retention < 0 {
 			return failf(exitUsage, "give --retention, such as 168h or 7d; 0s keeps only the newest backup")
 		}
-		return withBackupExitCode(a.untilSignal(cmd.Context(), func(ctx context.Context) error {
-			removed, err := a.pruneBackups(ctx, args[0], time.Now().Add(-*retention))
-			switch {
-			case err != nil && len(removed) == 0:
-				return err
-			case format == outputJSON:
-				return errors.Join(err, writeJSON(a.stdout, prunedJSON{append([]string{}, removed...)}))
-			}
-			text := ""
-			for _, id := range removed {
-				text += "Removed backup " + id + "\n"
-			}
-			if text == "" {
-				text = "No backup has expired\n"
-			}
-			_, failed := fmt.Fprint(a.stdout, text)
-			return errors.Join(err, failed)
-		}))
+		removed, err := a.pruneBackups(cmd.Context(), args[0], time.Now().Add(-*retention))
+		err = withBackupExitCode(err)
+		switch {
+		case err != nil && len(removed) == 0:
+			return unchangedIfInterrupted(err)
+		case format == outputJSON:
+			return errors.Join(err, writeJSON(a.stdout, prunedJSON{append([]string{}, removed...)}))
+		}
+		text := ""
+		for _, id := range removed {
+			text += "Removed backup " + id + "\n"
+		}
+		if text == "" {
+			text = "No backup has expired\n"
+		}
+		_, failed := fmt.Fprint(a.stdout, text)
+		return errors.Join(err, failed)
 	}
 	return cmd
 }
@@ -59,6 +58,7 @@ func (a *app) pruneBackups(ctx context.Context, url string, before time.Time) ([
 	} else if len(objects) == 0 {
 		return nil, fmt.Errorf("%w in %s", archive.ErrNotCovered, store)
 	}
+	defer a.writingFiles()()
 	dir, err := archive.Location{Store: store}.Lock()
 	if err != nil {
 		return nil, err

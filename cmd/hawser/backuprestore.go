@@ -81,19 +81,22 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 		if flags.Changed("prefix") {
 			restore = r.restorePrefix
 		}
-		return withBackupExitCode(a.untilSignal(cmd.Context(), func(ctx context.Context) error {
-			location, err := a.openBackups(ctx, r.dir, r.identityFiles)
-			if err != nil {
-				return err
-			}
-			point, err := location.Find(r.selector)
-			if err != nil {
-				return err
-			}
-			return restore(ctx, point)
-		}))
+		return withBackupExitCode(unchangedIfInterrupted(r.run(cmd.Context(), restore)))
 	}
 	return cmd
+}
+
+// run finds the point that the flags select, and restores it.
+func (r *backupRestore) run(ctx context.Context, restore func(context.Context, *archive.Point) error) error {
+	location, err := r.openBackups(ctx, r.dir, r.identityFiles)
+	if err != nil {
+		return err
+	}
+	point, err := location.Find(r.selector)
+	if err != nil {
+		return err
+	}
+	return restore(ctx, point)
 }
 
 // parse rejects the flags of the other kind of restore, which show that the user meant that kind.
@@ -188,6 +191,7 @@ func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point)
 	if err != nil {
 		return err
 	}
+	defer r.writingFiles()()
 	done, err := datadir.RestoreBackup(ctx, point, target)
 	if bar.end(err == nil); err != nil {
 		return err
@@ -235,7 +239,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	if r.warnOfUnknownLeases(unknown); err != nil {
 		full := errors.Is(err, rpctypes.ErrGRPCNoSpace)
 		if err = dialer.explain(err); ctx.Err() != nil {
-			err = errors.New("interrupted")
+			err = errInterrupted
 		} else if full {
 			err = fmt.Errorf("%w; first make room (see `hawser quota list` and `etcdctl alarm list`)", err)
 		}

@@ -85,13 +85,6 @@ type checkReport struct {
 func (a *app) rangeCheck(ctx context.Context, conn *connection, req *adminpb.CheckRangesRequest, format outputFormat) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go func() {
-		select {
-		case <-a.signals:
-			cancel(failf(exitInterrupted, "interrupted; the check has stopped, but repairs that it started continue"))
-		case <-ctx.Done():
-		}
-	}()
 	report := &checkReport{checkJSON: checkJSON{Ranges: []rangeCheckJSON{}}, outcomes: map[adminpb.RangeCheck_Outcome]uint64{}}
 	srv, err := conn.open(ctx)
 	if err == nil {
@@ -103,6 +96,9 @@ func (a *app) rangeCheck(ctx context.Context, conn *connection, req *adminpb.Che
 	}
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
+	}
+	if errors.Is(err, context.Canceled) {
+		err = failf(exitInterrupted, "%w; the check has stopped, but repairs that it started continue", errInterrupted)
 	}
 	if !report.started {
 		return err

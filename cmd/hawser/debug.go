@@ -74,6 +74,10 @@ func (a *app) debugBundle(ctx context.Context, conn *connection, name string, cp
 	}
 	b := &debugBundle{srv: srv, files: make(map[string][]byte)}
 	b.collect(ctx, nodes, cpuSeconds)
+	defer a.writingFiles()()
+	if ctx.Err() != nil {
+		return failf(exitInterrupted, "interrupted; no file was written")
+	}
 	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err

@@ -63,17 +63,8 @@ type follower struct {
 	result jobResultJSON
 }
 
-// withFollower connects, and runs a command under a context that Ctrl-C ends.
+// withFollower connects, and runs a command that follows a job.
 func (a *app) withFollower(ctx context.Context, conn *connection, opt followOptions, run func(context.Context, *follower) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() {
-		select {
-		case <-a.signals:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
 	srv, err := conn.open(ctx)
 	if err == nil {
 		f := &follower{app: a, conn: *conn, opt: opt, srv: srv}

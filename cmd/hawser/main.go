@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -52,9 +53,13 @@ type app struct {
 	signals        <-chan os.Signal
 	// sameSignal is for how long after a signal others are part of it.
 	sameSignal time.Duration
-	start      startFunc
+	// abandonAfter is how long an interrupted command may take to return. 0 means any time.
+	abandonAfter time.Duration
+	// writesFiles is set while a command has unfinished files.
+	writesFiles atomic.Bool
+	start       startFunc
 	// begun: the command line was right, and its command runs.
-	begun bool
+	begun atomic.Bool
 }
 
 func main() {
@@ -70,7 +75,8 @@ func main() {
 		environ: os.Environ(),
 		signals: signals,
 		// timeout(1) and others signal a process and then its whole group.
-		sameSignal: 250 * time.Millisecond,
+		sameSignal:   250 * time.Millisecond,
+		abandonAfter: 500 * time.Millisecond,
 	}
 	a.start = a.startNode
 	fatal.OnExit(a.printError)
@@ -86,8 +92,14 @@ func warn(stderr io.Writer, text string) { fmt.Fprintln(stderr, "Warning:", conf
 // run executes one command line and returns the exit code.
 func (a *app) run(args []string) int {
 	root := a.rootCommand()
-	root.SetArgs(doubleDashes(root.Flags(), withoutProgramName(args)))
-	err := root.Execute()
+	args = doubleDashes(root.Flags(), withoutProgramName(args))
+	root.SetArgs(args)
+	var err error
+	if isServer(root, args) {
+		err = root.Execute()
+	} else {
+		err = a.interruptibly(root.ExecuteContext)
+	}
 	if err == nil {
 		return 0
 	}
@@ -96,10 +108,16 @@ func (a *app) run(args []string) int {
 	if errors.As(err, &exit) {
 		return exit.code
 	}
-	if a.begun {
+	if a.begun.Load() {
 		return exitFailed
 	}
 	return exitUsage // from cobra itself: unknown command, wrong arguments
+}
+
+// isServer reports whether a command line starts a member or a proxy, which handle signals themselves.
+func isServer(root *cobra.Command, args []string) bool {
+	cmd, _, _ := root.Find(args) // Execute reports the error.
+	return cmd == root || cmd.Name() == "proxy"
 }
 
 func (a *app) rootCommand() *cobra.Command {
@@ -113,7 +131,7 @@ here has no effect and logs a warning.`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.PersistentPreRun = func(*cobra.Command, []string) { a.begun = true }
+	root.PersistentPreRun = func(*cobra.Command, []string) { a.begun.Store(true) }
 	root.SetIn(a.stdin)
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)

@@ -124,13 +124,13 @@ func (f *fakeAdmin) SplitRange(ctx context.Context, req *adminpb.SplitRangeReque
 }
 
 // listen serves gRPC services on a free port until the test ends.
-func listen(t *testing.T, register func(*grpc.Server)) string {
+func listen(t *testing.T, register func(*grpc.Server), options ...grpc.ServerOption) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := grpc.NewServer()
+	s := grpc.NewServer(options...)
 	register(s)
 	go func() { _ = s.Serve(l) }() // ends by Stop
 	t.Cleanup(s.Stop)

@@ -86,32 +86,30 @@ for each member, with the same flags except --name, --data-dir and --initial-adv
 
 // recover prints the plan, and applies it unless target is nil.
 func (a *app) recover(ctx context.Context, dirs []string, f *recoverFlags, target *node.RestoreConfig) error {
-	return a.untilSignal(ctx, func(ctx context.Context) error {
-		r, err := datadir.PlanRecovery(ctx, dirs, f.Options)
-		if err != nil {
+	r, err := datadir.PlanRecovery(ctx, dirs, f.Options)
+	if err != nil {
+		return unchangedIfInterrupted(err)
+	}
+	defer r.Close() // The directories were only read.
+	report := recoveryOf(r.Plan)
+	if f.output == outputTable {
+		if err := writeRecoveryPlan(a.stdout, r.Plan); err != nil {
 			return err
 		}
-		defer r.Close() // The directories were only read.
-		report := recoveryOf(r.Plan)
-		if f.output == outputTable {
-			if err := writeRecoveryPlan(a.stdout, r.Plan); err != nil {
-				return err
-			}
-		}
-		if err = r.Check(); err != nil {
-			err = failf(exitNeedsConsent, "%w", err)
-		} else if target != nil {
-			report.Created, err = a.applyRecovery(ctx, r, *target)
-		}
-		if f.output == outputJSON {
-			return errors.Join(err, writeJSON(a.stdout, report))
-		}
-		if c := report.Created; c != nil {
-			_, err = fmt.Fprintf(a.stdout, "\nCreated %s at revision %d (ranges: %d, cluster: %x, member: %x)\n",
-				config.PlainText(c.DataDir), c.Revision, c.Ranges, c.ClusterID, c.MemberID)
-		}
-		return err
-	})
+	}
+	if err = r.Check(); err != nil {
+		err = failf(exitNeedsConsent, "%w", err)
+	} else if target != nil {
+		report.Created, err = a.applyRecovery(ctx, r, *target)
+	}
+	if f.output == outputJSON {
+		return errors.Join(err, writeJSON(a.stdout, report))
+	}
+	if c := report.Created; c != nil {
+		_, err = fmt.Fprintf(a.stdout, "\nCreated %s at revision %d (ranges: %d, cluster: %x, member: %x)\n",
+			config.PlainText(c.DataDir), c.Revision, c.Ranges, c.ClusterID, c.MemberID)
+	}
+	return err
 }
 
 func (a *app) applyRecovery(ctx context.Context, r *datadir.Recovery, cfg node.RestoreConfig) (*createdJSON, error) {
@@ -121,9 +119,10 @@ func (a *app) applyRecovery(ctx context.Context, r *datadir.Recovery, cfg node.R
 	}
 	bar := newStageMeter(a.stderr)
 	target.Progress = bar.update
+	defer a.writingFiles()()
 	created, err := r.Apply(ctx, target)
 	if bar.end(err == nil); err != nil {
-		return nil, err
+		return nil, unchangedIfInterrupted(err)
 	}
 	return &createdJSON{target.Dir, created.ClusterID, created.NodeID, created.Revision, created.Ranges}, nil
 }

@@ -87,18 +87,13 @@ func awaitReplicas(ctx context.Context, progress io.Writer, status func() (*admi
 // stored, and may be meant for the time after it. A stall without one, or a lost server, is a failure.
 func (a *app) finishReplicas(ctx context.Context, srv *admin) error {
 	const state = "the settings have changed, but some ranges may still lack replicas"
-	interrupted := false
-	err := a.untilSignal(ctx, func(ctx context.Context) error {
-		obstacle, err := awaitReplicas(ctx, a.stderr, func() (*adminpb.ClusterStatusResponse, error) {
-			return call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
-		})
-		if obstacle != "" {
-			warn(a.stderr, fmt.Sprintf("%s: %s. Check \"hawser cluster status\" before you stop a node.", state, obstacle))
-		}
-		interrupted = err != nil && ctx.Err() != nil
-		return err
+	obstacle, err := awaitReplicas(ctx, a.stderr, func() (*adminpb.ClusterStatusResponse, error) {
+		return call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
 	})
-	if interrupted {
+	if obstacle != "" {
+		warn(a.stderr, fmt.Sprintf("%s: %s. Check \"hawser cluster status\" before you stop a node.", state, obstacle))
+	}
+	if err != nil && ctx.Err() != nil {
 		return failf(exitInterrupted, "interrupted; %s", state)
 	}
 	if err != nil {

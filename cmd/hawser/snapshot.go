@@ -34,24 +34,6 @@ func (a *app) snapshotCommand() *cobra.Command {
 	return cmd
 }
 
-// untilSignal runs work with a context that a signal cancels.
-func (a *app) untilSignal(ctx context.Context, work func(context.Context) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() {
-		select {
-		case <-a.signals:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	err := work(ctx)
-	if errors.Is(err, context.Canceled) {
-		return errors.New("interrupted; nothing was changed")
-	}
-	return err
-}
-
 const skipVersionCheckUsage = "read a snapshot of a later etcd 3 than this release knows, as if the schema had not changed"
 
 func (a *app) snapshotStatusCommand() *cobra.Command {
@@ -63,13 +45,11 @@ func (a *app) snapshotStatusCommand() *cobra.Command {
 		if !slices.Contains([]string{"simple", "table", "json", "fields"}, *format) {
 			return failf(exitUsage, "--write-out must be simple, table, json or fields")
 		}
-		return a.untilSignal(cmd.Context(), func(ctx context.Context) error {
-			status, err := a.snapshotStatus(ctx, args[0], opts)
-			if err != nil {
-				return err
-			}
-			return a.writeSnapshotStatus(status, *format)
-		})
+		status, err := a.snapshotStatus(cmd.Context(), args[0], opts)
+		if err != nil {
+			return unchangedIfInterrupted(err)
+		}
+		return a.writeSnapshotStatus(status, *format)
 	}
 	return cmd
 }
@@ -141,7 +121,7 @@ flags except --name, --data-dir and --initial-advertise-peer-urls.`,
 		if err := f.parse(); err != nil {
 			return failf(exitUsage, "%w", err)
 		}
-		return a.untilSignal(cmd.Context(), func(ctx context.Context) error { return a.restoreSnapshot(ctx, args[0], f.RestoreConfig) })
+		return unchangedIfInterrupted(a.restoreSnapshot(cmd.Context(), args[0], f.RestoreConfig))
 	}
 	return cmd
 }
@@ -187,6 +167,10 @@ func (a *app) restoreSnapshot(ctx context.Context, path string, cfg node.Restore
 	if err != nil {
 		return err
 	}
+	if info, err := os.Stat(path); err == nil && info.Mode()&os.ModeNamedPipe != 0 { // Opening it could take for ever.
+		return fmt.Errorf("%s is a pipe; save the snapshot in a file first", path)
+	}
+	defer a.writingFiles()()
 	r, err := datadir.Restore(ctx, path, target)
 	bar.end(err == nil)
 	if err != nil {

@@ -105,13 +105,6 @@ func (h *hook) command(run func(context.Context) error) func(*cobra.Command, []s
 		h.conn.environ = nil // already applied
 		ctx, cancel := context.WithTimeout(cmd.Context(), h.timeout)
 		defer cancel()
-		go func() {
-			select {
-			case <-h.app.signals:
-				cancel()
-			case <-ctx.Done():
-			}
-		}()
 		defer h.disconnect()
 		return run(ctx)
 	}

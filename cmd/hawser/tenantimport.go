@@ -47,7 +47,7 @@ again, or with --abandon.`,
 			if i.abandon == (i.path != "") {
 				return failf(exitUsage, "give either --snapshot or --abandon")
 			}
-			return a.untilSignal(cmd.Context(), func(ctx context.Context) error { return i.run(ctx, args[0]) })
+			return unchangedIfInterrupted(i.run(cmd.Context(), args[0]))
 		},
 	}
 	flags := cmd.Flags()
@@ -90,11 +90,15 @@ func (i *tenantImport) run(ctx context.Context, name string) error {
 	if jump > 0 {
 		fmt.Fprintf(i.stderr, jumpWarning, jump)
 	}
+	explain := srv.explain
+	if ctx.Err() != nil {
+		explain = func(error) error { return errInterrupted }
+	}
 	switch unsettled := new(tenantimport.UnsettledError); {
 	case errors.As(err, &unsettled):
-		return fmt.Errorf("%w; if `hawser tenant list` shows the tenant as being imported, run the command again, or with --abandon", srv.explain(unsettled.Cause))
+		return fmt.Errorf("%w; if `hawser tenant list` shows the tenant as being imported, run the command again, or with --abandon", explain(unsettled.Cause))
 	case err != nil:
-		return fmt.Errorf("nothing was imported: %w", srv.explain(err))
+		return fmt.Errorf("nothing was imported: %w", explain(err))
 	case i.format == outputJSON:
 		return writeJSON(i.stdout, map[string]any{"name": name, "keys": source.Keys, "leases": len(source.Leases), "revision": revision})
 	}
