@@ -88,6 +88,5 @@ func TestALostScratchFileFailsOnlyItsCall(t *testing.T) {
 		if whole := offset == 1<<30; (err == nil) != whole || whole && len(resp.Kvs) != 50 {
 			t.Errorf("lost from byte %d: %d keys, %v", offset, len(resp.GetKvs()), err)
 		}
-		t.Log(err)
 	}
 }

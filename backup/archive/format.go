@@ -113,6 +113,14 @@ func fileName(backup string, sequence int) string {
 // The ID of a backup is a number above those in the directory at that time, and a random part.
 var namePattern = regexp.MustCompile(`^([0-9]{6}-[0-9a-f]{8})-([0-9]{9})\` + suffix + `$`)
 
+// IDOf returns the ID of the backup that has a file of the given name. It returns any other text unchanged.
+func IDOf(name string) string {
+	if match := namePattern.FindStringSubmatch(name); match != nil {
+		return match[1]
+	}
+	return name
+}
+
 func (s *Summary) valid() bool {
 	full := s.Sequence == 0
 	// In any order: all must pass.

@@ -36,6 +36,7 @@ type backupRestore struct {
 	memberFlags *pflag.FlagSet
 
 	conn             *connection
+	keys             keyFormat
 	prefix, existing string
 	// toPrefix is nil unless it is given.
 	toPrefix []byte
@@ -57,7 +58,7 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 	flags.SortFlags, r.memberFlags.SortFlags = false, false
 	flags.Int64Var(&r.selector.Revision, "revision", 0, "revision to restore (default: the newest)")
 	flags.StringVar(&r.time, "time", "", "restore the newest file written at or before this RFC 3339 time")
-	flags.StringVar(&r.selector.Backup, "backup", "", "consider only the backup with this ID")
+	flags.StringVar(&r.selector.Backup, "backup", "", "consider only the backup with this ID, or with this file")
 	durationVar(flags, &r.unknownTTL, "unknown-lease-ttl", backup.DefaultUnknownLeaseTTL*time.Second, "TTL of a lease that has keys at the revision and is in no file")
 	addExposureFlag(cmd, &r.member.AllowExposedKeys)
 	addIdentityFlag(cmd, &r.identityFiles)
@@ -69,6 +70,7 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 		r.toPrefix = append([]byte{}, text...)
 		return nil
 	})
+	r.keys.addFlag(cmd)
 	flags.StringVar(&r.toTenant, "to-tenant", "", "write the keys into this tenant, without --prefix; --to-prefix then lies within it")
 	flags.StringVar(&r.existing, "existing", string(online.Fail), "what to do if the prefix has keys: fail, keep, overwrite or replace")
 	r.conn.addFlags(cmd)
@@ -105,7 +107,7 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 		switch prefix := flags.Changed("prefix"); {
 		case prefix && r.memberFlags.Lookup(f.Name) != nil:
 			err = fmt.Errorf("--%s describes a new cluster, and --prefix restores into a running one; give only one", f.Name)
-		case !prefix && (f.Name == "existing" || strings.HasPrefix(f.Name, "to-") || r.conn.flags.Lookup(f.Name) != nil):
+		case !prefix && (f.Name == "existing" || f.Name == "key-format" || strings.HasPrefix(f.Name, "to-") || r.conn.flags.Lookup(f.Name) != nil):
 			err = fmt.Errorf("--%s is for a restore into a running cluster; add --prefix, or leave it out", f.Name)
 		}
 	})
@@ -127,7 +129,26 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 			return errors.New("--time must be an RFC 3339 time with a zone, such as 2026-01-31T08:30:00Z")
 		}
 	}
-	return r.member.parse()
+	r.selector.Backup = archive.IDOf(withoutQuotes(r.selector.Backup))
+	return errors.Join(r.decodePrefixes(), r.member.parse())
+}
+
+// decodePrefixes replaces the text of --prefix and --to-prefix with the keys that it stands for.
+func (r *backupRestore) decodePrefixes() error {
+	prefix, err := r.keys.decode(r.prefix)
+	if err != nil {
+		return fmt.Errorf("--prefix: %w", err)
+	}
+	r.prefix = string(prefix)
+	if len(r.toPrefix) == 0 {
+		return nil
+	}
+	to, err := r.keys.decode(string(r.toPrefix))
+	if err != nil {
+		return fmt.Errorf("--to-prefix: %w", err)
+	}
+	r.toPrefix = notNil(to)
+	return nil
 }
 
 // The JSON of `backup restore`.
@@ -212,6 +233,10 @@ func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point)
 }
 
 func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point) error {
+	toTenant, err := tenantName(ctx, r.conn, r.toTenant, online.Existing(r.existing) != online.Fail)
+	if err != nil {
+		return err
+	}
 	dialer := &backupDialer{conn: r.conn}
 	defer dialer.close()
 	cluster, err := dialer.dial(ctx)
@@ -228,7 +253,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
 		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(fallbacks...), Progress: bar.update,
 		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), GrantedUnknown: func(id int64) { unknown = append(unknown, id) },
-		ToPrefix: r.toPrefix, ToTenant: r.toTenant,
+		ToPrefix: r.toPrefix, ToTenant: toTenant,
 		AllowExposedKeys: r.member.AllowExposedKeys, Warn: func(text string) { warnings = append(warnings, text) },
 	})
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)

@@ -133,6 +133,7 @@ similar work again, unless you run "hawser cluster set planner=off".`,
 }
 
 func (a *app) jobCancel(ctx context.Context, conn *connection, id string, format outputFormat) error {
+	id = withoutQuotes(id)
 	if id == "" || id != printable(id) {
 		return failf(exitUsage, "%q is not a job ID: see \"hawser job list\"", id)
 	}

@@ -21,8 +21,8 @@ import (
 const maxKeyLine = 4 << 20
 
 // readKeys returns the keys in a file, or in standard input for "-". It removes what editors
-// add. White space around a key may be intended, so it is an error unless the keys are in hex.
-func (a *app) readKeys(path string, inHex bool) ([][]byte, error) {
+// add. White space around a key may be intended, so it is an error unless the keys are encoded.
+func (a *app) readKeys(path string, format keyFormat) ([][]byte, error) {
 	r := a.stdin
 	if path != "-" {
 		f, err := os.Open(path)
@@ -38,16 +38,16 @@ func (a *app) readKeys(path string, inHex bool) ([][]byte, error) {
 	var keys [][]byte
 	number, warned := 1, false
 	for ; lines.Scan(); number++ {
-		key, err := parseKeyLine(lines.Bytes(), inHex)
+		key, err := parseKeyLine(lines.Bytes(), format)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", number, err)
 		}
 		if len(key) == 0 {
 			continue
 		}
-		if !inHex && !warned && bytes.ContainsAny(key[:1], `#"'`) {
+		if format == keysAsText && !warned && bytes.HasSuffix(lines.Bytes(), key) && bytes.ContainsAny(key[:1], `#"'`) {
 			warned = true
-			fmt.Fprintf(a.stderr, "Warning: --keys-file: line %d: %s is used as it stands; keys files have no comments or quoting\n",
+			fmt.Fprintf(a.stderr, "Warning: --keys-file: line %d: %s is used as it stands; keys files have no comments, and no quoting but that of tables\n",
 				number, adminpb.KeyText(key))
 		}
 		keys = append(keys, key)
@@ -83,7 +83,7 @@ func scanLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
 }
 
 // parseKeyLine returns the key on a line, nil if the line is blank.
-func parseKeyLine(line []byte, inHex bool) ([]byte, error) {
+func parseKeyLine(line []byte, format keyFormat) ([]byte, error) {
 	const byteOrderMark, dosEndOfFile = "\ufeff", "\x1a"
 	line = bytes.TrimLeft(line, byteOrderMark)
 	visible := bytes.TrimFunc(line, isInvisible)
@@ -92,10 +92,8 @@ func parseKeyLine(line []byte, inHex bool) ([]byte, error) {
 		return nil, nil
 	case looksLikeUTF16(line):
 		return nil, errors.New("looks like UTF-16 without a byte order mark; save the file as UTF-8, or use --hex for binary keys")
-	case inHex:
-		return decodeHexKey(visible)
-	case len(visible) == len(line):
-		return bytes.Clone(line), nil
+	case format.isEncoded(), len(visible) == len(line):
+		return format.decode(string(visible))
 	}
 	where := "begins"
 	r, _ := utf8.DecodeRune(line)

@@ -27,7 +27,7 @@ other bounds to each node and proxy. A bound that is not given keeps its value.`
 			if r.RequestsPerSecond == nil && r.BytesPerSecond == nil && r.Watchers == nil && r.Leases == nil {
 				return failf(exitUsage, "give at least one of --requests-per-second, --bytes-per-second, --watchers and --leases")
 			}
-			r.User = args[0]
+			r.User = withoutQuotes(args[0])
 			return l.run(cmd.Context(), &r)
 		},
 	}
@@ -40,7 +40,7 @@ other bounds to each node and proxy. A bound that is not given keeps its value.`
 		Use: "remove USER", Short: "Remove all limits of a user", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			none := new(int64)
-			return l.run(cmd.Context(), &adminpb.Limit{User: args[0], RequestsPerSecond: none, BytesPerSecond: none, Watchers: none, Leases: none})
+			return l.run(cmd.Context(), &adminpb.Limit{User: withoutQuotes(args[0]), RequestsPerSecond: none, BytesPerSecond: none, Watchers: none, Leases: none})
 		},
 	}
 	for _, sub := range []*cobra.Command{set, list, remove} {

@@ -14,6 +14,7 @@ import (
 func (a *app) usageCommand() *cobra.Command {
 	conn := &connection{environ: a.environ}
 	var format outputFormat
+	var keys keyFormat
 	var r adminpb.UsageRequest
 	cmd := &cobra.Command{
 		Use:   "usage [PREFIX]",
@@ -23,11 +24,13 @@ separated by "/". Sizes are uncompressed, and include old versions until they ar
 The quotas and tenants that overlap PREFIX follow, the latter with their live data and history.
 Quotas count only live keys and their current values.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if r.Limit == 0 {
 				return failf(exitUsage, "--limit must be at least 1")
 			}
-			r.Prefix = []byte(strings.Join(args, ""))
+			if r.Prefix, err = keys.argument(strings.Join(args, "")); err != nil {
+				return err
+			}
 			return a.usage(cmd.Context(), conn, &r, format)
 		},
 	}
@@ -35,6 +38,7 @@ Quotas count only live keys and their current values.`,
 	cmd.Flags().Uint32Var(&r.Limit, "limit", 100, "children to list of each prefix, besides its largest")
 	conn.addFlags(cmd)
 	format.addFlag(cmd)
+	keys.addFlag(cmd)
 	return cmd
 }
 

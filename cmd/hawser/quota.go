@@ -30,8 +30,7 @@ Old versions do not count. A bound that is not given keeps its value. Quotas can
 			if r.Bytes == nil && r.Keys == nil {
 				return failf(exitUsage, "give --bytes, --keys or both")
 			}
-			r.Prefix = []byte(args[0])
-			return q.run(cmd.Context(), &r, r.Prefix)
+			return q.run(cmd.Context(), &r, args[0])
 		},
 	}
 	addBoundFlag(set, &r.Bytes, "bytes", true, "most bytes of keys and values, such as 1GiB")
@@ -39,18 +38,18 @@ Old versions do not count. A bound that is not given keeps its value. Quotas can
 	list := &cobra.Command{
 		Use: "list [PREFIX]", Short: "List the quotas that overlap PREFIX, with their use", Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return q.run(cmd.Context(), nil, []byte(strings.Join(args, "")))
+			return q.run(cmd.Context(), nil, strings.Join(args, ""))
 		},
 	}
 	remove := &cobra.Command{
 		Use: "remove PREFIX", Short: "Remove the quota of a prefix", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			prefix := []byte(args[0])
-			return q.run(cmd.Context(), &adminpb.SetQuotaRequest{Prefix: prefix, Bytes: new(int64), Keys: new(int64)}, prefix)
+			return q.run(cmd.Context(), &adminpb.SetQuotaRequest{Bytes: new(int64), Keys: new(int64)}, args[0])
 		},
 	}
 	for _, sub := range []*cobra.Command{set, list, remove} {
 		q.format.addFlag(sub)
+		q.keys.addFlag(sub)
 		cmd.AddCommand(sub)
 	}
 	return cmd
@@ -61,6 +60,7 @@ type quotaCommands struct {
 	stdout io.Writer
 	conn   *connection
 	format outputFormat
+	keys   keyFormat
 }
 
 // quotaJSON has 0 for no bound.
@@ -73,14 +73,19 @@ type quotaJSON struct {
 	Measured  bool   `json:"measured"`
 }
 
-// run makes a change, unless it is nil, and shows the quotas of a prefix.
-func (q *quotaCommands) run(ctx context.Context, change *adminpb.SetQuotaRequest, prefix []byte) error {
+// run makes a change to the quota of a prefix, unless it is nil, and shows the quotas of that prefix.
+func (q *quotaCommands) run(ctx context.Context, change *adminpb.SetQuotaRequest, prefixText string) error {
+	prefix, err := q.keys.argument(prefixText)
+	if err != nil {
+		return err
+	}
 	srv, err := q.conn.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer closeQuietly(srv.conn)
 	if change != nil {
+		change.Prefix = prefix
 		if _, err := call(ctx, srv, srv.SetQuota, change); err != nil {
 			return err
 		}

@@ -138,6 +138,7 @@ func (a *app) rangeDescribe(ctx context.Context, conn *connection, id uint64, fo
 type splitOptions struct {
 	keysFile     string
 	hexKeys      bool
+	keyFormat    keyFormat
 	id           string
 	skipExisting bool
 	format       outputFormat
@@ -158,6 +159,7 @@ range is split near the middle of its data.`,
 	f := cmd.Flags()
 	f.StringVar(&o.keysFile, "keys-file", "", "file with one key per line, - for standard input; blank lines are skipped")
 	f.BoolVar(&o.hexKeys, "hex", false, "keys are given in hexadecimal")
+	o.keyFormat.addFlag(cmd)
 	f.StringVar(&o.id, "id", "", "split this range in half by size")
 	f.BoolVar(&o.skipExisting, "skip-existing", false, "skip keys that are already boundaries")
 	o.format.addFlag(cmd)
@@ -227,18 +229,21 @@ func (a *app) writeSplits(done splitsJSON, format outputFormat) error {
 
 // splitRequests checks everything that can be checked before the first split.
 func (a *app) splitRequests(args []string, o splitOptions) ([]*adminpb.SplitRangeRequest, error) {
+	if o.hexKeys {
+		if o.keyFormat != keysAsText && o.keyFormat != keysInHex {
+			return nil, failf(exitUsage, "--hex contradicts --key-format %s", o.keyFormat)
+		}
+		o.keyFormat = keysInHex
+	}
 	keys := make([][]byte, len(args))
 	for i, arg := range args {
-		keys[i] = []byte(arg)
-		if o.hexKeys {
-			var err error
-			if keys[i], err = decodeHexKey(keys[i]); err != nil {
-				return nil, failf(exitUsage, "%w", err)
-			}
+		var err error
+		if keys[i], err = o.keyFormat.argument(arg); err != nil {
+			return nil, err
 		}
 	}
 	if o.keysFile != "" {
-		fromFile, err := a.readKeys(o.keysFile, o.hexKeys)
+		fromFile, err := a.readKeys(o.keysFile, o.keyFormat)
 		if err != nil {
 			return nil, failf(exitUsage, "--keys-file: %w", err)
 		}

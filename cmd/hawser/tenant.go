@@ -29,6 +29,7 @@ become the tenant's. Authentication must be enabled, and the users must exist.`,
 		Args:    cobra.ExactArgs(1), RunE: t.create,
 	}
 	create.Flags().StringVar(&t.prefix, "prefix", "", "where the tenant's keys are stored; it cannot change")
+	t.keys.addFlag(create)
 	set := &cobra.Command{
 		Use: "set NAME", Short: "Change the users, retention, history quota or limits of a tenant", Example: "  hawser tenant set team-a --users alice,bob --retention 10m",
 		Args: cobra.ExactArgs(1), RunE: t.set,
@@ -60,6 +61,11 @@ keys stay, unless --delete-keys is given. If the command is interrupted, run it 
 		cmd.AddCommand(sub)
 	}
 	cmd.AddCommand(a.tenantMoveCommands(t.conn)...)
+	for _, sub := range cmd.Commands() {
+		if sub != create {
+			acceptTenantID(sub, t.conn, sub == remove)
+		}
+	}
 	return cmd
 }
 
@@ -68,6 +74,7 @@ type tenantCommands struct {
 	stdout     io.Writer
 	conn       *connection
 	format     outputFormat
+	keys       keyFormat
 	prefix     string
 	users      []string
 	readOnly   []string
@@ -91,11 +98,15 @@ func (t *tenantCommands) create(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if t.prefix == "" {
+	prefix, err := t.keys.argument(t.prefix)
+	if err != nil {
+		return err
+	}
+	if len(prefix) == 0 {
 		return failf(exitUsage, "give --prefix, such as /tenants/a/")
 	}
 	return t.show(cmd.Context(), args[0], func(srv *admin) error {
-		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{Name: args[0], Prefix: []byte(t.prefix), Users: t.users, ReadOnlyUsers: t.readOnly, RetentionSeconds: retention, Limit: &t.limit, HistoryQuota: &t.history})
+		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{Name: args[0], Prefix: prefix, Users: t.users, ReadOnlyUsers: t.readOnly, RetentionSeconds: retention, Limit: &t.limit, HistoryQuota: &t.history})
 		return err
 	})
 }

@@ -15,6 +15,7 @@ import (
 func (a *app) topCommand() *cobra.Command {
 	conn := &connection{environ: a.environ}
 	var format outputFormat
+	var keys keyFormat
 	var r adminpb.TopRequest
 	var window time.Duration
 	var order string
@@ -24,7 +25,7 @@ func (a *app) topCommand() *cobra.Command {
 		Long: `Show the prefixes, keys and clients with the most reads, writes and watch events, over all nodes
 and proxies. The figures are per second, and estimated from samples.`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			value, known := adminpb.TopRequest_Order_value["ORDER_"+strings.ToUpper(order)]
 			switch {
 			case !known:
@@ -34,7 +35,10 @@ and proxies. The figures are per second, and estimated from samples.`,
 			case r.Limit == 0 || r.Depth == 0:
 				return failf(exitUsage, "--limit and --depth must be at least 1")
 			}
-			r.Prefix, r.Order, r.WindowSeconds = []byte(strings.Join(args, "")), adminpb.TopRequest_Order(value), uint32(window/time.Second)
+			if r.Prefix, err = keys.argument(strings.Join(args, "")); err != nil {
+				return err
+			}
+			r.Order, r.WindowSeconds = adminpb.TopRequest_Order(value), uint32(window/time.Second)
 			return a.top(cmd.Context(), conn, &r, format)
 		},
 	}
@@ -46,6 +50,7 @@ and proxies. The figures are per second, and estimated from samples.`,
 	f.BoolVar(&r.ByConnection, "connections", false, "list each connection of a client by itself")
 	conn.addFlags(cmd)
 	format.addFlag(cmd)
+	keys.addFlag(cmd)
 	return cmd
 }
 

@@ -49,11 +49,11 @@ func (a *app) transferLeader(ctx context.Context, conn *connection, id uint64, n
 	return err
 }
 
-// nodeOf finds a node by its name, or by its id in hexadecimal.
+// nodeOf finds a node by its name, or by its id: in hexadecimal, as tables have it, or else in decimal, as JSON does.
 func nodeOf(text string, nodes []*adminpb.NodeInfo) (uint64, error) {
 	var named []uint64
 	for _, n := range nodes {
-		if n.GetName() == text {
+		if n.GetName() == text || n.GetName() != "" && strconv.Quote(n.GetName()) == text {
 			named = append(named, n.GetNodeId())
 		}
 	}
@@ -63,9 +63,11 @@ func nodeOf(text string, nodes []*adminpb.NodeInfo) (uint64, error) {
 	if len(named) == 1 {
 		return named[0], nil
 	}
-	id, err := strconv.ParseUint(text, 16, 64)
-	if err == nil && slices.ContainsFunc(nodes, func(n *adminpb.NodeInfo) bool { return n.GetNodeId() == id }) {
-		return id, nil
+	for _, base := range []int{16, 10} {
+		id, err := strconv.ParseUint(text, base, 64)
+		if err == nil && slices.ContainsFunc(nodes, func(n *adminpb.NodeInfo) bool { return n.GetNodeId() == id }) {
+			return id, nil
+		}
 	}
 	return 0, failf(exitNotFound, "there is no node %s: see \"hawser node list\"", text)
 }

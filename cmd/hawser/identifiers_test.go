@@ -1,0 +1,108 @@
+package main
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/testcluster"
+)
+
+func TestAPrintedKeyIsReadBack(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	pieces := []string{"/", "a", `"`, `\`, "\x00", "\xff", "é", "\u200b", " ", "\n", `"..."`}
+	for range 2000 {
+		var key []byte
+		for range random.IntN(70) {
+			key = append(key, pieces[random.IntN(len(pieces))]...)
+		}
+		text := adminpb.KeyText(key)
+		got, err := keysAsText.decode(text)
+		if shortened := len(key) > 96; shortened != (err != nil) || !shortened && string(got) != string(key) {
+			t.Fatalf("%s is read as %q, %v", text, got, err)
+		}
+		if got, err := keysInBase64.decode(base64.StdEncoding.EncodeToString(key)); err != nil || string(got) != string(key) {
+			t.Fatalf("%s in base64 is read as %q, %v", text, got, err)
+		}
+	}
+	for _, plain := range []string{`/a\x00`, `"a`, `'a'`, "`a`", `"\x61"`, `"a"/b`} {
+		if got, err := keysAsText.decode(plain); err != nil || string(got) != plain {
+			t.Errorf("%s is read as %q, %v", plain, got, err)
+		}
+	}
+}
+
+func TestCommandsAcceptWhatOthersPrint(t *testing.T) {
+	t.Parallel()
+	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }})
+	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
+	c, ctx := n.Client(), t.Context()
+	failed := func(_ any, err error) error { return err }
+	if err := errors.Join(
+		failed(c.Put(ctx, "/a\xff/k", "v")), failed(c.UserAdd(ctx, "alice", "secret")),
+		failed(c.UserAdd(ctx, "root", "secret")), failed(c.UserGrantRole(ctx, "root", "root")), failed(c.AuthEnable(ctx)),
+	); err != nil {
+		t.Fatal(err)
+	}
+	run := func(line string, code int, want string) string {
+		t.Helper()
+		got, out, errs := execute(t, "", append(strings.Fields(line),
+			"--endpoints", n.Inside().ClientAddr(), "--user", "root:secret", "--dial-timeout", "2m", "--command-timeout", "2m")...)
+		if got != code || !strings.Contains(strings.Join(strings.Fields(out+errs), " "), want) {
+			t.Errorf("%s: exit code %d and %q, want %d and %q", line, got, out+errs, code, want)
+		}
+		return out
+	}
+	decode := func(text string, into any) {
+		t.Helper()
+		if err := json.Unmarshal([]byte(text), into); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	var nodes nodesJSON
+	decode(run("node list -o json", 0, ""), &nodes)
+	for _, form := range []string{"%d", "%x"} {
+		run("node undrain "+fmt.Sprintf(form, nodes.Nodes[0].ID), 0, "can hold ranges")
+	}
+
+	const quoted, encoded = `"/a\xff/"`, "L2H/Lw=="
+	run("usage", 0, quoted)
+	run("usage "+quoted, 0, `"/a\xff/k"`)
+	run("usage --key-format base64 "+encoded, 0, `"/a\xff/k"`)
+	run("usage --key-format base64 ?", exitUsage, "not in base64")
+	run("top --key-format base64 "+encoded, 0, "")
+	run("quota set --keys 5 -o json "+quoted, 0, encoded)
+	run("quota list --key-format base64 "+encoded, 0, quoted)
+	run("quota remove "+quoted, 0, "Removed the quota of "+quoted)
+	run(`quota set --keys 5 --key-format raw "q"`, 0, `"\"q\""`)
+	run(`quota remove "\"q\""`, 0, "Removed")
+	run("range split -o json "+quoted, 0, encoded)
+	run("range split --key-format base64 "+encoded, exitBoundary, quoted)
+	run(`range split "a"..."b"`, exitUsage, "shortened")
+	run(`limit set "alice" --leases 1`, 0, `1 "alice"`)
+	run(`limit remove "alice"`, 0, "Removed")
+
+	var file backupFileJSON
+	location := filepath.Join(t.TempDir(), "backups")
+	decode(run("backup create -o json "+location, 0, ""), &file)
+	run(`tenant create a --prefix "/t\x00/" --users "alice"`, 0, `1 a "/t\x00/"`)
+	run("backup restore "+location+" --backup "+file.File+" --allow-exposed-keys --to-tenant 1 --prefix "+quoted, 0, "written: 1")
+
+	run("tenant list 1", 0, "1 a ")
+	run("tenant set 1 --leases 3", 0, "1 a ")
+	run("tenant list id:9", exitNotFound, "no tenant with the ID 9")
+	run("tenant remove 1", exitNotFound, "give its name or id:1")
+	run("tenant create 1 --prefix /one/", 0, `2 1 "/one/"`)
+	run("tenant list 1", 0, `2 1 "/one/"`)
+	run("tenant list 2", exitNotFound, "id:2")
+	run("tenant remove id:1", 0, "Removed tenant a")
+}
