@@ -12,6 +12,7 @@ func TestPreviousValuesComeFromMemory(t *testing.T) {
 		h.put("k", fmt.Sprint(i))
 	}
 	lower, upper := VersionSpan(nil, nil)
+	h.s.damaged.Store(true)
 	must(t, h.s.db.DeleteRange(lower, upper, nil)) // the engine cannot answer
 	for rev, want := range map[int64]string{2: "", 3: "0", 4: "1"} {
 		if kv, err := h.s.PrevKV([]byte("k"), rev); err != nil || string(kv.GetValue()) != want {

@@ -56,6 +56,8 @@ func newDerivedStore(t *testing.T) *derivedStore {
 	d.opts = Options{
 		Counts: counts.Options{RunKeys: 16}, RecentBytes: 4 << 20, SeparatesValues: func() bool { return true },
 		OnMismatch: func(m mismatch.Report) { d.mismatches = append(d.mismatches, m) },
+		// Its tests plant damage, and expect the mismatches.
+		DamagedForTesting: true,
 	}
 	db, s := openStore(t, vfs.NewMem(), d.opts)
 	d.history = &history{t: t, s: s, rev: 1, env: Env{Compacted: -1, Current: 1}}
