@@ -85,6 +85,9 @@ func (v *clusterView) tooFewVoters(t tolerance) *adminpb.Problem {
 	case learner == nil:
 		p.Message += fmt.Sprintf("Add a member and promote it, or accept this size with 'hawser cluster set replicas=%d'.", t.voters)
 		p.Command = "etcdctl member add NAME --learner --peer-urls=URL"
+	case v.loads[learner.NodeId] == nil:
+		p.Message += fmt.Sprintf("Node %s is a learner that does not answer. Start it and promote it, or remove it and add another.", v.nodeLabel(learner.NodeId))
+		p.NodeId, p.Command = learner.NodeId, "hawser node list"
 	case learner.AutoPromote:
 		p.Message += fmt.Sprintf("Node %s is joining, and will vote once it has caught up.", v.nodeLabel(learner.NodeId))
 		p.NodeId, p.Command = learner.NodeId, "hawser job list"
@@ -95,12 +98,17 @@ func (v *clusterView) tooFewVoters(t tolerance) *adminpb.Problem {
 	return p
 }
 
-// nextVoter returns a learner that stays and answers, or nil.
-func (v *clusterView) nextVoter() *placementpb.Node {
+// nextVoter returns a learner that stays, or nil. It prefers one that answers. One that does not still counts
+// towards --max-learners, so adding another may fail.
+func (v *clusterView) nextVoter() (silent *placementpb.Node) {
 	for _, n := range v.nodes.GetNodes() {
-		if n.Role.IsLearner() && !n.Role.Leaving() && v.loads[n.NodeId] != nil {
+		if !n.Role.IsLearner() || n.Role.Leaving() {
+			continue
+		}
+		if v.loads[n.NodeId] != nil {
 			return n
 		}
+		silent = n
 	}
-	return nil
+	return silent
 }
