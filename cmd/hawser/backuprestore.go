@@ -135,7 +135,7 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 
 // decodePrefixes replaces the text of --prefix and --to-prefix with the keys that it stands for.
 func (r *backupRestore) decodePrefixes() error {
-	prefix, err := r.keys.decode(r.prefix)
+	prefix, err := r.keys.argument(r.prefix, r.stderr)
 	if err != nil {
 		return fmt.Errorf("--prefix: %w", err)
 	}
@@ -143,7 +143,7 @@ func (r *backupRestore) decodePrefixes() error {
 	if len(r.toPrefix) == 0 {
 		return nil
 	}
-	to, err := r.keys.decode(string(r.toPrefix))
+	to, err := r.keys.argument(string(r.toPrefix), r.stderr)
 	if err != nil {
 		return fmt.Errorf("--to-prefix: %w", err)
 	}

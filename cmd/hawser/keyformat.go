@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"regexp"
 	"strconv"
 
@@ -16,32 +17,33 @@ import (
 type keyFormat string
 
 const (
-	// keysAsText takes a key in quotes as tables print it, and any other as it stands.
-	keysAsText keyFormat = "text"
-	keysRaw    keyFormat = "raw"
+	// keysByDefault is keysRaw with a warning for a key that seems to come from a table.
+	keysByDefault keyFormat = ""
+	keysRaw       keyFormat = "raw"
+	// keysQuoted is how tables have them.
+	keysQuoted keyFormat = "quoted"
 	keysInHex  keyFormat = "hex"
 	// keysInBase64 is how JSON has them.
 	keysInBase64 keyFormat = "base64"
 )
 
 func (f *keyFormat) String() string { return string(*f) }
-func (f *keyFormat) Type() string   { return "text|raw|hex|base64" }
+func (f *keyFormat) Type() string   { return "raw|quoted|hex|base64" }
 func (f *keyFormat) Set(s string) error {
 	switch v := keyFormat(s); v {
-	case keysAsText, keysRaw, keysInHex, keysInBase64:
+	case keysRaw, keysQuoted, keysInHex, keysInBase64:
 		*f = v
 		return nil
 	}
-	return errors.New("must be text, raw, hex or base64")
+	return errors.New("must be raw, quoted, hex or base64")
 }
 
 func (f *keyFormat) addFlag(cmd *cobra.Command) {
-	*f = keysAsText
-	cmd.Flags().Var(f, "key-format", "form of keys and prefixes: text may be quoted as in tables, and base64 is that of JSON")
+	cmd.Flags().Var(f, "key-format", "form of keys, prefixes or a user: quoted as in tables, base64 as in JSON (default: raw)")
 }
 
 // isEncoded reports whether white space around a key cannot be part of it.
-func (f keyFormat) isEncoded() bool { return f == keysInHex || f == keysInBase64 }
+func (f keyFormat) isEncoded() bool { return f != keysByDefault && f != keysRaw }
 
 // shortenedKey matches what adminpb.KeyText makes of a long key.
 var shortenedKey = regexp.MustCompile(`^".*"\.\.\.".*"( \([0-9]+ bytes\))?$`)
@@ -49,8 +51,8 @@ var shortenedKey = regexp.MustCompile(`^".*"\.\.\.".*"( \([0-9]+ bytes\))?$`)
 // decode returns the key that a user has given.
 func (f keyFormat) decode(text string) ([]byte, error) {
 	switch f {
-	case keysRaw:
-		return []byte(text), nil
+	case keysQuoted:
+		return decodeQuotedKey(text)
 	case keysInHex:
 		return decodeHexKey([]byte(text))
 	case keysInBase64:
@@ -60,18 +62,29 @@ func (f keyFormat) decode(text string) ([]byte, error) {
 		}
 		return key, nil
 	}
-	key := withoutQuotes(text)
-	if key == text && shortenedKey.MatchString(text) {
-		return nil, errors.New("a table has shortened this key; take it from the output of -o json, and add --key-format base64")
-	}
-	return []byte(key), nil
+	return []byte(text), nil
 }
 
-// argument is decode for a command line.
-func (f keyFormat) argument(text string) ([]byte, error) {
+// decodeQuotedKey reads what adminpb.KeyText prints. An empty text is an argument that was left out.
+func decodeQuotedKey(text string) ([]byte, error) {
+	key := withoutQuotes(text)
+	switch {
+	case key != text, text == "":
+		return []byte(key), nil
+	case shortenedKey.MatchString(text):
+		return nil, errors.New("a table has shortened this key; take it from the output of -o json, and use --key-format base64")
+	}
+	return nil, fmt.Errorf("key %s is not quoted as in a table; in a shell, put single quotes around its double quotes", adminpb.KeyText([]byte(text)))
+}
+
+// argument is decode for a command line. It warns on stderr of quotes that may not be meant.
+func (f keyFormat) argument(text string, stderr io.Writer) ([]byte, error) {
 	key, err := f.decode(text)
 	if err != nil {
 		return nil, failf(exitUsage, "%w", err)
+	}
+	if f == keysByDefault && (withoutQuotes(text) != text || shortenedKey.MatchString(text)) {
+		warn(stderr, text+" is used with its quotes; if it comes from a table, add --key-format quoted")
 	}
 	return key, nil
 }

@@ -45,9 +45,9 @@ func (a *app) readKeys(path string, format keyFormat) ([][]byte, error) {
 		if len(key) == 0 {
 			continue
 		}
-		if format == keysAsText && !warned && bytes.HasSuffix(lines.Bytes(), key) && bytes.ContainsAny(key[:1], `#"'`) {
+		if format == keysByDefault && !warned && bytes.ContainsAny(key[:1], `#"'`) {
 			warned = true
-			fmt.Fprintf(a.stderr, "Warning: --keys-file: line %d: %s is used as it stands; keys files have no comments, and no quoting but that of tables\n",
+			fmt.Fprintf(a.stderr, "Warning: --keys-file: line %d: %s is used as it stands; keys files have no comments, and no quoting without --key-format quoted\n",
 				number, adminpb.KeyText(key))
 		}
 		keys = append(keys, key)

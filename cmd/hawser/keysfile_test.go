@@ -30,8 +30,7 @@ func TestKeysFilesAsPeopleSaveThem(t *testing.T) {
 		{content: "2f61\nxyz", hex: true, stderr: "line 2"},
 		{content: "/a\n" + strings.Repeat("x", maxKeyLine+1), stderr: "line 2"},
 		{content: "# keys\n/a", keys: []string{"# keys", "/a"}, stderr: "line 1"},
-		{content: "/a\n'/b'", keys: []string{`'/b'`, "/a"}, stderr: "line 2"},
-		{content: "/a\n\"/b\\xff \"", keys: []string{"/a", "/b\xff "}},
+		{content: "/a\n\"/b\"", keys: []string{`"/b"`, "/a"}, stderr: "line 2"},
 	} {
 		f := newFakeAdmin()
 		args := []string{"range", "split", "--endpoints", listenAdmin(t, f), "--keys-file", "-"}

@@ -16,6 +16,7 @@ func (a *app) limitCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "limit", Short: "Bound the requests, watchers and leases of users", RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	l.conn.addFlags(cmd)
 	var r adminpb.Limit
+	var names keyFormat
 	set := &cobra.Command{
 		Use:   "set USER",
 		Short: "Set or change the limits of a user",
@@ -27,7 +28,11 @@ other bounds to each node and proxy. A bound that is not given keeps its value.`
 			if r.RequestsPerSecond == nil && r.BytesPerSecond == nil && r.Watchers == nil && r.Leases == nil {
 				return failf(exitUsage, "give at least one of --requests-per-second, --bytes-per-second, --watchers and --leases")
 			}
-			r.User = withoutQuotes(args[0])
+			user, err := names.argument(args[0], a.stderr)
+			if err != nil {
+				return err
+			}
+			r.User = string(user)
 			return l.run(cmd.Context(), &r)
 		},
 	}
@@ -39,10 +44,16 @@ other bounds to each node and proxy. A bound that is not given keeps its value.`
 	remove := &cobra.Command{
 		Use: "remove USER", Short: "Remove all limits of a user", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			user, err := names.argument(args[0], a.stderr)
+			if err != nil {
+				return err
+			}
 			none := new(int64)
-			return l.run(cmd.Context(), &adminpb.Limit{User: withoutQuotes(args[0]), RequestsPerSecond: none, BytesPerSecond: none, Watchers: none, Leases: none})
+			return l.run(cmd.Context(), &adminpb.Limit{User: string(user), RequestsPerSecond: none, BytesPerSecond: none, Watchers: none, Leases: none})
 		},
 	}
+	names.addFlag(set)
+	names.addFlag(remove)
 	for _, sub := range []*cobra.Command{set, list, remove} {
 		l.format.addFlag(sub)
 		cmd.AddCommand(sub)

@@ -28,7 +28,7 @@ Quotas count only live keys and their current values.`,
 			if r.Limit == 0 {
 				return failf(exitUsage, "--limit must be at least 1")
 			}
-			if r.Prefix, err = keys.argument(strings.Join(args, "")); err != nil {
+			if r.Prefix, err = keys.argument(strings.Join(args, ""), a.stderr); err != nil {
 				return err
 			}
 			return a.usage(cmd.Context(), conn, &r, format)

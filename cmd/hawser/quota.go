@@ -15,7 +15,7 @@ import (
 )
 
 func (a *app) quotaCommand() *cobra.Command {
-	q := &quotaCommands{stdout: a.stdout, conn: &connection{environ: a.environ}}
+	q := &quotaCommands{stdout: a.stdout, stderr: a.stderr, conn: &connection{environ: a.environ}}
 	cmd := &cobra.Command{Use: "quota", Short: "Bound the bytes and keys of prefixes", RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	q.conn.addFlags(cmd)
 	var r adminpb.SetQuotaRequest
@@ -58,6 +58,7 @@ Old versions do not count. A bound that is not given keeps its value. Quotas can
 // quotaCommands is what the subcommands of `quota` share.
 type quotaCommands struct {
 	stdout io.Writer
+	stderr io.Writer
 	conn   *connection
 	format outputFormat
 	keys   keyFormat
@@ -75,7 +76,7 @@ type quotaJSON struct {
 
 // run makes a change to the quota of a prefix, unless it is nil, and shows the quotas of that prefix.
 func (q *quotaCommands) run(ctx context.Context, change *adminpb.SetQuotaRequest, prefixText string) error {
-	prefix, err := q.keys.argument(prefixText)
+	prefix, err := q.keys.argument(prefixText, q.stderr)
 	if err != nil {
 		return err
 	}

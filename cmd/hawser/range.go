@@ -230,7 +230,7 @@ func (a *app) writeSplits(done splitsJSON, format outputFormat) error {
 // splitRequests checks everything that can be checked before the first split.
 func (a *app) splitRequests(args []string, o splitOptions) ([]*adminpb.SplitRangeRequest, error) {
 	if o.hexKeys {
-		if o.keyFormat != keysAsText && o.keyFormat != keysInHex {
+		if o.keyFormat != keysByDefault && o.keyFormat != keysInHex {
 			return nil, failf(exitUsage, "--hex contradicts --key-format %s", o.keyFormat)
 		}
 		o.keyFormat = keysInHex
@@ -238,7 +238,7 @@ func (a *app) splitRequests(args []string, o splitOptions) ([]*adminpb.SplitRang
 	keys := make([][]byte, len(args))
 	for i, arg := range args {
 		var err error
-		if keys[i], err = o.keyFormat.argument(arg); err != nil {
+		if keys[i], err = o.keyFormat.argument(arg, a.stderr); err != nil {
 			return nil, err
 		}
 	}

@@ -63,7 +63,7 @@ keys stay, unless --delete-keys is given. If the command is interrupted, run it 
 	cmd.AddCommand(a.tenantMoveCommands(t.conn)...)
 	for _, sub := range cmd.Commands() {
 		if sub != create {
-			acceptTenantID(sub, t.conn, sub == remove)
+			acceptTenantID(sub, t.conn, sub == remove || sub.Name() == "abandon")
 		}
 	}
 	return cmd
@@ -98,7 +98,7 @@ func (t *tenantCommands) create(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	prefix, err := t.keys.argument(t.prefix)
+	prefix, err := t.keys.argument(t.prefix, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}

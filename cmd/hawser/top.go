@@ -35,7 +35,7 @@ and proxies. The figures are per second, and estimated from samples.`,
 			case r.Limit == 0 || r.Depth == 0:
 				return failf(exitUsage, "--limit and --depth must be at least 1")
 			}
-			if r.Prefix, err = keys.argument(strings.Join(args, "")); err != nil {
+			if r.Prefix, err = keys.argument(strings.Join(args, ""), a.stderr); err != nil {
 				return err
 			}
 			r.Order, r.WindowSeconds = adminpb.TopRequest_Order(value), uint32(window/time.Second)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -51,9 +52,13 @@ func (a *app) transferLeader(ctx context.Context, conn *connection, id uint64, n
 
 // nodeOf finds a node by its name, or by its id: in hexadecimal, as tables have it, or else in decimal, as JSON does.
 func nodeOf(text string, nodes []*adminpb.NodeInfo) (uint64, error) {
+	name := text
+	if !slices.ContainsFunc(nodes, func(n *adminpb.NodeInfo) bool { return n.GetName() == text }) {
+		name = cmp.Or(withoutQuotes(text), text) // A node that has not started has no name.
+	}
 	var named []uint64
 	for _, n := range nodes {
-		if n.GetName() == text || n.GetName() != "" && strconv.Quote(n.GetName()) == text {
+		if n.GetName() == name {
 			named = append(named, n.GetNodeId())
 		}
 	}
