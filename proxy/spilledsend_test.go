@@ -2,11 +2,16 @@ package proxy
 
 import (
 	"fmt"
+	"io"
+	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/gorilla/websocket"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -26,8 +31,8 @@ func (f hookedFile) ReadAt(p []byte, offset int64) (int, error) {
 	return f.ScratchFile.ReadAt(p, offset)
 }
 
-// serveSpillingList returns a client, and a list of 50 keys that is sent from a hookedFile.
-func serveSpillingList(t *testing.T, beforeRead func(offset int64) error) (pb.KVClient, *pb.RangeRequest) {
+// serveSpillingList returns a server, its client, and a list of 50 keys that is sent from a hookedFile.
+func serveSpillingList(t *testing.T, beforeRead func(offset int64) error) (*Server, pb.KVClient, *pb.RangeRequest) {
 	server, kv := serveWithoutMemory(t, scratch.Space{Dir: t.TempDir()})
 	responses := server.cfg.Router.Responses()
 	create := responses.CreateFile
@@ -40,7 +45,7 @@ func serveSpillingList(t *testing.T, beforeRead func(offset int64) error) (pb.KV
 			t.Fatal(err)
 		}
 	}
-	return kv, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+	return server, kv, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 }
 
 func TestASlowScratchFileDelaysNoOtherCallOfItsConnection(t *testing.T) {
@@ -48,7 +53,7 @@ func TestASlowScratchFileDelaysNoOtherCallOfItsConnection(t *testing.T) {
 	resume := sync.OnceFunc(func() { close(answer) })
 	defer resume()
 	var stalled atomic.Bool
-	kv, list := serveSpillingList(t, func(offset int64) error {
+	_, kv, list := serveSpillingList(t, func(offset int64) error {
 		if offset > 0 && !stalled.Swap(true) {
 			reading <- true
 			<-answer
@@ -76,7 +81,7 @@ func TestASlowScratchFileDelaysNoOtherCallOfItsConnection(t *testing.T) {
 
 func TestALostScratchFileFailsOnlyItsCall(t *testing.T) {
 	var lostFrom atomic.Int64
-	kv, list := serveSpillingList(t, func(offset int64) error {
+	_, kv, list := serveSpillingList(t, func(offset int64) error {
 		if offset >= lostFrom.Load() {
 			return scratch.ErrNoSpace
 		}
@@ -87,6 +92,54 @@ func TestALostScratchFileFailsOnlyItsCall(t *testing.T) {
 		resp, err := kv.Range(t.Context(), list)
 		if whole := offset == 1<<30; (err == nil) != whole || whole && len(resp.Kvs) != 50 {
 			t.Errorf("lost from byte %d: %d keys, %v", offset, len(resp.GetKvs()), err)
+		}
+	}
+}
+
+func TestALostScratchFileBreaksOffTheGatewaysAnswer(t *testing.T) {
+	var lostFrom atomic.Int64
+	server, _, list := serveSpillingList(t, func(offset int64) error {
+		if offset >= lostFrom.Load() {
+			return scratch.ErrNoSpace
+		}
+		return nil
+	})
+	server.mu.Lock()
+	addr := server.mu.listeners[0].Addr().String()
+	server.mu.Unlock()
+	const path = "/v3/kv/range"
+	body := protojson.Format(list)
+	readAll := func(resp *http.Response, err error) error {
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		_, err = io.Copy(io.Discard, resp.Body)
+		return err
+	}
+	shared := newHTTP2Client(t, addr)
+	for _, offset := range []int64{0, 100_000, 1 << 30} {
+		lostFrom.Store(offset)
+		socket, _, err := websocket.DefaultDialer.Dial("ws://"+addr+path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer socket.Close()
+		if err := socket.WriteMessage(websocket.TextMessage, []byte(body)); err != nil {
+			t.Fatal(err)
+		}
+		_, _, socketErr := socket.ReadMessage()
+		if websocket.IsCloseError(socketErr, websocket.CloseNormalClosure) {
+			socketErr = nil
+		}
+		for transport, err := range map[string]error{
+			"HTTP/1.1":  readAll(http.Post("http://"+addr+path, "application/json", strings.NewReader(body))),
+			"HTTP/2":    readAll(shared.try(t, http.MethodPost, path, "application/json", strings.NewReader(body))),
+			"WebSocket": socketErr,
+		} {
+			if whole := offset == 1<<30; (err == nil) != whole {
+				t.Errorf("%s, lost from byte %d: error %v", transport, offset, err)
+			}
 		}
 	}
 }

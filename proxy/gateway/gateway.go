@@ -75,10 +75,13 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		g.serveWebSocket(w, r)
 		return
 	}
-	g.serve(w, r)
+	if !g.serve(w, r) {
+		panic(http.ErrAbortHandler) // net/http then closes the connection, or resets the stream of HTTP/2.
+	}
 }
 
-func (g *Gateway) serve(w http.ResponseWriter, r *http.Request) {
+// serve makes one call. It reports false if the answer lacks its end, which the caller must not hide from the client.
+func (g *Gateway) serve(w http.ResponseWriter, r *http.Request) (whole bool) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	x := newExchange(g.cfg, w, r.WithContext(ctx), cancel)
@@ -86,6 +89,7 @@ func (g *Gateway) serve(w http.ResponseWriter, r *http.Request) {
 	r = r.WithContext(context.WithValue(ctx, exchangeKey{}, x))
 	r.Body = &x.request
 	g.mux.ServeHTTP(&x.answer, r)
+	return !x.answer.cutOff
 }
 
 // RewriteOldPaths serves what etcd 3.3 had below another prefix.

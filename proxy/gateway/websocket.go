@@ -57,9 +57,9 @@ func (g *Gateway) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 		receive(conn, messages, !slices.Contains(bothWays, r.URL.Path))
 	}()
 	answer := &socketAnswer{conn: conn, header: http.Header{}, patience: g.cfg.Patience}
-	g.serve(answer, call)
+	whole := g.serve(answer, call)
 	body.Close()
-	if answer.end() == nil {
+	if whole && answer.end() == nil {
 		// The client closes in turn when it has read everything (RFC 6455, 7.1.1). Were the socket
 		// closed before, anything that the client sends would reset it and cut the answer off.
 		select {

@@ -26,6 +26,8 @@ type answerWriter struct {
 	conn    net.Conn
 	// large, unless nil, takes the place of the empty message that is written next.
 	large *largejson.Answer
+	// cutOff says that a large message was not written to its end.
+	cutOff bool
 }
 
 func newAnswerWriter(w http.ResponseWriter, r *http.Request, patience time.Duration) answerWriter {
@@ -53,6 +55,7 @@ func (w *answerWriter) Write(p []byte) (int, error) {
 		err = write(w.patient(w.ResponseWriter))
 	}
 	if err != nil {
+		w.cutOff = true
 		return 0, err
 	}
 	return len(p), nil
