@@ -74,7 +74,7 @@ func (m *Monitor) save(last bool) {
 		return
 	}
 	// A snapshot advances its replica before its buckets are invalidated.
-	if c.Installing() || m.hasReplaced() {
+	if c.Installing() || m.sizes.hasReplaced() {
 		complete = min(complete, max(c.revision, 1))
 	}
 	c.goal = min(c.goal, complete)
@@ -90,12 +90,6 @@ func (m *Monitor) save(last bool) {
 	for c.writeSome() && last {
 		continue
 	}
-}
-
-func (m *Monitor) hasReplaced() bool {
-	m.inbox.Lock()
-	defer m.inbox.Unlock()
-	return len(m.inbox.replaced) > 0
 }
 
 // worthSaving reports whether the store has ever been large enough for a checkpoint.

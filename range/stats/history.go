@@ -1,12 +1,14 @@
 package stats
 
 import (
+	"slices"
+
 	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// In implements history.Buckets.
+// In implements history.Buckets. It vouches for no bucket that a snapshot has just outdated.
 func (s *sizes) In(span rangepb.Span) (found []history.Bucket) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -17,7 +19,7 @@ func (s *sizes) In(span rangepb.Span) (found []history.Bucket) {
 			extent.End = all[i+1].start
 		}
 		one := history.Bucket{Span: span.Clip(extent)}
-		if b.state == measured && span.Covers(extent) {
+		if b.state == measured && span.Covers(extent) && !slices.ContainsFunc(s.mu.replaced, extent.Overlaps) {
 			if b.memo == nil {
 				b.memo = new(history.Memo)
 			}

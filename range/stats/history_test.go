@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 const (
@@ -177,5 +178,19 @@ func TestHistoryOfAThousandTenantsReadsOnlyWhatChanged(t *testing.T) {
 		if busy := answers[500]; scanned != c.want || busy.LastChange != f.rev && busy.HistoryBytes == 0 {
 			t.Errorf("%v reads %d versions, want %d, and finds %v", c.method, scanned, c.want, busy)
 		}
+	}
+}
+
+// The monitor takes a snapshot into account only at its next step.
+func TestHistoryIsMeasuredRightAfterASnapshot(t *testing.T) {
+	f := newFixture(t, 16<<10)
+	tenant := f.withTenants(1)[0]
+	f.put("0000/a", 10)
+	f.pass(3 * time.Second)
+	f.commit(f.putEffect("0000/a", 10)) // A snapshot's versions have no events.
+	f.m.Replaced(rangepb.Span{})
+	answers, _ := f.measureHistory(byExact, &placementpb.HistorySpan{Start: tenant.Prefix, End: tenant.End(), Resolve: f.rev, Cutoff: f.rev})
+	if answers[0].HistoryBytes == 0 {
+		t.Errorf("the replaced version is no history: %v", answers[0])
 	}
 }

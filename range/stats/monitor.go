@@ -103,9 +103,8 @@ type Monitor struct {
 	inbox struct {
 		sync.Mutex
 		// writes has the ranges that applied anything since the last tick.
-		writes   map[uint64]*writes
-		replaced []rangepb.Span
-		orders   []*placementpb.SplitOrder
+		writes map[uint64]*writes
+		orders []*placementpb.SplitOrder
 		// large has the sizes of the replicas above a bucket, and -1 for those that are not
 		// measured. It is nil before the first report.
 		large map[uint64]int64
@@ -234,9 +233,7 @@ func (m *Monitor) Applied(rangeID uint64, events []mvcc.Event) {
 
 // Replaced says that a snapshot has replaced the versions of a span.
 func (m *Monitor) Replaced(span rangepb.Span) {
-	m.inbox.Lock()
-	m.inbox.replaced = append(m.inbox.replaced, span)
-	m.inbox.Unlock()
+	m.sizes.noteReplaced(span)
 	m.wake(true)
 }
 
@@ -314,12 +311,7 @@ func (m *Monitor) refresh() {
 	if changed {
 		m.setReplicas(m.descriptors)
 	}
-	m.inbox.Lock()
-	replaced := m.inbox.replaced
-	m.inbox.replaced = nil
-	m.inbox.Unlock()
-	for _, s := range replaced {
-		m.sizes.invalidate(s.Start, s.End)
+	for _, s := range m.sizes.invalidateReplaced() {
 		clear(m.unreadable)
 		for _, r := range m.replicas {
 			if r.desc.Span().Overlaps(s) {

@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // Data is the node's keyspace. *mvcc.Store implements it.
@@ -128,6 +129,8 @@ type sizes struct {
 		scan    scanLog
 		// segments are in key order too.
 		segments []*segment
+		// replaced are the spans that a snapshot has replaced, and whose buckets are not invalidated yet.
+		replaced []rangepb.Span
 		// review are the buckets for the next call of due.
 		review []*bucket
 		// While saving, unsaved has the starts of the buckets that differ from their rows.
@@ -236,11 +239,29 @@ func (s *sizes) deleteSpanLocked(start, end []byte, revision int64) {
 	}
 }
 
-// invalidate discards what is known of a span whose versions were replaced.
-func (s *sizes) invalidate(start, end []byte) {
+// noteReplaced takes a span whose versions a snapshot has replaced. It is safe at any time.
+func (s *sizes) noteReplaced(span rangepb.Span) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, b := range overlapping(s.mu.buckets, start, end) {
-		s.updateLocked(b, func() { b.contents = contents{} })
+	s.mu.replaced = append(s.mu.replaced, span)
+}
+
+func (s *sizes) hasReplaced() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.mu.replaced) > 0
+}
+
+// invalidateReplaced discards what is known of the replaced spans, and returns them.
+func (s *sizes) invalidateReplaced() []rangepb.Span {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	replaced := s.mu.replaced
+	s.mu.replaced = nil
+	for _, span := range replaced {
+		for _, b := range overlapping(s.mu.buckets, span.Start, span.End) {
+			s.updateLocked(b, func() { b.contents = contents{} })
+		}
 	}
+	return replaced
 }
