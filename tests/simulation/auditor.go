@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -42,6 +43,7 @@ type auditor struct {
 	lostLatches map[ownerID]uint64
 	deposits    depositAudit
 	quiet       quietAudit
+	durability  durabilityAudit
 	// probed has the moment at which each server sent each probe.
 	probed map[probeID]int64
 }
@@ -103,8 +105,19 @@ func newAuditor(w *world) *auditor {
 	return &auditor{
 		w: w, questions: map[questionID]question{}, registrations: map[registrationID]registration{},
 		reported: map[[2]uint64]int64{}, paired: map[int64]bool{}, lostLatches: map[ownerID]uint64{}, heardEpochs: map[uint64]uint64{},
-		deposits: depositAudit{map[depositID]bool{}}, probed: map[probeID]int64{},
+		deposits: depositAudit{map[depositID]bool{}}, probed: map[probeID]int64{}, durability: newDurabilityAudit(),
 	}
+}
+
+// committing takes a batch that a node is about to commit. a may be nil.
+func (a *auditor) committing(n *simNode, b *pebble.Batch) error {
+	if a == nil {
+		return nil
+	}
+	return eachSet(b, func(key, value []byte) {
+		a.w.failedIf(a.deposits.writing(n, key))
+		a.w.failedIf(a.durability.writing(n, key, value))
+	})
 }
 
 // said takes a message that a server sends to the sequencer.
@@ -363,8 +376,11 @@ func (a *auditor) received(p *peers, from int) {
 	p.audit.heardAt[from], p.audit.answered = p.audit.ticks, p.audit.heartbeat
 }
 
-// raftSent notes a Raft message that leaves a node.
+// raftSent takes a Raft message that leaves a node. a may be nil.
 func (a *auditor) raftSent(p *peers, m groupMessage) {
+	if a != nil {
+		a.w.failedIf(a.durability.raftSent(p.n, m))
+	}
 	if m.group == keys.MetaGroupID && m.GetType() == raftpb.MsgHeartbeat {
 		p.audit.heartbeat = a.now()
 	}

@@ -46,7 +46,7 @@ const checkEvery, laterChecks = 300, 8
 
 // checkNow looks, now and then.
 func (w *world) checkNow() error {
-	if w.checker.steps++; w.checker.steps%checkEvery > 0 || w.opt.Answers > 0 && (!w.playing || w.drills.running()) && w.checker.steps%(checkEvery*laterChecks) > 0 {
+	if w.checker.steps++; w.checker.steps%checkEvery > 0 || w.opt.Answers > 0 && (!w.playing || w.preparing) && w.checker.steps%(checkEvery*laterChecks) > 0 {
 		return nil
 	}
 	for _, n := range w.nodes {

@@ -69,19 +69,21 @@ func (c *simClient) act() {
 		}
 	case n < 25:
 		c.take()
+	case c.op != nil && w.opt.FaultPace > 0 && w.rng.IntN(8) > 0:
+		// The calls below would otherwise crowd out the requests, since each causes steps in which more begin.
 	case n < 29:
 		c.watch()
 	case n < 31 && len(c.watches) > 0:
 		c.watches[w.rng.IntN(len(c.watches))].progress()
-	case n < 32 && w.stats.Splits < w.opt.Splits:
+	case n < 32 && w.splitIsDue():
 		c.split()
-	case n < 33:
+	case n < 33, n >= 43 && n < 43+w.opt.mix.extraCompactions:
 		c.compact()
 	case n < 38 && w.opt.Leases:
 		c.lease()
 	case n < 40 && w.opt.Auth:
 		w.changeAuthority()
-	case n >= 42 && n < 43 && w.opt.Merges:
+	case (n == 42 || n >= 60 && n < 60+w.opt.mix.extraMerges) && w.opt.Merges:
 		w.merger.ask()
 	case n >= 96 && c.op == nil:
 		c.burst()
@@ -90,6 +92,11 @@ func (c *simClient) act() {
 	case w.stats.Steps-c.started > w.opt.Patience && n >= 40 && n < 42 && (w.outage == nil || !w.outage.live.covers(c)):
 		c.giveUp()
 	}
+}
+
+// splitIsDue spreads the splits of a world over its answers.
+func (w *world) splitIsDue() bool {
+	return w.stats.Splits < w.opt.Splits && w.stats.Splits*w.opt.Answers <= w.opt.Splits*w.stats.Answered
 }
 
 func (c *simClient) giveUp() {
@@ -103,45 +110,9 @@ func (c *simClient) value() []byte {
 	return c.w.enlarge(fmt.Appendf(nil, "c%d-%d", c.id, c.seq))
 }
 
-func (c *simClient) key() []byte { return keyAt(c.w.rng.IntN(c.w.keys())) }
+func (c *simClient) key() []byte { return c.w.keyChooser.key() }
 
-// span is an interval of some keys, or all of them.
-func (c *simClient) span() (start, end []byte) {
-	rng := c.w.rng
-	if rng.IntN(4) == 0 {
-		return []byte("k"), []byte("l")
-	}
-	i := rng.IntN(c.w.keys())
-	return keyAt(i), keyAt(i + 1 + rng.IntN(6))
-}
-
-// request begins a random request.
-func (c *simClient) request() {
-	rng := c.w.rng
-	op := &history.Op{Client: c.id}
-	n := rng.IntN(100)
-	if c.w.following.copying() && rng.IntN(3) > 0 {
-		n = 35 // a follower rejects writes
-	}
-	switch {
-	case n < 35:
-		op.Put = c.requests.Put()
-	case n < 60:
-		op.Range = c.requests.Range()
-		if rng.IntN(4) == 0 && c.w.stats.Steps > 100 {
-			op.Range.Revision = max(1, c.lastRevision()-rng.Int64N(20))
-		}
-		op.Range.Serializable = rng.IntN(5) == 0 && (!c.w.opt.PartialCuts || rng.IntN(20) == 0)
-	case n < 68:
-		op.Delete = c.requests.Delete()
-	default:
-		op.Txn = c.requests.Txn()
-	}
-	if c.user() == "" {
-		c.w.attach(op)
-	}
-	c.begin(op)
-}
+func (c *simClient) span() (start, end []byte) { return c.w.keyChooser.span() }
 
 // burst has all idle clients write neighbouring keys through one server, mostly two that are far apart. Their
 // transactions then reach the sequencer together, and can share a meta entry (R7).
@@ -245,6 +216,7 @@ func (c *simClient) end(outcome history.Outcome, answer proto.Message, err error
 	switch outcome {
 	case history.OK:
 		w.lastAnswered = max(w.lastAnswered, revisionOf(op))
+		c.node.servedRequest(c, op)
 		if w.stats.Answered++; c.node.proxy != nil {
 			w.stats.Proxies.Answered++
 		}
@@ -258,7 +230,7 @@ func (c *simClient) end(outcome history.Outcome, answer proto.Message, err error
 		// It may still be applied, at any time.
 		op.Return = 1 << 62
 	}
-	w.note("client %d %d %v", c.id, outcome, answer)
+	w.noteAnswer(c.id, outcome, answer)
 	w.run.Ops = append(w.run.Ops, op)
 }
 
@@ -295,8 +267,15 @@ func (c *simClient) splitAt(drawKey func() []byte) {
 
 // compact forgets what the truth has seen, but for the last few revisions.
 func (c *simClient) compact() {
+	kept := c.w.opt.mix.keptRevisions
+	c.compactAt(c.lastRevision() - kept - c.w.rng.Int64N(2*kept))
+}
+
+// compactAll forgets all history that the truth has seen.
+func (c *simClient) compactAll() { c.compactAt(c.lastRevision()) }
+
+func (c *simClient) compactAt(rev int64) {
 	w := c.w
-	rev := c.lastRevision() - 10 - w.rng.Int64N(20)
 	if n := w.pickServer(); n != nil && rev > 1 {
 		w.stats.Compactions++
 		answered := n.asks()

@@ -18,7 +18,10 @@ func (w *world) clusterStep() error {
 	}
 	switch {
 	case p < 520:
-		return n.faulted(n.core.Store.SyncLog())
+		if n.syncsNow(1) {
+			return n.faulted(n.core.Store.SyncLog())
+		}
+	case p < 605 && n.starved():
 	case p < 570:
 		n.core.Watch.Step()
 	case p < 585:
@@ -32,7 +35,7 @@ func (w *world) clusterStep() error {
 		if w.opt.Compactions {
 			return n.compactEngine()
 		}
-	case p < 611 && w.pursuing():
+	case p < 611 && (w.preparing || w.opt.FaultPace > 0 && w.rng.IntN(3) > 0):
 	case p < 610:
 		w.transfer(n)
 	case p < 611 && w.following.copying() && w.rng.IntN(6) > 0: // each move restarts the follower task
@@ -47,30 +50,34 @@ func (w *world) clusterStep() error {
 }
 
 // clientStep has a client act, unless all rest. The phases that last for a given virtual time would
-// take tens of thousands of requests in a fast world, so clients slow down in drills, and once they have had enough answers.
+// take tens of thousands of requests in a fast world, so clients slow down once they have had ample answers.
 func (w *world) clientStep() {
 	if w.restsUntil > w.time.now {
 		return
 	}
-	if w.opt.Answers > 0 && w.stats.Answered > ampleAnswers || w.drills.running() {
+	if w.opt.Answers > 0 && w.stats.Answered > w.opt.Answers+w.filler.requests() {
 		w.restsUntil = w.time.now + w.upTo(2*pacedStep)
 	}
-	if w.opt.Rests && !w.drills.running() && w.rng.IntN(restRate) == 0 {
-		w.restsUntil = w.time.now + w.upTo(maxRest)
+	if w.opt.Rests && w.rng.IntN(restRate) == 0 {
+		w.rest()
 	}
 	w.clients[w.rng.IntN(w.opt.Clients)].act()
 }
 
-// How often the clients rest, one of how many of their steps, and how long at most.
-const (
-	restRate = 800
-	maxRest  = 8 * time.Second
-)
+// rest has all clients pause: for long enough that ranges often go to sleep, or in a world without rests briefly.
+func (w *world) rest() {
+	longest := 5 * tickInterval
+	if w.opt.Rests {
+		longest = time.Duration(2*w.opt.IdleTicks) * tickInterval
+	}
+	w.restsUntil = max(w.restsUntil, w.time.now+w.upTo(longest))
+}
 
-// After ampleAnswers, a client acts every pacedStep on average.
 const (
-	ampleAnswers = 2 * drawnAnswers
-	pacedStep    = 10 * time.Millisecond
+	// restRate: clients rest after one of so many of their steps.
+	restRate = 800
+	// pacedStep is the mean time between two actions of clients that have had ample answers.
+	pacedStep = 15 * time.Millisecond
 )
 
 // turn has some nodes work and some disks sync, and lets the next timer fire.
@@ -84,11 +91,12 @@ func (w *world) turn() error {
 			if err != nil {
 				return err
 			}
+			w.aimer.strikeNow()
 			if !worked {
 				break
 			}
 		}
-		if n.up() && n.slowUntil <= w.time.now && w.rng.IntN(3) == 0 {
+		if n.up() && n.syncsNow(3) {
 			if err := n.syncSome(); err != nil {
 				return err
 			}
@@ -96,6 +104,7 @@ func (w *world) turn() error {
 	}
 	for range 1 + w.rng.IntN(maxTimers*w.timerScale()) {
 		w.fire()
+		w.aimer.strikeNow()
 	}
 	return w.checkNow()
 }
@@ -120,6 +129,15 @@ func (n *simNode) work() (worked bool, err error) {
 		}
 	}
 	return worked, n.faulted(err)
+}
+
+// syncsNow draws whether the disk takes one of so many chances to sync. A stalled disk takes none.
+func (n *simNode) syncsNow(odds int) bool {
+	w := n.w
+	if pause := w.opt.SyncPause; pause > 0 && w.playing && (int(w.time.now/pause)+n.index)%2 == 0 {
+		return false
+	}
+	return n.slowUntil <= w.time.now && w.rng.IntN(odds) == 0
 }
 
 // syncSome ends a sync of a worker that waits for one.

@@ -53,19 +53,6 @@ func (w *world) depose(n *simNode) {
 	d.request()
 }
 
-// deposeAlone has one deposal run without other faults, under which ranges are seldom fast.
-func (w *world) deposeAlone() error {
-	if w.opt.FaultWeights[deposals] == 0 || len(w.remaining()) < 3 {
-		return nil
-	}
-	return w.withoutOtherFaults(func() error {
-		if n := w.pick(); n != nil && n.up() {
-			w.depose(n)
-		}
-		return w.stepUntil("a deposal", time.Minute, func() bool { return w.deposal == nil })
-	})
-}
-
 // separate drops the group's messages between the sides, and tells the majority that the old leader's
 // connection has ended. For the sequencer, the streams between the sides fall silent too.
 func (d *deposal) separate() {

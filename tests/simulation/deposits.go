@@ -25,32 +25,21 @@ type depositID struct {
 	owner   deposit.Owner
 }
 
-// committing notes the deposits in a batch of a node. a may be nil.
-func (a *auditor) committing(n *simNode, b *pebble.Batch) error {
-	if a == nil {
+// writing takes a row that a node is about to commit, which may be a deposit.
+func (a *depositAudit) writing(n *simNode, key []byte) error {
+	group, kind, ok := splitGroupKey(key)
+	if !ok || kind != keys.KindState || group == keys.MetaGroupID {
 		return nil
 	}
-	const kindAt = 1 + 8
-	for r := b.Reader(); ; {
-		kind, key, _, ok, err := r.Next()
-		if !ok {
-			return err
-		}
-		if kind != pebble.InternalKeyKindSet || len(key) <= kindAt || key[0] != keys.GroupPrefix || key[kindAt] != keys.KindState {
-			continue
-		}
-		number := func(at int) uint64 { return binary.BigEndian.Uint64(key[at:]) }
-		if number(1) == keys.MetaGroupID {
-			continue
-		}
-		id := depositID{number(1), deposit.Owner{Node: number(kindAt + 1), Session: number(kindAt + 9), Number: number(kindAt + 17)}}
-		if _, known := a.deposits.decided[id]; !known {
-			a.deposits.decided[id] = false
-		}
-		if stored := placementpb.Version(n.core.Version.Stored()); !feature.Deposits.In(stored) {
-			a.w.failed(fmt.Errorf("node %d stores a deposit in a directory of cluster version %d", n.index, stored))
-		}
+	number := func(i int) uint64 { return binary.BigEndian.Uint64(key[groupKindAt+1+8*i:]) }
+	id := depositID{group, deposit.Owner{Node: number(0), Session: number(1), Number: number(2)}}
+	if _, known := a.decided[id]; !known {
+		a.decided[id] = false
 	}
+	if stored := placementpb.Version(n.core.Version.Stored()); !feature.Deposits.In(stored) {
+		return fmt.Errorf("node %d stores a deposit in a directory of cluster version %d", n.index, stored)
+	}
+	return nil
 }
 
 // referredBy returns the deposit that a range's encoded effects refer to, if they do.

@@ -81,6 +81,21 @@ func newDisasters(w *world) *disasters {
 	return d
 }
 
+// isMajority reports whether some members are sure to be a majority of every group.
+func (w *world) isMajority(survivors []*simNode) bool {
+	if w.operator != nil { // Replicas move, so only all nodes are.
+		return len(survivors) == len(w.remaining())
+	}
+	holders := 0
+	for _, n := range survivors {
+		if n.index < w.replicas() {
+			holders++
+		}
+	}
+	outside := max(len(w.nodes)-planner.MaxMetaVoters, 0) // Any nodes may be those outside the meta group.
+	return 2*holders > w.replicas() && 2*(len(survivors)-outside) > len(w.nodes)-outside
+}
+
 // later strikes about Options.Disasters times per run.
 func (d *disasters) later() {
 	w := d.w
@@ -160,17 +175,16 @@ func (d *disasters) strikeOn(fs vfs.FS, survivors []*simNode, copied int) (*reco
 			holders++
 		}
 	}
-	outside := max(len(w.nodes)-planner.MaxMetaVoters, 0) // Any nodes may be those outside the meta group.
-	r.majority = 2*holders > w.replicas() && 2*(len(survivors)-outside) > len(w.nodes)-outside
-	if w.operator != nil { // Replicas move, so only all nodes are sure to be a majority of each range.
-		r.majority, holders = len(survivors) == len(w.remaining()), len(survivors)
+	r.majority = w.isMajority(survivors)
+	if w.operator != nil {
+		holders = len(survivors)
 	}
 	switch err := r.build(fs, dirs); {
 	case errors.Is(err, recovery.ErrNeedsConsent) && !r.majority:
 		w.stats.Disasters.Refused++
 		return nil, nil
 	case lacksMetaReplica(err) &&
-		(outside > 0 && !r.majority || !slices.ContainsFunc(survivors, func(n *simNode) bool { return n.joined == nil })):
+		(len(w.nodes) > planner.MaxMetaVoters && !r.majority || !slices.ContainsFunc(survivors, func(n *simNode) bool { return n.joined == nil })):
 		return nil, nil // they are outside the meta group, or have joined and wait for their first snapshot
 	case err != nil:
 		return nil, fmt.Errorf("recovery from nodes %v: %w", r.survivors, err)

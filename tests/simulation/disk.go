@@ -25,6 +25,8 @@ type disk struct {
 	mem *vfs.MemFS
 	// lies: logs say that they are synced and are not.
 	lies atomic.Bool
+	// syncs counts the syncs of logs, and the crashes, after which nothing is unsynced either.
+	syncs atomic.Int64
 	// blobFiles counts those that were created.
 	blobFiles atomic.Int64
 	reads     readFault
@@ -134,6 +136,7 @@ func (d *disk) keepNotes(image *vfs.MemFS) error {
 func (d *disk) restore(image *vfs.MemFS) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.syncs.Add(1)
 	d.mem, d.mu.image, d.mu.log, d.mu.notes, d.mu.imageAfter = image, nil, nil, "", 0
 }
 
@@ -316,6 +319,7 @@ func (f *logFile) sync(sync func() error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.mu.synced = written
+	f.d.syncs.Add(1)
 	return nil
 }
 

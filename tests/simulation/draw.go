@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -26,10 +27,12 @@ type Case struct {
 }
 
 const (
-	// A world takes drawnSteps, and more until it has answered drawnAnswers requests.
-	drawnSteps, drawnAnswers = 5000, 500
+	// A long run takes longSteps, and more until it has answered longAnswers requests.
+	longSteps, longAnswers = 5000, 500
+	// Any other world takes smallSteps, and more until it has answered a drawn number of requests.
+	smallSteps = 1000
 	// faultlessOdds: one of so many seeds draws no fault. Revisions must be dense there.
-	faultlessOdds = 8
+	faultlessOdds = 12
 	// longestOutage bounds the time that a long outage adds.
 	longestOutage = 3 * time.Hour
 )
@@ -62,25 +65,24 @@ func (c Case) Features() (set []Feature, err error) {
 		if c.Only || r.fault && faultless || !c.draws(r.feature) {
 			continue
 		}
-		if larger, err := addFeature(set, r.feature, c.Without); err == nil {
+		if larger, err := addFeature(set, r.feature, c.Without); err == nil && (r.layout && r.feature != scatter || !addsLayout(larger[len(set):], r.feature)) {
 			set = larger
 		}
 	}
 	return slices.DeleteFunc(Features(), func(f Feature) bool { return !slices.Contains(set, f) }), nil
 }
 
-// draws reports whether the seed wants a feature, whatever is left out.
-func (c Case) draws(f Feature) bool {
-	r := ruleOf(f)
-	if slices.ContainsFunc(r.favouredBy, c.draws) {
-		r.percent *= favourFactor
-	}
-	return c.rng(string(f)).IntN(100) < r.percent
+// draws reports whether the seed wants a feature, whatever else it has.
+func (c Case) draws(f Feature) bool { return 100*c.rng(string(f)).Float64() < ruleOf(f).percent }
+
+// addsLayout reports whether what a feature has brought along changes the layout.
+func addsLayout(added []Feature, f Feature) bool {
+	return slices.ContainsFunc(added, func(other Feature) bool { return other != f && ruleOf(other).layout })
 }
 
 // Command returns the command that replays the case.
 func (c Case) Command() string {
-	command := fmt.Sprint("go run ./tests/simulation/explore -seed ", c.Seed)
+	command := fmt.Sprint("-seed ", c.Seed)
 	if c.Variant != 0 {
 		command += fmt.Sprint(" -variant ", c.Variant)
 	}
@@ -93,7 +95,10 @@ func (c Case) Command() string {
 	if len(c.Without) > 0 {
 		command += " -without " + JoinFeatures(c.Without)
 	}
-	return command
+	if invariants.Enabled { // That build has small constants, which give a seed another course.
+		return fmt.Sprintf("make sim SIMFLAGS='%s'", command)
+	}
+	return "go run ./tests/simulation/explore " + command
 }
 
 // JoinFeatures returns features as a flag takes them.
@@ -113,9 +118,10 @@ func (c Case) Options() (Options, error) {
 	}
 	d := drawing{c, features}
 	o := Options{
-		Seed: c.Seed, Variant: c.Variant, Steps: drawnSteps, Answers: drawnAnswers, Patience: 2000, Drift: 50, Log: c.Log,
-		Shards: oneOf(c, "workers", 1, 4), Registers: !d.has(singleNode), BoundStep: oneOf[int64](c, "bound step", 0, 0, 1, 1000),
+		Seed: c.Seed, Variant: c.Variant, Aim: d.has(aimed), Patience: 2000, Drift: 50, Log: c.Log,
+		Shards: oneOf(c, "workers", 1, 2, 2, 4), Registers: !d.has(singleNode), BoundStep: oneOf[int64](c, "bound step", 0, 0, 1, 1000),
 	}
+	d.size(&o)
 	d.workload(&o)
 	d.storage(&o)
 	d.faults(&o)
@@ -134,15 +140,32 @@ type drawing struct {
 
 func (d drawing) has(f Feature) bool { return slices.Contains(d.features, f) }
 
+// size makes the world small, unless it is a long run. Most faults need few keys and a few seconds.
+func (d drawing) size(o *Options) {
+	if d.has(longRun) {
+		o.Steps, o.Answers = longSteps, longAnswers
+		o.Clients, o.Keys = oneOf(d.Case, "clients", 6, 10, 16), oneOf(d.Case, "keys", 6, keyCount, keyCount, 90)
+		return
+	}
+	o.Steps, o.Answers = smallSteps, oneOf(d.Case, "answers", 80, 150, 250)
+	o.Clients, o.Keys = oneOf(d.Case, "clients", 6, 10, 16), oneOf(d.Case, "keys", 6, 12, keyCount, keyCount)
+	o.FaultPace = oneOf(d.Case, "fault pace", 15, 30, 60)
+	o.SyncPause = oneOf(d.Case, "sync pause", 0, 0, 7*time.Millisecond, 17*time.Millisecond)
+	o.WarmUp = d.rng("cold start").IntN(8) > 0
+}
+
 func (d drawing) workload(o *Options) {
-	o.Clients, o.Keys = oneOf(d.Case, "clients", 6, 10, 16), oneOf(d.Case, "keys", 6, keyCount, keyCount, 90)
+	o.mix = drawMix(d.Case)
+	if d.has(derivedDamage) { // The history's model allows wrong counts only in deletes outside transactions.
+		o.mix.weights[spanTxnKind] = 0
+	}
 	o.Leases, o.Auth, o.LargeValues, o.Merges = d.has(leaseUse), d.has(authUse), d.has(largeValues), d.has(merges)
 	o.Tenants, o.Fills = d.has(tenantUse), d.has(fills)
 	if d.has(splits) {
 		o.Splits = oneOf(d.Case, "split count", 2, 6, 12)
 	}
 	if o.Merges {
-		o.Splits += 10
+		o.Splits += oneOf(d.Case, "splits to merge", 2, 10)
 	}
 	if o.SharedStream = d.has(sharedStreams); d.has(prefixQuotas) {
 		o.PrefixKeys = int64(o.Keys * oneOf(d.Case, "prefix quota", 1, 8))
@@ -159,7 +182,7 @@ func (d drawing) workload(o *Options) {
 		o.Ballast = oneOf(d.Case, "ballast keys", 200, 600, 2000)
 	}
 	if d.has(rests) {
-		o.IdleTicks, o.Rests = 31+d.rng("idle ticks").IntN(5), true
+		o.IdleTicks, o.Rests = oneOf(d.Case, "idle ticks", 12, 12, 12, 31)+d.rng("idle jitter").IntN(5), true
 	}
 }
 
@@ -167,6 +190,9 @@ func (d drawing) storage(o *Options) {
 	o.Compactions, o.Pressure, o.Idle = d.has(lsmCompactions), d.has(writePressure), d.has(idleNodes)
 	if d.has(lowThresholds) {
 		o.thresholds = drawThresholds(d.Case)
+		if !IsLong(d.features) {
+			o.thresholds.batches = drawBatchLimits(d.Case)
+		}
 	}
 	if o.DamageDerived = d.has(derivedDamage); d.has(scrubs) {
 		o.ScrubInterval = oneOf(d.Case, "scrub interval", time.Second, 2*time.Second, 4*time.Second)
@@ -194,6 +220,9 @@ func (d drawing) faults(o *Options) {
 	if d.has(moves) || d.has(followSource) || d.has(joins) || d.has(tenantMoves) { // Their jobs need time between faults, and bring their own.
 		o.Rare = max(o.Rare, 6)
 	}
+	if o.FaultPace > 0 {
+		o.Rare = oneOf(d.Case, "paced fault rate", 1, 3, 10)
+	}
 }
 
 func (d drawing) cluster(o *Options) {
@@ -202,36 +231,30 @@ func (d drawing) cluster(o *Options) {
 		rate := oneOf(d.Case, "loss", 2, 10)
 		o.Network.Lost, o.Network.Late, o.Network.Broken = rate, rate, 2*rate
 	}
-	switch o.Nodes = oneOf(d.Case, "nodes", 3, 3, 5); {
+	switch o.Nodes = oneOf(d.Case, "nodes", 3, 3, 3, 5); {
 	case d.has(lateFounder):
 		o.Nodes = 3
 	case d.has(fiveVoters):
 		o.Nodes = 5
 	case d.has(lostRanges):
 		o.Nodes, o.Replicas = 5, 3
-	case d.has(drills):
-		o.Nodes, o.Replicas, o.Scatter, o.PartialCuts = 7, 3, true, true
-		if d.has(nineNodes) {
-			o.Nodes = 9
-		}
-		o.HeavyRate = drillHeavyRate
 	case d.has(manyNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "many nodes", 6, 7), 3
-		o.Scatter = d.has(moves) && d.has(splits)
 		if d.has(nineNodes) {
-			o.Nodes, o.Scatter = 9, true
+			o.Nodes = 9
 		} else if d.has(thirtyNodes) {
-			o.Nodes, o.Scatter = 30, true
+			o.Nodes = 30
 		}
 		o.PartialCuts = oneOf(d.Case, "partial cuts", true, true, true, false)
-		o.HeavyRate = oneOf[int64](d.Case, "heavy rate", 0, 40, 80, 150)
+		o.HeavyRate = oneOf[int64](d.Case, "heavy rate", 0, 40, 150, 800, 800)
 	case d.has(halfWorking), d.has(wipedFounders):
 		o.Nodes, o.Replicas = 5, 3
 	case d.has(spareNodes):
-		o.Nodes, o.Replicas = oneOf(d.Case, "nodes with spares", 4, 5, 5, 5), 3
+		o.Nodes, o.Replicas = oneOf(d.Case, "nodes with spares", 4, 4, 5), 3
 	case d.has(memberChanges):
 		o.Nodes, o.Replicas = oneOf(d.Case, "founders", 1, 2, 3, 3, 5), oneOf(d.Case, "replicas", 0, 3)
 	}
+	o.Scatter = d.has(scatter)
 	if d.has(joins) {
 		o.Pods, o.Nodes, o.Replicas, o.Twin = o.Nodes, 0, max(o.Replicas, oneOf(d.Case, "replicas", 3, 5)), d.has(twins)
 	} else if d.has(splits) && !d.has(followSource) {
@@ -239,7 +262,7 @@ func (d drawing) cluster(o *Options) {
 		if d.has(lostRanges) {
 			ranges = max(ranges, 3)
 		} else if o.Scatter {
-			ranges = min(o.Keys, o.Nodes/2)
+			ranges = min(o.Keys, max(o.Nodes/2, min(ranges, 3)))
 		}
 		for i := 1; i < ranges; i++ {
 			o.Boundaries = append(o.Boundaries, keyAt(i*o.Keys/ranges))
@@ -260,15 +283,12 @@ func (d drawing) operations(o *Options) {
 	if d.has(moves) {
 		o.Moves = 30
 	}
-	if o.Drills = d.has(drills); o.Drills { // They need a mover, and take the place of most steps.
-		o.Moves, o.Steps, o.Answers = max(o.Moves, 1), drawnSteps/2, drawnAnswers/2
-		o.thresholds.depositBytes = 1
+	o.Rehearse, o.HotRange = d.has(rehearsing), d.has(hotRange)
+	if o.HotRange {
+		o.Moves = 1
 	}
-	if d.has(hotRange) { // A split by load needs seconds of steady writes under one leader.
-		o.Goal, o.GoalPatience, o.Moves = splitByLoad, 30*time.Second, 1
-	}
-	if d.has(lostRanges) { // The outage needs a mover, and answers many requests itself.
-		o.Moves, o.Answers = max(o.Moves, 1), drawnAnswers/2
+	if o.Scatter || d.has(lostRanges) { // They need a mover.
+		o.Moves = max(o.Moves, 1)
 	}
 	if o.attrition = (attritionOptions{d.has(halfWorking), d.has(zoneLoss), d.has(wipedFounders)}); o.attrition.any() {
 		o.Moves = max(o.Moves, 1)
@@ -277,14 +297,16 @@ func (d drawing) operations(o *Options) {
 		o.MemberChanges, o.KeepRemoved = 8, oneOf(d.Case, "removed members run on", false, false, true)
 	}
 	if d.has(recoveries) {
-		o.Disasters = 4
+		o.Disasters = o.Steps / smallSteps
+	}
+	if d.has(recoveries) || o.Rehearse {
 		o.Boundaries = append(o.Boundaries, []byte("m")) // Nobody writes there, so only the marks show that it does not lag.
 	}
 	if d.has(followSource) {
-		o.Follow, o.script, o.Steps = true, followAndPromote, 1000
+		o.Follow, o.script, o.Steps = true, followAndPromote, smallSteps
 	}
 	if o.TenantMoves, o.LiveMove, o.TenantSource = d.has(tenantMoves), d.has(liveMove), d.has(tenantSource); o.TenantMoves {
-		o.Steps = 1000
+		o.Steps = smallSteps
 	}
 	if d.has(oldVersion) {
 		switch o.MaxVersion = oneOf(d.Case, "version", placementpb.Version2, placementpb.Version3, placementpb.Version4); {

@@ -7,24 +7,38 @@ import (
 
 // Features that the rules allow together must meet, or their interplay is never tested.
 func TestCompatibleFeaturesMeet(t *testing.T) {
-	met := map[[2]Feature]bool{}
-	for seed := range uint64(9000) {
+	const seeds = 10_000
+	drawn, met := map[string]int{}, map[Pair]bool{}
+	for seed := range uint64(seeds) {
 		features, err := Case{Seed: seed}.Features()
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i, a := range features {
-			for _, b := range features[i:] {
-				met[[2]Feature{a, b}] = true
-			}
+		for _, f := range features {
+			drawn[string(f)]++
+		}
+		for _, p := range FeaturePairs(features) {
+			met[p] = true
 		}
 	}
-	for i, a := range Features() {
-		for _, b := range Features()[i:] {
-			_, err := Case{With: []Feature{a, b}, Only: true}.Features()
-			if rare := ruleOf(a).percent*ruleOf(b).percent < 50; met[[2]Feature{a, b}] != (err == nil) && (err != nil || !rare) {
-				t.Errorf("%s and %s: met in a seed: %v; the rules say: %v", a, b, met[[2]Feature{a, b}], err)
-			}
+	allowed := Pairs()
+	for _, p := range FeaturePairs(Features()) {
+		likely := drawn[p.First]*drawn[p.Second] >= 30*seeds
+		if may := slices.Contains(allowed, p); met[p] && !may || !met[p] && may && likely {
+			t.Errorf("%v: met in a seed: %v; allowed by the rules: %v", p, met[p], may)
+		}
+	}
+}
+
+// A fault that needs a feature on a certain layout is never found if the feature brings another layout with it.
+func TestFeaturesDoNotChangeTheLayout(t *testing.T) {
+	isLayout := func(f Feature) bool { return ruleOf(f).layout }
+	others := slices.DeleteFunc(Features(), isLayout)
+	for seed := range uint64(1000) {
+		drawn, _ := Case{Seed: seed}.Features()
+		alone, _ := Case{Seed: seed, Without: others}.Features()
+		if layout := slices.DeleteFunc(drawn, func(f Feature) bool { return !isLayout(f) }); !slices.Equal(layout, alone) {
+			t.Fatalf("seed %d has the layout %v, and without its other features %v", seed, layout, alone)
 		}
 	}
 }

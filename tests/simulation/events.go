@@ -24,15 +24,6 @@ func (s *Stats) Reached() []Event {
 	for e, count := range s.Moves {
 		add(moveEvent(e).String(), count)
 	}
-	for step, count := range s.MoveCrashes {
-		add("crash in a move: "+moveEvent(step).String(), count)
-	}
-	for step, count := range s.MergeCrashes {
-		add("crash in a merge: "+mergeStep(step).String(), count)
-	}
-	for step, count := range s.SplitCrashes {
-		add("crash in an automatic split: "+splitStep(step).String(), count)
-	}
 	return slices.Concat(events, s.faultEvents(), s.workEvents())
 }
 

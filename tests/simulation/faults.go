@@ -1,14 +1,16 @@
 package simulation
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
 
-// The longest pause of a node, stall of a disk, partition, silence of a stream and absence of a node.
+// The longest pause of a node, stall of a disk, lack of space, partition, silence of a stream and absence of a node.
 const (
 	maxPause     = 4 * time.Second
 	maxSlow      = 2 * time.Second
+	maxFull      = 6 * time.Second
 	maxPartition = 6 * time.Second
 	maxSilence   = 5 * time.Second
 	maxAbsence   = 15 * time.Second
@@ -29,8 +31,11 @@ func allFaults() []fault {
 		{plannedStops, 1, func(n *simNode) error { n.leave(); return nil }},
 		{absences, 0, (*simNode).stayAway},
 		{pauses, 2, (*simNode).pause},
-		{fullDisks, 1, (*simNode).toggleFullDisk},
+		{fullDisks, 1, (*simNode).fillDisk},
 		{slowDisks, 2, (*simNode).stallDisk},
+		{slowWorkers, 0, (*simNode).stallWorker},
+		{starvedTasks, 0, (*simNode).starveTasks},
+		{heldFollowers, 0, (*simNode).holdBack},
 		{readErrors, 0, (*simNode).failRead},
 		{wipes, 0, func(n *simNode) error { return n.w.wipe(n) }},
 		{partitions, 3, (*simNode).partition},
@@ -43,8 +48,46 @@ func allFaults() []fault {
 
 // fault lets something go wrong with a node, at the world's rate and by its weights.
 func (w *world) fault(n *simNode) error {
-	if w.rng.IntN(max(1, w.opt.Rare)) > 0 {
+	if w.rng.IntN(max(1, w.opt.Rare)) > 0 || !w.allowsRandomFault() {
 		return nil
+	}
+	return n.suffer()
+}
+
+// faultInterval is the time that earns one more fault without any answer.
+const faultInterval = 3 * time.Second
+
+// hasEarnedFault reports whether the world has earned another fault, or may borrow it. Faults at a fixed
+// rate keep a cluster down for most of a run, and a cluster that does nothing shows nothing.
+func (w *world) hasEarnedFault(overdraft int) bool {
+	earned := w.stats.Answered/cmp.Or(w.opt.FaultPace, longRunPace) + int(w.time.now/faultInterval)
+	return w.faultsSpent < earned+overdraft
+}
+
+// allowsRandomFault reports whether a fault may happen that follows no cue.
+func (w *world) allowsRandomFault() bool { return w.opt.FaultPace == 0 || w.hasEarnedFault(0) }
+
+// longRunPace takes the place of Options.FaultPace for the aimed faults of a world whose others are not paced.
+const longRunPace = 20
+
+// faultTime draws how long a fault lasts. In a world with paced faults, most are much shorter than they could be.
+func (w *world) faultTime(longest time.Duration) time.Duration {
+	if w.opt.FaultPace > 0 && w.rng.IntN(3) > 0 {
+		longest /= 10
+	}
+	return w.upTo(longest)
+}
+
+// suffer lets a fault of the world's kinds happen to a server that is up.
+func (n *simNode) suffer() error {
+	w := n.w
+	w.faultsSpent++
+	if n.proxy != nil {
+		w.proxyFault(n)
+		return nil
+	}
+	if !w.clustered() {
+		return n.crashSoon()
 	}
 	var urn []fault
 	for _, f := range allFaults() {
@@ -59,19 +102,6 @@ func (w *world) fault(n *simNode) error {
 	return urn[w.rng.IntN(len(urn))].inject(n)
 }
 
-// withoutOtherFaults lets the world recover, and runs a phase during which no fault is drawn.
-func (w *world) withoutOtherFaults(phase func() error) error {
-	weights := w.opt.FaultWeights
-	defer func() { w.opt.FaultWeights = weights }()
-	w.opt.FaultWeights = map[Feature]int{}
-	w.healed()
-	until := w.time.now + maxDown
-	if err := w.stepUntil("a calm", time.Minute, func() bool { return w.time.now >= until || w.whole() }); err != nil {
-		return err
-	}
-	return phase()
-}
-
 // crashing reports whether the steps of jobs may crash their nodes now.
 func (w *world) crashing() bool {
 	return w.opt.Faults && (w.opt.FaultWeights == nil || w.opt.FaultWeights[crashes] > 0)
@@ -79,8 +109,8 @@ func (w *world) crashing() bool {
 
 // crashSoon crashes the node now, before one of its next commits, or by a failing disk.
 func (n *simNode) crashSoon() error {
-	switch n.w.rng.IntN(4) {
-	case 0:
+	switch n.w.rng.IntN(6) {
+	case 0, 2, 3:
 		n.w.stats.Crashes++
 		return n.crash()
 	case 1:
@@ -114,25 +144,26 @@ func (n *simNode) stayAway() error {
 		return nil
 	}
 	w.stats.Crashes++
-	return n.crashFor(w.upTo(maxAbsence), breakNoticed)
+	return n.crashFor(w.faultTime(maxAbsence), breakNoticed)
 }
 
 func (n *simNode) pause() error {
 	n.w.stats.Pauses++
-	n.pausedUntil = n.w.time.now + n.w.upTo(maxPause)
+	n.pausedUntil = n.w.time.now + n.w.faultTime(maxPause)
 	return nil
 }
 
-func (n *simNode) toggleFullDisk() error {
-	if n.full = !n.full; n.full {
-		n.w.stats.FullDisks++
-	}
+// fillDisk leaves the node without free space for a while.
+func (n *simNode) fillDisk() error {
+	n.w.stats.FullDisks++
+	n.full = true
+	n.w.time.after(n.w.faultTime(maxFull), func() { n.full = false })
 	return nil
 }
 
 func (n *simNode) stallDisk() error {
 	n.w.stats.SlowDisks++
-	n.slowUntil = n.w.time.now + n.w.upTo(maxSlow)
+	n.slowUntil = n.w.time.now + n.w.faultTime(maxSlow)
 	return nil
 }
 
@@ -160,7 +191,7 @@ func (n *simNode) partition() error {
 	return nil
 }
 
-func (w *world) healLater() { w.time.after(w.upTo(maxPartition), w.net.heal) }
+func (w *world) healLater() { w.time.after(w.faultTime(maxPartition), w.net.heal) }
 
 // otherNode draws another member. It returns nil if there is none.
 func (n *simNode) otherNode() *simNode {
@@ -183,7 +214,7 @@ func (n *simNode) silenceStreams() error {
 	w := n.w
 	for _, other := range slices.Concat(w.nodes, w.proxies) {
 		if other != n && w.rng.IntN(2) == 0 {
-			w.stream(n.index, other.index).silence(w.upTo(maxSilence), w.rng.IntN(2) == 0)
+			w.stream(n.index, other.index).silence(w.faultTime(maxSilence), w.rng.IntN(2) == 0)
 		}
 	}
 	return nil

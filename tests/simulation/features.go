@@ -30,7 +30,10 @@ const (
 	manyNodes      Feature = "many-nodes"
 	nineNodes      Feature = "nine-nodes"
 	thirtyNodes    Feature = "thirty-nodes"
-	drills         Feature = "drills"
+	scatter        Feature = "scatter"
+	longRun        Feature = "long"
+	aimed          Feature = "aimed"
+	rehearsing     Feature = "rehearsals"
 	proxies        Feature = "proxies"
 	splits         Feature = "splits"
 	merges         Feature = "merges"
@@ -74,6 +77,9 @@ const (
 	pauses        Feature = "pauses"
 	fullDisks     Feature = "full-disks"
 	slowDisks     Feature = "slow-disks"
+	slowWorkers   Feature = "slow-workers"
+	starvedTasks  Feature = "starved-tasks"
+	heldFollowers Feature = "held-followers"
 	readErrors    Feature = "read-errors"
 	wipes         Feature = "wipes"
 	lossyNetwork  Feature = "lossy-network"
@@ -88,106 +94,114 @@ const (
 // featureRule says how often a feature is drawn, and what it goes with.
 type featureRule struct {
 	feature Feature
-	percent int
+	// percent is its chance in a world that can have it.
+	percent float64
 	// needs are added with the feature. It is left out of a world that has one of excludes.
 	needs, excludes []Feature
-	// favouredBy are features whose draw makes this one favourFactor times as likely: rules exist for the pair.
-	favouredBy []Feature
+	// layout features decide the servers and the places of replicas. They are drawn first, and a feature that is
+	// drawn later never adds one: it is as likely in every layout that can have it.
+	layout bool
+	// long features make a world take seconds of CPU time.
+	long bool
 	// local features need no second node.
 	local, fault bool
 }
 
-const favourFactor = 3
-
-// largeClusters are the features that bring members outside the meta group.
-var largeClusters = []Feature{manyNodes, nineNodes, thirtyNodes, zoneLoss}
-
 // featureRules are in the order of precedence. DESIGN.md gives the reason for each exclusion.
 var featureRules = []featureRule{
-	{feature: singleNode, percent: 6, local: true},
-	{feature: drills, percent: 35, fault: true, needs: []Feature{manyNodes, splits, lowThresholds}, excludes: []Feature{
-		followSource, tenantMoves, divergence, derivedDamage, readErrors, wipes, memberChanges,
-		lastingOutage, halfWorking, zoneLoss, wipedFounders, thirtyNodes, autoSplits, backupSchedule, recoveries, ballast, crowd, fills, scrubs, writePressure,
+	{feature: singleNode, percent: 5, layout: true, local: true},
+	{feature: thirtyNodes, percent: 0.1, layout: true, long: true, needs: []Feature{manyNodes, scatter}, excludes: []Feature{nineNodes, longOutage, followSource}},
+	{feature: nineNodes, percent: 1, layout: true, needs: []Feature{manyNodes, scatter}, excludes: []Feature{longOutage}},
+	{feature: manyNodes, percent: 12, layout: true, needs: []Feature{spareNodes}, excludes: []Feature{joins, lostRanges}},
+	{feature: joins, percent: 3, layout: true},
+	{feature: twins, percent: 1.5, layout: true, needs: []Feature{joins}},
+	{feature: spareNodes, percent: 40, layout: true},
+	{feature: noSpares, percent: 100, layout: true, excludes: []Feature{spareNodes}},
+	{feature: scatter, percent: 40, layout: true, needs: []Feature{spareNodes}, excludes: []Feature{joins, wipes}},
+	{feature: proxies, percent: 35, layout: true},
+
+	{feature: longRun, percent: 1, long: true, local: true},
+	{feature: followSource, percent: 2, long: true, needs: []Feature{leaseUse}, excludes: []Feature{joins, ballast, recoveries, rehearsing, divergence}},
+	{feature: tenantSource, percent: 0.5, needs: []Feature{followSource}, excludes: []Feature{authUse, oldVersion}},
+	{feature: lateFounder, percent: 0.5, needs: []Feature{lastingOutage}, excludes: []Feature{
+		joins, followSource, moves, memberChanges, recoveries, rehearsing, oldVersion, spareNodes, longOutage,
 	}},
-	{feature: noSpares, percent: 30, excludes: []Feature{spareNodes}},
-	{feature: joins, percent: 6},
-	{feature: twins, percent: 5, needs: []Feature{joins}},
-	{feature: followSource, percent: 10, needs: []Feature{leaseUse}, excludes: []Feature{joins, ballast, recoveries, divergence}},
-	{feature: tenantSource, percent: 2, needs: []Feature{followSource}, excludes: []Feature{authUse, oldVersion}},
-	{feature: lateFounder, percent: 3, needs: []Feature{lastingOutage}, excludes: []Feature{
-		joins, followSource, moves, memberChanges, recoveries, oldVersion, spareNodes, longOutage,
-	}},
-	{feature: divergence, percent: 5, needs: []Feature{moves}, excludes: []Feature{recoveries, backupSchedule, memberChanges, autoSplits}},
-	{feature: hotRange, percent: 2, needs: []Feature{autoSplits}, excludes: []Feature{
+	{feature: divergence, percent: 4, needs: []Feature{moves}, excludes: []Feature{recoveries, rehearsing, backupSchedule, memberChanges, autoSplits}},
+	{feature: hotRange, percent: 0.3, long: true, needs: []Feature{autoSplits}, excludes: []Feature{
 		followSource, splits, balancer, rests, prefixQuotas, authUse, lowMemory, writePressure, memberChanges, recoveries, oldVersion,
 	}},
-	{feature: lostRanges, percent: 25, needs: []Feature{lastingOutage, spareNodes, splits}, excludes: []Feature{joins, followSource, lateFounder, wipes}},
-	{feature: autoSplits, percent: 12, needs: []Feature{moves}, excludes: []Feature{ballast}},
-	{feature: moves, percent: 27, favouredBy: largeClusters, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
-	{feature: memberChanges, percent: 20, excludes: []Feature{joins}},
-	{feature: recoveries, percent: 13, favouredBy: largeClusters, needs: []Feature{authUse}, excludes: []Feature{joins}},
-	{feature: longOutage, percent: 2, needs: []Feature{lastingOutage}, excludes: []Feature{backupSchedule, divergence}},
-	{feature: backupSchedule, percent: 12},
-	{feature: oldVersion, percent: 6, favouredBy: []Feature{manyNodes}, excludes: []Feature{joins}},
+	{feature: lostRanges, percent: 6, needs: []Feature{lastingOutage, spareNodes, splits}, excludes: []Feature{joins, followSource, lateFounder, wipes}},
+	{feature: autoSplits, percent: 10, needs: []Feature{moves}, excludes: []Feature{ballast}},
+	{feature: moves, percent: 45, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
+	{feature: memberChanges, percent: 6, excludes: []Feature{joins}},
+	{feature: recoveries, percent: 4, needs: []Feature{authUse}, excludes: []Feature{joins}},
+	{feature: rehearsing, percent: 20, excludes: []Feature{joins, memberChanges}},
+	{feature: longOutage, percent: 0.05, needs: []Feature{lastingOutage}, excludes: []Feature{backupSchedule, divergence}},
+	{feature: backupSchedule, percent: 6},
+	{feature: oldVersion, percent: 8, excludes: []Feature{joins}},
 	{feature: upgrade, percent: 8, needs: []Feature{oldVersion}},
-	{feature: spareNodes, percent: 35},
-	{feature: manyNodes, percent: 16, needs: []Feature{spareNodes}, excludes: []Feature{joins, lostRanges}},
-	{feature: nineNodes, percent: 5, needs: []Feature{manyNodes, moves, splits}, excludes: []Feature{longOutage}},
-	{feature: thirtyNodes, percent: 1, needs: []Feature{manyNodes, moves, splits}, excludes: []Feature{longOutage, nineNodes, followSource}},
-	{feature: zoneLoss, percent: 6, needs: []Feature{manyNodes}},
-	{feature: halfWorking, percent: 12, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
-	{feature: wipedFounders, percent: 8, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
-	{feature: fiveVoters, percent: 35, needs: []Feature{lastingOutage}, excludes: []Feature{spareNodes, joins, lateFounder, memberChanges}},
-	{feature: proxies, percent: 35},
+	{feature: zoneLoss, percent: 3, long: true, needs: []Feature{manyNodes}},
+	{feature: halfWorking, percent: 1.5, long: true, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
+	{feature: wipedFounders, percent: 1, long: true, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
+	{feature: fiveVoters, percent: 1, needs: []Feature{lastingOutage}, excludes: []Feature{spareNodes, joins, lateFounder, memberChanges}},
+	{feature: lastingOutage, percent: 2, long: true},
 	{feature: splits, percent: 90, local: true},
 	{feature: merges, percent: 35, needs: []Feature{splits}},
-	{feature: leaseUse, percent: 60, local: true},
-	{feature: authUse, percent: 30, local: true},
-	{feature: tenantUse, percent: 15, favouredBy: []Feature{manyNodes, nineNodes, zoneLoss, oldVersion, upgrade}, needs: []Feature{authUse}, excludes: []Feature{longOutage}, local: true},
-	{feature: tenantMoves, percent: 5, needs: []Feature{tenantUse}, excludes: []Feature{oldVersion, lateFounder, wipes, thirtyNodes}},
-	{feature: liveMove, percent: 8, needs: []Feature{tenantMoves}},
+	{feature: leaseUse, percent: 50, local: true},
+	{feature: authUse, percent: 20, local: true},
+	{feature: tenantUse, percent: 12, needs: []Feature{authUse}, excludes: []Feature{longOutage}, local: true},
+	{feature: tenantMoves, percent: 1, long: true, needs: []Feature{tenantUse}, excludes: []Feature{oldVersion, lateFounder, wipes, thirtyNodes, rehearsing}},
+	{feature: liveMove, percent: 1, needs: []Feature{tenantMoves}},
 	{feature: sharedStreams, percent: 40, local: true},
-	{feature: prefixQuotas, percent: 20},
-	{feature: transfers, percent: 70},
-	{feature: balancer, percent: 50},
-	{feature: rests, percent: 50},
-	{feature: shortLogs, percent: 65},
-	{feature: lsmCompactions, percent: 30, local: true},
+	{feature: prefixQuotas, percent: 15},
+	{feature: transfers, percent: 60},
+	{feature: balancer, percent: 40},
+	{feature: rests, percent: 35},
+	{feature: shortLogs, percent: 60},
+	{feature: lsmCompactions, percent: 20, local: true},
 	{feature: largeValues, percent: 20, local: true},
-	{feature: ballast, percent: 12, local: true},
-	{feature: crowd, percent: 15, local: true},
+	{feature: ballast, percent: 4, local: true},
+	{feature: crowd, percent: 10, local: true},
 	{feature: lowMemory, percent: 20, local: true},
-	{feature: writePressure, percent: 8, local: true},
-	{feature: idleNodes, percent: 12, local: true},
+	{feature: writePressure, percent: 4, local: true},
+	{feature: idleNodes, percent: 10, local: true},
 	{feature: slowPlanning, percent: 10},
 	{feature: slowSnapshots, percent: 50},
-	{feature: lastingOutage, percent: 40},
-	{feature: lowThresholds, percent: 80, local: true},
-	{feature: fills, percent: 70, excludes: []Feature{followSource, autoSplits}, local: true},
-	{feature: scrubs, percent: 40, excludes: []Feature{longOutage}, local: true},
-	{feature: derivedDamage, percent: 25, needs: []Feature{scrubs}, local: true, excludes: []Feature{
-		followSource, lateFounder, divergence, recoveries, backupSchedule, readErrors, wipes,
+	{feature: lowThresholds, percent: 90, local: true},
+	{feature: fills, percent: 35, excludes: []Feature{followSource, autoSplits}, local: true},
+	{feature: scrubs, percent: 20, excludes: []Feature{longOutage}, local: true},
+	{feature: derivedDamage, percent: 8, needs: []Feature{scrubs}, local: true, excludes: []Feature{
+		followSource, lateFounder, divergence, recoveries, rehearsing, backupSchedule, readErrors, wipes,
 	}},
-	{feature: wrongClocks, percent: 40, excludes: []Feature{derivedDamage}, local: true},
+	{feature: wrongClocks, percent: 30, excludes: []Feature{derivedDamage}, local: true},
+	{feature: aimed, percent: 85, local: true},
 
 	{feature: crashes, percent: 70, fault: true, local: true},
-	{feature: blackouts, percent: 40, fault: true},
-	{feature: plannedStops, percent: 40, fault: true},
-	{feature: absences, percent: 35, fault: true},
-	{feature: pauses, percent: 50, fault: true},
-	{feature: fullDisks, percent: 30, fault: true},
-	{feature: slowDisks, percent: 50, fault: true},
-	{feature: readErrors, percent: 20, fault: true, excludes: []Feature{divergence}},
-	{feature: wipes, percent: 20, fault: true, excludes: []Feature{
-		joins, followSource, lateFounder, moves, memberChanges, recoveries, backupSchedule, upgrade, longOutage, halfWorking, zoneLoss, wipedFounders,
+	{feature: blackouts, percent: 30, fault: true},
+	{feature: plannedStops, percent: 30, fault: true},
+	{feature: absences, percent: 30, fault: true},
+	{feature: pauses, percent: 40, fault: true},
+	{feature: fullDisks, percent: 20, fault: true},
+	{feature: slowDisks, percent: 40, fault: true},
+	{feature: slowWorkers, percent: 40, fault: true},
+	{feature: starvedTasks, percent: 40, fault: true},
+	{feature: heldFollowers, percent: 50, fault: true},
+	{feature: readErrors, percent: 15, fault: true, excludes: []Feature{divergence, rehearsing}},
+	{feature: wipes, percent: 10, fault: true, excludes: []Feature{
+		joins, followSource, lateFounder, moves, memberChanges, recoveries, rehearsing, backupSchedule, upgrade, longOutage, halfWorking, zoneLoss, wipedFounders,
 	}},
-	{feature: lossyNetwork, percent: 60, fault: true},
-	{feature: partitions, percent: 60, fault: true},
+	{feature: lossyNetwork, percent: 40, fault: true},
+	{feature: partitions, percent: 50, fault: true},
 	{feature: brokenStreams, percent: 50, fault: true},
 	{feature: silentStreams, percent: 40, fault: true},
-	{feature: deposals, percent: 50, fault: true},
-	{feature: lateCommits, percent: 40, fault: true},
-	{feature: stragglers, percent: 32, favouredBy: largeClusters, fault: true},
+	{feature: deposals, percent: 40, fault: true},
+	{feature: lateCommits, percent: 30, fault: true},
+	{feature: stragglers, percent: 40, fault: true},
+}
+
+// IsLong reports whether a world with these features is one of the few that take seconds of CPU time.
+func IsLong(features []Feature) bool {
+	return slices.ContainsFunc(features, func(f Feature) bool { return ruleOf(f).long })
 }
 
 // Features lists all features.

@@ -406,7 +406,12 @@ const callerCrash, callerPause, callerDeposal, sourceOutage = 0, 1, 2, 3
 func (s *source) disturb(n *simNode, fault int) {
 	switch w := s.w; fault {
 	case callerCrash:
-		n.crashAtStep(2, new(int))
+		w.time.after(0, func() { // the node is in the middle of its task
+			if victim := []*simNode{n, w.sequencer()}[w.rng.IntN(2)]; victim != nil && !victim.down && victim.core != nil && w.opt.Faults {
+				w.stats.Crashes++
+				w.failedIf(victim.crash())
+			}
+		})
 	case callerPause:
 		w.stats.Pauses++
 		n.pausedUntil = w.time.now + w.upTo(maxPause)

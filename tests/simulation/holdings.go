@@ -20,16 +20,15 @@ import (
 
 // This file checks what nodes hold while replicas come and go.
 
-// erasing runs background work of a node, and checks the erasures that it makes. It reports
-// whether there was one.
-func (m *mover) erasing(n *simNode, work func() error) (erased bool, err error) {
+// erasing runs background work of a node, and checks the erasures that it makes.
+func (m *mover) erasing(n *simNode, work func() error) error {
 	if m == nil {
-		return false, work()
+		return work()
 	}
 	m.observe(n)
 	before := n.core.Ranges.Readers.Spans()
 	if err := work(); err != nil {
-		return false, err
+		return err
 	}
 	for _, id := range slices.Sorted(maps.Keys(before)) {
 		if n.core.Ranges.Readers.Known(id) != nil {
@@ -37,15 +36,14 @@ func (m *mover) erasing(n *simNode, work func() error) (erased bool, err error) 
 		}
 		t, err := replica.ReadTombstone(n.core.DB, id)
 		if err != nil {
-			return false, err
+			return err
 		}
 		if r := m.newest[id].ReplicaOn(n.id()); r != nil && t.MinReplicaID != math.MaxUint64 && !t.Allows(r.ReplicaId) {
-			return false, fmt.Errorf("%w: node %d has erased replica %d of %v", errForgotten, n.index, r.ReplicaId, m.newest[id])
+			return fmt.Errorf("%w: node %d has erased replica %d of %v", errForgotten, n.index, r.ReplicaId, m.newest[id])
 		}
 		m.w.stats.Moves[replicaErased]++
-		erased = true
 	}
-	return erased, n.forgetByFeed()
+	return n.forgetByFeed()
 }
 
 // checkCounts compares a node's key counts with a scan. After a crash, the counts of a replica may have
@@ -69,6 +67,31 @@ func (n *simNode) checkCounts() error {
 	}
 	if count != scanned {
 		return fmt.Errorf("node %d counts %d keys, and a scan finds %d", n.index, count, scanned)
+	}
+	return nil
+}
+
+// checkNewCounts compares the key count of each range that the node's last round has advanced with a scan.
+func (n *simNode) checkNewCounts() error {
+	w, readers := n.w, n.core.Ranges.Readers
+	if w.auditor == nil || w.opt.Answers == 0 || !w.playing || n.crashed || w.damager.taints(n) {
+		return nil
+	}
+	for _, id := range n.core.Ranges.Loaded() {
+		resolved, ok := readers.Resolved(id)
+		if !ok || resolved == n.counted[id] {
+			continue
+		}
+		// One revision at a time is the common case, which the clients' reads check often enough.
+		batch := resolved - n.counted[id]
+		n.counted[id] = resolved
+		d := readers.Descriptor(id)
+		if d == nil || batch == 1 && w.rng.IntN(8) > 0 || w.opt.Ballast > 0 && w.rng.IntN(16) > 0 || resolved < n.core.MVCC.Floor(nil, nil) {
+			continue
+		}
+		if count, scanned, err := n.countAndScan(d.Span(), resolved); err != nil || count != scanned {
+			return errors.Join(err, fmt.Errorf("at revision %d, node %d counts %d keys in range %d, and a scan finds %d", resolved, n.index, count, id, scanned))
+		}
 	}
 	return nil
 }

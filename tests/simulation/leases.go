@@ -7,8 +7,10 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/history"
@@ -75,7 +77,7 @@ func (c *simClient) lease() {
 	switch answered := n.asks(); {
 	case l == nil || what < 3:
 		// Several at once: those that nobody renews expire, and are revoked, together.
-		left, ttl := 1+w.rng.IntN(4), 1+w.rng.Int64N(leaseTTL)
+		left, ttl := 1+w.rng.IntN(4), 1+w.rng.Int64N(w.opt.mix.longestTTL)
 		for range left {
 			w.leases.last++
 			l := &simLease{id: w.leases.last, granted: asked}
@@ -136,7 +138,7 @@ func (w *world) attach(op *history.Op) {
 		}
 	}
 	for _, p := range puts {
-		if l := w.living(); p != nil && l != nil && w.rng.IntN(3) == 0 {
+		if l := w.living(); p != nil && l != nil && w.rng.IntN(w.opt.mix.leaseOdds) == 0 {
 			p.Lease, l.keys = l.id, append(l.keys, keySpan(p.Key))
 		}
 	}
@@ -151,6 +153,33 @@ func (l *leases) changed(e history.Event, now time.Duration) {
 	if delete(l.attached, key); e.Kv.Lease != 0 {
 		l.attached[key] = e.Kv.Lease
 	}
+}
+
+// auditPair checks that the meta group has recorded where a key of one of the clients' leases lies (R8). A missing
+// pair would otherwise show only if nobody wrote the key again before its lease ended.
+func (w *world) auditPair(kv *mvccpb.KeyValue) {
+	if kv.Lease <= 0 || kv.Lease > w.leases.last || w.auditor == nil || w.following != nil || isGuestKey(kv.Key) {
+		return
+	}
+	s := w.sequencer()
+	if s == nil || s.peers == nil || s.core.Placement.Stats().Epoch < w.sightings.epoch {
+		return
+	}
+	s.peers.audit.claim(func(state *meta.State) error {
+		l := state.Lease(kv.Lease)
+		if l == nil {
+			return nil
+		}
+		ranges := slices.Concat(state.Ranges(), state.FormerRanges())
+		for _, pair := range l.Pairs {
+			for _, r := range ranges {
+				if r.Desc.RangeId == pair.RangeID && meta.SpanAt(r.Desc, r.Ends, pair.Epoch).Contains(kv.Key) {
+					return nil
+				}
+			}
+		}
+		return fmt.Errorf("lease %d has the key %q, and none of its pairs %v covers that (R8)", kv.Lease, kv.Key, l.Pairs)
+	})
 }
 
 // lives reports whether a lease must outlive a revision that deleted its keys: nobody revoked it, and

@@ -78,6 +78,7 @@ func (n *simNode) sendFrames() {
 		if f := n.frames[to]; f != nil {
 			delete(n.frames, to)
 			for _, m := range f.messages {
+				n.w.aimer.raftSent(n, m)
 				n.w.sightings.raftSent(n, m)
 				n.w.auditor.raftSent(n.peers, m)
 				if err := n.w.promises.said(n, m.group, m.Message); err != nil {
@@ -121,8 +122,16 @@ func (n *simNode) receive(from int, msg any) {
 			n.w.straggler.withholds(m.group, n) {
 			continue
 		}
-		if m := (groupMessage{m.group, cloneMessage(m.Message)}); n.corruptReceived(m.group, m.Message) {
-			n.core.Ranges.Receive(m.group, m.GetTo(), m.Message)
+		if !n.heldBack.takes(m) {
+			n.deliver(m)
 		}
+	}
+}
+
+// deliver gives a Raft message to its replica.
+func (n *simNode) deliver(m groupMessage) {
+	own := cloneMessage(m.Message)
+	if n.corruptReceived(m.group, own) {
+		n.core.Ranges.Receive(m.group, own.GetTo(), own)
 	}
 }

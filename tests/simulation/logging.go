@@ -8,10 +8,10 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// logger returns the log of a server's current life. Its errors fail the run. Options.Log gets all of
+// logger returns the log of a server's current life. Its errors fail the run, and its other lines are cues. Options.Log gets all of
 // it, with the world's time and the server's index.
 func (n *simNode) logger() *zap.Logger {
-	checked := reports{n, n.life}
+	checked := zapcore.NewTee(reports{n, n.life}, cueLog{n, n.life})
 	if n.w.opt.Log == nil {
 		return zap.New(checked)
 	}

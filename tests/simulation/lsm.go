@@ -62,16 +62,13 @@ func (w *world) fallBehind() error {
 	if n == nil || !n.up() {
 		return nil
 	}
-	if s := slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.up() && len(n.core.Ranges.Leads()) > 0 }); s >= 0 && (w.pursuing() || w.rng.IntN(3) > 0) {
+	if s := slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.up() && len(n.core.Ranges.Leads()) > 0 }); s >= 0 && w.rng.IntN(3) > 0 {
 		n = w.nodes[s] // a follower's pressure counts only up to a level that these clients do not feel
 	}
 	if n.behind() {
 		return nil
 	}
 	pressure := lowestPressure + [...]int{0, 1, 1, 2}[w.rng.IntN(4)]
-	if w.pursuing() {
-		pressure = lowestPressure // later flushes add to it
-	}
 	for {
 		depth, err := engine.Level0Depth(n.core.DB)
 		if err != nil {

@@ -1,42 +1,19 @@
 package simulation
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
 
-// mergeStep is a point in a merge that some node is seen to pass.
-type mergeStep int
-
-const (
-	stepPolled mergeStep = iota
-	stepReported
-	stepFrozen
-	stepDecided
-	stepPublished
-	stepApplying
-	mergeSteps
-)
-
-func (s mergeStep) String() string {
-	return [...]string{"poll", "report", "freeze", "decided entry", "cut", "commit of the batch"}[s]
-}
-
-// mergeCrashOdds: one of so many passes of a step crashes a node. A merge has many polls and reports.
-var mergeCrashOdds = [mergeSteps]int{16, 16, 6, 1, 5, 1}
-
-// merger asks for merges of random neighbours, and crashes nodes at their steps.
+// merger asks for merges of random neighbours, and lets nodes miss them.
 type merger struct {
 	w *world
 	// removed are the ranges that some cut has removed.
@@ -56,19 +33,26 @@ func newMerger(w *world) *merger {
 	}
 }
 
-// ask requests a merge, and does not wait for it.
+// ask requests the merge of two random neighbours, and does not wait for it.
 func (g *merger) ask() {
 	n := g.w.pick()
 	if n == nil || n.core.Router.Directory() == nil {
 		return
 	}
 	all := n.core.Router.Directory().All()
+	g.askAround(n, all[g.w.rng.IntN(len(all))])
+}
+
+// askAround has a member request the merge of a range of its directory with a neighbour.
+func (g *merger) askAround(n *simNode, d *rangepb.RangeDescriptor) {
+	all := n.core.Router.Directory().All()
 	if len(all) < 2 {
 		return
 	}
-	i := g.w.rng.IntN(len(all) - 1)
-	g.w.sizer.mergeRequested(all[i+1].RangeId, all[i+1].Start)
-	n.askMerge(all[i].RangeId, all[i+1].RangeId)
+	left := slices.IndexFunc(all, func(other *rangepb.RangeDescriptor) bool { return other.RangeId == d.RangeId }) - g.w.rng.IntN(2)
+	left = min(max(left, 0), len(all)-2)
+	g.w.sizer.mergeRequested(all[left+1].RangeId, all[left+1].Start)
+	n.askMerge(all[left].RangeId, all[left+1].RangeId)
 }
 
 func (n *simNode) askMerge(left, right uint64) {
@@ -78,46 +62,14 @@ func (n *simNode) askMerge(left, right uint64) {
 	}, func(*placementpb.PlacementResult, error) { answered() })
 }
 
-// crashes draws whether a step is followed by a crash. Each seed aims at one step.
-func (g *merger) crashes(step mergeStep) bool {
-	w := g.w
-	return w.aimsAt(step) || w.crashing() && mergeStep(w.opt.Seed%uint64(mergeSteps)) == step && w.rng.IntN(mergeCrashOdds[step]) == 0
-}
-
-// passed may crash the node that has passed a step, or the sequencer's.
-func (g *merger) passed(n *simNode, step mergeStep) {
-	if g.crashes(step) {
-		n.crashAtStep(2, &g.w.stats.MergeCrashes[step])
-	}
-}
-
-// committing may crash a node before it commits the batch of a merge, which writes a tombstone.
-func (g *merger) committing(n *simNode, b *pebble.Batch) {
-	if g == nil {
-		return
-	}
-	if prefix, _ := keys.Tombstones(); bytes.Contains(b.Repr(), prefix) && g.crashes(stepApplying) {
-		n.crashAfter = 1
-		g.w.stats.MergeCrashes[stepApplying]++
-	}
-}
-
 // heard sees a message from the sequencer before the node does.
 func (g *merger) heard(n *simNode, m *placementpb.FromSequencer) {
 	if g == nil {
 		return
 	}
-	switch {
-	case m.GetMergePoll() != nil:
-		if p := m.GetMergePoll(); p.Resolved > 0 && g.reported[[2]uint64{n.id(), p.RangeId}] {
-			g.passed(n, stepFrozen) // the second poll of the right range
-		} else {
-			g.passed(n, stepPolled)
-		}
-		g.lag(n, m.GetMergePoll().RangeId)
+	if poll := m.GetMergePoll(); poll != nil {
+		g.lag(n, poll.RangeId)
 		g.corruptPoll(n, m)
-	case m.GetDecided().GetMerge() != nil:
-		g.passed(n, stepDecided)
 	}
 	for _, id := range m.GetCut().GetRemoved() {
 		if !g.removed[id] {
@@ -125,7 +77,6 @@ func (g *merger) heard(n *simNode, m *placementpb.FromSequencer) {
 			g.w.stats.Merges++
 			g.w.sizer.merged(id)
 		}
-		g.passed(n, stepPublished)
 		g.eraseEarly(n, id)
 		g.widenChunk(n, m.GetCut(), id)
 	}
@@ -138,7 +89,6 @@ func (g *merger) said(n *simNode, m *placementpb.ToSequencer) *placementpb.ToSeq
 	}
 	if r := m.GetMergeReport(); r != nil {
 		g.reported[[2]uint64{n.id(), r.RangeId}] = true
-		g.passed(n, stepReported)
 	}
 	if g.w.opt.Plant == LeasePairByRangeID && len(m.GetGrant().GetLeases()) > 0 {
 		m = proto.CloneOf(m)
@@ -213,7 +163,7 @@ func (g *merger) lag(n *simNode, id uint64) {
 		n = w.nodes[w.rng.IntN(len(w.nodes))]
 	}
 	w.stats.Pauses++
-	g.lagsUntil[[2]uint64{n.id(), id}] = w.time.now + w.upTo(maxLag)
+	g.lagsUntil[[2]uint64{n.id(), id}] = w.time.now + w.faultTime(maxLag)
 }
 
 const (

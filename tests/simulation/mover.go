@@ -20,15 +20,12 @@ import (
 type moveEvent int
 
 const (
-	// The steps of a move, which are also counted when a crash follows them.
 	learnerAdded moveEvent = iota
 	learnerPromoted
 	voterDemoted
 	learnerRemoved
 	replicaErased
-	moveSteps
-
-	moveCancelled moveEvent = iota - 1
+	moveCancelled
 	nodeDrained
 	targetChanged
 	rebalanced
@@ -42,13 +39,10 @@ var moveEventNames = [moveEvents]string{
 	"cancelled move", "drain", "new replica target", "rebalance", "repair of a dead node", "repair of a corrupt replica",
 }
 
-const (
-	// repairAfter is longer than most outages, but not all: some nodes return to find their
-	// replicas gone.
-	repairAfter = 3 * time.Second
-	// stepCrashOdds: one of so many steps of a move is followed by a crash.
-	stepCrashOdds = 6
-)
+func (e moveEvent) String() string { return moveEventNames[e] }
+
+// repairAfter is longer than most outages, but not all: some nodes return to find their replicas gone.
+const repairAfter = 3 * time.Second
 
 // mover gives the planner work, as an operator and as bad luck. It does one thing at a time, but
 // does not wait for every move. It destroys a replica only while all ranges can spare one.
@@ -69,7 +63,7 @@ type mover struct {
 func newMover(w *world) *mover {
 	m := &mover{w: w, left: w.opt.Moves, target: w.opt.Replicas, doing: "start", corrupted: map[*simNode]bool{}}
 	m.newest, m.previous = map[uint64]*rangepb.RangeDescriptor{}, map[uint64]*rangepb.RangeDescriptor{}
-	w.time.after(w.upTo(time.Second), func() {
+	w.time.after(w.upTo(tickInterval), func() {
 		m.run(&placementpb.PlacementRequest{
 			Action: placementpb.PlacementRequest_ACTION_SET, Settings: &placementpb.Settings{RepairAfterMs: proto.Uint64(uint64(repairAfter.Milliseconds()))},
 		}, true, func(bool) {
@@ -87,21 +81,31 @@ func (m *mover) next() {
 	if m.doing = ""; m.left == 0 {
 		return
 	}
-	switch goal, own := m.w.pursuit.goal.(moveEvent); {
+	switch {
+	case m.w.preparing:
+		m.until("the random phase", func() bool { return !m.w.preparing }, m.next)
 	case m.w.diverger != nil:
 		m.left--
 		m.w.diverger.next()
 	case m.w.opt.MemberChanges > 0 && m.w.rng.IntN(4) == 0:
 		m.left--
 		m.changeMembers()
-	case !m.w.pursuing():
+	default:
 		m.left--
 		m.begin(m.draw())
-	case own && goal.count(&m.w.stats) == 0:
-		m.begin(goal)
-	default:
-		m.until("the goal", func() bool { return !m.w.pursuing() }, m.next)
 	}
+}
+
+// takesRequests reports whether moves may be asked for beside the mover's own work. m may be nil.
+func (m *mover) takesRequests() bool { return m != nil && m.left > 1 && m.w.diverger == nil }
+
+// moveOff asks once for a move of a range: away from a member if that has a replica, and otherwise to it.
+func (m *mover) moveOff(n *simNode, d *rangepb.RangeDescriptor) {
+	from, to := n.id(), m.randomMember().id()
+	if d.ReplicaOn(from) == nil {
+		from, to = d.Replicas[m.w.rng.IntN(len(d.Replicas))].NodeId, n.id()
+	}
+	m.w.set(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: d.RangeId, NodeId: from, TargetNodeId: to}, func() {})
 }
 
 // changeMembers has the operator add or remove one member. It may kill one first, so every range
@@ -325,7 +329,7 @@ func (m *mover) corrupt(n *simNode) {
 	}, func() { m.count(replicaRepaired)(true) })
 }
 
-// saw takes a committed descriptor. A step of a move may crash the sequencer or a replica's node.
+// saw takes a committed descriptor, and counts the step of a move that has led to it.
 func (m *mover) saw(d *rangepb.RangeDescriptor) {
 	w, old := m.w, m.newest[d.RangeId]
 	if old != nil && d.ReplicaSetVersion == old.ReplicaSetVersion &&
@@ -352,10 +356,7 @@ func (m *mover) saw(d *rangepb.RangeDescriptor) {
 	default:
 		return
 	}
-	if w.stats.Moves[step]++; w.aimsAt(step) || w.crashing() && w.rng.IntN(stepCrashOdds) == 0 {
-		involved := slices.Concat(old.Replicas, d.Replicas)
-		w.member(involved[w.rng.IntN(len(involved))].NodeId).crashAtStep(3, &w.stats.MoveCrashes[step])
-	}
+	w.stats.Moves[step]++
 }
 
 // observe looks at the replica sets that a node has applied or heard of.

@@ -64,6 +64,14 @@ type simNode struct {
 	paused map[int][]any
 	// slowUntil is when its disk ends syncs again.
 	slowUntil time.Duration
+	// stalledWorker, heldBack and starvedUntil are the faults of slowness.go. heldBack may be nil.
+	stalledWorker stalledWorker
+	heldBack      *heldMessages
+	starvedUntil  time.Duration
+	// starvedHalf has a bit for each task that is starved, by its number.
+	starvedHalf uint64
+	// counted is the revision at which each range's key count was last checked.
+	counted map[uint64]int64
 	// handicap is what it cannot do although it answers.
 	handicap handicap
 	// behindUntil is when its LSM compactions catch up.
@@ -98,6 +106,8 @@ func (n *simNode) start() error {
 	n.life++
 	n.crashed, n.crashAfter, n.down = false, 0, false
 	n.asked, n.mistakes = 0, newMistakes()
+	n.endSlowness()
+	n.counted = map[uint64]int64{}
 	n.committing, n.frames, n.paused = map[int]bool{}, map[int]*frame{}, map[int][]any{}
 	if n.w.clustered() {
 		n.peers = newPeers(n)
@@ -105,6 +115,7 @@ func (n *simNode) start() error {
 	life := n.life
 	n.tasks = n.newTasks(life)
 	n.tasks.delay = n.w.schedulingDelay
+	n.tasks.starvedFor = n.starvedFor
 	cfg := n.config()
 	if n.ticket != nil {
 		cfg.UseTicket(n.ticket)
@@ -217,7 +228,7 @@ func (n *simNode) crashNoticed(within time.Duration) error {
 	if n.w.rng.IntN(2) == 0 {
 		down = soonBack
 	}
-	return n.crashFor(n.w.upTo(down), within)
+	return n.crashFor(n.w.faultTime(down), within)
 }
 
 // crashFor is a crash after which a node of several is down for some time.

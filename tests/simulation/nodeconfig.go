@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"cmp"
-	"errors"
 	"math/rand/v2"
 	"time"
 
@@ -70,6 +69,7 @@ func (n *simNode) connect(*node.Core) (*node.Peers, error) {
 
 func (n *simNode) config() node.CoreConfig {
 	w, life := n.w, n.life
+	idleTicks := cmp.Or(w.opt.IdleTicks, 40)
 	cfg := node.CoreConfig{
 		CorruptCheckTime: w.diverger.rest(),
 		ScrubInterval:    w.opt.ScrubInterval,
@@ -109,25 +109,10 @@ func (n *simNode) config() node.CoreConfig {
 				}
 				return 1 << 40, nil
 			},
-			BeforeCommit: func(shard int, b *pebble.Batch, _ bool) error {
-				if n.life == life {
-					if err := n.interleave(shard); err != nil {
-						return err
-					}
-				}
-				w.merger.committing(n, b)
-				w.sizer.committing(n, b)
-				if n.crashAfter > 0 {
-					if n.crashAfter--; n.crashAfter == 0 {
-						n.crashed = true
-						return errCrash
-					}
-				}
-				return errors.Join(w.auditor.committing(n, b), w.beforeCommit(b), n.committingHeads(b), n.cpu.charge(shard, b), n.makeRoom(b))
-			},
+			BeforeCommit: func(shard int, b *pebble.Batch, _ bool) error { return n.beforeCommit(life, shard, b) },
 		},
 		// Deletes of few keys are large ones here.
-		Limits: replica.Limits{IdleTicks: cmp.Or(w.opt.IdleTicks, 40), SilentTicks: 30, RetryTicks: 5, MaxDeletedKeys: 1},
+		Limits: replica.Limits{IdleTicks: idleTicks, SilentTicks: min(30, idleTicks-1), RetryTicks: 5, MaxDeletedKeys: 1},
 		Watch:  watch.Config{Limits: watch.Limits{StreamBytes: 4 << 10, CatchUpRevisions: 10, BufferBytes: 16 << 10}},
 		Router: router.Config{SpanKeys: 1, After: func(d time.Duration, f func()) func() {
 			return n.afterIn(life, d, f)

@@ -43,10 +43,20 @@ type Options struct {
 	Proxies int
 	// Moves is how many moves, drains, repairs and the like are asked for at most. It needs Replicas.
 	Moves int
-	// Scatter first moves all replicas to random nodes. It needs Moves.
+	// Scatter first moves replicas to random nodes. It needs Moves.
 	Scatter bool
-	// Drills precede the Steps, and recoveries are rehearsed throughout. It needs Scatter, and more than five Nodes.
-	Drills bool
+	// Rehearse plans recoveries from the running nodes throughout.
+	Rehearse bool
+	// Aim lets faults and operations follow what the servers do.
+	Aim bool
+	// WarmUp begins the random phase only once the cluster serves.
+	WarmUp bool
+	// FaultPace, if not 0, is how many answers earn one more fault. It also makes most faults short.
+	FaultPace int
+	// SyncPause, if not 0, is how long each disk syncs and then ends no sync, in turns, during the random phase.
+	SyncPause time.Duration
+	// mix is what the clients do. Zero means evenMix.
+	mix requestMix
 	// Balance has the balancer plan every second. Without, it plans once a day.
 	Balance bool
 	// QuotaBytes is the quota of each node; 0: none.
@@ -92,10 +102,8 @@ type Options struct {
 	Pressure bool
 	// Idle has the nodes release their caches every few seconds.
 	Idle bool
-	// Goal makes the run a directed one: its Steps begin when the goal is reached. AimAtSequencer
-	// has the goal's crash hit the sequencer's node.
-	Goal           Goal
-	AimAtSequencer bool
+	// HotRange begins the random phase only after a split by load. It needs Sizes.
+	HotRange bool
 	// Splits is how many are asked for at most.
 	Splits int
 	// Merges has the clients of a cluster ask for merges.
@@ -149,8 +157,6 @@ type Options struct {
 	Upgrade bool
 	// BoundStep is the least by which the sequencer raises its bound; 0: the default.
 	BoundStep int64
-	// GoalPatience, if set, is when a world gives its goal up. A drawn one may be too slow for it.
-	GoalPatience time.Duration
 	// HeavyRate is that of sequencer.Config.
 	HeavyRate int64
 	// Plant is a bug to be found by the checkers.

@@ -16,7 +16,7 @@ const (
 	outageNoticed = 2 * electionTimeout
 	outageSettled = 6 * electionTimeout
 	// probingLasts is for how long probes begin.
-	probingLasts = 7 * time.Second
+	probingLasts = 5 * time.Second
 	// minAbsence lets the others notice that a survivor is away, so that no range stays fast (R13).
 	minAbsence = 3 * time.Second
 	// slowLinkDelay is how late a slow minority gets Raft's messages.
@@ -60,7 +60,7 @@ func (w *world) runOutage() error {
 	w.opt.NoTransfers = true // each move of the sequencer gives leases their whole TTL again
 	w.healed()
 	o := &outage{w: w}
-	for _, phase := range []func() error{o.recover, o.spread, o.prepare, o.begin, o.probe, o.collect, o.endure, o.operate, o.promote, o.end, o.stallBusyRange} {
+	for _, phase := range []func() error{o.recover, o.spread, o.prepare, o.begin, o.probe, o.collect, o.endure, o.returnOne, o.operate, o.promote, o.end, o.stallBusyRange} {
 		if err := phase(); err != nil {
 			if o.slow != nil {
 				return fmt.Errorf("outage with the slow node %d: %w", o.slow.index, err)
@@ -265,6 +265,34 @@ func (o *outage) endure() error {
 		w.stats.Sightings[outageOfHours]++
 	}
 	o.live = newLiveness(o)
+	return o.probe()
+}
+
+// returnOne may end the outage for one node of the minority, and probes again. Ranges that regain their
+// quorum must serve at once, however long they were lost.
+func (o *outage) returnOne() error {
+	w := o.w
+	if _, lost := o.divideKeys(); len(lost) == 0 || len(o.lost) < 2 || w.rng.IntN(2) == 0 {
+		return nil
+	}
+	back := o.lost[len(o.lost)-1]
+	o.lost = o.lost[:len(o.lost)-1]
+	maps.DeleteFunc(w.net.lasting, func(link [2]int, _ bool) bool {
+		return slices.Contains(link[:], back.index) && !slices.ContainsFunc(o.lost, func(n *simNode) bool { return slices.Contains(link[:], n.index) })
+	})
+	w.net.heal()
+	if err := back.release(); err != nil {
+		return err
+	}
+	// Until it notices that its connections were broken, it is as cut off as before.
+	if err := w.stepUntil("the return of a node", time.Minute, func() bool { return w.time.now >= w.troubledUntil }); err != nil {
+		return err
+	}
+	o.began = w.time.now
+	o.live = newLiveness(o)
+	if err := w.stepFor(outageNoticed); err != nil {
+		return err
+	}
 	return o.probe()
 }
 

@@ -50,6 +50,46 @@ type exchange struct {
 	server   *peers
 	serverID int
 	abandon  func()
+	// stopWatching is nil unless watchSilence has a timer.
+	stopWatching func()
+}
+
+// call is start for a request with one answer.
+func (p *peer) call(request proto.Message, done func(error), serve func(*exchange)) *exchange {
+	p.carries(request)
+	x := p.start(done, func(x *exchange) {
+		p.to.w.aimer.served(p.to, request)
+		serve(x)
+	})
+	_, isPing := request.(*rangepb.PingRequest) // One waits for a silent node to return.
+	if x.done != nil && !isPing && p.to.w.auditor != nil {
+		x.watchSilence(0)
+	}
+	return x
+}
+
+// A call may outlast silenceLooks looks in a row between which its node has sent no response at all.
+// That is an election timeout for a ping to fail, and one more for it to leave.
+const silenceLooks, silencePause = 4, electionTimeout / 2
+
+// watchSilence fails the run if the call keeps waiting for a node that is paused or cut off. Whatever it
+// holds would be held until the connection ends. It counts looks, because the caller may be paused too.
+func (x *exchange) watchSilence(silentLooks int) {
+	from, to := x.p.from, x.p.to
+	if silentLooks == silenceLooks {
+		to.w.failed(fmt.Errorf("a call of server %d still waits for node %d, which has answered nothing for %v", from.n.index, to.index, silenceLooks*silencePause))
+		return
+	}
+	before := from.responses[to.index]
+	x.stopWatching = from.n.afterIn(from.life, silencePause, func() {
+		switch {
+		case x.done == nil:
+		case from.responses[to.index] == before:
+			x.watchSilence(silentLooks + 1)
+		default:
+			x.watchSilence(0)
+		}
+	})
 }
 
 // start begins an exchange. serve runs on the other node when the request arrives. Until this node
@@ -86,6 +126,7 @@ func (x *exchange) request(f func()) {
 func (x *exchange) respond(f func()) {
 	if x.serving() {
 		x.p.stream().respond(x.p.to.index, func() {
+			x.p.from.responses[x.p.to.index]++
 			if x.p.from.alive() && x.done != nil {
 				f()
 			}
@@ -116,6 +157,9 @@ func (x *exchange) end(err error) {
 		return
 	}
 	x.done = nil
+	if x.stopWatching != nil {
+		x.stopWatching()
+	}
 	delete(x.p.from.calls, x.id)
 	delete(x.p.open, x.id)
 	done(err)
@@ -158,9 +202,8 @@ func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, 
 	if m.Delegated {
 		p.to.w.stats.Delegated++
 	}
-	p.carries(m)
 	out := &rangepb.WriteResponse{}
-	return p.start(func(err error) { done(out, err) }, func(x *exchange) {
+	return p.call(m, func(err error) { done(out, err) }, func(x *exchange) {
 		x.refuse(p.to.core.Remote.StartWrite(proto.CloneOf(m), func(r rangeremote.WriteResult) {
 			result, err := r.Encode()
 			x.answer(out, result, err)
@@ -171,12 +214,11 @@ func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, 
 // Latch implements remote.Peer.
 func (p *peer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
 	p.to.w.stats.Forwarded++
-	p.carries(m)
 	if len(m.Spans) == 0 {
 		p.to.w.auditor.needsVersion4(p.from.n, m)
 	}
 	out := &rangepb.LatchResponse{}
-	return p.start(func(err error) { done(out, err) }, func(x *exchange) {
+	return p.call(m, func(err error) { done(out, err) }, func(x *exchange) {
 		server := p.to.core.Remote
 		x.abandon = func() { server.AbandonLatch(m) }
 		x.refuse(server.StartLatch(proto.CloneOf(m), func(r *rangepb.LatchResponse) { x.answer(out, r, nil) }))
@@ -186,8 +228,7 @@ func (p *peer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, 
 // Call implements remote.Peer.
 func (p *peer) Call(method string, in, out proto.Message, done func(error)) (cancel func()) {
 	p.to.w.diverger.sent(in)
-	p.carries(in)
-	return p.start(done, func(x *exchange) {
+	return p.call(in, done, func(x *exchange) {
 		switch core := p.to.core; m := in.(type) {
 		case *rangepb.AwaitRequest:
 			x.refuse(core.Remote.StartAwait(m, func(r *rangepb.AwaitResponse) { x.answer(out, r, nil) }))

@@ -23,8 +23,10 @@ type peers struct {
 	// calls that wait for a node's answer, by number.
 	calls    map[int]*remoteCall
 	lastCall int
-	seen     sessionSightings
-	audit    auditTrail
+	// responses counts what each other node has sent in answer to calls.
+	responses map[int]int
+	seen      sessionSightings
+	audit     auditTrail
 }
 
 // remoteCall is a question to another node.
@@ -35,7 +37,7 @@ type remoteCall struct {
 }
 
 func newPeers(n *simNode) *peers {
-	return &peers{n: n, life: n.life, sequencer: -1, detach: map[int]func(){}, calls: map[int]*remoteCall{}, audit: newAuditTrail()}
+	return &peers{n: n, life: n.life, sequencer: -1, detach: map[int]func(){}, calls: map[int]*remoteCall{}, responses: map[int]int{}, audit: newAuditTrail()}
 }
 
 // alive says that the life of the node goes on.
@@ -124,6 +126,7 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 		p.n.w.sizer.heard(p.n, m)
 	}
 	p.countConfirmation(m)
+	p.n.w.aimer.heard(p.n, m)
 	p.n.w.sightings.heard(p, m)
 	p.n.w.auditor.heard(p, m)
 	p.n.front().Client.Deliver(p.corruptConfirmation(p.n.corruptHeard(m)))
@@ -136,20 +139,18 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 func (p *peers) Receive(m *placementpb.ToSequencer) {
 	w, from := p.n.w, p.n.index
 	m = w.ignoreDisarm(w.merger.said(p.n, m))
-	w.sizer.said(p.n, m)
+	w.aimer.said(p.n, m)
 	w.sightings.said(p, m)
 	w.auditor.said(p, m)
 	switch {
 	case !p.alive() || p.sequencer < 0 || !p.corruptAsked(&m):
 	case p.sequencer == from:
-		w.interruptDeposit(p.n, p.n, m.GetTxnCommit())
 		w.auditor.commitArrives(p, m.GetTxnCommit())
 		p.n.core.Placement.Receive(m)
 	default:
 		to := w.nodes[p.sequencer]
 		m = proto.CloneOf(m)
 		w.net.traffic.message(from, to.index, m)
-		w.interruptDeposit(p.n, to, m.GetTxnCommit())
 		w.delayCommit(p.n, to, m.GetTxnCommit())
 		w.stream(from, to.index).send(from, func() {
 			if !to.down {

@@ -198,8 +198,8 @@ func (w *world) proxyStep() {
 		n.front().Watch.Step()
 	case p < 99 || !w.opt.Faults:
 		n.front().Watch.ReadHistory()
-	default:
-		w.proxyFault(n)
+	case w.allowsRandomFault():
+		w.failedIf(n.suffer())
 	}
 }
 
@@ -207,11 +207,11 @@ func (w *world) proxyFault(n *simNode) {
 	member := w.nodes[w.rng.IntN(len(w.nodes))]
 	switch w.rng.IntN(7) {
 	case 0, 1, 2:
-		n.crashProxy(w.upTo([]time.Duration{soonBack, maxDown}[w.rng.IntN(2)]))
+		n.crashProxy(w.faultTime([]time.Duration{soonBack, maxDown}[w.rng.IntN(2)]))
 	case 3:
 		w.stats.Proxies.Pauses++
 		w.stats.Pauses++
-		n.pausedUntil = w.time.now + w.upTo(maxPause)
+		n.pausedUntil = w.time.now + w.faultTime(maxPause)
 	case 4:
 		w.stream(n.index, member.index).breakOff()
 	default:

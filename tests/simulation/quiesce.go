@@ -57,6 +57,7 @@ func (w *world) healed() {
 	w.net.heal()
 	for _, n := range w.nodes {
 		n.full, n.crashAfter = false, 0
+		n.endSlowness()
 		w.failedIf(n.endReadFault())
 	}
 }

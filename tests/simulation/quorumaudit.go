@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -101,21 +100,4 @@ func (a *auditor) requested(n *simNode) {
 	if a != nil && a.w.opt.Answers > 0 && a.w.playing && n.peers != nil && a.w.rng.IntN(quorumAuditOdds) == 0 {
 		n.peers.audit.quorum.ask(n)
 	}
-}
-
-// auditQuorums audits every node for three ticks.
-func (w *world) auditQuorums() error {
-	const pause = tickInterval / 10
-	for end := w.time.now + 3*tickInterval; w.time.now < end && w.auditor != nil; {
-		for _, n := range w.nodes {
-			if n.up() {
-				n.peers.audit.quorum.ask(n)
-			}
-		}
-		until := w.time.now + pause
-		if err := w.stepUntil("an audit", time.Minute, func() bool { return w.time.now >= until }); err != nil {
-			return err
-		}
-	}
-	return nil
 }

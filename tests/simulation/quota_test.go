@@ -3,6 +3,7 @@ package simulation
 import (
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -43,7 +44,7 @@ func TestSimulatedQuota(t *testing.T) { simulate(t, quotaOptions, quotaSeeds, 2)
 func TestQuotaSeedReplaysExactly(t *testing.T) {
 	a, errA := Simulate(quotaOptions(3))
 	b, errB := Simulate(quotaOptions(3))
-	if a != b || errA != nil || errB != nil {
+	if !reflect.DeepEqual(a, b) || errA != nil || errB != nil {
 		t.Fatalf("%v, %v\n%v, %v", a, errA, b, errB)
 	}
 }

@@ -19,7 +19,7 @@ const maxRehearsalPause = 600 * time.Millisecond
 
 // rehearsals plans recoveries from the engines of running nodes, and checks their keys as those of a
 // disaster. It copies no disk and builds no cluster, so a world can afford a hundred.
-// A world without drills has nil.
+// A world without them has nil.
 type rehearsals struct {
 	w       *world
 	planned []*recovered
@@ -65,7 +65,7 @@ func (h *rehearsals) from(nodes []*simNode) {
 	if len(nodes) == 0 || w.stats.Answered == 0 {
 		return
 	}
-	r := &recovered{moment: w.tick(), watched: w.clients[0].lastRevision(), survivors: indexes(nodes), majority: len(nodes) == len(w.nodes)}
+	r := &recovered{moment: w.tick(), watched: w.clients[0].lastRevision(), survivors: indexes(nodes), majority: w.isMajority(nodes)}
 	switch err := r.rehearse(nodes); {
 	case err == nil:
 		h.planned = append(h.planned, r)

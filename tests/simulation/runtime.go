@@ -21,9 +21,12 @@ type taskRuntime struct {
 	// after sets a timer that waits while the process is paused and dies with it.
 	after func(d time.Duration, f func()) (stop func())
 	// delay returns how long a task that can run waits for a core. Nil: not at all.
-	delay   func() time.Duration
-	group   *background.Group
-	threads []*coroutine
+	delay func() time.Duration
+	// starvedFor returns for how much longer the task with a number gets no core. Nil: all get one.
+	starvedFor func(task int) time.Duration
+	started    int
+	group      *background.Group
+	threads    []*coroutine
 	// running is the thread that has been resumed last.
 	running *coroutine
 	// handlers is nil unless the process forwards.
@@ -48,7 +51,8 @@ func (r *taskRuntime) Now() time.Time { return r.now() }
 func (r *taskRuntime) After(d time.Duration, f func()) (stop func()) { return r.after(d, f) }
 
 func (r *taskRuntime) Go(f func(background.Thread)) background.Thread {
-	c := &coroutine{runtime: r}
+	r.started++
+	c := &coroutine{runtime: r, number: r.started}
 	c.next, _ = iter.Pull(func(yield func(struct{}) bool) {
 		defer func() {
 			// The panic continues in resume, whose stack does not show the task.
@@ -80,6 +84,7 @@ const maxSpin = 20 * time.Millisecond
 // coroutine implements background.Thread.
 type coroutine struct {
 	runtime          *taskRuntime
+	number           int
 	next             func() (struct{}, bool)
 	yield            func(struct{}) bool
 	parked, unparked bool
@@ -125,10 +130,18 @@ func (c *coroutine) resumeAfter(d time.Duration) {
 	withdrawn := false
 	stop := c.runtime.after(d, func() {
 		if !withdrawn {
-			c.resume()
+			c.resumeUnlessStarved()
 		}
 	})
 	c.cancel = func() { withdrawn = true; stop() }
+}
+
+func (c *coroutine) resumeUnlessStarved() {
+	if starvedFor := c.runtime.starvedFor; starvedFor != nil && starvedFor(c.number) > 0 {
+		c.resumeAfter(starvedFor(c.number))
+		return
+	}
+	c.resume()
 }
 
 func (c *coroutine) withdraw() {
@@ -167,7 +180,7 @@ func (w *world) schedulingDelay() time.Duration {
 func (w *world) fire() {
 	for {
 		resumed := w.time.resumed
-		if w.time.fire(); w.time.resumed == resumed || w.rng.IntN(8) == 0 {
+		if w.time.fire(); w.time.resumed == resumed || w.aimer.isDue() || w.rng.IntN(8) == 0 {
 			return
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// scatter moves the replicas of all ranges to random nodes, and begins the mover's other work after any drills.
+// scatter moves some replicas of each range to random nodes, and then begins the mover's other work.
 // Ranges start on the first nodes and have too little data for the planner to spread them, so most
 // nodes of a large world would otherwise hold none.
 func (m *mover) scatter() {
@@ -20,10 +20,10 @@ func (m *mover) scatter() {
 		if outsider := m.w.opt.Nodes - 1 - i; outsider >= placementpb.MaxMetaVoters { // It is to have partial cuts, and local as well as remote ranges.
 			first = m.w.nodes[outsider]
 		}
-		m.moveAway(d.RangeId, d.Replicas, first, func() {
+		m.moveAway(d.RangeId, d.Replicas[m.w.rng.IntN(len(d.Replicas)):], first, func() {
 			if left--; left == 0 {
 				m.scattered = true
-				m.until("the drills", func() bool { return !m.w.drills.running() }, m.next)
+				m.next()
 			}
 		})
 	}

@@ -55,13 +55,13 @@ const visitPause = 600 * time.Millisecond
 // visitor keeps widening the scope of one member, which the other watchers leave alone: theirs would
 // soon cover all ranges. It watches a key that it is writing, and then another.
 type visitor struct {
-	c    *simClient
-	node *simNode
-	left bool
+	c            *simClient
+	node         *simNode
+	left, narrow bool
 }
 
 func newVisitor(w *world) *visitor {
-	v := &visitor{c: w.addClient(), node: w.nodes[len(w.nodes)-1]}
+	v := &visitor{c: w.addClient(), node: w.nodes[len(w.nodes)-1], narrow: w.rng.IntN(2) == 0}
 	w.repeat(visitPause, v.next)
 	w.repeat(visitPause/10, v.write)
 	return v
@@ -74,10 +74,16 @@ func (v *visitor) serverFor(c *simClient) *simNode {
 		return n
 	case c == v.c && !v.node.down:
 		return v.node
-	case n != v.node && !c.w.drills.keepsWatchersFrom(n):
+	case n != v.node && !v.avoids(n):
 		return n
 	}
 	return nil
+}
+
+// avoids reports whether the other watchers leave a server alone too. In half of the worlds they avoid all
+// members outside the meta group, whose scopes then stay narrow. n may be nil.
+func (v *visitor) avoids(n *simNode) bool {
+	return v.narrow && n != nil && n.proxy == nil && n.index >= placementpb.MaxMetaVoters
 }
 
 func (v *visitor) next() {

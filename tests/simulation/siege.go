@@ -31,8 +31,8 @@ type siege struct {
 	clients    []*simClient
 	// silent: the requests for the lost key's latch are lost, and not rejected.
 	silent bool
-	// firstLost is when the first of those requests was lost, or 0.
-	firstLost time.Duration
+	// firstLost is when the first of those requests was lost, by range. A split can give the key another.
+	firstLost map[uint64]time.Duration
 }
 
 // besiege may begin a siege, just before the outage. With little memory its requests would fill admission, which only the
@@ -47,7 +47,7 @@ func (o *outage) besiege() error {
 		return nil
 	}
 	s := &siege{
-		o: o, server: servers[w.rng.IntN(len(servers))], silent: w.rng.IntN(4) > 0,
+		o: o, server: servers[w.rng.IntN(len(servers))], silent: w.rng.IntN(4) > 0, firstLost: map[uint64]time.Duration{},
 		kept: fmt.Appendf(nil, "%s/siege", kept[0]), lost: fmt.Appendf(nil, "%s/siege", lost[len(lost)-1]),
 	}
 	o.siege = s
@@ -112,8 +112,8 @@ func (o *outage) swallows(n *simNode, rangeID uint64, spans []mvcc.Access, done 
 	}) {
 		return false // a change of replicas has kept its quorum
 	}
-	o.siege.firstLost = cmp.Or(o.siege.firstLost, n.w.time.now)
-	if since := n.w.time.now - o.siege.firstLost; since > outageSettled {
+	o.siege.firstLost[rangeID] = cmp.Or(o.siege.firstLost[rangeID], n.w.time.now)
+	if since := n.w.time.now - o.siege.firstLost[rangeID]; since > outageSettled {
 		n.w.failed(fmt.Errorf("after %v, server %d still takes latches for a transaction of the lost range %d", since, n.index, rangeID))
 	}
 	n.after(siegeSilence, func() { done(rangepb.LatchAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped, RangeID: rangeID}}) })

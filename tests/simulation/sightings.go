@@ -97,8 +97,6 @@ const (
 	depositAtRegistration
 	failedDeposit
 	discardedDeposit
-	sessionEndsOverDeposit
-	crashOverDeposit
 	rehearsalDropsChanges
 	rehearsalLosesSpan
 	deposedUnderHeavyLoad
@@ -133,12 +131,11 @@ var sightingNames = [sightingCount]string{
 	"witnesses after a heavy load", "serializable read of a straggler and a range outside the scope",
 	"recovery from a straggler", "recovery with a survivor whose cuts leave the straggler out",
 	"decided deposit", "reference to a deposit at a registration", "failed deposit", "discarded deposit",
-	"end of a leader's session between a deposit and its decision", "crash between a deposit and its decision",
 	"rehearsed recovery that drops changes", "rehearsed recovery that loses a span", "sequencer deposed under heavy load",
 	"serializable read of a stalled range outside the scope",
 }
 
-// sightings watches the messages between nodes for rare states. It changes nothing.
+// sightings watches the messages between nodes for rare states, and passes them to the aimer.
 type sightings struct {
 	w *world
 	// leaders has the leader of the highest term of each group.
@@ -164,6 +161,7 @@ type sessionSightings struct {
 func (s *sightings) count(what sighting, seen bool) {
 	if seen {
 		s.w.stats.Sightings[what]++
+		s.w.aimer.sighted(what)
 	}
 }
 

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"os"
+	"reflect"
 	"runtime"
 	"runtime/debug"
 	"strconv"
@@ -14,7 +15,7 @@ import (
 
 const (
 	// worldSeeds are the fixed seeds of `make test-long`. `make test` runs a fifth of them.
-	worldSeeds = 60
+	worldSeeds = 300
 	// Under the race detector the engine checks its own invariants, which takes twenty times as long.
 	worldSeedsUnderRace = 10
 	// The first seeds run though one has failed, which shows how common that is.
@@ -52,9 +53,9 @@ func (c Case) options() Options {
 
 // plain returns a short run of a cluster with some features. Three seeds in four have the common faults.
 func plain(seed uint64, with ...Feature) Options {
-	common := []Feature{splits, transfers}
+	common := []Feature{splits, transfers, longRun}
 	for _, f := range []Feature{leaseUse, shortLogs, balancer, rests, lsmCompactions, spareNodes} {
-		if (Case{Seed: seed}).rng(string(f)).IntN(100) < ruleOf(f).percent {
+		if (Case{Seed: seed}).draws(f) {
 			common = append(common, f)
 		}
 	}
@@ -62,7 +63,7 @@ func plain(seed uint64, with ...Feature) Options {
 		common = append(common, crashes, blackouts, plannedStops, pauses, fullDisks, slowDisks, lossyNetwork, partitions, brokenStreams)
 	}
 	o := Case{Seed: seed, Only: true, With: append(common, with...)}.options()
-	o.Answers = 0
+	o.Answers, o.mix = 0, evenMix
 	return o
 }
 
@@ -107,9 +108,9 @@ func simulate(t *testing.T, options func(seed uint64) Options, short, underRace 
 
 // TestSeedReplaysExactly: the whole run is a function of the seed, with every feature.
 func TestSeedReplaysExactly(t *testing.T) {
-	faults := []Feature{crashes, pauses, partitions, lossyNetwork, silentStreams, deposals, lateCommits}
+	faults := []Feature{crashes, pauses, partitions, lossyNetwork, silentStreams, deposals, lateCommits, aimed, slowWorkers, starvedTasks, heldFollowers}
 	worlds := [][]Feature{
-		{singleNode, crashes, splits, leaseUse, authUse, largeValues, writePressure, crowd, lowMemory, lsmCompactions, idleNodes},
+		{singleNode, aimed, crashes, splits, leaseUse, authUse, largeValues, writePressure, crowd, lowMemory, lsmCompactions, idleNodes},
 		append(faults, lastingOutage, moves, merges, proxies, leaseUse, shortLogs, slowSnapshots, transfers, readErrors),
 		append(faults, largeValues, writePressure, crowd, lowMemory, lsmCompactions, idleNodes, authUse, balancer, rests, wipes, ballast),
 		append(faults, memberChanges, upgrade, blackouts, plannedStops, absences, fullDisks, slowDisks, brokenStreams),
@@ -117,7 +118,7 @@ func TestSeedReplaysExactly(t *testing.T) {
 		append(faults, followSource, splits),
 		append(faults, twins, proxies),
 		append(faults, divergence),
-		append(faults, drills, merges),
+		append(faults, manyNodes, scatter, rehearsing, merges, stragglers),
 		append(faults, lowThresholds, fills, derivedDamage, splits, leaseUse, largeValues),
 	}
 	if testing.Short() {
@@ -127,10 +128,9 @@ func TestSeedReplaysExactly(t *testing.T) {
 		t.Run(JoinFeatures(with), func(t *testing.T) {
 			t.Parallel()
 			opt := Case{Seed: number(t, "HAWSER_SIM_SEED", 3), Only: true, With: with}.options()
-			opt.Answers = 0
 			a, errA := Simulate(opt)
 			b, errB := Simulate(opt)
-			if a != b || errA != nil || errB != nil {
+			if !reflect.DeepEqual(a, b) || errA != nil || errB != nil {
 				t.Errorf("%v, %v\n%v, %v", a, errA, b, errB)
 			}
 		})

@@ -1,36 +1,13 @@
 package simulation
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/keys"
 )
-
-// splitStep is a point in an automatic split that some node is seen to pass.
-type splitStep int
-
-const (
-	splitOrdered splitStep = iota
-	splitRequested
-	splitDecided
-	splitPublished
-	splitApplying
-	splitSteps
-)
-
-func (s splitStep) String() string {
-	return [...]string{"order", "request", "decided entry", "cut", "commit of the batch"}[s]
-}
-
-// splitCrashOdds: one of so many passes of a step crashes a node. Every node passes the last two.
-var splitCrashOdds = [splitSteps]int{3, 3, 3, 8, 6}
 
 const (
 	// A version has about 30 bytes. Ranges split at one to three times smallRangeBytes, and all
@@ -64,7 +41,7 @@ func newSizer(w *world) *sizer {
 		manual: map[string]bool{}, released: map[string]bool{}, mergedOnRequest: map[uint64]bool{},
 	}
 	// Ranges that split by size leave none busy enough to split by load.
-	if w.opt.Goal != splitByLoad {
+	if !w.opt.HotRange {
 		w.time.after(0, func() { z.resize(true) })
 	}
 	return z
@@ -76,8 +53,9 @@ func (z *sizer) resize(small bool) {
 	if !w.playing {
 		return
 	}
-	if _, splits := w.pursuit.goal.(splitStep); splits {
-		small = true
+	if w.preparing {
+		w.time.after(mergeAfter, func() { z.resize(small) })
+		return
 	}
 	size, lasts := largeRangeBytes, mergePhase
 	if small {
@@ -101,18 +79,6 @@ func (z *sizer) resize(small bool) {
 	})
 }
 
-// crashes draws whether a step is followed by a crash. Each seed aims at one step.
-func (z *sizer) crashes(step splitStep) bool {
-	w := z.w
-	return w.aimsAt(step) || w.crashing() && splitStep(w.opt.Seed%uint64(splitSteps)) == step && w.rng.IntN(splitCrashOdds[step]) == 0
-}
-
-func (z *sizer) passed(n *simNode, step splitStep) {
-	if z.crashes(step) {
-		n.crashAtStep(2, &z.w.stats.SplitCrashes[step])
-	}
-}
-
 // heard sees a message from the sequencer before the node does.
 func (z *sizer) heard(n *simNode, m *placementpb.FromSequencer) {
 	if z == nil {
@@ -120,14 +86,12 @@ func (z *sizer) heard(n *simNode, m *placementpb.FromSequencer) {
 	}
 	if order := m.GetSplitOrder(); order != nil {
 		z.overloaded[order.RangeId] = order.ByLoad
-		z.passed(n, splitOrdered)
 	}
 	if right := m.GetDecided().GetSplit().GetRight(); right.GetAutomaticStart() {
 		if !z.decided[right.RangeId] && z.overloaded[m.GetDecided().GetSplit().Left.RangeId] {
 			z.w.stats.LoadSplits++
 		}
 		z.decided[right.RangeId] = true
-		z.passed(n, splitDecided)
 	}
 	for _, d := range m.GetCut().GetDescriptors() {
 		if dir := n.core.Router.Directory(); !d.AutomaticStart || dir == nil || dir.ByID(d.RangeId) != nil {
@@ -139,27 +103,6 @@ func (z *sizer) heard(n *simNode, m *placementpb.FromSequencer) {
 			if z.w.opt.Faults {
 				z.w.stats.AutomaticSplitsUnderFaults++
 			}
-		}
-		z.passed(n, splitPublished)
-	}
-}
-
-// said sees a message to the sequencer.
-func (z *sizer) said(n *simNode, m *placementpb.ToSequencer) {
-	if z != nil && m.GetSplit().GetAutomatic() {
-		z.passed(n, splitRequested)
-	}
-}
-
-// committing may crash a node before it commits the batch that creates a right half.
-func (z *sizer) committing(n *simNode, b *pebble.Batch) {
-	if z == nil {
-		return
-	}
-	for _, id := range slices.Sorted(maps.Keys(z.decided)) {
-		if bytes.Contains(b.Repr(), keys.Group(id, keys.KindDescriptor)) && n.core.Ranges.Readers.Known(id) == nil && z.crashes(splitApplying) {
-			n.crashAfter = 1
-			z.w.stats.SplitCrashes[splitApplying]++
 		}
 	}
 }

@@ -269,17 +269,11 @@ func (n *simNode) background(f func()) {
 			if err := n.core.DB.Flush(); err != nil {
 				w.failed(err)
 			}
-			if !n.core.Ranges.Eraser.Idle() && w.aimsAt(replicaErased) {
-				n.disk.crashWithin(1 + w.rng.IntN(3))
-			} else if w.crashing() && w.rng.IntN(5) == 0 {
+			if w.crashing() && w.rng.IntN(5) == 0 {
 				n.disk.crashWithin(1 + w.rng.IntN(12))
 			}
-			erased, err := w.mover.erasing(n, func() error { return n.installing(f) })
-			w.failedIf(err)
+			w.failedIf(w.mover.erasing(n, func() error { return n.installing(f) }))
 			if n.disk.crashedWithin() {
-				if erased {
-					w.stats.MoveCrashes[replicaErased]++
-				}
 				w.stats.InstallCrashes++
 				if err := n.crash(); err != nil {
 					w.failed(err)

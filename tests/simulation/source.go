@@ -17,6 +17,9 @@ import (
 	"github.com/hawser-kv/hawser/placement/auth/authtext"
 )
 
+// maxSourceRest is the longest time for which a source changes nothing.
+const maxSourceRest = 8 * time.Second
+
 const (
 	sourceClusterID = 0xe7cd0000
 	// firstSourceLease is above the IDs that the world's clients use.
@@ -98,7 +101,7 @@ func newSource(w *world, observer sourceObserver, kind sourceKind) *source {
 		}
 		pause := sourcePause
 		if w.rng.IntN(200) == 0 {
-			pause = maxRest
+			pause = maxSourceRest
 		}
 		w.time.after(w.upTo(pause), run)
 	}

@@ -57,16 +57,16 @@ type Stats struct {
 	Proxies ProxyStats
 	// Sightings counts the rare states of the protocol and of outages.
 	Sightings [sightingCount]int
-	// Merges were announced by cuts. MergeCrashes came at the steps of one.
-	Merges       int
-	MergeCrashes [mergeSteps]int
-	// The planner ordered AutomaticSplits and AutomaticMerges. SplitCrashes came at the steps of
-	// such a split. ManualBoundaries were found to have stayed.
+	// Cues says what has become of each kind of cue, by its name.
+	Cues map[string]CueCount
+	// Served has the uses that servers have served, with their roles.
+	Served map[Pair]bool
+	// Merges were announced by cuts.
+	Merges int
+	// The planner ordered AutomaticSplits and AutomaticMerges. ManualBoundaries were found to have stayed.
 	AutomaticSplits, AutomaticSplitsUnderFaults, AutomaticMerges, ManualBoundaries int
-	SplitCrashes                                                                   [splitSteps]int
-	// Moves counts the events of moves and repairs, MoveCrashes the crashes at the steps of a move.
-	Moves       [moveEvents]int
-	MoveCrashes [moveSteps]int
+	// Moves counts the events of moves and repairs.
+	Moves [moveEvents]int
 	// Writes counts the events of the write path, and LoadSplits the automatic splits by load.
 	Writes     writeCounts
 	LoadSplits int

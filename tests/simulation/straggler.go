@@ -38,19 +38,14 @@ type straggler struct {
 	withMeta bool
 }
 
-// straggle makes a straggler of one of the node's followers.
+// straggle makes a straggler of one of the node's followers, or of a range that it neither stores nor watches.
 func (n *simNode) straggle() {
-	n.straggleIn(func(d *rangepb.RangeDescriptor) bool {
-		return d.HasVoterOn(n.id()) && n.core.Ranges.Readers.LedIn(d.RangeId) == 0
-	})
-}
-
-// straggleRemotely makes a straggler of a range that the node neither stores nor watches.
-func (n *simNode) straggleRemotely() {
-	n.straggleIn(func(d *rangepb.RangeDescriptor) bool { return !n.core.Frontier.Follows(d.RangeId) })
-}
-
-func (n *simNode) straggleIn(suits func(*rangepb.RangeDescriptor) bool) {
+	suits := func(d *rangepb.RangeDescriptor) bool {
+		if d.HasVoterOn(n.id()) {
+			return n.core.Ranges.Readers.LedIn(d.RangeId) == 0
+		}
+		return !n.core.Frontier.Follows(d.RangeId)
+	}
 	w, dir := n.w, n.core.Router.Directory()
 	if w.straggler != nil || dir == nil || len(w.remaining()) < 3 || w.following.copying() || w.following != nil && !w.following.started {
 		return

@@ -119,7 +119,7 @@ func (s *stream) breakWithin(noticed time.Duration) {
 	told := 0
 	for i, at := range s.ends {
 		n, peer, life := w.at(at), s.ends[1-i], w.at(at).life
-		w.arriveAt(at, w.time.now+w.upTo(noticed), func() {
+		w.arriveAt(at, w.time.now+w.noticeTime(noticed), func() {
 			if n.life == life && !n.down {
 				n.peers.lost(peer)
 			}
@@ -140,7 +140,7 @@ const (
 )
 
 func (s *stream) reconnectLater() {
-	s.w.time.after(s.w.upTo(reconnectWithin), func() {
+	s.w.time.after(s.w.noticeTime(reconnectWithin), func() {
 		a, b := s.w.at(s.ends[0]), s.w.at(s.ends[1])
 		if a.gone || b.gone {
 			return
@@ -160,6 +160,14 @@ func (s *stream) connect() {
 	for i, at := range s.ends {
 		s.w.at(at).peers.connected(s.ends[1-i])
 	}
+}
+
+// noticeTime draws how long servers take to notice a break, or to connect again.
+func (w *world) noticeTime(longest time.Duration) time.Duration {
+	if w.playing {
+		return w.faultTime(longest)
+	}
+	return w.upTo(longest)
 }
 
 // upTo draws a time below d.

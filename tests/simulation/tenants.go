@@ -184,6 +184,7 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 		default:
 			op.Return, op.Outcome, op.Answer = w.tick(), history.OK, proto.Clone(res.Range)
 			w.run.Ops = append(w.run.Ops, op)
+			n.served(useTenant, t.Prefix)
 			w.note("tenant %s read %v", t.Name, op.Answer)
 			w.failedIf(space.Result(res))
 		}

@@ -24,6 +24,25 @@ type thresholds struct {
 	// chunkBytes bounds an answer to a remote read.
 	chunkBytes uint32
 	watch      watch.Limits
+	batches    batchLimits
+}
+
+// batchLimits bound how much the product does at a time. Zero is its default.
+type batchLimits struct {
+	expiredLeases int
+	// These bound a worker's round, and its syncs in flight.
+	roundBytes, roundPasses, roundItems, syncs int
+}
+
+// drawBatchLimits is for worlds whose checks expect no rate of the cluster.
+func drawBatchLimits(c Case) batchLimits {
+	return batchLimits{
+		expiredLeases: oneOf(c, "expired leases", 1, 2, 0),
+		roundBytes:    oneOf(c, "round bytes", 512, 0, 0),
+		roundPasses:   oneOf(c, "round passes", 1, 0, 0),
+		roundItems:    oneOf(c, "round items", 4, 0, 0),
+		syncs:         oneOf(c, "syncs in flight", 1, 0, 0, 4),
+	}
 }
 
 func drawThresholds(c Case) *thresholds {
@@ -62,6 +81,9 @@ func (t *thresholds) tune(c *node.CoreConfig) {
 	c.Limits.MaxEvaluationRows, c.Limits.MaxEvaluationBytes = t.evaluationRows, t.evaluationBytes
 	c.Watch.Limits, c.Router.WideRanges = t.watch, t.wideRanges
 	c.Router.DepositBytes = t.depositBytes
+	c.Sequencer.Leases.MaxTogether = t.batches.expiredLeases
+	c.Store.MaxBatchBytes, c.Store.MaxSyncs = t.batches.roundBytes, t.batches.syncs
+	c.Store.MaxPasses, c.Store.MaxItems = t.batches.roundPasses, t.batches.roundItems
 }
 
 func (t *thresholds) remoteChunkBytes() uint32 {

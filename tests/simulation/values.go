@@ -37,17 +37,24 @@ func (w *world) recentBytes() int64 {
 	return [...]int64{256 << 10, 1, 4 << 10, 1, 1}[w.opt.Seed%5]
 }
 
-// eachSet visits the rows that a batch sets.
-func eachSet(b *pebble.Batch, visit func(key, value []byte)) error {
+// eachRow visits the operations of a batch.
+func eachRow(b *pebble.Batch, visit func(op pebble.InternalKeyKind, key, value []byte)) error {
 	for r := b.Reader(); ; {
-		kind, key, value, ok, err := r.Next()
+		op, key, value, ok, err := r.Next()
 		if !ok {
 			return err
 		}
-		if kind == pebble.InternalKeyKindSet {
+		visit(op, key, value)
+	}
+}
+
+// eachSet visits the rows that a batch sets.
+func eachSet(b *pebble.Batch, visit func(key, value []byte)) error {
+	return eachRow(b, func(op pebble.InternalKeyKind, key, value []byte) {
+		if op == pebble.InternalKeyKindSet {
 			visit(key, value)
 		}
-	}
+	})
 }
 
 // committingHeads counts the head rows and compressed rows of a batch. Under HeadRowStale the disk updates only the

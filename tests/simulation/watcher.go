@@ -50,7 +50,7 @@ type simWatch struct {
 // watch opens a watch, or looks after the ones there are.
 func (c *simClient) watch() {
 	w := c.w
-	if len(c.watches) >= 4 {
+	if len(c.watches) >= w.opt.mix.watches {
 		return
 	}
 	wt := &simWatch{c: c, Watch: &history.Watch{Name: fmt.Sprintf("client %d watch %d", c.id, len(c.watches))}}
@@ -239,8 +239,10 @@ func (wt *simWatch) got(resp *pb.WatchResponse) {
 			if wt.truth {
 				w.run.Truth = append(w.run.Truth, ev)
 				w.leases.changed(ev, w.time.now)
+				w.auditPair(ev.Kv)
 			}
 		}
+		wt.node.served(useWatch, r.Events[0].Kv.Key)
 		if wt.node.proxy != nil {
 			w.stats.Proxies.Events += len(r.Events)
 		}

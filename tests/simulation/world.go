@@ -10,6 +10,8 @@ import (
 	"runtime/debug"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/tests/history"
 )
@@ -36,6 +38,8 @@ type world struct {
 	moment int64
 	// playing is set until the random phase ends. Work that the harness repeats stops then.
 	playing bool
+	// preparing is set while a world gets ready for its random phase, without faults. cutShort ends that phase.
+	preparing, cutShort bool
 	// troubledUntil is when the last silence of a stream ends.
 	troubledUntil time.Duration
 	// lastAnswered is the highest revision that a client has been told.
@@ -69,11 +73,13 @@ type world struct {
 	// diverger and disasters are nil unless the options ask for them.
 	diverger  *diverger
 	disasters *disasters
-	// drills and rehearsals are nil unless the options ask for drills.
-	drills     *drillRunner
+	// rehearsals is nil unless the options ask for them.
 	rehearsals *rehearsals
-	// interruptsCommit asks for a fault at the next commit with a deposit.
-	interruptsCommit bool
+	// aimer is nil unless faults are aimed.
+	aimer      *aimer
+	keyChooser keyChooser
+	// faultsSpent counts against the budget of faults.
+	faultsSpent int
 	// backups is nil unless the options ask for them.
 	backups  *backups
 	landlord *landlord
@@ -91,8 +97,7 @@ type world struct {
 	// merger merges ranges, nil if nobody does.
 	merger *merger
 	// sizer has the planner split and merge ranges, nil if it does not.
-	sizer   *sizer
-	pursuit pursuit
+	sizer *sizer
 	// snapshotPause is the time between two chunks of a range's snapshot.
 	snapshotPause time.Duration
 	// blockingReads counts remote reads by range, if it is not nil.
@@ -108,7 +113,10 @@ type world struct {
 
 func newWorld(opt Options) (*world, error) {
 	w := &world{opt: opt, rng: rand.New(rand.NewPCG(opt.Seed, 0x68617773+opt.Variant)), promises: newPromises(), leases: newLeases(), authority: newAuthority()}
-	w.pursuit.goal, w.playing = opt.Goal, opt.Steps > 0
+	w.playing = opt.Steps > 0
+	w.opt.mix = cmp.Or(opt.mix, evenMix)
+	w.keyChooser.w = w
+	w.stats.Served = map[Pair]bool{}
 	w.sightings = sightings{w: w, leaders: map[uint64]groupLeader{}}
 	w.auditor = newAuditor(w)
 	w.run.Leases = map[int64]bool{}
@@ -142,8 +150,8 @@ func newWorld(opt Options) (*world, error) {
 	if opt.Disasters > 0 {
 		w.disasters = newDisasters(w)
 	}
-	if opt.Drills {
-		w.drills, w.rehearsals = &drillRunner{w: w}, newRehearsals(w)
+	if opt.Rehearse {
+		w.rehearsals = newRehearsals(w)
 	}
 	if opt.Backups {
 		w.backups = newBackups(w)
@@ -192,6 +200,9 @@ func newWorld(opt Options) (*world, error) {
 	}
 	if opt.TenantMoves {
 		w.guest = newGuest(w)
+	}
+	if opt.Aim {
+		w.aimer = newAimer(w)
 	}
 	return w, nil
 }
@@ -256,6 +267,13 @@ func (w *world) note(format string, args ...any) {
 	w.trace = h.Sum64()
 }
 
+// noteAnswer adds a client's answer to the trace. Formatting it as text would take longer than serving it.
+func (w *world) noteAnswer(client int, outcome history.Outcome, answer proto.Message) {
+	encoded, err := proto.Marshal(answer)
+	w.failedIf(err)
+	w.note("client %d %d %s", client, outcome, encoded)
+}
+
 func (w *world) tick() int64 {
 	w.moment++
 	return w.moment
@@ -264,6 +282,7 @@ func (w *world) tick() int64 {
 // step does one thing.
 func (w *world) step() error {
 	w.stats.Steps++
+	w.aimer.strikeNow()
 	w.conditions.check()
 	w.following.observe()
 	for _, n := range w.nodes {
@@ -340,6 +359,7 @@ func Simulate(opt Options) (stats Stats, err error) {
 		w.stats.Trace, w.stats.Virtual = w.trace, w.time.now
 		w.stats.Frames, w.stats.FramesLost, w.stats.FramesRepeated = w.net.stats.sent, w.net.stats.lost, w.net.stats.repeated
 		w.stats.FramesLate = w.net.stats.late
+		w.stats.Cues = w.aimer.counts()
 		stats = w.stats
 	}()
 	// A failed run is closed too. Its goroutines would keep the whole world in memory, and
@@ -354,12 +374,37 @@ func Simulate(opt Options) (stats Stats, err error) {
 	return stats, errors.Join(append(errs, w.leases.check(ended))...)
 }
 
+// prepareWithin bounds each wait before the random phase.
+const prepareWithin = 30 * time.Second
+
+// prepare takes the world, without faults, to the state in which its random phase is to begin.
+func (w *world) prepare() error {
+	if !w.opt.WarmUp && !w.opt.Scatter && !w.opt.HotRange || !w.clustered() || w.pods != nil {
+		return nil
+	}
+	faults := w.opt.Faults
+	w.opt.Faults, w.preparing = false, true
+	defer func() { w.opt.Faults, w.preparing = faults, false }()
+	w.restsUntil = w.time.now + 2*prepareWithin
+	err := w.stepUntil("the start", 2*prepareWithin, func() bool { return w.whole() && (!w.opt.Scatter || w.mover.scattered) })
+	w.restsUntil = 0
+	if err != nil || !w.opt.HotRange {
+		return err
+	}
+	// A split by load needs seconds of steady writes under one leader. A world may be too slow for it.
+	until := w.time.now + prepareWithin
+	return w.stepUntil("a split by load", 2*prepareWithin, func() bool { return w.stats.LoadSplits > 0 || w.time.now >= until })
+}
+
 // maxStretch bounds how many times its Steps the random phase takes.
 const maxStretch = 8
 
 // play takes the world from its start to rest.
 func (w *world) play() error {
 	if err := w.pods.found(); err != nil {
+		return err
+	}
+	if err := w.prepare(); err != nil {
 		return err
 	}
 	if w.opt.script != nil {
@@ -370,13 +415,7 @@ func (w *world) play() error {
 	if err := w.guest.play(); err != nil {
 		return err
 	}
-	if err := w.drills.play(); err != nil {
-		return err
-	}
-	if err := w.pursue(); err != nil {
-		return err
-	}
-	for i := 0; i < w.opt.Steps || i < maxStretch*w.opt.Steps && w.stats.Answered < w.opt.Answers+w.filler.requests(); i++ {
+	for i := 0; !w.cutShort && (i < w.opt.Steps || i < maxStretch*w.opt.Steps && w.stats.Answered < w.opt.Answers+w.filler.requests()); i++ {
 		if i == maxStretch/2*w.opt.Steps { // the faults have left the clients too little time
 			w.opt.Rare *= 8
 		}
@@ -385,11 +424,6 @@ func (w *world) play() error {
 		}
 		if w.fail != nil {
 			return w.fail
-		}
-	}
-	if w.opt.Answers > 0 && !w.opt.Drills {
-		if err := w.deposeAlone(); err != nil {
-			return err
 		}
 	}
 	w.visitor.leave()

@@ -55,7 +55,7 @@ func (c *writeCounts) refused(err error) {
 // The longest pauses between two bursts of the crowd, and two backlogs of LSM compactions.
 const (
 	burstPause   = 3 * time.Second
-	backlogPause = 8 * time.Second
+	backlogPause = 4 * time.Second
 )
 
 // loadWritePath starts the crowd and the backlogs, if the world has them.
@@ -68,19 +68,17 @@ func (w *world) loadWritePath() {
 		w.repeat(burstPause, w.burst)
 	}
 	if w.opt.Pressure {
-		pause := backlogPause
-		if w.pursuing() {
-			pause = time.Second
-		}
-		w.repeat(pause, func() { w.failedIf(w.fallBehind()) })
+		w.repeat(backlogPause, func() { w.failedIf(w.fallBehind()) })
 	}
 }
 
-// repeat calls f after random pauses, until the world has taken its steps.
+// repeat calls f after random pauses throughout the random phase.
 func (w *world) repeat(maxPause time.Duration, f func()) {
 	w.time.after(w.upTo(maxPause), func() {
-		if w.playing {
+		if w.playing && !w.preparing {
 			f()
+		}
+		if w.playing {
 			w.repeat(maxPause, f)
 		}
 	})

@@ -49,6 +49,22 @@ func TestLongRunFailsForAnEventThatNoSeedReached(t *testing.T) {
 	}
 }
 
+func TestReportNamesWhatTheSearchHasNotReached(t *testing.T) {
+	_, out := explore(func(simulation.Case) (simulation.Stats, error) {
+		return simulation.Stats{
+			Served: map[simulation.Pair]bool{{First: "a put", Second: "through a proxy"}: true},
+			Cues:   map[string]simulation.CueCount{"log: hit": {Seen: 1, Struck: 1}, "log: missed": {Seen: 1}},
+		}, nil
+	}, "-count 3")
+	for text, want := range map[string]bool{
+		"a put + on a node without a replica": true, "a put + through a proxy": false, "log: missed": true, "log: hit": false,
+	} {
+		if strings.Contains(out, text) != want {
+			t.Errorf("the report has %q: %v, want %v:\n%s", text, !want, want, out)
+		}
+	}
+}
+
 func TestRunStopsOnTimeWhileWorldsGoOn(t *testing.T) {
 	never := make(chan struct{})
 	defer close(never)

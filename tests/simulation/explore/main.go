@@ -23,7 +23,7 @@ const (
 	exitFailure = 1
 	exitUsage   = 2
 	// coverageSeeds is the number of seeds from which on every event must have been reached.
-	coverageSeeds = 1500
+	coverageSeeds = 20_000
 )
 
 func main() {

@@ -38,21 +38,12 @@ type failure struct {
 	err error
 }
 
-// tally sums up the seeds that have ended.
-type tally struct {
-	seeds int
-	cpu   time.Duration
-	// reached counts the seeds that had each event.
-	reached  []simulation.Event
-	answered []int
-	failures []failure
-}
-
 // run abandons the worlds that are still running when it returns.
 func (s *search) run() *tally {
 	type result struct {
 		failure
 		stats simulation.Stats
+		took  time.Duration
 	}
 	type start struct {
 		simulation.Case
@@ -60,7 +51,7 @@ func (s *search) run() *tally {
 		cpu time.Duration
 	}
 	var running []start
-	t, results := &tally{reached: new(simulation.Stats).Reached()}, make(chan result, s.workers)
+	t, results := newTally(), make(chan result, s.workers)
 	began, reported, cpuBefore := time.Now(), time.Now(), cpuTime()
 	clock := time.NewTicker(100 * time.Millisecond)
 	defer clock.Stop()
@@ -71,14 +62,16 @@ func (s *search) run() *tally {
 				s.begun(c.Seed)
 			}
 			go func() {
+				began := time.Now()
 				stats, err := s.sim(c)
-				results <- result{failure{c, err}, stats}
+				results <- result{failure{c, err}, stats, time.Since(began)}
 			}()
 		}
 		select {
 		case r := <-results:
 			running = slices.DeleteFunc(running, func(s start) bool { return s.Seed == r.Seed })
-			if t.add(r.stats); r.err != nil {
+			t.add(r.Case, r.stats, r.took)
+			if r.err != nil {
 				s.failed(t, r.failure)
 			}
 		case <-clock.C:
@@ -114,30 +107,4 @@ func cpuTime() time.Duration {
 	var u syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // it fails only for wrong arguments
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
-func (t *tally) add(stats simulation.Stats) {
-	t.seeds++
-	t.answered = append(t.answered, stats.Answered)
-	for i, e := range stats.Reached() {
-		t.reached[i].Count += min(e.Count, 1)
-	}
-}
-
-// print lists the events, the rarest last, and returns those that no seed has reached.
-func (t *tally) print(out io.Writer) (missed []string) {
-	if t.seeds == 0 {
-		fmt.Fprintln(out, "no seed has ended")
-		return nil
-	}
-	fmt.Fprintf(out, "\n%7s  %s\n", "seeds", "event")
-	for _, e := range slices.SortedStableFunc(slices.Values(t.reached), func(a, b simulation.Event) int { return b.Count - a.Count }) {
-		if fmt.Fprintf(out, "%7d  %s\n", e.Count, e.Name); e.Count == 0 {
-			missed = append(missed, e.Name)
-		}
-	}
-	slices.Sort(t.answered)
-	fmt.Fprintf(out, "\n%d seeds in %v of CPU time, %d failed; a median of %d answered requests\n",
-		t.seeds, t.cpu.Round(time.Second), len(t.failures), t.answered[t.seeds/2])
-	return missed
 }
