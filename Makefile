@@ -160,8 +160,8 @@ race-cluster: ## concurrent clients of three nodes, during splits and leader tra
 	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) -run '^TestConcurrentHistories$$' $(TESTFLAGS) ./tests/integration
 
 .PHONY: test-invariants
-test-invariants: ## a few seeds of the simulation, as with INVARIANTS=1
-	.ci/invariants -c 'go run ./tests/simulation/explore -from 1 -count 4 -with thresholds,fills,large-values,scrubs -without outage,divergence,derived-damage'
+test-invariants: explorer ## some seeds of the simulation in the build of `make sim`
+	bin/explore -from 1 -count 30 -without outage >bin/explore.log || { cat bin/explore.log; exit 1; }
 
 ##@ Long suites
 
@@ -181,9 +181,14 @@ compat-bulk: build ## stores of 100,000 keys and more beside a real etcd: fresh 
 	HAWSER_BINARY=$(CURDIR)/bin/hawser $(if $(BULK_SEEDS),HAWSER_BULK_SEEDS=$(BULK_SEEDS),HAWSER_BULK_TIME=$(BULK_TIME)) \
 		go test -count=1 -vet=off -v -timeout 0 -run '^TestLargeStores$$' $(TESTFLAGS) ./tests/compat/bulk
 
+# It has the checks of all shortcuts, and the small constants of tests/mutants/thresholds.go.
+.PHONY: explorer
+explorer:
+	go run ./tests/mutants -explorer bin/explore
+
 .PHONY: sim
-sim: ## fresh seeds of the simulation for SIM_TIME, or SIM_SEEDS of them; shrinks a failure (SIMFLAGS=-h)
-	go run ./tests/simulation/explore $(if $(SIM_SEEDS),-count $(SIM_SEEDS),-time $(SIM_TIME)) $(SIMFLAGS)
+sim: explorer ## fresh seeds of the simulation for SIM_TIME, or SIM_SEEDS of them; shrinks a failure (SIMFLAGS=-h)
+	bin/explore $(if $(SIM_SEEDS),-count $(SIM_SEEDS),-time $(SIM_TIME)) $(SIMFLAGS)
 
 .PHONY: sim-long
 sim-long: ## the simulation's part of test-long

@@ -72,7 +72,7 @@ var availabilityMutants = []mutant{
 	{
 		name: "nudges-back-off", rule: "promise 1",
 		change: "The nudges that move a feed to the majority back off to a minute.",
-		edits:  []edit{{"proxy/watch/nudge.go", "maxPatience = 1", "maxPatience = 6"}},
+		edits:  []edit{{"proxy/watch/nudge.go", "min(p.nudges, maxPatience)", "min(p.nudges, 6*maxPatience)"}},
 	},
 	{
 		name: "deletion-holds-watcher", rule: "promise 1",

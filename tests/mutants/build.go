@@ -30,21 +30,35 @@ func newWorkshop(ctx context.Context, root, dir string, mutants []mutant) (w wor
 			return w, err
 		}
 	}
-	if w.overlay, err = writeOverlay(s.files(), root, dir); err == nil {
-		w.binary, err = w.build(ctx, "", w.overlay)
+	if w.overlay, err = writeOverlay(s.files(), root, dir); err != nil {
+		return w, err
 	}
-	return w, err
+	w.binary = filepath.Join(dir, "explore")
+	return w, buildExplorer(ctx, root, s.files(), w.binary)
 }
 
-// build builds the explorer into a directory of that name, and returns its path.
-func (w workshop) build(ctx context.Context, name, overlay string) (string, error) {
-	binary := filepath.Join(w.dir, name, "explore")
-	cmd := exec.CommandContext(ctx, "go", "build", "-overlay="+overlay, "-ldflags=-s -w", "-o", binary, "./tests/simulation/explore")
-	cmd.Dir, cmd.Env = w.root, append(os.Environ(), "GOGC=400") // the compiler collects less garbage
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build: %w\n%s", err, out)
+// buildExplorer builds the explorer of the module at root with some changed files, small constants, and the
+// checks of all shortcuts.
+func buildExplorer(ctx context.Context, root string, changed map[string]string, binary string) error {
+	dir, err := os.MkdirTemp("", "hawser-explorer-")
+	if err != nil {
+		return err
 	}
-	return binary, nil
+	defer os.RemoveAll(dir)
+	files, err := withSmallConstants(changed, root)
+	if err != nil {
+		return err
+	}
+	overlay, err := writeOverlay(files, root, dir)
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "go", "build", "-tags=hawser_invariants", "-overlay="+overlay, "-o", binary, "./tests/simulation/explore")
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "GOGC=400") // the compiler collects less garbage
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("go build: %w\n%s", err, out)
+	}
+	return nil
 }
 
 // judge hunts a mutant, after a build of its own if the schema lacks it.
@@ -53,9 +67,13 @@ func (w workshop) judge(ctx context.Context, m mutant, budget time.Duration) res
 	if !w.shared[m.name] {
 		dir := filepath.Join(w.dir, m.name)
 		defer os.RemoveAll(dir)
-		var err error
-		if overlay, err = m.writeOverlay(w.root, dir); err == nil && m.test == nil {
-			binary, err = w.build(ctx, m.name, overlay)
+		files, err := m.apply(w.root)
+		if err == nil {
+			overlay, err = writeOverlay(files, w.root, dir)
+		}
+		if err == nil && m.test == nil {
+			binary = filepath.Join(dir, "explore")
+			err = buildExplorer(ctx, w.root, files, binary)
 		}
 		if err != nil {
 			return result{mutant: m, err: err}

@@ -36,6 +36,14 @@ var depositMutants = []mutant{
 		edits:  []edit{{"proxy/router/deposits.go", "feature.Deposits.In(", "feature.Delegation.In("}},
 	},
 	{
+		name: "span-deletion-deposited", rule: "R7",
+		change: "Effects with a span deletion are deposited too, so a replica that applies them in one batch with earlier writes miscounts.",
+		edits: []edit{
+			{"proxy/router/deposits.go", "mvcc.MayHaveSpan(p.Effects):", "false && mvcc.MayHaveSpan(p.Effects):"},
+			{"range/replica/deposits.go", "return e.IsSpan() || !span.Contains(e.Key) })", "return !holdsEffect(span, &e) })"},
+		},
+	},
+	{
 		name: "sent-commit-rejected", rule: "R7",
 		change: "A transaction is rejected at its deadline although its commit has been sent.",
 		edits:  []edit{{"proxy/router/deadline.go", "if !o.cancelBeforeCommit() {", "if o.cancelBeforeCommit(); false {"}},

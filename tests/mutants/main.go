@@ -33,6 +33,7 @@ func run() error {
 	jobs := flag.Int("jobs", runtime.GOMAXPROCS(0), "number of mutants that run at once")
 	with := flag.String("with", "", "`features` that every world has, as for the explorer")
 	overlay := flag.String("overlay", "", "only write the overlay of the mutant with this `name`, and print its path")
+	explorer := flag.String("explorer", "", "only build the explorer, without a mutant, into this `file`")
 	sampled := flag.Bool("sample", false, "run only the sample of the release check")
 	flag.Parse()
 	if flag.NArg() > 0 || *budget <= 0 || *jobs <= 0 {
@@ -43,6 +44,13 @@ func run() error {
 		return fmt.Errorf("find the module's root: %w", err)
 	}
 	root := strings.TrimSpace(string(out))
+	if *explorer != "" {
+		binary, err := filepath.Abs(*explorer)
+		if err != nil {
+			return err
+		}
+		return buildExplorer(context.Background(), root, nil, binary)
+	}
 	if *overlay != "" {
 		*pattern = "^" + regexp.QuoteMeta(*overlay) + "$"
 	}

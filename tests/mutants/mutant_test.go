@@ -103,3 +103,18 @@ func TestOverlayHasAllEditsOfAFile(t *testing.T) {
 		t.Errorf("the replacement is %q: %v", content, err)
 	}
 }
+
+func TestSmallConstantsApply(t *testing.T) {
+	const file, mutation = "range/raftlog/long.go", "// a mutant's change\n"
+	shipped, err := os.ReadFile(filepath.Join("../..", file))
+	if err != nil {
+		t.Fatal(err)
+	}
+	files, err := withSmallConstants(map[string]string{file: string(shipped) + mutation}, "../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if text := files[file]; !strings.Contains(text, "maxPointDeletes = 8\n") || !strings.HasSuffix(text, mutation) {
+		t.Errorf("%s lacks the small constant or the mutation:\n%s", file, text)
+	}
+}

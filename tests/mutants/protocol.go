@@ -147,4 +147,9 @@ var protocolMutants = []mutant{
 		change: "A new sequencer raises the bound of a read-only cluster.",
 		edits:  []edit{{"placement/sequencer/follow.go", "return f.readOnly() || f.s.cfg.KeepFirstRevision", "return f.s.cfg.KeepFirstRevision"}},
 	},
+	{
+		name: "handover-skips-sync", rule: "R4",
+		change: "A worker that adopts a range does not sync, so the range takes its last appends for durable.",
+		edits:  []edit{{"range/store/handover.go", "r.sync = true", ""}},
+	},
 }
