@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -62,7 +63,16 @@ type Op struct {
 }
 
 // ordered reports whether the request was answered with a revision that respects real time (I3).
-func (o *Op) ordered() bool { return o.Outcome == OK && !o.Range.GetSerializable() }
+func (o *Op) ordered() bool { return o.Outcome == OK && !o.serializable() }
+
+// serializable reports whether the request is a serializable range, or a transaction of nothing but such ranges.
+func (o *Op) serializable() bool {
+	if o.Txn == nil {
+		return o.Range.GetSerializable()
+	}
+	ops := slices.Concat(o.Txn.Success, o.Txn.Failure)
+	return len(ops) > 0 && !slices.ContainsFunc(ops, func(op *pb.RequestOp) bool { return !op.GetRequestRange().GetSerializable() })
+}
 
 // header returns the revision in the answer's header.
 func (o *Op) header() int64 {

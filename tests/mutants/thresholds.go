@@ -51,6 +51,7 @@ var smallConstants = map[string]map[string]string{
 	"range/remote/feeds.go":            {"feedChunkBytes": "512", "feedChunkRows": "16", "maxBacklogBytes": "2 << 10"},
 	"range/remote/server.go":           {"maxLeaseKeys": "4"},
 	"range/replica/conflicts.go":       {"minSortedSpans, maxSortedRequests": "3, 2"},
+	"range/snapshot/index.go":          {"batchBytes": "256"},
 	"range/replica/work.go":            {"maxTurnBytes": "128 << 10"},
 }
 
@@ -67,9 +68,9 @@ func withSmallConstants(changed map[string]string, root string) (map[string]stri
 			files[file] = string(content)
 		}
 		for name, value := range values {
-			declaration := regexp.MustCompile(`(?m)^((?:\t|const )` + name + ` += )[0-9][0-9_ <,]*`)
-			if n := len(declaration.FindAllString(files[file], -1)); n != 1 {
-				return nil, fmt.Errorf("%s declares the constant %s %d times; update smallConstants", file, name, n)
+			declaration := regexp.MustCompile(`(?m)^((?:\t|\t?const )` + name + ` += )[0-9][0-9_ <,]*`)
+			if !declaration.MatchString(files[file]) {
+				return nil, fmt.Errorf("%s does not declare the constant %s; update smallConstants", file, name)
 			}
 			files[file] = declaration.ReplaceAllString(files[file], "${1}"+value)
 		}

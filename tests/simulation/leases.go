@@ -20,6 +20,8 @@ import (
 type leases struct {
 	last  int64
 	known []*simLease
+	// lasting are leases without keys that outlast the run, unless a client revokes them.
+	lasting []int64
 	// attached are the keys that have a lease, as the truth has them.
 	attached map[string]int64
 	// seen is when the truth told of the revisions that deleted leased keys.
@@ -70,6 +72,10 @@ func (c *simClient) lease() {
 	w := c.w
 	n := w.pickServer()
 	if n == nil {
+		return
+	}
+	if w.opt.mix.lastingLeases && w.rng.IntN(3) == 0 {
+		w.leases.useLasting(n)
 		return
 	}
 	l, asked, life := w.living(), w.time.now, n.life
@@ -123,6 +129,24 @@ func (c *simClient) lease() {
 			answered()
 			l.over = l.over || n.life == life && (err == nil || errors.Is(err, mvcc.ErrLeaseNotFound))
 		})
+	}
+}
+
+// useLasting grants a few leases with TTLs of minutes, or revokes one. Short leases must expire among them.
+func (l *leases) useLasting(n *simNode) {
+	rng := n.w.rng
+	if len(l.lasting) > 0 && rng.IntN(3) > 0 {
+		i := rng.IntN(len(l.lasting))
+		answered := n.asks()
+		n.front().Router.Leasing().StartRevoke(placementpb.Unchecked, l.lasting[i], func(f func()) { f() }, func(error) { answered() })
+		l.lasting = slices.Delete(l.lasting, i, i+1)
+		return
+	}
+	for range 4 {
+		l.last++
+		l.lasting = append(l.lasting, l.last)
+		answered := n.asks()
+		n.front().Client.GrantLease(l.last, 600+rng.Int64N(600), func(*placementpb.LeaseAnswer, error) { answered() })
 	}
 }
 

@@ -58,7 +58,8 @@ func (p Plant) world(seed uint64) Options {
 	o := plain(seed)
 	switch {
 	case !p.ofSeveral():
-		o = Case{Seed: seed, Only: true, With: []Feature{singleNode, splits, crashes}}.options()
+		o = Case{Seed: seed, Only: true, With: []Feature{singleNode, splits, crashes, longRun}}.options()
+		o.mix = evenMix
 		o.Steps, o.Answers, o.Clients, o.Keys, o.Faults = 3000, 0, 5, keyCount, seed%4 != 0
 	case p.ofMerges(): // No crashes, so that many merges complete. Two nodes live on feeds.
 		o = plain(4*seed, merges, leaseUse)

@@ -18,6 +18,7 @@ const (
 	txnKind
 	spanDeleteKind
 	spanTxnKind
+	readTxnKind
 	requestKinds
 )
 
@@ -37,6 +38,8 @@ type requestMix struct {
 	keptRevisions int64
 	// longestTTL bounds the leases of the clients, in seconds.
 	longestTTL int64
+	// lastingLeases adds leases that outlast the run.
+	lastingLeases bool
 }
 
 // evenMix is the mix of a world that has not drawn one.
@@ -51,6 +54,7 @@ func drawMix(c Case) requestMix {
 			txnKind:        oneOf(c, "transactions", 2, 15, 32, 60),
 			spanDeleteKind: oneOf(c, "span deletes", 0, 0, 2, 10),
 			spanTxnKind:    oneOf(c, "span transactions", 0, 0, 2, 10),
+			readTxnKind:    oneOf(c, "read transactions", 0, 4, 15),
 		},
 		edgePercent:      oneOf(c, "edges", 0, 30, 60, 90),
 		watches:          oneOf(c, "watches", 1, 2, 4),
@@ -58,6 +62,7 @@ func drawMix(c Case) requestMix {
 		extraMerges:      oneOf(c, "merge rate", 0, 4, 10),
 		leaseOdds:        oneOf(c, "leased puts", 2, 3, 10),
 		keptRevisions:    oneOf[int64](c, "kept revisions", 1, 3, 10, 10),
+		lastingLeases:    oneOf(c, "lasting leases", false, true),
 		longestTTL:       oneOf[int64](c, "longest TTL", 1, 2, 2, leaseTTL),
 	}
 }
@@ -95,6 +100,8 @@ func (c *simClient) requestOf(kind requestKind) {
 		op.Delete = c.spanDelete()
 	case spanTxnKind:
 		op.Txn = c.spanTxn()
+	case readTxnKind:
+		op.Txn = c.readTxn()
 	default:
 		op.Txn = c.requests.Txn()
 	}
@@ -112,6 +119,19 @@ func (c *simClient) rangeRequest() *pb.RangeRequest {
 	}
 	r.Serializable = rng.IntN(5) == 0 && (!c.w.opt.PartialCuts || rng.IntN(20) == 0)
 	return r
+}
+
+// readTxn reads several keys or spans at one revision. Half of such transactions are serializable.
+func (c *simClient) readTxn() *pb.TxnRequest {
+	rng := c.w.rng
+	serializable := rng.IntN(2) == 0 && (!c.w.opt.PartialCuts || rng.IntN(20) == 0)
+	txn := &pb.TxnRequest{}
+	for range 2 + rng.IntN(2) {
+		r := c.requests.Range()
+		r.Serializable = serializable
+		txn.Success = append(txn.Success, rangeRequest(r))
+	}
+	return txn
 }
 
 func (c *simClient) spanDelete() *pb.DeleteRangeRequest {
