@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -91,6 +92,11 @@ func TestWaitersAndReadersCarryOnAcrossTwoMoves(t *testing.T) {
 			r.watching(c, "marker")
 			a.restart()
 			c.SetEndpoints(a.root.Endpoints()...)
+
+			// The open stream stays until the move ends it. Its successor must not fetch a token here and show it to the
+			// next cluster, which would reject it as etcd does.
+			r.watching(c, "second marker")
+			c.SetEndpoints("http://" + ports.Loopback(t))
 
 			var there *clientv3.Client
 			moveOn(r, a, func(endpoint string) {
