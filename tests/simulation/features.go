@@ -117,7 +117,7 @@ var featureRules = []featureRule{
 	{feature: twins, percent: 1.5, layout: true, needs: []Feature{joins}},
 	{feature: spareNodes, percent: 40, layout: true},
 	{feature: noSpares, percent: 100, layout: true, excludes: []Feature{spareNodes}},
-	{feature: scatter, percent: 40, layout: true, needs: []Feature{spareNodes}, excludes: []Feature{joins, wipes}},
+	{feature: scatter, percent: 50, layout: true, needs: []Feature{spareNodes}, excludes: []Feature{joins, wipes}},
 	{feature: proxies, percent: 35, layout: true},
 
 	{feature: longRun, percent: 1, long: true, local: true},
@@ -196,7 +196,7 @@ var featureRules = []featureRule{
 	{feature: silentStreams, percent: 40, fault: true},
 	{feature: deposals, percent: 40, fault: true},
 	{feature: lateCommits, percent: 30, fault: true},
-	{feature: stragglers, percent: 40, fault: true},
+	{feature: stragglers, percent: 60, fault: true},
 }
 
 // IsLong reports whether a world with these features is one of the few that take seconds of CPU time.

@@ -64,6 +64,7 @@ func newVisitor(w *world) *visitor {
 	v := &visitor{c: w.addClient(), node: w.nodes[len(w.nodes)-1], narrow: w.rng.IntN(2) == 0}
 	w.repeat(visitPause, v.next)
 	w.repeat(visitPause/10, v.write)
+	w.repeat(time.Second, w.disturbLargeCluster)
 	return v
 }
 
@@ -127,5 +128,18 @@ func (v *visitor) leave() {
 			wt.disconnect()
 		}
 		wt.over = true
+	}
+}
+
+// disturbLargeCluster loads the sequencer, or gives a member outside the meta group a straggler. Few worlds have
+// such members, and neither stops the clients, so these come on top of the faults that the world has earned.
+func (w *world) disturbLargeCluster() {
+	outsider := w.nodes[placementpb.MaxMetaVoters+w.rng.IntN(w.opt.Nodes-placementpb.MaxMetaVoters)]
+	switch {
+	case w.rng.IntN(3) == 0:
+		w.loadSequencer()
+		w.restsUntil = max(w.restsUntil, w.time.now+w.upTo(3*electionTimeout))
+	case w.opt.Faults && w.opt.FaultWeights[stragglers] > 0 && outsider.up():
+		outsider.straggle()
 	}
 }
