@@ -112,7 +112,8 @@ func (p *prober) begin() {
 }
 
 // request waits for an operation to succeed, and then calls then, if it is not nil. It repeats one that
-// an overloaded server rejects, or that may have met a leader which was cut off.
+// an overloaded server rejects, that may have met a leader which was cut off, or that the router rejects
+// as too late while a slow node leads.
 func (p *prober) request(what string, next func() *history.Op, then func(*history.Op)) {
 	w, c := p.o.w, p.client
 	var op *history.Op
@@ -129,6 +130,9 @@ func (p *prober) request(what string, next func() *history.Op, then func(*histor
 		case c.op == op:
 			return false
 		case op.Outcome == history.Refused && w.opt.Memory > 0, op.Outcome == history.Unknown && c.began < p.o.began+outageSettled:
+			op, again = nil, w.time.now+tickInterval
+			return false
+		case p.o.live.slowLeader && op.Outcome == history.Refused && strings.Contains(op.Err, "too little time is left"):
 			op, again = nil, w.time.now+tickInterval
 			return false
 		case strings.Contains(op.Err, prefixquota.ErrFull.Error()): // an answer, too
