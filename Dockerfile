@@ -9,7 +9,7 @@ COPY . .
 RUN .ci/binary ${TARGETOS:-linux}/${TARGETARCH:-$(go env GOARCH)} /out/hawser \
  && mkdir -p /out/data /out/root/usr/local/bin && mkdir -m 1777 /out/root/tmp \
  && ln -s ../../bin/hawser /out/root/usr/local/bin/etcd \
- && CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -C tests/etcd -trimpath -ldflags '-s -w' \
+ && CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -C tests/support/etcd -trimpath -ldflags '-s -w' \
       -o /out/root/usr/local/bin/etcdctl go.etcd.io/etcd/etcdctl/v3
 
 FROM scratch

@@ -52,7 +52,7 @@ ifeq ($(INVARIANTS),1)
 SHELL := $(CURDIR)/.ci/invariants
 endif
 
-UI_TEST := cd tests/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHOTS=$(CURDIR)/bin/screenshots go test -count=1 -vet=off
+UI_TEST := cd tests/e2e/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHOTS=$(CURDIR)/bin/screenshots go test -count=1 -vet=off
 
 .DEFAULT_GOAL := help
 
@@ -88,7 +88,7 @@ cluster: build ## build and start a cluster of NODES nodes on this machine, data
 
 .PHONY: etcdctl
 etcdctl: ## build bin/etcdctl, the client of etcd 3.7.3
-	cd tests/etcd && go build -o $(CURDIR)/bin/etcdctl go.etcd.io/etcd/etcdctl/v3
+	cd tests/support/etcd && go build -o $(CURDIR)/bin/etcdctl go.etcd.io/etcd/etcdctl/v3
 
 ##@ Tests
 
@@ -105,7 +105,7 @@ test-servers: build
 # -vet=off: `make lint` runs all of vet, which must first analyse every dependency.
 SUITE_FLAGS = -count=1 -vet=off -p 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 # go test starts packages in the order given, and these take longest.
-SLOWEST := $(addprefix ./tests/,simulation integration crash compat backup)
+SLOWEST := $(addprefix ./tests/,simulation integration e2e/crash compat e2e/backup)
 
 # What `make test` takes from the suites: two seeds, each run twice, and a dozen tests of real clusters.
 SAMPLE := SeedReplaysExactly ThreeNodesAreOneEtcd NodesWithoutReplicasServeAll DeadMemberIsReplaced MoveLeader StandaloneProxy \
@@ -152,7 +152,7 @@ CONCURRENT_MVCC_TEST := TestListsOverLongHistoriesEqualTheModel
 .PHONY: race-concurrent
 race-concurrent: ## race-unit without the slow packages that start no goroutine
 	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) -skip '$(RACE_SKIP)' $(TESTFLAGS) \
-		$(filter-out $(SEQUENTIAL) $(MODULE)/mvcc,$(UNIT_TESTS)) ./tests/bubble
+		$(filter-out $(SEQUENTIAL) $(MODULE)/mvcc,$(UNIT_TESTS)) ./tests/support/bubble
 	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) -run '^$(CONCURRENT_MVCC_TEST)$$' $(TESTFLAGS) ./mvcc
 
 .PHONY: race-cluster
@@ -201,7 +201,7 @@ sim-cover: ## the simulation's statement coverage of the serving packages
 .PHONY: crash
 crash: build ## bin/hawser killed CRASH_KILLS times under load, and CRASH_FAULTS faults of a cluster, on a real disk
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_CRASH_KILLS=$(CRASH_KILLS) HAWSER_CRASH_FAULTS=$(CRASH_FAULTS) HAWSER_CRASH_KEYS=$(CRASH_KEYS) \
-		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/crash/...
+		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/e2e/crash/...
 
 .PHONY: test-costs
 test-costs: ## how the cost of each operation grows with the store, in an instrumented build
@@ -222,17 +222,17 @@ RELEASES := 904331f 23f513a 740263f 483ed28 e0529a7 05564a2 2975f40
 .PHONY: upgrade
 upgrade: build $(RELEASES:%=bin/releases/%/hawser) ## rolling upgrade from earlier releases, and rollback, under load
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
-		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/upgrade/...
+		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/e2e/upgrade/...
 
 .PHONY: upgrade-latest
 upgrade-latest: build bin/releases/$(lastword $(RELEASES))/hawser ## one rolling upgrade of three nodes from the latest release
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
-		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) -run '^TestRollingUpgrade$$/^$(lastword $(RELEASES))-3$$' $(TESTFLAGS) ./tests/upgrade
+		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) -run '^TestRollingUpgrade$$/^$(lastword $(RELEASES))-3$$' $(TESTFLAGS) ./tests/e2e/upgrade
 
 .PHONY: many-members
 many-members: build bin/releases/483ed28/hawser ## under load: grow to thirty members, kill two and shrink; upgrade and roll back twelve; 100,000 watchers (needs iproute2)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases HAWSER_MANY_MEMBERS=1 \
-		go test -count=1 -v -p 1 -timeout $(LONG_TIMEOUT) -run '^Test(ThirtyMembers|ThirtyStarved|TwelveMembers|ManyWatchers)' $(TESTFLAGS) ./tests/bench/{kube,traffic} ./tests/upgrade ./tests/crash
+		go test -count=1 -v -p 1 -timeout $(LONG_TIMEOUT) -run '^Test(ThirtyMembers|ThirtyStarved|TwelveMembers|ManyWatchers)' $(TESTFLAGS) ./tests/bench/{kube,traffic} ./tests/e2e/upgrade ./tests/e2e/crash
 
 REQUIRE_RELEASE = git cat-file -e '$*^{commit}' 2>/dev/null || { \
 	echo "Release $* is not in this checkout's history. Use a full clone, or run 'git fetch --unshallow'." >&2; exit 1; }
@@ -249,8 +249,8 @@ bin/releases/%/hawser:
 .PHONY: limits
 limits: build ## the limit tests at full size and on three nodes
 	.ci/limits $(TESTFLAGS)
-	HAWSER_BINARY=$(CURDIR)/bin/hawser go test -count=1 -v -timeout $(TEST_TIMEOUT) -run ListsLarger $(TESTFLAGS) ./tests/clients
-	HAWSER_BACKUP_DELETES=1000000 go test -count=1 -timeout $(LONG_TIMEOUT) -run ManyDeletes $(TESTFLAGS) ./tests/backup
+	HAWSER_BINARY=$(CURDIR)/bin/hawser go test -count=1 -v -timeout $(TEST_TIMEOUT) -run ListsLarger $(TESTFLAGS) ./tests/ecosystem/clients
+	HAWSER_BACKUP_DELETES=1000000 go test -count=1 -timeout $(LONG_TIMEOUT) -run ManyDeletes $(TESTFLAGS) ./tests/e2e/backup
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME each
@@ -261,8 +261,8 @@ fuzz: ## every fuzz target for FUZZTIME each
 # The first run downloads Kubernetes and compiles it, which takes some minutes.
 .PHONY: kube
 kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, then three
-	go build -o bin/delay ./tests/delay/delay
-	cd tests/kube && for members in 1 3; do \
+	go build -o bin/delay ./tests/support/delay/delay
+	cd tests/ecosystem/kube && for members in 1 3; do \
 		HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_KUBE_DELAY=$(CURDIR)/bin/delay HAWSER_KUBE_MEMBERS=$$members \
 			go test -count=1 -p 1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(KUBE_TESTS) || exit 1; done
 
@@ -272,7 +272,7 @@ kube-migration: build ## a kube-apiserver's data from etcd to three nodes and ba
 
 .PHONY: follow follow-old-etcd
 follow: ## all tests of following and promotion: also lost nodes, a cut link, and 100,000 leases 50 ms away
-	HAWSER_FOLLOW_LONG=1 go test -count=1 -v -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/follow/...
+	HAWSER_FOLLOW_LONG=1 go test -count=1 -v -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/e2e/follow/...
 
 follow-old-etcd: ## the same with etcd 3.4 from conda-forge as the source (HAWSER_SOURCE_ETCD names another binary)
 	.ci/old-etcd -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
@@ -290,22 +290,22 @@ POSTGRES_BIN ?= $(lastword $(wildcard /usr/lib/postgresql/*/bin))
 .PHONY: patroni
 patroni: build ## Patroni moves from etcd into a tenant (Debian: patroni, python3-etcd and postgresql)
 	@command -v patroni >/dev/null && test -x "$(POSTGRES_BIN)/postgres" || { echo "put patroni in PATH, and PostgreSQL's directory in POSTGRES_BIN" >&2; exit 1; }
-	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_POSTGRES_BIN=$(POSTGRES_BIN) go test -count=1 -v -run '^TestPatroni' -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/backup
+	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_POSTGRES_BIN=$(POSTGRES_BIN) go test -count=1 -v -run '^TestPatroni' -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/e2e/backup
 
 .PHONY: tenant-moves
 tenant-moves: build ## a tenant moves between two shared clusters; the guides' commands; twenty etcds move in, untimed
-	HAWSER_BINARY=$(CURDIR)/bin/hawser go test -count=1 -v -run '^Test(TenantMovesBetweenSharedClusters|Guides)$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/backup ./tests/manual
+	HAWSER_BINARY=$(CURDIR)/bin/hawser go test -count=1 -v -run '^Test(TenantMovesBetweenSharedClusters|Guides)$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/e2e/backup ./tests/e2e/manual
 	go run ./tests/bench/tenants -parts moves -period 2s -max-slowdown 0
 
 .PHONY: seaweedfs
 seaweedfs: build ## a SeaweedFS filer lists and renames 1,000 files on a node with 256 MiB (HAWSER_WEED names the binary)
 	weed=$$(.ci/program HAWSER_WEED weed 'seaweedfs>=4.18') && HAWSER_WEED=$$weed HAWSER_BINARY=$(CURDIR)/bin/hawser \
-		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestSeaweedFS$$' $(TESTFLAGS) ./tests/clients
+		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestSeaweedFS$$' $(TESTFLAGS) ./tests/ecosystem/clients
 
 .PHONY: coredns
 coredns: build ## CoreDNS serves records from three members, which are killed in turn (HAWSER_COREDNS names the binary)
 	coredns=$$(.ci/program HAWSER_COREDNS coredns coredns) && HAWSER_COREDNS=$$coredns HAWSER_BINARY=$(CURDIR)/bin/hawser \
-		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestCoreDNS$$' $(TESTFLAGS) ./tests/clients
+		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestCoreDNS$$' $(TESTFLAGS) ./tests/ecosystem/clients
 
 # Debian's Python, which has Debian's modules.
 PYTHON ?= /usr/bin/python3
@@ -314,14 +314,14 @@ PYTHON ?= /usr/bin/python3
 python-clients: build ## etcd3gw and python-etcd3 watch concurrent writers (Debian: python3-etcd3gw and python3-etcd3)
 	@$(PYTHON) -c 'import etcd3, etcd3gw' || { echo "run .ci/debian python3-etcd3gw python3-etcd3, or name another Python in PYTHON" >&2; exit 1; }
 	HAWSER_PYTHON=$$(command -v $(PYTHON)) HAWSER_BINARY=$(CURDIR)/bin/hawser \
-		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestPython' $(TESTFLAGS) ./tests/clients
+		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestPython' $(TESTFLAGS) ./tests/ecosystem/clients
 
 .PHONY: reverse-proxies
 reverse-proxies: build ## Traefik and HAProxy in front of a client port (HAWSER_TRAEFIK and HAWSER_HAPROXY name the binaries)
 	traefik=$$(.ci/program HAWSER_TRAEFIK traefik traefik) && \
 		{ haproxy=$${HAWSER_HAPROXY:-$$(PATH=$$PATH:/usr/sbin; command -v haproxy)} || { echo "run .ci/debian haproxy, or set HAWSER_HAPROXY" >&2; exit 1; }; } && \
 		HAWSER_TRAEFIK=$$traefik HAWSER_HAPROXY=$$haproxy HAWSER_BINARY=$(CURDIR)/bin/hawser \
-		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestBehind' $(TESTFLAGS) ./tests/clients
+		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestBehind' $(TESTFLAGS) ./tests/ecosystem/clients
 
 .PHONY: s3
 s3: build ## backups in a real object store, SeaweedFS on loopback (HAWSER_WEED names the binary)
@@ -349,8 +349,8 @@ kube-tenants: ## three kube-apiservers as tenants of one store, each compacting 
 
 .PHONY: kube-churn
 kube-churn: build ## Kubernetes' storage tests through `hawser proxy`, while the ranges of four nodes split, move and merge
-	go build -o bin/ ./tests/churn/churn ./tests/delay/delay
-	cd tests/kube && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_KUBE_MEMBERS=4 HAWSER_KUBE_CHURN=$(CURDIR)/bin/churn \
+	go build -o bin/ ./tests/support/churn/churn ./tests/support/delay/delay
+	cd tests/ecosystem/kube && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_KUBE_MEMBERS=4 HAWSER_KUBE_CHURN=$(CURDIR)/bin/churn \
 		HAWSER_KUBE_DELAY=$(CURDIR)/bin/delay go test -count=1 -p 1 -timeout $(LONG_TIMEOUT) $(TESTFLAGS) $(KUBE_TESTS)
 
 ##@ Benchmarks
@@ -465,7 +465,7 @@ bench-snapshot: build ## snapshots and backups of 0.5 GB and 5 GB, on etcd and o
 
 .PHONY: failover
 failover: build ## how long clients wait when a member of a cluster fails: etcd and bin/hawser in turn
-	go run ./tests/failover $(BENCHFLAGS)
+	go run ./tests/bench/failover $(BENCHFLAGS)
 
 ##@ Checks and generated code
 
@@ -474,7 +474,7 @@ lint: $(TOOLS)/.lint ## go vet and staticcheck
 	go vet ./...
 	$(TOOLS)/staticcheck ./...
 	cd .ci/tools && go vet ./... && $(TOOLS)/staticcheck ./...
-	cd tests/ui && go vet ./... && $(TOOLS)/staticcheck ./...
+	cd tests/e2e/ui && go vet ./... && $(TOOLS)/staticcheck ./...
 
 .PHONY: fmt
 fmt: $(TOOLS)/.lint ## format the Go files (gofmt, goimports; our imports last)
@@ -525,10 +525,10 @@ guest-stages: bin/guest/disk.img $(GUEST_RELEASE)/dist/SHA256SUMS $(TOOLS)/umoci
 	helm=$$(.ci/program HAWSER_HELM helm kubernetes-helm) && apiserver=$$(.ci/program KUBE_APISERVER kube-apiserver kubernetes-server=1.34) && \
 		HAWSER_HELM=$$helm KUBE_APISERVER=$$apiserver HAWSER_GUEST=$(CURDIR)/bin/guest \
 		HAWSER_DIST=$(CURDIR)/dist HAWSER_RELEASE_DIST=$(CURDIR)/$(GUEST_RELEASE)/dist \
-		go test -count=1 -vet=off -v -timeout $(LONG_TIMEOUT) -skip '$(GUEST_SKIP)' $(TESTFLAGS) ./tests/guest
+		go test -count=1 -vet=off -v -timeout $(LONG_TIMEOUT) -skip '$(GUEST_SKIP)' $(TESTFLAGS) ./tests/packaging/guest
 
-bin/guest/disk.img: tests/guest/build
-	tests/guest/build $(@D)
+bin/guest/disk.img: tests/packaging/guest/build
+	tests/packaging/guest/build $(@D)
 
 # The release is packaged by its own Makefile, with this checkout's tools.
 $(GUEST_RELEASE)/dist/SHA256SUMS: | $(GUEST_RELEASE) $(DIST_TOOLS)
@@ -542,7 +542,7 @@ api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's
 # Suites that run side by side must not build or install the same file.
 .PHONY: release-programs
 release-programs: test-servers $(RELEASES:%=bin/releases/%/hawser)
-	go build -o bin/ ./tests/churn/churn ./tests/delay/delay
+	go build -o bin/ ./tests/support/churn/churn ./tests/support/delay/delay
 	.ci/program KUBE_APISERVER kube-apiserver kubernetes-server kube
 	.ci/program HAWSER_WEED weed 'seaweedfs>=4.18'
 

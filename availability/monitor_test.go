@@ -13,7 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // monitored is five nodes with monitors, and an election timeout of a second. Range 1 is on nodes 1 to 3.

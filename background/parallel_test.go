@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // lateRuntime resumes a parked task only when all other tasks have returned or are waiting.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/embed"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
 func TestChdir(t *testing.T) {

@@ -22,8 +22,8 @@ import (
 
 	"github.com/hawser-kv/hawser/embed"
 	"github.com/hawser-kv/hawser/embed/embedtest"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/ports"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/ports"
 )
 
 // failStart starts a changed copy of cfg, which must fail within limit.

@@ -17,9 +17,9 @@ import (
 
 	"github.com/hawser-kv/hawser/embed"
 	"github.com/hawser-kv/hawser/embed/embedtest"
-	"github.com/hawser-kv/hawser/tests/certificates"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/ports"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/ports"
 )
 
 // offering connects with an ALPN list, and returns the connection and what was negotiated. It speaks HTTP/2 if that

@@ -32,8 +32,8 @@ import (
 	"github.com/hawser-kv/hawser/embed"
 	"github.com/hawser-kv/hawser/embed/embedtest"
 	"github.com/hawser-kv/hawser/embed/internal/disk"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/ports"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/ports"
 )
 
 func onDisk(t *testing.T) *embed.Config { return &embed.Config{Dir: t.TempDir(), Logger: zap.NewNop()} }

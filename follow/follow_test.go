@@ -12,7 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/tests/wallclock"
+	"github.com/hawser-kv/hawser/tests/support/wallclock"
 )
 
 func TestLag(t *testing.T) {

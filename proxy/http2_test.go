@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
 // http2Client sends all its requests on one connection, as a reverse proxy does.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // etcd's client repeats an Unavailable read after 25 ms, and logs each attempt.

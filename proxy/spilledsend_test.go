@@ -15,7 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
 // hookedFile calls a function before each read.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 func TestSlowReaderKeepsMoreThanItsShareOnlyWhileNobodyWaits(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// etcd 3.6 does not start on a higher version. tests/backup shows that with $HAWSER_OLD_ETCD.
+// etcd 3.6 does not start on a higher version. tests/e2e/backup shows that with $HAWSER_OLD_ETCD.
 func TestWrittenStorageVersionSuitsEtcd36(t *testing.T) {
 	sample := sampleDatabase(t)
 	r, err := NewReader(bytes.NewReader(sample), int64(len(sample)))

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/backup/archive/memstore"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 func TestAgeIsRightSoonAfterTheDateJumps(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // readBundle returns the files of an archive. Profiles are decompressed.

@@ -19,7 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/tests/child"
+	"github.com/hawser-kv/hawser/tests/support/child"
 )
 
 // image is the OCI image of `make dist`, unpacked.

@@ -18,7 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/tests/child"
+	"github.com/hawser-kv/hawser/tests/support/child"
 )
 
 // artifact returns the one file of `make dist` that matches a pattern.

@@ -13,7 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 func TestAPrintedKeyIsReadBack(t *testing.T) {

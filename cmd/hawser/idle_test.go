@@ -16,9 +16,9 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/ports"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/ports"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 func TestRemovedMemberWithJoinIdlesAndRejoinsAtItsNextStart(t *testing.T) {

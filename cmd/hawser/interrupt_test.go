@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/bubble"
-	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
 // listenSilently serves a fakeAdmin whose calls never return, except for the listed ones. waiting is called for each.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
 // The range that holds a key is cut about log2(n) times by n boundaries, in whatever

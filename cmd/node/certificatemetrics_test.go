@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
-	"github.com/hawser-kv/hawser/tests/certificates"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
 func TestCertificateExpiryFollowsTheFiles(t *testing.T) {

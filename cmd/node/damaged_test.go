@@ -12,7 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/integrity"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
 // TestDamagedRangeHoldsUpACompaction: a range that is damaged before it has applied

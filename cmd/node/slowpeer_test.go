@@ -16,7 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
-	"github.com/hawser-kv/hawser/tests/certificates"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
 // Each of these questions has a connection of its own, so a handshake that is always cut off would never end.

@@ -23,8 +23,8 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/tests/bubble"
-	"github.com/hawser-kv/hawser/tests/certificates"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
 var anySecurePort = []url.URL{{Scheme: "https", Host: "127.0.0.1:0"}}

@@ -13,7 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/certificates"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
 func TestIdentifyOutlastsASlowHandshake(t *testing.T) {

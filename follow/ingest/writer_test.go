@@ -23,8 +23,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/keys"
-	"github.com/hawser-kv/hawser/tests/churn"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/churn"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // batchChanges makes revisions with more than so many changes large.

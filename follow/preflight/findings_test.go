@@ -9,7 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// tests/follow has the findings that a small real cluster can show.
+// tests/e2e/follow has the findings that a small real cluster can show.
 func TestFindings(t *testing.T) {
 	for name, c := range map[string]struct {
 		edit func(*Facts)

@@ -234,7 +234,7 @@ func TestARunKeepsTheHistoryOfItsSlowestKeys(t *testing.T) {
 	}
 }
 
-// An earlier release creates a key and leaves one of these rows. Its own are in tests/upgrade.
+// An earlier release creates a key and leaves one of these rows. Its own are in tests/e2e/upgrade.
 func TestRowsOfAnEarlierReleaseHaveAllKeysCounted(t *testing.T) {
 	for name, row := range map[string][2]string{
 		"a late change": {"late.\x00\x00\x00\x00\x00\x00\x00\x09", "\x01"},

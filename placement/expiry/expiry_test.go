@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 func TestLeasesAreRevokedTogetherOrApartAndNeverTwiceAtOnce(t *testing.T) {

@@ -25,7 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/tests/child"
+	"github.com/hawser-kv/hawser/tests/support/child"
 )
 
 // The cluster of BenchmarkHundredNodes. Node 0 is the sequencer's, and the first scaleVoters vote in

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/wallclock"
+	"github.com/hawser-kv/hawser/tests/support/wallclock"
 )
 
 func TestSettingTheClockNeitherEndsNorProlongsASimpleToken(t *testing.T) {

@@ -29,7 +29,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // feedNode is a node whose replicas apply what the test tells them to, and which serves

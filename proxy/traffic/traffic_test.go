@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/wallclock"
+	"github.com/hawser-kv/hawser/tests/support/wallclock"
 )
 
 // server is a sampler with a manual clock.

@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
 func TestBlockThatFailsAfterCheckExciseHalts(t *testing.T) {

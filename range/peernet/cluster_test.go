@@ -19,7 +19,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/hawser-kv/hawser/range/peernet/route"
-	"github.com/hawser-kv/hawser/tests/certificates"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
 
 const testElection = 200 * time.Millisecond

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/timing/patience"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {

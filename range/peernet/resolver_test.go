@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // answering is a Resolver that has no names for addresses.

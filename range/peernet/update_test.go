@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/hawser-kv/hawser/tests/silence"
+	"github.com/hawser-kv/hawser/tests/support/silence"
 )
 
 // Operators update a member's URLs first and restart it later. Time is virtual, because a pause of the

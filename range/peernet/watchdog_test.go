@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/bubble"
-	"github.com/hawser-kv/hawser/tests/silence"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/support/silence"
 )
 
 // promise is how soon a stream must flow again.

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/bubble"
-	"github.com/hawser-kv/hawser/tests/silence"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/support/silence"
 )
 
 // wire is one direction of a connection in memory, for the virtual time of package synctest.

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/range/peernet"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // A greeting that times out closes its connection, and the next one costs the slow peer a TLS handshake more.

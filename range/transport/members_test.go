@@ -7,7 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/tests/ports"
+	"github.com/hawser-kv/hawser/tests/support/ports"
 )
 
 func setPeers(t *testing.T, h *host, urls map[uint64][]string) {

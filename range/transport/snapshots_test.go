@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/tests/bubble"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/ports"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/ports"
 )
 
 // sink is what takes a snapshot in a test.

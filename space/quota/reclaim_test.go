@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // reclaiming returns a full quota of 100 bytes. A flush lowers its use to flushed, and Reclaim

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // slowEngine estimates no garbage.

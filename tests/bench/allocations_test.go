@@ -8,7 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // TestAllocationBudget bounds the allocations of a lone request to one node, with those of its client.

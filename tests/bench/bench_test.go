@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // Neighbours of the load are in different namespaces, and ranges end where a

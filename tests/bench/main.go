@@ -126,7 +126,7 @@ func parse(args []string) (*bench, error) {
 	flags.DurationVar(&o.TotalLimit, "limit", time.Hour, "ends the run")
 	flags.StringVar(&o.Dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk; what is made there is removed")
 	flags.StringVar(&o.Hawser, "hawser", filepath.Join("bin", "hawser"), "binary of hawser")
-	flags.StringVar(&o.Etcd, "etcd", "", "binary of etcd; built at the version of tests/etcd/go.mod if empty")
+	flags.StringVar(&o.Etcd, "etcd", "", "binary of etcd; built at the version of tests/support/etcd/go.mod if empty")
 	flags.StringVar(&o.Profiles, "profiles", "", "directory for CPU and allocation profiles of every work")
 	flags.DurationVar(&o.ProfileTime, "profile-time", 3*time.Second, "length of each profile, in whole seconds")
 	flags.StringVar(&o.JSON, "json", filepath.Join("bin", "bench.json"), "file for all figures; none if empty")

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // target is a server under test: etcd, or Hawser with a number of ranges.

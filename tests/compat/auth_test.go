@@ -25,8 +25,8 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 )
 
 // authPair is a real etcd and a Hawser that are asked the same as the same callers.

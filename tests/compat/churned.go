@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/churn"
-	"github.com/hawser-kv/hawser/tests/processes"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/churn"
+	"github.com/hawser-kv/hawser/tests/support/processes"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // churnedMembers leaves each range one node to move to.

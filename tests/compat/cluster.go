@@ -9,9 +9,9 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/etcdtools"
-	"github.com/hawser-kv/hawser/tests/processes"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/processes"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // EtcdCluster is several real etcds, of which clients know one.

@@ -8,7 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/embed"
 	"github.com/hawser-kv/hawser/embed/embedtest"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/ports"
+	"github.com/hawser-kv/hawser/tests/support/ports"
 )
 
 // Embedded is a server of package embed without a listener, called through its in-process client.

@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/embed"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/etcdtools"
-	"github.com/hawser-kv/hawser/tests/ports"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/ports"
 )
 
 // TestEmbeddedEqualsEtcd makes the comparisons through the in-process client of package embed.

@@ -18,8 +18,8 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/tests/child"
-	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/child"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 )
 
 // ctl runs the real etcdctl against one server.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 )
 
 // defaultsFile is the list with which cmd/config tests that a server accepts

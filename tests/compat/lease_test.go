@@ -18,7 +18,7 @@ import (
 
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
-	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
 // leaseSides starts a real etcd and the target with a few ranges.

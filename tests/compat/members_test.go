@@ -25,11 +25,11 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/etcdtools"
-	"github.com/hawser-kv/hawser/tests/ports"
-	"github.com/hawser-kv/hawser/tests/processes"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/ports"
+	"github.com/hawser-kv/hawser/tests/support/processes"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // memberCall is a call as gRPC and the gateway name it.

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
-	"github.com/hawser-kv/hawser/tests/certificates"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/etcdtools"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // TestTLS starts etcd and Hawser with the same certificates. etcdctl, and clients that are

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // peerName stands in for a member's DNS name. A new connection goes to the socket that the name

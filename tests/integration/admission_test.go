@@ -21,7 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admission"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // A stalled disk keeps the flood in place for as long as the test needs.

@@ -21,7 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proxy"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // auditTrail returns a summary of each record of an audit log, and the whole file.

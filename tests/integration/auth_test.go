@@ -22,8 +22,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // authNode is a node with authentication on: root may everything, u what permit says,

@@ -19,8 +19,8 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/testcluster"
-	"github.com/hawser-kv/hawser/tests/wallclock"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/wallclock"
 )
 
 // Each server has another clock. The last one is a proxy.

@@ -13,8 +13,8 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 func TestValuesAreCompressedFromClusterVersion3(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // A deposit that fails goes unnoticed by clients, so this test reads the log. Each member's

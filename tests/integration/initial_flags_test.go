@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 func TestMemberWithDataIgnoresInitialFlags(t *testing.T) {

@@ -27,11 +27,11 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/tests/certificates"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/delay"
-	"github.com/hawser-kv/hawser/tests/ports"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/delay"
+	"github.com/hawser-kv/hawser/tests/support/ports"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // podSet is nodes with one template of flags, whose --join lists the first three.

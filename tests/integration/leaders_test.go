@@ -11,7 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/placement/planner"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // TestLeadersEvenOut: after a start, when a node has died, and when it is back. Clients write

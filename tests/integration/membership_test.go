@@ -16,8 +16,8 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 func TestClusterGrowsToSevenAndShrinksToAJoinerWithoutClientErrors(t *testing.T) {

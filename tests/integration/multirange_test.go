@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/history"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/history"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // splitRun is a run in which the keyspace is split while clients act.

@@ -22,8 +22,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/electionpb"
 	"github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/space/budget"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // outcome checks the errors of calls: o.of(f()).is(want).

@@ -21,8 +21,8 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // impatient makes a proxy give up its start, and look for lost members, soon.

@@ -10,10 +10,10 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/tests/certificates"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/ports"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/certificates"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/ports"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // The member is a single node, whose peer port --accept-proxies opens.

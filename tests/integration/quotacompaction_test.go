@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // The history fills the quota and lies in SSTables, where Pebble's estimate of deleted bytes

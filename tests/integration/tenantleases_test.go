@@ -19,8 +19,8 @@ import (
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 const timestampID = 1_800_000_000_000

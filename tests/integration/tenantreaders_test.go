@@ -10,8 +10,8 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/tests/deadline"
-	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 func TestReadOnlyUserChangesNothingOfItsTenant(t *testing.T) {

@@ -102,7 +102,7 @@ func TestCitationsAreRecognized(t *testing.T) {
 		{"as etcd does (etcd/W10, etcd/MA4)", "etcd/W10 etcd/MA4"},
 		{"rule R4; I2 holds", "R4 I2"},
 		{"W10 alone", "W10"},
-		{"the ledger's R and m(X), MarkR5x, tests/etcd/C, x.R3, k-W1", ""},
+		{"the ledger's R and m(X), MarkR5x, tests/support/etcd/C, x.R3, k-W1", ""},
 	} {
 		got := named.FindAllString(c.text, -1)
 		for _, m := range bare.FindAllStringSubmatch(c.text, -1) {

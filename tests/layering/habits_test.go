@@ -37,7 +37,7 @@ func TestNoTestSleeps(t *testing.T) {
 		}
 		calls(f, "time", "Sleep", func(c *ast.CallExpr) {
 			t.Errorf("%s: time.Sleep makes a test slow and flaky: wait for the condition (a channel, a ticker with a deadline), "+
-				"drive ticks by hand, or use tests/bubble", f.position(c))
+				"drive ticks by hand, or use tests/support/bubble", f.position(c))
 		})
 	}
 }
@@ -57,7 +57,7 @@ func TestNoTestSleepsOnATimer(t *testing.T) {
 				allowed[n.Comm] = true
 			case *ast.UnaryExpr:
 				if timers[n.X] {
-					t.Errorf("%s: this sleeps: wait for the condition, or use tests/bubble", f.position(n))
+					t.Errorf("%s: this sleeps: wait for the condition, or use tests/support/bubble", f.position(n))
 				}
 			}
 			return !allowed[n]
@@ -66,16 +66,16 @@ func TestNoTestSleepsOnATimer(t *testing.T) {
 }
 
 func importsFakeClock(i *ast.ImportSpec) bool {
-	return i.Path.Value == `"testing/synctest"` || strings.HasSuffix(i.Path.Value, `/tests/bubble"`)
+	return i.Path.Value == `"testing/synctest"` || strings.HasSuffix(i.Path.Value, `/tests/support/bubble"`)
 }
 
 func TestBubblesAreSafeForTheRaceDetector(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if path.Dir(f.name) == "tests/bubble" {
+		if path.Dir(f.name) == "tests/support/bubble" {
 			continue
 		}
 		calls(f, "synctest", "Test", func(c *ast.CallExpr) {
-			t.Errorf("%s: this can crash the race detector: call Test of tests/bubble", f.position(c))
+			t.Errorf("%s: this can crash the race detector: call Test of tests/support/bubble", f.position(c))
 		})
 	}
 }

@@ -106,7 +106,7 @@ var tenantMutants = []mutant{
 		name: "import-clears-early-writes", rule: "R18",
 		change: "An import clears a tenant that it has not found empty.",
 		edits:  []edit{{"proxy/admin/tenantimport.go", "t.Import.GetLoading() && ", "t.Import != nil && "}},
-		test:   &unitTest{"./tests/backup", "TestTenantImportKeepsWhatItHasNotWritten"},
+		test:   &unitTest{"./tests/e2e/backup", "TestTenantImportKeepsWhatItHasNotWritten"},
 	},
 	{
 		name: "recovery-trusts-new-users", rule: "R16",

@@ -19,7 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	translation "github.com/hawser-kv/hawser/proxy/tenant"
-	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // arrival brings a source into the guest, by an import (R18) or a live move (R19, livemove.go), and checks the result.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 const (

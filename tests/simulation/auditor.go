@@ -12,7 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
-	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // maxSilentTicks is for how long a fast range may have a silent voter. The leader notices it after one

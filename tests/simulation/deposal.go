@@ -8,7 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 const (

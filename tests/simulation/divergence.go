@@ -17,7 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // checkRest is --corrupt-check-time in a world whose replicas diverge.

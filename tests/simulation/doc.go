@@ -1,7 +1,7 @@
 // Package simulation runs whole nodes in one thread, on virtual time, from one
 // seed: every step (a round of the store, the end of a sync, a tick, a timer, a
 // client's request, a crash) is chosen by the seed, so a failing seed replays
-// exactly. What clients saw is checked by tests/history.
+// exactly. What clients saw is checked by tests/support/history.
 //
 // A world has nodes, each with a disk and a clock of its own, and a network between
 // them: one node, or several with a replica of everything on each. DESIGN.md says what

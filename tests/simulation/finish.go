@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // unknown returns the errors of the requests whose fate is not known.

@@ -6,7 +6,7 @@ import (
 	"sort"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // quietClaim is a node's belief that a span has no change above after, up to and including upTo (I2).

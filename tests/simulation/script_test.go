@@ -3,7 +3,7 @@ package simulation
 import (
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // scriptOptions are those of a plain world, without what would disturb a script's own requests.

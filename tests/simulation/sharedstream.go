@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/proxy/watch"
-	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	translation "github.com/hawser-kv/hawser/proxy/tenant"
-	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
 // The tenants lie over the clients' keys, so the history has all their writes. The first keeps its

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/wallclock"
+	"github.com/hawser-kv/hawser/tests/support/wallclock"
 )
 
 // wallSkews are the errors of wrong wall clocks, in either direction.

@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/tests/wallclock"
+	"github.com/hawser-kv/hawser/tests/support/wallclock"
 )
 
 // cluster has servers whose ids are their indexes. Those beyond the members are proxies.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 func TestTableLengthensOnlyTheTimeoutsOfSlowHandshakes(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/tests/bubble"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // Each task holds its turn for ten seconds. The second gives up while it waits, and the third

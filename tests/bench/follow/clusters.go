@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/delay"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/delay"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // waitLimit bounds a load, a promotion and the wait for a revision.

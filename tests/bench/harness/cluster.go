@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/tests/etcdtools"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // startLimit bounds the start of a cluster.

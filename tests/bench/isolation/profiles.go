@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // profiler saves what explains a result, in the background. A failure is printed and does not end the run.

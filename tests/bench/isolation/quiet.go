@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/child"
+	"github.com/hawser-kv/hawser/tests/support/child"
 )
 
 // The quiet client is this program in a process of its own, so that the neighbours' goroutines and

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // Each watcher of a storm lists and watches one of stormSpans spans.

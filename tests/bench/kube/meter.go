@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // cost is what a period of the workload has used. Figures are sums over the members unless they

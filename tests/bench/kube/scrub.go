@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // scrubTargets are Hawser without a scrub, and with the default one. Its first pass begins after a

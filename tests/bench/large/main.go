@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 type options struct {

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 const tableHeader = "| Step | Time | Members' CPU | Peak memory | Quiet client: p99; failures | Result |\n|---|---|---|---|---|---|"

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 const lockName = "/lock"

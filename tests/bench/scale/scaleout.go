@@ -11,7 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 )
 
 // ballastBytes are written to each range, so that the planner has equal sizes to balance.

@@ -21,8 +21,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/etcdtools"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 const (

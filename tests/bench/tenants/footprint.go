@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 func footprintOfTenants(ctx context.Context, o options) error {

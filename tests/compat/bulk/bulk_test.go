@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/tests/compat"
-	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 )
 
 func TestMain(m *testing.M) {

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/hawser-kv/hawser/tests/compat"
-	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
 // A member that repairs its derived state answers correctly, so only these show the fault.

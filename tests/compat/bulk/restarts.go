@@ -3,7 +3,7 @@ package bulk
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
 func (r *run) restartCleanly() { r.restart(false) }

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/tests/compat"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // run is the state of one seed. Only the test's goroutine uses it.

@@ -1,3 +1,0 @@
-// Package console tests the console's HTTP interface, and the dashboard and alert rules, against
-// servers in this process. tests/ui drives the page itself.
-package console

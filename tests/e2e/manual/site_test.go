@@ -1,0 +1,124 @@
+package manual
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/support/child"
+	"github.com/hawser-kv/hawser/tests/support/etcdtools"
+	"github.com/hawser-kv/hawser/tests/support/ports"
+	"github.com/hawser-kv/hawser/tests/support/runbook"
+)
+
+// hangLimit bounds one command, and the repetitions of one.
+const hangLimit = 2 * time.Minute
+
+var guideAddress = regexp.MustCompile(`10\.0\.\d+\.\d+(:\d+)?`)
+
+// site stands in for the operator's shell and the machines of the guides. Their addresses become
+// reserved loopback ports, and their directories and the bucket lie in dir.
+type site struct {
+	t         *testing.T
+	dir       string
+	addresses map[string]string
+	running   map[string]*exec.Cmd
+	shell     runbook.Shell
+}
+
+func newSite(t *testing.T) *site {
+	s := &site{t: t, dir: t.TempDir(), addresses: map[string]string{}, running: map[string]*exec.Cmd{}}
+	s.shell = runbook.Shell{T: t, Limit: hangLimit, Pause: 200 * time.Millisecond, Exec: func(ctx context.Context, script string) ([]byte, error) {
+		var out bytes.Buffer
+		cmd := s.command(ctx, script)
+		cmd.Stdout, cmd.Stderr = &out, &out
+		err := child.Run(cmd)
+		return out.Bytes(), err
+	}}
+	for name, path := range map[string]string{
+		"hawser": compat.ShippedBinary(t), "etcd": etcdtools.Server.Path(t), "etcdctl": etcdtools.Etcdctl.Path(t),
+	} {
+		check(t, os.Symlink(path, filepath.Join(s.dir, name)))
+	}
+	t.Cleanup(func() {
+		for name := range s.running {
+			s.kill(name)
+			if log, err := os.ReadFile(filepath.Join(s.dir, name+".log")); t.Failed() && err == nil {
+				t.Logf("the log of %s ends with:\n%s", name, log[max(0, len(log)-1500):])
+			}
+		}
+	})
+	return s
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// localize replaces the addresses and locations in a text of the guides.
+func (s *site) localize(text string) string {
+	text = strings.NewReplacer("/etc/hawser", s.dir, "s3://bucket", s.dir+"/bucket").Replace(text)
+	return guideAddress.ReplaceAllStringFunc(text, func(address string) string {
+		if !strings.Contains(address, ":") {
+			return "127.0.0.1"
+		}
+		if s.addresses[address] == "" {
+			s.addresses[address] = ports.Loopback(s.t)
+		}
+		return s.addresses[address]
+	})
+}
+
+func (s *site) write(name, text string) {
+	check(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(s.localize(text)), 0o600))
+}
+
+func (s *site) command(ctx context.Context, script string) *exec.Cmd {
+	cmd := runbook.Command(ctx, s.dir, s.localize(script))
+	cmd.Env = []string{"PATH=" + s.dir + ":" + os.Getenv("PATH"), "ETCDCTL_DIAL_TIMEOUT=30s", "ETCDCTL_COMMAND_TIMEOUT=30s"}
+	return cmd
+}
+
+func (s *site) run(script, pattern string) string {
+	s.t.Helper()
+	return s.shell.Run(script, pattern)
+}
+
+func (s *site) await(script, pattern string) string {
+	s.t.Helper()
+	return s.shell.Await(script, pattern)
+}
+
+// serve runs a server until kill or the end of the test.
+func (s *site) serve(name, command string) {
+	cmd := s.command(s.t.Context(), "exec "+command+" >> "+name+".log 2>&1")
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
+	check(s.t, child.Start(cmd))
+	s.running[name] = cmd
+}
+
+// start runs nodes from their configuration files, as the service does.
+func (s *site) start(names ...string) {
+	for _, name := range names {
+		s.serve(name, "hawser --config-file "+name+".yaml")
+	}
+}
+
+func (s *site) kill(names ...string) {
+	for _, name := range names {
+		_ = s.running[name].Process.Kill() // it may have exited
+		_ = s.running[name].Wait()         // it reports the signal
+		delete(s.running, name)
+	}
+}

@@ -1,0 +1,58 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/s3"
+	"github.com/hawser-kv/hawser/tests/support/s3server"
+)
+
+func TestOnlyWithARealServer(t *testing.T) {
+	runAll(t, s3server.Start(t), map[string]func(place){"lock-expiry": lockLastsAsLongAsItsHolder, "memory": largeFileNeedsLittleMemory})
+}
+
+func lockLastsAsLongAsItsHolder(p place) {
+	ctx, crash := context.WithCancel(p.Context())
+	defer crash()
+	must(archive.Location{Store: must(s3.Open(ctx, p.url))(p)}.Lock())(p)
+	// lockWithin reports whether a second writer gets the lock.
+	lockWithin := func(limit time.Duration) bool {
+		for ticks, end := time.Tick(time.Second), time.Now().Add(limit); time.Now().Before(end); <-ticks {
+			if d, err := p.location().Lock(); !errors.Is(err, archive.ErrBusy) {
+				check(p, must(d, err)(p).Close())
+				return true
+			}
+		}
+		return false
+	}
+	if lockWithin(35 * time.Second) {
+		p.Fatal("an idle writer lost its lock")
+	}
+	if crash(); !lockWithin(3 * time.Minute) {
+		p.Error("the lock of a crashed writer does not expire")
+	}
+}
+
+func largeFileNeedsLittleMemory(p place) {
+	const megabytes = 200
+	heap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	w, before := p.lock().NewWriter(), heap()
+	defer w.Discard()
+	check(p, fill(w, 2, megabytes))
+	grown := heap() - before
+	if p.Logf("the heap grew by %d MiB", grown>>20); grown > 40<<20 {
+		p.Error("the upload is held in memory")
+	}
+	must(commit(w, nil, 2))(p)
+	p.wantVersions(megabytes + 1)
+}
