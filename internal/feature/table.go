@@ -67,3 +67,8 @@ var (
 	SourceRevisions = Feature{placementpb.Version6, "mod revisions of an import's source"}
 	ForcedMoves     = Feature{placementpb.Version6, "forced promotions of tenants"}
 )
+
+// The features of cluster version 7.
+var (
+	RevisionTimes = Feature{placementpb.Version7, "times of revisions"}
+)

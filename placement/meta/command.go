@@ -25,18 +25,7 @@ func EncodeCommand(cmd *placementpb.MetaCommand) []byte {
 	if len(cmd.GetTransaction().GetRevokes()) > 1 {
 		cmd.Format = togetherFormat
 	}
-	if needsVersion2(cmd) {
-		cmd.Format = gatedFormat
-	}
-	if needsVersion3(cmd) {
-		cmd.Format = thirdVersionFormat
-	}
-	if needsVersion4(cmd) {
-		cmd.Format = fourthVersionFormat
-	}
-	if needsVersion5(cmd) {
-		cmd.Format = fifthVersionFormat
-	}
+	cmd.Format = max(cmd.Format, commandFormats[newestFeature(cmd).Since()])
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
 		// Only a string that is not UTF-8 or a missing required field can

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -24,31 +25,55 @@ const fifthVersionFormat = 6
 // versionRow holds a ClusterVersion. A cluster at version 1 has no such row.
 const versionRow byte = 'v'
 
-// needsVersion2 reports whether a command is valid only from cluster version 2 on.
-func needsVersion2(cmd *placementpb.MetaCommand) bool {
-	switch cmd.Command.(type) {
-	case *placementpb.MetaCommand_ClusterVersion, *placementpb.MetaCommand_ChangeMembers, *placementpb.MetaCommand_ChangeReplicas,
-		*placementpb.MetaCommand_Merge, *placementpb.MetaCommand_PinBoundary:
-		return true
+// commandFormats has the format of the commands that came with a cluster version.
+var commandFormats = map[placementpb.Version]uint32{
+	placementpb.Version2: gatedFormat,
+	placementpb.Version3: thirdVersionFormat,
+	placementpb.Version4: fourthVersionFormat,
+	placementpb.Version5: fifthVersionFormat,
+}
+
+// newestFeature returns the newest feature that a command uses. It returns the zero value, which every
+// cluster version allows, for a command of version 1. The cases descend by version.
+func newestFeature(cmd *placementpb.MetaCommand) feature.Feature {
+	tenant, follow := cmd.GetAuth().GetTenant(), cmd.GetFollow()
+	switch {
+	case isShared(cmd):
+		return feature.SharedTransactions
+	case cmd.GetHolds() != nil:
+		return feature.Holds
+	case len(follow.GetFormerFloors()) > 0, tenant.GetFloor() != nil, feature.TenantHistory.In(cmd.GetClusterVersion().Number()):
+		return feature.TenantHistory
+	case tenant.GetTenant().GetHistory() != nil:
+		return feature.HistoryQuotas
+	case cmd.GetTimeline() != nil:
+		return feature.Timeline
+	case cmd.GetAuth().GetPersonal():
+		return feature.PersonalPermits
+	case recordTenants(cmd.GetGrantLeases().GetLeases()), recordTenants(follow.GetLeases()):
+		return feature.WideLeaseIDs
+
+	case tenant != nil, cmd.GetRaiseFloors() != nil, len(follow.GetAuth().GetTenants()) > 0:
+		return feature.Tenants
+
+	case cmd.GetFastRanges() != nil:
+		return feature.FastRanges
+	case cmd.GetPolicy() != nil:
+		return feature.Policies
+	case cmd.GetBackup() != nil:
+		return feature.ScheduledBackups
+	case follow != nil:
+		return feature.Following
 	}
-	return false
-}
-
-// needsVersion3 reports whether a command is valid only from cluster version 3 on.
-func needsVersion3(cmd *placementpb.MetaCommand) bool {
-	return cmd.GetFastRanges() != nil || cmd.GetPolicy() != nil || cmd.GetBackup() != nil || cmd.GetFollow() != nil
-}
-
-// needsVersion4 reports whether a command is valid only from cluster version 4 on.
-func needsVersion4(cmd *placementpb.MetaCommand) bool {
-	return cmd.GetAuth().GetTenant() != nil || cmd.GetRaiseFloors() != nil || len(cmd.GetFollow().GetAuth().GetTenants()) > 0
-}
-
-// needsVersion5 reports whether a command is valid only from cluster version 5 on.
-func needsVersion5(cmd *placementpb.MetaCommand) bool {
-	return isShared(cmd) || cmd.GetHolds() != nil || len(cmd.GetFollow().GetFormerFloors()) > 0 || cmd.GetClusterVersion().Number() >= placementpb.Version5 ||
-		cmd.GetAuth().GetTenant().GetFloor() != nil || cmd.GetAuth().GetTenant().GetTenant().GetHistory() != nil || cmd.GetTimeline() != nil ||
-		cmd.GetAuth().GetPersonal() || recordTenants(cmd.GetGrantLeases().GetLeases()) || recordTenants(cmd.GetFollow().GetLeases())
+	switch cmd.Command.(type) {
+	case *placementpb.MetaCommand_ClusterVersion:
+		return feature.TokenSecret
+	case *placementpb.MetaCommand_ChangeMembers:
+		return feature.MemberChanges
+	case *placementpb.MetaCommand_ChangeReplicas, *placementpb.MetaCommand_Merge, *placementpb.MetaCommand_PinBoundary:
+		return feature.Planner
+	}
+	return feature.Feature{}
 }
 
 // isShared reports whether an entry has several reports, or the transactions of several owners.
@@ -64,9 +89,7 @@ func recordTenants(leases []*placementpb.MetaLease) bool {
 // checkGate rejects a command that the cluster version does not allow yet. The command that
 // raises the version is the one exception.
 func (s *State) checkGate(e *entry, cmd *placementpb.MetaCommand) error {
-	if needsVersion2(cmd) && cmd.GetClusterVersion() == nil && s.Version() < placementpb.Version2 ||
-		needsVersion3(cmd) && s.Version() < placementpb.Version3 || needsVersion4(cmd) && s.Version() < placementpb.Version4 ||
-		needsVersion5(cmd) && cmd.GetClusterVersion() == nil && s.Version() < placementpb.Version5 {
+	if cmd.GetClusterVersion() == nil && !newestFeature(cmd).In(s.Version()) {
 		return e.invalid("%T at cluster version %d", cmd.Command, s.Version())
 	}
 	return nil

@@ -25,8 +25,10 @@ const (
 	Version5 Version = 5
 	// Version6 allows the formats and protocol rules of release 0.7.0.
 	Version6 Version = 6
+	// Version7 allows the formats and protocol rules of release 0.8.0.
+	Version7 Version = 7
 	// MaxVersion is the highest version that this release supports.
-	MaxVersion = Version6
+	MaxVersion = Version7
 )
 
 // TokenSecretBytes is the length of ClusterVersion.TokenSecret.
