@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/timing/turn"
 )
 
 // Alarms is the node's view of the NOSPACE alarm.
@@ -56,7 +57,7 @@ type Quota struct {
 	polling sync.Mutex
 	// measuring queues the puts that do not fit by the estimate. Its head may wait for idle,
 	// which is notified when no put is running.
-	measuring queue
+	measuring turn.Lock
 	idle      background.Signal
 	reclaimer reclaimer
 }
@@ -136,11 +137,11 @@ const runningPatience = time.Second
 // which holds every row twice. Some may wait for a stalled range, and smaller ones keep coming,
 // so after runningPatience it tries to decide without their end.
 func (q *Quota) measure(t *background.Task, left func() time.Duration, bytes int64) (fits, decided bool) {
-	leave, first := q.measuring.join(t, left())
-	defer leave()
-	if !first {
+	release, err := q.measuring.TakeWithin(t, left())
+	if err != nil {
 		return false, false
 	}
+	defer release()
 	if q.Poll(); q.TryAdmit(bytes) {
 		return true, true
 	}

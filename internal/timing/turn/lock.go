@@ -6,6 +6,7 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"time"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/timing/waits"
@@ -20,7 +21,12 @@ type Lock struct {
 
 // Take waits for a task's turn. It fails only if the task's group stops. release may be called again.
 func (l *Lock) Take(t *background.Task) (release func(), err error) {
-	err = background.AwaitErr(t, background.Forever, func(done func(error)) func() {
+	return l.TakeWithin(t, background.Forever)
+}
+
+// TakeWithin is Take that also fails after a timeout. A free lock is taken even if no time is left.
+func (l *Lock) TakeWithin(t *background.Task, timeout time.Duration) (release func(), err error) {
+	err = background.AwaitErr(t, timeout, func(done func(error)) func() {
 		release = l.join(func() { done(nil) })
 		return release
 	})

@@ -19,6 +19,26 @@ func TestTurnsPassOverTasksThatStop(t *testing.T) {
 	checkTurns(t, func(l *Lock, task *background.Task) (func(), error) { return l.TakeContext(task.Context()) })
 }
 
+func TestAWaiterThatTimesOutLeavesTheQueue(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		background.Run(t.Context(), func(task *background.Task) {
+			var l Lock
+			release, err := l.TakeWithin(task, 0)
+			if err != nil {
+				t.Errorf("a free lock: %v", err)
+			}
+			start := time.Now()
+			if _, err := l.TakeWithin(task, time.Second); err == nil || time.Since(start) != time.Second {
+				t.Errorf("a held lock: %v after %v", err, time.Since(start))
+			}
+			release()
+			if l.queue.Len() > 0 {
+				t.Errorf("%d callers are left", l.queue.Len())
+			}
+		})
+	})
+}
+
 func checkTurns(t *testing.T, take func(*Lock, *background.Task) (release func(), _ error)) {
 	bubble.Test(t, func(t *testing.T) {
 		var (
