@@ -71,6 +71,21 @@ func TestAPinnedFileGivesWayAfterwards(t *testing.T) {
 	}
 }
 
+func TestSmallerFilesWaitForAPinnedOneToGiveWay(t *testing.T) {
+	space := Space{Dir: t.TempDir(), Registry: new(Registry)}
+	space.Free = func() (uint64, error) { return uint64(max(300-space.Registry.Bytes(), 0)), nil }
+	small, large := openWith(t, space, 100), openWith(t, space, 500)
+	var discarded []int64
+	giveWay := func() { space.giveWay(func(bytes int64, _ error) { discarded = append(discarded, bytes) }) }
+	if err := large.Pin(func(*os.File, func(int64) error) error { giveWay(); return nil }); err != nil {
+		t.Fatal(err)
+	}
+	giveWay()
+	if _, err := small.ReadAt(make([]byte, 100), 0); err != nil || !slices.Equal(discarded, []int64{500}) {
+		t.Errorf("discarded %v, and the small file reads %v", discarded, err)
+	}
+}
+
 func TestASortWhoseFileGaveWayFails(t *testing.T) {
 	free := uint64(1 << 30)
 	space := Space{Dir: t.TempDir(), BesideServer: true, Registry: new(Registry), Free: func() (uint64, error) { return free, nil }}
