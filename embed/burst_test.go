@@ -1,13 +1,10 @@
 package embed_test
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/embed/embedtest"
@@ -29,7 +26,8 @@ func TestBurstsOfTheHostWait(t *testing.T) {
 				results := make(chan error, puts)
 				for i := range puts {
 					go func() {
-						results <- putUntilAnswered(ctx, client, fmt.Sprint(i), value)
+						_, err := client.Put(ctx, fmt.Sprint(i), value)
+						results <- err
 					}()
 				}
 				for range puts {
@@ -38,15 +36,6 @@ func TestBurstsOfTheHostWait(t *testing.T) {
 					}
 				}
 			})
-		}
-	}
-}
-
-// putUntilAnswered repeats a put that has timed out, as one can on a slow machine in etcd too. It repeats no rejection.
-func putUntilAnswered(ctx context.Context, client *clientv3.Client, key, value string) error {
-	for {
-		if _, err := client.Put(ctx, key, value); !errors.Is(err, rpctypes.ErrTimeout) {
-			return err
 		}
 	}
 }

@@ -49,7 +49,7 @@ func (b *linkLimit) leave(t *Ticket) {
 
 // answered takes the end of a request. One that was abandoned, or has failed slowly, shows no capacity.
 func (b *linkLimit) answered(now time.Duration, t *Ticket, served bool) {
-	if b.congested == nil {
+	if b.horizon == 0 {
 		return
 	}
 	b.served *= math.Exp(-float64(now-b.at) / float64(b.horizon))

@@ -145,7 +145,7 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 		return nil, ErrOverloaded
 	}
 	t.memory.add(&r, r.bytes)
-	inLane := l.host.enter(t)
+	inLane := l.host.enter(t, l.link.served)
 	if inLane && l.queue.length == 0 && l.fits(t) {
 		c.start(l, t, now)
 		t.immediate = true
@@ -231,7 +231,7 @@ func (c *Controller) end(t *Ticket) {
 		c.active.Add(-1)
 	}
 	t.state = ended
-	l.host.leave(t, &l.queue)
+	l.host.leave(t, &l.queue, l.link.served)
 	t.memory.add(&t.Request, -t.bytes)
 }
 
