@@ -4,14 +4,27 @@ import "sync"
 
 // inFlight tracks work that may read the engine outside a gRPC handler. The zero value is open.
 type inFlight struct {
-	// running is read-locked by each piece of work, and locked for good by close.
-	running sync.RWMutex
+	mu      sync.Mutex
+	closed  bool
+	running sync.WaitGroup
 }
 
 // enter reports whether work may begin. If so, leave must follow.
-func (f *inFlight) enter() bool { return f.running.TryRLock() }
+func (f *inFlight) enter() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.closed {
+		f.running.Add(1)
+	}
+	return !f.closed
+}
 
-func (f *inFlight) leave() { f.running.RUnlock() }
+func (f *inFlight) leave() { f.running.Done() }
 
-// close refuses new work and waits for the rest. It is called once.
-func (f *inFlight) close() { f.running.Lock() }
+// close refuses new work and waits for the rest.
+func (f *inFlight) close() {
+	f.mu.Lock()
+	f.closed = true
+	f.mu.Unlock()
+	f.running.Wait()
+}
