@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
@@ -47,6 +48,10 @@ type keyCall struct {
 	source *standby.Source
 	// moving says that the caller's tenant had a move when the call arrived.
 	moving bool
+	// stream is set for a RangeStream, and compaction for a Compact, whose asked is empty. Neither has a result in its
+	// outcome, except a stream that a move's source has answered.
+	stream     *streamCall
+	compaction *compactionCall
 }
 
 // keyOutcome is the answer to a keyCall.
@@ -74,15 +79,23 @@ func (k *keyCall) attempt(ctx context.Context) keyOutcome {
 	return out
 }
 
+// reserve counts the memory of a call that waits outside admission.
+func (k *keyCall) reserve(ctx context.Context, req *mvcc.Request) (release func(), _ error) {
+	if k.compaction != nil {
+		return k.s.gate.reserveCall(ctx, k.s.guard, admission.Write)()
+	}
+	return k.s.gate.reserveKeys(ctx, k.caller.principal(), req)
+}
+
 // passFollower lets a follower cluster hold or reject a write, or name the source to which it goes.
 func passFollower(ctx context.Context, k keyCall) (out keyOutcome) {
 	follower := k.s.forward.standby
-	reserve := func() (func(), error) { return k.s.gate.reserveKeys(ctx, k.caller.principal(), k.asked) }
+	reserve := func() (func(), error) { return k.reserve(ctx, k.asked) }
 	out.err = follower.Write(ctx, reserve, func(ctx context.Context, source *standby.Source) error {
 		began := follower.Mark()
 		k.source = source
 		out = k.attempt(ctx)
-		if out.err == nil && source == nil && !out.res.Changes() { // it has only read
+		if out.err == nil && source == nil && k.compaction == nil && !out.res.Changes() { // it has only read
 			return toGRPC(follower.Current(ctx, began))
 		}
 		return toGRPC(out.err)
@@ -95,6 +108,9 @@ func passFollower(ctx context.Context, k keyCall) (out keyOutcome) {
 
 // passMove counts a tenant's call, and has the source answer it while the tenant moves in (R19).
 func passMove(ctx context.Context, k keyCall) (out keyOutcome) {
+	if k.compaction != nil {
+		return k.moveCompaction(ctx)
+	}
 	k.s.tenants.count(k.caller.space.ID())
 	k.moving = k.s.guard.moveOf(&k.caller) != nil
 	if k.moving {
@@ -125,7 +141,7 @@ func (k *keyCall) attemptForTenant(ctx context.Context) keyOutcome {
 	for {
 		out := k.attempt(ctx)
 		switch {
-		case k.moving && k.asked.Range.GetSerializable() && errors.Is(out.err, tenant.ErrBehind):
+		case k.moving && k.stream == nil && k.asked.Range.GetSerializable() && errors.Is(out.err, tenant.ErrBehind):
 			k.asked.Range = proto.CloneOf(k.asked.Range)
 			k.asked.Range.Serializable = false
 		case errors.Is(out.err, errTenantChanged):
@@ -148,10 +164,13 @@ func translate(ctx context.Context, k keyCall) keyOutcome {
 	return k.next(ctx)
 }
 
-// passHeavyCalls makes a tenant's large writes take turns while it shares the server.
+// passHeavyCalls makes a tenant's large writes and compactions take turns while it shares the server.
 func passHeavyCalls(ctx context.Context, k keyCall) keyOutcome {
+	if k.compaction != nil {
+		return k.awaitCompactionTurn(ctx)
+	}
 	if heavy := k.s.guard.heavy; heavy.shared(k.space.ID()) && isLargeWrite(k.stored) {
-		reserve := func() (func(), error) { return k.s.gate.reserveKeys(ctx, k.caller.principal(), k.stored) }
+		reserve := func() (func(), error) { return k.reserve(ctx, k.stored) }
 		leave, err := heavy.enter(ctx, k.space.ID(), largeWrite, reserve)
 		if err != nil {
 			return keyOutcome{err: err}
@@ -178,12 +197,23 @@ func passAdmission(ctx context.Context, k keyCall) (out keyOutcome) {
 	if k.source != nil {
 		return k.next(ctx)
 	}
+	if k.compaction != nil {
+		return k.admitCompaction(ctx)
+	}
 	ctx, pass, err := k.s.gate.enterKeys(ctx, k.caller.principal(), k.stored)
 	if err != nil {
 		return keyOutcome{err: err}
 	}
+	streams := k.stream != nil && pass.scanner != nil
+	if streams {
+		pass.scanner.KeepsLittle = true
+	}
 	defer func() {
 		pass.leave(ctx, out.res)
+		if streams { // Its bytes were charged as they were sent.
+			ratesOf(k.s.limiter, &k.caller).spend(work{rows: pass.scanner.Rows})
+			return
+		}
 		k.s.chargeWork(ctx, &k.caller, k.stored, pass.scanner, out.res)
 	}()
 	return k.next(ctx)
@@ -202,7 +232,12 @@ func passQuota(ctx context.Context, k keyCall) keyOutcome {
 
 // execute runs a call here and translates its result, or sends it to the follower's source, which does both.
 func execute(ctx context.Context, k keyCall) keyOutcome {
-	if k.source != nil {
+	switch {
+	case k.stream != nil:
+		return keyOutcome{err: k.executeStream(ctx)}
+	case k.compaction != nil:
+		return keyOutcome{err: k.executeCompaction(ctx)}
+	case k.source != nil:
 		res, share, err := k.s.forward.write(ctx, k.source, k.asked)
 		sampling{k.s.sampler, ctx, k.caller.User}.request(k.stored, res)
 		return keyOutcome{res: res, share: share, err: err, ambiguous: err != nil}

@@ -7,17 +7,13 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -58,12 +54,6 @@ type kvServer struct {
 	awaitFloors func(context.Context, gc.Thresholds) error
 }
 
-// Errors of RangeStream, without etcd's prefix (etcd/RS1).
-var (
-	errStreamSort    = status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
-	errStreamFilters = status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
-)
-
 // Range reads keys (etcd/R1 to etcd/R11).
 func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
 	defer s.metrics.observeRange(time.Now(), &err)
@@ -102,87 +92,6 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	}
 	s.hdr.fill(res.Range.Header)
 	return res.Range, s.attach(ctx, res.Range, share)
-}
-
-// RangeStream reads keys in chunks (etcd/RS1 to etcd/RS6).
-func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
-	if err := mvcc.CheckRequest(&mvcc.Request{Range: r}, s.limits); err != nil {
-		return toGRPC(err)
-	}
-	if r.SortOrder != pb.RangeRequest_NONE && (r.SortTarget != pb.RangeRequest_KEY || r.SortOrder != pb.RangeRequest_ASCEND) {
-		return errStreamSort
-	}
-	if r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0 {
-		return errStreamFilters
-	}
-	for {
-		c, err := s.guard.who(stream.Context())
-		if s.guard.moveOf(&c) != nil {
-			if forwarded, err := s.streamMoving(&c, r, stream); forwarded {
-				return toGRPC(err)
-			}
-		}
-		r := r
-		if err == nil {
-			r, err = s.storedStream(&c, r)
-		}
-		if err == nil {
-			if err = s.guard.allow(&c, &mvcc.Request{Range: r}, true); err != nil && !r.Serializable && s.outdated(stream.Context(), &c) {
-				continue
-			}
-		}
-		var began standby.Mark
-		if err == nil {
-			began, err = s.forward.beforeRead(stream.Context(), s.gate, c.principal(), &mvcc.Request{Range: r})
-		}
-		if err != nil {
-			return toGRPC(err)
-		}
-		ctx, sent := stream.Context(), false
-		err = s.streamAdmitted(ctx, &c, r, func(chunk *pb.RangeResponse) error {
-			if !sent && r.Serializable && s.guard.outdated(&c) {
-				return router.ErrStalePermit
-			}
-			if err := s.forward.afterRead(ctx, began, &mvcc.Request{Range: r}, chunk.Header); err != nil {
-				return err
-			}
-			sent = true
-			sampling{s.sampler, stream.Context(), c.User}.read(r, chunk)
-			if err := c.space.Range(chunk); err != nil {
-				return err
-			}
-			if chunk.Header != nil {
-				s.hdr.fillWithoutRevision(chunk.Header)
-			}
-			return stream.Send(&pb.RangeStreamResponse{RangeResponse: chunk})
-		})
-		if sent || !s.guard.again(stream.Context(), &c, err) {
-			return toGRPC(err)
-		}
-	}
-}
-
-// streamAdmitted runs a RangeStream after admission.
-func (s *kvServer) streamAdmitted(ctx context.Context, c *caller, r *pb.RangeRequest, send func(*pb.RangeResponse) error) error {
-	return s.router.Gated(ctx, false, func(ctx context.Context) error {
-		ctx, pass, err := s.gate.enterKeys(ctx, c.principal(), &mvcc.Request{Range: r})
-		if err != nil {
-			return err
-		}
-		defer pass.leave(ctx, nil)
-		if pass.scanner != nil {
-			pass.scanner.KeepsLittle = true
-			// Its bytes are charged as they are sent.
-			defer func() { ratesOf(s.limiter, c).spend(work{rows: pass.scanner.Rows}) }()
-		}
-		if _, err := s.aboveFloors(ctx, c, &mvcc.Request{Range: r}); err != nil {
-			return err
-		}
-		if err := s.checkStreamStart(ctx, c, r); err != nil {
-			return err
-		}
-		return s.router.RangeStream(ctx, s.guard.permit(c, r.Revision > 0), r, s.maxRequestBytes, send)
-	})
 }
 
 // outdated asks S whether there is a newer state of authentication than that on which the
@@ -361,74 +270,4 @@ func (s *kvServer) attach(ctx context.Context, resp proto.Message, share *router
 func isFailedProposal(err error) bool {
 	return errors.Is(err, router.ErrTimeout) || errors.Is(err, router.ErrUnknownFate) ||
 		errors.Is(err, router.ErrCanceled) || errors.Is(err, router.ErrStopped)
-}
-
-// Compact forgets old revisions (etcd/C1 to etcd/C3).
-func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *pb.CompactionResponse, err error) {
-	defer s.metrics.observe(s.metrics.requests.compaction, time.Now(), &err)
-	reserve := s.gate.reserveCall(ctx, s.guard, admission.Write)
-	err = s.forward.standby.Write(ctx, reserve, func(ctx context.Context, source *standby.Source) (err error) {
-		resp = &pb.CompactionResponse{}
-		if forwarded, err := s.forward.moveUnary(ctx, movingCall{writes: true, reserve: reserve}, pb.KV_Compact_FullMethodName, r, resp); forwarded {
-			return err
-		}
-		if source == nil {
-			resp, err = s.compact(ctx, r)
-			return err
-		}
-		// The source must not forget what this cluster has yet to receive.
-		if err := s.forward.standby.CatchUp(ctx, source); err != nil {
-			return err
-		}
-		return s.forward.call(ctx, source, pb.KV_Compact_FullMethodName, r, resp)
-	})
-	if err != nil {
-		return nil, toGRPC(err)
-	}
-	return resp, nil
-}
-
-// compact compacts the caller's tenant or, for root, the keys outside all tenants. A physical
-// compaction waits for the removal of those keys' history only (R15). A tenant's is admitted like a
-// write, until that wait.
-func (s *kvServer) compact(ctx context.Context, r *pb.CompactionRequest) (resp *pb.CompactionResponse, err error) {
-	rest, err := s.gate.enterHeavy(ctx, s.guard, compaction)
-	if err != nil {
-		return nil, err
-	}
-	defer rest()
-	leave := func(*error) {}
-	if s.guard.client(ctx).Tenant {
-		if leave, err = s.gate.enterLease(ctx, s.guard, admission.Write); err != nil {
-			return nil, err
-		}
-	}
-	var c caller
-	var rev int64
-	for again := true; again; again = s.guard.again(ctx, &c, err) {
-		if c, err = s.guard.adminOrTenant(ctx); err == nil {
-			err = s.guard.count(c.mayChangeTenant())
-		}
-		if err != nil {
-			break
-		}
-		rev, err = s.router.CompactTenant(ctx, s.guard.permit(&c, true), c.space.ID(), r.Revision)
-	}
-	if leave(&err); err != nil {
-		if isFailedProposal(err) {
-			s.metrics.proposalsFailed.Inc()
-		}
-		return nil, toGRPC(err)
-	}
-	if tenants := tenantsOf(c.view); r.Physical && tenants == nil {
-		err = s.storage.WaitCompacted(ctx, r.Revision)
-	} else if r.Physical && s.awaitFloors != nil {
-		err = s.awaitFloors(ctx, floors.Only(c.space.Tenant(), tenants, r.Revision))
-	}
-	if err != nil {
-		return nil, toGRPC(err)
-	}
-	resp = &pb.CompactionResponse{Header: &pb.ResponseHeader{Revision: rev}}
-	s.hdr.fill(resp.Header)
-	return resp, nil
 }

@@ -206,15 +206,3 @@ func (f forwarder) readEarlier(ctx context.Context, move *movein.Move, req *mvcc
 	}
 	return move.ReadEarlier(ctx, req, current, f.maxResponse())
 }
-
-// streamMoving answers a RangeStream from the source, which may not know that call, in one chunk.
-func (s *kvServer) streamMoving(c *caller, r *pb.RangeRequest, stream pb.KV_RangeStreamServer) (forwarded bool, _ error) {
-	current, res, share, err := s.forward.moveKeys(stream.Context(), s.gate, *c, &mvcc.Request{Range: r})
-	if *c = current; res == nil {
-		return err != nil, err
-	}
-	s.hdr.fillWithoutRevision(res.Range.Header)
-	chunk := &pb.RangeStreamResponse{RangeResponse: res.Range}
-	defer share.Release()
-	return true, stream.Send(chunk)
-}

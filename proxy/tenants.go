@@ -138,19 +138,18 @@ func (s *kvServer) aboveFloors(ctx context.Context, c *caller, req *mvcc.Request
 	return tenant.AboveFloors(req, floor)
 }
 
-// storedStream returns the request that a RangeStream runs. Its revision comes only with its last chunk,
-// so a tenant's is kept from reading a state before the tenant's creation.
-func (s *kvServer) storedStream(c *caller, r *pb.RangeRequest) (*pb.RangeRequest, error) {
-	t := c.space.Tenant()
+// streamAfterCreation keeps a tenant's RangeStream from reading a state before the tenant's creation, by changing the
+// stored request. The result cannot be checked, because its revision comes only with the last chunk.
+func (s *kvServer) streamAfterCreation(space tenant.Space, stored *pb.RangeRequest) error {
+	t := space.Tenant()
 	if t == nil {
-		return r, nil
+		return nil
 	}
 	if s.forward.standby.State().Mode != standby.Primary && s.router.LocalRevision() < t.Created {
-		return nil, tenant.ErrBehind
+		return tenant.ErrBehind
 	}
-	r = c.space.Request(&mvcc.Request{Range: r}).Range
-	r.Serializable = false
-	return r, nil
+	stored.Serializable = false
+	return nil
 }
 
 // describeTenant replaces the sizes of a status with those of the caller's tenant.

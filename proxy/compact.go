@@ -1,0 +1,109 @@
+package proxy
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admission"
+)
+
+// compactionCall is the part of a keyCall that only a Compact has.
+type compactionCall struct {
+	request  *pb.CompactionRequest
+	response *pb.CompactionResponse
+	// by is the caller for whom this cluster has compacted.
+	by caller
+}
+
+// Compact forgets old revisions (etcd/C1 to etcd/C3) of the caller's tenant or, for root, of the keys outside all
+// tenants. It passes the gates as a write without keys.
+func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb.CompactionResponse, err error) {
+	defer s.metrics.observe(s.metrics.requests.compaction, time.Now(), &err)
+	c, _ := s.guard.who(ctx) // executeCompaction reports a bad token.
+	call := &compactionCall{request: r}
+	out := keyCall{s: s, caller: c, asked: new(mvcc.Request), compaction: call, gates: writeGates}.next(ctx)
+	if out.err != nil {
+		return nil, toGRPC(out.err)
+	}
+	return call.response, nil
+}
+
+// moveCompaction is passMove for a compaction.
+func (k keyCall) moveCompaction(ctx context.Context) keyOutcome {
+	call := movingCall{writes: true, reserve: func() (func(), error) { return k.reserve(ctx, k.asked) }}
+	k.compaction.response = &pb.CompactionResponse{}
+	if forwarded, err := k.s.forward.moveUnary(ctx, call, pb.KV_Compact_FullMethodName, k.compaction.request, k.compaction.response); forwarded {
+		return keyOutcome{err: err}
+	}
+	return k.next(ctx)
+}
+
+// awaitCompactionTurn is passHeavyCalls for a compaction. A physical one keeps its turn, but not its admission,
+// until the history of the caller's keys is removed (R15).
+func (k keyCall) awaitCompactionTurn(ctx context.Context) keyOutcome {
+	if k.source != nil {
+		return k.next(ctx)
+	}
+	rest, err := k.s.gate.enterHeavy(ctx, k.s.guard, compaction)
+	if err != nil {
+		return keyOutcome{err: err}
+	}
+	defer rest()
+	if out := k.next(ctx); out.err != nil || !k.compaction.request.Physical {
+		return out
+	}
+	by, revision := &k.compaction.by, k.compaction.request.Revision
+	if tenants := tenantsOf(by.view); tenants == nil {
+		err = k.s.storage.WaitCompacted(ctx, revision)
+	} else if k.s.awaitFloors != nil {
+		err = k.s.awaitFloors(ctx, floors.Only(by.space.Tenant(), tenants, revision))
+	}
+	return keyOutcome{err: toGRPC(err)}
+}
+
+// admitCompaction is passAdmission for a compaction. Only a tenant's waits, as a write does.
+func (k keyCall) admitCompaction(ctx context.Context) (out keyOutcome) {
+	if k.s.guard.client(ctx).Tenant {
+		leave, err := k.s.gate.enterLease(ctx, k.s.guard, admission.Write)
+		if err != nil {
+			return keyOutcome{err: err}
+		}
+		defer leave(&out.err)
+	}
+	return k.next(ctx)
+}
+
+// executeCompaction compacts this cluster, or the follower's source.
+func (k keyCall) executeCompaction(ctx context.Context) error {
+	s, call := k.s, k.compaction
+	call.response = &pb.CompactionResponse{}
+	if k.source != nil {
+		// The source must not forget what this cluster has yet to receive.
+		if err := s.forward.standby.CatchUp(ctx, k.source); err != nil {
+			return err
+		}
+		return s.forward.call(ctx, k.source, pb.KV_Compact_FullMethodName, call.request, call.response)
+	}
+	for {
+		c, err := s.guard.adminOrTenant(ctx)
+		if err == nil {
+			err = s.guard.count(c.mayChangeTenant())
+		}
+		if err != nil {
+			return err
+		}
+		revision, err := s.router.CompactTenant(ctx, s.guard.permit(&c, true), c.space.ID(), call.request.Revision)
+		if err == nil {
+			call.by = c
+			call.response.Header = &pb.ResponseHeader{Revision: revision}
+			s.hdr.fill(call.response.Header)
+		}
+		if !s.guard.again(ctx, &c, err) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,110 @@
+package proxy
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
+)
+
+// Errors of RangeStream, without etcd's prefix (etcd/RS1).
+var (
+	errStreamSort    = status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
+	errStreamFilters = status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
+)
+
+// streamCall is the part of a keyCall that only a RangeStream has.
+type streamCall struct {
+	client pb.KV_RangeStreamServer
+	// began is the follower's mark of the start of the read.
+	began standby.Mark
+}
+
+// RangeStream reads keys in chunks (etcd/RS1 to etcd/RS6).
+func (s *kvServer) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServer) error {
+	ctx, req := client.Context(), &mvcc.Request{Range: r}
+	if err := mvcc.CheckRequest(req, s.limits); err != nil {
+		return toGRPC(err)
+	}
+	if r.SortOrder != pb.RangeRequest_NONE && (r.SortTarget != pb.RangeRequest_KEY || r.SortOrder != pb.RangeRequest_ASCEND) {
+		return errStreamSort
+	}
+	if r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0 {
+		return errStreamFilters
+	}
+	c, err := s.guard.who(ctx)
+	if err != nil {
+		return toGRPC(err)
+	}
+	began, err := s.forward.beforeRead(ctx, s.gate, c.principal(), req)
+	if err != nil {
+		return toGRPC(err)
+	}
+	out := keyCall{s: s, caller: c, asked: req, stream: &streamCall{client: client, began: began}, gates: readGates}.next(ctx)
+	if out.res == nil {
+		return toGRPC(out.err)
+	}
+	// The source of a move has answered. It may not know RangeStream, so there is one chunk.
+	defer out.share.Release()
+	s.hdr.fillWithoutRevision(out.res.Range.Header)
+	return toGRPC(client.Send(&pb.RangeStreamResponse{RangeResponse: out.res.Range}))
+}
+
+// executeStream sends the chunks of a stream, if the caller may read them. Until the first is sent, it starts over
+// when the caller's permissions have changed.
+func (k keyCall) executeStream(ctx context.Context) error {
+	r := k.stored.Range
+	if err := k.s.streamAfterCreation(k.space, r); err != nil {
+		return err
+	}
+	for {
+		if !sameSpace(k.caller.space, k.space) {
+			return errTenantChanged
+		}
+		if err := k.s.guard.allow(&k.caller, k.stored, true); err != nil {
+			if r.Serializable || !k.s.outdated(ctx, &k.caller) {
+				return err
+			}
+		} else if sent, err := k.sendChunks(ctx); sent || !k.s.guard.again(ctx, &k.caller, err) {
+			return err
+		}
+		var err error
+		if k.caller, err = k.s.guard.who(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// sendChunks is one attempt of executeStream. It reports whether the client may have a chunk.
+func (k *keyCall) sendChunks(ctx context.Context) (sent bool, _ error) {
+	s, c, r := k.s, &k.caller, k.stored.Range
+	if _, err := s.aboveFloors(ctx, c, &mvcc.Request{Range: r}); err != nil {
+		return false, err
+	}
+	if err := s.checkStreamStart(ctx, c, r); err != nil {
+		return false, err
+	}
+	err := s.router.RangeStream(ctx, s.guard.permit(c, r.Revision > 0), r, s.maxRequestBytes, func(chunk *pb.RangeResponse) error {
+		if !sent && r.Serializable && s.guard.outdated(c) {
+			return router.ErrStalePermit
+		}
+		if err := s.forward.afterRead(ctx, k.stream.began, k.asked, chunk.Header); err != nil {
+			return err
+		}
+		sent = true
+		sampling{s.sampler, ctx, c.User}.read(r, chunk)
+		if err := c.space.Range(chunk); err != nil {
+			return err
+		}
+		if chunk.Header != nil {
+			s.hdr.fillWithoutRevision(chunk.Header)
+		}
+		return k.stream.client.Send(&pb.RangeStreamResponse{RangeResponse: chunk})
+	})
+	return sent, err
+}
