@@ -3,17 +3,13 @@ package main
 import (
 	"encoding/base64"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 func TestAPrintedKeyIsReadBack(t *testing.T) {
@@ -74,20 +70,10 @@ func TestANodesOwnNameComesBeforeAQuotedOne(t *testing.T) {
 
 func TestCommandsAcceptWhatOthersPrint(t *testing.T) {
 	t.Parallel()
-	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }})
-	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
-	c, ctx := n.Client(), t.Context()
-	failed := func(_ any, err error) error { return err }
-	if err := errors.Join(
-		failed(c.Put(ctx, "/a\xff/k", "v")), failed(c.UserAdd(ctx, "alice", "secret")),
-		failed(c.UserAdd(ctx, "root", "secret")), failed(c.UserGrantRole(ctx, "root", "root")), failed(c.AuthEnable(ctx)),
-	); err != nil {
-		t.Fatal(err)
-	}
+	asRoot := startWithUsers(t, "/a\xff/k")
 	run := func(line string, code int, want string) string {
 		t.Helper()
-		got, out, errs := execute(t, "", append(strings.Fields(line),
-			"--endpoints", n.Inside().ClientAddr(), "--user", "root:secret", "--dial-timeout", "2m", "--command-timeout", "2m")...)
+		got, out, errs := execute(t, "", append(strings.Fields(line), asRoot...)...)
 		if got != code || !strings.Contains(strings.Join(strings.Fields(out+errs), " "), want) {
 			t.Errorf("%s: exit code %d and %q, want %d and %q", line, got, out+errs, code, want)
 		}

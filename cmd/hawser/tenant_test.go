@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
@@ -10,18 +9,33 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
-func TestTenantCommands(t *testing.T) {
-	t.Parallel()
+// startWithUsers starts a node that can have tenants. It puts the keys, adds root, alice and bob, and enables
+// authentication. It returns the flags with which a command reaches the node as root.
+func startWithUsers(t *testing.T, keys ...string) (asRoot []string) {
+	t.Helper()
 	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }})
 	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
 	c, ctx := n.Client(), t.Context()
-	failed := func(_ any, err error) error { return err }
-	if err := errors.Join(
-		failed(c.Put(ctx, "/a/k", "v")), failed(c.Put(ctx, "/b/k", "v")), failed(c.UserAdd(ctx, "alice", "secret")), failed(c.UserAdd(ctx, "bob", "secret")),
-		failed(c.UserAdd(ctx, "root", "secret")), failed(c.UserGrantRole(ctx, "root", "root")), failed(c.AuthEnable(ctx)),
-	); err != nil {
-		t.Fatal(err)
+	check := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
+	for _, key := range keys {
+		check(c.Put(ctx, key, "v"))
+	}
+	for _, user := range []string{"alice", "bob", "root"} {
+		check(c.UserAdd(ctx, user, "secret"))
+	}
+	check(c.UserGrantRole(ctx, "root", "root"))
+	check(c.AuthEnable(ctx))
+	return []string{"--endpoints", n.Inside().ClientAddr(), "--user", "root:secret", "--dial-timeout", "2m", "--command-timeout", "2m"}
+}
+
+func TestTenantCommands(t *testing.T) {
+	t.Parallel()
+	asRoot := startWithUsers(t, "/a/k", "/b/k")
 	for _, c := range []struct {
 		line string
 		code int
@@ -75,7 +89,7 @@ func TestTenantCommands(t *testing.T) {
 	} {
 		var out strings.Builder
 		a := &app{stdout: &out, stderr: &out}
-		code := a.run(append(strings.Fields(c.line), "--endpoints", n.Inside().ClientAddr(), "--user", "root:secret", "--dial-timeout", "2m", "--command-timeout", "2m"))
+		code := a.run(append(strings.Fields(c.line), asRoot...))
 		if got := strings.Join(strings.Fields(out.String()), " "); code != c.code || !strings.Contains(got, c.want) {
 			t.Errorf("%q: exit code %d and %q, want %d and %q", c.line, code, got, c.code, c.want)
 		}
