@@ -36,12 +36,10 @@ CRASH_KEYS   ?= 100000
 MUTANTS      ?=
 MUTANT_CPU   ?= 10m
 NODES        ?= 3
-KEYS         ?= 2000000
 SCALEFLAGS   ?=
 # A round-trip time between the members of test clusters, such as 2ms.
 PEER_DELAY   ?= $(HAWSER_PEER_DELAY)
 export HAWSER_PEER_DELAY := $(PEER_DELAY)
-BENCHCOUNT   ?= 6
 PLATFORMS    ?= linux/amd64 linux/arm64 darwin/arm64
 # Every package outside tests/.
 UNIT_TESTS   ?= $(filter-out $(MODULE)/tests/%,$(shell go list ./...))
@@ -51,8 +49,6 @@ KUBE_TESTS   ?= $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher r
 ifeq ($(INVARIANTS),1)
 SHELL := $(CURDIR)/.ci/invariants
 endif
-
-UI_TEST := cd tests/e2e/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHOTS=$(CURDIR)/bin/screenshots go test -count=1 -vet=off
 
 .DEFAULT_GOAL := help
 
@@ -67,7 +63,7 @@ help: ## list the targets that a contributor needs first
 
 help-all: ## list all targets, by purpose
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } \
-		/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+		/^[a-z0-9%-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build bin/hawser; with STATIC=1, linked as in the packages
@@ -129,7 +125,8 @@ test-long: test-servers ## the long runs that `make test test-suites` skip or sh
 
 .PHONY: test-ui
 test-ui: build ## the web console in headless Chromium (or CHROMIUM) on three nodes; screenshots in bin/screenshots
-	$(UI_TEST) -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+	cd tests/e2e/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHOTS=$(CURDIR)/bin/screenshots \
+		go test -count=1 -vet=off -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
 .PHONY: test-alerts
 test-alerts: ## check and test the Prometheus alert rules (needs promtool)
@@ -355,117 +352,20 @@ kube-churn: build ## Kubernetes' storage tests through `hawser proxy`, while the
 
 ##@ Benchmarks
 
-# The page measures the binary of the packages, unless STATIC=0 is given.
-.PHONY: bench-programs
-bench-programs:
-	$(MAKE) build STATIC=$(or $(STATIC),1)
-	go build -o bin/benchmarks/ $(addprefix ./tests/bench/,. follow isolation kube roundtrips report)
+# The benchmarks are the subcommands of tests/bench/run, which calls make for what each one needs.
+bench-%: FORCE ## one benchmark, with BENCHFLAGS (-h lists them); `make bench-list` lists the benchmarks
+	@go build -o bin/benchmarks/run ./tests/bench/run
+	@bin/benchmarks/run $* $(if $(filter scale,$*),$(SCALEFLAGS)) $(BENCHFLAGS)
 
-# With BENCH_STORES_MB or BENCHCOUNT, bench-micro follows.
-.PHONY: bench
-bench: bench-programs ## bin/hawser beside etcd; writes docs/reference/benchmarks.md (an hour, 25 GB of disk; BENCHFLAGS=-h)
-	bin/benchmarks/report -run all $(BENCHFLAGS)
-	$(if $(BENCH_STORES_MB)$(filter-out file,$(origin BENCHCOUNT)),$(MAKE) bench-micro STATIC=$(or $(STATIC),1))
+# A pattern rule cannot be phony.
+.PHONY: FORCE bench failover
+bench: bench-page ## bin/hawser beside etcd; writes docs/reference/benchmarks.md (an hour, 25 GB of disk)
+failover: bench-failover
 
-.PHONY: bench-quick
-bench-quick: bench-programs ## check bench, bench-six-members and bench-soak with tiny sizes; writes to bin/bench-quick
-	bin/benchmarks/report -quick -run all,six-members,soak $(BENCHFLAGS)
-
-.PHONY: bench-release
-bench-release: build bin/releases/$(lastword $(RELEASES))/hawser ## the README's benchmarks at small sizes, in turn with the latest release (needs root and iproute2; BENCHFLAGS=-h)
-	go build -o bin/benchmarks/ $(addprefix ./tests/bench/,. isolation kube scaleout regression)
-	bin/benchmarks/regression -previous $(lastword $^) $(BENCHFLAGS)
-
-.PHONY: bench-six-members
-bench-six-members: bench-programs ## the Kubernetes workload on three members and on six; updates docs/reference/benchmarks.md
-	bin/benchmarks/report -run six-members $(BENCHFLAGS)
-
-.PHONY: bench-soak
-bench-soak: bench-programs ## 30 minutes of the Kubernetes workload on one node with 30 GB; updates docs/reference/benchmarks.md
-	bin/benchmarks/report -run soak $(BENCHFLAGS)
-
-.PHONY: bench-isolation
-bench-isolation: bench-programs bin/releases/740263f/hawser ## a quiet client beside heavy ones, ten minutes under a memory limit, then a misbehaving tenant; updates docs/reference/benchmarks.md
-	bin/benchmarks/report -run isolation,memory-limit $(BENCHFLAGS)
-	go run ./tests/bench/tenants -parts neighbour
-
-.PHONY: bench-follow
-bench-follow: bench-programs ## CPU, lag and memory of a follower 50 ms from etcd; updates docs/reference/benchmarks.md
-	bin/benchmarks/report -run follow $(BENCHFLAGS)
-
-.PHONY: bench-micro
-bench-micro: build $(TOOLS)/.bench ## the Go benchmarks, BENCHCOUNT times each
-	.ci/bench $(BENCHCOUNT)
-
-.PHONY: bench-cluster
-bench-cluster: build ## the same load on three members of etcd and of bin/hawser
-	go run ./tests/bench -members 3 -conns 12
-
-.PHONY: bench-roundtrips
-bench-roundtrips: build ## latencies and rates with 10 ms between members, on etcd and on bin/hawser (BENCHFLAGS=-h)
-	go run ./tests/bench/roundtrips $(BENCHFLAGS)
-
-.PHONY: bench-traffic
-bench-traffic: build ## packets, bytes and idle CPU of each member, at several cluster sizes (needs iproute2; BENCHFLAGS=-h)
-	go run ./tests/bench/traffic $(BENCHFLAGS)
-
-.PHONY: bench-kube
-bench-kube: build ## the load of a large Kubernetes cluster on etcd and on bin/hawser in turn (under ten minutes; BENCHFLAGS=-h)
-	go run ./tests/bench/kube $(BENCHFLAGS)
-
-.PHONY: bench-scale
-bench-scale: build ## grow from three nodes to six with 6 GB, drain, kill; then 3, 6 and 9 nodes (needs 40 GB of disk)
-	go run ./tests/bench/scale $(SCALEFLAGS)
-
-.PHONY: bench-scaleout
-bench-scaleout: build ## saturated rates on 3 to 12 members with capped links or disks, beside etcd (needs root and iproute2; BENCHFLAGS=-h)
-	go build -o bin/benchmarks/ ./tests/bench/scaleout/...
-	bin/benchmarks/scaleout $(BENCHFLAGS)
-
-.PHONY: bench-large
-bench-large: build ## the cost of each operation on a store of KEYS keys (BENCHFLAGS=-h)
-	go run ./tests/bench/large -keys $(KEYS) $(BENCHFLAGS)
-
-.PHONY: bench-catchup
-bench-catchup: build ## write pauses in a rolling restart where each member misses 400 MB (BENCHFLAGS=-h)
-	go run ./tests/bench/catchup -rolling -keys 250000 -value-bytes 4096 -away 100000 -span 4s $(BENCHFLAGS)
-
-.PHONY: bench-leases
-bench-leases: build ## 100,000 leases that expire at once, and a failover with a million (BENCHFLAGS=-h)
-	go run ./tests/bench/leases $(BENCHFLAGS)
-
-.PHONY: bench-tenants
-bench-tenants: build bin/releases/e0529a7/hawser ## 1,000 tenants beside ten etcd clusters, the removal of a large one, and the cost of puts and history (BENCHFLAGS=-h)
-	go run ./tests/bench/tenants $(BENCHFLAGS)
-
-.PHONY: bench-moves
-bench-moves: build ## a quiet tenant's latency and the peak memory while twenty etcds move in (BENCHFLAGS=-h)
-	go run ./tests/bench/tenants -parts moves -keys 5000 -value-bytes 1000 $(BENCHFLAGS)
-
-.PHONY: bench-embed
-bench-embed: ## start, idle memory, latency and size of the committed package embed and of etcd's (BENCHFLAGS=-h)
-	.ci/embed build $(CURDIR)/bin/embed
-	bin/embed/bench $(BENCHFLAGS)
-
-.PHONY: bench-overload
-bench-overload: build ## one node under more writes than it can take (BENCHFLAGS=-h)
-	go run ./tests/bench/overload -duration 4m -interval 1m $(BENCHFLAGS)
-
-.PHONY: bench-splits
-bench-splits: build ## 10,000 splits during puts, in several orders (BENCHFLAGS=-h)
-	go run ./tests/bench -targets hawser-1 -works split $(BENCHFLAGS)
-
-.PHONY: bench-ui
-bench-ui: build ## page load of the web console on three nodes with 10,000 ranges (needs Chromium)
-	$(UI_TEST) -timeout $(LONG_TIMEOUT) -run '^$$' -bench PageLoad -benchtime 10x $(BENCHFLAGS)
-
-.PHONY: bench-snapshot
-bench-snapshot: build ## snapshots and backups of 0.5 GB and 5 GB, on etcd and on bin/hawser (needs 30 GB of disk; BENCHFLAGS=-h)
-	go run ./tests/bench/snapshot $(BENCHFLAGS)
-
-.PHONY: failover
-failover: build ## how long clients wait when a member of a cluster fails: etcd and bin/hawser in turn
-	go run ./tests/bench/failover $(BENCHFLAGS)
+# Builds the latest release and prints its path.
+.PHONY: latest-release
+latest-release: bin/releases/$(lastword $(RELEASES))/hawser
+	@echo $<
 
 ##@ Checks and generated code
 

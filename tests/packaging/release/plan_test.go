@@ -12,11 +12,18 @@ var elsewhere = map[string]string{
 	"unit": "test", "race-unit": "race-concurrent", "race": "race-concurrent", "ci": "test-long",
 	"compat-bulk": "compat", "mutants": "mutants-sample", "guest": "guest-stages",
 	"sim-cover": "sim-long", "hunt-sim": "sim", "hunt": "sim", "dist": "dist-test",
-	"help": "", "help-all": "", "run": "", "cluster": "", "etcdctl": "", "fmt": "", "generate": "", "failover": "", "release-check": "",
+	"help": "", "help-all": "", "run": "", "cluster": "", "etcdctl": "", "fmt": "", "generate": "", "release-check": "",
 }
 
 func TestPlanHasEverySuite(t *testing.T) {
 	makefile := read(t, "../../../Makefile")
+	benchmarks := read(t, "../../bench/run/benchmarks.go")
+	isTarget := func(target string) bool {
+		if name, ok := strings.CutPrefix(target, "bench-"); ok {
+			return strings.Contains(benchmarks, `{name: "`+name+`"`)
+		}
+		return strings.Contains(makefile, "\n"+target+":")
+	}
 	entry := regexp.MustCompile(`^(?:first|shared|idle|alone) +(\S+)((?: \w+=\S+)*)\n`)
 	planned := map[string]bool{}
 	for line := range strings.Lines(read(t, "../../../.ci/release-plan")) {
@@ -24,7 +31,7 @@ func TestPlanHasEverySuite(t *testing.T) {
 			continue
 		}
 		m := entry.FindStringSubmatch(line)
-		if m == nil || planned[m[1]] || !strings.Contains(makefile, "\n"+m[1]+":") {
+		if m == nil || planned[m[1]] || !isTarget(m[1]) {
 			t.Fatalf("want a lane, a new target and its sizes: %s", line)
 		}
 		planned[m[1]] = true
