@@ -70,9 +70,8 @@ func (s *apiServer) start(endpoints ...string) {
 		"--service-account-key-file", "accounts.key", "--service-account-signing-key-file", "accounts.key")
 	cmd.Args = append(cmd.Args, s.flags...)
 	cmd.Dir, cmd.Env, cmd.Stderr = s.dir, []string{}, log
-	check(t, child.Start(cmd))
-	exited := child.Exited(cmd)
-	s.stop = func() { _ = cmd.Process.Kill(); <-exited }
+	process := must(child.Supervise(cmd))(t)
+	s.stop = process.Kill
 	t.Cleanup(s.stop)
 	ctx, cancel := context.WithTimeout(t.Context(), hangLimit)
 	defer cancel()
@@ -81,7 +80,7 @@ func (s *apiServer) start(endpoints ...string) {
 		case <-poll:
 		case <-ctx.Done():
 			s.stop()
-		case <-exited:
+		case <-process.Exited():
 			text := must(os.ReadFile(log.Name()))(t)
 			t.Fatalf("kube-apiserver did not become ready:\n%s", text[max(0, len(text)-4000):])
 		}

@@ -163,12 +163,12 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 		if readable(t, p.address, keys) == 0 {
 			t.Error("the damage is forgotten")
 		}
-	case <-p.exited:
+	case <-p.Exited():
 		if code := p.exitCode(); code != 1 || !strings.Contains(p.output(), "the data directory is corrupt") {
 			t.Errorf("exit code %d", code)
 		}
 	}
-	p.kill()
+	p.Kill()
 }
 
 // leasesOf attaches keys to leases: some to keys near the one with a number, whose range will be

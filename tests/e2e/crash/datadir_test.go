@@ -76,7 +76,7 @@ func refused(t *testing.T, dir string, texts ...string) {
 		t.Fatal("the server neither serves nor exits")
 	case <-p.ready:
 		t.Fatalf("it serves from %s", dir)
-	case <-p.exited:
+	case <-p.Exited():
 	}
 	if code := p.exitCode(); code != 1 {
 		t.Errorf("exit code %d, want 1", code)
@@ -127,7 +127,7 @@ func killed(t *testing.T) (dir string, ends []int64) {
 		put(t, p.address, keyName(i), string(valueOf(i)))
 	}
 	mark()
-	p.kill()
+	p.Kill()
 	return dir, ends
 }
 

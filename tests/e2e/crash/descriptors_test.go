@@ -106,7 +106,7 @@ func TestSoftLimitIsRaised(t *testing.T) {
 // returns those before.
 func (p *process) descriptors(t *testing.T, to *syscall.Rlimit) (before syscall.Rlimit) {
 	t.Helper()
-	_, _, e := syscall.RawSyscall6(syscall.SYS_PRLIMIT64, uintptr(p.cmd.Process.Pid), syscall.RLIMIT_NOFILE,
+	_, _, e := syscall.RawSyscall6(syscall.SYS_PRLIMIT64, uintptr(p.Pid()), syscall.RLIMIT_NOFILE,
 		uintptr(unsafe.Pointer(to)), uintptr(unsafe.Pointer(&before)), 0, 0)
 	if e != 0 {
 		t.Fatal(e)
@@ -149,7 +149,7 @@ func TestServerWithoutDescriptors(t *testing.T) {
 		t.Parallel()
 		withoutDescriptors(t, 100, func(p *process) uint64 {
 			for n := 0; ; n++ {
-				if _, err := os.Lstat(fmt.Sprintf("/proc/%d/fd/%d", p.cmd.Process.Pid, n)); err != nil {
+				if _, err := os.Lstat(fmt.Sprintf("/proc/%d/fd/%d", p.Pid(), n)); err != nil {
 					return uint64(n)
 				}
 			}

@@ -51,7 +51,7 @@ func TestFailedWriteExitsDespiteABlockedLog(t *testing.T) {
 	put(t, p.address, "before", "v")
 	kv := pb.NewKVClient(at(p.address).conn(t))
 	fillPipe(t, w)
-	must(t, unix.Prlimit(p.cmd.Process.Pid, unix.RLIMIT_FSIZE, &unix.Rlimit{}, nil))
+	must(t, unix.Prlimit(p.Pid(), unix.RLIMIT_FSIZE, &unix.Rlimit{}, nil))
 	if _, err := kv.Put(within(t), &pb.PutRequest{Key: []byte("after")}); err == nil {
 		t.Error("a put that could not be written was acknowledged")
 	}

@@ -82,11 +82,11 @@ func TestKilledServerLosesNothing(t *testing.T) {
 			p := launch(t, dir)
 			select {
 			case <-p.ready:
-			case <-p.exited:
+			case <-p.Exited():
 				t.Fatalf("ended during the start, exit code %d:\n%s", p.exitCode(), p.tail(8<<10))
 			case <-time.After(time.Duration(rng.Int64N(2 * int64(startUp[len(startUp)-1])))):
 			}
-			p.kill()
+			p.Kill()
 			starts++
 			duringStart++
 			continue
@@ -99,7 +99,7 @@ func TestKilledServerLosesNothing(t *testing.T) {
 		}
 		await(t, "answers", func() bool { return t.Failed() || l.answered.Load() >= goal })
 		to.set(nil)
-		p.kill()
+		p.Kill()
 		if t.Failed() {
 			return
 		}

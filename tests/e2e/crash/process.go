@@ -1,18 +1,14 @@
 package crash
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -36,18 +32,13 @@ const tooLong = 2 * time.Minute
 
 // process is one run of the hawser binary.
 type process struct {
-	cmd     *exec.Cmd
+	*child.Process
+	log     child.Log
 	begun   time.Time
 	started chan struct{} // closed at the line "starting hawser"
 	ready   chan struct{} // closed when it serves; address is set then
-	exited  chan struct{} // closed when it has ended
 	address string
 	readyIn time.Duration
-
-	log struct {
-		sync.Mutex
-		bytes.Buffer
-	}
 }
 
 // logLine is what the tests read of a line of the server's log.
@@ -74,52 +65,36 @@ func launchBinary(tb testing.TB, binary, dir string, flags ...string) *process {
 // launchCommand launches what becomes the binary.
 func launchCommand(tb testing.TB, cmd *exec.Cmd) *process {
 	tb.Helper()
-	p := &process{
-		cmd:     cmd,
-		started: make(chan struct{}), ready: make(chan struct{}), exited: make(chan struct{}),
-	}
-	p.cmd.Env = append(p.cmd.Env, child.Environ()...)
-	out, err := p.cmd.StderrPipe()
-	if err != nil {
+	p := &process{begun: time.Now(), started: make(chan struct{}), ready: make(chan struct{})}
+	p.log.OnLine = p.observe
+	cmd.Env = append(cmd.Env, child.Environ()...)
+	cmd.Stderr = &p.log
+	var err error
+	if p.Process, err = child.Supervise(cmd); err != nil {
 		tb.Fatal(err)
 	}
-	p.begun = time.Now()
-	if err := child.Start(p.cmd); err != nil {
-		tb.Fatalf("start %s: %v", p.cmd.Path, err)
-	}
-	go p.run(out)
 	tb.Cleanup(func() {
-		p.kill()
+		p.Kill()
 		if tb.Failed() {
-			tb.Logf("end of the log of process %d:\n%s", p.cmd.Process.Pid, p.tail(8<<10))
+			tb.Logf("end of the log of %s:\n%s", p, p.tail(8<<10))
 		}
 	})
 	return p
 }
 
-// run reads the process's log to the end, and waits for its exit.
-func (p *process) run(out io.Reader) {
-	lines := bufio.NewScanner(out)
-	lines.Buffer(nil, 16<<20)
-	for lines.Scan() {
-		p.log.Lock()
-		p.log.Write(lines.Bytes())
-		p.log.WriteByte('\n')
-		p.log.Unlock()
-		var l logLine
-		if json.Unmarshal(lines.Bytes(), &l) != nil {
-			continue // a panic's trace
-		}
-		switch l.Msg {
-		case "starting hawser":
-			close(p.started)
-		case "ready to serve client requests":
-			p.address, p.readyIn = l.Address, time.Since(p.begun)
-			close(p.ready)
-		}
+// observe follows the server's start in its log.
+func (p *process) observe(line []byte) {
+	var l logLine
+	if json.Unmarshal(line, &l) != nil {
+		return // a panic's trace
 	}
-	_ = p.cmd.Wait() // exitCode tells
-	close(p.exited)
+	switch l.Msg {
+	case "starting hawser":
+		close(p.started)
+	case "ready to serve client requests":
+		p.address, p.readyIn = l.Address, time.Since(p.begun)
+		close(p.ready)
+	}
 }
 
 // start launches the binary and waits until it serves.
@@ -134,24 +109,18 @@ func (p *process) awaitReady(tb testing.TB) {
 	tb.Helper()
 	select {
 	case <-p.ready:
-	case <-p.exited:
+	case <-p.Exited():
 		tb.Fatalf("the server ended before it served, exit code %d:\n%s", p.exitCode(), p.tail(8<<10))
 	case <-time.After(tooLong):
 		tb.Fatalf("the server does not come to serve:\n%s", p.tail(8<<10))
 	}
 }
 
-// kill ends the process as kill -9 does, and waits for its end.
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // it may have ended
-	<-p.exited
-}
-
 // signal sends a signal to the process.
 func (p *process) signal(tb testing.TB, sig os.Signal) {
 	tb.Helper()
-	if err := p.cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		tb.Fatalf("signal %s: %v", sig, err)
+	if err := p.Signal(sig); err != nil {
+		tb.Fatal(err)
 	}
 }
 
@@ -160,7 +129,7 @@ func (p *process) signal(tb testing.TB, sig os.Signal) {
 func (p *process) awaitExit(tb testing.TB) int {
 	tb.Helper()
 	select {
-	case <-p.exited:
+	case <-p.Exited():
 		return p.exitCode()
 	case <-time.After(tooLong):
 		tb.Fatalf("the server does not end:\n%s", p.tail(8<<10))
@@ -181,7 +150,7 @@ func (p *process) awaitFailure(tb testing.TB, why string) {
 	}
 }
 
-func (p *process) exitCode() int { return p.cmd.ProcessState.ExitCode() }
+func (p *process) exitCode() int { return p.State().ExitCode() }
 
 // stop stops the process as an operator does and wants it to succeed.
 func (p *process) stop(tb testing.TB) {
@@ -193,16 +162,9 @@ func (p *process) stop(tb testing.TB) {
 }
 
 // output is what the process has written so far.
-func (p *process) output() string {
-	p.log.Lock()
-	defer p.log.Unlock()
-	return p.log.String()
-}
+func (p *process) output() string { return p.log.String() }
 
-func (p *process) tail(n int) string {
-	out := p.output()
-	return out[max(0, len(out)-n):]
-}
+func (p *process) tail(n int) string { return p.log.Tail(n) }
 
 // endpoint is where clients find the server, over all its processes.
 type endpoint struct {
@@ -301,4 +263,4 @@ func within(tb testing.TB) context.Context {
 	return ctx
 }
 
-func (p *process) String() string { return fmt.Sprintf("process %d", p.cmd.Process.Pid) }
+func (p *process) String() string { return fmt.Sprintf("process %d", p.Pid()) }

@@ -203,10 +203,11 @@ func (r *readmeRun) start(script string, env ...string) *backgroundCommand {
 	b := &backgroundCommand{t: r.t, log: log.Name(), cancel: cancel}
 	cmd := r.command(ctx, script, env...)
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := child.Start(cmd); err != nil {
+	process, err := child.Supervise(cmd)
+	if err != nil {
 		r.t.Fatal(err)
 	}
-	b.exited = child.Exited(cmd) // await reports an early exit
+	b.exited = process.Exited() // await reports an early exit
 	r.t.Cleanup(b.interrupt)
 	return b
 }

@@ -76,7 +76,7 @@ func TestRevisionNeverFallsOverKills(t *testing.T) {
 			t.Errorf("life %d: compacted at %d, the metric says %d", life, compacted, rev)
 		}
 		_ = conn.Close() // nothing is under way
-		p.kill()
+		p.Kill()
 	}
 }
 

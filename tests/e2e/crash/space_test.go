@@ -195,7 +195,7 @@ func TestQuotaRefusesPutsUntilItIsDisarmed(t *testing.T) {
 		t.Error("the quota is used up, and there is no alarm to disarm")
 	}
 	fillUntilFull(t, p.address)
-	p.kill()
+	p.Kill()
 	p = start(t, dir, "--quota-backend-bytes", fmt.Sprint(quota))
 	if !isFull(t, p.address) {
 		t.Error("the alarm is gone after a restart")
@@ -424,7 +424,7 @@ func TestFullFileSystem(t *testing.T) {
 	}
 	t.Logf("on a disk without a byte: %d deletes answered, %d not", len(gone)-1, len(unknown))
 	if len(unknown) == 0 {
-		p.kill()
+		p.Kill()
 	} else {
 		p.awaitFailure(t, "no space left")
 	}
@@ -434,8 +434,8 @@ func TestFullFileSystem(t *testing.T) {
 	case <-within(t).Done():
 		t.Fatal("the server neither serves nor exits")
 	case <-p.ready:
-		p.kill()
-	case <-p.exited:
+		p.Kill()
+	case <-p.Exited():
 		p.awaitFailure(t, "no space left on device")
 	}
 	if err := os.Remove(filler); err != nil {

@@ -149,14 +149,14 @@ func TestSecondSignalEndsTheDrain(t *testing.T) {
 	p.signal(t, syscall.SIGTERM)
 	await(t, "the drain", func() bool { return strings.Contains(p.output(), "received signal; shutting down") })
 	select {
-	case <-p.exited:
+	case <-p.Exited():
 		t.Fatalf("the drain did not wait for the request under way; exit code %d", p.exitCode())
 	default:
 	}
 	// One that comes at once is part of the first.
 	await(t, "the end", func() bool {
 		select {
-		case <-p.exited:
+		case <-p.Exited():
 			return true
 		default:
 			p.signal(t, syscall.SIGTERM)
@@ -191,7 +191,7 @@ func TestStopDuringStart(t *testing.T) {
 		p := launch(t, dir)
 		select {
 		case <-p.started: // signals are handled
-		case <-p.exited:
+		case <-p.Exited():
 			t.Fatalf("exit code %d\n%s", p.exitCode(), p.tail(4<<10))
 		}
 		select {

@@ -146,8 +146,8 @@ func startShipped(t *testing.T, dir string) *process {
 
 // killAfter kills the process at a given moment, and waits for its end.
 func (p *process) killAfter(d time.Duration) {
-	defer time.AfterFunc(d, p.kill).Stop()
-	<-p.exited
+	defer time.AfterFunc(d, p.Kill).Stop()
+	<-p.Exited()
 }
 
 // eventsUpTo returns the events of the large delete's keys from a revision on to another.

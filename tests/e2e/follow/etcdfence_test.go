@@ -29,7 +29,7 @@ type etcdMember struct {
 	t                         *testing.T
 	ctx                       context.Context
 	binary, dir, client, peer string
-	cmd                       *exec.Cmd
+	process                   *child.Process
 }
 
 // startEtcd runs the binary that HAWSER_SOURCE_ETCD names, or else the reference version.
@@ -54,17 +54,16 @@ func startEtcd(t *testing.T) *etcdMember {
 
 func (e *etcdMember) start() {
 	client, peer := "http://"+e.client, "http://"+e.peer
-	e.cmd = exec.Command(e.binary, "--data-dir", e.dir, "--listen-client-urls", client, "--advertise-client-urls", client,
+	cmd := exec.Command(e.binary, "--data-dir", e.dir, "--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer,
 		"--heartbeat-interval", "10", "--election-timeout", "100")
-	e.cmd.Env = []string{}
-	e.must(nil, child.Start(e.cmd))
+	cmd.Env = []string{}
+	process, err := child.Supervise(cmd)
+	e.must(process, err)
+	e.process = process
 }
 
-func (e *etcdMember) kill() {
-	_ = e.cmd.Process.Kill()
-	_ = e.cmd.Wait()
-}
+func (e *etcdMember) kill() { e.process.Kill() }
 
 func (e *etcdMember) must(_ any, err error) {
 	e.t.Helper()

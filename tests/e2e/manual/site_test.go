@@ -30,12 +30,12 @@ type site struct {
 	t         *testing.T
 	dir       string
 	addresses map[string]string
-	running   map[string]*exec.Cmd
+	running   map[string]*child.Process
 	shell     runbook.Shell
 }
 
 func newSite(t *testing.T) *site {
-	s := &site{t: t, dir: t.TempDir(), addresses: map[string]string{}, running: map[string]*exec.Cmd{}}
+	s := &site{t: t, dir: t.TempDir(), addresses: map[string]string{}, running: map[string]*child.Process{}}
 	s.shell = runbook.Shell{T: t, Limit: hangLimit, Pause: 200 * time.Millisecond, Exec: func(ctx context.Context, script string) ([]byte, error) {
 		var out bytes.Buffer
 		cmd := s.command(ctx, script)
@@ -104,8 +104,9 @@ func (s *site) await(script, pattern string) string {
 func (s *site) serve(name, command string) {
 	cmd := s.command(s.t.Context(), "exec "+command+" >> "+name+".log 2>&1")
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
-	check(s.t, child.Start(cmd))
-	s.running[name] = cmd
+	process, err := child.Supervise(cmd)
+	check(s.t, err)
+	s.running[name] = process
 }
 
 // start runs nodes from their configuration files, as the service does.
@@ -117,8 +118,7 @@ func (s *site) start(names ...string) {
 
 func (s *site) kill(names ...string) {
 	for _, name := range names {
-		_ = s.running[name].Process.Kill() // it may have exited
-		_ = s.running[name].Wait()         // it reports the signal
+		s.running[name].Kill()
 		delete(s.running, name)
 	}
 }

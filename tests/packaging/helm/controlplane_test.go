@@ -69,15 +69,12 @@ func (c *controlPlane) start(t *testing.T, program string, args ...string) {
 	defer log.Close()
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env, cmd.Stderr = c.dir, []string{}, log
-	check(t, child.Start(cmd))
-	exited := make(chan struct{})
-	go func() {
-		defer close(exited)
-		if err := cmd.Wait(); t.Context().Err() == nil {
-			t.Errorf("%s ended: %v\n%s", program, err, tail(log.Name()))
+	process := must(child.SuperviseWith(cmd, child.Hooks{Cleanup: func(state *os.ProcessState, expected bool) {
+		if !expected && t.Context().Err() == nil {
+			t.Errorf("%s ended: %v\n%s", program, state, tail(log.Name()))
 		}
-	}()
-	t.Cleanup(func() { _ = cmd.Process.Kill(); <-exited })
+	}}))(t)
+	t.Cleanup(process.Kill)
 }
 
 // tail returns the end of a log.

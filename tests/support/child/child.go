@@ -1,4 +1,6 @@
-// Package child starts the processes of tests and benchmarks, so that none outlives a parent that is killed.
+// Package child starts and supervises the processes of tests and benchmarks, so that none outlives a parent that is killed.
+//
+// The module tests/ecosystem/kube/etcd has a symbolic link to this folder, so import nothing from this repository.
 package child
 
 import (
@@ -14,16 +16,6 @@ func Run(cmd *exec.Cmd) error {
 		return err
 	}
 	return cmd.Wait()
-}
-
-// Exited takes the place of cmd.Wait. Once the channel is closed, cmd.ProcessState tells how the child ended.
-func Exited(cmd *exec.Cmd) <-chan struct{} {
-	exited := make(chan struct{})
-	go func() {
-		defer close(exited)
-		_ = cmd.Wait()
-	}()
-	return exited
 }
 
 // Environ returns this process's environment without the variables that configure a server.

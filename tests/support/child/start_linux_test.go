@@ -27,7 +27,7 @@ func TestChildOutlivesItsCallersThread(t *testing.T) {
 	}()
 	check(t, <-started)
 	check(t, input.Close())
-	<-Exited(cmd)
+	_ = cmd.Wait() // The exit code is checked below.
 	if cmd.ProcessState.ExitCode() != 3 {
 		t.Errorf("the child ended with %v", cmd.ProcessState)
 	}

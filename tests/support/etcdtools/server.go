@@ -1,7 +1,6 @@
 package etcdtools
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net/http"
@@ -9,7 +8,6 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -19,12 +17,11 @@ import (
 
 // Running is a server process that a test started.
 type Running struct {
+	*child.Process
 	// Endpoint is the client address as host:port.
 	Endpoint string
 
-	cmd  *exec.Cmd
-	log  lockedBuffer
-	done <-chan struct{}
+	log  child.Log
 	stop sync.Once
 	// logBeforeStop is the tail of the log when Stop was called.
 	logBeforeStop string
@@ -59,18 +56,18 @@ func StartEtcd(t testing.TB, extraFlags ...string) *Running {
 func StartServer(t testing.TB, command func(clientAddress string) *exec.Cmd) *Running {
 	t.Helper()
 	address := ports.Loopback(t)
-	server := &Running{Endpoint: address, cmd: command(address)}
-	server.cmd.Stdout = &server.log
-	server.cmd.Stderr = &server.log
-	server.cmd.Env = withoutEtcdVariables(os.Environ())
-	if err := child.Start(server.cmd); err != nil {
-		t.Fatalf("start %s: %v", server.cmd.Path, err)
+	server := &Running{Endpoint: address}
+	cmd := command(address)
+	cmd.Stdout, cmd.Stderr = &server.log, &server.log
+	cmd.Env = withoutEtcdVariables(os.Environ())
+	var err error
+	if server.Process, err = child.Supervise(cmd); err != nil {
+		t.Fatal(err)
 	}
-	server.done = child.Exited(server.cmd)
 	t.Cleanup(func() {
 		server.Stop()
 		if log := server.logBeforeStop; t.Failed() && log != "" {
-			t.Logf("log of %s on %s before it was stopped:\n%s", server.cmd.Path, address, log)
+			t.Logf("log of %s on %s before it was stopped:\n%s", cmd.Path, address, log)
 		}
 	})
 	if err := server.waitReady(t.Context()); err != nil {
@@ -82,28 +79,20 @@ func StartServer(t testing.TB, command func(clientAddress string) *exec.Cmd) *Ru
 // Stop ends the server with SIGTERM, and with SIGKILL if it takes longer than 20 seconds, and waits for its end. It may be called again.
 func (r *Running) Stop() {
 	r.stop.Do(func() {
-		r.logBeforeStop = r.log.tail(4 << 10)
-		if panicked := r.log.from("panic", 4<<10); panicked != "" {
-			r.logBeforeStop = panicked
+		r.logBeforeStop = cutLines(r.log.Tail(4 << 10))
+		if _, trace, panicked := strings.Cut(r.log.String(), "panic"); panicked {
+			r.logBeforeStop = cutLines("panic" + trace[:min(len(trace), 4<<10)])
 		}
-		_ = r.cmd.Process.Signal(syscall.SIGTERM)
-		select {
-		case <-r.done:
-		case <-time.After(20 * time.Second):
-			_ = r.cmd.Process.Kill()
-			<-r.done
+		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+		defer cancel()
+		if r.Terminate(ctx) != nil {
+			r.Kill()
 		}
 	})
 }
 
-// Exited is closed when the process has ended.
-func (r *Running) Exited() <-chan struct{} { return r.done }
-
 // Log returns what the server has written so far; long lines are cut.
-func (r *Running) Log() string { return r.log.tail(1 << 30) }
-
-// Pid returns the process id.
-func (r *Running) Pid() int { return r.cmd.Process.Pid }
+func (r *Running) Log() string { return cutLines(r.log.String()) }
 
 func (r *Running) waitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyWithin)
@@ -128,7 +117,7 @@ func (r *Running) waitReady(ctx context.Context) error {
 		}
 		select {
 		case <-tick.C:
-		case <-r.done:
+		case <-r.Exited():
 			return fmt.Errorf("it ended before it was ready")
 		case <-ctx.Done():
 			return fmt.Errorf("not ready within %s", readyWithin)
@@ -145,36 +134,6 @@ func withoutEtcdVariables(env []string) []string {
 		}
 	}
 	return kept
-}
-
-// lockedBuffer collects a process's output.
-type lockedBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *lockedBuffer) tail(n int) string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	out := b.buf.Bytes()
-	return cutLines(string(out[max(0, len(out)-n):]))
-}
-
-// from returns up to n bytes from the first occurrence of a text on.
-func (b *lockedBuffer) from(text string, n int) string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	_, after, found := bytes.Cut(b.buf.Bytes(), []byte(text))
-	if !found {
-		return ""
-	}
-	return cutLines(text + string(after[:min(len(after), n)]))
 }
 
 // maxLogLine bounds a line of a log in a test's report.

@@ -145,8 +145,8 @@ func (c *Cluster) limit(ctx context.Context) (context.Context, context.CancelFun
 // Ended returns an error if a process has ended that nobody ended.
 func (c *Cluster) Ended() error {
 	return c.each(c.all(), func(m *Member) error {
-		if p := m.current(); p != nil && !m.Running() && !p.wanted.Load() {
-			return fmt.Errorf("%s ended by itself with %v:\n%s", m.Name, p.cmd.ProcessState, m.Log(tailBytes))
+		if p := m.current(); p != nil && p.EndedByItself() {
+			return fmt.Errorf("%s ended by itself with %v:\n%s", m.Name, p.State(), m.Log(tailBytes))
 		}
 		return nil
 	})

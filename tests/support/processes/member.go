@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -46,18 +45,10 @@ type Member struct {
 	place int
 
 	mu      sync.Mutex
-	process *process // the last one
+	process *child.Process // the last one
 }
 
-// process is one run of the server.
-type process struct {
-	cmd  *exec.Cmd
-	done chan struct{} // closed when it has ended
-	// wanted: somebody ended it.
-	wanted atomic.Bool
-}
-
-func (m *Member) current() *process {
+func (m *Member) current() *child.Process {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.process
@@ -66,15 +57,7 @@ func (m *Member) current() *process {
 // Running says whether the member has a process; a paused one counts.
 func (m *Member) Running() bool {
 	p := m.current()
-	if p == nil {
-		return false
-	}
-	select {
-	case <-p.done:
-		return false
-	default:
-		return true
-	}
+	return p != nil && p.Running()
 }
 
 // Start starts a process for the member, and does not wait until it serves.
@@ -91,22 +74,21 @@ func (m *Member) Start() error {
 		return err
 	}
 	defer func() { _ = log.Close() }() // the process has its own
-	p := &process{cmd: exec.Command(m.cluster.opt.Binary, args...), done: make(chan struct{})}
-	p.cmd.Stdout, p.cmd.Stderr = log, log
-	p.cmd.Env = append(p.cmd.Env, child.Environ()...)
+	cmd := exec.Command(m.cluster.opt.Binary, args...)
+	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Env = child.Environ()
 	stopForwarding, err := m.forward()
 	if err != nil {
 		return fmt.Errorf("start %s: %w", m.Name, err)
 	}
-	if err := child.StartIn(p.cmd, func() error { return m.cluster.opt.Network.enter(m.place) }); err != nil {
+	p, err := child.SuperviseWith(cmd, child.Hooks{
+		Enter:   func() error { return m.cluster.opt.Network.enter(m.place) },
+		Cleanup: func(*os.ProcessState, bool) { stopForwarding() },
+	})
+	if err != nil {
 		stopForwarding()
-		return fmt.Errorf("start %s: %w", m.Name, err)
+		return fmt.Errorf("%s: %w", m.Name, err)
 	}
-	go func() {
-		defer close(p.done)
-		defer stopForwarding()
-		_ = p.cmd.Wait() // its state and its log tell how it ended
-	}()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.process = p
@@ -143,25 +125,20 @@ func (m *Member) dataDir() string { return filepath.Join(m.cluster.opt.Dir, m.Na
 func (m *Member) logFile() string { return m.dataDir() + ".log" }
 
 // Pid is the id of the last process.
-func (m *Member) Pid() int { return m.current().cmd.Process.Pid }
+func (m *Member) Pid() int { return m.current().Pid() }
 
 func (m *Member) signal(sig os.Signal) error {
 	p := m.current()
 	if p == nil {
 		return fmt.Errorf("%s has no process", m.Name)
 	}
-	if err := p.cmd.Process.Signal(sig); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return fmt.Errorf("signal %v to %s: %w", sig, m.Name, err)
-	}
-	return nil
+	return p.Signal(sig)
 }
 
 // Kill ends the process as kill -9 does, also a paused one, and waits for its end.
 func (m *Member) Kill() {
 	if p := m.current(); p != nil {
-		p.wanted.Store(true)
-		_ = p.cmd.Process.Kill() // it may have ended
-		<-p.done
+		p.Kill()
 	}
 }
 
@@ -169,21 +146,11 @@ func (m *Member) Kill() {
 // not end before the context does, or fails.
 func (m *Member) Terminate(ctx context.Context) error {
 	p := m.current()
-	if p != nil {
-		p.wanted.Store(true)
+	if p == nil {
+		return fmt.Errorf("%s has no process", m.Name)
 	}
-	if err := m.signal(syscall.SIGTERM); err != nil {
-		return err
-	}
-	select {
-	case <-p.done:
-	case <-ctx.Done():
-		return fmt.Errorf("%s does not end after SIGTERM: %w", m.Name, ctx.Err())
-	}
-	// etcd sends itself the signal again when all is done.
-	status := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
-	if !p.cmd.ProcessState.Success() && status.Signal() != syscall.SIGTERM {
-		return fmt.Errorf("%s ended after SIGTERM with %v", m.Name, p.cmd.ProcessState)
+	if err := p.Terminate(ctx); err != nil {
+		return fmt.Errorf("terminate %s: %w", m.Name, err)
 	}
 	return nil
 }
@@ -256,8 +223,8 @@ func (m *Member) awaitServing(ctx context.Context) error {
 		}
 		select {
 		case <-again.C:
-		case <-p.done:
-			return fmt.Errorf("%s ended before it served (%v):\n%s", m.Name, p.cmd.ProcessState, m.Log(tailBytes))
+		case <-p.Exited():
+			return fmt.Errorf("%s ended before it served (%v):\n%s", m.Name, p.State(), m.Log(tailBytes))
 		case <-ctx.Done():
 			return fmt.Errorf("%s does not serve: %w:\n%s", m.Name, err, m.Log(tailBytes))
 		}

@@ -50,12 +50,9 @@ func (m *Member) Join(members []*pb.Member) error {
 func (m *Member) AwaitExit(ctx context.Context) (int, error) {
 	ctx, cancel := m.cluster.limit(ctx)
 	defer cancel()
-	p := m.current()
-	p.wanted.Store(true)
-	select {
-	case <-p.done:
-		return p.cmd.ProcessState.ExitCode(), nil
-	case <-ctx.Done():
-		return 0, fmt.Errorf("%s does not exit: %w", m.Name, ctx.Err())
+	state, err := m.current().Wait(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("%s does not exit: %w", m.Name, err)
 	}
+	return state.ExitCode(), nil
 }

@@ -57,13 +57,12 @@ func Start(t testing.TB) *Server {
 	cmd := exec.Command(weed, append(args, "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock")...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, output, output
 	cmd.Env = []string{"HOME=" + dir, "TMPDIR=" + dir, "AWS_EC2_METADATA_DISABLED=true"}
-	if err := child.Start(cmd); err != nil {
+	process, err := child.Supervise(cmd)
+	if err != nil {
 		t.Fatal(err)
 	}
-	ended := child.Exited(cmd)
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		<-ended
+		process.Kill()
 		for _, service := range services { // No flag moves these sockets.
 			_ = os.Remove(fmt.Sprintf("/tmp/seaweedfs-%s-grpc-%s.sock", service, strings.TrimPrefix(addresses[service+".port.grpc"], "127.0.0.1:")))
 		}

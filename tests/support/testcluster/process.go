@@ -190,11 +190,11 @@ func resetPeakRSS() {
 
 // Process is a node in a process of its own.
 type Process struct {
-	tb   testing.TB
-	cmd  *exec.Cmd
-	in   io.WriteCloser
-	out  *bufio.Reader
-	addr string
+	tb    testing.TB
+	child *child.Process
+	in    io.WriteCloser
+	out   *bufio.Reader
+	addr  string
 }
 
 // StartProcess starts a node on a directory of the test. It ends with the test.
@@ -210,18 +210,19 @@ func StartProcess(tb testing.TB, opt ProcessOptions) *Process {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	p := &Process{tb: tb, cmd: exec.Command(self)}
-	p.cmd.Env = append(os.Environ(), processEnv+"="+string(text))
-	p.cmd.Stderr = os.Stderr
-	if p.in, err = p.cmd.StdinPipe(); err != nil {
+	p := &Process{tb: tb}
+	cmd := exec.Command(self)
+	cmd.Env = append(os.Environ(), processEnv+"="+string(text))
+	cmd.Stderr = os.Stderr
+	if p.in, err = cmd.StdinPipe(); err != nil {
 		tb.Fatal(err)
 	}
-	out, err := p.cmd.StdoutPipe()
+	out, err := cmd.StdoutPipe()
 	if err != nil {
 		tb.Fatal(err)
 	}
 	p.out = bufio.NewReader(out)
-	if err := child.Start(p.cmd); err != nil {
+	if p.child, err = child.Supervise(cmd); err != nil {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(p.stop)
@@ -237,7 +238,7 @@ func StartProcess(tb testing.TB, opt ProcessOptions) *Process {
 
 func (p *Process) line() string {
 	p.tb.Helper()
-	defer time.AfterFunc(waitLimit, func() { _ = p.cmd.Process.Kill() }).Stop()
+	defer time.AfterFunc(waitLimit, p.child.Kill).Stop()
 	line, err := p.out.ReadString('\n')
 	if err != nil {
 		p.tb.Fatalf("the node's process ended: %v", err)
@@ -247,10 +248,10 @@ func (p *Process) line() string {
 
 func (p *Process) stop() {
 	_ = p.in.Close() // it may have died
-	end := time.AfterFunc(waitLimit, func() { _ = p.cmd.Process.Kill() })
-	defer end.Stop()
-	if err := p.cmd.Wait(); err != nil {
-		p.tb.Errorf("the node's process: %v", err)
+	defer time.AfterFunc(waitLimit, p.child.Kill).Stop()
+	<-p.child.Exited()
+	if state := p.child.State(); !state.Success() {
+		p.tb.Errorf("the node's process: %v", state)
 	}
 }
 

@@ -160,7 +160,7 @@ func (m *member) awaitReady(ctx context.Context) error {
 		}
 		select {
 		case <-again.C:
-		case <-m.done:
+		case <-m.process.Exited():
 			return fmt.Errorf("%s ended before it served", m.name)
 		case <-ctx.Done():
 			return fmt.Errorf("%s does not serve within %s", m.name, startWithin)

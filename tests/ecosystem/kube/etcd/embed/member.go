@@ -6,11 +6,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
-	"strings"
-	"sync/atomic"
 	"syscall"
 
+	"go.etcd.io/etcd/server/v3/internal/child"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapio"
 )
@@ -22,10 +20,7 @@ type member struct {
 	// forwarder, if not nil, listens at peer. The process then listens at the forwarder's peer.
 	forwarder *member
 
-	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has ended
-	// wanted: kill was called.
-	wanted atomic.Bool
+	process *child.Process
 }
 
 func newMember(name string) (*member, error) {
@@ -67,43 +62,23 @@ func (m *member) start(cfg *Config, l layout, cluster string, errs chan<- error)
 
 // run is start for any command.
 func (m *member) run(cfg *Config, binary string, args []string, errs chan<- error) error {
-	m.cmd = exec.Command(binary, args...)
-	for _, v := range os.Environ() {
-		if !strings.HasPrefix(v, "ETCD_") {
-			m.cmd.Env = append(m.cmd.Env, v)
-		}
-	}
+	cmd := exec.Command(binary, args...)
+	cmd.Env = child.Environ()
 	log := &zapio.Writer{Log: cfg.logger.Named(m.name), Level: zap.ErrorLevel}
-	m.cmd.Stdout, m.cmd.Stderr = log, log
-	// A server must not outlive a test that is killed.
-	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	started, done := make(chan error), make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // the signal comes when the thread that forked ends
-		err := m.cmd.Start()
-		started <- err
-		if err != nil {
-			return
-		}
-		err = m.cmd.Wait()
+	cmd.Stdout, cmd.Stderr = log, log
+	var err error
+	m.process, err = child.SuperviseWith(cmd, child.Hooks{Cleanup: func(state *os.ProcessState, expected bool) {
 		_ = log.Close() // writes the last line; it never fails
-		if !m.wanted.Load() {
-			errs <- fmt.Errorf("%s ended by itself: %v", m.name, err)
+		if !expected {
+			errs <- fmt.Errorf("%s ended by itself: %v", m.name, state)
 		}
-	}()
-	if err := <-started; err != nil {
-		return err
-	}
-	m.done = done
-	return nil
+	}})
+	return err
 }
 
 func (m *member) kill() {
-	if m.done != nil {
-		m.wanted.Store(true)
-		_ = m.cmd.Process.Kill() // it may have ended
-		<-m.done
+	if m.process != nil {
+		m.process.Kill()
 	}
 	if m.forwarder != nil {
 		m.forwarder.kill()
