@@ -24,32 +24,65 @@ func TestTimelineIsNeverEarlyAndStaysSmall(t *testing.T) {
 	}
 }
 
-func TestStoredTimelineBelievesLittleOfAClockThatJumps(t *testing.T) {
-	const day, retention = 24 * time.Hour, 30 * 24 * time.Hour
-	written := time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
-	// age resumes a timeline, and returns the days for which its revision has existed, and what it stores.
-	age := func(stored *placementpb.Timeline, wall time.Time) (days time.Duration, _ *placementpb.Timeline) {
-		l := resume(stored, time.Second, wall, retention/2)
-		for l.at(time.Second-(days+1)*day) == 7 {
-			days++
-		}
-		return days, l.add(time.Second, wall, 7, time.Minute)
-	}
+const day = 24 * time.Hour
+
+var written = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// storedAtWritten returns a timeline whose only sample is revision 7, at the date written.
+func storedAtWritten() *placementpb.Timeline {
 	first := resume(nil, time.Hour, written, 0)
-	stored := first.add(time.Hour, written, 7, time.Minute)
-	if next := first.add(time.Hour+time.Second, written, 8, time.Minute); next != nil {
+	return first.add(time.Hour, written, 7, time.Minute)
+}
+
+// ageOf returns for how long a timeline takes a revision to have existed.
+func ageOf(l *storedTimeline, now time.Duration, revision int64) (age time.Duration) {
+	for l.at(now-age-time.Hour) >= revision {
+		age += time.Hour
+	}
+	return age
+}
+
+func TestStoredTimelineBelievesLittleOfAClockThatJumps(t *testing.T) {
+	const maxGap = 15 * day
+	for _, c := range []struct{ jump, running, want time.Duration }{
+		{14 * day, 0, 0}, {14 * day, 2 * day, 4 * day}, {14 * day, 16 * day, 30 * day},
+		{3650 * day, day, 2 * day}, {3650 * day, 20 * day, 35 * day}, {-3650 * day, day, day},
+	} {
+		wall := written.Add(c.jump)
+		l := resume(storedAtWritten(), 0, wall, maxGap)
+		l.add(c.running, wall.Add(c.running), 7, time.Minute)
+		if age := ageOf(&l, c.running, 7); age != c.want {
+			t.Errorf("%v after a jump of %v, the age is %v, want %v", c.running, c.jump, age, c.want)
+		}
+	}
+}
+
+func TestJumpsAtEveryFailoverAtMostDoubleAnAge(t *testing.T) {
+	stored, wall := storedAtWritten(), written
+	for hours := 1; hours <= 10; hours++ {
+		wall = wall.Add(3650 * day)
+		l := resume(stored, 0, wall, 15*day)
+		stored = l.add(time.Hour, wall.Add(time.Hour), 7, time.Minute)
+		if age := ageOf(&l, time.Hour, 7); age != 2*time.Duration(hours)*time.Hour {
+			t.Fatalf("after %d hours the age is %v", hours, age)
+		}
+	}
+}
+
+func TestClosingAGapAgesNoNewSampleAndStoresLittle(t *testing.T) {
+	wall := written.Add(10 * day)
+	l := resume(storedAtWritten(), 0, wall, 15*day)
+	l.add(time.Hour, wall.Add(time.Hour), 8, time.Minute)
+	if next := l.add(time.Hour+time.Second, wall.Add(time.Hour+time.Second), 9, time.Minute); next != nil {
 		t.Errorf("a sample within the spacing is stored: %v", next)
 	}
-	if days, next := age(stored, written.Add(14*day)); days != 14 || next != nil {
-		t.Errorf("after 14 idle days, the age is %d days, and %v is stored", days, next)
+	stores := 0
+	for now := 2 * time.Hour; now <= 20*day; now += time.Minute {
+		if l.add(now, wall.Add(now), 8, time.Minute) != nil {
+			stores++
+		}
 	}
-	for jump, want := range map[time.Duration]time.Duration{3650 * day: 15, -3650 * day: 0} {
-		days, next := age(stored, written.Add(jump))
-		if days != want {
-			t.Errorf("after a jump of %v, the age is %d days, want %d", jump, days, want)
-		}
-		if days, _ := age(next, written.Add(jump+2*day)); days != want+2 {
-			t.Errorf("two days after a jump of %v, the age is %d days, want %d", jump, days, want+2)
-		}
+	if inherited, own := ageOf(&l, 20*day, 7), ageOf(&l, 20*day, 8); inherited != 30*day || own != 20*day-time.Hour || stores > 100 {
+		t.Errorf("the inherited sample is %v old, and the new one %v; it was stored %d times", inherited, own, stores)
 	}
 }

@@ -45,13 +45,20 @@ func (l timeline) at(then time.Duration) int64 {
 
 // storedTimeline is the meta group's timeline, as the sequencer's node continues it. Its clock runs
 // with the node's monotonic one. Only the time since the last report of a predecessor comes from
-// the cluster's date.
+// the cluster's date. That may be wrong, so the inherited samples gain this time no faster than real time passes.
+// However often the date misleads a successor, a sample thus looks at most twice as old as it is.
 type storedTimeline struct {
 	samples timeline
 	// offset is its clock less the task's.
 	offset time.Duration
 	// zero is the date at which its clock read 0, as a successor would conclude from what is stored.
 	zero time.Time
+
+	// gap is the time since the predecessor's last report, of which added is on the clock so far.
+	gap, added time.Duration
+	// resumed is when that began, on the task's clock, and inherited is the predecessor's newest revision.
+	resumed   time.Duration
+	inherited int64
 }
 
 // resume continues a timeline, which may be nil. It believes at most maxGap of what the wall clocks say.
@@ -60,21 +67,38 @@ func resume(stored *placementpb.Timeline, now time.Duration, wall time.Time, max
 		return storedTimeline{offset: -now}
 	}
 	gap := wall.Sub(time.UnixMilli(stored.UnixMs))
-	believed := min(max(gap, 0), maxGap)
-	l := storedTimeline{offset: time.Duration(stored.ClockMs)*time.Millisecond + believed - now, zero: time.UnixMilli(stored.UnixMs - stored.ClockMs)}
+	l := storedTimeline{
+		offset: time.Duration(stored.ClockMs)*time.Millisecond - now, zero: time.UnixMilli(stored.UnixMs - stored.ClockMs),
+		gap: min(max(gap, 0), maxGap), resumed: now,
+	}
 	for _, s := range stored.Samples {
 		l.samples = append(l.samples, sample{time.Duration(s.ClockMs) * time.Millisecond, s.Revision})
+		l.inherited = s.Revision
 	}
 	return l
 }
 
+// closeGap advances the clock by the part of the gap that is due. Newer samples move with it, and so keep their age.
+func (l *storedTimeline) closeGap(now time.Duration) {
+	step := min(l.gap, now-l.resumed) - l.added
+	l.added += step
+	l.offset += step
+	for i, s := range l.samples {
+		if s.revision > l.inherited {
+			l.samples[i].time += step
+		}
+	}
+}
+
 // add notes a new revision, unless the last sample is younger than spacing. It returns what to store, or nil.
-// It also stores again if the date has jumped, which would mislead a successor.
+// It also stores again if the clock has moved against the date, which would mislead a successor. While a gap closes,
+// that happens ever more rarely.
 func (l *storedTimeline) add(now time.Duration, wall time.Time, revision int64, spacing time.Duration) *placementpb.Timeline {
+	l.closeGap(now)
 	clock, n := now+l.offset, len(l.samples)
 	if n == 0 && revision > 1 || n > 0 && revision > l.samples[n-1].revision && clock-l.samples[n-1].time >= spacing {
 		l.samples.add(clock, revision)
-	} else if n == 0 || wall.Add(-clock).Sub(l.zero).Abs() <= max(spacing, time.Second) {
+	} else if n == 0 || wall.Add(-clock).Sub(l.zero).Abs() <= max(spacing, time.Second, l.added/steps) {
 		return nil
 	}
 	l.zero = wall.Add(-clock)

@@ -33,8 +33,8 @@ var retentionMutants = []mutant{
 	},
 	{
 		name: "timeline-trusts-any-clock", rule: "R15",
-		change: "A node whose clock is years ahead compacts all history when it takes the sequencer.",
-		edits:  []edit{{"placement/retention/timeline.go", "min(max(gap, 0), maxGap)", "max(gap, 0)"}},
+		change: "A node whose clock is years ahead compacts history at once when it takes the sequencer.",
+		edits:  []edit{{"placement/retention/timeline.go", "min(l.gap, now-l.resumed) - l.added", "l.gap - l.added"}},
 		test:   &unitTest{"./placement/retention", "TestStoredTimelineBelievesLittleOfAClockThatJumps"},
 	},
 	{

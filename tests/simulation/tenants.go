@@ -8,7 +8,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -175,7 +174,7 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 		switch {
 		case errors.Is(err, mvcc.ErrCompacted):
 			w.sightings.count(compactedTenant, true)
-			if highest := max(l.asked[t.Id], t.Created); revision >= highest && t.Name == simTenants[0].Name && !w.wrongClocksExpireHistory() {
+			if highest := max(l.asked[t.Id], t.Created); revision >= highest && t.Name == simTenants[0].Name {
 				w.failed(fmt.Errorf("tenant %s is compacted above %d, but has only asked for %d", t.Name, revision, highest))
 			}
 		case err != nil:
@@ -214,13 +213,6 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 		})
 		n.after(operatorPatience, leave)
 	})
-}
-
-// wrongClocksExpireHistory reports whether even the longest retention can pass. With a stored timeline, each new
-// sequencer adds up to half of it by the date (R15), which follows a majority of wrong clocks, or a single one after a blackout.
-func (w *world) wrongClocksExpireHistory() bool {
-	hasTimeline := w.opt.MaxVersion == 0 || w.opt.Upgrade || feature.Timeline.In(w.opt.MaxVersion)
-	return w.opt.Tenants && w.opt.ClockSteps > 0 && hasTimeline
 }
 
 // lastChange returns the newest revision that any node stores under a prefix.

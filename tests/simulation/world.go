@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
-	"math"
 	"math/rand/v2"
 	"runtime/debug"
 	"time"
@@ -456,12 +455,8 @@ func (w *world) close() error {
 
 // compactionPolicy returns the nodes' auto-compaction, or nil for none.
 func (w *world) compactionPolicy() *autocompact.Policy {
-	switch {
-	case w.opt.AutoCompaction > 0:
-		return autocompact.Periodic(w.opt.AutoCompaction)
-	case w.wrongClocksExpireHistory():
-		// Without a policy, the keys outside the tenants have a retention, which could pass the truth.
-		return autocompact.Revisions(math.MaxInt64)
+	if w.opt.AutoCompaction == 0 {
+		return nil
 	}
-	return nil
+	return autocompact.Periodic(w.opt.AutoCompaction)
 }
