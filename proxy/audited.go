@@ -71,6 +71,9 @@ func (o *observers) auditConsole(cfg console.Config) console.Config {
 		Overview: func(ctx context.Context, r *adminpb.RangeMapRequest) (*console.Overview, error) {
 			return audited(ctx, o.audit, audit.ConsoleOverview, r, cfg.Overview)
 		},
+		Events: func(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
+			return audited(ctx, o.audit, adminpb.Events_ListEvents_FullMethodName, r, cfg.Events)
+		},
 		Caller: func(r *http.Request) (context.Context, error) {
 			return cfg.Caller(r.WithContext(context.WithValue(r.Context(), consoleClientKey{}, gateway.ClientOf(r))))
 		},

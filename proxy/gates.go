@@ -52,6 +52,8 @@ type keyCall struct {
 	// outcome, except a stream that a move's source has answered.
 	stream     *streamCall
 	compaction *compactionCall
+	// scanner is nil unless the call is an admitted read of several keys.
+	scanner *admission.Scanner
 }
 
 // keyOutcome is the answer to a keyCall.
@@ -115,6 +117,9 @@ func passMove(ctx context.Context, k keyCall) (out keyOutcome) {
 	k.moving = k.s.guard.moveOf(&k.caller) != nil
 	if k.moving {
 		k.caller, out.res, out.share, out.err = k.s.forward.moveKeys(ctx, k.s.gate, k.caller, k.asked)
+		if out.res != nil {
+			k.s.sampling(ctx, &k.caller).untranslated(&k.caller).request(k.asked, out.res)
+		}
 		if out.res != nil || out.err != nil {
 			return out
 		}
@@ -216,6 +221,7 @@ func passAdmission(ctx context.Context, k keyCall) (out keyOutcome) {
 		}
 		k.s.chargeWork(ctx, &k.caller, k.stored, pass.scanner, out.res)
 	}()
+	k.scanner = pass.scanner
 	return k.next(ctx)
 }
 
@@ -239,10 +245,10 @@ func execute(ctx context.Context, k keyCall) keyOutcome {
 		return keyOutcome{err: k.executeCompaction(ctx)}
 	case k.source != nil:
 		res, share, err := k.s.forward.write(ctx, k.source, k.asked)
-		sampling{k.s.sampler, ctx, k.caller.User}.request(k.stored, res)
+		k.s.sampling(ctx, &k.caller).request(k.stored, res)
 		return keyOutcome{res: res, share: share, err: err, ambiguous: err != nil}
 	}
-	res, share, err := k.s.run(ctx, k.caller, k.space, k.stored)
+	res, share, err := k.s.run(ctx, k.caller, k.space, k.stored, k.scanner)
 	if err != nil {
 		return keyOutcome{err: err, ambiguous: isFailedProposal(err) || ctx.Err() != nil}
 	}

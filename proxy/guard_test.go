@@ -221,7 +221,7 @@ func TestARefusalRestsOnTheNewestState(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, share, err := kv.run(ctx, c, c.space, req)
+		_, share, err := kv.run(ctx, c, c.space, req, nil)
 		if share != nil {
 			share.Release()
 		}

@@ -9,12 +9,15 @@ import (
 	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
 // calls is what happens around every RPC: one interceptor for unary ones and
@@ -30,6 +33,8 @@ type calls struct {
 	user func(context.Context) string
 	// inner runs between unaryInterceptor and the handler.
 	inner grpc.UnaryServerInterceptor
+	// sampler may be nil.
+	sampler *traffic.Sampler
 
 	methods       map[string]*methodMetrics
 	unary, stream versions
@@ -142,7 +147,7 @@ func (v *versions) count(version string) {
 	c.Inc()
 }
 
-// newCalls returns the interceptors' state. The caller sets refusals, user and inner, and binds the methods.
+// newCalls returns the interceptors' state. The caller sets refusals, user, inner and sampler, and binds the methods.
 func newCalls(m *Metrics, meta Meta, members Members, slow time.Duration, logger *zap.Logger) *calls {
 	c := &calls{meta: meta, members: members, slowRequest: slow, logger: logger, methods: make(map[string]*methodMetrics), failures: m.streamFailures, changes: m.leaderChanges}
 	c.ambiguities = newAmbiguityLog(logger)
@@ -198,7 +203,9 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 		c.refusals.failed(ctx, info.FullMethod, req, err)
 		c.ambiguities.failed(ctx, info.FullMethod, err)
 	}
-	if took := time.Since(start); took > c.slowRequest {
+	took := time.Since(start)
+	countCall(c.sampler, req, took, err)
+	if took > c.slowRequest {
 		c.logSlow(ctx, info.FullMethod, took, req, resp, err)
 	}
 	return resp, err
@@ -235,6 +242,9 @@ func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Stre
 		err = handler(srv, counted)
 	}
 	m.done(start, err)
+	if c.sampler != nil && info.FullMethod == pb.KV_RangeStream_FullMethodName {
+		c.sampler.Calls.Count(true, time.Since(start), status.Code(err))
+	}
 	c.refusals.failed(ss.Context(), info.FullMethod, nil, err)
 	switch status.Code(err) {
 	case codes.OK, codes.Canceled, codes.DeadlineExceeded:

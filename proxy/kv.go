@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -102,8 +103,8 @@ func (s *kvServer) outdated(ctx context.Context, c *caller) bool {
 }
 
 // run runs a stored request, which has passed mvcc.CheckRequest, if the caller may. space is the
-// one for which it was translated.
-func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
+// one for which it was translated. scanner is its pacer, or nil.
+func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *mvcc.Request, scanner *admission.Scanner) (*mvcc.Result, *router.Share, error) {
 	reads := req.IsReadOnly()
 	for {
 		if !sameSpace(c.space, space) {
@@ -147,7 +148,9 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 			return nil, nil, errGrantAhead
 		}
 		if !s.guard.again(ctx, &c, err) && !s.guard.missedLease(&c, err) {
-			sampling{s.sampler, ctx, c.User}.request(req, res)
+			sampled := s.sampling(ctx, &c)
+			sampled.scanned = scannedBy(scanner)
+			sampled.request(req, res)
 			return res, share, err
 		}
 		if c, err = s.guard.who(ctx); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
+	"github.com/hawser-kv/hawser/proxy/traffic"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
@@ -39,6 +40,8 @@ type leaseServer struct {
 	hdr       *header
 	warnings  *warnings
 	metrics   *Metrics
+	// sampler may be nil.
+	sampler *traffic.Sampler
 	// stopping ends the streams.
 	stopping <-chan struct{}
 }
@@ -290,6 +293,7 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAl
 		if err != nil {
 			return nil, toResumable(ctx, err)
 		}
+		sampleLeaseCall(ctx, s.sampler, s.guard, traffic.Cost{})
 		return resp, nil
 	})
 }

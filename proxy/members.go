@@ -258,5 +258,6 @@ func learnerServes(method string, request any) bool {
 	// The admin service is not etcd's, and shows how far the learner has come.
 	return method == pb.Maintenance_Snapshot_FullMethodName || strings.HasPrefix(method, "/"+adminpb.Admin_ServiceDesc.ServiceName+"/") ||
 		strings.HasPrefix(method, "/"+adminpb.Quotas_ServiceDesc.ServiceName+"/") || strings.HasPrefix(method, "/"+adminpb.Follow_ServiceDesc.ServiceName+"/") ||
-		method == adminpb.Preflight_CheckFollowing_FullMethodName || method == adminpb.Holds_Hold_FullMethodName
+		method == adminpb.Preflight_CheckFollowing_FullMethodName || method == adminpb.Holds_Hold_FullMethodName ||
+		method == adminpb.Events_ListEvents_FullMethodName
 }

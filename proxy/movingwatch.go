@@ -267,6 +267,7 @@ func (w *relayedWatchers) Send(ctx context.Context, r *pb.WatchResponse, fragmen
 		return errLeftTenant
 	}
 	s.rates.spendEvents(s.rates.size(r))
+	s.sampling(owner).untranslated(owner).events(r)
 	return w.server.sendRelayed(ctx, r, fragment, s.Watch_WatchServer.Send)
 }
 

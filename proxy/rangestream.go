@@ -96,8 +96,8 @@ func (k *keyCall) sendChunks(ctx context.Context) (sent bool, _ error) {
 		if err := s.forward.afterRead(ctx, k.stream.began, k.asked, chunk.Header); err != nil {
 			return err
 		}
+		s.sampling(ctx, c).read(r, chunk, sent)
 		sent = true
-		sampling{s.sampler, ctx, c.User}.read(r, chunk)
 		if err := c.space.Range(chunk); err != nil {
 			return err
 		}

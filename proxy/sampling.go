@@ -2,25 +2,68 @@ package proxy
 
 import (
 	"context"
+	"slices"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/internal/codec/fields"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
-// sampling offers the operations of one client to the sampler.
+// sampling offers the operations of one client to the sampler, under their stored keys.
 type sampling struct {
 	// sampler is nil if the server keeps no statistics.
 	sampler *traffic.Sampler
 	ctx     context.Context
 	user    string
+	// prefix is that of the client's tenant, if the keys are the tenant's view of the stored ones.
+	prefix []byte
+	// scanned, unless nil, is what the request has scanned and no operation has been charged for yet.
+	scanned *scanTotals
+	// offered, unless nil, says whether the transaction has had a read, and a write.
+	offered *[2]bool
+}
+
+// scanTotals are the rows that a read has visited, and their bytes.
+type scanTotals struct{ rows, bytes int64 }
+
+// scannedBy returns the totals of a scanner, or nil if there is none.
+func scannedBy(scanner *admission.Scanner) *scanTotals {
+	if scanner == nil {
+		return nil
+	}
+	return &scanTotals{scanner.Rows, scanner.Bytes}
+}
+
+// take removes up to so many rows of the mean size.
+func (t *scanTotals) take(rows int64) (taken scanTotals) {
+	taken = *t
+	if rows < t.rows {
+		taken = scanTotals{rows, t.bytes / t.rows * rows}
+	}
+	t.rows -= taken.rows
+	t.bytes -= taken.bytes
+	return taken
+}
+
+// sampling returns that of a caller whose keys are already translated.
+func (s *kvServer) sampling(ctx context.Context, c *caller) sampling {
+	return sampling{sampler: s.sampler, ctx: ctx, user: c.User}
+}
+
+// untranslated returns s for the keys that a caller sends and receives.
+func (s sampling) untranslated(c *caller) sampling {
+	s.prefix = c.space.Tenant().GetPrefix()
+	return s
 }
 
 func (c *Config) sampler() *traffic.Sampler {
@@ -30,17 +73,25 @@ func (c *Config) sampler() *traffic.Sampler {
 	return c.Inspector.Sampler
 }
 
-// offer takes an operation whose request and response have so many bytes of keys and values.
-func (s sampling) offer(kind traffic.Kind, key, end []byte, bytes int) {
+// offer takes an operation on a key, or on the interval from there to end.
+func (s sampling) offer(kind traffic.Kind, key, end []byte, cost traffic.Cost) {
 	if s.sampler == nil {
 		return
 	}
-	if ticket, ok := s.sampler.Draw(kind, bytes); ok {
-		s.record(ticket, key, len(end) > 0)
+	cost.IsRange = len(end) > 0
+	if s.offered != nil {
+		cost.Batched = s.offered[kind]
+		s.offered[kind] = true
+	}
+	if ticket, ok := s.sampler.DrawCost(kind, cost); ok {
+		s.record(ticket, key, cost.IsRange)
 	}
 }
 
 func (s sampling) record(ticket traffic.Ticket, key []byte, isRange bool) {
+	if len(s.prefix) > 0 {
+		key = slices.Concat(s.prefix, key[:min(len(key), traffic.MaxKeyBytes)])
+	}
 	s.sampler.Record(ticket, traffic.Operation{Key: key, IsRange: isRange, Address: clientAddress(s.ctx), User: s.user})
 }
 
@@ -76,30 +127,47 @@ func (s sampling) request(req *mvcc.Request, res *mvcc.Result) {
 	}
 	switch {
 	case req.Range != nil:
-		s.read(req.Range, res.Range)
+		s.read(req.Range, res.Range, false)
 	case req.Put != nil:
 		s.put(req.Put)
 	case req.DeleteRange != nil:
-		s.delete(req.DeleteRange)
+		s.delete(req.DeleteRange, res.DeleteRange)
 	case req.Txn != nil:
+		s.offered = new([2]bool)
 		s.txn(req.Txn, res.Txn)
+		s.restOfScan(req.Txn)
 	}
 }
 
-func (s sampling) read(r *pb.RangeRequest, resp *pb.RangeResponse) {
-	bytes := spill.Bytes(resp)
-	for _, kv := range resp.GetKvs() {
-		bytes += len(kv.Key) + len(kv.Value)
+// read takes a get, or a chunk of one, and charges it all that was scanned. continued says that
+// an earlier chunk has been counted.
+func (s sampling) read(r *pb.RangeRequest, resp *pb.RangeResponse, continued bool) {
+	rows := rowsOfGet(r, resp)
+	if s.scanned != nil {
+		rows = s.scanned.rows
 	}
-	s.offer(traffic.Read, r.GetKey(), r.GetRangeEnd(), bytes)
+	s.readRows(r, resp, rows, continued)
+}
+
+// readRows takes a get that has visited up to so many rows.
+func (s sampling) readRows(r *pb.RangeRequest, resp *pb.RangeResponse, rows int64, continued bool) {
+	cost := traffic.Cost{Bytes: spill.Bytes(resp), Scanned: rows, Continued: continued}
+	for _, kv := range resp.GetKvs() {
+		cost.Bytes += len(kv.Key) + len(kv.Value)
+	}
+	if s.scanned != nil {
+		taken := s.scanned.take(rows)
+		cost.Scanned, cost.ScannedBytes = taken.rows, taken.bytes
+	}
+	s.offer(traffic.Read, r.GetKey(), r.GetRangeEnd(), cost)
 }
 
 func (s sampling) put(r *pb.PutRequest) {
-	s.offer(traffic.Write, r.GetKey(), nil, len(r.GetKey())+len(r.GetValue()))
+	s.offer(traffic.Write, r.GetKey(), nil, traffic.Cost{Bytes: len(r.GetKey()) + len(r.GetValue())})
 }
 
-func (s sampling) delete(r *pb.DeleteRangeRequest) {
-	s.offer(traffic.Write, r.GetKey(), r.GetRangeEnd(), len(r.GetKey()))
+func (s sampling) delete(r *pb.DeleteRangeRequest, resp *pb.DeleteRangeResponse) {
+	s.offer(traffic.Write, r.GetKey(), r.GetRangeEnd(), traffic.Cost{Bytes: len(r.GetKey()), Scanned: resp.GetDeleted()})
 }
 
 // txn takes the operations of the branch that ran. Without any, the compares count as reads.
@@ -110,7 +178,7 @@ func (s sampling) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 	}
 	if len(ops) == 0 {
 		for _, c := range r.GetCompare() {
-			s.offer(traffic.Read, c.GetKey(), c.GetRangeEnd(), 0)
+			s.offer(traffic.Read, c.GetKey(), c.GetRangeEnd(), traffic.Cost{})
 		}
 	}
 	for i, op := range ops {
@@ -120,65 +188,60 @@ func (s sampling) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 		}
 		switch op := op.GetRequest().(type) {
 		case *pb.RequestOp_RequestRange:
-			s.read(op.RequestRange, result.GetResponseRange())
+			get := result.GetResponseRange()
+			s.readRows(op.RequestRange, get, rowsOfGet(op.RequestRange, get), false)
 		case *pb.RequestOp_RequestPut:
 			s.put(op.RequestPut)
 		case *pb.RequestOp_RequestDeleteRange:
-			s.delete(op.RequestDeleteRange)
+			s.delete(op.RequestDeleteRange, result.GetResponseDeleteRange())
 		case *pb.RequestOp_RequestTxn:
 			s.txn(op.RequestTxn, result.GetResponseTxn())
 		}
 	}
 }
 
-// sampledWatch is the Watch service with its events offered to the sampler.
-type sampledWatch struct {
-	pb.WatchServer
-	sampler *traffic.Sampler
-	guard   *Guard
-}
-
-func (c *Config) sampledWatch() pb.WatchServer {
-	if c.Inspector == nil {
-		return c.Watch
+// restOfScan charges a transaction's first interval for the rows that no response accounts for:
+// those of its compares, or all if it failed.
+func (s sampling) restOfScan(r *pb.TxnRequest) {
+	if s.scanned == nil || s.scanned.rows == 0 {
+		return
 	}
-	return sampledWatch{c.Watch, c.Inspector.Sampler, c.Guard}
-}
-
-func (w sampledWatch) Watch(stream pb.Watch_WatchServer) error {
-	return w.WatchServer.Watch(&sampledStream{Watch_WatchServer: stream, sampling: sampling{sampler: w.sampler, ctx: stream.Context()}, guard: w.guard})
-}
-
-type sampledStream struct {
-	pb.Watch_WatchServer
-	sampling
-	guard *Guard
-}
-
-func (s *sampledStream) Send(r *pb.WatchResponse) error {
-	if r.Created && !r.Canceled && s.user == "" {
-		c, _ := s.guard.who(s.ctx) // it has just admitted the watch
-		s.user = c.User
+	if key, end := firstInterval(r); len(end) > 0 {
+		s.offer(traffic.Read, key, end, traffic.Cost{Scanned: s.scanned.rows, ScannedBytes: s.scanned.bytes, Continued: true})
 	}
-	for _, e := range r.Events {
-		key := e.Kv.GetKey()
-		s.offer(traffic.Watch, key, nil, len(key)+len(e.Kv.GetValue())+len(e.PrevKv.GetValue()))
-	}
-	return s.Watch_WatchServer.Send(r)
 }
 
-// SendMsg decodes only the keys of the sampled events of a packed response.
-func (s *sampledStream) SendMsg(m any) error {
-	if p, ok := m.(*packedResponse); ok {
-		for _, events := range p.events {
-			s.packed(events)
+// firstInterval returns the first interval that a transaction compares or gets, if there is one.
+func firstInterval(r *pb.TxnRequest) (key, end []byte) {
+	for _, c := range r.GetCompare() {
+		if len(c.GetRangeEnd()) > 0 {
+			return c.Key, c.RangeEnd
 		}
 	}
-	return s.Watch_WatchServer.SendMsg(m)
+	for _, ops := range [2][]*pb.RequestOp{r.GetSuccess(), r.GetFailure()} {
+		for _, op := range ops {
+			if get := op.GetRequestRange(); len(get.GetRangeEnd()) > 0 {
+				return get.Key, get.RangeEnd
+			}
+			if key, end := firstInterval(op.GetRequestTxn()); len(end) > 0 {
+				return key, end
+			}
+		}
+	}
+	return nil, nil
 }
 
-func (s *sampledStream) packed(events []byte) {
-	for len(events) > 0 {
+// events takes those of a watch response.
+func (s sampling) events(r *pb.WatchResponse) {
+	for _, e := range r.Events {
+		key := e.Kv.GetKey()
+		s.offer(traffic.Watch, key, nil, traffic.Cost{Bytes: len(key) + len(e.Kv.GetValue()) + len(e.PrevKv.GetValue())})
+	}
+}
+
+// packed takes encoded events. It decodes only the keys of those that are sampled.
+func (s sampling) packed(events []byte) {
+	for s.sampler != nil && len(events) > 0 {
 		_, _, tag := protowire.ConsumeTag(events)
 		encoded, n := protowire.ConsumeBytes(events[max(tag, 0):])
 		if tag < 0 || n < 0 {
@@ -190,4 +253,32 @@ func (s *sampledStream) packed(events []byte) {
 			s.record(ticket, fields.Find(fields.Find(encoded, eventKv), kvKey), false)
 		}
 	}
+}
+
+// sampleLeaseCall offers a call of the Lease service. It identifies the caller only if the call is sampled.
+func sampleLeaseCall(ctx context.Context, sampler *traffic.Sampler, guard *Guard, cost traffic.Cost) {
+	if sampler == nil {
+		return
+	}
+	if ticket, ok := sampler.DrawCost(traffic.Lease, cost); ok {
+		sampling{sampler: sampler, ctx: ctx, user: guard.auditCaller(ctx).User}.record(ticket, nil, false)
+	}
+}
+
+// countCall counts the latency and the outcome of a call, if it is one for keys.
+func countCall(sampler *traffic.Sampler, request any, took time.Duration, err error) {
+	if sampler == nil {
+		return
+	}
+	var reads bool
+	switch r := request.(type) {
+	case *pb.RangeRequest:
+		reads = true
+	case *pb.TxnRequest:
+		reads = (&mvcc.Request{Txn: r}).IsReadOnly()
+	case *pb.PutRequest, *pb.DeleteRangeRequest:
+	default:
+		return
+	}
+	sampler.Calls.Count(reads, took, status.Code(err))
 }

@@ -10,30 +10,62 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
-func TestSamplingOfTransactionsAndPackedEvents(t *testing.T) {
+// wantSampled compares the keys that offer samples, each with its reads, writes, events and scanned keys.
+func wantSampled(t *testing.T, offer func(sampling), want ...string) {
+	t.Helper()
 	now := time.Unix(0, 0)
-	s := &sampledStream{sampling: sampling{sampler: traffic.NewSampler(now), ctx: t.Context()}}
+	s := sampling{sampler: traffic.NewSampler(now), ctx: t.Context()}
+	offer(s)
+	var got []string
+	for _, e := range s.sampler.Top(&adminpb.TopRequest{WindowSeconds: 1}, now).Keys {
+		got = append(got, fmt.Sprintf("%s %g %g %g %g", e.Key, e.Traffic.Reads, e.Traffic.Writes, e.Traffic.WatchEvents, e.Traffic.ScannedKeys))
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestSamplingOfTransactionsAndPackedEvents(t *testing.T) {
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("put")}}}
 	get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("get")}}}
 	txn := &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("compare")}}, Success: []*pb.RequestOp{put, get, {}}}
-	s.txn(txn, &pb.TxnResponse{Succeeded: true})
-	s.txn(txn, &pb.TxnResponse{})
 	event := &mvccpb.Event{Kv: &mvccpb.KeyValue{Key: []byte("event")}}
 	events, err := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{event, event}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.packed(events)
+	wantSampled(t, func(s sampling) {
+		s.txn(txn, &pb.TxnResponse{Succeeded: true})
+		s.txn(txn, &pb.TxnResponse{})
+		s.packed(events)
+	}, "event 0 0 2 0", "compare 1 0 0 0", "get 1 0 0 0", "put 0 1 0 0")
+}
 
-	var got []string
-	for _, e := range s.sampler.Top(&adminpb.TopRequest{WindowSeconds: 1}, now).Keys {
-		got = append(got, fmt.Sprintf("%s %g %g %g", e.Key, e.Traffic.Reads, e.Traffic.Writes, e.Traffic.WatchEvents))
+func TestScannedRowsCountOnceUnderTheirInterval(t *testing.T) {
+	list := &pb.RangeRequest{Key: []byte("list"), RangeEnd: []byte("lisu")}
+	page := &pb.RangeResponse{Count: 9000, Kvs: []*mvccpb.KeyValue{{}, {}}}
+	txn := &mvcc.Request{Txn: &pb.TxnRequest{
+		Compare: []*pb.Compare{{Key: []byte("compare"), RangeEnd: []byte("d")}},
+		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: list}}},
+	}}
+	answer := &pb.TxnResponse{Succeeded: true, Responses: []*pb.ResponseOp{{Response: &pb.ResponseOp_ResponseRange{ResponseRange: page}}}}
+	scanning := func(req *mvcc.Request, res *mvcc.Result) func(sampling) {
+		return func(s sampling) {
+			s.scanned = &scanTotals{rows: 500}
+			s.request(req, res)
+		}
 	}
-	if want := []string{"event 0 0 2", "compare 1 0 0", "get 1 0 0", "put 0 1 0"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
+	wantSampled(t, scanning(&mvcc.Request{Range: list}, &mvcc.Result{Range: page}), "list 1 0 0 500")
+	wantSampled(t, scanning(&mvcc.Request{Range: list}, nil), "list 1 0 0 500")
+	wantSampled(t, scanning(txn, &mvcc.Result{Txn: answer}), "list 1 0 0 2", "compare 0 0 0 498")
+	wantSampled(t, func(s sampling) {
+		s.prefix = []byte("/tenant/")
+		s.read(list, page, false)
+		s.read(list, page, true)
+	}, "/tenant/list 1 0 0 4")
 }

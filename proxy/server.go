@@ -121,6 +121,7 @@ func NewServer(cfg Config) (_ *Server, err error) {
 
 	around := newCalls(s.metrics, cfg.Meta, cfg.Members, cfg.SlowRequest, cfg.Logger)
 	around.refusals = s.refusals
+	around.sampler = cfg.sampler()
 	around.user = func(ctx context.Context) string {
 		c, _ := cfg.Guard.who(ctx)
 		return c.User
@@ -208,9 +209,10 @@ func (s *Server) register() (*etcdServices, error) {
 	}
 	kv.tenants = &tenantMetrics{guard: c.Guard, compacted: c.Router.LocalCompacted, leads: func() bool { return c.Meta.Leader() == c.MemberID }}
 	s.metrics.registry.MustRegister(kv.tenants)
-	lease := gatedLeases{&leaseServer{forward: forward, limiter: c.Limiter, gate: admit, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}}
+	lease := gatedLeases{&leaseServer{sampler: c.sampler(), forward: forward, limiter: c.Limiter, gate: admit, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}}
 	s.admin = s.newAdmin()
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
+	adminpb.RegisterEventsServer(s.grpc, s.admin)
 	adminpb.RegisterQuotasServer(s.grpc, s.admin)
 	adminpb.RegisterTenantsServer(s.grpc, s.admin)
 	adminpb.RegisterTenantHistoryServer(s.grpc, s.admin)
@@ -230,7 +232,7 @@ func (s *Server) register() (*etcdServices, error) {
 	}
 	own := sessions{s.inProcess.client, s.draining}
 	services := &etcdServices{
-		kv: kv, watch: c.sampledWatch(), lease: lease,
+		kv: kv, watch: c.Watch, lease: lease,
 		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout, standby: c.Standby, gate: admit},
 		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, metrics: s.metrics, requestTimeout: c.RequestTimeout},
 		maintenance: &maintenanceServer{

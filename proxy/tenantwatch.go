@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/traffic"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -25,11 +26,21 @@ var errLostPermission = status.Error(codes.PermissionDenied, "hawser: the user m
 type boundStream struct {
 	pb.Watch_WatchServer
 	guard *Guard
+	// sampler may be nil.
+	sampler *traffic.Sampler
 	// owner is nil until the first watcher. It has no user if authentication was off then.
 	owner atomic.Pointer[caller]
 	// rates are charged for the events. They belong to the goroutine that sends.
 	rates   rates
 	relayed relayedWatchers
+}
+
+// sampling returns that of the stream's owner, for events with stored keys.
+func (s *boundStream) sampling(owner *caller) sampling {
+	if s.sampler == nil {
+		return sampling{}
+	}
+	return sampling{sampler: s.sampler, ctx: s.Context(), user: owner.User}
 }
 
 // bind takes the caller of a watcher that is about to be created. An owner from before authentication
@@ -86,6 +97,7 @@ func (s *boundStream) Send(r *pb.WatchResponse) error {
 				return err
 			}
 		}
+		s.sampling(owner).events(r)
 		if err := s.guard.newestSpace(owner).Events(r); err != nil {
 			return err
 		}
@@ -110,7 +122,7 @@ func (s *boundStream) SendMsg(m any) error {
 	return s.Watch_WatchServer.SendMsg(m)
 }
 
-// prepare checks that the user may see some encoded events, and replaces them with their translations.
+// prepare checks that the user may see some encoded events, samples them, and replaces them with their translations.
 func (s *boundStream) prepare(events [][]byte) (err error) {
 	if err := s.checkFence(); err != nil {
 		return err
@@ -128,6 +140,11 @@ func (s *boundStream) prepare(events [][]byte) (err error) {
 			if err := mayReadTenants(v, owner.User, &r); err != nil {
 				return err
 			}
+		}
+	}
+	if owner != nil {
+		for _, encoded := range events {
+			s.sampling(owner).packed(encoded)
 		}
 	}
 	if owner != nil && owner.space.ID() != 0 {

@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/traffic"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
@@ -54,6 +55,8 @@ type WatchConfig struct {
 	Responses *router.Responses
 	// Sent is told how many events a response had that was sent. May be nil.
 	Sent func(events int)
+	// Sampler is offered the events that are sent. May be nil.
+	Sampler *traffic.Sampler
 	// Standby ends streams at a load, a revision bump and a fence. May be nil.
 	Standby *standby.Gate
 	// Router is required if tenants can move in (R19).
@@ -99,7 +102,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 		client.RequireLeader()
 	}
 
-	bound := &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard}
+	bound := &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard, sampler: s.cfg.Sampler}
 	bound.relayed = relayedWatchers{server: s, bound: bound, client: client}
 	go s.receive(ctx, bound, client, cancel)
 	go func() {

@@ -76,14 +76,13 @@ func (w *writeWork) delete(r *pb.DeleteRangeRequest, resp *pb.DeleteRangeRespons
 	}
 }
 
-// get counts the rows of a range: all of them if it may have scanned more than it returns.
-func (w *writeWork) get(r *pb.RangeRequest, resp *pb.RangeResponse) {
+// rowsOfGet returns the rows that a get has visited: all of its interval if it may have scanned more than it returns.
+func rowsOfGet(r *pb.RangeRequest, resp *pb.RangeResponse) int64 {
 	filters := r.GetMinModRevision()|r.GetMaxModRevision()|r.GetMinCreateRevision()|r.GetMaxCreateRevision() != 0
 	if filters || r.GetSortTarget() != pb.RangeRequest_KEY {
-		w.rows += resp.GetCount()
-	} else {
-		w.rows += spill.Count(resp.GetKvs())
+		return resp.GetCount()
 	}
+	return spill.Count(resp.GetKvs())
 }
 
 // txn follows the branches that were taken.
@@ -100,7 +99,7 @@ func (w *writeWork) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 	for i, answer := range resp.GetResponses() {
 		w.put(ops[i].GetRequestPut())
 		w.delete(ops[i].GetRequestDeleteRange(), answer.GetResponseDeleteRange())
-		w.get(ops[i].GetRequestRange(), answer.GetResponseRange())
+		w.rows += rowsOfGet(ops[i].GetRequestRange(), answer.GetResponseRange())
 		w.txn(ops[i].GetRequestTxn(), answer.GetResponseTxn())
 	}
 }

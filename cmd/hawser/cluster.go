@@ -35,7 +35,7 @@ func (a *app) clusterCommand() *cobra.Command {
 	}
 	format.addFlag(status)
 	status.Flags().BoolVar(&all, "all", false, "list every node and problem of a large cluster")
-	cmd.AddCommand(status, a.clusterGetCommand(conn), a.clusterSetCommand(conn))
+	cmd.AddCommand(status, a.clusterEventsCommand(conn), a.clusterGetCommand(conn), a.clusterSetCommand(conn))
 	return cmd
 }
 

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -38,10 +39,10 @@ func (a *app) debugCommand() *cobra.Command {
 	bundle := &cobra.Command{
 		Use:   "bundle [FILE]",
 		Short: "Save the status, settings, metrics and profiles of all nodes in one archive",
-		Long: `Save the status, settings, metrics and profiles of all nodes in a .tar.gz archive. FILE must
-not exist; the default is hawser-debug-TIME.tar.gz. The archive holds no values or secrets, but
-it does hold the first key of each range, and any that a follower's error names. What cannot be
-collected is listed in its errors.txt.`,
+		Long: `Save the status, settings, events, usage and traffic of the cluster, and the metrics and profiles
+of all nodes, in a .tar.gz archive. FILE must not exist; the default is hawser-debug-TIME.tar.gz.
+The archive holds no values or secrets, but it does hold some keys, and the names and addresses of
+the busiest clients. What cannot be collected is listed in its errors.txt.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cpuSeconds > adminpb.MaxProfileSeconds {
@@ -121,10 +122,18 @@ func (b *debugBundle) addJSON(name string, m proto.Message, err error) {
 	b.add(name, content, err)
 }
 
-// addAnswer starts an admin call whose answer becomes a file.
-func addAnswer[Req any, Resp proto.Message](ctx context.Context, b *debugBundle, name string, method func(context.Context, *Req, ...grpc.CallOption) (Resp, error)) {
+// adminMethod is a unary call of an admin service.
+type adminMethod[Req any, Resp proto.Message] = func(context.Context, *Req, ...grpc.CallOption) (Resp, error)
+
+// addAnswer is addAnswerTo for an empty request.
+func addAnswer[Req any, Resp proto.Message](ctx context.Context, b *debugBundle, name string, method adminMethod[Req, Resp]) {
+	addAnswerTo(ctx, b, name, method, new(Req))
+}
+
+// addAnswerTo starts an admin call whose answer becomes a file.
+func addAnswerTo[Req any, Resp proto.Message](ctx context.Context, b *debugBundle, name string, method adminMethod[Req, Resp], req *Req) {
 	b.calls.Go(func() {
-		resp, err := call(ctx, b.srv, method, new(Req))
+		resp, err := call(ctx, b.srv, method, req)
 		b.addJSON(name, resp, err)
 	})
 }
@@ -138,12 +147,17 @@ func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesRespo
 	addAnswer(ctx, b, "range-map.json", b.srv.RangeMap)
 	addAnswer(ctx, b, "jobs.json", b.srv.ListJobs)
 	addAnswer(ctx, b, "upgrade.json", b.srv.UpgradeStatus)
+	addAnswerTo(ctx, b, "events.json", b.srv.listEvents, &adminpb.ListEventsRequest{Limit: eventlog.MaxListed})
+	addAnswerTo(ctx, b, "top.json", b.srv.topOrTotal, &adminpb.TopRequest{Order: adminpb.TopRequest_ORDER_WORK, Limit: 100, WindowSeconds: 60})
 	for _, n := range nodes.Nodes {
 		b.calls.Go(func() { b.addServer(ctx, fmt.Sprintf("nodes/%s-%x", fileName(n.Name), n.NodeId), n.NodeId, cpuSeconds) })
 	}
 	if !slices.ContainsFunc(nodes.Nodes, func(n *adminpb.NodeInfo) bool { return n.NodeId == b.srv.nodeID }) {
 		b.calls.Go(func() { b.addServer(ctx, "proxy", 0, cpuSeconds) })
 	}
+	b.calls.Wait()
+	// Measuring the usage is work, which must not show in the profiles.
+	addAnswerTo(ctx, b, "usage.json", b.srv.Usage, &adminpb.UsageRequest{Depth: 3})
 	b.calls.Wait()
 	slices.Sort(b.missing)
 	if len(b.missing) > 0 {

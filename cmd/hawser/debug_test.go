@@ -98,6 +98,7 @@ func TestDebugBundle(t *testing.T) {
 		}
 		if want := map[string]string{
 			"status.json": "node-down", "settings.json": "range_max_bytes", "errors.txt": "does not answer",
+			"usage.json": `"keys":`, "top.json": "127.0.0.1", "events.json": "does not answer",
 			"flags.txt": `--bcrypt-cost="4"`, "metrics.txt": "hawser_engine_sublevels",
 		}[path.Base(file)]; !strings.Contains(content, want) {
 			t.Errorf("%s lacks %q", file, want)
@@ -106,6 +107,7 @@ func TestDebugBundle(t *testing.T) {
 	// The nodes share this process, which can take only one CPU profile at a time.
 	for file, least := range map[string]int{
 		"status.json": 1, "settings.json": 1, "nodes.json": 1, "range-map.json": 1, "errors.txt": 1,
+		"usage.json": 1, "top.json": 1, "events.json": 1,
 		"flags.txt": 2, "metrics.txt": 2, "goroutines.txt": 2, "heap.pprof": 2, "cpu.pprof": 1,
 	} {
 		if found[file] < least {

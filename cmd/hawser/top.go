@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -22,14 +25,19 @@ func (a *app) topCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "top [PREFIX]",
 		Short: "Show the busiest prefixes, keys and clients",
-		Long: `Show the prefixes, keys and clients with the most reads, writes and watch events, over all nodes
-and proxies. The figures are per second, and estimated from samples.`,
+		Long: `Show the prefixes, keys and clients that cause the most work, over all nodes and proxies. WORK
+is the share of an estimate of the CPU time, which counts scanned keys even if they are not returned.
+The other figures are per second. All are estimated from samples.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			defaultOrder := !cmd.Flags().Changed("sort")
+			if defaultOrder && format == outputJSON {
+				order = "total" // as scripts have always had it
+			}
 			value, known := adminpb.TopRequest_Order_value["ORDER_"+strings.ToUpper(order)]
 			switch {
 			case !known:
-				return failf(exitUsage, "--sort must be total, reads, writes, watch or bytes")
+				return failf(exitUsage, "--sort must be work, total, reads, writes, watch or bytes")
 			case window < time.Second || window > time.Minute:
 				return failf(exitUsage, "--window must be between 1s and 1m")
 			case r.Limit == 0 || r.Depth == 0:
@@ -39,14 +47,14 @@ and proxies. The figures are per second, and estimated from samples.`,
 				return err
 			}
 			r.Order, r.WindowSeconds = adminpb.TopRequest_Order(value), uint32(window/time.Second)
-			return a.top(cmd.Context(), conn, &r, format)
+			return a.top(cmd.Context(), conn, &r, defaultOrder, format)
 		},
 	}
 	f := cmd.Flags()
 	f.Uint32Var(&r.Depth, "depth", 2, "levels below PREFIX by which keys are grouped")
 	f.Uint32Var(&r.Limit, "limit", 10, "length of each list")
 	durationVar(f, &window, "window", 10*time.Second, "how far to look back, at most 1m")
-	f.StringVar(&order, "sort", "total", "total, reads, writes, watch or bytes")
+	f.StringVar(&order, "sort", "work", "work, total, reads, writes, watch or bytes; with -o json the default is total")
 	f.BoolVar(&r.ByConnection, "connections", false, "list each connection of a client by itself")
 	conn.addFlags(cmd)
 	format.addFlag(cmd)
@@ -71,6 +79,10 @@ type (
 		WriteBytes  float32 `json:"write_bytes_per_second"`
 		WatchEvents float32 `json:"watch_events_per_second"`
 		WatchBytes  float32 `json:"watch_bytes_per_second"`
+		// These are 0 if the server runs 0.7.0 or earlier.
+		Work        float32 `json:"work_per_second"`
+		ScannedKeys float32 `json:"scanned_keys_per_second"`
+		LeaseCalls  float32 `json:"lease_calls_per_second"`
 	}
 	topPrefixJSON struct {
 		Prefix []byte `json:"prefix"`
@@ -90,10 +102,14 @@ type (
 )
 
 func trafficOf(t *adminpb.Traffic) trafficJSON {
-	return trafficJSON{t.GetReads(), t.GetReadBytes(), t.GetWrites(), t.GetWriteBytes(), t.GetWatchEvents(), t.GetWatchBytes()}
+	return trafficJSON{
+		t.GetReads(), t.GetReadBytes(), t.GetWrites(), t.GetWriteBytes(), t.GetWatchEvents(), t.GetWatchBytes(),
+		t.GetWork(), t.GetScannedKeys(), t.GetLeaseCalls(),
+	}
 }
 
-func (t trafficJSON) row(name string) []string {
+// row returns the columns of an entry. Its work is a share of total's.
+func (t trafficJSON) row(total trafficJSON, name string) []string {
 	rate := func(r float32) string {
 		if r == 0 || r >= 100 {
 			return strconv.FormatFloat(float64(r), 'f', 0, 32)
@@ -101,28 +117,53 @@ func (t trafficJSON) row(name string) []string {
 		return strconv.FormatFloat(float64(max(r, 0.1)), 'f', 1, 32)
 	}
 	size := func(r float32) string { return sizeText(uint64(r + 0.5)) }
-	return []string{rate(t.Reads), rate(t.Writes), rate(t.WatchEvents), size(t.ReadBytes), size(t.WriteBytes), size(t.WatchBytes), name}
+	work := "-"
+	if total.Work > 0 {
+		work = strconv.FormatFloat(float64(100*t.Work/total.Work), 'f', 0, 32) + "%"
+	}
+	return []string{
+		work, rate(t.ScannedKeys), rate(t.LeaseCalls), rate(t.Reads), rate(t.Writes), rate(t.WatchEvents),
+		size(t.ReadBytes), size(t.WriteBytes), size(t.WatchBytes), name,
+	}
 }
 
-func (a *app) top(ctx context.Context, conn *connection, r *adminpb.TopRequest, format outputFormat) error {
+// topOrTotal is Top, in the order of operations if the server is too old for the order of work.
+func (a *admin) topOrTotal(ctx context.Context, r *adminpb.TopRequest, opts ...grpc.CallOption) (*adminpb.TopResponse, error) {
+	resp, err := a.Top(ctx, r, opts...)
+	if r.Order != adminpb.TopRequest_ORDER_WORK || !strings.Contains(status.Convert(err).Message(), "unknown order") {
+		return resp, err
+	}
+	r = proto.CloneOf(r)
+	r.Order = adminpb.TopRequest_ORDER_TOTAL
+	return a.Top(ctx, r, opts...)
+}
+
+// top prints the lists. defaultOrder says that the user has chosen none, so an earlier release's will do.
+func (a *app) top(ctx context.Context, conn *connection, r *adminpb.TopRequest, defaultOrder bool, format outputFormat) error {
 	srv, err := conn.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, srv.Top, r)
+	resp, err := call(ctx, srv, srv.topOrTotal, r)
 	if err != nil {
 		return err
+	}
+	if r.Order == adminpb.TopRequest_ORDER_WORK && resp.Calls == nil {
+		if !defaultOrder {
+			return failf(exitFailed, "%s runs a release that cannot sort by work; ask an upgraded server, or choose another --sort", srv.endpoint)
+		}
+		fmt.Fprintln(a.stderr, "Warning: this server's release does not estimate work, so the lists are sorted by operations.")
 	}
 	out := topJSON{
 		WindowSeconds: r.WindowSeconds, Total: trafficOf(resp.Total), Servers: a.warnOfServers(resp.Servers),
 		Prefixes: []topPrefixJSON{}, Keys: []topKeyJSON{}, Clients: []topClientJSON{},
 	}
-	prefixes := [][]string{out.Total.row("(total)")}
+	prefixes := [][]string{out.Total.row(out.Total, "(total)")}
 	var keys, clients [][]string
 	for _, e := range resp.Prefixes {
 		t := trafficOf(e.Traffic)
-		out.Prefixes, prefixes = append(out.Prefixes, topPrefixJSON{notNil(e.Key), t}), append(prefixes, t.row(adminpb.KeyText(e.Key)))
+		out.Prefixes, prefixes = append(out.Prefixes, topPrefixJSON{notNil(e.Key), t}), append(prefixes, t.row(out.Total, adminpb.KeyText(e.Key)))
 	}
 	for _, e := range resp.Keys {
 		t, name := trafficOf(e.Traffic), adminpb.KeyText(e.Key)
@@ -132,19 +173,19 @@ func (a *app) top(ctx context.Context, conn *connection, r *adminpb.TopRequest, 
 		if e.IsRange {
 			name += " (range)"
 		}
-		out.Keys, keys = append(out.Keys, topKeyJSON{notNil(e.Key), e.Truncated, e.IsRange, t}), append(keys, t.row(name))
+		out.Keys, keys = append(out.Keys, topKeyJSON{notNil(e.Key), e.Truncated, e.IsRange, t}), append(keys, t.row(out.Total, name))
 	}
 	for _, e := range resp.Clients {
 		t, name := trafficOf(e.Traffic), e.Address
 		if e.User != "" {
 			name += " user " + strconv.Quote(e.User)
 		}
-		out.Clients, clients = append(out.Clients, topClientJSON{e.Address, e.User, t}), append(clients, t.row(name))
+		out.Clients, clients = append(out.Clients, topClientJSON{e.Address, e.User, t}), append(clients, t.row(out.Total, name))
 	}
 	if format == outputJSON {
 		return writeJSON(a.stdout, out)
 	}
-	if len(resp.Prefixes) == 0 {
+	if len(resp.Prefixes) == 0 && len(resp.Clients) == 0 {
 		_, err := fmt.Fprintf(a.stdout, "No such traffic in the last %d s.\n", r.WindowSeconds)
 		return err
 	}
@@ -152,7 +193,7 @@ func (a *app) top(ctx context.Context, conn *connection, r *adminpb.TopRequest, 
 		if i > 0 {
 			fmt.Fprintln(a.stdout)
 		}
-		header := []string{"READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", []string{"PREFIX", "KEY", "CLIENT"}[i]}
+		header := []string{"WORK", "SCANNED/S", "LEASE/S", "READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", []string{"PREFIX", "KEY", "CLIENT"}[i]}
 		if err := writeTable(a.stdout, header, rows); err != nil {
 			return err
 		}

@@ -17,6 +17,7 @@ const hostile = "\x1b[2J\n"
 // statsAdmin answers with keys and names that must stay text.
 type statsAdmin struct {
 	adminpb.UnimplementedAdminServer
+	adminpb.UnimplementedEventsServer
 }
 
 var deadNode = []*adminpb.ServerAnswer{{Id: 1, Name: "n1"}, {Id: 0xb, Name: "n2" + hostile, Error: "does not answer" + hostile}}
@@ -36,11 +37,18 @@ func (statsAdmin) Usage(_ context.Context, r *adminpb.UsageRequest) (*adminpb.Us
 	return resp, nil
 }
 
-func (statsAdmin) Top(context.Context, *adminpb.TopRequest) (*adminpb.TopResponse, error) {
-	load := &adminpb.Traffic{Reads: 1234.4, Writes: 0.5, WriteBytes: 20 << 10}
+// Top names the order in a warning.
+func (statsAdmin) Top(_ context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
+	load := &adminpb.Traffic{Reads: 1234.4, Writes: 0.5, WriteBytes: 20 << 10, Work: 2000, ScannedKeys: 777}
 	keys := []*adminpb.TopEntry{{Key: []byte("/a/" + hostile), IsRange: true, Traffic: load}}
 	clients := []*adminpb.TopEntry{{Address: "10.0.0.1", User: hostile, Traffic: load}, {Address: hostile, Traffic: load}}
-	return &adminpb.TopResponse{Total: load, Prefixes: keys, Keys: keys, Clients: clients, Servers: deadNode}, nil
+	servers := append([]*adminpb.ServerAnswer{{Error: r.Order.String()}}, deadNode...)
+	return &adminpb.TopResponse{Total: load, Prefixes: keys, Keys: keys, Clients: clients, Servers: servers, Calls: &adminpb.Calls{}}, nil
+}
+
+func (statsAdmin) ListEvents(context.Context, *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
+	lost := &adminpb.ClusterEvent{UnixMs: 1000, Late: true, Kind: "member-lost", Message: hostile, Observers: []uint64{1}}
+	return &adminpb.ListEventsResponse{Events: []*adminpb.ClusterEvent{lost}, Servers: deadNode}, nil
 }
 
 func TestJSONDoesNotControlTheTerminal(t *testing.T) {
@@ -56,8 +64,11 @@ func TestJSONDoesNotControlTheTerminal(t *testing.T) {
 	}
 }
 
-func TestUsageAndTop(t *testing.T) {
-	endpoint := listen(t, func(s *grpc.Server) { adminpb.RegisterAdminServer(s, statsAdmin{}) })
+func TestUsageTopAndEvents(t *testing.T) {
+	endpoint := listen(t, func(s *grpc.Server) {
+		adminpb.RegisterAdminServer(s, statsAdmin{})
+		adminpb.RegisterEventsServer(s, statsAdmin{})
+	})
 	for _, c := range []struct {
 		args string
 		code int
@@ -68,8 +79,14 @@ func TestUsageAndTop(t *testing.T) {
 		{"usage /lost/", exitNoAnswer, []string{"1000001", "exclude 1 unavailable ranges"}},
 		{"usage a b", exitUsage, nil},
 		{"usage --depth -1", exitUsage, nil},
-		{"top", 0, []string{`1234 0.5 0 0 B 20 KiB 0 B "/a/\x1b[2J\n" (range)`, `10.0.0.1 user "\x1b[2J\n"`, "does not answer"}},
+		{"top", 0, []string{"ORDER_WORK", `100% 777 0 1234 0.5 0 0 B 20 KiB 0 B "/a/\x1b[2J\n" (range)`, `10.0.0.1 user "\x1b[2J\n"`, "does not answer"}},
 		{"top -o json --sort writes", 0, []string{`"writes_per_second": 0.5`, `"is_range": true`}},
+		{"top -o json", 0, []string{"ORDER_TOTAL", `"work_per_second": 2000`}},
+		{"top -o json --sort work", 0, []string{"ORDER_WORK"}},
+		{"cluster events", 0, []string{`1970-01-01T00:00:01Z or earlier member-lost n1 "\x1b[2J\n"`, "does not answer"}},
+		{"cluster events split -o json", 0, []string{`"late": true`}},
+		{"cluster events splits", exitUsage, []string{"unknown kind"}},
+		{"cluster events --limit 1001", exitUsage, []string{"--limit must be"}},
 		{"top --sort size", exitUsage, []string{"--sort must be"}},
 		{"top --window 2m", exitUsage, []string{"--window must be"}},
 	} {

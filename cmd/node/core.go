@@ -352,11 +352,12 @@ func (c *Core) Close() error {
 	return c.closeErr
 }
 
-// closeEngine closes what is open. With checkpoint it writes the counts first, so that
+// closeEngine closes what is open. With checkpoint it first writes the last events, and the counts, so that
 // the next start need not count what came after the last checkpoint.
 func (c *Core) closeEngine(checkpoint bool) error {
 	var errs []error
 	if c.MVCC != nil && checkpoint {
+		c.events.Save()
 		errs = append(errs, c.engine.Fault.Write(c.MVCC.Close))
 	}
 	return errors.Join(append(errs, c.engine.Close())...)

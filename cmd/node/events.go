@@ -13,6 +13,7 @@ import (
 func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.serveCut(cut)
 	c.record.Cut(cut)
+	c.events.Cut(cut)
 	c.marks.Cut(cut)
 	c.marks.Users(c.Auth.View().State, cut.Revision)
 	c.catchUp.Cut(cut)

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
@@ -75,8 +76,9 @@ type Frontend struct {
 	local localData
 	gates moveGates
 	clock *clusterclock.Clock
-	// record is nil on a standalone proxy.
+	// record and events are nil on a standalone proxy.
 	record *membership.Record
+	events *eventlog.Log
 }
 
 // localData is what a member's own data adds to its frontend. The zero value adds nothing.
@@ -234,8 +236,12 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	if cut.Follow != nil {
 		f.Standby.set(f.Follow.State())
 	}
-	for _, tenant := range f.Moves.Cut(cut) {
-		f.gates.set(tenant, f.Moves.State(tenant), f.Auth.View().Tenants().ByID(tenant))
+	for _, id := range f.Moves.Cut(cut) {
+		state, tenant := f.Moves.State(id), f.Auth.View().Tenants().ByID(id)
+		f.gates.set(id, state, tenant)
+		if f.events != nil {
+			f.events.TenantMove(id, tenant.GetName(), state.ReadOnly())
+		}
 	}
 	if err := f.Keyspace.Cut(cut); err != nil {
 		// The sequencer (S) would have to be wrong: serving on would break the order of

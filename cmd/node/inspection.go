@@ -36,6 +36,9 @@ func (n *process) startInspector(measure func(context.Context, *adminpb.MeasureR
 			return <-answered
 		},
 	}
+	if c.events != nil {
+		cfg.Events = c.events.List
+	}
 	inspector := inspect.New(cfg)
 	n.background(func() { inspector.Run(n.stopping) })
 	return inspector

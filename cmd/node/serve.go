@@ -69,6 +69,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 			FragmentBytes:    n.cfg.MaxRequestBytes + 512<<10,
 			Responses:        c.Router.Responses(),
 			Sent:             n.metrics.SentEvents,
+			Sampler:          own.Inspector.Sampler,
 			Standby:          c.Standby.Gate,
 			Stopping:         n.draining,
 		}),

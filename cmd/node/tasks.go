@@ -86,6 +86,7 @@ func (c *Core) StartMemberTasks(g *background.Group) {
 		t.Sleep(background.Forever)
 	})
 	enforceQuota(c, g)
+	c.events.Start(g)
 	c.Leaders.Start(g)
 	c.pulse.Start(g)
 	g.Every(time.Second, func(*background.Task) { reportStall(c) })

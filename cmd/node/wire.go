@@ -73,6 +73,7 @@ func (c *Core) wire() error {
 	c.Remote.AcceptDelegation(c.Router.Delegated())
 	wireLeaders(c)
 	wireOutages(c)
+	c.events = openEventLog(c)
 	c.wireCompaction()
 	if err := wireBackups(c); err != nil {
 		return err

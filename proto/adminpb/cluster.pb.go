@@ -1199,7 +1199,9 @@ type ClusterStatusResponse struct {
 	// failures_wanted is how many failures the settings ask the cluster to survive. Releases up to 0.7.0 omit it.
 	FailuresWanted *uint32 `protobuf:"varint,35,opt,name=failures_wanted,json=failuresWanted,proto3,oneof" json:"failures_wanted,omitempty"`
 	// bottleneck is absent while no member is saturated, and in releases up to 0.6.0. It does not affect health.
-	Bottleneck    *Bottleneck `protobuf:"bytes,40,opt,name=bottleneck,proto3" json:"bottleneck,omitempty"`
+	Bottleneck *Bottleneck `protobuf:"bytes,40,opt,name=bottleneck,proto3" json:"bottleneck,omitempty"`
+	// tenant_moves are the tenants that follow a source. Releases up to 0.7.0 omit them.
+	TenantMoves   []*TenantMove `protobuf:"bytes,41,rep,name=tenant_moves,json=tenantMoves,proto3" json:"tenant_moves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1409,6 +1411,65 @@ func (x *ClusterStatusResponse) GetBottleneck() *Bottleneck {
 	return nil
 }
 
+func (x *ClusterStatusResponse) GetTenantMoves() []*TenantMove {
+	if x != nil {
+		return x.TenantMoves
+	}
+	return nil
+}
+
+type TenantMove struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Status        *FollowStatus          `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantMove) Reset() {
+	*x = TenantMove{}
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantMove) ProtoMessage() {}
+
+func (x *TenantMove) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantMove.ProtoReflect.Descriptor instead.
+func (*TenantMove) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *TenantMove) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *TenantMove) GetStatus() *FollowStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
 // Bottleneck is the most saturated resource of the cluster.
 type Bottleneck struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1428,7 +1489,7 @@ type Bottleneck struct {
 
 func (x *Bottleneck) Reset() {
 	*x = Bottleneck{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1440,7 +1501,7 @@ func (x *Bottleneck) String() string {
 func (*Bottleneck) ProtoMessage() {}
 
 func (x *Bottleneck) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1453,7 +1514,7 @@ func (x *Bottleneck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bottleneck.ProtoReflect.Descriptor instead.
 func (*Bottleneck) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{19}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Bottleneck) GetNodeId() uint64 {
@@ -1511,7 +1572,7 @@ type FenceStatus struct {
 
 func (x *FenceStatus) Reset() {
 	*x = FenceStatus{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1523,7 +1584,7 @@ func (x *FenceStatus) String() string {
 func (*FenceStatus) ProtoMessage() {}
 
 func (x *FenceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1536,7 +1597,7 @@ func (x *FenceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceStatus.ProtoReflect.Descriptor instead.
 func (*FenceStatus) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{20}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *FenceStatus) GetSequencerNodeId() uint64 {
@@ -1586,15 +1647,17 @@ type NodeStatus struct {
 	// clock_skew_ms is how far its wall clock is ahead of the cluster's date, or behind it if negative.
 	ClockSkewMs *int64 `protobuf:"zigzag64,15,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
 	// load_percent is the utilization of its busiest resource, which load_resource names as in Bottleneck.
-	LoadPercent   *uint32 `protobuf:"varint,16,opt,name=load_percent,json=loadPercent,proto3,oneof" json:"load_percent,omitempty"`
-	LoadResource  string  `protobuf:"bytes,17,opt,name=load_resource,json=loadResource,proto3" json:"load_resource,omitempty"`
+	LoadPercent  *uint32 `protobuf:"varint,16,opt,name=load_percent,json=loadPercent,proto3,oneof" json:"load_percent,omitempty"`
+	LoadResource string  `protobuf:"bytes,17,opt,name=load_resource,json=loadResource,proto3" json:"load_resource,omitempty"`
+	// release is the version of Hawser that it last started with. Releases up to 0.7.0 omit it.
+	Release       string `protobuf:"bytes,18,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1606,7 +1669,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1619,7 +1682,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{21}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NodeStatus) GetNodeId() uint64 {
@@ -1741,6 +1804,13 @@ func (x *NodeStatus) GetLoadResource() string {
 	return ""
 }
 
+func (x *NodeStatus) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
 // Problem is something that an operator should look at.
 type Problem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1766,7 +1836,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1778,7 +1848,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[22]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1791,7 +1861,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{22}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Problem) GetKind() string {
@@ -1962,7 +2032,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xbd\t\n" +
+	"\x14ClusterStatusRequest\"\xfc\t\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -1993,14 +2063,19 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x0ffailures_wanted\x18# \x01(\rH\x05R\x0efailuresWanted\x88\x01\x01\x12:\n" +
 	"\n" +
 	"bottleneck\x18( \x01(\v2\x1a.hawser.adminpb.BottleneckR\n" +
-	"bottleneckB\b\n" +
+	"bottleneck\x12=\n" +
+	"\ftenant_moves\x18) \x03(\v2\x1a.hawser.adminpb.TenantMoveR\vtenantMovesB\b\n" +
 	"\x06_bytesB\f\n" +
 	"\n" +
 	"_imbalanceB\a\n" +
 	"\x05_jobsB\x19\n" +
 	"\x17_meta_failures_survivedB\x1a\n" +
 	"\x18_range_failures_survivedB\x12\n" +
-	"\x10_failures_wanted\"\xa4\x01\n" +
+	"\x10_failures_wanted\"Z\n" +
+	"\n" +
+	"TenantMove\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x124\n" +
+	"\x06status\x18\x02 \x01(\v2\x1c.hawser.adminpb.FollowStatusR\x06status\"\xa4\x01\n" +
 	"\n" +
 	"Bottleneck\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1a\n" +
@@ -2012,7 +2087,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\vFenceStatus\x12*\n" +
 	"\x11sequencer_node_id\x18\x01 \x01(\x04R\x0fsequencerNodeId\x12.\n" +
 	"\x13predecessor_node_id\x18\x02 \x01(\x04R\x11predecessorNodeId\x12\x1b\n" +
-	"\trange_ids\x18\x03 \x03(\x04R\brangeIds\"\x83\x05\n" +
+	"\trange_ids\x18\x03 \x03(\x04R\brangeIds\"\x9d\x05\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
@@ -2033,7 +2108,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\funfit_reason\x18\x0e \x01(\tR\vunfitReason\x12'\n" +
 	"\rclock_skew_ms\x18\x0f \x01(\x12H\x05R\vclockSkewMs\x88\x01\x01\x12&\n" +
 	"\fload_percent\x18\x10 \x01(\rH\x06R\vloadPercent\x88\x01\x01\x12#\n" +
-	"\rload_resource\x18\x11 \x01(\tR\floadResourceB\b\n" +
+	"\rload_resource\x18\x11 \x01(\tR\floadResource\x12\x18\n" +
+	"\arelease\x18\x12 \x01(\tR\areleaseB\b\n" +
 	"\x06_bytesB\x14\n" +
 	"\x12_writes_per_secondB\n" +
 	"\n" +
@@ -2067,7 +2143,7 @@ func file_proto_adminpb_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_adminpb_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_adminpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_proto_adminpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(JobProgress_State)(0),        // 0: hawser.adminpb.JobProgress.State
 	(*ClusterSettings)(nil),       // 1: hawser.adminpb.ClusterSettings
@@ -2089,14 +2165,15 @@ var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(*CancelJobResponse)(nil),     // 17: hawser.adminpb.CancelJobResponse
 	(*ClusterStatusRequest)(nil),  // 18: hawser.adminpb.ClusterStatusRequest
 	(*ClusterStatusResponse)(nil), // 19: hawser.adminpb.ClusterStatusResponse
-	(*Bottleneck)(nil),            // 20: hawser.adminpb.Bottleneck
-	(*FenceStatus)(nil),           // 21: hawser.adminpb.FenceStatus
-	(*NodeStatus)(nil),            // 22: hawser.adminpb.NodeStatus
-	(*Problem)(nil),               // 23: hawser.adminpb.Problem
-	nil,                           // 24: hawser.adminpb.PlanRebalanceResponse.NodesEntry
-	(*BackupStatus)(nil),          // 25: hawser.adminpb.BackupStatus
-	(*FollowStatus)(nil),          // 26: hawser.adminpb.FollowStatus
-	(*ScrubStatus)(nil),           // 27: hawser.adminpb.ScrubStatus
+	(*TenantMove)(nil),            // 20: hawser.adminpb.TenantMove
+	(*Bottleneck)(nil),            // 21: hawser.adminpb.Bottleneck
+	(*FenceStatus)(nil),           // 22: hawser.adminpb.FenceStatus
+	(*NodeStatus)(nil),            // 23: hawser.adminpb.NodeStatus
+	(*Problem)(nil),               // 24: hawser.adminpb.Problem
+	nil,                           // 25: hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	(*BackupStatus)(nil),          // 26: hawser.adminpb.BackupStatus
+	(*FollowStatus)(nil),          // 27: hawser.adminpb.FollowStatus
+	(*ScrubStatus)(nil),           // 28: hawser.adminpb.ScrubStatus
 }
 var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ClusterSettings.tenant_defaults:type_name -> hawser.adminpb.TenantDefaults
@@ -2105,20 +2182,22 @@ var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	0,  // 3: hawser.adminpb.JobProgress.state:type_name -> hawser.adminpb.JobProgress.State
 	11, // 4: hawser.adminpb.JobProgress.job:type_name -> hawser.adminpb.PlannerJob
 	11, // 5: hawser.adminpb.PlanRebalanceResponse.steps:type_name -> hawser.adminpb.PlannerJob
-	24, // 6: hawser.adminpb.PlanRebalanceResponse.nodes:type_name -> hawser.adminpb.PlanRebalanceResponse.NodesEntry
-	22, // 7: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
+	25, // 6: hawser.adminpb.PlanRebalanceResponse.nodes:type_name -> hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	23, // 7: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
 	1,  // 8: hawser.adminpb.ClusterStatusResponse.settings:type_name -> hawser.adminpb.ClusterSettings
-	23, // 9: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
-	21, // 10: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
-	25, // 11: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
-	26, // 12: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
-	27, // 13: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
-	20, // 14: hawser.adminpb.ClusterStatusResponse.bottleneck:type_name -> hawser.adminpb.Bottleneck
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	24, // 9: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
+	22, // 10: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
+	26, // 11: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
+	27, // 12: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
+	28, // 13: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
+	21, // 14: hawser.adminpb.ClusterStatusResponse.bottleneck:type_name -> hawser.adminpb.Bottleneck
+	20, // 15: hawser.adminpb.ClusterStatusResponse.tenant_moves:type_name -> hawser.adminpb.TenantMove
+	27, // 16: hawser.adminpb.TenantMove.status:type_name -> hawser.adminpb.FollowStatus
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_cluster_proto_init() }
@@ -2132,14 +2211,14 @@ func file_proto_adminpb_cluster_proto_init() {
 	file_proto_adminpb_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[18].OneofWrappers = []any{}
-	file_proto_adminpb_cluster_proto_msgTypes[21].OneofWrappers = []any{}
+	file_proto_adminpb_cluster_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_cluster_proto_rawDesc), len(file_proto_adminpb_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -293,14 +293,16 @@ func (x *MeasureResponse) GetLarge() []*UsageEntry {
 	return nil
 }
 
-// SampleRequest has either top or heat_map, with defaults filled in.
+// SampleRequest has one of top, heat_map and events, with defaults filled in.
 type SampleRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Top       *TopRequest            `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
 	HeatMap   *HeatMapRequest        `protobuf:"bytes,3,opt,name=heat_map,json=heatMap,proto3" json:"heat_map,omitempty"`
 	// unix_ms is the caller's time, to which the periods are shifted. Releases up to 0.6.0 omit it.
-	UnixMs        int64 `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
+	UnixMs int64 `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
+	// Releases up to 0.7.0 answer events with an empty sample.
+	Events        *ListEventsRequest `protobuf:"bytes,5,opt,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -363,6 +365,13 @@ func (x *SampleRequest) GetUnixMs() int64 {
 	return 0
 }
 
+func (x *SampleRequest) GetEvents() *ListEventsRequest {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
 type SampleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Servers       []*ServerSample        `protobuf:"bytes,1,rep,name=servers,proto3" json:"servers,omitempty"`
@@ -407,12 +416,13 @@ func (x *SampleResponse) GetServers() []*ServerSample {
 	return nil
 }
 
-// ServerSample is the traffic of the clients of one server.
+// ServerSample is the traffic of the clients of one server, or the events that it has noticed.
 type ServerSample struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Server        *ServerAnswer          `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
 	Top           *TopResponse           `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
 	Periods       []*HeatPeriod          `protobuf:"bytes,3,rep,name=periods,proto3" json:"periods,omitempty"`
+	Events        *ListEventsResponse    `protobuf:"bytes,4,opt,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -464,6 +474,13 @@ func (x *ServerSample) GetTop() *TopResponse {
 func (x *ServerSample) GetPeriods() []*HeatPeriod {
 	if x != nil {
 		return x.Periods
+	}
+	return nil
+}
+
+func (x *ServerSample) GetEvents() *ListEventsResponse {
+	if x != nil {
+		return x.Events
 	}
 	return nil
 }
@@ -640,7 +657,7 @@ var File_proto_adminpb_inspection_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/adminpb/inspection.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/stats.proto\"\xb9\x01\n" +
+	"\x1eproto/adminpb/inspection.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/events.proto\x1a\x19proto/adminpb/stats.proto\"\xb9\x01\n" +
 	"\x0eMeasureRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
@@ -660,19 +677,21 @@ const file_proto_adminpb_inspection_proto_rawDesc = "" +
 	"\x0fMeasureResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x03(\x04R\arefused\x124\n" +
 	"\aentries\x18\x02 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\aentries\x120\n" +
-	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xb0\x01\n" +
+	"\x05large\x18\x03 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\x05large\"\xeb\x01\n" +
 	"\rSampleRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12,\n" +
 	"\x03top\x18\x02 \x01(\v2\x1a.hawser.adminpb.TopRequestR\x03top\x129\n" +
 	"\bheat_map\x18\x03 \x01(\v2\x1e.hawser.adminpb.HeatMapRequestR\aheatMap\x12\x17\n" +
-	"\aunix_ms\x18\x04 \x01(\x03R\x06unixMs\"H\n" +
+	"\aunix_ms\x18\x04 \x01(\x03R\x06unixMs\x129\n" +
+	"\x06events\x18\x05 \x01(\v2!.hawser.adminpb.ListEventsRequestR\x06events\"H\n" +
 	"\x0eSampleResponse\x126\n" +
-	"\aservers\x18\x01 \x03(\v2\x1c.hawser.adminpb.ServerSampleR\aservers\"\xa9\x01\n" +
+	"\aservers\x18\x01 \x03(\v2\x1c.hawser.adminpb.ServerSampleR\aservers\"\xe5\x01\n" +
 	"\fServerSample\x124\n" +
 	"\x06server\x18\x01 \x01(\v2\x1c.hawser.adminpb.ServerAnswerR\x06server\x12-\n" +
 	"\x03top\x18\x02 \x01(\v2\x1b.hawser.adminpb.TopResponseR\x03top\x124\n" +
-	"\aperiods\x18\x03 \x03(\v2\x1a.hawser.adminpb.HeatPeriodR\aperiods\"U\n" +
+	"\aperiods\x18\x03 \x03(\v2\x1a.hawser.adminpb.HeatPeriodR\aperiods\x12:\n" +
+	"\x06events\x18\x04 \x01(\v2\".hawser.adminpb.ListEventsResponseR\x06events\"U\n" +
 	"\n" +
 	"HeatPeriod\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\fR\x04keys\x123\n" +
@@ -705,22 +724,24 @@ func file_proto_adminpb_inspection_proto_rawDescGZIP() []byte {
 
 var file_proto_adminpb_inspection_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_proto_adminpb_inspection_proto_goTypes = []any{
-	(*MeasureRequest)(nil),  // 0: hawser.adminpb.MeasureRequest
-	(*MeasurePiece)(nil),    // 1: hawser.adminpb.MeasurePiece
-	(*MeasureEntry)(nil),    // 2: hawser.adminpb.MeasureEntry
-	(*MeasureResponse)(nil), // 3: hawser.adminpb.MeasureResponse
-	(*SampleRequest)(nil),   // 4: hawser.adminpb.SampleRequest
-	(*SampleResponse)(nil),  // 5: hawser.adminpb.SampleResponse
-	(*ServerSample)(nil),    // 6: hawser.adminpb.ServerSample
-	(*HeatPeriod)(nil),      // 7: hawser.adminpb.HeatPeriod
-	(*PollRequest)(nil),     // 8: hawser.adminpb.PollRequest
-	(*PollResponse)(nil),    // 9: hawser.adminpb.PollResponse
-	(*UsageEntry)(nil),      // 10: hawser.adminpb.UsageEntry
-	(*TopRequest)(nil),      // 11: hawser.adminpb.TopRequest
-	(*HeatMapRequest)(nil),  // 12: hawser.adminpb.HeatMapRequest
-	(*ServerAnswer)(nil),    // 13: hawser.adminpb.ServerAnswer
-	(*TopResponse)(nil),     // 14: hawser.adminpb.TopResponse
-	(*HeatMapColumn)(nil),   // 15: hawser.adminpb.HeatMapColumn
+	(*MeasureRequest)(nil),     // 0: hawser.adminpb.MeasureRequest
+	(*MeasurePiece)(nil),       // 1: hawser.adminpb.MeasurePiece
+	(*MeasureEntry)(nil),       // 2: hawser.adminpb.MeasureEntry
+	(*MeasureResponse)(nil),    // 3: hawser.adminpb.MeasureResponse
+	(*SampleRequest)(nil),      // 4: hawser.adminpb.SampleRequest
+	(*SampleResponse)(nil),     // 5: hawser.adminpb.SampleResponse
+	(*ServerSample)(nil),       // 6: hawser.adminpb.ServerSample
+	(*HeatPeriod)(nil),         // 7: hawser.adminpb.HeatPeriod
+	(*PollRequest)(nil),        // 8: hawser.adminpb.PollRequest
+	(*PollResponse)(nil),       // 9: hawser.adminpb.PollResponse
+	(*UsageEntry)(nil),         // 10: hawser.adminpb.UsageEntry
+	(*TopRequest)(nil),         // 11: hawser.adminpb.TopRequest
+	(*HeatMapRequest)(nil),     // 12: hawser.adminpb.HeatMapRequest
+	(*ListEventsRequest)(nil),  // 13: hawser.adminpb.ListEventsRequest
+	(*ServerAnswer)(nil),       // 14: hawser.adminpb.ServerAnswer
+	(*TopResponse)(nil),        // 15: hawser.adminpb.TopResponse
+	(*ListEventsResponse)(nil), // 16: hawser.adminpb.ListEventsResponse
+	(*HeatMapColumn)(nil),      // 17: hawser.adminpb.HeatMapColumn
 }
 var file_proto_adminpb_inspection_proto_depIdxs = []int32{
 	1,  // 0: hawser.adminpb.MeasureRequest.pieces:type_name -> hawser.adminpb.MeasurePiece
@@ -729,24 +750,26 @@ var file_proto_adminpb_inspection_proto_depIdxs = []int32{
 	10, // 3: hawser.adminpb.MeasureResponse.large:type_name -> hawser.adminpb.UsageEntry
 	11, // 4: hawser.adminpb.SampleRequest.top:type_name -> hawser.adminpb.TopRequest
 	12, // 5: hawser.adminpb.SampleRequest.heat_map:type_name -> hawser.adminpb.HeatMapRequest
-	6,  // 6: hawser.adminpb.SampleResponse.servers:type_name -> hawser.adminpb.ServerSample
-	13, // 7: hawser.adminpb.ServerSample.server:type_name -> hawser.adminpb.ServerAnswer
-	14, // 8: hawser.adminpb.ServerSample.top:type_name -> hawser.adminpb.TopResponse
-	7,  // 9: hawser.adminpb.ServerSample.periods:type_name -> hawser.adminpb.HeatPeriod
-	15, // 10: hawser.adminpb.HeatPeriod.rates:type_name -> hawser.adminpb.HeatMapColumn
-	6,  // 11: hawser.adminpb.PollRequest.sample:type_name -> hawser.adminpb.ServerSample
-	4,  // 12: hawser.adminpb.PollResponse.request:type_name -> hawser.adminpb.SampleRequest
-	0,  // 13: hawser.adminpb.Inspection.Measure:input_type -> hawser.adminpb.MeasureRequest
-	4,  // 14: hawser.adminpb.Inspection.Sample:input_type -> hawser.adminpb.SampleRequest
-	8,  // 15: hawser.adminpb.Inspection.Poll:input_type -> hawser.adminpb.PollRequest
-	3,  // 16: hawser.adminpb.Inspection.Measure:output_type -> hawser.adminpb.MeasureResponse
-	5,  // 17: hawser.adminpb.Inspection.Sample:output_type -> hawser.adminpb.SampleResponse
-	9,  // 18: hawser.adminpb.Inspection.Poll:output_type -> hawser.adminpb.PollResponse
-	16, // [16:19] is the sub-list for method output_type
-	13, // [13:16] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	13, // 6: hawser.adminpb.SampleRequest.events:type_name -> hawser.adminpb.ListEventsRequest
+	6,  // 7: hawser.adminpb.SampleResponse.servers:type_name -> hawser.adminpb.ServerSample
+	14, // 8: hawser.adminpb.ServerSample.server:type_name -> hawser.adminpb.ServerAnswer
+	15, // 9: hawser.adminpb.ServerSample.top:type_name -> hawser.adminpb.TopResponse
+	7,  // 10: hawser.adminpb.ServerSample.periods:type_name -> hawser.adminpb.HeatPeriod
+	16, // 11: hawser.adminpb.ServerSample.events:type_name -> hawser.adminpb.ListEventsResponse
+	17, // 12: hawser.adminpb.HeatPeriod.rates:type_name -> hawser.adminpb.HeatMapColumn
+	6,  // 13: hawser.adminpb.PollRequest.sample:type_name -> hawser.adminpb.ServerSample
+	4,  // 14: hawser.adminpb.PollResponse.request:type_name -> hawser.adminpb.SampleRequest
+	0,  // 15: hawser.adminpb.Inspection.Measure:input_type -> hawser.adminpb.MeasureRequest
+	4,  // 16: hawser.adminpb.Inspection.Sample:input_type -> hawser.adminpb.SampleRequest
+	8,  // 17: hawser.adminpb.Inspection.Poll:input_type -> hawser.adminpb.PollRequest
+	3,  // 18: hawser.adminpb.Inspection.Measure:output_type -> hawser.adminpb.MeasureResponse
+	5,  // 19: hawser.adminpb.Inspection.Sample:output_type -> hawser.adminpb.SampleResponse
+	9,  // 20: hawser.adminpb.Inspection.Poll:output_type -> hawser.adminpb.PollResponse
+	18, // [18:21] is the sub-list for method output_type
+	15, // [15:18] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_inspection_proto_init() }
@@ -754,6 +777,7 @@ func file_proto_adminpb_inspection_proto_init() {
 	if File_proto_adminpb_inspection_proto != nil {
 		return
 	}
+	file_proto_adminpb_events_proto_init()
 	file_proto_adminpb_stats_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

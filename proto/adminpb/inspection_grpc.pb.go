@@ -28,8 +28,8 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Inspection is served on the peer port. It gives the server that answers Admin.Usage, Admin.Top
-// or Admin.HeatMap the parts of the others. FailedPrecondition: the request is for another cluster.
+// Inspection is served on the peer port. It gives the server that answers Admin.Usage, Admin.Top,
+// Admin.HeatMap or Events.ListEvents the parts of the others. FailedPrecondition: the request is for another cluster.
 type InspectionClient interface {
 	// Measure counts keys and bytes in local replicas.
 	Measure(ctx context.Context, in *MeasureRequest, opts ...grpc.CallOption) (*MeasureResponse, error)
@@ -82,8 +82,8 @@ func (c *inspectionClient) Poll(ctx context.Context, in *PollRequest, opts ...gr
 // All implementations must embed UnimplementedInspectionServer
 // for forward compatibility.
 //
-// Inspection is served on the peer port. It gives the server that answers Admin.Usage, Admin.Top
-// or Admin.HeatMap the parts of the others. FailedPrecondition: the request is for another cluster.
+// Inspection is served on the peer port. It gives the server that answers Admin.Usage, Admin.Top,
+// Admin.HeatMap or Events.ListEvents the parts of the others. FailedPrecondition: the request is for another cluster.
 type InspectionServer interface {
 	// Measure counts keys and bytes in local replicas.
 	Measure(context.Context, *MeasureRequest) (*MeasureResponse, error)

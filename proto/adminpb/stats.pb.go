@@ -33,6 +33,8 @@ const (
 	TopRequest_ORDER_WRITES TopRequest_Order = 2
 	TopRequest_ORDER_WATCH  TopRequest_Order = 3
 	TopRequest_ORDER_BYTES  TopRequest_Order = 4
+	// Releases up to 0.7.0 reject ORDER_WORK with InvalidArgument.
+	TopRequest_ORDER_WORK TopRequest_Order = 5
 )
 
 // Enum value maps for TopRequest_Order.
@@ -43,6 +45,7 @@ var (
 		2: "ORDER_WRITES",
 		3: "ORDER_WATCH",
 		4: "ORDER_BYTES",
+		5: "ORDER_WORK",
 	}
 	TopRequest_Order_value = map[string]int32{
 		"ORDER_TOTAL":  0,
@@ -50,6 +53,7 @@ var (
 		"ORDER_WRITES": 2,
 		"ORDER_WATCH":  3,
 		"ORDER_BYTES":  4,
+		"ORDER_WORK":   5,
 	}
 )
 
@@ -77,7 +81,7 @@ func (x TopRequest_Order) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TopRequest_Order.Descriptor instead.
 func (TopRequest_Order) EnumDescriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{5, 0}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{7, 0}
 }
 
 // ServerAnswer says whether a member or standalone proxy contributed to a response.
@@ -87,7 +91,9 @@ type ServerAnswer struct {
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Proxy bool                   `protobuf:"varint,3,opt,name=proxy,proto3" json:"proxy,omitempty"`
 	// error is empty if it answered.
-	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// calls are those that its own clients made. Only a TopResponse has them.
+	Calls         *Calls `protobuf:"bytes,5,opt,name=calls,proto3" json:"calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -150,6 +156,148 @@ func (x *ServerAnswer) GetError() string {
 	return ""
 }
 
+func (x *ServerAnswer) GetCalls() *Calls {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
+// Calls are the gets, puts, deletes and transactions that have ended, whatever their keys. They are
+// counted, not sampled. Releases up to 0.7.0 send none.
+type Calls struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Each is absent if there were no such calls. A transaction that can change nothing is a read.
+	Reads         *CallStats `protobuf:"bytes,1,opt,name=reads,proto3" json:"reads,omitempty"`
+	Writes        *CallStats `protobuf:"bytes,2,opt,name=writes,proto3" json:"writes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Calls) Reset() {
+	*x = Calls{}
+	mi := &file_proto_adminpb_stats_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Calls) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Calls) ProtoMessage() {}
+
+func (x *Calls) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_stats_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Calls.ProtoReflect.Descriptor instead.
+func (*Calls) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Calls) GetReads() *CallStats {
+	if x != nil {
+		return x.Reads
+	}
+	return nil
+}
+
+func (x *Calls) GetWrites() *CallStats {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+type CallStats struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	PerSecond float32                `protobuf:"fixed32,1,opt,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"`
+	// errors has the failed calls per second, by the name of their gRPC code.
+	Errors map[string]float32 `protobuf:"bytes,2,rep,name=errors,proto3" json:"errors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed32,2,opt,name=value"`
+	// The percentiles of the time in the server include failed calls.
+	P50Ms float32 `protobuf:"fixed32,3,opt,name=p50_ms,json=p50Ms,proto3" json:"p50_ms,omitempty"`
+	P99Ms float32 `protobuf:"fixed32,4,opt,name=p99_ms,json=p99Ms,proto3" json:"p99_ms,omitempty"`
+	// histogram is only sent between servers. Entry i has the calls per second that took less than
+	// 2^((i+1)/4) times 16 microseconds, and are in no earlier entry.
+	Histogram     []float32 `protobuf:"fixed32,5,rep,packed,name=histogram,proto3" json:"histogram,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CallStats) Reset() {
+	*x = CallStats{}
+	mi := &file_proto_adminpb_stats_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CallStats) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CallStats) ProtoMessage() {}
+
+func (x *CallStats) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_stats_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CallStats.ProtoReflect.Descriptor instead.
+func (*CallStats) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CallStats) GetPerSecond() float32 {
+	if x != nil {
+		return x.PerSecond
+	}
+	return 0
+}
+
+func (x *CallStats) GetErrors() map[string]float32 {
+	if x != nil {
+		return x.Errors
+	}
+	return nil
+}
+
+func (x *CallStats) GetP50Ms() float32 {
+	if x != nil {
+		return x.P50Ms
+	}
+	return 0
+}
+
+func (x *CallStats) GetP99Ms() float32 {
+	if x != nil {
+		return x.P99Ms
+	}
+	return 0
+}
+
+func (x *CallStats) GetHistogram() []float32 {
+	if x != nil {
+		return x.Histogram
+	}
+	return nil
+}
+
 type UsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// prefix has at most 1,024 bytes.
@@ -165,7 +313,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[1]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -177,7 +325,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[1]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -190,7 +338,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{1}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *UsageRequest) GetPrefix() []byte {
@@ -236,7 +384,7 @@ type UsageEntry struct {
 
 func (x *UsageEntry) Reset() {
 	*x = UsageEntry{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[2]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -248,7 +396,7 @@ func (x *UsageEntry) String() string {
 func (*UsageEntry) ProtoMessage() {}
 
 func (x *UsageEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[2]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -261,7 +409,7 @@ func (x *UsageEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageEntry.ProtoReflect.Descriptor instead.
 func (*UsageEntry) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{2}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *UsageEntry) GetPrefix() []byte {
@@ -333,7 +481,7 @@ type UsageResponse struct {
 
 func (x *UsageResponse) Reset() {
 	*x = UsageResponse{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[3]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -345,7 +493,7 @@ func (x *UsageResponse) String() string {
 func (*UsageResponse) ProtoMessage() {}
 
 func (x *UsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[3]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -358,7 +506,7 @@ func (x *UsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageResponse.ProtoReflect.Descriptor instead.
 func (*UsageResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{3}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *UsageResponse) GetRoot() *UsageEntry {
@@ -406,20 +554,27 @@ func (x *UsageResponse) GetTenants() []*Tenant {
 // Traffic is requests and their bytes per second, estimated from samples. Each operation of a
 // transaction counts, and each event that is sent to a watcher.
 type Traffic struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reads         float32                `protobuf:"fixed32,1,opt,name=reads,proto3" json:"reads,omitempty"`
-	ReadBytes     float32                `protobuf:"fixed32,2,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
-	Writes        float32                `protobuf:"fixed32,3,opt,name=writes,proto3" json:"writes,omitempty"`
-	WriteBytes    float32                `protobuf:"fixed32,4,opt,name=write_bytes,json=writeBytes,proto3" json:"write_bytes,omitempty"`
-	WatchEvents   float32                `protobuf:"fixed32,5,opt,name=watch_events,json=watchEvents,proto3" json:"watch_events,omitempty"`
-	WatchBytes    float32                `protobuf:"fixed32,6,opt,name=watch_bytes,json=watchBytes,proto3" json:"watch_bytes,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Reads       float32                `protobuf:"fixed32,1,opt,name=reads,proto3" json:"reads,omitempty"`
+	ReadBytes   float32                `protobuf:"fixed32,2,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
+	Writes      float32                `protobuf:"fixed32,3,opt,name=writes,proto3" json:"writes,omitempty"`
+	WriteBytes  float32                `protobuf:"fixed32,4,opt,name=write_bytes,json=writeBytes,proto3" json:"write_bytes,omitempty"`
+	WatchEvents float32                `protobuf:"fixed32,5,opt,name=watch_events,json=watchEvents,proto3" json:"watch_events,omitempty"`
+	WatchBytes  float32                `protobuf:"fixed32,6,opt,name=watch_bytes,json=watchBytes,proto3" json:"watch_bytes,omitempty"`
+	// work estimates the CPU time that the traffic costs the cluster. A get of one small key is 1.
+	// Releases up to 0.7.0 omit it, and the next two.
+	Work float32 `protobuf:"fixed32,7,opt,name=work,proto3" json:"work,omitempty"`
+	// scanned_keys are those that intervals have read or deleted, whether or not they were returned.
+	ScannedKeys float32 `protobuf:"fixed32,8,opt,name=scanned_keys,json=scannedKeys,proto3" json:"scanned_keys,omitempty"`
+	// lease_calls belong to no key, so only clients and the total have them.
+	LeaseCalls    float32 `protobuf:"fixed32,9,opt,name=lease_calls,json=leaseCalls,proto3" json:"lease_calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Traffic) Reset() {
 	*x = Traffic{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[4]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -431,7 +586,7 @@ func (x *Traffic) String() string {
 func (*Traffic) ProtoMessage() {}
 
 func (x *Traffic) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[4]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -444,7 +599,7 @@ func (x *Traffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Traffic.ProtoReflect.Descriptor instead.
 func (*Traffic) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{4}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Traffic) GetReads() float32 {
@@ -489,6 +644,27 @@ func (x *Traffic) GetWatchBytes() float32 {
 	return 0
 }
 
+func (x *Traffic) GetWork() float32 {
+	if x != nil {
+		return x.Work
+	}
+	return 0
+}
+
+func (x *Traffic) GetScannedKeys() float32 {
+	if x != nil {
+		return x.ScannedKeys
+	}
+	return 0
+}
+
+func (x *Traffic) GetLeaseCalls() float32 {
+	if x != nil {
+		return x.LeaseCalls
+	}
+	return 0
+}
+
 type TopRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// prefix selects the keys. It has at most 200 bytes.
@@ -508,7 +684,7 @@ type TopRequest struct {
 
 func (x *TopRequest) Reset() {
 	*x = TopRequest{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[5]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +696,7 @@ func (x *TopRequest) String() string {
 func (*TopRequest) ProtoMessage() {}
 
 func (x *TopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[5]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +709,7 @@ func (x *TopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopRequest.ProtoReflect.Descriptor instead.
 func (*TopRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{5}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TopRequest) GetPrefix() []byte {
@@ -596,7 +772,7 @@ type TopEntry struct {
 
 func (x *TopEntry) Reset() {
 	*x = TopEntry{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[6]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +784,7 @@ func (x *TopEntry) String() string {
 func (*TopEntry) ProtoMessage() {}
 
 func (x *TopEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[6]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +797,7 @@ func (x *TopEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopEntry.ProtoReflect.Descriptor instead.
 func (*TopEntry) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{6}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TopEntry) GetKey() []byte {
@@ -670,17 +846,19 @@ type TopResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Total *Traffic               `protobuf:"bytes,1,opt,name=total,proto3" json:"total,omitempty"`
 	// Each list has the busiest first.
-	Prefixes      []*TopEntry     `protobuf:"bytes,2,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
-	Keys          []*TopEntry     `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
-	Clients       []*TopEntry     `protobuf:"bytes,4,rep,name=clients,proto3" json:"clients,omitempty"`
-	Servers       []*ServerAnswer `protobuf:"bytes,5,rep,name=servers,proto3" json:"servers,omitempty"`
+	Prefixes []*TopEntry     `protobuf:"bytes,2,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	Keys     []*TopEntry     `protobuf:"bytes,3,rep,name=keys,proto3" json:"keys,omitempty"`
+	Clients  []*TopEntry     `protobuf:"bytes,4,rep,name=clients,proto3" json:"clients,omitempty"`
+	Servers  []*ServerAnswer `protobuf:"bytes,5,rep,name=servers,proto3" json:"servers,omitempty"`
+	// calls ignores the prefix.
+	Calls         *Calls `protobuf:"bytes,6,opt,name=calls,proto3" json:"calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TopResponse) Reset() {
 	*x = TopResponse{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[7]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -692,7 +870,7 @@ func (x *TopResponse) String() string {
 func (*TopResponse) ProtoMessage() {}
 
 func (x *TopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[7]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -705,7 +883,7 @@ func (x *TopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopResponse.ProtoReflect.Descriptor instead.
 func (*TopResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{7}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TopResponse) GetTotal() *Traffic {
@@ -743,6 +921,13 @@ func (x *TopResponse) GetServers() []*ServerAnswer {
 	return nil
 }
 
+func (x *TopResponse) GetCalls() *Calls {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
 type HeatMapRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// prefix selects the keys. It has at most 96 bytes.
@@ -757,7 +942,7 @@ type HeatMapRequest struct {
 
 func (x *HeatMapRequest) Reset() {
 	*x = HeatMapRequest{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[8]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +954,7 @@ func (x *HeatMapRequest) String() string {
 func (*HeatMapRequest) ProtoMessage() {}
 
 func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[8]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +967,7 @@ func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapRequest.ProtoReflect.Descriptor instead.
 func (*HeatMapRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{8}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *HeatMapRequest) GetPrefix() []byte {
@@ -822,7 +1007,7 @@ type HeatMapResponse struct {
 
 func (x *HeatMapResponse) Reset() {
 	*x = HeatMapResponse{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[9]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -834,7 +1019,7 @@ func (x *HeatMapResponse) String() string {
 func (*HeatMapResponse) ProtoMessage() {}
 
 func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[9]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -847,7 +1032,7 @@ func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapResponse.ProtoReflect.Descriptor instead.
 func (*HeatMapResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{9}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HeatMapResponse) GetRowStarts() [][]byte {
@@ -886,14 +1071,16 @@ type HeatMapColumn struct {
 	Writes           []float32              `protobuf:"fixed32,3,rep,packed,name=writes,proto3" json:"writes,omitempty"`
 	WatchEvents      []float32              `protobuf:"fixed32,4,rep,packed,name=watch_events,json=watchEvents,proto3" json:"watch_events,omitempty"`
 	// bytes are those of all three kinds.
-	Bytes         []float32 `protobuf:"fixed32,5,rep,packed,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes []float32 `protobuf:"fixed32,5,rep,packed,name=bytes,proto3" json:"bytes,omitempty"`
+	// calls ignores the prefix.
+	Calls         *Calls `protobuf:"bytes,6,opt,name=calls,proto3" json:"calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeatMapColumn) Reset() {
 	*x = HeatMapColumn{}
-	mi := &file_proto_adminpb_stats_proto_msgTypes[10]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -905,7 +1092,7 @@ func (x *HeatMapColumn) String() string {
 func (*HeatMapColumn) ProtoMessage() {}
 
 func (x *HeatMapColumn) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_stats_proto_msgTypes[10]
+	mi := &file_proto_adminpb_stats_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -918,7 +1105,7 @@ func (x *HeatMapColumn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapColumn.ProtoReflect.Descriptor instead.
 func (*HeatMapColumn) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{10}
+	return file_proto_adminpb_stats_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HeatMapColumn) GetStartUnixSeconds() int64 {
@@ -956,16 +1143,37 @@ func (x *HeatMapColumn) GetBytes() []float32 {
 	return nil
 }
 
+func (x *HeatMapColumn) GetCalls() *Calls {
+	if x != nil {
+		return x.Calls
+	}
+	return nil
+}
+
 var File_proto_adminpb_stats_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/stats.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\x1a\x1aproto/adminpb/tenant.proto\"^\n" +
+	"\x19proto/adminpb/stats.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\x1a\x1aproto/adminpb/tenant.proto\"\x8b\x01\n" +
 	"\fServerAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05proxy\x18\x03 \x01(\bR\x05proxy\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"R\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12+\n" +
+	"\x05calls\x18\x05 \x01(\v2\x15.hawser.adminpb.CallsR\x05calls\"k\n" +
+	"\x05Calls\x12/\n" +
+	"\x05reads\x18\x01 \x01(\v2\x19.hawser.adminpb.CallStatsR\x05reads\x121\n" +
+	"\x06writes\x18\x02 \x01(\v2\x19.hawser.adminpb.CallStatsR\x06writes\"\xf0\x01\n" +
+	"\tCallStats\x12\x1d\n" +
+	"\n" +
+	"per_second\x18\x01 \x01(\x02R\tperSecond\x12=\n" +
+	"\x06errors\x18\x02 \x03(\v2%.hawser.adminpb.CallStats.ErrorsEntryR\x06errors\x12\x15\n" +
+	"\x06p50_ms\x18\x03 \x01(\x02R\x05p50Ms\x12\x15\n" +
+	"\x06p99_ms\x18\x04 \x01(\x02R\x05p99Ms\x12\x1c\n" +
+	"\thistogram\x18\x05 \x03(\x02R\thistogram\x1a9\n" +
+	"\vErrorsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x02R\x05value:\x028\x01\"R\n" +
 	"\fUsageRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05depth\x18\x02 \x01(\rR\x05depth\x12\x14\n" +
@@ -985,7 +1193,7 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\x0emissing_ranges\x18\x03 \x03(\x04R\rmissingRanges\x126\n" +
 	"\aservers\x18\x04 \x03(\v2\x1c.hawser.adminpb.ServerAnswerR\aservers\x12-\n" +
 	"\x06quotas\x18\x05 \x03(\v2\x15.hawser.adminpb.QuotaR\x06quotas\x120\n" +
-	"\atenants\x18\x06 \x03(\v2\x16.hawser.adminpb.TenantR\atenants\"\xbb\x01\n" +
+	"\atenants\x18\x06 \x03(\v2\x16.hawser.adminpb.TenantR\atenants\"\x93\x02\n" +
 	"\aTraffic\x12\x14\n" +
 	"\x05reads\x18\x01 \x01(\x02R\x05reads\x12\x1d\n" +
 	"\n" +
@@ -995,7 +1203,11 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"writeBytes\x12!\n" +
 	"\fwatch_events\x18\x05 \x01(\x02R\vwatchEvents\x12\x1f\n" +
 	"\vwatch_bytes\x18\x06 \x01(\x02R\n" +
-	"watchBytes\"\xb3\x02\n" +
+	"watchBytes\x12\x12\n" +
+	"\x04work\x18\a \x01(\x02R\x04work\x12!\n" +
+	"\fscanned_keys\x18\b \x01(\x02R\vscannedKeys\x12\x1f\n" +
+	"\vlease_calls\x18\t \x01(\x02R\n" +
+	"leaseCalls\"\xc3\x02\n" +
 	"\n" +
 	"TopRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
@@ -1003,26 +1215,29 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12%\n" +
 	"\x0ewindow_seconds\x18\x04 \x01(\rR\rwindowSeconds\x126\n" +
 	"\x05order\x18\x05 \x01(\x0e2 .hawser.adminpb.TopRequest.OrderR\x05order\x12#\n" +
-	"\rby_connection\x18\x06 \x01(\bR\fbyConnection\"]\n" +
+	"\rby_connection\x18\x06 \x01(\bR\fbyConnection\"m\n" +
 	"\x05Order\x12\x0f\n" +
 	"\vORDER_TOTAL\x10\x00\x12\x0f\n" +
 	"\vORDER_READS\x10\x01\x12\x10\n" +
 	"\fORDER_WRITES\x10\x02\x12\x0f\n" +
 	"\vORDER_WATCH\x10\x03\x12\x0f\n" +
-	"\vORDER_BYTES\x10\x04\"\xb6\x01\n" +
+	"\vORDER_BYTES\x10\x04\x12\x0e\n" +
+	"\n" +
+	"ORDER_WORK\x10\x05\"\xb6\x01\n" +
 	"\bTopEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
 	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12\x19\n" +
 	"\bis_range\x18\x03 \x01(\bR\aisRange\x12\x18\n" +
 	"\aaddress\x18\x04 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04user\x18\x05 \x01(\tR\x04user\x121\n" +
-	"\atraffic\x18\x06 \x01(\v2\x17.hawser.adminpb.TrafficR\atraffic\"\x8c\x02\n" +
+	"\atraffic\x18\x06 \x01(\v2\x17.hawser.adminpb.TrafficR\atraffic\"\xb9\x02\n" +
 	"\vTopResponse\x12-\n" +
 	"\x05total\x18\x01 \x01(\v2\x17.hawser.adminpb.TrafficR\x05total\x124\n" +
 	"\bprefixes\x18\x02 \x03(\v2\x18.hawser.adminpb.TopEntryR\bprefixes\x12,\n" +
 	"\x04keys\x18\x03 \x03(\v2\x18.hawser.adminpb.TopEntryR\x04keys\x122\n" +
 	"\aclients\x18\x04 \x03(\v2\x18.hawser.adminpb.TopEntryR\aclients\x126\n" +
-	"\aservers\x18\x05 \x03(\v2\x1c.hawser.adminpb.ServerAnswerR\aservers\"j\n" +
+	"\aservers\x18\x05 \x03(\v2\x1c.hawser.adminpb.ServerAnswerR\aservers\x12+\n" +
+	"\x05calls\x18\x06 \x01(\v2\x15.hawser.adminpb.CallsR\x05calls\"j\n" +
 	"\x0eHeatMapRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12%\n" +
 	"\x0ewindow_seconds\x18\x02 \x01(\rR\rwindowSeconds\x12\x19\n" +
@@ -1032,13 +1247,14 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"row_starts\x18\x01 \x03(\fR\trowStarts\x127\n" +
 	"\acolumns\x18\x02 \x03(\v2\x1d.hawser.adminpb.HeatMapColumnR\acolumns\x12%\n" +
 	"\x0ecolumn_seconds\x18\x03 \x01(\rR\rcolumnSeconds\x126\n" +
-	"\aservers\x18\x04 \x03(\v2\x1c.hawser.adminpb.ServerAnswerR\aservers\"\xa4\x01\n" +
+	"\aservers\x18\x04 \x03(\v2\x1c.hawser.adminpb.ServerAnswerR\aservers\"\xd1\x01\n" +
 	"\rHeatMapColumn\x12,\n" +
 	"\x12start_unix_seconds\x18\x01 \x01(\x03R\x10startUnixSeconds\x12\x14\n" +
 	"\x05reads\x18\x02 \x03(\x02R\x05reads\x12\x16\n" +
 	"\x06writes\x18\x03 \x03(\x02R\x06writes\x12!\n" +
 	"\fwatch_events\x18\x04 \x03(\x02R\vwatchEvents\x12\x14\n" +
-	"\x05bytes\x18\x05 \x03(\x02R\x05bytesB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
+	"\x05bytes\x18\x05 \x03(\x02R\x05bytes\x12+\n" +
+	"\x05calls\x18\x06 \x01(\v2\x15.hawser.adminpb.CallsR\x05callsB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
 var (
 	file_proto_adminpb_stats_proto_rawDescOnce sync.Once
@@ -1053,43 +1269,52 @@ func file_proto_adminpb_stats_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_adminpb_stats_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_adminpb_stats_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_proto_adminpb_stats_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_proto_adminpb_stats_proto_goTypes = []any{
 	(TopRequest_Order)(0),   // 0: hawser.adminpb.TopRequest.Order
 	(*ServerAnswer)(nil),    // 1: hawser.adminpb.ServerAnswer
-	(*UsageRequest)(nil),    // 2: hawser.adminpb.UsageRequest
-	(*UsageEntry)(nil),      // 3: hawser.adminpb.UsageEntry
-	(*UsageResponse)(nil),   // 4: hawser.adminpb.UsageResponse
-	(*Traffic)(nil),         // 5: hawser.adminpb.Traffic
-	(*TopRequest)(nil),      // 6: hawser.adminpb.TopRequest
-	(*TopEntry)(nil),        // 7: hawser.adminpb.TopEntry
-	(*TopResponse)(nil),     // 8: hawser.adminpb.TopResponse
-	(*HeatMapRequest)(nil),  // 9: hawser.adminpb.HeatMapRequest
-	(*HeatMapResponse)(nil), // 10: hawser.adminpb.HeatMapResponse
-	(*HeatMapColumn)(nil),   // 11: hawser.adminpb.HeatMapColumn
-	(*Quota)(nil),           // 12: hawser.adminpb.Quota
-	(*Tenant)(nil),          // 13: hawser.adminpb.Tenant
+	(*Calls)(nil),           // 2: hawser.adminpb.Calls
+	(*CallStats)(nil),       // 3: hawser.adminpb.CallStats
+	(*UsageRequest)(nil),    // 4: hawser.adminpb.UsageRequest
+	(*UsageEntry)(nil),      // 5: hawser.adminpb.UsageEntry
+	(*UsageResponse)(nil),   // 6: hawser.adminpb.UsageResponse
+	(*Traffic)(nil),         // 7: hawser.adminpb.Traffic
+	(*TopRequest)(nil),      // 8: hawser.adminpb.TopRequest
+	(*TopEntry)(nil),        // 9: hawser.adminpb.TopEntry
+	(*TopResponse)(nil),     // 10: hawser.adminpb.TopResponse
+	(*HeatMapRequest)(nil),  // 11: hawser.adminpb.HeatMapRequest
+	(*HeatMapResponse)(nil), // 12: hawser.adminpb.HeatMapResponse
+	(*HeatMapColumn)(nil),   // 13: hawser.adminpb.HeatMapColumn
+	nil,                     // 14: hawser.adminpb.CallStats.ErrorsEntry
+	(*Quota)(nil),           // 15: hawser.adminpb.Quota
+	(*Tenant)(nil),          // 16: hawser.adminpb.Tenant
 }
 var file_proto_adminpb_stats_proto_depIdxs = []int32{
-	3,  // 0: hawser.adminpb.UsageEntry.children:type_name -> hawser.adminpb.UsageEntry
-	3,  // 1: hawser.adminpb.UsageResponse.root:type_name -> hawser.adminpb.UsageEntry
-	1,  // 2: hawser.adminpb.UsageResponse.servers:type_name -> hawser.adminpb.ServerAnswer
-	12, // 3: hawser.adminpb.UsageResponse.quotas:type_name -> hawser.adminpb.Quota
-	13, // 4: hawser.adminpb.UsageResponse.tenants:type_name -> hawser.adminpb.Tenant
-	0,  // 5: hawser.adminpb.TopRequest.order:type_name -> hawser.adminpb.TopRequest.Order
-	5,  // 6: hawser.adminpb.TopEntry.traffic:type_name -> hawser.adminpb.Traffic
-	5,  // 7: hawser.adminpb.TopResponse.total:type_name -> hawser.adminpb.Traffic
-	7,  // 8: hawser.adminpb.TopResponse.prefixes:type_name -> hawser.adminpb.TopEntry
-	7,  // 9: hawser.adminpb.TopResponse.keys:type_name -> hawser.adminpb.TopEntry
-	7,  // 10: hawser.adminpb.TopResponse.clients:type_name -> hawser.adminpb.TopEntry
-	1,  // 11: hawser.adminpb.TopResponse.servers:type_name -> hawser.adminpb.ServerAnswer
-	11, // 12: hawser.adminpb.HeatMapResponse.columns:type_name -> hawser.adminpb.HeatMapColumn
-	1,  // 13: hawser.adminpb.HeatMapResponse.servers:type_name -> hawser.adminpb.ServerAnswer
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	2,  // 0: hawser.adminpb.ServerAnswer.calls:type_name -> hawser.adminpb.Calls
+	3,  // 1: hawser.adminpb.Calls.reads:type_name -> hawser.adminpb.CallStats
+	3,  // 2: hawser.adminpb.Calls.writes:type_name -> hawser.adminpb.CallStats
+	14, // 3: hawser.adminpb.CallStats.errors:type_name -> hawser.adminpb.CallStats.ErrorsEntry
+	5,  // 4: hawser.adminpb.UsageEntry.children:type_name -> hawser.adminpb.UsageEntry
+	5,  // 5: hawser.adminpb.UsageResponse.root:type_name -> hawser.adminpb.UsageEntry
+	1,  // 6: hawser.adminpb.UsageResponse.servers:type_name -> hawser.adminpb.ServerAnswer
+	15, // 7: hawser.adminpb.UsageResponse.quotas:type_name -> hawser.adminpb.Quota
+	16, // 8: hawser.adminpb.UsageResponse.tenants:type_name -> hawser.adminpb.Tenant
+	0,  // 9: hawser.adminpb.TopRequest.order:type_name -> hawser.adminpb.TopRequest.Order
+	7,  // 10: hawser.adminpb.TopEntry.traffic:type_name -> hawser.adminpb.Traffic
+	7,  // 11: hawser.adminpb.TopResponse.total:type_name -> hawser.adminpb.Traffic
+	9,  // 12: hawser.adminpb.TopResponse.prefixes:type_name -> hawser.adminpb.TopEntry
+	9,  // 13: hawser.adminpb.TopResponse.keys:type_name -> hawser.adminpb.TopEntry
+	9,  // 14: hawser.adminpb.TopResponse.clients:type_name -> hawser.adminpb.TopEntry
+	1,  // 15: hawser.adminpb.TopResponse.servers:type_name -> hawser.adminpb.ServerAnswer
+	2,  // 16: hawser.adminpb.TopResponse.calls:type_name -> hawser.adminpb.Calls
+	13, // 17: hawser.adminpb.HeatMapResponse.columns:type_name -> hawser.adminpb.HeatMapColumn
+	1,  // 18: hawser.adminpb.HeatMapResponse.servers:type_name -> hawser.adminpb.ServerAnswer
+	2,  // 19: hawser.adminpb.HeatMapColumn.calls:type_name -> hawser.adminpb.Calls
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_stats_proto_init() }
@@ -1105,7 +1330,7 @@ func file_proto_adminpb_stats_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_stats_proto_rawDesc), len(file_proto_adminpb_stats_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

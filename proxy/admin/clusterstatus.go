@@ -35,8 +35,8 @@ type clusterView struct {
 	backup *adminpb.BackupStatus
 	// follow is nil unless the cluster is a follower or is fenced.
 	follow *adminpb.FollowStatus
-	// moves are the problems of tenants that follow a source.
-	moves []*adminpb.Problem
+	// moves are the tenants that follow a source.
+	moves []*adminpb.TenantMove
 }
 
 // statusService surveys the cluster, for its status, range map and metrics.
@@ -102,7 +102,7 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.placement.Nodes(), s.placement.MetaVoters(), s.alarms()
 	v.backup = backupStatusOf(s.placement, s.ext.backupProgress, s.now())
 	v.follow = followStatusOf(s.ext.followProgress, v.quorum)
-	v.moves = moveProblems(s.openMoves)
+	v.moves = tenantMoves(s.openMoves)
 	if v.quorum {
 		v.sequencer = s.leader()
 	}
@@ -117,7 +117,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	resp := &adminpb.ClusterStatusResponse{
 		Health: "healthy", ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
 		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup, Follow: v.follow, MetaVoters: v.metaVoters,
-		Settings: lastKnownSettings(v.nodes), Scrub: v.scrubStatus(),
+		Settings: lastKnownSettings(v.nodes), Scrub: v.scrubStatus(), TenantMoves: v.moves,
 	}
 	if v.planner != nil {
 		resp.Settings = clusterSettings(v.planner.Replicas, v.planner.Settings)
@@ -201,7 +201,7 @@ func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 		}
 	}
 	for _, m := range v.nodes.GetNodes() {
-		n := &adminpb.NodeStatus{NodeId: m.NodeId, Name: m.Name, Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining, Replicas: replicas[m.NodeId]}
+		n := &adminpb.NodeStatus{NodeId: m.NodeId, Name: m.Name, Release: m.Version, Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining, Replicas: replicas[m.NodeId]}
 		if load := v.loads[m.NodeId]; load != nil {
 			n.Alive, n.Leaders, n.DiskUsed, n.DiskFree = true, new(uint64(len(load.Leads))), &load.DiskUsed, &load.DiskFree
 			n.ClockSkewMs = load.ClockSkewMs

@@ -58,15 +58,24 @@ func (v *clusterView) followProblems() (found []*adminpb.Problem) {
 	return found
 }
 
-// moveProblems is followProblems for the tenants that follow a source. moves may be nil.
-func moveProblems(moves iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]) (found []*adminpb.Problem) {
-	if moves == nil {
+// tenantMoves collects the open moves, which may be nil.
+func tenantMoves(open iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]) (moves []*adminpb.TenantMove) {
+	if open == nil {
 		return nil
 	}
-	for t, st := range moves {
+	for t, st := range open {
+		moves = append(moves, &adminpb.TenantMove{Tenant: t.Name, Status: st})
+	}
+	return moves
+}
+
+// moveProblems is followProblems for the tenants that follow a source.
+func moveProblems(moves []*adminpb.TenantMove) (found []*adminpb.Problem) {
+	for _, m := range moves {
+		st := m.Status
 		add := func(kind string, format string, args ...any) {
-			message := fmt.Sprintf("The move into tenant %s ", t.Name) + fmt.Sprintf(format, args...)
-			found = append(found, &adminpb.Problem{Kind: kind, Message: message, Command: "hawser tenant status " + t.Name})
+			message := fmt.Sprintf("The move into tenant %s ", m.Tenant) + fmt.Sprintf(format, args...)
+			found = append(found, &adminpb.Problem{Kind: kind, Message: message, Command: "hawser tenant status " + m.Tenant})
 		}
 		switch lag := time.Duration(st.LagMs) * time.Millisecond; {
 		case st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_HALTED:

@@ -11,8 +11,9 @@ import (
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
-// inspectService reports usage and traffic.
+// inspectService reports usage, traffic and events.
 type inspectService struct {
+	adminpb.UnsafeEventsServer
 	access    Access
 	inspector *inspect.Inspector
 	policy    Policy
@@ -63,4 +64,12 @@ func (s *inspectService) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest)
 		return nil, err
 	}
 	return s.inspector.HeatMap(ctx, r)
+}
+
+// ListEvents returns the last events of the cluster.
+func (s *inspectService) ListEvents(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
+	if err := s.mayInspect(ctx); err != nil {
+		return nil, err
+	}
+	return s.inspector.Events(ctx, r)
 }

@@ -57,7 +57,7 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 	}
 	found = append(found, v.backupProblems()...)
 	found = append(found, v.followProblems()...)
-	found = append(found, v.moves...)
+	found = append(found, moveProblems(v.moves)...)
 	if !st.Settings.GetPlanner() {
 		found = append(found, &adminpb.Problem{
 			Kind: "planner-off", Message: "The planner is off, so ranges are not repaired, split or balanced.", Command: "hawser cluster set planner=on",

@@ -51,7 +51,7 @@ func New(cfg Config) *Service {
 		statusService:  &statusService{c, cfg.Alarms, cfg.OpenMoves},
 		upgradeService: &upgradeService{c},
 		checkService:   &checkService{c},
-		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy, cfg.Tenants, cfg.History},
+		inspectService: &inspectService{access: cfg.Access, inspector: cfg.Inspector, policy: cfg.Policy, tenants: cfg.Tenants, history: cfg.History},
 		policyService:  quotas,
 		tenantService:  &tenantService{c: c, tenants: cfg.Tenants, quotas: quotas},
 		backupService:  backups,

@@ -62,6 +62,7 @@ var classes = map[string]class{
 	adminpb.Admin_Top_FullMethodName:           read,
 	adminpb.Admin_HeatMap_FullMethodName:       read,
 	adminpb.Admin_RangeMap_FullMethodName:      read,
+	adminpb.Events_ListEvents_FullMethodName:   read,
 	adminpb.Quotas_ListQuotas_FullMethodName:   read,
 	adminpb.Quotas_ListLimits_FullMethodName:   read,
 	adminpb.Admin_ServerInfo_FullMethodName:    read,

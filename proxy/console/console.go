@@ -61,6 +61,8 @@ type Config struct {
 	Auth  pb.AuthServer
 	// Overview follows the rules of the admin service.
 	Overview func(context.Context, *adminpb.RangeMapRequest) (*Overview, error)
+	// Events follows them too. Without it, the page shows no events.
+	Events func(context.Context, *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error)
 	// Caller returns the context by which the services identify the sender of a request. An error,
 	// which is a gRPC status, rejects the call.
 	Caller func(*http.Request) (context.Context, error)
@@ -107,6 +109,9 @@ func New(cfg Config) http.Handler {
 		"Usage":        call(cfg, 2*callTimeout, cfg.Admin.Usage, encode),
 	} {
 		mux.Handle("POST "+Prefix+"api/"+name, handler)
+	}
+	if cfg.Events != nil {
+		mux.Handle("POST "+Prefix+"api/ListEvents", call(cfg, callTimeout, cfg.Events, encode))
 	}
 	// A browser presents its client certificate for any page, so --cors must not apply here.
 	sameOrigin := http.NewCrossOriginProtection().Handler(mux)

@@ -1,5 +1,5 @@
-// Package inspect answers what fills the keyspace and who uses it, from the parts that all servers
-// contribute. It needs no quorum, and it names the servers that do not answer. See DESIGN.md.
+// Package inspect answers what fills the keyspace, who uses it and what has happened, from the parts that
+// all servers contribute. It needs no quorum, and it names the servers that do not answer. See DESIGN.md.
 package inspect
 
 import (
@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -37,6 +38,8 @@ type Config struct {
 	Silent func(node uint64) bool
 	// Measure reads the local replicas. It is nil on a standalone proxy.
 	Measure func(context.Context, *adminpb.MeasureRequest) (*adminpb.MeasureResponse, error)
+	// Events reads the member's own event log. It is nil on a standalone proxy.
+	Events func(*adminpb.ListEventsRequest) *adminpb.ListEventsResponse
 }
 
 const (
@@ -138,6 +141,26 @@ func (x *Inspector) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*ad
 	return traffic.MergeHeat(r, x.gather(ctx, &adminpb.SampleRequest{HeatMap: r, UnixMs: time.Now().UnixMilli()}), time.Now()), nil
 }
 
+// Events returns the last events of the cluster, from the logs of all members.
+func (x *Inspector) Events(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
+	if err := check(bound{"the limit", int(r.Limit), eventlog.MaxListed}); err != nil {
+		return nil, err
+	}
+	for _, kind := range r.Kinds {
+		if !slices.Contains(eventlog.Kinds, kind) {
+			return nil, status.Errorf(codes.InvalidArgument, "hawser: unknown kind of event %.40q; use %s", kind, strings.Join(eventlog.Kinds, ", "))
+		}
+	}
+	r = &adminpb.ListEventsRequest{Limit: cmp.Or(r.Limit, 50), Kinds: slices.Compact(slices.Sorted(slices.Values(r.Kinds)))}
+	members := slices.DeleteFunc(x.gather(ctx, &adminpb.SampleRequest{Events: r}), func(s *adminpb.ServerSample) bool { return s.Server.Proxy })
+	for _, s := range members {
+		if s.Events == nil {
+			s.Server.Error = cmp.Or(s.Server.Error, earlierRelease)
+		}
+	}
+	return eventlog.Merge(members, int(r.Limit)), nil
+}
+
 // gather returns one sample for each server, members first.
 func (x *Inspector) gather(ctx context.Context, r *adminpb.SampleRequest) []*adminpb.ServerSample {
 	r.ClusterId = x.cfg.ClusterID
@@ -177,14 +200,17 @@ func (x *Inspector) gather(ctx context.Context, r *adminpb.SampleRequest) []*adm
 	return append(all, slices.CompactFunc(proxies, func(a, b *adminpb.ServerSample) bool { return a.Server.Id == b.Server.Id })...)
 }
 
-const noAnswer = "does not answer"
+const (
+	noAnswer       = "does not answer"
+	earlierRelease = "runs an earlier release; upgrade it"
+)
 
 func answerOf(m *placementpb.Node, err error) *adminpb.ServerAnswer {
 	a := &adminpb.ServerAnswer{Id: m.NodeId, Name: m.Name}
 	switch status.Code(err) {
 	case codes.OK:
 	case codes.Unimplemented:
-		a.Error = "runs an earlier release; upgrade it"
+		a.Error = earlierRelease
 	case codes.Internal:
 		a.Error = strings.ToValidUTF8(status.Convert(err).Message(), "?")
 	default:
@@ -193,7 +219,7 @@ func answerOf(m *placementpb.Node, err error) *adminpb.ServerAnswer {
 	return a
 }
 
-// sample returns this server's own traffic.
+// sample returns this server's own traffic or events.
 func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 	s := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: x.cfg.ID, Name: x.cfg.Name, Proxy: x.standalone()}}
 	if top := r.GetTop(); top != nil {
@@ -202,6 +228,9 @@ func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 	if heat := r.GetHeatMap(); heat != nil {
 		now := time.Now()
 		s.Periods = x.Sampler.HeatFor(heat, now, time.UnixMilli(cmp.Or(r.UnixMs, now.UnixMilli())))
+	}
+	if events := r.GetEvents(); events != nil && x.cfg.Events != nil {
+		s.Events = x.cfg.Events(events)
 	}
 	return s
 }

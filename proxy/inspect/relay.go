@@ -120,7 +120,10 @@ func (p *proxies) ask(ctx context.Context, one *proxy, r *adminpb.SampleRequest)
 func (x *Inspector) sampleWithProxies(ctx context.Context, r *adminpb.SampleRequest) *adminpb.SampleResponse {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout/2)
 	defer cancel()
-	proxies := x.proxies.list()
+	var proxies []*proxy
+	if r.Events == nil { // Proxies log no events.
+		proxies = x.proxies.list()
+	}
 	samples := make([]*adminpb.ServerSample, 1+len(proxies))
 	var asking sync.WaitGroup
 	for i, one := range proxies {

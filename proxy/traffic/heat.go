@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/internal/callstats"
 )
 
 const (
@@ -27,6 +28,7 @@ const (
 type period struct {
 	start  int64
 	points []point
+	calls  *adminpb.Calls
 }
 
 // point is the traffic of the keys from key up to the next point.
@@ -55,8 +57,11 @@ func lastPeriod(ticks []*tick, now time.Time) *period {
 	}
 	var points []point
 	eachSample(ticks[first:], now, func(kind Kind, s *sample, rate float64) {
+		if kind == Lease {
+			return
+		}
 		p := point{key: s.key()[:min(s.keyBytes, MaxHeatKeyBytes)], bytes: float32(rate * float64(s.bytes))}
-		p.operations[kind] = float32(rate)
+		p.operations[kind] = float32(rate) * s.operations
 		points = append(points, p)
 	})
 	slices.SortFunc(points, func(a, b point) int { return cmp.Compare(a.key, b.key) })
@@ -85,7 +90,7 @@ func lastPeriod(ticks []*tick, now time.Time) *period {
 	for i := range points {
 		points[i].key = strings.Clone(points[i].key)
 	}
-	return &period{start, points}
+	return &period{start, points, callRates(ticks[first:], now)}
 }
 
 func topPrefix(key string) string { return prefixAt(nil, []byte(key), 2) }
@@ -122,10 +127,10 @@ func (s *Sampler) Heat(r *adminpb.HeatMapRequest, now time.Time) (history []*adm
 	ticks, periods := s.snapshot()
 	prefix := string(r.Prefix)
 	for _, p := range append(slices.Clip(periods), lastPeriod(ticks, now)) {
-		if p.start < firstPeriod(r, now) || len(p.points) == 0 {
+		if p.start < firstPeriod(r, now) || len(p.points) == 0 && p.calls.Reads == nil && p.calls.Writes == nil {
 			continue
 		}
-		c := &adminpb.HeatMapColumn{StartUnixSeconds: p.start}
+		c := &adminpb.HeatMapColumn{StartUnixSeconds: p.start, Calls: p.calls}
 		h := &adminpb.HeatPeriod{Rates: c}
 		for _, x := range p.points {
 			if strings.HasPrefix(x.key, prefix) {
@@ -152,7 +157,7 @@ func MergeHeat(r *adminpb.HeatMapRequest, servers []*adminpb.ServerSample, now t
 		resp.Servers = append(resp.Servers, s.Server)
 		for _, p := range s.Periods {
 			c, n := p.Rates, len(p.Keys)
-			if n == 0 || len(c.GetReads()) != n || len(c.Writes) != n || len(c.WatchEvents) != n || len(c.Bytes) != n {
+			if c == nil || len(c.Reads) != n || len(c.Writes) != n || len(c.WatchEvents) != n || len(c.Bytes) != n {
 				continue
 			}
 			history = append(history, p)
@@ -166,7 +171,7 @@ func MergeHeat(r *adminpb.HeatMapRequest, servers []*adminpb.ServerSample, now t
 	for start := first; start <= now.Unix(); start += periodSeconds {
 		resp.Columns = append(resp.Columns, &adminpb.HeatMapColumn{
 			StartUnixSeconds: start, Reads: make([]float32, rows), Writes: make([]float32, rows),
-			WatchEvents: make([]float32, rows), Bytes: make([]float32, rows),
+			WatchEvents: make([]float32, rows), Bytes: make([]float32, rows), Calls: &adminpb.Calls{},
 		})
 	}
 	for _, p := range history {
@@ -176,6 +181,7 @@ func MergeHeat(r *adminpb.HeatMapRequest, servers []*adminpb.ServerSample, now t
 			continue // that server's clock differs
 		}
 		to := resp.Columns[column]
+		callstats.Add(to.Calls, from.Calls, 1)
 		for i, key := range p.Keys {
 			row := max(sort.Search(rows, func(j int) bool { return bytes.Compare(resp.RowStarts[j], key) > 0 })-1, 0)
 			to.Reads[row] += from.Reads[i]
@@ -183,6 +189,9 @@ func MergeHeat(r *adminpb.HeatMapRequest, servers []*adminpb.ServerSample, now t
 			to.WatchEvents[row] += from.WatchEvents[i]
 			to.Bytes[row] += from.Bytes[i]
 		}
+	}
+	for _, c := range resp.Columns {
+		c.Calls = callstats.Summary(c.Calls)
 	}
 	return resp
 }

@@ -10,6 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/internal/callstats"
 )
 
 // Kind is a kind of traffic.
@@ -20,6 +23,8 @@ const (
 	Read Kind = iota
 	Write
 	Watch
+	// Lease is a call of the Lease service. It has no key.
+	Lease
 	kinds
 )
 
@@ -32,9 +37,6 @@ const (
 	// maxSamples bounds the samples of each kind in one tick, and maxTextBytes their keys and names.
 	maxSamples   = 256
 	maxTextBytes = 48 << 10
-	// weightBytes of an operation raise its chance to be sampled as much as another operation
-	// would, so that rare large responses are not missed.
-	weightBytes = 4 << 10
 )
 
 // Operation is a read, a write, or an event sent to a watcher.
@@ -47,8 +49,8 @@ type Operation struct {
 
 type sample struct {
 	// text is the key, the address and the user, in one allocation.
-	text                string
-	bytes, priority     float32
+	text string
+	measures
 	keyBytes, userBytes uint8
 	truncated, isRange  bool
 }
@@ -77,14 +79,14 @@ func (t *tickSamples) thin() {
 	}
 }
 
-func weight(bytes float32) float32 { return 1 + bytes/weightBytes }
-
 // count is how many operations a sample stands for.
-func (t *tickSamples) count(s *sample) float64 { return float64(max(1, t.threshold/weight(s.bytes))) }
+func (t *tickSamples) count(s *sample) float64 { return float64(max(1, t.threshold/s.weight)) }
 
 type tick struct {
 	start time.Time
 	kinds [kinds]tickSamples
+	// calls are counts, not rates. They are nil in the current tick.
+	calls *adminpb.Calls
 }
 
 // Sampler is a priority sample of each tick's operations. An operation draws a priority, which is
@@ -92,6 +94,9 @@ type tick struct {
 // that it takes to stay doubles. So light traffic is counted exactly, and heavy traffic costs one
 // random number per operation. A Sampler is safe for concurrent use.
 type Sampler struct {
+	// Calls counts the calls of the current tick.
+	Calls callstats.Counter
+
 	began time.Time
 	// thresholds repeats those of the current tick, as float32 bits.
 	thresholds [kinds]atomic.Uint32
@@ -114,14 +119,19 @@ func NewSampler(now time.Time) *Sampler {
 
 // Ticket admits an operation to the sample.
 type Ticket struct {
-	kind            Kind
-	bytes, priority float32
+	kind Kind
+	measures
 }
 
-// Draw decides whether an operation with so many bytes of keys and values is sampled. If so, the
-// caller passes the ticket to Record.
+// Draw is DrawCost for an operation on one key, with so many bytes of keys and values.
 func (s *Sampler) Draw(kind Kind, bytes int) (_ Ticket, sampled bool) {
-	t := Ticket{kind, float32(bytes), weight(float32(bytes)) / float32(1-rand.Float64())}
+	return s.DrawCost(kind, Cost{Bytes: bytes})
+}
+
+// DrawCost decides whether an operation is sampled. If so, the caller passes the ticket to Record.
+func (s *Sampler) DrawCost(kind Kind, cost Cost) (_ Ticket, sampled bool) {
+	t := Ticket{kind, cost.measures(kind)}
+	t.priority = t.weight / float32(1-rand.Float64())
 	return t, t.priority >= math.Float32frombits(s.thresholds[kind].Load())
 }
 
@@ -132,7 +142,7 @@ func (s *Sampler) Record(t Ticket, op Operation) {
 	text = append(append(append(text, key...), shortName(op.Address)...), user...)
 	x := sample{
 		text: string(text), keyBytes: uint8(len(key)), userBytes: uint8(len(user)),
-		truncated: len(op.Key) > MaxKeyBytes, isRange: op.IsRange, bytes: t.bytes, priority: t.priority,
+		truncated: len(op.Key) > MaxKeyBytes, isRange: op.IsRange, measures: t.measures,
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,6 +165,7 @@ func (s *Sampler) Tick(now time.Time) {
 	now = s.steady(now)
 	s.mu.Lock()
 	ended := s.mu.ticks
+	ended[len(ended)-1].calls = s.Calls.Take()
 	s.mu.ticks = append(slices.Clone(ended[max(len(ended)-MaxWindowSeconds, 0):]), &tick{start: now})
 	for i := range s.thresholds {
 		s.thresholds[i].Store(0)
@@ -178,6 +189,7 @@ func (s *Sampler) snapshot() ([]*tick, []*period) {
 	for i := range current.kinds {
 		current.kinds[i].samples = slices.Clone(current.kinds[i].samples)
 	}
+	current.calls = s.Calls.Peek()
 	ticks[len(ticks)-1] = &current
 	return ticks, s.mu.periods
 }
@@ -185,7 +197,7 @@ func (s *Sampler) snapshot() ([]*tick, []*period) {
 // eachSample visits the samples of consecutive ticks that end now. rate is how many operations
 // per second a sample stands for.
 func eachSample(ticks []*tick, now time.Time, visit func(kind Kind, s *sample, rate float64)) {
-	seconds := max(now.Sub(ticks[0].start).Seconds(), 1)
+	seconds := secondsOf(ticks, now)
 	for _, t := range ticks {
 		for kind := range kinds {
 			of := &t.kinds[kind]
@@ -194,4 +206,18 @@ func eachSample(ticks []*tick, now time.Time, visit func(kind Kind, s *sample, r
 			}
 		}
 	}
+}
+
+// secondsOf returns the length of consecutive ticks that end now, but at least one second.
+func secondsOf(ticks []*tick, now time.Time) float64 {
+	return max(now.Sub(ticks[0].start).Seconds(), 1)
+}
+
+// callRates returns the calls per second of consecutive ticks that end now.
+func callRates(ticks []*tick, now time.Time) *adminpb.Calls {
+	rates, scale := &adminpb.Calls{}, float32(1/secondsOf(ticks, now))
+	for _, t := range ticks {
+		callstats.Add(rates, t.calls, scale)
+	}
+	return rates
 }

@@ -7,7 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/internal/callstats"
 )
 
 // MaxTopEntries is the length of the lists that one server contributes.
@@ -19,14 +22,27 @@ type subject struct {
 	truncated, isRange bool
 }
 
-// rates are operations and bytes per second, by kind.
-type rates struct{ operations, bytes [kinds]float64 }
+// rates are per second.
+type rates struct {
+	operations, bytes [kinds]float64
+	work, scanned     float64
+}
 
+// ratesOf decodes another server's figures. Releases up to 0.7.0 send no work, so theirs is
+// estimated from the operations and bytes alone.
 func ratesOf(t *adminpb.Traffic) rates {
-	return rates{
-		[kinds]float64{float64(t.GetReads()), float64(t.GetWrites()), float64(t.GetWatchEvents())},
-		[kinds]float64{float64(t.GetReadBytes()), float64(t.GetWriteBytes()), float64(t.GetWatchBytes())},
+	r := rates{
+		operations: [kinds]float64{float64(t.GetReads()), float64(t.GetWrites()), float64(t.GetWatchEvents()), float64(t.GetLeaseCalls())},
+		bytes:      [kinds]float64{float64(t.GetReadBytes()), float64(t.GetWriteBytes()), float64(t.GetWatchBytes())},
+		work:       float64(t.GetWork()),
+		scanned:    float64(t.GetScannedKeys()),
 	}
+	if r.work == 0 {
+		for kind, p := range prices {
+			r.work += r.operations[kind]*float64(p.operation) + r.bytes[kind]*float64(p.byte)
+		}
+	}
+	return r
 }
 
 func (r *rates) add(o rates) {
@@ -34,12 +50,15 @@ func (r *rates) add(o rates) {
 		r.operations[kind] += o.operations[kind]
 		r.bytes[kind] += o.bytes[kind]
 	}
+	r.work += o.work
+	r.scanned += o.scanned
 }
 
 func (r *rates) traffic() *adminpb.Traffic {
 	return &adminpb.Traffic{
 		Reads: float32(r.operations[Read]), Writes: float32(r.operations[Write]), WatchEvents: float32(r.operations[Watch]),
 		ReadBytes: float32(r.bytes[Read]), WriteBytes: float32(r.bytes[Write]), WatchBytes: float32(r.bytes[Watch]),
+		Work: float32(r.work), ScannedKeys: float32(r.scanned), LeaseCalls: float32(r.operations[Lease]),
 	}
 }
 
@@ -51,6 +70,8 @@ func (r *rates) score(order adminpb.TopRequest_Order) float64 {
 		return r.operations[Write]
 	case adminpb.TopRequest_ORDER_WATCH:
 		return r.operations[Watch]
+	case adminpb.TopRequest_ORDER_WORK:
+		return r.work
 	case adminpb.TopRequest_ORDER_BYTES:
 		return r.bytes[Read] + r.bytes[Write] + r.bytes[Watch]
 	}
@@ -104,11 +125,14 @@ func (s *Sampler) Top(r *adminpb.TopRequest, now time.Time) *adminpb.TopResponse
 		if !strings.HasPrefix(key, filter) {
 			return
 		}
-		var one rates
-		one.operations[kind], one.bytes[kind] = rate, rate*float64(x.bytes)
+		one := rates{work: rate * float64(x.work), scanned: rate * float64(x.scanned)}
+		one.operations[kind] = rate * float64(x.operations)
+		one.bytes[kind] = rate * float64(x.bytes)
 		total.add(one)
-		prefixes.add(subject{key: prefixAt(r.Prefix, []byte(key), r.Depth)}, one)
-		keys.add(subject{key: key, truncated: x.truncated, isRange: x.isRange}, one)
+		if kind != Lease {
+			prefixes.add(subject{key: prefixAt(r.Prefix, []byte(key), r.Depth)}, one)
+			keys.add(subject{key: key, truncated: x.truncated, isRange: x.isRange}, one)
+		}
 		address, user := x.client()
 		if port := strings.LastIndexAny(address, ":]"); !r.ByConnection && port > 0 && address[port] == ':' {
 			address = address[:port]
@@ -116,7 +140,7 @@ func (s *Sampler) Top(r *adminpb.TopRequest, now time.Time) *adminpb.TopResponse
 		clients.add(subject{address: address, user: user}, one)
 	})
 	return &adminpb.TopResponse{
-		Total: total.traffic(), Prefixes: prefixes.busiest(r.Order, MaxTopEntries, true),
+		Total: total.traffic(), Calls: callRates(ticks, now), Prefixes: prefixes.busiest(r.Order, MaxTopEntries, true),
 		Keys: keys.busiest(r.Order, MaxTopEntries, true), Clients: clients.busiest(r.Order, MaxTopEntries, true),
 	}
 }
@@ -138,13 +162,21 @@ func MergeTop(r *adminpb.TopRequest, servers []*adminpb.ServerSample) *adminpb.T
 	var total rates
 	prefixes, keys, clients := tally{}, tally{}, tally{}
 	resp := &adminpb.TopResponse{}
+	calls := &adminpb.Calls{}
 	for _, s := range servers {
-		resp.Servers = append(resp.Servers, s.Server)
+		server := s.Server
+		if own := s.Top.GetCalls(); own != nil && server != nil {
+			callstats.Add(calls, own, 1)
+			server = proto.CloneOf(server)
+			server.Calls = callstats.Summary(own)
+		}
+		resp.Servers = append(resp.Servers, server)
 		total.add(ratesOf(s.Top.GetTotal()))
 		prefixes.addEntries(s.Top.GetPrefixes())
 		keys.addEntries(s.Top.GetKeys())
 		clients.addEntries(s.Top.GetClients())
 	}
+	resp.Calls = callstats.Summary(calls)
 	limit := int(r.Limit)
 	resp.Total, resp.Prefixes = total.traffic(), prefixes.busiest(r.Order, limit, false)
 	resp.Keys, resp.Clients = keys.busiest(r.Order, limit, false), clients.busiest(r.Order, limit, false)

@@ -119,7 +119,7 @@ func fill(busySeconds, keys, nameBytes int) *server {
 	name, samples := long[:nameBytes], min(maxSamples, maxTextBytes/(MaxKeyBytes+2*min(nameBytes, maxNameBytes)))
 	for left := MaxHistorySeconds + 100; left > 0; left-- {
 		for i := 0; left <= busySeconds && i < samples*int(kinds); i++ {
-			s.Record(Ticket{kind: Kind(i % int(kinds)), priority: 1}, Operation{Key: fmt.Append(nil, i%keys, long), Address: name, User: name})
+			s.Record(Ticket{kind: Kind(i % int(kinds)), measures: measures{operations: 1, weight: 1, priority: 1}}, Operation{Key: fmt.Append(nil, i%keys, long), Address: name, User: name})
 		}
 		s.tick()
 	}

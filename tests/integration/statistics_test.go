@@ -216,8 +216,9 @@ func TestStatisticsAreForRoot(t *testing.T) {
 		_, usage := c.admin.Usage(ctx, &adminpb.UsageRequest{})
 		_, top := c.admin.Top(ctx, &adminpb.TopRequest{})
 		_, heat := c.admin.HeatMap(ctx, &adminpb.HeatMapRequest{})
-		if usage == nil || top == nil || heat == nil {
-			t.Errorf("allowed: %v, %v, %v", usage, top, heat)
+		_, events := adminpb.NewEventsClient(c.ActiveConnection()).ListEvents(ctx, &adminpb.ListEventsRequest{})
+		if usage == nil || top == nil || heat == nil || events == nil {
+			t.Errorf("allowed: %v, %v, %v, %v", usage, top, heat, events)
 		}
 	}
 	top, err := c.admin.Top(as("root"), &adminpb.TopRequest{WindowSeconds: 60})

@@ -146,7 +146,7 @@ func TestTenantAdministersNothing(t *testing.T) {
 	for _, service := range []grpc.ServiceDesc{
 		pb.Auth_ServiceDesc, pb.Cluster_ServiceDesc, pb.Maintenance_ServiceDesc,
 		adminpb.Admin_ServiceDesc, adminpb.Quotas_ServiceDesc, adminpb.Tenants_ServiceDesc, adminpb.TenantHistory_ServiceDesc, adminpb.Follow_ServiceDesc, adminpb.Preflight_ServiceDesc,
-		adminpb.Holds_ServiceDesc, adminpb.TenantDepartures_ServiceDesc, adminpb.TenantImports_ServiceDesc,
+		adminpb.Events_ServiceDesc, adminpb.Holds_ServiceDesc, adminpb.TenantDepartures_ServiceDesc, adminpb.TenantImports_ServiceDesc,
 	} {
 		var methods []string
 		for _, m := range service.Methods {

@@ -79,6 +79,7 @@ internal/codec/kvcodec internal/process/invariants                         !time
 internal/codec/pbregistry
 internal/deposit       durable proto/placementpb proto/rangepb range/keys  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/deposit/depositrpc internal/deposit proto/depositpb               !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+internal/eventlog      durable proto/adminpb proto/placementpb proto/rangepb range/keys  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/extension     mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os
 internal/feature       proto/placementpb                                   !time !net !os
 internal/process/fatal                                                     !net
@@ -179,8 +180,9 @@ proxy/remote           internal/extension proxy/watch mvcc proto/rangepb proto/r
 proxy/router           proto/depositpb internal/deposit internal/storage/gc internal/extension internal/codec/kvcodec internal/feature proxy/internal/spill proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/tenant           proxy/internal/spill mvcc proto/placementpb         !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/userlimit        proxy/userlimit/internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/internal/callstats proto/adminpb                                     !net !os
+proxy/traffic          proto/adminpb proxy/internal/callstats              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/inspect          internal/eventlog proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/auth             proto/placementpb                                   !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/check            internal/storage/gc mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -222,7 +224,7 @@ cmd/config             logfile                                             !go.e
 cmd/node/internal/linkqueue                                                !os
 cmd/node/internal/flow proto/rangepb
 cmd/node               cmd/node/internal/flow cmd/node/internal/linkqueue availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
-cmd/hawser             internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/hawser             internal/eventlog internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # the node as a library
 embed/internal/disk

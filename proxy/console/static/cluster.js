@@ -1,18 +1,20 @@
 // The summary, the problems, the nodes and the jobs.
 
 import { $, bar, el, notice, show, table } from './dom.js';
-import { byName, count, hexID, plain, plural, rate, size } from './text.js';
+import { byName, count, elapsed, errorRate, eventTime, hexID, milliseconds, plain, plural, rate, size } from './text.js';
 
 const tile = (id, title, figure, note, tone = '') =>
   Object.assign(el('div', `tile ${tone}`, el('span', 'muted', title), el('strong', '', figure), el('span', 'muted', note)), { id });
 
-export function showStatus(status) {
+// showStatus takes the answers of Top and ListEvents too, if the page has them.
+export function showStatus(status, { top, events } = {}) {
   $('#identity').textContent = `cluster ${hexID(status.clusterId)}`;
   document.title = `Hawser: ${status.health}`;
   notice('#summary', status.unknown.join(' '));
   showSummary(status);
   showProblems(status.problems);
-  showNodes(status);
+  showNodes(status, top?.servers ?? [], events?.down ?? []);
+  show($('#moves'), ...(status.tenantMoves ?? []).slice(0, maxJobs).map(tenantMove));
 }
 
 // showUnknownHealth keeps a page that has lost its server from claiming that all is well.
@@ -71,14 +73,22 @@ function bottleneckTile({ bottleneck, nodes }) {
   return tile('bottleneck', 'Bottleneck', `${bottleneck.resource} of ${node}`, bottleneck.advice.replaceAll('`', ''), 'warn');
 }
 
-function followTile({ follow, problems }) {
+function phaseOf(follow) {
   const phase = follow.phase.replace('FOLLOW_PHASE_', '');
-  const figure = phase[0] + phase.slice(1).toLowerCase();
-  if (phase === 'FENCED') return tile('follow', 'This cluster', figure, `at revision ${count(follow.revision)}`, 'bad');
-  const { load } = follow;
-  let note = `${plural(follow.lagRevisions, 'revision')}, ${(Number(follow.lagMs) / 1000).toFixed(1)} s behind`;
-  if (phase === 'LOADING') note = 'starting';
-  if (load) note = `${load.stage}: ${size(load.doneBytes)}${load.totalBytes === '0' ? '' : ` of ${size(load.totalBytes)}`}`;
+  return phase[0] + phase.slice(1).toLowerCase();
+}
+
+// progressOf says how far the copy of a source has come.
+function progressOf({ phase, load, lagRevisions, lagMs }) {
+  if (load) return `${load.stage}: ${size(load.doneBytes)}${load.totalBytes === '0' ? '' : ` of ${size(load.totalBytes)}`}`;
+  if (phase === 'FOLLOW_PHASE_LOADING') return 'starting';
+  return `${plural(lagRevisions, 'revision')}, ${(Number(lagMs) / 1000).toFixed(1)} s behind`;
+}
+
+function followTile({ follow, problems }) {
+  const figure = phaseOf(follow);
+  if (figure === 'Fenced') return tile('follow', 'This cluster', figure, `at revision ${count(follow.revision)}`, 'bad');
+  const note = progressOf(follow);
   const element = tile('follow', `Follower of ${follow.sourceIsHawser ? 'Hawser' : 'etcd'}`, figure, note,
     problems.some((p) => p.kind.startsWith('follow-')) ? 'warn' : '');
   element.title = plain(`Cluster ${hexID(follow.sourceClusterId)} at ${follow.endpoints.join(', ')}${follow.forward ? '; writes are forwarded' : ''}`);
@@ -86,11 +96,9 @@ function followTile({ follow, problems }) {
 }
 
 function backupTile({ backup, problems }) {
-  const seconds = Number(backup.ageMs) / 1000;
-  const [unit, length] = [['day', 86400], ['hour', 3600], ['minute', 60]].find(([, n]) => seconds >= 2 * n) ?? ['second', 1];
   const done = backup.successUnixMs !== '0';
   const note = backup.error ? 'failing' : done ? `revision ${count(backup.revision)}` : 'starting';
-  return tile('backup', 'Last backup', done ? `${plural(Math.floor(seconds / length), unit)} ago` : 'None yet', note,
+  return tile('backup', 'Last backup', done ? `${elapsed(Number(backup.ageMs) / 1000)} ago` : 'None yet', note,
     problems.some((p) => p.kind.startsWith('backup-')) ? 'warn' : '');
 }
 
@@ -109,7 +117,12 @@ function ordered({ nodes, problems, sequencerNodeId }) {
   return [...nodes].sort((a, b) => rank(a) - rank(b) || byName(a, b));
 }
 
-function showNodes(status) {
+// showNodes takes the servers of Top, and the members that ListEvents names as down.
+function showNodes(status, servers, down) {
+  const calls = new Map(servers.map((s) => [s.id, s.calls]));
+  const callRate = (c) => (c.reads?.perSecond ?? 0) + (c.writes?.perSecond ?? 0);
+  const errors = (c) => el('span', errorRate(c.reads, c.writes) ? 'bad' : '', rate(errorRate(c.reads, c.writes)));
+  const ofCalls = (cell) => (n) => (calls.get(n.nodeId) ? cell(calls.get(n.nodeId)) : count(null));
   const name = (n) => {
     const drain = n.draining && (Number(n.replicas) ? 'draining' : 'drained');
     const tags = [n.nodeId === status.sequencerNodeId && 'sequencer', n.role !== 'voter' && n.role, drain, n.zone];
@@ -120,7 +133,9 @@ function showNodes(status) {
   const state = (n) => {
     if (n.unfitReason) return el('span', 'state bad', `unfit: ${n.unfitReason}`);
     if (n.catchingUp) return el('span', 'state warn', 'catching up');
-    return el('span', n.alive ? 'state good' : 'state bad', n.alive ? 'up' : 'down');
+    if (n.alive) return el('span', 'state good', 'up');
+    const lost = down.find((e) => e.nodeId === n.nodeId);
+    return el('span', 'state bad', lost ? `down since ${eventTime(lost)}` : 'down');
   };
   const disk = (n) => {
     const used = Number(n.diskUsed) / (Number(n.diskUsed) + Number(n.diskFree));
@@ -129,6 +144,11 @@ function showNodes(status) {
   show($('#nodes .body'), table([
     ['Node', name],
     ['State', state],
+    ['Version', (n) => n.release || count(null), 'version'],
+    ['Calls/s', ofCalls((c) => rate(callRate(c))), 'number'],
+    ['Read p99', ofCalls((c) => milliseconds(c.reads?.p99Ms)), 'number'],
+    ['Write p99', ofCalls((c) => milliseconds(c.writes?.p99Ms)), 'number'],
+    ['Errors/s', ofCalls(errors), 'number'],
     ['Replicas', (n) => count(n.replicas), 'number'],
     ['Leaders', (n) => count(n.leaders), 'number'],
     ['Writes/s', (n) => rate(n.alive ? n.writesPerSecond : null), 'number'],
@@ -145,6 +165,7 @@ const maxJobs = 50;
 // The most work that each job has had left since the page was opened. The server knows no total.
 let mostRemaining = new Map();
 
+// showJobs lists the jobs below the tenants' moves, which showStatus has listed.
 export function showJobs({ jobs, plannerJobs, nodes }) {
   const name = (id) => nodes[id] || hexID(id);
   mostRemaining = new Map(plannerJobs.map((j) => [j.id, Math.max(Number(j.remainingRanges), mostRemaining.get(j.id) ?? 0)]));
@@ -154,13 +175,23 @@ export function showJobs({ jobs, plannerJobs, nodes }) {
     ...plannerJobs.slice(0, maxJobs).map((j) => plannerJob(j, name)),
   ];
   notice('#jobs', plannerJobs.length > maxJobs ? `${plural(plannerJobs.length - maxJobs, 'job')} not listed; see hawser job list.` : '');
-  show($('#jobs .body'), ...(all.length ? all : [el('p', 'muted', 'No jobs are running.')]));
+  show($('#jobs .body'), ...all, !all.length && !$('#moves').hasChildNodes() && el('p', 'muted', 'No jobs are running.'));
 }
 
 export function showUnknownJobs(status) {
   const unserved = status.fence ? 'Jobs are unknown until the sequencer serves.' : 'Jobs are unknown without a quorum.';
   notice('#jobs', status.quorum ? 'The sequencer did not report its jobs in time.' : unserved);
   show($('#jobs .body'));
+}
+
+// tenantMove has a bar only while the size of what is being loaded is known.
+function tenantMove({ tenant, status }) {
+  const { load, promotion, endpoints, error } = status;
+  const comparing = promotion?.step === 'STEP_COMPARING' && `${plural(promotion.comparedKeys, 'key')} compared`;
+  const element = job(`move into tenant ${tenant}`, phaseOf(status).toLowerCase(), load?.doneBytes ?? 0, load?.totalBytes ?? 0,
+    [`From ${endpoints.join(', ')}`, progressOf(status), comparing].filter(Boolean).join(' · '), error);
+  element.querySelector('progress').hidden = !Number(load?.totalBytes);
+  return element;
 }
 
 function plannerJob(j, name) {

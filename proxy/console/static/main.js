@@ -4,6 +4,7 @@
 import { call, signIn, signOut, signedIn } from './api.js';
 import { showJobs, showStatus, showUnknownHealth, showUnknownJobs } from './cluster.js';
 import { $, notice } from './dom.js';
+import { loadEvents, showEvents } from './events.js';
 import { mapColumns, showRangeMap } from './rangemap.js';
 import { clock, plain } from './text.js';
 import { heatRows, showHeatMap, showTop } from './traffic.js';
@@ -44,8 +45,13 @@ class Panel {
     }
   }
 
+  // current is the last answer, unless a later call has failed.
+  get current() {
+    return this.error ? undefined : this.data;
+  }
+
   redraw() {
-    if (this.data && !this.error) this.show(this.data);
+    if (this.current) this.show(this.current);
   }
 }
 
@@ -65,7 +71,7 @@ async function loadHeatMap() {
 const overview = new Panel(['#summary', '#ranges', '#jobs'], 2, loadOverview, ({ status, ranges, jobs, time }) => {
   $('main').classList.remove('offline');
   $('#updated').textContent = `Updated ${clock(time)}`;
-  showStatus(status);
+  showCluster();
   if (jobs) showJobs(jobs);
   else showUnknownJobs(status);
   showRangeMap(ranges, status);
@@ -74,12 +80,24 @@ const overview = new Panel(['#summary', '#ranges', '#jobs'], 2, loadOverview, ({
   showUnknownHealth();
 });
 const heat = new Panel(['#heat'], 5, loadHeatMap, showHeatMap);
-const top = new Panel(['#top'], 2, () => call('Top', { limit: 8 }), showTop);
+const top = new Panel(['#top'], 2, () => call('Top', { limit: 8, order: 'ORDER_WORK' }), (data) => {
+  showTop(data);
+  showCluster();
+});
+const events = new Panel(['#events'], 3, loadEvents, (data) => {
+  showEvents(data);
+  showCluster();
+});
 const usage = new Panel(['#usage'], 15, loadUsage, showUsage);
+
+// showCluster draws the status, with the figures that two other panels have for the nodes.
+function showCluster() {
+  if (overview.current) showStatus(overview.current.status, { top: top.current, events: events.current });
+}
 
 function refreshAll() {
   $('#sign-out').hidden = !signedIn();
-  for (const panel of [overview, usage, heat, top]) panel.refresh();
+  for (const panel of [overview, usage, heat, top, events]) panel.refresh();
 }
 
 function askForLogin(error) {
@@ -117,5 +135,6 @@ document.addEventListener('visibilitychange', refreshAll);
 $('#heat-kind').addEventListener('change', () => heat.redraw());
 $('#heat-window').addEventListener('change', () => heat.refresh());
 $('#top-kind').addEventListener('change', () => top.redraw());
+$('#events-kinds').addEventListener('change', () => events.refresh());
 onUsageNavigation(() => usage.refresh());
 refreshAll();

@@ -45,6 +45,24 @@ export const size = known((n) => {
 export const plural = (n, noun) => `${count(n)} ${noun}${Number(n) === 1 ? '' : 's'}`;
 export const clock = (date) => [date.getHours(), date.getMinutes(), date.getSeconds()].map((n) => String(n).padStart(2, '0')).join(':');
 
+export const milliseconds = known((n) => (n >= 1000 ? `${(n / 1000).toFixed(1)} s` : `${n < 10 ? n.toFixed(1) : count(n)} ms`));
+
+// elapsed shows a number of seconds in the largest unit of which there are at least two.
+export function elapsed(seconds) {
+  const [unit, length] = [['day', 86400], ['hour', 3600], ['minute', 60]].find(([, n]) => seconds >= 2 * n) ?? ['second', 1];
+  return plural(Math.floor(Math.max(seconds, 0) / length), unit);
+}
+
+// eventTime says when an event happened, in the browser's time zone, and with the day unless that is today.
+export function eventTime({ unixMs, late }) {
+  const date = new Date(Number(unixMs));
+  const day = [date.getFullYear(), date.getMonth() + 1, date.getDate()].map((n) => String(n).padStart(2, '0')).join('-');
+  return `${date.toDateString() === new Date().toDateString() ? '' : `${day} `}${clock(date)}${late ? ' or earlier' : ''}`;
+}
+
+// errorRate sums the failed calls per second of some kinds of calls, each of which may be absent.
+export const errorRate = (...kinds) => kinds.flatMap((k) => Object.values(k?.errors ?? {})).reduce((sum, n) => sum + n, 0);
+
 // silent names the servers that are missing from a response, or returns ''.
 export function silent(servers) {
   const missing = servers.filter((s) => s.error).sort(byName).map((s) => `${s.name || hexID(s.id)} (${s.error})`);

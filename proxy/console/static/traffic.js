@@ -1,12 +1,21 @@
-// The heat map, the chart of total traffic below it, and the busiest prefixes, keys and clients.
+// The heat map, the charts of traffic and latency below it, and the busiest prefixes, keys and clients.
 
 import { $, bar, clear, color, el, explain, label, notice, show, table } from './dom.js';
-import { clock, keyText, rate, silent, size, startText } from './text.js';
+import { clock, errorRate, keyText, milliseconds, plural, rate, silent, size, startText } from './text.js';
 
 export const heatRows = 16;
 const heatHeight = 224;
-const chartHeight = 110;
-const kinds = [['reads', 'Reads/s', 'good'], ['writes', 'Writes/s', 'accent'], ['watchEvents', 'Watch events/s', 'learner']];
+const chartHeight = 100;
+
+// A line of a chart is its name, its colour, and its value in a column of the heat map.
+const sumOf = (kind) => (column) => column[kind].reduce((sum, n) => sum + n, 0);
+const trafficLines = [
+  ['Reads/s', 'good', sumOf('reads')], ['Writes/s', 'accent', sumOf('writes')], ['Watch events/s', 'learner', sumOf('watchEvents')],
+  ['Errors/s', 'bad', ({ calls }) => errorRate(calls?.reads, calls?.writes)],
+];
+const latencyLines = [
+  ['Read p99', 'good', ({ calls }) => calls?.reads?.p99Ms ?? null], ['Write p99', 'accent', ({ calls }) => calls?.writes?.p99Ms ?? null],
+];
 
 // heatColor runs from pale yellow at 0 to dark red at 1.
 const heatColor = (heat) => `hsl(${52 - 56 * heat} ${95 - 15 * heat}% ${86 - 48 * heat}%)`;
@@ -43,27 +52,27 @@ export function showHeatMap({ rowStarts, columns, columnSeconds, servers }) {
     const end = row + 1 < rowStarts.length ? startText(rowStarts[row + 1]) : '(end)';
     return `${clock(new Date(columns[i].startUnixSeconds * 1000))} · ${startText(rowStarts[row])} to ${end} · ${format(cells[i][row])}`;
   });
-  showChart(columns, columnSeconds, left, width);
+  const frame = { columns, columnSeconds, left, width };
+  showChart('#traffic', trafficLines, rate, frame);
+  showChart('#latency', latencyLines, milliseconds, frame);
 }
 
-let chart, chartLook;
+// charts has each chart, and the look for which it was made, by its element's selector.
+const charts = new Map();
 
-// showChart plots the sums of the heat map's columns, on the same time axis.
-function showChart(columns, columnSeconds, left, width) {
-  const data = [
-    columns.map((c) => Number(c.startUnixSeconds) + columnSeconds / 2),
-    ...kinds.map(([kind]) => columns.map((c) => c[kind].reduce((sum, n) => sum + n, 0))),
-  ];
+// showChart plots lines over the heat map's columns, on the same time axis.
+function showChart(selector, lines, format, { columns, columnSeconds, left, width }) {
+  const data = [columns.map((c) => Number(c.startUnixSeconds) + columnSeconds / 2), ...lines.map(([, , value]) => columns.map(value))];
   const look = `${width} ${color('text')}`;
-  if (look === chartLook) {
-    chart.setData(data);
+  const old = charts.get(selector);
+  if (look === old?.look) {
+    old.chart.setData(data);
     return;
   }
   const axis = { stroke: color('muted'), font: '11px system-ui', grid: { stroke: color('line'), width: 1 }, ticks: { show: false } };
   const time = (seconds) => clock(new Date(seconds * 1000));
-  chart?.destroy();
-  chartLook = look;
-  chart = new uPlot({
+  old?.chart.destroy();
+  const chart = new uPlot({
     width, height: chartHeight, padding: [10, 0, 0, 0], cursor: { y: false, drag: { x: false } },
     scales: {
       x: { range: (_, min, max) => [min - columnSeconds / 2, max + columnSeconds / 2] },
@@ -71,32 +80,49 @@ function showChart(columns, columnSeconds, left, width) {
     },
     axes: [
       { ...axis, size: 22, space: 90, values: (u, ticks) => ticks.map((t) => (u.valToPos(t, 'x') > width - left - 30 ? '' : time(t))) },
-      { ...axis, size: left, space: 24 },
+      { ...axis, size: left, space: 24, values: (_, ticks) => ticks.map(format) },
     ],
     series: [
       { label: 'Time', value: (_, seconds) => (seconds ? time(seconds) : 'latest') },
-      ...kinds.map(([, name, shade]) => ({
+      ...lines.map(([name, shade]) => ({
         label: name, stroke: color(shade), width: 2, points: { show: false },
         // Without a cursor, the legend shows the last period that is complete.
-        value: (u, n, series) => rate(n ?? u.data[series]?.at(-2)),
+        value: (u, n, series) => format(u.cursor.idx === null ? u.data[series]?.at(-2) : n),
       })),
     ],
-  }, data, $('#traffic'));
+  }, data, $(selector));
+  charts.set(selector, { chart, look });
+}
+
+// showCalls has the rate, latency and errors of all reads and writes, and says which errors those are.
+function showCalls({ reads, writes }) {
+  const errors = (stats) => el('span', errorRate(stats) ? 'bad' : '', rate(errorRate(stats)));
+  const codes = (name, stats) => errorRate(stats) > 0 && el('p', 'bad', `Failed ${name} per second: ${
+    Object.entries(stats.errors).sort(([, a], [, b]) => b - a).map(([code, n]) => `${rate(n)} ${code}`).join(', ')}`);
+  show($('#calls'), table([
+    ['Calls', ([name]) => name],
+    ['Per second', ([, stats]) => rate(stats?.perSecond ?? 0), 'number'],
+    ['p50', ([, stats]) => milliseconds(stats?.p50Ms), 'number'],
+    ['p99', ([, stats]) => milliseconds(stats?.p99Ms), 'number'],
+    ['Errors/s', ([, stats]) => errors(stats), 'number'],
+  ], [['Reads', reads], ['Writes', writes]]), codes('reads', reads), codes('writes', writes));
 }
 
 export function showTop(top) {
-  notice('#top', silent(top.servers));
+  const uncounted = top.servers.filter((s) => !s.error && !s.calls).length;
+  notice('#top', [silent(top.servers), uncounted && `Calls and scans leave out ${plural(uncounted, 'server')} with an earlier release.`]
+    .filter(Boolean).join(' '));
+  showCalls(top.calls);
   const kind = $('#top-kind').value;
-  const operations = (t) => t.reads + t.writes + t.watchEvents;
   const name = (e) => (kind === 'clients'
     ? [e.user, e.address].filter(Boolean).join(' at ') || 'other clients'
     : keyText(atob(e.key)) + (e.truncated ? '…' : '') || '(no prefix)');
-  const entry = (e) => el('div', '', el('span', 'key', name(e)), e.isRange && el('span', 'tag', 'range'),
-    bar(operations(e.traffic) / operations(top.total)));
-  show($('#top .body'), top[kind].length === 0 ? el('p', 'muted', 'No traffic in the last 10 seconds.') : table([
-    ['Per second', entry],
+  const entry = (e) => el('div', '', el('span', 'key', name(e)), e.isRange && el('span', 'tag', 'range'), bar(e.traffic.work / top.total.work));
+  show($('#busiest'), top[kind].length === 0 ? el('p', 'muted', 'No traffic in the last 10 seconds.') : table([
+    ['By work, per second', entry],
     ['Reads', (e) => rate(e.traffic.reads), 'number'],
     ['Writes', (e) => rate(e.traffic.writes), 'number'],
     ['Watch', (e) => rate(e.traffic.watchEvents), 'number'],
+    ['Scanned', (e) => rate(e.traffic.scannedKeys), 'number'],
   ], top[kind]));
 }

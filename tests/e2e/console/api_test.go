@@ -19,7 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
-var readOnlyCalls = []string{"Overview", "Top", "HeatMap", "Usage"}
+var readOnlyCalls = []string{"Overview", "Top", "HeatMap", "Usage", "ListEvents"}
 
 func must(t *testing.T) func(any, error) {
 	return func(_ any, err error) {

@@ -20,8 +20,8 @@ import (
 // patience is how long the page is given to show something, even on a busy machine.
 const patience = 90 * time.Second
 
-// allLoaded is true once each of the six panels has shown an answer.
-const allLoaded = `document.querySelectorAll('[data-loaded=true]').length === 6`
+// allLoaded is true once each of the seven panels has shown an answer.
+const allLoaded = `document.querySelectorAll('[data-loaded=true]').length === 7`
 
 func must(tb testing.TB) func(any, error) {
 	return func(_ any, err error) {
@@ -153,8 +153,14 @@ func (p page) screenshot(name string) {
 	if dir == "" {
 		return
 	}
+	must(p.tb)(nil, os.MkdirAll(dir, 0o755))
+	p.saveAs(filepath.Join(dir, name+".png"))
+}
+
+// saveAs writes the whole page to a PNG file.
+func (p page) saveAs(path string) {
+	p.tb.Helper()
 	image, err := chromedp.Run(p.ctx, chromedp.FullScreenshot(100))
 	must(p.tb)(nil, err)
-	must(p.tb)(nil, os.MkdirAll(dir, 0o755))
-	must(p.tb)(nil, os.WriteFile(filepath.Join(dir, name+".png"), image, 0o644))
+	must(p.tb)(nil, os.WriteFile(path, image, 0o644))
 }

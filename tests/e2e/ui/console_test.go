@@ -104,12 +104,20 @@ func TestConsole(t *testing.T) {
 	p.await(allLoaded)
 	p.await(shows("#health", "Healthy") + "&&" + shows("#survives", "1 failure") + "&&" + shows("#range-count", "10"))
 
+	p.await(shows("#events td", `was split off at "/registry/services/"`) + "&&" + shows("#events td", "was elected to run the sequencer"))
+	p.await(shows("#calls td", " ms") + "&&" + shows("#nodes td", " ms") + `&& /^\d+\.\d+/.test(document.querySelector('#nodes td.version').innerText)`)
+
+	t.Log("errors are shown by their code")
+	stopErrors := repeat(t, 100*time.Millisecond, func(ctx context.Context, _ int) { _, _ = c.Get(ctx, "/registry/", clientv3.WithRev(1<<40)) })
+	p.await(shows("#calls .bad", "OutOfRange") + "&&" + `document.querySelector('#nodes .number .bad')`)
+	stopErrors()
+
 	t.Log("a hot prefix appears")
 	stopWrites := repeat(t, 20*time.Millisecond, func(ctx context.Context, i int) {
 		_, _ = c.Put(ctx, fmt.Sprint("/registry/leases/item-", i%5), secretValue)
 	})
 	p.choose("#heat-window", "120")
-	p.await(shows("#top tbody tr:first-child", "/registry/leases/"))
+	p.await(shows("#busiest tbody tr:first-child", "/registry/leases/"))
 	p.choose("#heat-kind", "writes")
 	p.await(shows("#heat .detail", "dark red is"))
 	p.choose("#heat-kind", "all")
@@ -124,7 +132,8 @@ func TestConsole(t *testing.T) {
 		_, _ = c.Put(ctx, "\x1b[2J\xff\u202e\u3164\\é", secretValue)
 	})
 	must(t)(c.Put(ctx, "x"+strings.Repeat("😀", 170), secretValue))
-	p.await(shows("#top td", "(no prefix)"))
+	must(t)(adminpb.NewQuotasClient(c.ActiveConnection()).SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte(markup), Keys: new(int64(9))}))
+	p.await(shows("#top td", "(no prefix)") + "&&" + shows("#events td", markup))
 	p.choose("#top-kind", "keys")
 	p.await(shows("#top td", markup) + "&&" + shows("#top td", `\x1b[2J\xff\u{202e}\u{3164}\\é`))
 	p.do(chromedp.Click(chromedp.CSS("#usage nav button")))
@@ -166,7 +175,10 @@ func TestConsole(t *testing.T) {
 	})
 	p.await(shows("#jobs .job:has(progress)", "Step 1 of 2: copying") + "&&" + painted("#ranges", "learner"))
 	p.screenshot("move")
-	p.await(shows("#jobs", "No jobs are running"))
+	p.await(shows("#jobs", "No jobs are running") + "&&" + shows("#events td", " moved from n"))
+	p.choose("#events-kinds", "setting")
+	p.await(shows("#events td", "The setting replicas is now 2.") + "&& !" + shows("#events td", " moved from n"))
+	p.choose("#events-kinds", "")
 
 	t.Log("a killed node turns red")
 	cluster.Members[2].Kill()
@@ -175,6 +187,7 @@ func TestConsole(t *testing.T) {
 	// Its ranges have two replicas, so they have lost their quorum.
 	p.await(shows("#problems p", "It cannot be removed while range") + "&&" + shows("#problems code", "hawser range describe"))
 	p.await(shows("#top .notice", "n3") + "&&" + painted("#ranges", "lost"))
+	p.await(shows("#nodes tr.down", "down since") + "&&" + shows("#events td", "n3 stopped answering. Noticed by n1, n2."))
 	p.screenshot("node-down")
 
 	t.Log("without a quorum the rest of the page works")
@@ -182,8 +195,9 @@ func TestConsole(t *testing.T) {
 	p.do(chromedp.Reload())
 	p.await(shows("#health", "No quorum") + "&&" + shows("#jobs .notice", "without a quorum") + "&&" + shows("#nodes tr.down", "n2"))
 	p.await(shows("#problems .critical", "The meta group has no quorum") + "&&" + shows("#problems .critical", "Start the nodes that are down"))
-	for _, section := range []string{"#ranges", "#heat", "#top", "#usage"} {
+	for _, section := range []string{"#ranges", "#heat", "#top", "#usage", "#events"} {
 		p.await(fmt.Sprintf(`document.querySelector('%s[data-loaded=true]')`, section))
 	}
+	p.await(shows("#events td", "n2 stopped answering.") + "&&" + shows("#events td", "n3 stopped answering."))
 	p.screenshot("no-quorum")
 }

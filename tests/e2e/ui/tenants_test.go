@@ -9,7 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-func TestTenantsAreShownAsText(t *testing.T) {
+func TestTenantsAndTheirMovesAreShown(t *testing.T) {
 	cluster, ctx := startCluster(t, "--bcrypt-cost=4"), t.Context()
 	c := cluster.Client(t, cluster.Members[0])
 	must(t)(c.UserAdd(ctx, "root", "secret"))
@@ -26,4 +26,16 @@ func TestTenantsAreShownAsText(t *testing.T) {
 	p.open(cluster.Members[0])
 	p.signIn("root", "secret")
 	p.await(shows("#tenants .key", markup) + "&&" + shows("#tenants .body", "team-a"))
+
+	source := startCluster(t)
+	must(t)(source.Client(t, source.Members[0]).Put(ctx, "key", "value"))
+	moves, from := adminpb.NewTenantMovesClient(root.ActiveConnection()), source.Members[0].ClientURL()
+	change(t, func() error {
+		_, err := moves.StartMove(ctx, &adminpb.MoveRequest{Name: "team-a", Start: &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{from}}}})
+		return err
+	})
+	p.await(shows("#moves .job", "move into tenant team-a") + "&&" + shows("#moves .job", from+" · 0 revisions") + "&& !" + shows("#jobs", "No jobs"))
+	p.screenshot("tenant-move")
+	must(t)(moves.PromoteMove(ctx, &adminpb.MoveRequest{Name: "team-a"}))
+	p.await(shows("#jobs", "No jobs") + "&&" + shows("#events td", "The move into tenant team-a ended."))
 }

@@ -1,0 +1,117 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/eventlog"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+func (a *app) clusterEventsCommand(conn *connection) *cobra.Command {
+	var format outputFormat
+	var r adminpb.ListEventsRequest
+	cmd := &cobra.Command{
+		Use:   "events [KIND...]",
+		Short: "Show the last elections, lost members, splits, moves, alarms and changed settings",
+		Long: `Show the last events of the cluster, the newest first. The command needs no quorum. The kinds are:
+` + strings.Join(eventlog.Kinds, ", ") + ".",
+		ValidArgs: eventlog.Kinds,
+		RunE: func(cmd *cobra.Command, kinds []string) error {
+			if r.Limit == 0 || r.Limit > eventlog.MaxListed {
+				return failf(exitUsage, "--limit must be between 1 and %d", eventlog.MaxListed)
+			}
+			for _, kind := range kinds {
+				if !slices.Contains(eventlog.Kinds, kind) {
+					return failf(exitUsage, "unknown kind of event %q; use %s", kind, strings.Join(eventlog.Kinds, ", "))
+				}
+			}
+			r.Kinds = kinds
+			return a.clusterEvents(cmd.Context(), conn, &r, format)
+		},
+	}
+	cmd.Flags().Uint32Var(&r.Limit, "limit", 50, "number of events")
+	format.addFlag(cmd)
+	return cmd
+}
+
+// The JSON of `cluster events`.
+type (
+	eventsJSON struct {
+		Events  []eventJSON  `json:"events"`
+		Servers []serverJSON `json:"servers"`
+	}
+	eventJSON struct {
+		UnixMs    int64    `json:"unix_ms"`
+		Late      bool     `json:"late"`
+		Kind      string   `json:"kind"`
+		Message   string   `json:"message"`
+		NodeID    uint64   `json:"node_id"`
+		Observers []uint64 `json:"observers"`
+	}
+)
+
+// listEvents is ListEvents, with a clear error from a server that lacks it.
+func (a *admin) listEvents(ctx context.Context, r *adminpb.ListEventsRequest, opts ...grpc.CallOption) (*adminpb.ListEventsResponse, error) {
+	resp, err := adminpb.NewEventsClient(a.conn).ListEvents(ctx, r, opts...)
+	if status.Code(err) == codes.Unimplemented {
+		return nil, status.Errorf(codes.FailedPrecondition, "%s runs a release without events; ask an upgraded server", a.endpoint)
+	}
+	return resp, err
+}
+
+func (a *app) clusterEvents(ctx context.Context, conn *connection, r *adminpb.ListEventsRequest, format outputFormat) error {
+	srv, err := conn.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer closeQuietly(srv.conn)
+	resp, err := call(ctx, srv, srv.listEvents, r)
+	if err != nil {
+		return err
+	}
+	out := eventsJSON{Events: []eventJSON{}, Servers: a.warnOfServers(resp.Servers)}
+	names := map[uint64]string{}
+	for _, s := range resp.Servers {
+		names[s.GetId()] = s.GetName()
+	}
+	var rows [][]string
+	for _, e := range resp.Events {
+		out.Events = append(out.Events, eventJSON{e.UnixMs, e.Late, e.Kind, e.Message, e.NodeId, e.Observers})
+		at := time.UnixMilli(e.UnixMs).UTC().Format(time.RFC3339)
+		if e.Late {
+			at += " or earlier"
+		}
+		rows = append(rows, []string{at, e.Kind, observersText(e.Observers, names), e.Message})
+	}
+	if format == outputJSON {
+		return writeJSON(a.stdout, out)
+	}
+	if len(rows) == 0 {
+		_, err := fmt.Fprintln(a.stdout, "No such events.")
+		return err
+	}
+	return writeTable(a.stdout, []string{"TIME", "KIND", "NOTICED BY", "EVENT"}, rows)
+}
+
+// observersText names a few members, and counts more.
+func observersText(ids []uint64, names map[uint64]string) string {
+	if len(ids) > 3 {
+		return fmt.Sprintf("%d members", len(ids))
+	}
+	var list []string
+	for _, id := range ids {
+		list = append(list, cmp.Or(names[id], fmt.Sprintf("%x", id)))
+	}
+	slices.Sort(list)
+	return strings.Join(list, ",")
+}
