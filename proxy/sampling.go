@@ -27,28 +27,32 @@ type sampling struct {
 	user    string
 	// prefix is that of the client's tenant, if the keys are the tenant's view of the stored ones.
 	prefix []byte
-	// scanned, unless nil, is what the request has scanned and no operation has been charged for yet.
-	scanned *scanTotals
-	// offered, unless nil, says whether the transaction has had a read, and a write.
-	offered *[2]bool
+	// scanned is what the request has scanned and no operation has been charged for yet.
+	scanned scanTotals
+	// inTxn is set for a transaction. offered then says whether it has had a read, and a write.
+	inTxn   bool
+	offered [2]bool
 }
 
-// scanTotals are the rows that a read has visited, and their bytes.
-type scanTotals struct{ rows, bytes int64 }
+// scanTotals are the rows that a read has visited, and their bytes, if they are known.
+type scanTotals struct {
+	known       bool
+	rows, bytes int64
+}
 
-// scannedBy returns the totals of a scanner, or nil if there is none.
-func scannedBy(scanner *admission.Scanner) *scanTotals {
+// scannedBy returns the totals of a scanner, which may be nil.
+func scannedBy(scanner *admission.Scanner) scanTotals {
 	if scanner == nil {
-		return nil
+		return scanTotals{}
 	}
-	return &scanTotals{scanner.Rows, scanner.Bytes}
+	return scanTotals{true, scanner.Rows, scanner.Bytes}
 }
 
 // take removes up to so many rows of the mean size.
 func (t *scanTotals) take(rows int64) (taken scanTotals) {
 	taken = *t
 	if rows < t.rows {
-		taken = scanTotals{rows, t.bytes / t.rows * rows}
+		taken = scanTotals{true, rows, t.bytes / t.rows * rows}
 	}
 	t.rows -= taken.rows
 	t.bytes -= taken.bytes
@@ -74,12 +78,12 @@ func (c *Config) sampler() *traffic.Sampler {
 }
 
 // offer takes an operation on a key, or on the interval from there to end.
-func (s sampling) offer(kind traffic.Kind, key, end []byte, cost traffic.Cost) {
+func (s *sampling) offer(kind traffic.Kind, key, end []byte, cost traffic.Cost) {
 	if s.sampler == nil {
 		return
 	}
 	cost.IsRange = len(end) > 0
-	if s.offered != nil {
+	if s.inTxn {
 		cost.Batched = s.offered[kind]
 		s.offered[kind] = true
 	}
@@ -88,7 +92,7 @@ func (s sampling) offer(kind traffic.Kind, key, end []byte, cost traffic.Cost) {
 	}
 }
 
-func (s sampling) record(ticket traffic.Ticket, key []byte, isRange bool) {
+func (s *sampling) record(ticket traffic.Ticket, key []byte, isRange bool) {
 	if len(s.prefix) > 0 {
 		key = slices.Concat(s.prefix, key[:min(len(key), traffic.MaxKeyBytes)])
 	}
@@ -133,7 +137,7 @@ func (s sampling) request(req *mvcc.Request, res *mvcc.Result) {
 	case req.DeleteRange != nil:
 		s.delete(req.DeleteRange, res.DeleteRange)
 	case req.Txn != nil:
-		s.offered = new([2]bool)
+		s.inTxn = true
 		s.txn(req.Txn, res.Txn)
 		s.restOfScan(req.Txn)
 	}
@@ -143,35 +147,35 @@ func (s sampling) request(req *mvcc.Request, res *mvcc.Result) {
 // an earlier chunk has been counted.
 func (s sampling) read(r *pb.RangeRequest, resp *pb.RangeResponse, continued bool) {
 	rows := rowsOfGet(r, resp)
-	if s.scanned != nil {
+	if s.scanned.known {
 		rows = s.scanned.rows
 	}
 	s.readRows(r, resp, rows, continued)
 }
 
 // readRows takes a get that has visited up to so many rows.
-func (s sampling) readRows(r *pb.RangeRequest, resp *pb.RangeResponse, rows int64, continued bool) {
+func (s *sampling) readRows(r *pb.RangeRequest, resp *pb.RangeResponse, rows int64, continued bool) {
 	cost := traffic.Cost{Bytes: spill.Bytes(resp), Scanned: rows, Continued: continued}
 	for _, kv := range resp.GetKvs() {
 		cost.Bytes += len(kv.Key) + len(kv.Value)
 	}
-	if s.scanned != nil {
+	if s.scanned.known {
 		taken := s.scanned.take(rows)
 		cost.Scanned, cost.ScannedBytes = taken.rows, taken.bytes
 	}
 	s.offer(traffic.Read, r.GetKey(), r.GetRangeEnd(), cost)
 }
 
-func (s sampling) put(r *pb.PutRequest) {
+func (s *sampling) put(r *pb.PutRequest) {
 	s.offer(traffic.Write, r.GetKey(), nil, traffic.Cost{Bytes: len(r.GetKey()) + len(r.GetValue())})
 }
 
-func (s sampling) delete(r *pb.DeleteRangeRequest, resp *pb.DeleteRangeResponse) {
+func (s *sampling) delete(r *pb.DeleteRangeRequest, resp *pb.DeleteRangeResponse) {
 	s.offer(traffic.Write, r.GetKey(), r.GetRangeEnd(), traffic.Cost{Bytes: len(r.GetKey()), Scanned: resp.GetDeleted()})
 }
 
 // txn takes the operations of the branch that ran. Without any, the compares count as reads.
-func (s sampling) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
+func (s *sampling) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 	ops := r.GetSuccess()
 	if resp != nil && !resp.Succeeded {
 		ops = r.GetFailure()
@@ -202,8 +206,8 @@ func (s sampling) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 
 // restOfScan charges a transaction's first interval for the rows that no response accounts for:
 // those of its compares, or all if it failed.
-func (s sampling) restOfScan(r *pb.TxnRequest) {
-	if s.scanned == nil || s.scanned.rows == 0 {
+func (s *sampling) restOfScan(r *pb.TxnRequest) {
+	if s.scanned.rows == 0 {
 		return
 	}
 	if key, end := firstInterval(r); len(end) > 0 {
@@ -261,7 +265,8 @@ func sampleLeaseCall(ctx context.Context, sampler *traffic.Sampler, guard *Guard
 		return
 	}
 	if ticket, ok := sampler.DrawCost(traffic.Lease, cost); ok {
-		sampling{sampler: sampler, ctx: ctx, user: guard.auditCaller(ctx).User}.record(ticket, nil, false)
+		s := sampling{sampler: sampler, ctx: ctx, user: guard.auditCaller(ctx).User}
+		s.record(ticket, nil, false)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
@@ -56,7 +57,7 @@ func TestScannedRowsCountOnceUnderTheirInterval(t *testing.T) {
 	answer := &pb.TxnResponse{Succeeded: true, Responses: []*pb.ResponseOp{{Response: &pb.ResponseOp_ResponseRange{ResponseRange: page}}}}
 	scanning := func(req *mvcc.Request, res *mvcc.Result) func(sampling) {
 		return func(s sampling) {
-			s.scanned = &scanTotals{rows: 500}
+			s.scanned = scanTotals{known: true, rows: 500}
 			s.request(req, res)
 		}
 	}
@@ -68,4 +69,23 @@ func TestScannedRowsCountOnceUnderTheirInterval(t *testing.T) {
 		s.read(list, page, false)
 		s.read(list, page, true)
 	}, "/tenant/list 1 0 0 4")
+}
+
+func TestARequestThatIsNotSampledAllocatesNothing(t *testing.T) {
+	s := sampling{sampler: traffic.NewSampler(time.Unix(0, 0)), ctx: t.Context()}
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("put")}}}
+	req, res := &mvcc.Request{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{put}}}, &mvcc.Result{Txn: &pb.TxnResponse{Succeeded: true}}
+	scanner := new(admission.Scanner)
+	call := func() {
+		s := s
+		s.scanned = scannedBy(scanner)
+		s.request(req, res)
+		countCall(s.sampler, req.Txn, time.Millisecond, nil)
+	}
+	for range 100_000 { // Few are sampled after that many in one tick.
+		call()
+	}
+	if n := testing.AllocsPerRun(1000, call); n > 0 {
+		t.Errorf("%g allocations", n)
+	}
 }
