@@ -15,11 +15,14 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/timing/beat"
 )
 
 // Group is a set of tasks that stop together.
 type Group struct {
 	runtime Runtime
+	grid    beat.Grid
 	ctx     context.Context
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -32,7 +35,7 @@ type Group struct {
 // NewGroup returns an empty group on a runtime.
 func NewGroup(runtime Runtime) *Group {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &Group{runtime: runtime, ctx: ctx, cancel: cancel}
+	return &Group{runtime: runtime, grid: beat.NewGrid(runtime.Now()), ctx: ctx, cancel: cancel}
 }
 
 // RunAlone runs one task on the system runtime, and tells failed of its error. It returns the
@@ -89,15 +92,14 @@ func (g *Group) GoChecked(run func(*Task) error, failed func(error)) {
 // Exec runs f as a task that never waits. It fits the exec argument of the router's calls.
 func (g *Group) Exec(f func()) { g.Go(func(*Task) { f() }) }
 
-// Every starts a task that calls f once per interval, first after one interval. As with a
-// time.Ticker, calls that fall due while f runs collapse into one.
+// Every starts a task that calls f once per interval, first after one interval, or up to 100 ms later
+// so that it wakes with the group's other such tasks. As with a time.Ticker, calls that fall due
+// while f runs collapse into one.
 func (g *Group) Every(interval time.Duration, f func(*Task)) {
-	next := g.Now().Add(interval)
+	due := g.grid.Beat(g.Now(), interval)
 	g.Go(func(t *Task) {
-		for t.Sleep(next.Sub(g.Now())) {
-			// A late call stands for all that were due before it.
-			missed := max(g.Now().Sub(next), 0) / interval
-			next = next.Add((missed + 1) * interval)
+		for t.Sleep(due.Next().Sub(g.Now())) {
+			due.Advance(g.Now())
 			f(t)
 		}
 	})

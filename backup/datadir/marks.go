@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -16,6 +17,7 @@ type MarkWriter struct {
 	Marks  *recovery.Marks
 	Engine *engine.Engine
 	Tick   time.Duration
+	Grid   beat.Grid
 	// Wanted is false on a lone node, which needs no marks, and at a cluster version without them.
 	Wanted func() bool
 	// UsersWanted, unless nil, asks for the auth mark alone while Wanted is false.
@@ -24,9 +26,11 @@ type MarkWriter struct {
 
 // Start starts the task. It writes once more when the group stops.
 func (w MarkWriter) Start(g *background.Group) {
+	due := w.Grid.Beat(g.Now(), w.Tick)
 	g.Go(func(t *background.Task) {
 		for running, ranges := true, 0; running; {
-			running = t.Sleep(w.Tick * time.Duration(1+ranges/marksPerTick))
+			running = t.Sleep(due.Next().Sub(t.Now()) + w.Tick*time.Duration(ranges/marksPerTick))
+			due.Advance(t.Now())
 			if w.Engine.Fault.Err() != nil {
 				return
 			}

@@ -127,7 +127,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		Heap:     c.Heap,
 		Store: store.Config{
 			Shards: c.Shards, MetaShard: true,
-			TickInterval: c.HeartbeatInterval,
+			TickInterval: c.HeartbeatInterval, Grid: n.grid,
 			Reserve: func() uint64 {
 				if n.core == nil {
 					return space.Reserve

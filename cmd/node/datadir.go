@@ -101,7 +101,7 @@ func loadMarks(c *Core) {
 
 func markWriterOf(c *Core) datadir.MarkWriter {
 	return datadir.MarkWriter{
-		Marks: &c.marks, Engine: c.engine, Tick: c.cfg.Store.TickInterval,
+		Marks: &c.marks, Engine: c.engine, Tick: c.cfg.Store.TickInterval, Grid: c.cfg.Store.Grid,
 		Wanted:      func() bool { return feature.RecoveryMarks.In(c.Version.Current()) && len(c.Members.Known()) > 1 },
 		UsersWanted: func() bool { return len(c.Members.Known()) > 1 },
 	}

@@ -20,6 +20,7 @@ import (
 func (n *process) peerNetwork() peernet.Config {
 	return peernet.Config{
 		ElectionTimeout: n.cfg.ElectionTimeout,
+		Grid:            n.grid,
 		Slack:           n.slack.left,
 		SocketPath:      n.socketPath,
 		Dialled:         n.link.Watch,

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node/internal/linkqueue"
 	"github.com/hawser-kv/hawser/internal/capacity/machine"
+	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
@@ -54,6 +55,8 @@ type process struct {
 	// tasks is the background work, and running the goroutines that serve the network.
 	tasks   *background.Group
 	running sync.WaitGroup
+	// grid is that of tasks, for the tickers that run outside it.
+	grid beat.Grid
 	// draining ends the Watch streams, stopping the background work.
 	draining chan struct{}
 	stopping chan struct{}
@@ -82,6 +85,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 		cfg: cfg, machine: machineOf(&cfg), log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
 		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
 	}
+	n.grid = beat.NewGrid(n.tasks.Now()) // The group has begun its own just now.
 	if cfg.Embedded {
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}

@@ -3,6 +3,8 @@ package peernet
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/timing/beat"
 )
 
 // A notice stands in the position field of a segment without payload, which older releases ignore.
@@ -18,6 +20,7 @@ const (
 // concurrent use.
 type delayedAck struct {
 	send func()
+	grid beat.Grid
 	// delay is that of the other end's notice, or 0 without one. The two ends may have different
 	// election timeouts.
 	delay atomic.Int64
@@ -42,9 +45,11 @@ func (a *delayedAck) owe() {
 // settle notes that nothing is owed. The timer keeps running, so a busy session seldom touches it.
 func (a *delayedAck) settle() { a.due.Store(0) }
 
+// arm starts the timer unless it runs. Most timers find nothing owed, so they first look on the grid,
+// when the node is awake anyway.
 func (a *delayedAck) arm(after time.Duration) {
 	if !a.armed.Swap(true) {
-		time.AfterFunc(after, a.expire)
+		time.AfterFunc(a.grid.Early(time.Now(), after), a.expire)
 	}
 }
 

@@ -21,6 +21,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/range/peernet/route"
@@ -32,6 +33,8 @@ type Config struct {
 	ClusterID, NodeID uint64
 	// ElectionTimeout scales all timeouts. Default 1 s.
 	ElectionTimeout time.Duration
+	// Grid aligns the ticks with the node's other periodic work.
+	Grid beat.Grid
 	// Slack returns what is left of the time allowed for a large write, whose copies can pause a
 	// whole process. Meanwhile silence changes no route. It must not block. Default: none.
 	Slack func() time.Duration

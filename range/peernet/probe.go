@@ -25,8 +25,9 @@ import (
 
 // keepRoutes drives the route table and the sessions' watchdogs.
 func (n *Network) keepRoutes() {
-	ticker := time.NewTicker(n.tick)
-	defer ticker.Stop()
+	beat := n.cfg.Grid.Beat(time.Now(), n.tick)
+	timer := time.NewTimer(time.Until(beat.Next()))
+	defer timer.Stop()
 	relayed := make(map[uint64]bool) // since the last direct route
 	var excused time.Duration        // for how long the table has had no tick
 	for {
@@ -34,8 +35,10 @@ func (n *Network) keepRoutes() {
 		select {
 		case <-n.ctx.Done():
 			return
-		case due = <-ticker.C:
+		case due = <-timer.C:
 		}
+		beat.Advance(time.Now())
+		timer.Reset(time.Until(beat.Next()))
 		n.mu.Lock()
 		n.lag.observe(time.Since(due), n.tick, len(n.peers))
 		if excused += n.tick; excused <= n.tickDelay() {

@@ -38,6 +38,7 @@ type watchdog struct {
 func (n *Network) newWatchedSession(conn net.Conn, dialler bool) *session {
 	s := newSession(conn)
 	s.dialler = dialler
+	s.acks.grid = n.cfg.Grid
 	s.watchdog.ackDelay, s.watchdog.alarm = ackTicks*n.tick, make(chan struct{}, 1)
 	return s
 }

@@ -55,7 +55,8 @@ func (s *Store) Stop() {
 }
 
 func (s *Store) keepTime(ctx context.Context) {
-	t := time.NewTicker(s.cfg.TickInterval)
+	beat := s.cfg.Grid.Beat(time.Now(), s.cfg.TickInterval)
+	t := time.NewTimer(time.Until(beat.Next()))
 	defer t.Stop()
 	for {
 		select {
@@ -64,6 +65,8 @@ func (s *Store) keepTime(ctx context.Context) {
 		case <-s.Failed():
 			return
 		case <-t.C:
+			beat.Advance(time.Now())
+			t.Reset(time.Until(beat.Next()))
 			s.Tick()
 			if err := s.PollSpace(); err != nil {
 				s.cfg.Logger.Warn("failed to read free disk space", zap.Error(err))

@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/space"
@@ -64,6 +65,8 @@ type Config struct {
 	MetaShard bool
 	// TickInterval is the time between two ticks. Default 100 ms.
 	TickInterval time.Duration
+	// Grid aligns the ticks with the node's other periodic work.
+	Grid beat.Grid
 	// MaxSyncs bounds the syncs of a shard in flight beyond which members are
 	// asked not to append (Round.CanPropose). 2 keep the disk busy. Default 2.
 	MaxSyncs int

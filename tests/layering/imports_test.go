@@ -104,6 +104,7 @@ internal/tenancy/leaseid                                                   !time
 internal/tenancy/leaseowner proto/placementpb                              !time !net !os !google.golang.org/grpc
 internal/tenancy/movestate proto/placementpb                               !time !net !os !google.golang.org/grpc
 internal/tenancy/retained proto/placementpb proto/rangepb                  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/timing/beat                                                       !net !os
 internal/timing/clusterclock proto/placementpb                             !net !os
 internal/timing/doubling                                                   !time !net !os
 internal/timing/durations                                                  !net !os
