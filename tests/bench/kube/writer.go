@@ -22,6 +22,10 @@ const podWrites, eventWrites, nodeWrites = 30, 25, 2
 // created and updated three times.
 const replacementWrites, deletingWrite = 6, 1
 
+// kube-apiserver gets a pod from the store before it deletes or binds it. In tests/bench/controlplane,
+// that makes a third of a get for each write of a rolling update. Updates are based on its cache.
+const bindingWrite = 3
+
 // errWrongResult marks an answer that no correct server gives. It ends the run.
 var errWrongResult = errors.New("wrong result")
 
@@ -87,6 +91,11 @@ func (w *writer) write(ctx context.Context, c call, i int) error {
 func (w *writer) writePod(ctx context.Context, c call) error {
 	r := <-w.replacing
 	defer func() { w.replacing <- r }()
+	if r.writes == deletingWrite || r.writes == bindingWrite {
+		if err := w.get(ctx, c, r.pod); err != nil {
+			return err
+		}
+	}
 	if err := w.set(ctx, c, r.pod, r.writes == deletingWrite, 0); err != nil {
 		return err
 	}
@@ -96,6 +105,19 @@ func (w *writer) writePod(ctx context.Context, c call) error {
 	if r.writes++; r.writes == replacementWrites {
 		w.idle <- r.pod
 		r = replacement{pod: <-w.idle}
+	}
+	return nil
+}
+
+// get reads an object, and checks that it is the version last written.
+func (w *writer) get(ctx context.Context, c call, r *record) error {
+	key := w.objects.key(r)
+	resp, err := pb.NewKVClient(c.conn).Range(ctx, &pb.RangeRequest{Key: key})
+	if err != nil {
+		return err
+	}
+	if got := firstVersion(resp); got != r.stored && !r.ambiguous {
+		return fmt.Errorf("%w: a get of %s returns %v, not %v", errWrongResult, key, got, r.stored)
 	}
 	return nil
 }
@@ -146,7 +168,12 @@ func put(key, value []byte, lease int64) *pb.RequestOp {
 
 // found returns the version that a failed transaction has read.
 func found(resp *pb.TxnResponse) version {
-	if kvs := resp.Responses[0].GetResponseRange().GetKvs(); len(kvs) > 0 {
+	return firstVersion(resp.Responses[0].GetResponseRange())
+}
+
+// firstVersion returns the zero version if the key does not exist.
+func firstVersion(resp *pb.RangeResponse) version {
+	if kvs := resp.GetKvs(); len(kvs) > 0 {
 		return versionOf(kvs[0])
 	}
 	return version{}

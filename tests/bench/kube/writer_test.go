@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -11,17 +12,25 @@ import (
 	"google.golang.org/grpc"
 )
 
-// lossyStore serves the writer's transactions, and loses every seventh response.
+// lossyStore serves the writer's gets and transactions, and loses every seventh response.
 type lossyStore struct {
 	grpc.ClientConnInterface
 	kvs      map[string]*mvccpb.KeyValue
 	revision int64
 	calls    int
+	gets     int
 }
 
 var errLost = errors.New("the response was lost")
 
 func (s *lossyStore) Invoke(_ context.Context, _ string, in, out any, _ ...grpc.CallOption) error {
+	if get, ok := in.(*pb.RangeRequest); ok {
+		s.gets++
+		if kv := s.kvs[string(get.Key)]; kv != nil {
+			out.(*pb.RangeResponse).Kvs = []*mvccpb.KeyValue{kv}
+		}
+		return nil
+	}
 	req, resp := in.(*pb.TxnRequest), out.(*pb.TxnResponse)
 	key := string(req.Compare[0].Key)
 	kv := s.kvs[key]
@@ -29,7 +38,7 @@ func (s *lossyStore) Invoke(_ context.Context, _ string, in, out any, _ ...grpc.
 		s.revision++
 		delete(s.kvs, key)
 		if put := req.Success[0].GetRequestPut(); put != nil {
-			s.kvs[key] = &mvccpb.KeyValue{Value: put.Value, ModRevision: s.revision}
+			s.kvs[key] = &mvccpb.KeyValue{Value: slices.Clone(put.Value), ModRevision: s.revision}
 		}
 	} else {
 		read := &pb.RangeResponse{}
@@ -63,10 +72,16 @@ func TestPodsAreReplacedDespiteAmbiguousResults(t *testing.T) {
 			t.Errorf("pod %d was replaced only %d times", pod.index, pod.generation)
 		}
 	}
+	if store.gets < 300 || store.gets > 400 {
+		t.Errorf("%d gets for 1,000 writes, want about a third", store.gets)
+	}
 
 	pod := <-w.idle
 	store.calls, store.kvs[string(objects.key(pod))].ModRevision = 0, -1
 	if err := w.set(t.Context(), c, pod, false, 0); !errors.Is(err, errWrongResult) {
 		t.Errorf("a conflict without an earlier failure: got %v", err)
+	}
+	if err := w.get(t.Context(), c, pod); !errors.Is(err, errWrongResult) {
+		t.Errorf("a get of another version: got %v", err)
 	}
 }
