@@ -54,8 +54,11 @@ type Config struct {
 	// the disk is slow. 0 means DefaultMemTableBytes.
 	MemTableBytes int64
 	// MemoryLimit, if positive, is the memory that the process may use. Then a CacheBytes or
-	// MemTableBytes of 0 follows from it and from the size of the store, provided that Tend runs.
+	// MemTableBytes of 0 follows from it, from the store and from the load, provided that Tend runs.
 	MemoryLimit int64
+	// DiskReadBytes returns what the process has read from disks, past the page cache. The cache grows
+	// only by such reads. If it is nil or does not know, every miss counts as one.
+	DiskReadBytes func() (bytes int64, known bool)
 	// Cores is how many the process may use, which bounds the concurrent LSM compactions. 0 means two.
 	Cores int
 	// IdleCores reports whether CPU is so plentiful that flushes and LSM compactions need no rests. It
@@ -117,6 +120,8 @@ type Engine struct {
 	scans      scans
 	idle       atomic.Bool
 	simulated  bool
+	// diskReadBytes is that of Config.
+	diskReadBytes func() (int64, bool)
 	// failed is set when a flush or LSM compaction fails, until Tend has seen it.
 	failed atomic.Bool
 	// filtersExceedCache is set by Tend.
@@ -150,6 +155,7 @@ func Open(cfg Config) (_ *Engine, err error) {
 		return nil, err
 	}
 	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memoryFor(cfg), simulated: cfg.Simulated, discard: cfg.Discard}
+	e.diskReadBytes = cfg.DiskReadBytes
 	_, _ = e.FreeBytes() // It notes the volume's size. One that is unknown counts as large.
 	if cfg.MemTableBytes == 0 {
 		e.memory.memTable = fitMemTable(e.memory.memTable, e.ReserveBytes())

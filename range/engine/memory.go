@@ -13,26 +13,23 @@ const (
 	minMemTableBytes     = 256 << 10
 	cachePerMemTableByte = 6
 
-	// A store is given a memtable and cached blocks in these proportions to its files.
+	// A store is given a memtable in this proportion to its files.
 	storePerMemTableByte = 16
-	storePerBlockByte    = 2
-	// Beyond smallBlockBytes, the cached blocks grow by largeStorePerBlockByte.
-	smallBlockBytes        = machine.SmallCacheBytes * 2 / 3 / heapCost
-	largeStorePerBlockByte = 4
+	// storePerIndexByte bounds the index blocks of a store's files.
+	storePerIndexByte = 256
 	// blockBytesPerCore lets each shard of the cache hold a Bloom filter. Pebble makes four shards for
 	// each core, and caches no block that exceeds its shard's part.
 	blockBytesPerCore = 6 << 20
-	// minBlockBytes is what the default cache leaves beside two default memtables.
-	minBlockBytes = DefaultCacheBytes - 2*DefaultMemTableBytes
+	// minBlockBytes is the least space for data blocks.
+	minBlockBytes = 16 << 20
 
-	// These replace storePerBlockByte, minBlockBytes and DefaultMemTableBytes while a node is idle.
-	idleStorePerBlockByte = 16
-	idleBlockBytes        = 4 << 20
-	idleMemTableBytes     = 4 << 20
+	// These replace minBlockBytes and DefaultMemTableBytes while a node is idle.
+	idleBlockBytes    = 4 << 20
+	idleMemTableBytes = 4 << 20
 )
 
 // memory is the engine's memory budget. Pebble's limits are fixed when it opens, so they are set
-// to the most that a large store may use, and Tend holds a smaller store below them.
+// to the most that a large store may use, and Tend holds the engine below them until it needs more.
 type memory struct {
 	cache, memTable         int64
 	autoCache, autoMemTable bool
@@ -108,22 +105,13 @@ func (m memory) flushAtLeast(storeBytes, least int64) int64 {
 	return size * 7 / 8 // a memtable is somewhat larger than its WAL
 }
 
-// withheld returns the part of the cache that a store of this size does not get. Pebble itself
-// withholds the whole size of two memtables, however little of them is used.
-func (m memory) withheld(storeBytes int64) int64 {
-	if !m.autoCache {
-		return 0
+// blockFloor returns the space for blocks that a store gets even if no miss reaches the disk. It holds
+// the Bloom filters and the indexes, which are too large to be read again for each request.
+func (m memory) blockFloor(storeBytes, filterBytes int64, idle bool) int64 {
+	metadata := 2*filterBytes + storeBytes/storePerIndexByte // see FiltersExceedCache
+	if idle {
+		return idleBlockBytes + metadata
 	}
-	blocks := max(min(storeBytes/storePerBlockByte, smallBlockBytes), storeBytes/largeStorePerBlockByte, min(minBlockBytes, smallBlockBytes))
 	// A store that is smaller than the shards' needs has small filters.
-	blocks = max(blocks, min(m.shardBytes, 4*storeBytes))
-	return max(m.cache-2*m.memTable-blocks, 0)
-}
-
-// idleWithheld returns the part of the given space for blocks that an idle node does not get.
-func (m memory) idleWithheld(storeBytes, space int64) int64 {
-	if !m.autoCache {
-		return 0
-	}
-	return max(space-max(storeBytes/idleStorePerBlockByte, idleBlockBytes), 0)
+	return max(minBlockBytes+metadata, min(m.shardBytes, 4*storeBytes))
 }

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// SetIdle makes Tend give a small store less cache and smaller memtables, unless their sizes are
+// SetIdle makes Tend lower the floor of the cache and give a small store smaller memtables, unless their sizes are
 // configured.
 func (e *Engine) SetIdle(idle bool) {
 	e.idle.Store(idle)

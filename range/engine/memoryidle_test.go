@@ -17,7 +17,7 @@ func TestIdleEngineShrinksItsCaches(t *testing.T) {
 	s := &blobStore{Engine: e, t: t}
 	defer s.close()
 	defer e.Hurry()()
-	const rows, valueBytes = 800, 50 << 10
+	const rows, valueBytes = 300, 50 << 10
 	for i := range rows {
 		s.must(e.DB.Set(userKey(i), make([]byte, valueBytes), pebble.NoSync))
 	}
@@ -39,8 +39,8 @@ func TestIdleEngineShrinksItsCaches(t *testing.T) {
 func TestIdlenessLeavesLargeStoresAndGivenSizesAlone(t *testing.T) {
 	auto, given := memoryFor(Config{MemoryLimit: math.MaxInt64}), memoryFor(Config{MemoryLimit: math.MaxInt64, CacheBytes: 256 * mib, MemTableBytes: 32 * mib})
 	for m, storeBytes := range map[memory]int64{auto: 4096 * mib, given: 0} {
-		if at, withheld := m.idleFlushAt(storeBytes), m.idleWithheld(storeBytes, m.cache-2*m.memTable); at != 0 || withheld != 0 {
-			t.Errorf("%+v with %d bytes: flushes at %d, withholds %d", m, storeBytes, at, withheld)
+		if at := m.idleFlushAt(storeBytes); at != 0 {
+			t.Errorf("%+v with %d bytes: flushes at %d", m, storeBytes, at)
 		}
 	}
 }

@@ -46,37 +46,52 @@ func TestMemoryFollowsTheLimitAndTheStore(t *testing.T) {
 		}
 	}
 	m := memory{cache: machine.SmallCacheBytes, memTable: machine.SmallCacheBytes / cachePerMemTableByte, autoCache: true, autoMemTable: true}
-	if at, blocks := m.flushAt(10*mib), m.cache-2*m.memTable-m.withheld(10*mib); at == 0 || at > DefaultMemTableBytes || blocks != min(minBlockBytes, smallBlockBytes) {
-		t.Errorf("a small store is flushed at %d, and caches %d bytes of blocks", at, blocks)
+	if at := m.flushAt(10 * mib); at == 0 || at > DefaultMemTableBytes {
+		t.Errorf("a small store is flushed at %d", at)
 	}
-	if at, withheld := m.flushAt(2048*mib), m.withheld(2048*mib); at != 0 || withheld != 0 {
-		t.Errorf("a large store is flushed at %d, and %d bytes are withheld", at, withheld)
+	if at := m.flushAt(2048 * mib); at != 0 {
+		t.Errorf("a large store is flushed at %d", at)
 	}
 	if tiny := memoryFor(Config{MemoryLimit: math.MaxInt64, CacheBytes: 1}); tiny.memTable != DefaultMemTableBytes {
 		t.Errorf("without a cache: %+v", tiny)
 	}
 	given := memoryFor(Config{MemoryLimit: math.MaxInt64, CacheBytes: 1024 * mib, MemTableBytes: 200 * mib})
-	if given != (memory{cache: 1024 * mib, memTable: 200 * mib}) || given.flushAt(0) != 0 || given.withheld(0) != 0 {
+	if given != (memory{cache: 1024 * mib, memTable: 200 * mib}) || given.flushAt(0) != 0 {
 		t.Errorf("given sizes became %+v", given)
 	}
 }
 
-func TestOnlyALargeStoreGetsTheCacheOfALargeMachine(t *testing.T) {
-	blocks := func(limit, store int64, cores int) int64 {
+func TestTheFloorOfTheCacheHoldsFiltersAndIndexes(t *testing.T) {
+	floor := func(limit, store, filters int64, cores int) int64 {
 		m := memoryFor(Config{MemoryLimit: limit * mib, Cores: cores})
 		m.shardBytes = shardBytes(m.cache, cores)
-		return (m.cache - 2*m.memTable - m.withheld(store*mib)) / mib
+		return m.blockFloor(store*mib, filters*mib, false) / mib
 	}
 	for _, store := range []int64{0, 10, 100, 300} {
-		if small, large := blocks(1024, store, 2), blocks(256<<10, store, 8); small != large {
-			t.Errorf("a store of %d MiB caches %d MiB on a small machine, and %d on a large one", store, small, large)
+		if small, large := floor(1024, store, 0, 2), floor(256<<10, store, 0, 2); small != large || large > 20 {
+			t.Errorf("a store of %d MiB caches %d MiB with little memory, and %d with much", store, small, large)
 		}
 	}
-	if got := blocks(24<<10, 8000, 2); got != 2000 {
-		t.Errorf("a store of 8,000 MiB caches %d MiB", got)
+	if got := floor(24<<10, 8000, 120, 2); got < 2*120+8000/storePerIndexByte || got > 300 {
+		t.Errorf("a store with 120 MiB of filters caches %d MiB", got)
 	}
-	if got := blocks(256<<10, 100, 64); got < 256 {
+	if got := floor(256<<10, 100, 0, 64); got < 256 {
 		t.Errorf("256 shards have %d MiB", got)
+	}
+}
+
+func TestAGivenCacheIsNotWithheld(t *testing.T) {
+	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64, CacheBytes: 512 * mib})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer (&blobStore{Engine: e, t: t}).close()
+	tender := tender{e: e, release: func() {}}
+	for _, idle := range []bool{false, true} {
+		e.SetIdle(idle)
+		if tender.step(time.Now()); tender.withheld != 0 {
+			t.Errorf("idle %t: %d bytes are withheld", idle, tender.withheld)
+		}
 	}
 }
 
