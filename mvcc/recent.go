@@ -29,9 +29,8 @@ import (
 // made before that put in nothing after it.
 //
 // Memory is a ring of chunks for each shard, in a region outside of Go's heap. The
-// oldest chunk goes first; what is read often comes in again. A ring grows only while enough
-// of it is live, so that overwrites of a few keys do not fill the whole region. Until it has its
-// full size, a reused chunk keeps live entries.
+// oldest chunk goes first; what is read often comes in again. A ring grows only while that
+// pays (worthGrowing). Until it has its full size, a reused chunk keeps live entries.
 type recent struct {
 	seed   maphash.Seed
 	fixed  bool   // the hash ignores seed
@@ -55,6 +54,10 @@ const (
 	recentHeadBytes = 1 + (binary.MaxVarintLen64 - 1) + 8 + binary.MaxVarintLen64 + 8
 	// minLivePercent of a ring must be live for it to grow.
 	minLivePercent = 60
+	// A hit saves one iterator, whatever the entry's size. So a ring of entries above smallEntryBytes
+	// grows only while one in entriesPerMiss comes in after a miss.
+	smallEntryBytes = 512
+	entriesPerMiss  = 8
 	// minRingChunks keeps dropped behind the views in use, which could otherwise offer nothing.
 	minRingChunks = 4
 	// DefaultRecentBytes holds some 180,000 versions of 256 bytes.
@@ -76,6 +79,9 @@ type recentShard struct {
 	serial  uint32
 	// liveBytes is the size of the entries in index.
 	liveBytes int
+	// added counts the latest entries, and missed those that a reader had to fetch from the engine.
+	// Both decay with each chunk.
+	added, missed int
 	// dropped is the largest revision of an entry that another key displaced.
 	dropped int64
 	// highest is the largest revision that was ever put in.
@@ -224,6 +230,9 @@ func (c *recent) offer(key []byte, rev int64, found *cursor, readRev int64, clea
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.dropped <= readRev && cleared == c.cleared.Load() && recentHeaderBytes+len(key)+min(len(found.row), recentHeadBytes) <= s.maxBytes() {
+		if rev != 0 {
+			s.missed++
+		}
 		s.put(h, key, rev, found.sub, found.row, found.partial, recentLink{})
 	}
 }
@@ -314,6 +323,7 @@ func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byt
 		s.liveBytes -= s.entry(place).size()
 	}
 	s.liveBytes += n
+	s.added++
 	s.index.set(h, uint32(s.at*s.chunkBytes+len(*chunk)))
 	b := binary.LittleEndian.AppendUint64(*chunk, h)
 	b = binary.LittleEndian.AppendUint64(b, uint64(rev))
@@ -337,9 +347,11 @@ func (s *recentShard) room(n int) *[]byte {
 	if len(s.chunks) > 0 {
 		s.at = (s.at + 1) % s.maxChunks
 	}
-	if s.at == len(s.chunks) && s.at >= minRingChunks && s.liveBytes < s.at*s.chunkBytes/100*minLivePercent {
+	if s.at == len(s.chunks) && s.at >= minRingChunks && !s.worthGrowing() {
 		s.at = 0
 	}
+	s.added -= s.added / 4
+	s.missed -= (s.missed + 3) / 4
 	s.serial++
 	s.serials[s.at] = s.serial
 	if s.at == len(s.chunks) {
@@ -352,6 +364,15 @@ func (s *recentShard) room(n int) *[]byte {
 	}
 	s.reuse(keep)
 	return &s.chunks[s.at]
+}
+
+// worthGrowing reports whether a full ring should get another chunk. Neither overwrites of a few keys
+// nor large values that nobody reads again fill the whole region.
+func (s *recentShard) worthGrowing() bool {
+	if s.liveBytes < len(s.chunks)*s.chunkBytes/100*minLivePercent {
+		return false
+	}
+	return s.liveBytes <= s.index.used*smallEntryBytes || s.missed*entriesPerMiss >= s.added
 }
 
 // reuse empties the current chunk, except for its newest live entries of up to keep bytes.

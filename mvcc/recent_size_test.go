@@ -60,3 +60,33 @@ func TestRecentIndexEqualsAMap(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeVersionsGrowRecentOnlyIfReadersMissThem(t *testing.T) {
+	const keys, least = 15_000, recentShards * minRingChunks * maxChunkBytes
+	row := make([]byte, 4*smallEntryBytes)
+	for _, c := range []struct {
+		// readEvery is the number of puts for each read that precedes one.
+		readEvery int64
+		grows     bool
+	}{{1, true}, {entriesPerMiss / 2, true}, {8 * entriesPerMiss, false}} {
+		cache, rng := newRecent(DefaultRecentBytes), rand.New(rand.NewPCG(1, 1))
+		cache.fixed = true
+		newest := make([]int64, keys)
+		for rev := int64(1); rev <= 8*keys; rev++ {
+			i := rng.IntN(keys)
+			key := fmt.Appendf(nil, "key-%08d", i)
+			if rev%c.readEvery == 0 && newest[i] != 0 && !cache.has(key, withValue) {
+				cache.offer(key, newest[i], &cursor{row: row}, rev-1, 0)
+			}
+			cache.put(key, rev, 0, row)
+			newest[i] = rev
+		}
+		var size int
+		for i := range cache.shards {
+			size += len(cache.shards[i].chunks) * cache.shards[i].chunkBytes
+		}
+		if grown := size > least*3/2; grown != c.grows {
+			t.Errorf("with a read for every %d puts, the cache has %d bytes", c.readEvery, size)
+		}
+	}
+}
