@@ -22,8 +22,8 @@ const podWrites, eventWrites, nodeWrites = 30, 25, 2
 // created and updated three times.
 const replacementWrites, deletingWrite = 6, 1
 
-// kube-apiserver gets a pod from the store before it deletes or binds it. In tests/bench/controlplane,
-// that makes a third of a get for each write of a rolling update. Updates are based on its cache.
+// kube-apiserver gets a pod from the store before it marks it for deletion, deletes it or binds it to
+// a node. Other updates are based on its cache.
 const bindingWrite = 3
 
 // errWrongResult marks an answer that no correct server gives. It ends the run.
@@ -91,7 +91,7 @@ func (w *writer) write(ctx context.Context, c call, i int) error {
 func (w *writer) writePod(ctx context.Context, c call) error {
 	r := <-w.replacing
 	defer func() { w.replacing <- r }()
-	if r.writes == deletingWrite || r.writes == bindingWrite {
+	if r.writes <= deletingWrite || r.writes == bindingWrite {
 		if err := w.get(ctx, c, r.pod); err != nil {
 			return err
 		}

@@ -72,8 +72,8 @@ func TestPodsAreReplacedDespiteAmbiguousResults(t *testing.T) {
 			t.Errorf("pod %d was replaced only %d times", pod.index, pod.generation)
 		}
 	}
-	if store.gets < 300 || store.gets > 400 {
-		t.Errorf("%d gets for 1,000 writes, want about a third", store.gets)
+	if store.gets < 500 || store.gets > 700 {
+		t.Errorf("%d gets for 1,000 writes, want half of them and some retries", store.gets)
 	}
 
 	pod := <-w.idle
