@@ -75,7 +75,7 @@ var storageOptions = []option{
 	inBytes(quotaOption()),
 	integerOption("shards", "workers that run the ranges (default: cores minus one, from 1 to 16)",
 		func(c *Config) *int { return &c.Shards }, 1, maxShards),
-	inBytes(automaticOption("engine-cache-bytes", "memory for the block cache and memtables, in bytes (default: by store size and memory limit)",
+	inBytes(automaticOption("engine-cache-bytes", "memory for the block cache and memtables, in bytes (default: by load and memory limit)",
 		func(c *Config) *int64 { return &c.EngineCacheBytes }, minEngineBytes, maxEngineCacheBytes)),
 	inBytes(automaticOption("engine-memtable-bytes", "memtable size in bytes, at most half of --engine-cache-bytes (default: by store size and memory limit)",
 		func(c *Config) *int64 { return &c.EngineMemTableBytes }, minEngineBytes, maxMemTableBytes)),
