@@ -118,19 +118,16 @@ func (p *plane) start(program string, args ...string) (pid int, _ error) {
 	cmd := exec.Command(path, args...)
 	cmd.Dir, cmd.Env = home, []string{"HOME=" + home}
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := child.Start(cmd); err != nil {
+	process, err := child.SuperviseWith(cmd, child.Hooks{Cleanup: func(state *os.ProcessState, expected bool) {
+		if !expected {
+			p.abort(fmt.Errorf("%s has ended (%v); see %s", filepath.Base(path), state, log.Name()))
+		}
+	}})
+	if err != nil {
 		return 0, err
 	}
-	exited := child.Exited(cmd)
-	go func() {
-		<-exited
-		p.abort(fmt.Errorf("%s has ended (%v); see %s", filepath.Base(path), cmd.ProcessState, log.Name()))
-	}()
-	p.cleanups = append(p.cleanups, func() {
-		_ = cmd.Process.Kill() // It may have ended already.
-		<-exited
-	})
-	return cmd.Process.Pid, nil
+	p.cleanups = append(p.cleanups, process.Kill)
+	return process.Pid(), nil
 }
 
 // stop kills all processes. After a failure it keeps their logs.

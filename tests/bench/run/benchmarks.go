@@ -28,6 +28,10 @@ var benchmarks = []benchmark{
 	{name: "quick", summary: "check page, six-members and soak with tiny sizes; writes to bin/bench-quick", script: report + `-quick -run all,six-members,soak "$@"`},
 	{name: "programs", summary: "only build the programs that measure for the page", script: buildPagePrograms},
 
+	{name: "controlplane", summary: "Kubernetes' control plane with KWOK's nodes, on etcd and on Hawser (needs micromamba, or KUBE_APISERVER)", script: `make build
+		apiserver=$(.ci/program KUBE_APISERVER kube-apiserver kubernetes-server=1.34)
+		GOBIN=$PWD/bin/kwok-v0.7.0 go install sigs.k8s.io/kwok/cmd/kwok@v0.7.0
+		go run ./tests/bench/controlplane -kubernetes "${apiserver%/*}" -kwok bin/kwok-v0.7.0/kwok "$@"`},
 	{name: "embed", summary: "start, idle memory, latency and size of the committed package embed and of etcd's", script: `.ci/embed build "$PWD/bin/embed"
 		bin/embed/bench "$@"`},
 	{name: "micro", summary: "the Go benchmarks, BENCHCOUNT times each", script: `make build "$(pwd -P)/bin/tools/.bench"

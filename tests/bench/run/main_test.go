@@ -13,7 +13,7 @@ import (
 func trace(t *testing.T, name string, flags ...string) string {
 	t.Helper()
 	dir := t.TempDir()
-	for _, program := range strings.Fields("make go .ci/embed .ci/bench bin/embed/bench bin/benchmarks/report bin/benchmarks/regression bin/benchmarks/scaleout") {
+	for _, program := range strings.Fields("make go .ci/embed .ci/bench .ci/program bin/embed/bench bin/benchmarks/report bin/benchmarks/regression bin/benchmarks/scaleout") {
 		file := filepath.Join(dir, program)
 		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
 			t.Fatal(err)
