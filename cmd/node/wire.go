@@ -92,6 +92,7 @@ func (c *Core) wire() error {
 // end of the conversation with the sequencer.
 func (c *Core) wirePlacement() (err error) {
 	sc := c.cfg.Sequencer
+	sc.UnixMillis = func() int64 { return c.clock.Now().UnixMilli() }
 	sc.KeepFirstRevision = true
 	sc.NewSecret = membership.SecretsFrom(c.cfg.Random)
 	sc.Replicas = c.founding.ReplicaTarget(c.cfg.Replicas)

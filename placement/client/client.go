@@ -417,6 +417,8 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 		id = b.Placement.Id
 	case *placementpb.FromSequencer_Follow:
 		id = b.Follow.Id
+	case *placementpb.FromSequencer_Times:
+		id = b.Times.Id
 	case *placementpb.FromSequencer_Lease:
 		id = b.Lease.Id
 	case *placementpb.FromSequencer_Leases:

@@ -69,6 +69,13 @@ func (c *Client) Alarm(action placementpb.AlarmAction, alarm *placementpb.Alarm,
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetAlarm(), err) })
 }
 
+// Times asks for the dates of the revisions from one on. It is retried when the session changes before the answer.
+func (c *Client) Times(first int64, done func(*placementpb.TimesResult, error)) (withdraw func()) {
+	return c.call(true, func(id uint64) *placementpb.ToSequencer {
+		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Times{Times: &placementpb.TimesRequest{Id: id, FirstRevision: first}}}
+	}, func(m *placementpb.FromSequencer, err error) { done(m.GetTimes(), err) })
+}
+
 // Register tells S what this node is, or asks who the nodes are if node is nil. It is
 // asked again when the session changes before the answer. The node must not change any
 // more.

@@ -42,8 +42,8 @@ func DecodeCommand(data []byte) (*placementpb.MetaCommand, error) {
 	if err := proto.Unmarshal(data, cmd); err != nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: err.Error()}
 	}
-	if cmd.Format > fifthVersionFormat {
-		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: fifthVersionFormat}
+	if cmd.Format > seventhVersionFormat {
+		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: seventhVersionFormat}
 	}
 	if cmd.Format == 0 || cmd.Command == nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: "no format or no command"}

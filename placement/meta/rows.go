@@ -18,6 +18,7 @@ import (
 //
 //	'H'                                  Holds
 //	'M' | tenant id (8)                  FollowState of a tenant
+//	'T' | Unix milliseconds (8)          RevisionTimes
 //	'a'                                  AuthHeader
 //	'c'                                  MembershipHeader
 //	'h'                                  MetaHeader

@@ -16,6 +16,7 @@ import (
 
 	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/internal/tenancy/movestate"
+	"github.com/hawser-kv/hawser/internal/timing/revtime"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -34,6 +35,8 @@ type State struct {
 	FormerFloors tenantfloors.Former
 	// Timeline has the times of revisions, or is nil. It is immutable.
 	Timeline *placementpb.Timeline
+	// Times has the dates of revisions. Apply changes it in place.
+	Times revtime.Marks
 	// Moves are the follow states of tenants (R19).
 	Moves movestate.Table
 
@@ -93,6 +96,7 @@ func New() *State {
 	s.add(&s.backup)
 	s.add(holds{s})
 	s.add(timeline{s})
+	s.add(times{s})
 	s.add(moves{s})
 	s.policy = policy{current: &placementpb.Policy{}, authentication: &s.authentication}
 	s.add(&s.policy)

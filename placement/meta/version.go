@@ -22,6 +22,9 @@ const fourthVersionFormat = 5
 // fifthVersionFormat is the same for the commands of cluster version 5.
 const fifthVersionFormat = 6
 
+// seventhVersionFormat is the same for the commands of cluster version 7. Version 6 has none of its own.
+const seventhVersionFormat = 8
+
 // versionRow holds a ClusterVersion. A cluster at version 1 has no such row.
 const versionRow byte = 'v'
 
@@ -31,6 +34,7 @@ var commandFormats = map[placementpb.Version]uint32{
 	placementpb.Version3: thirdVersionFormat,
 	placementpb.Version4: fourthVersionFormat,
 	placementpb.Version5: fifthVersionFormat,
+	placementpb.Version7: seventhVersionFormat,
 }
 
 // newestFeature returns the newest feature that a command uses. It returns the zero value, which every
@@ -38,6 +42,9 @@ var commandFormats = map[placementpb.Version]uint32{
 func newestFeature(cmd *placementpb.MetaCommand) feature.Feature {
 	tenant, follow := cmd.GetAuth().GetTenant(), cmd.GetFollow()
 	switch {
+	case cmd.GetTimes() != nil:
+		return feature.RevisionTimes
+
 	case isShared(cmd):
 		return feature.SharedTransactions
 	case cmd.GetHolds() != nil:

@@ -60,6 +60,8 @@ type Config struct {
 	ProposeAtCut bool
 	// TickMillis is the time for which a tick stands in the planner. Default 100.
 	TickMillis int64
+	// UnixMillis returns the cluster's date, by which revisions are dated. nil: they are not.
+	UnixMillis func() int64
 	// SeparateLeaseTicks: the driver calls TickLeases at an interval of its own. Otherwise
 	// Tick does.
 	SeparateLeaseTicks bool

@@ -121,6 +121,8 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.holds.asked(b.Hold)
 	case *placementpb.ToSequencer_Timeline:
 		s.timeline.reported(b.Timeline, s.version.committed.Number(), &s.proposals)
+	case *placementpb.ToSequencer_Times:
+		s.times.asked(n, b.Times)
 	case *placementpb.ToSequencer_BackupReport:
 		s.backup.reported(n, b.BackupReport, s.version.committed.Number(), &s.proposals, s.speech.voters.self)
 	case *placementpb.ToSequencer_Follow:
@@ -137,7 +139,7 @@ func (s *Sequencer) hold(n *node, m *placementpb.ToSequencer) {
 		case *placementpb.ToSequencer_Query, *placementpb.ToSequencer_TxnCommit, *placementpb.ToSequencer_Split, *placementpb.ToSequencer_Compact, *placementpb.ToSequencer_Auth, *placementpb.ToSequencer_Alarm,
 			*placementpb.ToSequencer_Node, *placementpb.ToSequencer_LeaseGrant, *placementpb.ToSequencer_LeaseKeepAlive, *placementpb.ToSequencer_LeaseQuery,
 			*placementpb.ToSequencer_Member, *placementpb.ToSequencer_Placement, *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_LeaseList, *placementpb.ToSequencer_LeaseClose,
-			*placementpb.ToSequencer_Follow:
+			*placementpb.ToSequencer_Follow, *placementpb.ToSequencer_Times:
 			s.refuse(n, m, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING)
 		case *placementpb.ToSequencer_Hold: // its node repeats it
 		default:
@@ -193,6 +195,8 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 	case *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_MergeReport: // the next poll brings another
 	case *placementpb.ToSequencer_BackupReport, *placementpb.ToSequencer_Hold: // its node repeats it
 	case *placementpb.ToSequencer_Timeline: // the next one has its samples too
+	case *placementpb.ToSequencer_Times:
+		s.times.answer(n, &placementpb.TimesResult{Id: b.Times.Id, Refused: true, Reason: reason}, 0)
 	case *placementpb.ToSequencer_Follow:
 		s.following.refuse(n, b.Follow.Id, reason)
 	default:

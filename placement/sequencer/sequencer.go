@@ -39,6 +39,7 @@ type Sequencer struct {
 	backup         backupProgress
 	holds          holds
 	timeline       timeline
+	times          revisionTimes
 	policy         policy
 	floors         floors
 	membership     membership
@@ -181,6 +182,7 @@ func (s *Sequencer) load(st *meta.State) {
 	s.backup = backupProgress{proposed: st.Backup(), committed: st.Backup()}
 	s.holds = newHolds(s, st.Holds)
 	s.timeline = timeline{proposed: st.Timeline, committed: st.Timeline}
+	s.times = newRevisionTimes(s, st.Times)
 	s.policy = policy{proposed: st.Policy(), committed: st.Policy()}
 	s.floors = newFloors(st.Floors(), st.FormerFloors)
 	s.membership = newMembership(st.Members())
@@ -217,6 +219,7 @@ func (s *Sequencer) maybeServe() {
 		return
 	}
 	s.phase = serving
+	s.times.flush() // Before any grant, so that no new revision shares a predecessor's uncertain date.
 	// First cuts go before answers.
 	s.flushCuts()
 	s.control.Upgrade.RaiseIfPrepared()
@@ -259,6 +262,9 @@ func (s *Sequencer) HandOver() {
 		if s.clusterID == 0 {
 			s.phase = handedOver
 			return
+		}
+		if s.phase == serving {
+			s.times.flush()
 		}
 		s.changes.oweLastCuts(s.phase == serving, s.sessions.order)
 		if s.fence.lifted() {
@@ -318,6 +324,7 @@ func (s *Sequencer) Tick() {
 	s.control.Tick()
 	s.tickMerges()
 	s.holds.tick()
+	s.times.tick()
 	s.deferrals.tick()
 	if !s.cfg.SeparateLeaseTicks {
 		s.TickLeases()

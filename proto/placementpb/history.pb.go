@@ -79,7 +79,7 @@ func (x MeasureHistoryRequest_Method) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MeasureHistoryRequest_Method.Descriptor instead.
 func (MeasureHistoryRequest_Method) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{2, 0}
+	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{3, 0}
 }
 
 // Timeline says which revisions existed at some times. It is a report of the sequencer's own node, a
@@ -199,6 +199,54 @@ func (x *RevisionSample) GetRevision() int64 {
 	return 0
 }
 
+// RevisionTimes dates revisions for operators. As a command of the meta log it adds marks, and as a durable
+// row it has one. It needs cluster version 7.
+type RevisionTimes struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// marks each say which revision was the newest at a date. A mark is two signed varints: the
+	// differences of its Unix milliseconds and of its revision from those of the mark before it.
+	Marks         []byte `protobuf:"bytes,1,opt,name=marks,proto3" json:"marks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevisionTimes) Reset() {
+	*x = RevisionTimes{}
+	mi := &file_proto_placementpb_history_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevisionTimes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevisionTimes) ProtoMessage() {}
+
+func (x *RevisionTimes) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_history_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevisionTimes.ProtoReflect.Descriptor instead.
+func (*RevisionTimes) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RevisionTimes) GetMarks() []byte {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
 type MeasureHistoryRequest struct {
 	state         protoimpl.MessageState       `protogen:"open.v1"`
 	ClusterId     uint64                       `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -210,7 +258,7 @@ type MeasureHistoryRequest struct {
 
 func (x *MeasureHistoryRequest) Reset() {
 	*x = MeasureHistoryRequest{}
-	mi := &file_proto_placementpb_history_proto_msgTypes[2]
+	mi := &file_proto_placementpb_history_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -222,7 +270,7 @@ func (x *MeasureHistoryRequest) String() string {
 func (*MeasureHistoryRequest) ProtoMessage() {}
 
 func (x *MeasureHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_history_proto_msgTypes[2]
+	mi := &file_proto_placementpb_history_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -235,7 +283,7 @@ func (x *MeasureHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureHistoryRequest.ProtoReflect.Descriptor instead.
 func (*MeasureHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MeasureHistoryRequest) GetClusterId() uint64 {
@@ -279,7 +327,7 @@ type HistorySpan struct {
 
 func (x *HistorySpan) Reset() {
 	*x = HistorySpan{}
-	mi := &file_proto_placementpb_history_proto_msgTypes[3]
+	mi := &file_proto_placementpb_history_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -291,7 +339,7 @@ func (x *HistorySpan) String() string {
 func (*HistorySpan) ProtoMessage() {}
 
 func (x *HistorySpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_history_proto_msgTypes[3]
+	mi := &file_proto_placementpb_history_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,7 +352,7 @@ func (x *HistorySpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistorySpan.ProtoReflect.Descriptor instead.
 func (*HistorySpan) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *HistorySpan) GetStart() []byte {
@@ -373,7 +421,7 @@ type MeasureHistoryResponse struct {
 
 func (x *MeasureHistoryResponse) Reset() {
 	*x = MeasureHistoryResponse{}
-	mi := &file_proto_placementpb_history_proto_msgTypes[4]
+	mi := &file_proto_placementpb_history_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -385,7 +433,7 @@ func (x *MeasureHistoryResponse) String() string {
 func (*MeasureHistoryResponse) ProtoMessage() {}
 
 func (x *MeasureHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_history_proto_msgTypes[4]
+	mi := &file_proto_placementpb_history_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -398,7 +446,7 @@ func (x *MeasureHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureHistoryResponse.ProtoReflect.Descriptor instead.
 func (*MeasureHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MeasureHistoryResponse) GetSpans() []*SpanHistory {
@@ -430,7 +478,7 @@ type SpanHistory struct {
 
 func (x *SpanHistory) Reset() {
 	*x = SpanHistory{}
-	mi := &file_proto_placementpb_history_proto_msgTypes[5]
+	mi := &file_proto_placementpb_history_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -442,7 +490,7 @@ func (x *SpanHistory) String() string {
 func (*SpanHistory) ProtoMessage() {}
 
 func (x *SpanHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_history_proto_msgTypes[5]
+	mi := &file_proto_placementpb_history_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -455,7 +503,7 @@ func (x *SpanHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpanHistory.ProtoReflect.Descriptor instead.
 func (*SpanHistory) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{5}
+	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SpanHistory) GetRefused() bool {
@@ -518,7 +566,7 @@ type HistoryStep struct {
 
 func (x *HistoryStep) Reset() {
 	*x = HistoryStep{}
-	mi := &file_proto_placementpb_history_proto_msgTypes[6]
+	mi := &file_proto_placementpb_history_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +578,7 @@ func (x *HistoryStep) String() string {
 func (*HistoryStep) ProtoMessage() {}
 
 func (x *HistoryStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_history_proto_msgTypes[6]
+	mi := &file_proto_placementpb_history_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +591,7 @@ func (x *HistoryStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryStep.ProtoReflect.Descriptor instead.
 func (*HistoryStep) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{6}
+	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HistoryStep) GetRevision() int64 {
@@ -571,7 +619,9 @@ const file_proto_placementpb_history_proto_rawDesc = "" +
 	"\aunix_ms\x18\x03 \x01(\x03R\x06unixMs\"G\n" +
 	"\x0eRevisionSample\x12\x19\n" +
 	"\bclock_ms\x18\x01 \x01(\x03R\aclockMs\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x03R\brevision\"\xaa\x02\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\"%\n" +
+	"\rRevisionTimes\x12\x14\n" +
+	"\x05marks\x18\x01 \x01(\fR\x05marks\"\xaa\x02\n" +
 	"\x15MeasureHistoryRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12H\n" +
@@ -623,25 +673,26 @@ func file_proto_placementpb_history_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_history_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_placementpb_history_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_proto_placementpb_history_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_proto_placementpb_history_proto_goTypes = []any{
 	(MeasureHistoryRequest_Method)(0), // 0: hawser.placementpb.MeasureHistoryRequest.Method
 	(*Timeline)(nil),                  // 1: hawser.placementpb.Timeline
 	(*RevisionSample)(nil),            // 2: hawser.placementpb.RevisionSample
-	(*MeasureHistoryRequest)(nil),     // 3: hawser.placementpb.MeasureHistoryRequest
-	(*HistorySpan)(nil),               // 4: hawser.placementpb.HistorySpan
-	(*MeasureHistoryResponse)(nil),    // 5: hawser.placementpb.MeasureHistoryResponse
-	(*SpanHistory)(nil),               // 6: hawser.placementpb.SpanHistory
-	(*HistoryStep)(nil),               // 7: hawser.placementpb.HistoryStep
+	(*RevisionTimes)(nil),             // 3: hawser.placementpb.RevisionTimes
+	(*MeasureHistoryRequest)(nil),     // 4: hawser.placementpb.MeasureHistoryRequest
+	(*HistorySpan)(nil),               // 5: hawser.placementpb.HistorySpan
+	(*MeasureHistoryResponse)(nil),    // 6: hawser.placementpb.MeasureHistoryResponse
+	(*SpanHistory)(nil),               // 7: hawser.placementpb.SpanHistory
+	(*HistoryStep)(nil),               // 8: hawser.placementpb.HistoryStep
 }
 var file_proto_placementpb_history_proto_depIdxs = []int32{
 	2, // 0: hawser.placementpb.Timeline.samples:type_name -> hawser.placementpb.RevisionSample
 	0, // 1: hawser.placementpb.MeasureHistoryRequest.method:type_name -> hawser.placementpb.MeasureHistoryRequest.Method
-	4, // 2: hawser.placementpb.MeasureHistoryRequest.spans:type_name -> hawser.placementpb.HistorySpan
-	6, // 3: hawser.placementpb.MeasureHistoryResponse.spans:type_name -> hawser.placementpb.SpanHistory
-	7, // 4: hawser.placementpb.SpanHistory.steps:type_name -> hawser.placementpb.HistoryStep
-	3, // 5: hawser.placementpb.HistoryMeter.MeasureHistory:input_type -> hawser.placementpb.MeasureHistoryRequest
-	5, // 6: hawser.placementpb.HistoryMeter.MeasureHistory:output_type -> hawser.placementpb.MeasureHistoryResponse
+	5, // 2: hawser.placementpb.MeasureHistoryRequest.spans:type_name -> hawser.placementpb.HistorySpan
+	7, // 3: hawser.placementpb.MeasureHistoryResponse.spans:type_name -> hawser.placementpb.SpanHistory
+	8, // 4: hawser.placementpb.SpanHistory.steps:type_name -> hawser.placementpb.HistoryStep
+	4, // 5: hawser.placementpb.HistoryMeter.MeasureHistory:input_type -> hawser.placementpb.MeasureHistoryRequest
+	6, // 6: hawser.placementpb.HistoryMeter.MeasureHistory:output_type -> hawser.placementpb.MeasureHistoryResponse
 	6, // [6:7] is the sub-list for method output_type
 	5, // [5:6] is the sub-list for method input_type
 	5, // [5:5] is the sub-list for extension type_name
@@ -660,7 +711,7 @@ func file_proto_placementpb_history_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_history_proto_rawDesc), len(file_proto_placementpb_history_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

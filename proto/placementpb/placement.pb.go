@@ -592,7 +592,7 @@ func (x MemberRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberRequest_Action.Descriptor instead.
 func (MemberRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69, 0}
 }
 
 type Job_Kind int32
@@ -645,7 +645,7 @@ func (x Job_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_Kind.Descriptor instead.
 func (Job_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71, 0}
 }
 
 // ToSequencer is one message of a node to S.
@@ -699,6 +699,7 @@ type ToSequencer struct {
 	//	*ToSequencer_Timeline
 	//	*ToSequencer_Follow
 	//	*ToSequencer_Deferral
+	//	*ToSequencer_Times
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1100,6 +1101,15 @@ func (x *ToSequencer) GetDeferral() *Deferral {
 	return nil
 }
 
+func (x *ToSequencer) GetTimes() *TimesRequest {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_Times); ok {
+			return x.Times
+		}
+	}
+	return nil
+}
+
 type isToSequencer_Body interface {
 	isToSequencer_Body()
 }
@@ -1250,6 +1260,10 @@ type ToSequencer_Deferral struct {
 	Deferral *Deferral `protobuf:"bytes,72,opt,name=deferral,proto3,oneof"`
 }
 
+type ToSequencer_Times struct {
+	Times *TimesRequest `protobuf:"bytes,61,opt,name=times,proto3,oneof"`
+}
+
 func (*ToSequencer_Subscribe) isToSequencer_Body() {}
 
 func (*ToSequencer_Register) isToSequencer_Body() {}
@@ -1322,6 +1336,130 @@ func (*ToSequencer_Follow) isToSequencer_Body() {}
 
 func (*ToSequencer_Deferral) isToSequencer_Body() {}
 
+func (*ToSequencer_Times) isToSequencer_Body() {}
+
+// TimesRequest asks the sequencer for the marks from a revision on. It needs cluster version 7.
+type TimesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	FirstRevision int64                  `protobuf:"varint,2,opt,name=first_revision,json=firstRevision,proto3" json:"first_revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimesRequest) Reset() {
+	*x = TimesRequest{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimesRequest) ProtoMessage() {}
+
+func (x *TimesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimesRequest.ProtoReflect.Descriptor instead.
+func (*TimesRequest) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TimesRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *TimesRequest) GetFirstRevision() int64 {
+	if x != nil {
+		return x.FirstRevision
+	}
+	return 0
+}
+
+type TimesResult struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Refused bool                   `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
+	Reason  RefusalReason          `protobuf:"varint,3,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
+	// marks are as in RevisionTimes. The last one is the present.
+	Marks         []byte `protobuf:"bytes,4,opt,name=marks,proto3" json:"marks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimesResult) Reset() {
+	*x = TimesResult{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimesResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimesResult) ProtoMessage() {}
+
+func (x *TimesResult) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimesResult.ProtoReflect.Descriptor instead.
+func (*TimesResult) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TimesResult) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *TimesResult) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
+func (x *TimesResult) GetReason() RefusalReason {
+	if x != nil {
+		return x.Reason
+	}
+	return RefusalReason_REFUSAL_REASON_UNSPECIFIED
+}
+
+func (x *TimesResult) GetMarks() []byte {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
 // Deferral asks the sequencer to begin no split or merge in a span, because one has made a write
 // start over (R11). It has no answer.
 type Deferral struct {
@@ -1339,7 +1477,7 @@ type Deferral struct {
 
 func (x *Deferral) Reset() {
 	*x = Deferral{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[1]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1489,7 @@ func (x *Deferral) String() string {
 func (*Deferral) ProtoMessage() {}
 
 func (x *Deferral) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[1]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1502,7 @@ func (x *Deferral) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deferral.ProtoReflect.Descriptor instead.
 func (*Deferral) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{1}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Deferral) GetId() uint64 {
@@ -1449,6 +1587,7 @@ type FromSequencer struct {
 	//	*FromSequencer_Heartbeat
 	//	*FromSequencer_FencePoll
 	//	*FromSequencer_Follow
+	//	*FromSequencer_Times
 	Body          isFromSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1456,7 +1595,7 @@ type FromSequencer struct {
 
 func (x *FromSequencer) Reset() {
 	*x = FromSequencer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1468,7 +1607,7 @@ func (x *FromSequencer) String() string {
 func (*FromSequencer) ProtoMessage() {}
 
 func (x *FromSequencer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1481,7 +1620,7 @@ func (x *FromSequencer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromSequencer.ProtoReflect.Descriptor instead.
 func (*FromSequencer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *FromSequencer) GetClusterId() uint64 {
@@ -1799,6 +1938,15 @@ func (x *FromSequencer) GetFollow() *FollowResult {
 	return nil
 }
 
+func (x *FromSequencer) GetTimes() *TimesResult {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_Times); ok {
+			return x.Times
+		}
+	}
+	return nil
+}
+
 type isFromSequencer_Body interface {
 	isFromSequencer_Body()
 }
@@ -1917,6 +2065,10 @@ type FromSequencer_Follow struct {
 	Follow *FollowResult `protobuf:"bytes,160,opt,name=follow,proto3,oneof"`
 }
 
+type FromSequencer_Times struct {
+	Times *TimesResult `protobuf:"bytes,64,opt,name=times,proto3,oneof"`
+}
+
 func (*FromSequencer_Cut) isFromSequencer_Body() {}
 
 func (*FromSequencer_Registered) isFromSequencer_Body() {}
@@ -1973,6 +2125,8 @@ func (*FromSequencer_FencePoll) isFromSequencer_Body() {}
 
 func (*FromSequencer_Follow) isFromSequencer_Body() {}
 
+func (*FromSequencer_Times) isFromSequencer_Body() {}
+
 // CutPace says how soon the node needs the cuts of this session (cluster version 2). A session
 // begins with prompt cuts.
 type CutPace struct {
@@ -1985,7 +2139,7 @@ type CutPace struct {
 
 func (x *CutPace) Reset() {
 	*x = CutPace{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1997,7 +2151,7 @@ func (x *CutPace) String() string {
 func (*CutPace) ProtoMessage() {}
 
 func (x *CutPace) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,7 +2164,7 @@ func (x *CutPace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPace.ProtoReflect.Descriptor instead.
 func (*CutPace) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CutPace) GetRelaxed() bool {
@@ -2033,7 +2187,7 @@ type CutScope struct {
 
 func (x *CutScope) Reset() {
 	*x = CutScope{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2045,7 +2199,7 @@ func (x *CutScope) String() string {
 func (*CutScope) ProtoMessage() {}
 
 func (x *CutScope) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2058,7 +2212,7 @@ func (x *CutScope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutScope.ProtoReflect.Descriptor instead.
 func (*CutScope) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CutScope) GetPartial() bool {
@@ -2099,7 +2253,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2111,7 +2265,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2124,7 +2278,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{5}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Subscribe) GetRevokesLeases() bool {
@@ -2225,7 +2379,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2391,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2404,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{6}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Cut) GetRevision() int64 {
@@ -2411,7 +2565,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2423,7 +2577,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2436,7 +2590,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{7}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Mark) GetRangeId() uint64 {
@@ -2464,7 +2618,7 @@ type RangeEpoch struct {
 
 func (x *RangeEpoch) Reset() {
 	*x = RangeEpoch{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2476,7 +2630,7 @@ func (x *RangeEpoch) String() string {
 func (*RangeEpoch) ProtoMessage() {}
 
 func (x *RangeEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2489,7 +2643,7 @@ func (x *RangeEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeEpoch.ProtoReflect.Descriptor instead.
 func (*RangeEpoch) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{8}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RangeEpoch) GetRangeId() uint64 {
@@ -2520,7 +2674,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2686,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2699,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{9}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Register) GetRangeId() uint64 {
@@ -2601,7 +2755,7 @@ type Registered struct {
 
 func (x *Registered) Reset() {
 	*x = Registered{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2613,7 +2767,7 @@ func (x *Registered) String() string {
 func (*Registered) ProtoMessage() {}
 
 func (x *Registered) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2626,7 +2780,7 @@ func (x *Registered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registered.ProtoReflect.Descriptor instead.
 func (*Registered) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{10}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Registered) GetRangeId() uint64 {
@@ -2716,7 +2870,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2728,7 +2882,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2741,7 +2895,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{11}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GrantRequest) GetRangeId() uint64 {
@@ -2842,7 +2996,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2854,7 +3008,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2867,7 +3021,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{12}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Grant) GetRangeId() uint64 {
@@ -2939,7 +3093,7 @@ type WriteRefusal struct {
 
 func (x *WriteRefusal) Reset() {
 	*x = WriteRefusal{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2951,7 +3105,7 @@ func (x *WriteRefusal) String() string {
 func (*WriteRefusal) ProtoMessage() {}
 
 func (x *WriteRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2964,7 +3118,7 @@ func (x *WriteRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRefusal.ProtoReflect.Descriptor instead.
 func (*WriteRefusal) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{13}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WriteRefusal) GetWrite() uint32 {
@@ -2996,7 +3150,7 @@ type Query struct {
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3008,7 +3162,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3021,7 +3175,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{14}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Query) GetId() uint64 {
@@ -3072,7 +3226,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3084,7 +3238,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3097,7 +3251,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{15}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *QueryAnswer) GetId() uint64 {
@@ -3177,7 +3331,7 @@ type Participant struct {
 
 func (x *Participant) Reset() {
 	*x = Participant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +3343,7 @@ func (x *Participant) String() string {
 func (*Participant) ProtoMessage() {}
 
 func (x *Participant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +3356,7 @@ func (x *Participant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Participant.ProtoReflect.Descriptor instead.
 func (*Participant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{16}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Participant) GetRangeId() uint64 {
@@ -3268,7 +3422,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3280,7 +3434,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3293,7 +3447,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{17}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Step) GetRevision() int64 {
@@ -3338,7 +3492,7 @@ type TxnID struct {
 
 func (x *TxnID) Reset() {
 	*x = TxnID{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3350,7 +3504,7 @@ func (x *TxnID) String() string {
 func (*TxnID) ProtoMessage() {}
 
 func (x *TxnID) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3363,7 +3517,7 @@ func (x *TxnID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnID.ProtoReflect.Descriptor instead.
 func (*TxnID) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{18}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TxnID) GetNodeId() uint64 {
@@ -3435,7 +3589,7 @@ type TxnCommit struct {
 
 func (x *TxnCommit) Reset() {
 	*x = TxnCommit{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3447,7 +3601,7 @@ func (x *TxnCommit) String() string {
 func (*TxnCommit) ProtoMessage() {}
 
 func (x *TxnCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3460,7 +3614,7 @@ func (x *TxnCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnCommit.ProtoReflect.Descriptor instead.
 func (*TxnCommit) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{19}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TxnCommit) GetOwner() *TxnID {
@@ -3511,7 +3665,7 @@ type TxnAbort struct {
 
 func (x *TxnAbort) Reset() {
 	*x = TxnAbort{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3523,7 +3677,7 @@ func (x *TxnAbort) String() string {
 func (*TxnAbort) ProtoMessage() {}
 
 func (x *TxnAbort) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3536,7 +3690,7 @@ func (x *TxnAbort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnAbort.ProtoReflect.Descriptor instead.
 func (*TxnAbort) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{20}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TxnAbort) GetOwner() *TxnID {
@@ -3568,7 +3722,7 @@ type TxnResult struct {
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3580,7 +3734,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3593,7 +3747,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{21}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TxnResult) GetOwner() *TxnID {
@@ -3644,7 +3798,7 @@ type Decided struct {
 
 func (x *Decided) Reset() {
 	*x = Decided{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3656,7 +3810,7 @@ func (x *Decided) String() string {
 func (*Decided) ProtoMessage() {}
 
 func (x *Decided) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3669,7 +3823,7 @@ func (x *Decided) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decided.ProtoReflect.Descriptor instead.
 func (*Decided) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{22}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Decided) GetRangeId() uint64 {
@@ -3764,7 +3918,7 @@ type DecidedTxn struct {
 
 func (x *DecidedTxn) Reset() {
 	*x = DecidedTxn{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3776,7 +3930,7 @@ func (x *DecidedTxn) String() string {
 func (*DecidedTxn) ProtoMessage() {}
 
 func (x *DecidedTxn) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3789,7 +3943,7 @@ func (x *DecidedTxn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedTxn.ProtoReflect.Descriptor instead.
 func (*DecidedTxn) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{23}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DecidedTxn) GetOwner() *TxnID {
@@ -3825,7 +3979,7 @@ type DecidedSplit struct {
 
 func (x *DecidedSplit) Reset() {
 	*x = DecidedSplit{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3837,7 +3991,7 @@ func (x *DecidedSplit) String() string {
 func (*DecidedSplit) ProtoMessage() {}
 
 func (x *DecidedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3850,7 +4004,7 @@ func (x *DecidedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedSplit.ProtoReflect.Descriptor instead.
 func (*DecidedSplit) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{24}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DecidedSplit) GetKey() []byte {
@@ -3886,7 +4040,7 @@ type Unlatch struct {
 
 func (x *Unlatch) Reset() {
 	*x = Unlatch{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3898,7 +4052,7 @@ func (x *Unlatch) String() string {
 func (*Unlatch) ProtoMessage() {}
 
 func (x *Unlatch) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3911,7 +4065,7 @@ func (x *Unlatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unlatch.ProtoReflect.Descriptor instead.
 func (*Unlatch) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{25}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Unlatch) GetRangeId() uint64 {
@@ -3942,7 +4096,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3954,7 +4108,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3967,7 +4121,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{26}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Report) GetRangeId() uint64 {
@@ -4003,7 +4157,7 @@ type Deactivate struct {
 
 func (x *Deactivate) Reset() {
 	*x = Deactivate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4015,7 +4169,7 @@ func (x *Deactivate) String() string {
 func (*Deactivate) ProtoMessage() {}
 
 func (x *Deactivate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4028,7 +4182,7 @@ func (x *Deactivate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deactivate.ProtoReflect.Descriptor instead.
 func (*Deactivate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{27}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Deactivate) GetRangeId() uint64 {
@@ -4064,7 +4218,7 @@ type Deactivated struct {
 
 func (x *Deactivated) Reset() {
 	*x = Deactivated{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4076,7 +4230,7 @@ func (x *Deactivated) String() string {
 func (*Deactivated) ProtoMessage() {}
 
 func (x *Deactivated) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4089,7 +4243,7 @@ func (x *Deactivated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deactivated.ProtoReflect.Descriptor instead.
 func (*Deactivated) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{28}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Deactivated) GetRangeId() uint64 {
@@ -4123,7 +4277,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4135,7 +4289,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4148,7 +4302,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{29}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Wake) GetRangeId() uint64 {
@@ -4174,7 +4328,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4186,7 +4340,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4199,7 +4353,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{30}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SplitRequest) GetId() uint64 {
@@ -4244,7 +4398,7 @@ type SplitResult struct {
 
 func (x *SplitResult) Reset() {
 	*x = SplitResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4256,7 +4410,7 @@ func (x *SplitResult) String() string {
 func (*SplitResult) ProtoMessage() {}
 
 func (x *SplitResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4269,7 +4423,7 @@ func (x *SplitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitResult.ProtoReflect.Descriptor instead.
 func (*SplitResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{31}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SplitResult) GetId() uint64 {
@@ -4327,7 +4481,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4339,7 +4493,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4352,7 +4506,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{32}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CompactRequest) GetId() uint64 {
@@ -4411,7 +4565,7 @@ type CompactResult struct {
 
 func (x *CompactResult) Reset() {
 	*x = CompactResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4423,7 +4577,7 @@ func (x *CompactResult) String() string {
 func (*CompactResult) ProtoMessage() {}
 
 func (x *CompactResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4436,7 +4590,7 @@ func (x *CompactResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResult.ProtoReflect.Descriptor instead.
 func (*CompactResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{33}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CompactResult) GetId() uint64 {
@@ -4479,7 +4633,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4491,7 +4645,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4504,7 +4658,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{34}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *UpgradeRequest) GetId() uint64 {
@@ -4535,7 +4689,7 @@ type UpgradeResult struct {
 
 func (x *UpgradeResult) Reset() {
 	*x = UpgradeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4547,7 +4701,7 @@ func (x *UpgradeResult) String() string {
 func (*UpgradeResult) ProtoMessage() {}
 
 func (x *UpgradeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4560,7 +4714,7 @@ func (x *UpgradeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResult.ProtoReflect.Descriptor instead.
 func (*UpgradeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{35}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UpgradeResult) GetId() uint64 {
@@ -4606,7 +4760,7 @@ type AuthRequest struct {
 
 func (x *AuthRequest) Reset() {
 	*x = AuthRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4618,7 +4772,7 @@ func (x *AuthRequest) String() string {
 func (*AuthRequest) ProtoMessage() {}
 
 func (x *AuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4631,7 +4785,7 @@ func (x *AuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRequest.ProtoReflect.Descriptor instead.
 func (*AuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{36}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AuthRequest) GetId() uint64 {
@@ -4678,7 +4832,7 @@ type AuthResult struct {
 
 func (x *AuthResult) Reset() {
 	*x = AuthResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4690,7 +4844,7 @@ func (x *AuthResult) String() string {
 func (*AuthResult) ProtoMessage() {}
 
 func (x *AuthResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4703,7 +4857,7 @@ func (x *AuthResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthResult.ProtoReflect.Descriptor instead.
 func (*AuthResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{37}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AuthResult) GetId() uint64 {
@@ -4792,7 +4946,7 @@ type AuthChange struct {
 
 func (x *AuthChange) Reset() {
 	*x = AuthChange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4804,7 +4958,7 @@ func (x *AuthChange) String() string {
 func (*AuthChange) ProtoMessage() {}
 
 func (x *AuthChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4817,7 +4971,7 @@ func (x *AuthChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthChange.ProtoReflect.Descriptor instead.
 func (*AuthChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{38}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AuthChange) GetChange() isAuthChange_Change {
@@ -5034,7 +5188,7 @@ type AuthEnable struct {
 
 func (x *AuthEnable) Reset() {
 	*x = AuthEnable{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5046,7 +5200,7 @@ func (x *AuthEnable) String() string {
 func (*AuthEnable) ProtoMessage() {}
 
 func (x *AuthEnable) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5059,7 +5213,7 @@ func (x *AuthEnable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthEnable.ProtoReflect.Descriptor instead.
 func (*AuthEnable) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{39}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{41}
 }
 
 type AuthDisable struct {
@@ -5070,7 +5224,7 @@ type AuthDisable struct {
 
 func (x *AuthDisable) Reset() {
 	*x = AuthDisable{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5082,7 +5236,7 @@ func (x *AuthDisable) String() string {
 func (*AuthDisable) ProtoMessage() {}
 
 func (x *AuthDisable) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5095,7 +5249,7 @@ func (x *AuthDisable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDisable.ProtoReflect.Descriptor instead.
 func (*AuthDisable) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{40}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{42}
 }
 
 type AuthAddUser struct {
@@ -5111,7 +5265,7 @@ type AuthAddUser struct {
 
 func (x *AuthAddUser) Reset() {
 	*x = AuthAddUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5123,7 +5277,7 @@ func (x *AuthAddUser) String() string {
 func (*AuthAddUser) ProtoMessage() {}
 
 func (x *AuthAddUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5136,7 +5290,7 @@ func (x *AuthAddUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthAddUser.ProtoReflect.Descriptor instead.
 func (*AuthAddUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{41}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AuthAddUser) GetName() string {
@@ -5169,7 +5323,7 @@ type AuthDeleteUser struct {
 
 func (x *AuthDeleteUser) Reset() {
 	*x = AuthDeleteUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5181,7 +5335,7 @@ func (x *AuthDeleteUser) String() string {
 func (*AuthDeleteUser) ProtoMessage() {}
 
 func (x *AuthDeleteUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5194,7 +5348,7 @@ func (x *AuthDeleteUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDeleteUser.ProtoReflect.Descriptor instead.
 func (*AuthDeleteUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{42}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AuthDeleteUser) GetName() string {
@@ -5215,7 +5369,7 @@ type AuthSetPassword struct {
 
 func (x *AuthSetPassword) Reset() {
 	*x = AuthSetPassword{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5227,7 +5381,7 @@ func (x *AuthSetPassword) String() string {
 func (*AuthSetPassword) ProtoMessage() {}
 
 func (x *AuthSetPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5240,7 +5394,7 @@ func (x *AuthSetPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthSetPassword.ProtoReflect.Descriptor instead.
 func (*AuthSetPassword) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{43}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AuthSetPassword) GetName() string {
@@ -5267,7 +5421,7 @@ type AuthGrantRole struct {
 
 func (x *AuthGrantRole) Reset() {
 	*x = AuthGrantRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5279,7 +5433,7 @@ func (x *AuthGrantRole) String() string {
 func (*AuthGrantRole) ProtoMessage() {}
 
 func (x *AuthGrantRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5292,7 +5446,7 @@ func (x *AuthGrantRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthGrantRole.ProtoReflect.Descriptor instead.
 func (*AuthGrantRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{44}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AuthGrantRole) GetUser() string {
@@ -5319,7 +5473,7 @@ type AuthRevokeRole struct {
 
 func (x *AuthRevokeRole) Reset() {
 	*x = AuthRevokeRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5331,7 +5485,7 @@ func (x *AuthRevokeRole) String() string {
 func (*AuthRevokeRole) ProtoMessage() {}
 
 func (x *AuthRevokeRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5344,7 +5498,7 @@ func (x *AuthRevokeRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRevokeRole.ProtoReflect.Descriptor instead.
 func (*AuthRevokeRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{45}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AuthRevokeRole) GetUser() string {
@@ -5370,7 +5524,7 @@ type AuthAddRole struct {
 
 func (x *AuthAddRole) Reset() {
 	*x = AuthAddRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5382,7 +5536,7 @@ func (x *AuthAddRole) String() string {
 func (*AuthAddRole) ProtoMessage() {}
 
 func (x *AuthAddRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5395,7 +5549,7 @@ func (x *AuthAddRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthAddRole.ProtoReflect.Descriptor instead.
 func (*AuthAddRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{46}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AuthAddRole) GetName() string {
@@ -5414,7 +5568,7 @@ type AuthDeleteRole struct {
 
 func (x *AuthDeleteRole) Reset() {
 	*x = AuthDeleteRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5426,7 +5580,7 @@ func (x *AuthDeleteRole) String() string {
 func (*AuthDeleteRole) ProtoMessage() {}
 
 func (x *AuthDeleteRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5439,7 +5593,7 @@ func (x *AuthDeleteRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDeleteRole.ProtoReflect.Descriptor instead.
 func (*AuthDeleteRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{47}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AuthDeleteRole) GetName() string {
@@ -5460,7 +5614,7 @@ type AuthGrantPermission struct {
 
 func (x *AuthGrantPermission) Reset() {
 	*x = AuthGrantPermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +5626,7 @@ func (x *AuthGrantPermission) String() string {
 func (*AuthGrantPermission) ProtoMessage() {}
 
 func (x *AuthGrantPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +5639,7 @@ func (x *AuthGrantPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthGrantPermission.ProtoReflect.Descriptor instead.
 func (*AuthGrantPermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{48}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AuthGrantPermission) GetRole() string {
@@ -5519,7 +5673,7 @@ type AuthRevokePermission struct {
 
 func (x *AuthRevokePermission) Reset() {
 	*x = AuthRevokePermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5531,7 +5685,7 @@ func (x *AuthRevokePermission) String() string {
 func (*AuthRevokePermission) ProtoMessage() {}
 
 func (x *AuthRevokePermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5544,7 +5698,7 @@ func (x *AuthRevokePermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRevokePermission.ProtoReflect.Descriptor instead.
 func (*AuthRevokePermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{49}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AuthRevokePermission) GetRole() string {
@@ -5573,7 +5727,7 @@ type AuthInterval struct {
 
 func (x *AuthInterval) Reset() {
 	*x = AuthInterval{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5585,7 +5739,7 @@ func (x *AuthInterval) String() string {
 func (*AuthInterval) ProtoMessage() {}
 
 func (x *AuthInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5598,7 +5752,7 @@ func (x *AuthInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthInterval.ProtoReflect.Descriptor instead.
 func (*AuthInterval) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{50}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AuthInterval) GetKey() []byte {
@@ -5631,7 +5785,7 @@ type AuthSnapshot struct {
 
 func (x *AuthSnapshot) Reset() {
 	*x = AuthSnapshot{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5643,7 +5797,7 @@ func (x *AuthSnapshot) String() string {
 func (*AuthSnapshot) ProtoMessage() {}
 
 func (x *AuthSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5656,7 +5810,7 @@ func (x *AuthSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthSnapshot.ProtoReflect.Descriptor instead.
 func (*AuthSnapshot) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{51}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AuthSnapshot) GetHeader() *AuthHeader {
@@ -5719,7 +5873,7 @@ type AuthHeader struct {
 
 func (x *AuthHeader) Reset() {
 	*x = AuthHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5731,7 +5885,7 @@ func (x *AuthHeader) String() string {
 func (*AuthHeader) ProtoMessage() {}
 
 func (x *AuthHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5744,7 +5898,7 @@ func (x *AuthHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthHeader.ProtoReflect.Descriptor instead.
 func (*AuthHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{52}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AuthHeader) GetEnabled() bool {
@@ -5809,7 +5963,7 @@ type AuthUser struct {
 
 func (x *AuthUser) Reset() {
 	*x = AuthUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5821,7 +5975,7 @@ func (x *AuthUser) String() string {
 func (*AuthUser) ProtoMessage() {}
 
 func (x *AuthUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5834,7 +5988,7 @@ func (x *AuthUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthUser.ProtoReflect.Descriptor instead.
 func (*AuthUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{53}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AuthUser) GetId() uint64 {
@@ -5917,7 +6071,7 @@ type AuthHeldRole struct {
 
 func (x *AuthHeldRole) Reset() {
 	*x = AuthHeldRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5929,7 +6083,7 @@ func (x *AuthHeldRole) String() string {
 func (*AuthHeldRole) ProtoMessage() {}
 
 func (x *AuthHeldRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5942,7 +6096,7 @@ func (x *AuthHeldRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthHeldRole.ProtoReflect.Descriptor instead.
 func (*AuthHeldRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{54}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AuthHeldRole) GetName() string {
@@ -5971,7 +6125,7 @@ type AuthRole struct {
 
 func (x *AuthRole) Reset() {
 	*x = AuthRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5983,7 +6137,7 @@ func (x *AuthRole) String() string {
 func (*AuthRole) ProtoMessage() {}
 
 func (x *AuthRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5996,7 +6150,7 @@ func (x *AuthRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRole.ProtoReflect.Descriptor instead.
 func (*AuthRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{55}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AuthRole) GetId() uint64 {
@@ -6029,7 +6183,7 @@ type AuthPermission struct {
 
 func (x *AuthPermission) Reset() {
 	*x = AuthPermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6041,7 +6195,7 @@ func (x *AuthPermission) String() string {
 func (*AuthPermission) ProtoMessage() {}
 
 func (x *AuthPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6054,7 +6208,7 @@ func (x *AuthPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthPermission.ProtoReflect.Descriptor instead.
 func (*AuthPermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{56}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AuthPermission) GetRoleId() uint64 {
@@ -6105,7 +6259,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6117,7 +6271,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6130,7 +6284,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{57}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Alarm) GetKind() int32 {
@@ -6157,7 +6311,7 @@ type AlarmList struct {
 
 func (x *AlarmList) Reset() {
 	*x = AlarmList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6169,7 +6323,7 @@ func (x *AlarmList) String() string {
 func (*AlarmList) ProtoMessage() {}
 
 func (x *AlarmList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6182,7 +6336,7 @@ func (x *AlarmList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmList.ProtoReflect.Descriptor instead.
 func (*AlarmList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{58}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AlarmList) GetAlarms() []*Alarm {
@@ -6204,7 +6358,7 @@ type AlarmRequest struct {
 
 func (x *AlarmRequest) Reset() {
 	*x = AlarmRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6216,7 +6370,7 @@ func (x *AlarmRequest) String() string {
 func (*AlarmRequest) ProtoMessage() {}
 
 func (x *AlarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6229,7 +6383,7 @@ func (x *AlarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmRequest.ProtoReflect.Descriptor instead.
 func (*AlarmRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{59}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *AlarmRequest) GetId() uint64 {
@@ -6269,7 +6423,7 @@ type AlarmResult struct {
 
 func (x *AlarmResult) Reset() {
 	*x = AlarmResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6281,7 +6435,7 @@ func (x *AlarmResult) String() string {
 func (*AlarmResult) ProtoMessage() {}
 
 func (x *AlarmResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6294,7 +6448,7 @@ func (x *AlarmResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmResult.ProtoReflect.Descriptor instead.
 func (*AlarmResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{60}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *AlarmResult) GetId() uint64 {
@@ -6343,7 +6497,7 @@ type AlarmChange struct {
 
 func (x *AlarmChange) Reset() {
 	*x = AlarmChange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6355,7 +6509,7 @@ func (x *AlarmChange) String() string {
 func (*AlarmChange) ProtoMessage() {}
 
 func (x *AlarmChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6368,7 +6522,7 @@ func (x *AlarmChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmChange.ProtoReflect.Descriptor instead.
 func (*AlarmChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *AlarmChange) GetAlarm() *Alarm {
@@ -6419,7 +6573,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6431,7 +6585,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6444,7 +6598,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -6543,7 +6697,7 @@ type NodeList struct {
 
 func (x *NodeList) Reset() {
 	*x = NodeList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6555,7 +6709,7 @@ func (x *NodeList) String() string {
 func (*NodeList) ProtoMessage() {}
 
 func (x *NodeList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6568,7 +6722,7 @@ func (x *NodeList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeList.ProtoReflect.Descriptor instead.
 func (*NodeList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *NodeList) GetNodes() []*Node {
@@ -6606,7 +6760,7 @@ type MembershipHeader struct {
 
 func (x *MembershipHeader) Reset() {
 	*x = MembershipHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6618,7 +6772,7 @@ func (x *MembershipHeader) String() string {
 func (*MembershipHeader) ProtoMessage() {}
 
 func (x *MembershipHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6631,7 +6785,7 @@ func (x *MembershipHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipHeader.ProtoReflect.Descriptor instead.
 func (*MembershipHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *MembershipHeader) GetGeneration() uint64 {
@@ -6687,7 +6841,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6699,7 +6853,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6712,7 +6866,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Configuration) GetSettings() *Settings {
@@ -6753,7 +6907,7 @@ type PlacementResult struct {
 
 func (x *PlacementResult) Reset() {
 	*x = PlacementResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6765,7 +6919,7 @@ func (x *PlacementResult) String() string {
 func (*PlacementResult) ProtoMessage() {}
 
 func (x *PlacementResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6778,7 +6932,7 @@ func (x *PlacementResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementResult.ProtoReflect.Descriptor instead.
 func (*PlacementResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PlacementResult) GetId() uint64 {
@@ -6866,7 +7020,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6878,7 +7032,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6891,7 +7045,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *MemberRequest) GetId() uint64 {
@@ -6970,7 +7124,7 @@ type MemberResult struct {
 
 func (x *MemberResult) Reset() {
 	*x = MemberResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6982,7 +7136,7 @@ func (x *MemberResult) String() string {
 func (*MemberResult) ProtoMessage() {}
 
 func (x *MemberResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6995,7 +7149,7 @@ func (x *MemberResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberResult.ProtoReflect.Descriptor instead.
 func (*MemberResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *MemberResult) GetId() uint64 {
@@ -7071,7 +7225,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7083,7 +7237,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7096,7 +7250,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Job) GetKind() Job_Kind {
@@ -7156,7 +7310,7 @@ type ReplicaIntent struct {
 
 func (x *ReplicaIntent) Reset() {
 	*x = ReplicaIntent{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7168,7 +7322,7 @@ func (x *ReplicaIntent) String() string {
 func (*ReplicaIntent) ProtoMessage() {}
 
 func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7181,7 +7335,7 @@ func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaIntent.ProtoReflect.Descriptor instead.
 func (*ReplicaIntent) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReplicaIntent) GetRangeId() uint64 {
@@ -7219,7 +7373,7 @@ type ReplicaPoll struct {
 
 func (x *ReplicaPoll) Reset() {
 	*x = ReplicaPoll{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7231,7 +7385,7 @@ func (x *ReplicaPoll) String() string {
 func (*ReplicaPoll) ProtoMessage() {}
 
 func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7244,7 +7398,7 @@ func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPoll.ProtoReflect.Descriptor instead.
 func (*ReplicaPoll) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReplicaPoll) GetRangeId() uint64 {
@@ -7279,7 +7433,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7291,7 +7445,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7304,7 +7458,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ReplicaReport) GetDesc() *rangepb.RangeDescriptor {
@@ -7333,7 +7487,7 @@ type ChangeReplicas struct {
 
 func (x *ChangeReplicas) Reset() {
 	*x = ChangeReplicas{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7345,7 +7499,7 @@ func (x *ChangeReplicas) String() string {
 func (*ChangeReplicas) ProtoMessage() {}
 
 func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7358,7 +7512,7 @@ func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicas.ProtoReflect.Descriptor instead.
 func (*ChangeReplicas) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ChangeReplicas) GetEnded() []*rangepb.RangeDescriptor {
@@ -7387,7 +7541,7 @@ type NodeRegister struct {
 
 func (x *NodeRegister) Reset() {
 	*x = NodeRegister{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7399,7 +7553,7 @@ func (x *NodeRegister) String() string {
 func (*NodeRegister) ProtoMessage() {}
 
 func (x *NodeRegister) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7412,7 +7566,7 @@ func (x *NodeRegister) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRegister.ProtoReflect.Descriptor instead.
 func (*NodeRegister) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *NodeRegister) GetId() uint64 {
@@ -7444,7 +7598,7 @@ type NodeResult struct {
 
 func (x *NodeResult) Reset() {
 	*x = NodeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7456,7 +7610,7 @@ func (x *NodeResult) String() string {
 func (*NodeResult) ProtoMessage() {}
 
 func (x *NodeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7469,7 +7623,7 @@ func (x *NodeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResult.ProtoReflect.Descriptor instead.
 func (*NodeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *NodeResult) GetId() uint64 {
@@ -7517,7 +7671,7 @@ type LeaseGrant struct {
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7529,7 +7683,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7542,7 +7696,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LeaseGrant) GetId() uint64 {
@@ -7591,7 +7745,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7603,7 +7757,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7616,7 +7770,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LeaseKeepAlive) GetId() uint64 {
@@ -7644,7 +7798,7 @@ type LeaseQuery struct {
 
 func (x *LeaseQuery) Reset() {
 	*x = LeaseQuery{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7656,7 +7810,7 @@ func (x *LeaseQuery) String() string {
 func (*LeaseQuery) ProtoMessage() {}
 
 func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7669,7 +7823,7 @@ func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseQuery.ProtoReflect.Descriptor instead.
 func (*LeaseQuery) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LeaseQuery) GetId() uint64 {
@@ -7696,7 +7850,7 @@ type LeaseList struct {
 
 func (x *LeaseList) Reset() {
 	*x = LeaseList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7708,7 +7862,7 @@ func (x *LeaseList) String() string {
 func (*LeaseList) ProtoMessage() {}
 
 func (x *LeaseList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7721,7 +7875,7 @@ func (x *LeaseList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseList.ProtoReflect.Descriptor instead.
 func (*LeaseList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LeaseList) GetId() uint64 {
@@ -7748,7 +7902,7 @@ type LeaseClose struct {
 
 func (x *LeaseClose) Reset() {
 	*x = LeaseClose{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7760,7 +7914,7 @@ func (x *LeaseClose) String() string {
 func (*LeaseClose) ProtoMessage() {}
 
 func (x *LeaseClose) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7773,7 +7927,7 @@ func (x *LeaseClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseClose.ProtoReflect.Descriptor instead.
 func (*LeaseClose) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LeaseClose) GetId() uint64 {
@@ -7815,7 +7969,7 @@ type LeaseOpen struct {
 
 func (x *LeaseOpen) Reset() {
 	*x = LeaseOpen{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7827,7 +7981,7 @@ func (x *LeaseOpen) String() string {
 func (*LeaseOpen) ProtoMessage() {}
 
 func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7840,7 +7994,7 @@ func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseOpen.ProtoReflect.Descriptor instead.
 func (*LeaseOpen) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *LeaseOpen) GetLeases() []int64 {
@@ -7882,7 +8036,7 @@ type LeaseAnswer struct {
 
 func (x *LeaseAnswer) Reset() {
 	*x = LeaseAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7894,7 +8048,7 @@ func (x *LeaseAnswer) String() string {
 func (*LeaseAnswer) ProtoMessage() {}
 
 func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7907,7 +8061,7 @@ func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseAnswer.ProtoReflect.Descriptor instead.
 func (*LeaseAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *LeaseAnswer) GetId() uint64 {
@@ -7984,7 +8138,7 @@ type LeaseSpan struct {
 
 func (x *LeaseSpan) Reset() {
 	*x = LeaseSpan{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7996,7 +8150,7 @@ func (x *LeaseSpan) String() string {
 func (*LeaseSpan) ProtoMessage() {}
 
 func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8009,7 +8163,7 @@ func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseSpan.ProtoReflect.Descriptor instead.
 func (*LeaseSpan) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *LeaseSpan) GetStart() []byte {
@@ -8041,7 +8195,7 @@ type LeaseListed struct {
 
 func (x *LeaseListed) Reset() {
 	*x = LeaseListed{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8053,7 +8207,7 @@ func (x *LeaseListed) String() string {
 func (*LeaseListed) ProtoMessage() {}
 
 func (x *LeaseListed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8066,7 +8220,7 @@ func (x *LeaseListed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseListed.ProtoReflect.Descriptor instead.
 func (*LeaseListed) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *LeaseListed) GetId() uint64 {
@@ -8114,7 +8268,7 @@ type LeaseExpired struct {
 
 func (x *LeaseExpired) Reset() {
 	*x = LeaseExpired{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8126,7 +8280,7 @@ func (x *LeaseExpired) String() string {
 func (*LeaseExpired) ProtoMessage() {}
 
 func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8139,7 +8293,7 @@ func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExpired.ProtoReflect.Descriptor instead.
 func (*LeaseExpired) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *LeaseExpired) GetLeases() []int64 {
@@ -8166,7 +8320,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8178,7 +8332,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8191,7 +8345,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FollowRequest) GetId() uint64 {
@@ -8258,7 +8412,7 @@ type Ingest struct {
 
 func (x *Ingest) Reset() {
 	*x = Ingest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8270,7 +8424,7 @@ func (x *Ingest) String() string {
 func (*Ingest) ProtoMessage() {}
 
 func (x *Ingest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8283,7 +8437,7 @@ func (x *Ingest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ingest.ProtoReflect.Descriptor instead.
 func (*Ingest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Ingest) GetWriter() uint64 {
@@ -8382,7 +8536,7 @@ type LeaseUse struct {
 
 func (x *LeaseUse) Reset() {
 	*x = LeaseUse{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8394,7 +8548,7 @@ func (x *LeaseUse) String() string {
 func (*LeaseUse) ProtoMessage() {}
 
 func (x *LeaseUse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8407,7 +8561,7 @@ func (x *LeaseUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseUse.ProtoReflect.Descriptor instead.
 func (*LeaseUse) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *LeaseUse) GetLease() int64 {
@@ -8447,7 +8601,7 @@ type FollowResult struct {
 
 func (x *FollowResult) Reset() {
 	*x = FollowResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8459,7 +8613,7 @@ func (x *FollowResult) String() string {
 func (*FollowResult) ProtoMessage() {}
 
 func (x *FollowResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8472,7 +8626,7 @@ func (x *FollowResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResult.ProtoReflect.Descriptor instead.
 func (*FollowResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *FollowResult) GetId() uint64 {
@@ -8566,7 +8720,7 @@ type FollowCommand struct {
 
 func (x *FollowCommand) Reset() {
 	*x = FollowCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8578,7 +8732,7 @@ func (x *FollowCommand) String() string {
 func (*FollowCommand) ProtoMessage() {}
 
 func (x *FollowCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8591,7 +8745,7 @@ func (x *FollowCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommand.ProtoReflect.Descriptor instead.
 func (*FollowCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FollowCommand) GetState() *FollowState {
@@ -8682,6 +8836,7 @@ type MetaCommand struct {
 	//	*MetaCommand_PinBoundary
 	//	*MetaCommand_FastRanges
 	//	*MetaCommand_Timeline
+	//	*MetaCommand_Times
 	//	*MetaCommand_Backup
 	//	*MetaCommand_Holds
 	//	*MetaCommand_Policy
@@ -8694,7 +8849,7 @@ type MetaCommand struct {
 
 func (x *MetaCommand) Reset() {
 	*x = MetaCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8706,7 +8861,7 @@ func (x *MetaCommand) String() string {
 func (*MetaCommand) ProtoMessage() {}
 
 func (x *MetaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8719,7 +8874,7 @@ func (x *MetaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaCommand.ProtoReflect.Descriptor instead.
 func (*MetaCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *MetaCommand) GetFormat() uint32 {
@@ -8941,6 +9096,15 @@ func (x *MetaCommand) GetTimeline() *Timeline {
 	return nil
 }
 
+func (x *MetaCommand) GetTimes() *RevisionTimes {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_Times); ok {
+			return x.Times
+		}
+	}
+	return nil
+}
+
 func (x *MetaCommand) GetBackup() *BackupState {
 	if x != nil {
 		if x, ok := x.Command.(*MetaCommand_Backup); ok {
@@ -9080,6 +9244,11 @@ type MetaCommand_Timeline struct {
 	Timeline *Timeline `protobuf:"bytes,60,opt,name=timeline,proto3,oneof"`
 }
 
+type MetaCommand_Times struct {
+	// times needs cluster version 7.
+	Times *RevisionTimes `protobuf:"bytes,61,opt,name=times,proto3,oneof"`
+}
+
 type MetaCommand_Backup struct {
 	// backup needs cluster version 3.
 	Backup *BackupState `protobuf:"bytes,150,opt,name=backup,proto3,oneof"`
@@ -9148,6 +9317,8 @@ func (*MetaCommand_FastRanges) isMetaCommand_Command() {}
 
 func (*MetaCommand_Timeline) isMetaCommand_Command() {}
 
+func (*MetaCommand_Times) isMetaCommand_Command() {}
+
 func (*MetaCommand_Backup) isMetaCommand_Command() {}
 
 func (*MetaCommand_Holds) isMetaCommand_Command() {}
@@ -9171,7 +9342,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9183,7 +9354,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9196,7 +9367,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Bootstrap) GetClusterId() uint64 {
@@ -9230,7 +9401,7 @@ type RaiseBound struct {
 
 func (x *RaiseBound) Reset() {
 	*x = RaiseBound{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9242,7 +9413,7 @@ func (x *RaiseBound) String() string {
 func (*RaiseBound) ProtoMessage() {}
 
 func (x *RaiseBound) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9255,7 +9426,7 @@ func (x *RaiseBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseBound.ProtoReflect.Descriptor instead.
 func (*RaiseBound) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RaiseBound) GetBound() int64 {
@@ -9275,7 +9446,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9287,7 +9458,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9300,7 +9471,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *HandOver) GetLast() int64 {
@@ -9320,7 +9491,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9332,7 +9503,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9345,7 +9516,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Activate) GetRangeIds() []uint64 {
@@ -9366,7 +9537,7 @@ type DeactivateRange struct {
 
 func (x *DeactivateRange) Reset() {
 	*x = DeactivateRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9378,7 +9549,7 @@ func (x *DeactivateRange) String() string {
 func (*DeactivateRange) ProtoMessage() {}
 
 func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9391,7 +9562,7 @@ func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeactivateRange.ProtoReflect.Descriptor instead.
 func (*DeactivateRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *DeactivateRange) GetRangeId() uint64 {
@@ -9425,7 +9596,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9437,7 +9608,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9450,7 +9621,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Transaction) GetOwner() *TxnID {
@@ -9494,7 +9665,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9506,7 +9677,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9519,7 +9690,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Split) GetLeft() *rangepb.RangeDescriptor {
@@ -9556,7 +9727,7 @@ type Reported struct {
 
 func (x *Reported) Reset() {
 	*x = Reported{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9568,7 +9739,7 @@ func (x *Reported) String() string {
 func (*Reported) ProtoMessage() {}
 
 func (x *Reported) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9581,7 +9752,7 @@ func (x *Reported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reported.ProtoReflect.Descriptor instead.
 func (*Reported) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Reported) GetRangeId() uint64 {
@@ -9615,7 +9786,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9627,7 +9798,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9640,7 +9811,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Compact) GetRevision() int64 {
@@ -9660,7 +9831,7 @@ type GrantLeases struct {
 
 func (x *GrantLeases) Reset() {
 	*x = GrantLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9672,7 +9843,7 @@ func (x *GrantLeases) String() string {
 func (*GrantLeases) ProtoMessage() {}
 
 func (x *GrantLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9685,7 +9856,7 @@ func (x *GrantLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeases.ProtoReflect.Descriptor instead.
 func (*GrantLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GrantLeases) GetLeases() []*MetaLease {
@@ -9705,7 +9876,7 @@ type RecordLeases struct {
 
 func (x *RecordLeases) Reset() {
 	*x = RecordLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9717,7 +9888,7 @@ func (x *RecordLeases) String() string {
 func (*RecordLeases) ProtoMessage() {}
 
 func (x *RecordLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9730,7 +9901,7 @@ func (x *RecordLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLeases.ProtoReflect.Descriptor instead.
 func (*RecordLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RecordLeases) GetPairs() []*MetaLeasePair {
@@ -9750,7 +9921,7 @@ type CheckpointLeases struct {
 
 func (x *CheckpointLeases) Reset() {
 	*x = CheckpointLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9762,7 +9933,7 @@ func (x *CheckpointLeases) String() string {
 func (*CheckpointLeases) ProtoMessage() {}
 
 func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9775,7 +9946,7 @@ func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeases.ProtoReflect.Descriptor instead.
 func (*CheckpointLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CheckpointLeases) GetLeases() []*LeaseCheckpoint {
@@ -9796,7 +9967,7 @@ type LeaseCheckpoint struct {
 
 func (x *LeaseCheckpoint) Reset() {
 	*x = LeaseCheckpoint{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9808,7 +9979,7 @@ func (x *LeaseCheckpoint) String() string {
 func (*LeaseCheckpoint) ProtoMessage() {}
 
 func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9821,7 +9992,7 @@ func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoint.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *LeaseCheckpoint) GetLease() int64 {
@@ -9855,7 +10026,7 @@ type MetaLease struct {
 
 func (x *MetaLease) Reset() {
 	*x = MetaLease{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9867,7 +10038,7 @@ func (x *MetaLease) String() string {
 func (*MetaLease) ProtoMessage() {}
 
 func (x *MetaLease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9880,7 +10051,7 @@ func (x *MetaLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLease.ProtoReflect.Descriptor instead.
 func (*MetaLease) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *MetaLease) GetLease() int64 {
@@ -9931,7 +10102,7 @@ type MetaLeasePair struct {
 
 func (x *MetaLeasePair) Reset() {
 	*x = MetaLeasePair{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9943,7 +10114,7 @@ func (x *MetaLeasePair) String() string {
 func (*MetaLeasePair) ProtoMessage() {}
 
 func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9956,7 +10127,7 @@ func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLeasePair.ProtoReflect.Descriptor instead.
 func (*MetaLeasePair) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{106}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *MetaLeasePair) GetLease() int64 {
@@ -9993,7 +10164,7 @@ type MetaFormerEnd struct {
 
 func (x *MetaFormerEnd) Reset() {
 	*x = MetaFormerEnd{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10005,7 +10176,7 @@ func (x *MetaFormerEnd) String() string {
 func (*MetaFormerEnd) ProtoMessage() {}
 
 func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10018,7 +10189,7 @@ func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaFormerEnd.ProtoReflect.Descriptor instead.
 func (*MetaFormerEnd) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{107}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *MetaFormerEnd) GetRangeId() uint64 {
@@ -10058,7 +10229,7 @@ type MetaRange struct {
 
 func (x *MetaRange) Reset() {
 	*x = MetaRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10070,7 +10241,7 @@ func (x *MetaRange) String() string {
 func (*MetaRange) ProtoMessage() {}
 
 func (x *MetaRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10083,7 +10254,7 @@ func (x *MetaRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaRange.ProtoReflect.Descriptor instead.
 func (*MetaRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{108}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *MetaRange) GetDesc() *rangepb.RangeDescriptor {
@@ -10135,7 +10306,7 @@ type MetaHeader struct {
 
 func (x *MetaHeader) Reset() {
 	*x = MetaHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10147,7 +10318,7 @@ func (x *MetaHeader) String() string {
 func (*MetaHeader) ProtoMessage() {}
 
 func (x *MetaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10160,7 +10331,7 @@ func (x *MetaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaHeader.ProtoReflect.Descriptor instead.
 func (*MetaHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{109}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *MetaHeader) GetFormat() uint32 {
@@ -10217,7 +10388,7 @@ type Founding struct {
 
 func (x *Founding) Reset() {
 	*x = Founding{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10229,7 +10400,7 @@ func (x *Founding) String() string {
 func (*Founding) ProtoMessage() {}
 
 func (x *Founding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10242,7 +10413,7 @@ func (x *Founding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founding.ProtoReflect.Descriptor instead.
 func (*Founding) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{110}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Founding) GetMembers() []*FoundingMember {
@@ -10286,7 +10457,7 @@ type FoundingAgreement struct {
 
 func (x *FoundingAgreement) Reset() {
 	*x = FoundingAgreement{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[111]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10298,7 +10469,7 @@ func (x *FoundingAgreement) String() string {
 func (*FoundingAgreement) ProtoMessage() {}
 
 func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[111]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10311,7 +10482,7 @@ func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingAgreement.ProtoReflect.Descriptor instead.
 func (*FoundingAgreement) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{111}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *FoundingAgreement) GetClusterId() uint64 {
@@ -10340,7 +10511,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[112]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10352,7 +10523,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[112]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10365,7 +10536,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{112}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -10393,7 +10564,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a\x1dproto/placementpb/clock.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xac\x13\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a\x1dproto/placementpb/clock.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xe6\x13\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -10445,13 +10616,22 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x04hold\x183 \x01(\v2\x1f.hawser.placementpb.HoldRequestH\x00R\x04hold\x12:\n" +
 	"\btimeline\x18< \x01(\v2\x1c.hawser.placementpb.TimelineH\x00R\btimeline\x12<\n" +
 	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowRequestH\x00R\x06follow\x12:\n" +
-	"\bdeferral\x18H \x01(\v2\x1c.hawser.placementpb.DeferralH\x00R\bdeferralB\x06\n" +
-	"\x04body\"V\n" +
+	"\bdeferral\x18H \x01(\v2\x1c.hawser.placementpb.DeferralH\x00R\bdeferral\x128\n" +
+	"\x05times\x18= \x01(\v2 .hawser.placementpb.TimesRequestH\x00R\x05timesB\x06\n" +
+	"\x04body\"E\n" +
+	"\fTimesRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
+	"\x0efirst_revision\x18\x02 \x01(\x03R\rfirstRevision\"\x88\x01\n" +
+	"\vTimesResult\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
+	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x12\x14\n" +
+	"\x05marks\x18\x04 \x01(\fR\x05marks\"V\n" +
 	"\bDeferral\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x12\n" +
-	"\x04over\x18\x04 \x01(\bR\x04over\"\xb8\x0f\n" +
+	"\x04over\x18\x04 \x01(\bR\x04over\"\xf1\x0f\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -10496,7 +10676,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\theartbeat\x18o \x01(\v2\x1d.hawser.placementpb.HeartbeatH\x00R\theartbeat\x12>\n" +
 	"\n" +
 	"fence_poll\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\tfencePoll\x12;\n" +
-	"\x06follow\x18\xa0\x01 \x01(\v2 .hawser.placementpb.FollowResultH\x00R\x06followB\x06\n" +
+	"\x06follow\x18\xa0\x01 \x01(\v2 .hawser.placementpb.FollowResultH\x00R\x06follow\x127\n" +
+	"\x05times\x18@ \x01(\v2\x1f.hawser.placementpb.TimesResultH\x00R\x05timesB\x06\n" +
 	"\x04body\"#\n" +
 	"\aCutPace\x12\x18\n" +
 	"\arelaxed\x18\x01 \x01(\bR\arelaxed\"<\n" +
@@ -11018,7 +11199,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"dropLeases\x124\n" +
 	"\x04auth\x18\x06 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
 	"\acompact\x18\a \x01(\x03R\acompact\x12>\n" +
-	"\rformer_floors\x182 \x03(\v2\x19.hawser.placementpb.FloorR\fformerFloors\"\x97\x0e\n" +
+	"\rformer_floors\x182 \x03(\v2\x19.hawser.placementpb.FloorR\fformerFloors\"\xd2\x0e\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -11048,7 +11229,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\fpin_boundary\x18[ \x01(\v2\x1f.hawser.placementpb.PinBoundaryH\x00R\vpinBoundary\x12A\n" +
 	"\vfast_ranges\x18x \x01(\v2\x1e.hawser.placementpb.FastRangesH\x00R\n" +
 	"fastRanges\x12:\n" +
-	"\btimeline\x18< \x01(\v2\x1c.hawser.placementpb.TimelineH\x00R\btimeline\x12:\n" +
+	"\btimeline\x18< \x01(\v2\x1c.hawser.placementpb.TimelineH\x00R\btimeline\x129\n" +
+	"\x05times\x18= \x01(\v2!.hawser.placementpb.RevisionTimesH\x00R\x05times\x12:\n" +
 	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateH\x00R\x06backup\x121\n" +
 	"\x05holds\x183 \x01(\v2\x19.hawser.placementpb.HoldsH\x00R\x05holds\x12;\n" +
 	"\x06policy\x18\x82\x01 \x01(\v2 .hawser.placementpb.PolicyChangeH\x00R\x06policy\x12<\n" +
@@ -11231,7 +11413,7 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 113)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 115)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
@@ -11242,398 +11424,405 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(MemberRequest_Action)(0),       // 6: hawser.placementpb.MemberRequest.Action
 	(Job_Kind)(0),                   // 7: hawser.placementpb.Job.Kind
 	(*ToSequencer)(nil),             // 8: hawser.placementpb.ToSequencer
-	(*Deferral)(nil),                // 9: hawser.placementpb.Deferral
-	(*FromSequencer)(nil),           // 10: hawser.placementpb.FromSequencer
-	(*CutPace)(nil),                 // 11: hawser.placementpb.CutPace
-	(*CutScope)(nil),                // 12: hawser.placementpb.CutScope
-	(*Subscribe)(nil),               // 13: hawser.placementpb.Subscribe
-	(*Cut)(nil),                     // 14: hawser.placementpb.Cut
-	(*Mark)(nil),                    // 15: hawser.placementpb.Mark
-	(*RangeEpoch)(nil),              // 16: hawser.placementpb.RangeEpoch
-	(*Register)(nil),                // 17: hawser.placementpb.Register
-	(*Registered)(nil),              // 18: hawser.placementpb.Registered
-	(*GrantRequest)(nil),            // 19: hawser.placementpb.GrantRequest
-	(*Grant)(nil),                   // 20: hawser.placementpb.Grant
-	(*WriteRefusal)(nil),            // 21: hawser.placementpb.WriteRefusal
-	(*Query)(nil),                   // 22: hawser.placementpb.Query
-	(*QueryAnswer)(nil),             // 23: hawser.placementpb.QueryAnswer
-	(*Participant)(nil),             // 24: hawser.placementpb.Participant
-	(*Step)(nil),                    // 25: hawser.placementpb.Step
-	(*TxnID)(nil),                   // 26: hawser.placementpb.TxnID
-	(*TxnCommit)(nil),               // 27: hawser.placementpb.TxnCommit
-	(*TxnAbort)(nil),                // 28: hawser.placementpb.TxnAbort
-	(*TxnResult)(nil),               // 29: hawser.placementpb.TxnResult
-	(*Decided)(nil),                 // 30: hawser.placementpb.Decided
-	(*DecidedTxn)(nil),              // 31: hawser.placementpb.DecidedTxn
-	(*DecidedSplit)(nil),            // 32: hawser.placementpb.DecidedSplit
-	(*Unlatch)(nil),                 // 33: hawser.placementpb.Unlatch
-	(*Report)(nil),                  // 34: hawser.placementpb.Report
-	(*Deactivate)(nil),              // 35: hawser.placementpb.Deactivate
-	(*Deactivated)(nil),             // 36: hawser.placementpb.Deactivated
-	(*Wake)(nil),                    // 37: hawser.placementpb.Wake
-	(*SplitRequest)(nil),            // 38: hawser.placementpb.SplitRequest
-	(*SplitResult)(nil),             // 39: hawser.placementpb.SplitResult
-	(*CompactRequest)(nil),          // 40: hawser.placementpb.CompactRequest
-	(*CompactResult)(nil),           // 41: hawser.placementpb.CompactResult
-	(*UpgradeRequest)(nil),          // 42: hawser.placementpb.UpgradeRequest
-	(*UpgradeResult)(nil),           // 43: hawser.placementpb.UpgradeResult
-	(*AuthRequest)(nil),             // 44: hawser.placementpb.AuthRequest
-	(*AuthResult)(nil),              // 45: hawser.placementpb.AuthResult
-	(*AuthChange)(nil),              // 46: hawser.placementpb.AuthChange
-	(*AuthEnable)(nil),              // 47: hawser.placementpb.AuthEnable
-	(*AuthDisable)(nil),             // 48: hawser.placementpb.AuthDisable
-	(*AuthAddUser)(nil),             // 49: hawser.placementpb.AuthAddUser
-	(*AuthDeleteUser)(nil),          // 50: hawser.placementpb.AuthDeleteUser
-	(*AuthSetPassword)(nil),         // 51: hawser.placementpb.AuthSetPassword
-	(*AuthGrantRole)(nil),           // 52: hawser.placementpb.AuthGrantRole
-	(*AuthRevokeRole)(nil),          // 53: hawser.placementpb.AuthRevokeRole
-	(*AuthAddRole)(nil),             // 54: hawser.placementpb.AuthAddRole
-	(*AuthDeleteRole)(nil),          // 55: hawser.placementpb.AuthDeleteRole
-	(*AuthGrantPermission)(nil),     // 56: hawser.placementpb.AuthGrantPermission
-	(*AuthRevokePermission)(nil),    // 57: hawser.placementpb.AuthRevokePermission
-	(*AuthInterval)(nil),            // 58: hawser.placementpb.AuthInterval
-	(*AuthSnapshot)(nil),            // 59: hawser.placementpb.AuthSnapshot
-	(*AuthHeader)(nil),              // 60: hawser.placementpb.AuthHeader
-	(*AuthUser)(nil),                // 61: hawser.placementpb.AuthUser
-	(*AuthHeldRole)(nil),            // 62: hawser.placementpb.AuthHeldRole
-	(*AuthRole)(nil),                // 63: hawser.placementpb.AuthRole
-	(*AuthPermission)(nil),          // 64: hawser.placementpb.AuthPermission
-	(*Alarm)(nil),                   // 65: hawser.placementpb.Alarm
-	(*AlarmList)(nil),               // 66: hawser.placementpb.AlarmList
-	(*AlarmRequest)(nil),            // 67: hawser.placementpb.AlarmRequest
-	(*AlarmResult)(nil),             // 68: hawser.placementpb.AlarmResult
-	(*AlarmChange)(nil),             // 69: hawser.placementpb.AlarmChange
-	(*Node)(nil),                    // 70: hawser.placementpb.Node
-	(*NodeList)(nil),                // 71: hawser.placementpb.NodeList
-	(*MembershipHeader)(nil),        // 72: hawser.placementpb.MembershipHeader
-	(*Configuration)(nil),           // 73: hawser.placementpb.Configuration
-	(*PlacementResult)(nil),         // 74: hawser.placementpb.PlacementResult
-	(*MemberRequest)(nil),           // 75: hawser.placementpb.MemberRequest
-	(*MemberResult)(nil),            // 76: hawser.placementpb.MemberResult
-	(*Job)(nil),                     // 77: hawser.placementpb.Job
-	(*ReplicaIntent)(nil),           // 78: hawser.placementpb.ReplicaIntent
-	(*ReplicaPoll)(nil),             // 79: hawser.placementpb.ReplicaPoll
-	(*ReplicaReport)(nil),           // 80: hawser.placementpb.ReplicaReport
-	(*ChangeReplicas)(nil),          // 81: hawser.placementpb.ChangeReplicas
-	(*NodeRegister)(nil),            // 82: hawser.placementpb.NodeRegister
-	(*NodeResult)(nil),              // 83: hawser.placementpb.NodeResult
-	(*LeaseGrant)(nil),              // 84: hawser.placementpb.LeaseGrant
-	(*LeaseKeepAlive)(nil),          // 85: hawser.placementpb.LeaseKeepAlive
-	(*LeaseQuery)(nil),              // 86: hawser.placementpb.LeaseQuery
-	(*LeaseList)(nil),               // 87: hawser.placementpb.LeaseList
-	(*LeaseClose)(nil),              // 88: hawser.placementpb.LeaseClose
-	(*LeaseOpen)(nil),               // 89: hawser.placementpb.LeaseOpen
-	(*LeaseAnswer)(nil),             // 90: hawser.placementpb.LeaseAnswer
-	(*LeaseSpan)(nil),               // 91: hawser.placementpb.LeaseSpan
-	(*LeaseListed)(nil),             // 92: hawser.placementpb.LeaseListed
-	(*LeaseExpired)(nil),            // 93: hawser.placementpb.LeaseExpired
-	(*FollowRequest)(nil),           // 94: hawser.placementpb.FollowRequest
-	(*Ingest)(nil),                  // 95: hawser.placementpb.Ingest
-	(*LeaseUse)(nil),                // 96: hawser.placementpb.LeaseUse
-	(*FollowResult)(nil),            // 97: hawser.placementpb.FollowResult
-	(*FollowCommand)(nil),           // 98: hawser.placementpb.FollowCommand
-	(*MetaCommand)(nil),             // 99: hawser.placementpb.MetaCommand
-	(*Bootstrap)(nil),               // 100: hawser.placementpb.Bootstrap
-	(*RaiseBound)(nil),              // 101: hawser.placementpb.RaiseBound
-	(*HandOver)(nil),                // 102: hawser.placementpb.HandOver
-	(*Activate)(nil),                // 103: hawser.placementpb.Activate
-	(*DeactivateRange)(nil),         // 104: hawser.placementpb.DeactivateRange
-	(*Transaction)(nil),             // 105: hawser.placementpb.Transaction
-	(*Split)(nil),                   // 106: hawser.placementpb.Split
-	(*Reported)(nil),                // 107: hawser.placementpb.Reported
-	(*Compact)(nil),                 // 108: hawser.placementpb.Compact
-	(*GrantLeases)(nil),             // 109: hawser.placementpb.GrantLeases
-	(*RecordLeases)(nil),            // 110: hawser.placementpb.RecordLeases
-	(*CheckpointLeases)(nil),        // 111: hawser.placementpb.CheckpointLeases
-	(*LeaseCheckpoint)(nil),         // 112: hawser.placementpb.LeaseCheckpoint
-	(*MetaLease)(nil),               // 113: hawser.placementpb.MetaLease
-	(*MetaLeasePair)(nil),           // 114: hawser.placementpb.MetaLeasePair
-	(*MetaFormerEnd)(nil),           // 115: hawser.placementpb.MetaFormerEnd
-	(*MetaRange)(nil),               // 116: hawser.placementpb.MetaRange
-	(*MetaHeader)(nil),              // 117: hawser.placementpb.MetaHeader
-	(*Founding)(nil),                // 118: hawser.placementpb.Founding
-	(*FoundingAgreement)(nil),       // 119: hawser.placementpb.FoundingAgreement
-	(*FoundingMember)(nil),          // 120: hawser.placementpb.FoundingMember
-	(*ClockReading)(nil),            // 121: hawser.placementpb.ClockReading
-	(*VersionReport)(nil),           // 122: hawser.placementpb.VersionReport
-	(*PlacementRequest)(nil),        // 123: hawser.placementpb.PlacementRequest
-	(*StoreReport)(nil),             // 124: hawser.placementpb.StoreReport
-	(*HeartbeatAck)(nil),            // 125: hawser.placementpb.HeartbeatAck
-	(*ReplicaPosition)(nil),         // 126: hawser.placementpb.ReplicaPosition
-	(*Probe)(nil),                   // 127: hawser.placementpb.Probe
-	(*RangeTerm)(nil),               // 128: hawser.placementpb.RangeTerm
-	(*BackupReport)(nil),            // 129: hawser.placementpb.BackupReport
-	(*HoldRequest)(nil),             // 130: hawser.placementpb.HoldRequest
-	(*Timeline)(nil),                // 131: hawser.placementpb.Timeline
-	(*Quorum)(nil),                  // 132: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 133: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 134: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 135: hawser.placementpb.Confirmed
-	(*Heartbeat)(nil),               // 136: hawser.placementpb.Heartbeat
-	(*rangepb.RangeDescriptor)(nil), // 137: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 138: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 139: hawser.placementpb.UpgradeStep
-	(*BackupState)(nil),             // 140: hawser.placementpb.BackupState
-	(*Holds)(nil),                   // 141: hawser.placementpb.Holds
-	(*Policy)(nil),                  // 142: hawser.placementpb.Policy
-	(*Floor)(nil),                   // 143: hawser.placementpb.Floor
-	(*FollowState)(nil),             // 144: hawser.placementpb.FollowState
-	(*Merge)(nil),                   // 145: hawser.placementpb.Merge
-	(*RaiseFloors)(nil),             // 146: hawser.placementpb.RaiseFloors
-	(*UpgradeBlocker)(nil),          // 147: hawser.placementpb.UpgradeBlocker
-	(*TenantChange)(nil),            // 148: hawser.placementpb.TenantChange
-	(*Tenant)(nil),                  // 149: hawser.placementpb.Tenant
-	(*Settings)(nil),                // 150: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 151: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 152: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 153: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 154: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 155: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 156: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 157: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 158: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 159: hawser.placementpb.PolicyChange
+	(*TimesRequest)(nil),            // 9: hawser.placementpb.TimesRequest
+	(*TimesResult)(nil),             // 10: hawser.placementpb.TimesResult
+	(*Deferral)(nil),                // 11: hawser.placementpb.Deferral
+	(*FromSequencer)(nil),           // 12: hawser.placementpb.FromSequencer
+	(*CutPace)(nil),                 // 13: hawser.placementpb.CutPace
+	(*CutScope)(nil),                // 14: hawser.placementpb.CutScope
+	(*Subscribe)(nil),               // 15: hawser.placementpb.Subscribe
+	(*Cut)(nil),                     // 16: hawser.placementpb.Cut
+	(*Mark)(nil),                    // 17: hawser.placementpb.Mark
+	(*RangeEpoch)(nil),              // 18: hawser.placementpb.RangeEpoch
+	(*Register)(nil),                // 19: hawser.placementpb.Register
+	(*Registered)(nil),              // 20: hawser.placementpb.Registered
+	(*GrantRequest)(nil),            // 21: hawser.placementpb.GrantRequest
+	(*Grant)(nil),                   // 22: hawser.placementpb.Grant
+	(*WriteRefusal)(nil),            // 23: hawser.placementpb.WriteRefusal
+	(*Query)(nil),                   // 24: hawser.placementpb.Query
+	(*QueryAnswer)(nil),             // 25: hawser.placementpb.QueryAnswer
+	(*Participant)(nil),             // 26: hawser.placementpb.Participant
+	(*Step)(nil),                    // 27: hawser.placementpb.Step
+	(*TxnID)(nil),                   // 28: hawser.placementpb.TxnID
+	(*TxnCommit)(nil),               // 29: hawser.placementpb.TxnCommit
+	(*TxnAbort)(nil),                // 30: hawser.placementpb.TxnAbort
+	(*TxnResult)(nil),               // 31: hawser.placementpb.TxnResult
+	(*Decided)(nil),                 // 32: hawser.placementpb.Decided
+	(*DecidedTxn)(nil),              // 33: hawser.placementpb.DecidedTxn
+	(*DecidedSplit)(nil),            // 34: hawser.placementpb.DecidedSplit
+	(*Unlatch)(nil),                 // 35: hawser.placementpb.Unlatch
+	(*Report)(nil),                  // 36: hawser.placementpb.Report
+	(*Deactivate)(nil),              // 37: hawser.placementpb.Deactivate
+	(*Deactivated)(nil),             // 38: hawser.placementpb.Deactivated
+	(*Wake)(nil),                    // 39: hawser.placementpb.Wake
+	(*SplitRequest)(nil),            // 40: hawser.placementpb.SplitRequest
+	(*SplitResult)(nil),             // 41: hawser.placementpb.SplitResult
+	(*CompactRequest)(nil),          // 42: hawser.placementpb.CompactRequest
+	(*CompactResult)(nil),           // 43: hawser.placementpb.CompactResult
+	(*UpgradeRequest)(nil),          // 44: hawser.placementpb.UpgradeRequest
+	(*UpgradeResult)(nil),           // 45: hawser.placementpb.UpgradeResult
+	(*AuthRequest)(nil),             // 46: hawser.placementpb.AuthRequest
+	(*AuthResult)(nil),              // 47: hawser.placementpb.AuthResult
+	(*AuthChange)(nil),              // 48: hawser.placementpb.AuthChange
+	(*AuthEnable)(nil),              // 49: hawser.placementpb.AuthEnable
+	(*AuthDisable)(nil),             // 50: hawser.placementpb.AuthDisable
+	(*AuthAddUser)(nil),             // 51: hawser.placementpb.AuthAddUser
+	(*AuthDeleteUser)(nil),          // 52: hawser.placementpb.AuthDeleteUser
+	(*AuthSetPassword)(nil),         // 53: hawser.placementpb.AuthSetPassword
+	(*AuthGrantRole)(nil),           // 54: hawser.placementpb.AuthGrantRole
+	(*AuthRevokeRole)(nil),          // 55: hawser.placementpb.AuthRevokeRole
+	(*AuthAddRole)(nil),             // 56: hawser.placementpb.AuthAddRole
+	(*AuthDeleteRole)(nil),          // 57: hawser.placementpb.AuthDeleteRole
+	(*AuthGrantPermission)(nil),     // 58: hawser.placementpb.AuthGrantPermission
+	(*AuthRevokePermission)(nil),    // 59: hawser.placementpb.AuthRevokePermission
+	(*AuthInterval)(nil),            // 60: hawser.placementpb.AuthInterval
+	(*AuthSnapshot)(nil),            // 61: hawser.placementpb.AuthSnapshot
+	(*AuthHeader)(nil),              // 62: hawser.placementpb.AuthHeader
+	(*AuthUser)(nil),                // 63: hawser.placementpb.AuthUser
+	(*AuthHeldRole)(nil),            // 64: hawser.placementpb.AuthHeldRole
+	(*AuthRole)(nil),                // 65: hawser.placementpb.AuthRole
+	(*AuthPermission)(nil),          // 66: hawser.placementpb.AuthPermission
+	(*Alarm)(nil),                   // 67: hawser.placementpb.Alarm
+	(*AlarmList)(nil),               // 68: hawser.placementpb.AlarmList
+	(*AlarmRequest)(nil),            // 69: hawser.placementpb.AlarmRequest
+	(*AlarmResult)(nil),             // 70: hawser.placementpb.AlarmResult
+	(*AlarmChange)(nil),             // 71: hawser.placementpb.AlarmChange
+	(*Node)(nil),                    // 72: hawser.placementpb.Node
+	(*NodeList)(nil),                // 73: hawser.placementpb.NodeList
+	(*MembershipHeader)(nil),        // 74: hawser.placementpb.MembershipHeader
+	(*Configuration)(nil),           // 75: hawser.placementpb.Configuration
+	(*PlacementResult)(nil),         // 76: hawser.placementpb.PlacementResult
+	(*MemberRequest)(nil),           // 77: hawser.placementpb.MemberRequest
+	(*MemberResult)(nil),            // 78: hawser.placementpb.MemberResult
+	(*Job)(nil),                     // 79: hawser.placementpb.Job
+	(*ReplicaIntent)(nil),           // 80: hawser.placementpb.ReplicaIntent
+	(*ReplicaPoll)(nil),             // 81: hawser.placementpb.ReplicaPoll
+	(*ReplicaReport)(nil),           // 82: hawser.placementpb.ReplicaReport
+	(*ChangeReplicas)(nil),          // 83: hawser.placementpb.ChangeReplicas
+	(*NodeRegister)(nil),            // 84: hawser.placementpb.NodeRegister
+	(*NodeResult)(nil),              // 85: hawser.placementpb.NodeResult
+	(*LeaseGrant)(nil),              // 86: hawser.placementpb.LeaseGrant
+	(*LeaseKeepAlive)(nil),          // 87: hawser.placementpb.LeaseKeepAlive
+	(*LeaseQuery)(nil),              // 88: hawser.placementpb.LeaseQuery
+	(*LeaseList)(nil),               // 89: hawser.placementpb.LeaseList
+	(*LeaseClose)(nil),              // 90: hawser.placementpb.LeaseClose
+	(*LeaseOpen)(nil),               // 91: hawser.placementpb.LeaseOpen
+	(*LeaseAnswer)(nil),             // 92: hawser.placementpb.LeaseAnswer
+	(*LeaseSpan)(nil),               // 93: hawser.placementpb.LeaseSpan
+	(*LeaseListed)(nil),             // 94: hawser.placementpb.LeaseListed
+	(*LeaseExpired)(nil),            // 95: hawser.placementpb.LeaseExpired
+	(*FollowRequest)(nil),           // 96: hawser.placementpb.FollowRequest
+	(*Ingest)(nil),                  // 97: hawser.placementpb.Ingest
+	(*LeaseUse)(nil),                // 98: hawser.placementpb.LeaseUse
+	(*FollowResult)(nil),            // 99: hawser.placementpb.FollowResult
+	(*FollowCommand)(nil),           // 100: hawser.placementpb.FollowCommand
+	(*MetaCommand)(nil),             // 101: hawser.placementpb.MetaCommand
+	(*Bootstrap)(nil),               // 102: hawser.placementpb.Bootstrap
+	(*RaiseBound)(nil),              // 103: hawser.placementpb.RaiseBound
+	(*HandOver)(nil),                // 104: hawser.placementpb.HandOver
+	(*Activate)(nil),                // 105: hawser.placementpb.Activate
+	(*DeactivateRange)(nil),         // 106: hawser.placementpb.DeactivateRange
+	(*Transaction)(nil),             // 107: hawser.placementpb.Transaction
+	(*Split)(nil),                   // 108: hawser.placementpb.Split
+	(*Reported)(nil),                // 109: hawser.placementpb.Reported
+	(*Compact)(nil),                 // 110: hawser.placementpb.Compact
+	(*GrantLeases)(nil),             // 111: hawser.placementpb.GrantLeases
+	(*RecordLeases)(nil),            // 112: hawser.placementpb.RecordLeases
+	(*CheckpointLeases)(nil),        // 113: hawser.placementpb.CheckpointLeases
+	(*LeaseCheckpoint)(nil),         // 114: hawser.placementpb.LeaseCheckpoint
+	(*MetaLease)(nil),               // 115: hawser.placementpb.MetaLease
+	(*MetaLeasePair)(nil),           // 116: hawser.placementpb.MetaLeasePair
+	(*MetaFormerEnd)(nil),           // 117: hawser.placementpb.MetaFormerEnd
+	(*MetaRange)(nil),               // 118: hawser.placementpb.MetaRange
+	(*MetaHeader)(nil),              // 119: hawser.placementpb.MetaHeader
+	(*Founding)(nil),                // 120: hawser.placementpb.Founding
+	(*FoundingAgreement)(nil),       // 121: hawser.placementpb.FoundingAgreement
+	(*FoundingMember)(nil),          // 122: hawser.placementpb.FoundingMember
+	(*ClockReading)(nil),            // 123: hawser.placementpb.ClockReading
+	(*VersionReport)(nil),           // 124: hawser.placementpb.VersionReport
+	(*PlacementRequest)(nil),        // 125: hawser.placementpb.PlacementRequest
+	(*StoreReport)(nil),             // 126: hawser.placementpb.StoreReport
+	(*HeartbeatAck)(nil),            // 127: hawser.placementpb.HeartbeatAck
+	(*ReplicaPosition)(nil),         // 128: hawser.placementpb.ReplicaPosition
+	(*Probe)(nil),                   // 129: hawser.placementpb.Probe
+	(*RangeTerm)(nil),               // 130: hawser.placementpb.RangeTerm
+	(*BackupReport)(nil),            // 131: hawser.placementpb.BackupReport
+	(*HoldRequest)(nil),             // 132: hawser.placementpb.HoldRequest
+	(*Timeline)(nil),                // 133: hawser.placementpb.Timeline
+	(*Quorum)(nil),                  // 134: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 135: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 136: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 137: hawser.placementpb.Confirmed
+	(*Heartbeat)(nil),               // 138: hawser.placementpb.Heartbeat
+	(*rangepb.RangeDescriptor)(nil), // 139: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 140: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 141: hawser.placementpb.UpgradeStep
+	(*BackupState)(nil),             // 142: hawser.placementpb.BackupState
+	(*Holds)(nil),                   // 143: hawser.placementpb.Holds
+	(*Policy)(nil),                  // 144: hawser.placementpb.Policy
+	(*Floor)(nil),                   // 145: hawser.placementpb.Floor
+	(*FollowState)(nil),             // 146: hawser.placementpb.FollowState
+	(*Merge)(nil),                   // 147: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 148: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 149: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 150: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 151: hawser.placementpb.Tenant
+	(*Settings)(nil),                // 152: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 153: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 154: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 155: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 156: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 157: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 158: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 159: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 160: hawser.placementpb.FastRanges
+	(*RevisionTimes)(nil),           // 161: hawser.placementpb.RevisionTimes
+	(*PolicyChange)(nil),            // 162: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
-	121, // 0: hawser.placementpb.ToSequencer.clock:type_name -> hawser.placementpb.ClockReading
-	13,  // 1: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
-	17,  // 2: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
-	19,  // 3: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
-	22,  // 4: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
-	27,  // 5: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
-	28,  // 6: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
-	34,  // 7: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
-	35,  // 8: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
-	38,  // 9: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
-	40,  // 10: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
-	44,  // 11: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
-	42,  // 12: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	122, // 13: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
-	67,  // 14: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
-	84,  // 15: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
-	85,  // 16: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
-	86,  // 17: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
-	87,  // 18: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
-	88,  // 19: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
-	89,  // 20: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
-	82,  // 21: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
-	75,  // 22: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
-	80,  // 23: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
-	123, // 24: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
-	124, // 25: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
-	11,  // 26: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
-	125, // 27: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
-	12,  // 28: hawser.placementpb.ToSequencer.cut_scope:type_name -> hawser.placementpb.CutScope
-	126, // 29: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	127, // 30: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
-	128, // 31: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
-	129, // 32: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
-	130, // 33: hawser.placementpb.ToSequencer.hold:type_name -> hawser.placementpb.HoldRequest
-	131, // 34: hawser.placementpb.ToSequencer.timeline:type_name -> hawser.placementpb.Timeline
-	94,  // 35: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
-	9,   // 36: hawser.placementpb.ToSequencer.deferral:type_name -> hawser.placementpb.Deferral
-	132, // 37: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
-	121, // 38: hawser.placementpb.FromSequencer.clock:type_name -> hawser.placementpb.ClockReading
-	14,  // 39: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	18,  // 40: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	20,  // 41: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	23,  // 42: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	29,  // 43: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	30,  // 44: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	33,  // 45: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	36,  // 46: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	37,  // 47: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	39,  // 48: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	41,  // 49: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	45,  // 50: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	43,  // 51: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	68,  // 52: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	90,  // 53: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	92,  // 54: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	93,  // 55: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	83,  // 56: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	76,  // 57: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	79,  // 58: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	74,  // 59: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	133, // 60: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	126, // 61: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	134, // 62: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	135, // 63: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	136, // 64: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
-	128, // 65: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
-	97,  // 66: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
-	15,  // 67: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	137, // 68: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	12,  // 69: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
-	59,  // 70: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	46,  // 71: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	138, // 72: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	139, // 73: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	66,  // 74: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	71,  // 75: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	131, // 76: hawser.placementpb.Cut.timeline:type_name -> hawser.placementpb.Timeline
-	140, // 77: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
-	141, // 78: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
-	142, // 79: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	143, // 80: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
-	144, // 81: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
-	144, // 82: hawser.placementpb.Cut.moves:type_name -> hawser.placementpb.FollowState
-	30,  // 83: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 84: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	21,  // 85: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 86: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	16,  // 87: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 88: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	137, // 89: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	25,  // 90: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	26,  // 91: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 92: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 93: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	26,  // 94: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 95: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 96: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	31,  // 97: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	32,  // 98: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	145, // 99: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	26,  // 100: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	25,  // 101: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	137, // 102: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	137, // 103: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	26,  // 104: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 105: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	137, // 106: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	137, // 107: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	146, // 108: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 109: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 110: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	147, // 111: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	46,  // 112: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 113: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 114: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	47,  // 115: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	48,  // 116: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	49,  // 117: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	50,  // 118: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	51,  // 119: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	52,  // 120: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	53,  // 121: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	54,  // 122: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	55,  // 123: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	56,  // 124: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	57,  // 125: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	148, // 126: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	58,  // 127: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 128: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	58,  // 129: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	60,  // 130: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	63,  // 131: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	64,  // 132: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	61,  // 133: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	149, // 134: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	73,  // 135: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	62,  // 136: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	62,  // 137: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
-	58,  // 138: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 139: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	65,  // 140: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 141: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	65,  // 142: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 143: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	66,  // 144: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	65,  // 145: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 146: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	70,  // 147: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	72,  // 148: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	150, // 149: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	150, // 150: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	142, // 151: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 152: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	147, // 153: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	151, // 154: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	152, // 155: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	152, // 156: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	153, // 157: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 158: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 159: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	71,  // 160: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	77,  // 161: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	147, // 162: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 163: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	154, // 164: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	78,  // 165: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	137, // 166: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	155, // 167: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	137, // 168: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	78,  // 169: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	70,  // 170: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 171: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	71,  // 172: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	26,  // 173: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 174: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 175: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	91,  // 176: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 177: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	156, // 178: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	95,  // 179: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	24,  // 180: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	113, // 181: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	59,  // 182: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	96,  // 183: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
-	0,   // 184: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	147, // 185: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	144, // 186: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	144, // 187: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	105, // 188: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	113, // 189: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	59,  // 190: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	143, // 191: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	100, // 192: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	101, // 193: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	102, // 194: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	103, // 195: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	104, // 196: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	105, // 197: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	106, // 198: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	107, // 199: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	108, // 200: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	46,  // 201: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	138, // 202: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	69,  // 203: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	109, // 204: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	110, // 205: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	111, // 206: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	70,  // 207: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	71,  // 208: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	81,  // 209: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	145, // 210: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	157, // 211: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	158, // 212: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	131, // 213: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	140, // 214: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	141, // 215: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	159, // 216: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	98,  // 217: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	146, // 218: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	137, // 219: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	70,  // 220: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	26,  // 221: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 222: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	137, // 223: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	137, // 224: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	107, // 225: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
-	113, // 226: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	114, // 227: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	112, // 228: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	137, // 229: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	78,  // 230: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	120, // 231: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	71,  // 232: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	119, // 233: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	234, // [234:234] is the sub-list for method output_type
-	234, // [234:234] is the sub-list for method input_type
-	234, // [234:234] is the sub-list for extension type_name
-	234, // [234:234] is the sub-list for extension extendee
-	0,   // [0:234] is the sub-list for field type_name
+	123, // 0: hawser.placementpb.ToSequencer.clock:type_name -> hawser.placementpb.ClockReading
+	15,  // 1: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
+	19,  // 2: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
+	21,  // 3: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
+	24,  // 4: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
+	29,  // 5: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
+	30,  // 6: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
+	36,  // 7: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
+	37,  // 8: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
+	40,  // 9: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
+	42,  // 10: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
+	46,  // 11: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
+	44,  // 12: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
+	124, // 13: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	69,  // 14: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
+	86,  // 15: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
+	87,  // 16: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
+	88,  // 17: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
+	89,  // 18: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
+	90,  // 19: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
+	91,  // 20: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
+	84,  // 21: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
+	77,  // 22: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
+	82,  // 23: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
+	125, // 24: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
+	126, // 25: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
+	13,  // 26: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
+	127, // 27: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
+	14,  // 28: hawser.placementpb.ToSequencer.cut_scope:type_name -> hawser.placementpb.CutScope
+	128, // 29: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	129, // 30: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
+	130, // 31: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
+	131, // 32: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
+	132, // 33: hawser.placementpb.ToSequencer.hold:type_name -> hawser.placementpb.HoldRequest
+	133, // 34: hawser.placementpb.ToSequencer.timeline:type_name -> hawser.placementpb.Timeline
+	96,  // 35: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
+	11,  // 36: hawser.placementpb.ToSequencer.deferral:type_name -> hawser.placementpb.Deferral
+	9,   // 37: hawser.placementpb.ToSequencer.times:type_name -> hawser.placementpb.TimesRequest
+	0,   // 38: hawser.placementpb.TimesResult.reason:type_name -> hawser.placementpb.RefusalReason
+	134, // 39: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	123, // 40: hawser.placementpb.FromSequencer.clock:type_name -> hawser.placementpb.ClockReading
+	16,  // 41: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	20,  // 42: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	22,  // 43: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	25,  // 44: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	31,  // 45: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	32,  // 46: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	35,  // 47: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	38,  // 48: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	39,  // 49: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	41,  // 50: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	43,  // 51: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	47,  // 52: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	45,  // 53: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	70,  // 54: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	92,  // 55: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	94,  // 56: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	95,  // 57: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	85,  // 58: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	78,  // 59: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	81,  // 60: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	76,  // 61: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	135, // 62: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	128, // 63: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	136, // 64: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	137, // 65: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	138, // 66: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
+	130, // 67: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	99,  // 68: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
+	10,  // 69: hawser.placementpb.FromSequencer.times:type_name -> hawser.placementpb.TimesResult
+	17,  // 70: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	139, // 71: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	14,  // 72: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
+	61,  // 73: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	48,  // 74: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	140, // 75: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	141, // 76: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	68,  // 77: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	73,  // 78: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	133, // 79: hawser.placementpb.Cut.timeline:type_name -> hawser.placementpb.Timeline
+	142, // 80: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
+	143, // 81: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
+	144, // 82: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	145, // 83: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
+	146, // 84: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
+	146, // 85: hawser.placementpb.Cut.moves:type_name -> hawser.placementpb.FollowState
+	32,  // 86: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 87: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	23,  // 88: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 89: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	18,  // 90: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 91: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	139, // 92: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	27,  // 93: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	28,  // 94: hawser.placementpb.Step.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 95: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 96: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	28,  // 97: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 98: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 99: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	33,  // 100: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	34,  // 101: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	147, // 102: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	28,  // 103: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	27,  // 104: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	139, // 105: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 106: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	28,  // 107: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 108: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	139, // 109: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 110: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	148, // 111: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 112: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 113: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	149, // 114: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	48,  // 115: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 116: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 117: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	49,  // 118: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	50,  // 119: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	51,  // 120: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	52,  // 121: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	53,  // 122: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	54,  // 123: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	55,  // 124: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	56,  // 125: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	57,  // 126: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	58,  // 127: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	59,  // 128: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	150, // 129: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	60,  // 130: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 131: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	60,  // 132: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	62,  // 133: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	65,  // 134: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	66,  // 135: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	63,  // 136: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	151, // 137: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	75,  // 138: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	64,  // 139: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	64,  // 140: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
+	60,  // 141: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 142: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	67,  // 143: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 144: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	67,  // 145: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 146: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	68,  // 147: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	67,  // 148: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 149: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	72,  // 150: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	74,  // 151: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	152, // 152: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	152, // 153: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	144, // 154: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 155: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	149, // 156: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	153, // 157: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	154, // 158: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	154, // 159: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	155, // 160: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 161: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 162: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 163: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	79,  // 164: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	149, // 165: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 166: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	156, // 167: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	80,  // 168: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	139, // 169: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	157, // 170: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	139, // 171: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 172: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	72,  // 173: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 174: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 175: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	28,  // 176: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 177: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 178: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	93,  // 179: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 180: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	158, // 181: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	97,  // 182: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	26,  // 183: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	115, // 184: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 185: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	98,  // 186: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 187: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	149, // 188: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	146, // 189: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	146, // 190: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	107, // 191: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	115, // 192: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 193: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 194: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	102, // 195: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	103, // 196: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	104, // 197: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	105, // 198: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	106, // 199: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	107, // 200: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	108, // 201: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	109, // 202: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	110, // 203: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	48,  // 204: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	140, // 205: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	71,  // 206: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	111, // 207: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	112, // 208: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	113, // 209: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	72,  // 210: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	73,  // 211: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	83,  // 212: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	147, // 213: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	159, // 214: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	160, // 215: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	133, // 216: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	161, // 217: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
+	142, // 218: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	143, // 219: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	162, // 220: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	100, // 221: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	148, // 222: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	139, // 223: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	72,  // 224: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	28,  // 225: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 226: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	139, // 227: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 228: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	109, // 229: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
+	115, // 230: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	116, // 231: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	114, // 232: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	139, // 233: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 234: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	122, // 235: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	73,  // 236: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	121, // 237: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	238, // [238:238] is the sub-list for method output_type
+	238, // [238:238] is the sub-list for method input_type
+	238, // [238:238] is the sub-list for extension type_name
+	238, // [238:238] is the sub-list for extension extendee
+	0,   // [0:238] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -11690,8 +11879,9 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_Timeline)(nil),
 		(*ToSequencer_Follow)(nil),
 		(*ToSequencer_Deferral)(nil),
+		(*ToSequencer_Times)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[2].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[4].OneofWrappers = []any{
 		(*FromSequencer_Cut)(nil),
 		(*FromSequencer_Registered)(nil),
 		(*FromSequencer_Grant)(nil),
@@ -11720,13 +11910,14 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_Heartbeat)(nil),
 		(*FromSequencer_FencePoll)(nil),
 		(*FromSequencer_Follow)(nil),
+		(*FromSequencer_Times)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[22].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[24].OneofWrappers = []any{
 		(*Decided_Txn)(nil),
 		(*Decided_Split)(nil),
 		(*Decided_Merge)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[38].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[40].OneofWrappers = []any{
 		(*AuthChange_Enable)(nil),
 		(*AuthChange_Disable)(nil),
 		(*AuthChange_AddUser)(nil),
@@ -11740,7 +11931,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_RevokePermission)(nil),
 		(*AuthChange_Tenant)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[91].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[93].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
 		(*MetaCommand_RaiseBound)(nil),
 		(*MetaCommand_HandOver)(nil),
@@ -11763,6 +11954,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_PinBoundary)(nil),
 		(*MetaCommand_FastRanges)(nil),
 		(*MetaCommand_Timeline)(nil),
+		(*MetaCommand_Times)(nil),
 		(*MetaCommand_Backup)(nil),
 		(*MetaCommand_Holds)(nil),
 		(*MetaCommand_Policy)(nil),
@@ -11775,7 +11967,7 @@ func file_proto_placementpb_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   113,
+			NumMessages:   115,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

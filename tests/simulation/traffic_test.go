@@ -230,6 +230,9 @@ func (r ring) measure() []trafficRow {
 	idle := r.window(nil)
 	rows := []trafficRow{r.busiest("idle-active", idle, nil)}
 	for _, c := range calls {
+		if c.name == "get" {
+			r.run(trafficWindow) // The last puts are dated in the meta log up to a second later.
+		}
 		rows = append(rows, r.busiest(c.name, r.window(c.start), idle))
 	}
 	r.await("quiesced ranges", func() bool {

@@ -1,0 +1,73 @@
+package sequencer
+
+import (
+	"math"
+	"slices"
+
+	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/internal/timing/revtime"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// revisionTimes dates revisions. It looks at R once a tick, so a grant does no work for it.
+type revisionTimes struct {
+	s       *Sequencer
+	sampler revtime.Sampler
+	// proposed are the stored marks and those on their way.
+	proposed revtime.Marks
+}
+
+func newRevisionTimes(s *Sequencer, stored revtime.Marks) revisionTimes {
+	return revisionTimes{s: s, sampler: revtime.NewSampler(stored), proposed: slices.Clone(stored)}
+}
+
+// observe samples R. The result is zero without a clock.
+func (t *revisionTimes) observe() revtime.Mark {
+	if t.s.cfg.UnixMillis == nil {
+		return revtime.Mark{}
+	}
+	// Rounded up, because the revision may be from within this millisecond.
+	now := revtime.Mark{UnixMs: t.s.cfg.UnixMillis() + 1, Revision: t.s.bound.revision()}
+	t.sampler.Observe(now)
+	return now
+}
+
+func (t *revisionTimes) tick() {
+	if now := t.observe(); t.sampler.Due(now.UnixMs) {
+		t.flush()
+	}
+}
+
+// flush proposes the marks that are not stored yet.
+func (t *revisionTimes) flush() {
+	if !feature.RevisionTimes.In(t.s.version.committed.Number()) {
+		return
+	}
+	marks := t.sampler.Take(t.observe().UnixMs)
+	if len(marks) == 0 {
+		return
+	}
+	for _, m := range marks {
+		t.proposed.Add(m, func(revtime.Mark) {})
+	}
+	command := &placementpb.MetaCommand_Times{Times: &placementpb.RevisionTimes{Marks: marks.Encode()}}
+	t.s.proposals.propose(&placementpb.MetaCommand{Command: command}, proposal{})
+}
+
+// asked answers with the marks from a revision on. The last one is the present.
+func (t *revisionTimes) asked(n *node, r *placementpb.TimesRequest) {
+	now := t.observe()
+	marks := slices.Clone(t.proposed.Between(r.FirstRevision, math.MaxInt64))
+	for _, m := range append(t.sampler.Pending(), now) {
+		if m.Revision >= max(r.FirstRevision, 1) {
+			marks.Add(m, func(revtime.Mark) {})
+		}
+	}
+	t.answer(n, &placementpb.TimesResult{Id: r.Id, Marks: marks.Encode()}, t.s.speech.rounds.needed())
+}
+
+func (t *revisionTimes) answer(n *node, r *placementpb.TimesResult, round uint64) {
+	m := t.s.speech.to(n)
+	m.Body = &placementpb.FromSequencer_Times{Times: r}
+	t.s.speech.reply(n, m, round, 0)
+}
