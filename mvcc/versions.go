@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -148,6 +149,27 @@ type pinnedVersions struct {
 	bounds    []pinnedSpan
 	retention Retention
 	diskBytes int64
+	// newer counts the rows above the revision that were passed in a row.
+	newer int
+}
+
+// maxNewerSteps is about the number of steps that a seek costs.
+const maxNewerSteps = 16
+
+// next leaves the current row. It seeks past a long run of versions above the revision, so that a page
+// from the middle of a key's history costs what it returns.
+func (p *pinnedVersions) next() bool {
+	it := p.cursor.it
+	prefix, rev, _, ok := splitVersionKey(it.Key())
+	if !ok || rev <= p.retention.Revision || IsHeadKey(it.Key()) {
+		p.newer = 0
+		return it.Next()
+	}
+	if p.newer++; p.newer < maxNewerSteps {
+		return it.Next()
+	}
+	p.newer = 0
+	return it.SeekGE(appendVersionSuffix(bytes.Clone(prefix), p.retention.Revision, math.MaxUint32))
 }
 
 func (p *pinnedVersions) DiskBytes() int64 { return p.diskBytes }
@@ -159,7 +181,7 @@ func (p *pinnedVersions) Each(visit func(key, row []byte) error) error {
 	for _, b := range p.bounds {
 		it.SetBounds(b.lower, b.upper)
 		p.retention.Compacted = b.compacted
-		for ok := it.First(); ok; ok = it.Next() {
+		for ok := it.First(); ok; ok = p.next() {
 			if IsHeadKey(it.Key()) {
 				continue
 			}

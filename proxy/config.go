@@ -203,6 +203,8 @@ type Config struct {
 	History *history.Cluster
 	// Now returns the date on which the cluster agrees. nil: the wall clock.
 	Now func() time.Time
+	// RevisionTimes returns the encoded dates of the revisions from one on. nil: there are none.
+	RevisionTimes func(ctx context.Context, first int64) ([]byte, error)
 	// NodeLoads asks all nodes how busy they are, and returns what those say that answer
 	// before ctx ends, by id. nil: none is asked.
 	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad

@@ -30,6 +30,7 @@ func (s *Server) WithOwnBackups(use func(grpc.ClientConnInterface) error) error 
 	defer server.Stop()
 	adminpb.RegisterAdminServer(server, admin.New(cfg))
 	adminpb.RegisterHoldsServer(server, holdsServer{access: cfg.Access, storage: storage})
+	adminpb.RegisterPastServer(server, revisionDates{cfg: &s.cfg})
 	pb.RegisterKVServer(server, ownReads{router: s.cfg.Router})
 	pb.RegisterLeaseServer(server, ownReads{router: s.cfg.Router})
 	conn, err := serveInProcess(server)

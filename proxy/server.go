@@ -223,6 +223,7 @@ func (s *Server) register() (*etcdServices, error) {
 	adminpb.RegisterTenantDeparturesServer(s.grpc, departures)
 	adminpb.RegisterPreflightServer(s.grpc, s.admin)
 	adminpb.RegisterHoldsServer(s.grpc, holdsServer{access: adminAccess{c.Guard}, storage: ext.backups})
+	adminpb.RegisterPastServer(s.grpc, pastServer{kv: kv, cfg: &s.cfg, storage: ext.backups})
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 

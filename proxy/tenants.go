@@ -195,6 +195,7 @@ var tenantMethods = map[string]bool{
 
 	pb.Cluster_MemberList_FullMethodName: true, pb.Maintenance_Status_FullMethodName: true, pb.Maintenance_Snapshot_FullMethodName: true,
 	adminpb.Admin_ServerInfo_FullMethodName: true, adminpb.Admin_Backup_FullMethodName: true,
+	adminpb.Past_DescribePast_FullMethodName: true, adminpb.Past_KeyVersions_FullMethodName: true,
 	adminpb.Follow_GetFollowStatus_FullMethodName: true, adminpb.Follow_Fence_FullMethodName: true,
 	// Only root may change alarms. The list is in the status too, and `etcdctl endpoint health` reads it.
 	pb.Maintenance_Alarm_FullMethodName: true,

@@ -21,6 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/timing/revtime"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -50,6 +51,14 @@ func (c Cluster) hold(ctx context.Context, revision int64) {
 	if c.Holder != "" && !c.OfTenant {
 		_, _ = call(ctx, c, adminpb.NewHoldsClient(c.Conn).Hold, &adminpb.HoldRequest{Owner: c.Holder, Revision: revision})
 	}
+}
+
+// marks returns Summary.Marks for some revisions. If the server does not tell them, the file's own date must
+// do, which is no reason to fail the backup.
+func (c Cluster) marks(ctx context.Context, first, last int64) []byte {
+	past, _ := call(ownCopy(ctx), c, adminpb.NewPastClient(c.Conn).DescribePast, &adminpb.DescribePastRequest{Key: []byte{0}, FirstDated: first})
+	marks, _ := revtime.Decode(past.GetMarks())
+	return marks.Between(first, last).Encode()
 }
 
 // call makes one request, which is applied at most once.

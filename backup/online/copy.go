@@ -93,6 +93,7 @@ func (in *increment) commit(ctx context.Context, c Cluster, parent *archive.Head
 // append commits the file, and moves the hold to its end.
 func (in *increment) append(ctx context.Context, c Cluster, parent *archive.Head, state archive.State) (*archive.Head, error) {
 	summary := in.summary()
+	summary.Marks = c.marks(ctx, parent.File.Revision, summary.Revision)
 	// The highest floor can fall when its tenant is removed, but the backup does not gain history.
 	summary.Compacted = max(summary.Compacted, parent.File.Compacted)
 	head, err := in.Commit(parent, summary, state)

@@ -285,6 +285,7 @@ func (j *job) writeFull(ctx context.Context, reason Reason, sourceRevisions bool
 	}
 	summary := full.summary()
 	summary.OfTenant = j.cluster.OfTenant
+	summary.Marks = j.cluster.marks(ctx, 1, summary.Revision)
 	if j.head != nil && reason != OtherCluster {
 		summary.Lineage, summary.Interval = j.head.File.Lineage, j.head.File.Interval
 	}

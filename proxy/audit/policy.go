@@ -70,6 +70,8 @@ var classes = map[string]class{
 
 	adminpb.Follow_GetFollowStatus_FullMethodName:    read,
 	adminpb.TenantMoves_GetMoveStatus_FullMethodName: read,
+	adminpb.Past_DescribePast_FullMethodName:         read,
+	adminpb.Past_KeyVersions_FullMethodName:          read,
 	adminpb.Holds_Hold_FullMethodName:                read,
 	adminpb.Tenants_ListTenants_FullMethodName:       read,
 }

@@ -1,0 +1,188 @@
+package proxy
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// A page of versions ends at either bound. It is collected before it is sent, so a slow client holds no pin.
+const (
+	versionPageBytes = 2 << 20
+	versionPageRows  = 4096
+)
+
+var (
+	errPageFull      = errors.New("the page is full")
+	errAccessChanged = status.Error(codes.Unavailable, "hawser: the user's access has changed during the call; try again")
+)
+
+// pastServer serves `hawser history`, `changes` and `undo`.
+type pastServer struct {
+	adminpb.UnimplementedPastServer
+	kv  *kvServer
+	cfg *Config
+	// storage may be nil.
+	storage BackupStorage
+}
+
+// admit returns the caller, and the stored span of keys that it may read. It counts them first, so that the call
+// passes the gates and limits of a read.
+func (s pastServer) admit(ctx context.Context, key, rangeEnd []byte) (c caller, span rangepb.Span, err error) {
+	if s.storage == nil {
+		return c, span, status.Error(codes.Unimplemented, "hawser: this server serves no history; ask another one")
+	}
+	if _, err := s.kv.Range(ctx, &pb.RangeRequest{Key: key, RangeEnd: rangeEnd, CountOnly: true}); err != nil {
+		return c, span, err
+	}
+	if c, err = s.kv.guard.who(ctx); err != nil {
+		return c, span, err
+	}
+	stored := &mvcc.Request{Range: new(pb.RangeRequest)}
+	stored.Range.Key, stored.Range.RangeEnd = c.space.WatchInterval(key, rangeEnd)
+	if err := s.kv.guard.allow(&c, stored, true); err != nil {
+		return c, span, err
+	}
+	spans := stored.Spans()
+	if len(spans) == 0 || spans[0].End != nil && bytes.Compare(spans[0].Start, spans[0].End) >= 0 {
+		return c, span, status.Error(codes.InvalidArgument, "hawser: range_end must be above key")
+	}
+	return c, rangepb.Span{Start: spans[0].Start, End: spans[0].End}, nil
+}
+
+// oldest returns the lowest revisions at which the caller can read a span, and from which it can watch it.
+func (s pastServer) oldest(ctx context.Context, c *caller, span rangepb.Span, at router.Point) (state, change int64) {
+	created := c.space.Tenant().GetCreated()
+	state = max(at.Compacted, created, 1)
+	if floor := s.kv.guard.floorsFor(ctx, c); floor != nil {
+		state = max(state, min(floor(span.Start, span.End), at.Revision))
+	}
+	return state, max(state, created+1)
+}
+
+// checkAccessAt rejects what was read at a revision, unless the caller had access then and still has (R16).
+func (s pastServer) checkAccessAt(c *caller, revision int64) error {
+	switch {
+	case s.kv.guard.outdated(c) || s.kv.guard.moved(c):
+		return errAccessChanged
+	case revision < c.grantedAt():
+		return errGrantAhead
+	}
+	return nil
+}
+
+// DescribePast implements adminpb.PastServer.
+func (s pastServer) DescribePast(ctx context.Context, r *adminpb.DescribePastRequest) (*adminpb.DescribePastResponse, error) {
+	c, span, err := s.admit(ctx, r.Key, r.RangeEnd)
+	if err != nil {
+		return nil, toGRPC(err)
+	}
+	at, _, err := s.storage.BackupSource().Keyspace.resolve(ctx, span)
+	if err = cmp.Or(err, s.checkAccessAt(&c, at.Revision)); err != nil {
+		return nil, toGRPC(err)
+	}
+	tenant := c.space.Tenant()
+	resp, err := revisionDates{cfg: s.cfg}.DescribePast(ctx, &adminpb.DescribePastRequest{FirstDated: max(r.FirstDated, tenant.GetCreated())})
+	if err != nil {
+		return nil, err
+	}
+	resp.ClusterId, resp.Revision = s.cfg.ClusterID, at.Revision
+	resp.OldestState, resp.OldestChange = s.oldest(ctx, &c, span, at)
+	if tenant != nil {
+		resp.ClusterId, resp.OfTenant = departure.ClusterID(s.cfg.ClusterID, tenant), true
+	} else if s.cfg.Placement != nil && c.view.Admin(c.User) == nil {
+		resp.BackupUrl = s.cfg.Placement.Nodes().GetHeader().GetSettings().GetBackupUrl()
+	}
+	return resp, nil
+}
+
+// KeyVersions implements adminpb.PastServer.
+func (s pastServer) KeyVersions(ctx context.Context, r *adminpb.KeyVersionsRequest) (*adminpb.KeyVersionsResponse, error) {
+	c, span, err := s.admit(ctx, r.Key, nil)
+	if err != nil {
+		return nil, toGRPC(err)
+	}
+	if r.UpTo < 1 || r.Limit < 0 {
+		return nil, status.Error(codes.InvalidArgument, "hawser: up_to must be above zero, and limit must not be negative")
+	}
+	source, resp := s.storage.BackupSource(), new(adminpb.KeyVersionsResponse)
+	var newest int64
+	at, pinned, err := source.Keyspace.pin(ctx, source.LocalPin, span.Start, span.End, func(p *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
+		newest = p.Revision
+		p.Compacted, resp.OldestChange = s.oldest(ctx, &c, span, *p)
+		p.Revision = min(p.Revision, max(r.UpTo, p.Compacted))
+		return pieces
+	})
+	if err != nil {
+		return nil, toGRPC(err)
+	}
+	var v mvcc.Version
+	limit, size := min(cmp.Or(r.Limit, versionPageRows), versionPageRows), 0
+	err = pinned.Each(func(key, row []byte) error {
+		if err := v.DecodeRow(key, row); err != nil {
+			return err
+		}
+		last := v.Revision <= at.Compacted // Only garbage follows.
+		if c.space.Version(&v) && v.Revision <= r.UpTo {
+			resp.Versions = append(resp.Versions, keyVersionOf(&v, r.Values))
+			size += len(v.Value)
+		}
+		resp.More = !last && (int64(len(resp.Versions)) == limit || size >= versionPageBytes)
+		if last || resp.More {
+			return errPageFull
+		}
+		return nil
+	})
+	if errors.Is(err, errPageFull) {
+		err = nil
+	}
+	if err = cmp.Or(err, pinned.Close(), s.checkAccessAt(&c, newest)); err != nil {
+		return nil, toGRPC(err)
+	}
+	ratesOf(s.kv.limiter, &c).spend(work{rows: int64(len(resp.Versions)), bytes: int64(size)})
+	return resp, nil
+}
+
+func keyVersionOf(v *mvcc.Version, withValue bool) *adminpb.KeyVersion {
+	version := &adminpb.KeyVersion{Revision: v.Revision, Version: v.Number, Lease: v.Lease, ValueBytes: int64(len(v.Value))}
+	if withValue {
+		version.Value = bytes.Clone(v.Value)
+	}
+	return version
+}
+
+// revisionDates is the part of the service that scheduled backups use. It checks no permission.
+type revisionDates struct {
+	adminpb.UnimplementedPastServer
+	cfg *Config
+}
+
+// DescribePast returns only the date and the marks.
+func (d revisionDates) DescribePast(ctx context.Context, r *adminpb.DescribePastRequest) (_ *adminpb.DescribePastResponse, err error) {
+	resp := new(adminpb.DescribePastResponse)
+	if d.cfg.RevisionTimes != nil {
+		ctx, cancel := context.WithTimeout(ctx, d.cfg.RequestTimeout)
+		defer cancel()
+		if resp.Marks, err = d.cfg.RevisionTimes(ctx, r.FirstDated); err != nil {
+			return nil, toGRPC(err)
+		}
+	}
+	now := d.cfg.Now
+	if now == nil {
+		now = time.Now
+	}
+	resp.UnixMs = now().UnixMilli()
+	return resp, nil
+}
