@@ -267,6 +267,10 @@ kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, th
 kube-migration: build ## a kube-apiserver's data from etcd to three nodes and back (KUBE_APISERVER names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: kube-undo
+kube-undo: build ## an informer sees deleted ConfigMaps return from the backups (KUBE_APISERVER names the binary)
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesSeesAnUndo$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: follow follow-old-etcd
 follow: ## all tests of following and promotion: also lost nodes, a cut link, and 100,000 leases 50 ms away
 	HAWSER_FOLLOW_LONG=1 go test -count=1 -v -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/e2e/follow/...

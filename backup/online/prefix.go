@@ -8,20 +8,21 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/rewrite"
 	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// txnKeys leaves room under etcd's default --max-txn-ops for the nested transactions of Keep.
-const txnKeys = 100
+// comparing is the stage in which a restore compares the backup's keys with the cluster's.
+const comparing backup.Stage = "comparing"
 
 // Existing says what a restore does with the keys that the cluster has under the prefix.
 type Existing string
@@ -60,6 +61,12 @@ type PrefixOptions struct {
 	GrantedUnknown func(id int64)
 	// Warn, unless nil, is told of users whose access to the keys could not be checked, and of a key that is left out.
 	Warn func(text string)
+	// Review, unless nil, sees the plan before anything is written, and its error ends the restore. If it
+	// returns true, the plan is binding: a key that is written after it was made is kept, whatever Existing says.
+	Review func(*rewrite.Plan) (binding bool, _ error)
+	// Wrote, unless nil, is told the prefix in the cluster and the revisions of the first and the last write. It is
+	// called at the end, also after an error, if there was a write.
+	Wrote func(prefix []byte, first, last int64)
 }
 
 // PrefixResult counts what RestorePrefix has done, also after an error.
@@ -73,7 +80,6 @@ type PrefixResult struct {
 // many transactions. It writes nothing unless all files of the point are intact, and the keys get
 // no new readers without consent.
 func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions) (PrefixResult, error) {
-	w := &prefixWriter{cluster: c, kv: pb.NewKVClient(c.Conn), existing: opts.Existing, leases: map[int64]lease{}, present: map[int64]bool{}}
 	m, err := newMove(ctx, c, opts)
 	if err == nil && p.Files[0].OfTenant && !c.OfTenant && opts.ToTenant == "" {
 		err = m.checkSparesTenants(ctx, c)
@@ -84,71 +90,152 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	if opts.Warn == nil {
 		opts.Warn = func(string) {}
 	}
-	first, end := prefixSpan(m.to)
-	list := func(from []byte, limit int64) (*pb.RangeResponse, error) {
-		return call(ctx, c, w.kv.Range, &pb.RangeRequest{Key: from, RangeEnd: end, KeysOnly: true, Limit: limit})
+	if opts.Progress == nil {
+		opts.Progress = func(backup.Stage, float64) {}
 	}
-	if opts.Existing == Fail {
-		found, err := list(first, 1)
+	r := &prefixRestore{PrefixOptions: opts, cluster: c, kv: pb.NewKVClient(c.Conn), move: m}
+	r.leases = restoredLeases{cluster: c, all: map[int64]lease{}, present: map[int64]bool{}}
+	plan := rewrite.NewPlan(scratch.NewSorter(opts.Space, scratch.DefaultSortBytes))
+	defer plan.Close()
+	if err := r.plan(ctx, p, plan); err != nil {
+		return PrefixResult{}, err
+	}
+	w := rewrite.Writer{
+		KV: r.kv, Client: bulkload.Client{Timeout: c.Timeout}, Leases: &r.leases, Guarded: !r.overwrites(), ForceLarge: true,
+		Progress: func(fraction float64) { opts.Progress(backup.Loading, fraction) },
+	}
+	if opts.Review != nil {
+		binding, err := opts.Review(plan)
 		if err != nil {
 			return PrefixResult{}, err
-		} else if found.Count > 0 || len(found.Kvs) > 0 {
-			return PrefixResult{}, ErrPrefixNotEmpty
 		}
+		w.Guarded = w.Guarded || binding
 	}
-	sorted, err := backup.NewPrefixRestore(ctx, p, opts.Prefix, opts.Space, backup.RestoreOptions{Progress: opts.Progress, UnknownLeaseTTL: opts.UnknownLeaseTTL})
+	done, err := w.Write(ctx, plan)
+	if err == nil {
+		opts.Progress(backup.Loading, 1)
+	}
+	if done.Revisions > 0 && opts.Wrote != nil {
+		opts.Wrote(m.to, done.First, done.Last)
+	}
+	return PrefixResult{
+		Written: done.Tally[rewrite.Create].Count + done.Tally[rewrite.Change].Count, Deleted: done.Tally[rewrite.Delete].Count,
+		Kept: plan.Tally[rewrite.Keep].Count + done.Tally[rewrite.Conflict].Count, LeasesGranted: r.leases.count,
+		Begun: done.Begun,
+	}, err
+}
+
+// prefixRestore is one run of RestorePrefix.
+type prefixRestore struct {
+	PrefixOptions
+	cluster Cluster
+	kv      pb.KVClient
+	move    move
+	leases  restoredLeases
+}
+
+func (r *prefixRestore) overwrites() bool { return r.Existing == Overwrite || r.Existing == Replace }
+
+// plan verifies the point, and compares its keys with the cluster's.
+func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *rewrite.Plan) error {
+	first, end := prefixSpan(r.move.to)
+	list := func(from []byte, limit int64) (*pb.RangeResponse, error) {
+		return call(ctx, r.cluster, r.kv.Range, &pb.RangeRequest{Key: from, RangeEnd: end, KeysOnly: true, Limit: limit})
+	}
+	var existing *bulkload.Listing
+	if r.Existing != Fail {
+		existing = bulkload.NewListing(first, list)
+	} else if found, err := list(first, 1); err != nil {
+		return err
+	} else if found.Count > 0 || len(found.Kvs) > 0 {
+		return ErrPrefixNotEmpty
+	}
+	progress := func(stage backup.Stage, fraction float64) {
+		if stage == backup.Loading {
+			stage = comparing
+		}
+		r.Progress(stage, fraction)
+	}
+	sorted, err := backup.NewPrefixRestore(ctx, p, r.Prefix, r.Space, backup.RestoreOptions{Progress: progress, UnknownLeaseTTL: r.UnknownLeaseTTL})
 	if err != nil {
-		return PrefixResult{}, err
+		return err
 	}
 	defer sorted.Close()
-	if !opts.AllowExposedKeys {
-		earlier := len(sorted.Warnings)
-		if err := sorted.CheckReaders(ctx, p, func() ([]exposure.Grant, error) {
-			grants, err := c.grants(ctx)
-			return m.savedGrants(grants), err
-		}); err != nil {
-			return PrefixResult{}, err
-		}
-		for _, text := range sorted.Warnings[earlier:] {
-			opts.Warn(text)
-		}
-	}
-	ids, err := newLeaseIDs(ctx, c, p, sorted, opts.ToTenant != "" || !bytes.Equal(m.from, m.to))
-	if err == nil && (ids.moved || len(ids.records) > 0) { // a cluster that cannot store these leases gets no key
-		err = sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
-			_, err := ids.of(ctx, m.key(v.Key), v.Lease, ttl)
+	if !r.AllowExposedKeys {
+		if err := r.cluster.checkReaders(ctx, p, sorted, r.move, r.Warn); err != nil {
 			return err
-		})
-	}
-	if err != nil {
-		return PrefixResult{}, err
-	}
-	w.granted = func(id int64) {
-		if _, unknown := slices.BinarySearch(sorted.UnknownLeases, ids.original[id]); unknown && opts.GrantedUnknown != nil {
-			opts.GrantedUnknown(id)
 		}
 	}
-	loader := &bulkload.Loader{MaxKeys: txnKeys, TooLarge: bulkload.ExceedsLimits, Commit: func(changes []importmark.Change) error { return w.commit(ctx, changes) }}
-	if opts.Existing == Replace {
-		loader.Existing = bulkload.NewListing(first, list)
+	ids, err := newLeaseIDs(ctx, r.cluster, p, sorted, r.ToTenant != "" || !bytes.Equal(r.move.from, r.move.to))
+	if err != nil {
+		return err
 	}
-	err = sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
-		key := m.key(v.Key)
+	unknown := sorted.UnknownLeases
+	r.leases.granted = func(id int64) {
+		if _, found := slices.BinarySearch(unknown, ids.original[id]); found && r.GrantedUnknown != nil {
+			r.GrantedUnknown(id)
+		}
+	}
+	return r.compare(ctx, sorted, existing, ids, plan)
+}
+
+// compare adds a step for each key of the backup and, with Replace, for each other key that exists.
+func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, existing *bulkload.Listing, ids *leaseIDs, plan *rewrite.Plan) error {
+	other := func(kv *mvccpb.KeyValue) error {
+		if r.Existing != Replace {
+			return nil
+		}
+		return plan.Add(rewrite.Step{Action: rewrite.Delete, Key: kv.Key, Seen: kv.ModRevision})
+	}
+	err := sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
+		key := r.move.key(v.Key)
 		if len(key) == 0 {
-			opts.Warn(fmt.Sprintf("Key %.200q was left out, because nothing remains of it without the prefix", v.Key))
+			r.Warn(fmt.Sprintf("Key %.200q was left out, because nothing remains of it without the prefix", v.Key))
 			return nil
 		}
 		l, err := ids.of(ctx, key, v.Lease, ttl)
 		if err != nil {
 			return err
 		}
-		w.leases[l.id] = l
-		return loader.Add(importmark.Change{Key: key, Value: v.Value, Version: v.Number, Lease: l.id})
+		r.leases.all[l.id] = l
+		present, err := existing.Seek(key, other)
+		if err != nil {
+			return err
+		}
+		step := rewrite.Step{Action: rewrite.Keep, Key: key, Value: v.Value, Lease: l.id, Seen: present.GetModRevision()}
+		if present == nil {
+			step.Action = rewrite.Create
+		} else if r.overwrites() {
+			step.Action = rewrite.Change
+		}
+		return plan.Add(step)
 	})
-	if err == nil {
-		err = loader.Finish()
+	if err == nil && r.Existing == Replace {
+		_, err = existing.Seek(nil, other)
 	}
-	return w.result, err
+	return err
+}
+
+// CheckReaders fails if the cluster has a user who would be able to read a key of sorted, and who could not
+// at the point (R16). warn is told of users whose access cannot be checked.
+func (c Cluster) CheckReaders(ctx context.Context, p *archive.Point, sorted *backup.Restore, warn func(text string)) error {
+	return c.checkReaders(ctx, p, sorted, move{}, warn)
+}
+
+// checkReaders is CheckReaders for keys that move.
+func (c Cluster) checkReaders(ctx context.Context, p *archive.Point, sorted *backup.Restore, m move, warn func(text string)) error {
+	earlier := len(sorted.Warnings)
+	err := sorted.CheckReaders(ctx, p, func() ([]exposure.Grant, error) {
+		grants, err := c.grants(ctx)
+		return m.savedGrants(grants), err
+	})
+	if err != nil {
+		return err
+	}
+	for _, text := range sorted.Warnings[earlier:] {
+		warn(text)
+	}
+	return nil
 }
 
 // prefixSpan returns the key and range end of a request for a prefix.
@@ -164,120 +251,31 @@ func prefixSpan(prefix []byte) (key, end []byte) {
 	return key, []byte{0}
 }
 
-func putOf(c importmark.Change) *pb.PutRequest {
-	return &pb.PutRequest{Key: c.Key, Value: c.Value, Lease: c.Lease}
-}
-
-// prefixWriter commits changes as ordinary puts and deletes, which get new numbers.
-type prefixWriter struct {
-	cluster  Cluster
-	kv       pb.KVClient
-	existing Existing
-	result   PrefixResult
-
-	// leases are those of the changes. The present ones are known to have existed during the restore.
-	leases  map[int64]lease
+// restoredLeases implements rewrite.Leases. It grants a lease unless the cluster has one with that ID.
+type restoredLeases struct {
+	cluster Cluster
+	// all are those of the plan. The present ones are known to have existed during the restore.
+	all     map[int64]lease
 	present map[int64]bool
-	// granted is told each lease that the restore grants.
+	// granted is told each lease that the restore grants, and count is their number.
 	granted func(id int64)
+	count   int64
 }
 
-// commit writes changes in one transaction, or a large one by itself.
-func (w *prefixWriter) commit(ctx context.Context, changes []importmark.Change) error {
-	err := w.withLeases(ctx, changes, func() error { return w.sendTxn(ctx, changes) })
-	if len(changes) > 1 || !bulkload.ExceedsLimits(err) {
-		return err
+func (r *restoredLeases) Usable(ctx context.Context, id int64) (bool, error) {
+	if r.present[id] {
+		return true, nil
 	}
-	err = w.withLeases(ctx, changes, func() error { return w.sendAlone(ctx, changes[0]) })
-	if bulkload.ExceedsLimits(err) {
-		return fmt.Errorf("key %.200q is too large for the cluster; raise its --max-request-bytes: %v", changes[0].Key, err)
-	}
-	return err
-}
-
-// withLeases grants the leases of changes and calls send, again if a lease has expired in between.
-func (w *prefixWriter) withLeases(ctx context.Context, changes []importmark.Change, send func() error) error {
-	w.result.Begun = true
-	for try := 1; ; try++ {
-		for _, c := range changes {
-			if err := w.ensureLease(ctx, w.leases[c.Lease]); err != nil {
-				return err
-			}
-		}
-		if err := send(); try == attempts || rpctypes.Error(err) != rpctypes.ErrLeaseNotFound {
-			return err
-		}
-		clear(w.present)
-	}
-}
-
-// sendAlone writes a change that fits in no transaction: that is larger than the put which the
-// server once accepted, and its comparison repeats the key. The test for absence is not atomic here.
-func (w *prefixWriter) sendAlone(ctx context.Context, c importmark.Change) error {
-	if c.Version == 0 {
-		done, err := call(ctx, w.cluster, w.kv.DeleteRange, &pb.DeleteRangeRequest{Key: c.Key})
-		w.result.Deleted += done.GetDeleted()
-		return err
-	}
-	if !w.overwrites() {
-		found, err := call(ctx, w.cluster, w.kv.Range, &pb.RangeRequest{Key: c.Key, CountOnly: true})
-		if w.result.Kept += found.GetCount(); err != nil || found.Count > 0 {
-			return err
-		}
-	}
-	_, err := call(ctx, w.cluster, w.kv.Put, putOf(c))
+	l := r.all[id]
+	_, err := call(ctx, r.cluster, pb.NewLeaseClient(r.cluster.Conn).LeaseGrant, leaseowner.With(&pb.LeaseGrantRequest{ID: id, TTL: l.ttl}, l.record))
 	if err == nil {
-		w.result.Written++
-	}
-	return err
-}
-
-func (w *prefixWriter) overwrites() bool { return w.existing == Overwrite || w.existing == Replace }
-
-func (w *prefixWriter) sendTxn(ctx context.Context, changes []importmark.Change) error {
-	txn := &pb.TxnRequest{}
-	for _, c := range changes {
-		txn.Success = append(txn.Success, w.operation(c))
-	}
-	done, err := call(ctx, w.cluster, w.kv.Txn, txn)
-	for _, r := range done.GetResponses() {
-		switch {
-		case r.GetResponseDeleteRange() != nil:
-			w.result.Deleted += r.GetResponseDeleteRange().Deleted
-		case r.GetResponsePut() != nil, r.GetResponseTxn().GetSucceeded():
-			w.result.Written++
-		default:
-			w.result.Kept++
-		}
-	}
-	return err
-}
-
-func (w *prefixWriter) operation(c importmark.Change) *pb.RequestOp {
-	if c.Version == 0 {
-		return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: c.Key}}}
-	}
-	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: putOf(c)}}
-	if w.overwrites() {
-		return put
-	}
-	absent := &pb.Compare{Key: c.Key, Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}}
-	return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Compare: []*pb.Compare{absent}, Success: []*pb.RequestOp{put}}}}
-}
-
-// ensureLease grants a lease unless the cluster has one with that ID.
-func (w *prefixWriter) ensureLease(ctx context.Context, l lease) error {
-	id := l.id
-	if id == 0 || w.present[id] {
-		return nil
-	}
-	_, err := call(ctx, w.cluster, pb.NewLeaseClient(w.cluster.Conn).LeaseGrant, leaseowner.With(&pb.LeaseGrantRequest{ID: id, TTL: l.ttl}, l.record))
-	if err == nil {
-		w.result.LeasesGranted++
-		w.granted(id)
+		r.count++
+		r.granted(id)
 	} else if rpctypes.Error(err) != rpctypes.ErrLeaseExist {
-		return err
+		return false, err
 	}
-	w.present[id] = true
-	return nil
+	r.present[id] = true
+	return true, nil
 }
+
+func (r *restoredLeases) Forget() { clear(r.present) }

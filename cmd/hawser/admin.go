@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"google.golang.org/grpc"
@@ -34,6 +35,8 @@ type connection struct {
 	// flags are those of above, which variables of environ stand for, too.
 	flags   *pflag.FlagSet
 	environ []string
+	// anyUser is set by a command that needs no root role.
+	anyUser bool
 }
 
 func (c *connection) addFlags(cmd *cobra.Command) {
@@ -41,7 +44,11 @@ func (c *connection) addFlags(cmd *cobra.Command) {
 	c.flags = f
 	f.StringSliceVar(&c.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "server addresses; the first that responds is used")
 	durationVar(f, &c.dialTimeout, "dial-timeout", 2*time.Second, "timeout for connecting to each endpoint")
-	f.StringVar(&c.user, "user", "", "NAME[:PASSWORD] of a user with the root role, if authentication is enabled")
+	who := "a user with the root role"
+	if c.anyUser {
+		who = "a user with access to the keys"
+	}
+	f.StringVar(&c.user, "user", "", "NAME[:PASSWORD] of "+who+", if authentication is enabled")
 	f.StringVar(&c.password, "password", "", "password, if --user has none")
 	durationVar(f, &c.commandTimeout, "command-timeout", 5*time.Second, "timeout for each request")
 	f.StringVar(&c.tls.TrustedCAFile, "cacert", "", "CA bundle that verifies servers (default: the system's)")
@@ -90,6 +97,8 @@ type admin struct {
 	nodeID uint64
 	// ofTenant means that the user is a tenant's.
 	ofTenant bool
+	// anyUser is that of the connection. nodeID and ofTenant are then unknown.
+	anyUser bool
 }
 
 // open returns the admin service of the first endpoint that answers. The caller
@@ -123,12 +132,14 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		if err != nil {
 			return nil, failf(exitUsage, "--endpoints: %s: %w", endpoint, err)
 		}
-		a := &admin{AdminClient: adminpb.NewAdminClient(conn), QuotasClient: adminpb.NewQuotasClient(conn), TenantsClient: adminpb.NewTenantsClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout}
+		a := &admin{AdminClient: adminpb.NewAdminClient(conn), QuotasClient: adminpb.NewQuotasClient(conn), TenantsClient: adminpb.NewTenantsClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout, anyUser: c.anyUser}
 		a.TenantHistoryClient = adminpb.NewTenantHistoryClient(conn)
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)
 		// The connection's state cannot tell whether a call reached a server: it may change after the reply.
 		var reached peer.Peer
-		if err = who.renew(probe, conn, "", grpc.Peer(&reached)); err == nil {
+		if err = who.renew(probe, conn, "", grpc.Peer(&reached)); err == nil && c.anyUser {
+			_, err = pb.NewClusterClient(conn).MemberList(probe, &pb.MemberListRequest{})
+		} else if err == nil {
 			var info *adminpb.ServerInfoResponse
 			info, err = a.ServerInfo(probe, &adminpb.ServerInfoRequest{})
 			a.nodeID, a.ofTenant = info.GetNodeId(), info.GetOfTenant()
@@ -194,7 +205,11 @@ func (a *admin) explain(err error) error {
 	s := status.Convert(err)
 	switch rpctypes.Error(err) {
 	case rpctypes.ErrAuthFailed, rpctypes.ErrUserEmpty, rpctypes.ErrPermissionDenied:
-		return failf(exitFailed, "%s: %s; give --user NAME:PASSWORD of a user with the role root, or that user's --cert and --key", a.endpoint, s.Message())
+		who := "a user with the role root"
+		if a.anyUser {
+			who = "a user with access to the keys"
+		}
+		return failf(exitFailed, "%s: %s; give --user NAME:PASSWORD of %s, or that user's --cert and --key", a.endpoint, s.Message(), who)
 	}
 	switch s.Code() {
 	case codes.Unimplemented:

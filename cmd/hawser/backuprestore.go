@@ -11,14 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/online"
-	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/timing/durations"
 )
 
 // backupRestore holds the flags of `backup restore`.
@@ -41,6 +40,7 @@ type backupRestore struct {
 	// toPrefix is nil unless it is given.
 	toPrefix []byte
 	toTenant string
+	preview  preview
 }
 
 func (a *app) backupRestoreCommand() *cobra.Command {
@@ -50,14 +50,15 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		Long: `Without --prefix, run this on every member of the new cluster, with the same files and
 the same flags except --name, --data-dir and --initial-advertise-peer-urls.
 
-With --prefix, the keys are written to the cluster at --endpoints as new writes.`,
+With --prefix, the keys are written to the cluster at --endpoints as new writes. To take back a
+recent mistake in that cluster, use 'hawser undo' instead.`,
 		Args: cobra.ExactArgs(1),
 	}
 	r := &backupRestore{app: a, conn: &connection{environ: a.environ}, memberFlags: pflag.NewFlagSet("member", pflag.ContinueOnError)}
 	flags := cmd.Flags()
 	flags.SortFlags, r.memberFlags.SortFlags = false, false
 	flags.Int64Var(&r.selector.Revision, "revision", 0, "revision to restore (default: the newest)")
-	flags.StringVar(&r.time, "time", "", "restore the newest file written at or before this RFC 3339 time")
+	flags.StringVar(&r.time, "time", "", "restore the newest file written at or before this RFC 3339 time or, with --prefix, an age such as 10m")
 	flags.StringVar(&r.selector.Backup, "backup", "", "consider only the backup with this ID, or with this file")
 	durationVar(flags, &r.unknownTTL, "unknown-lease-ttl", backup.DefaultUnknownLeaseTTL*time.Second, "TTL of a lease that has keys at the revision and is in no file")
 	addExposureFlag(cmd, &r.member.AllowExposedKeys)
@@ -73,6 +74,7 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 	r.keys.addFlag(cmd)
 	flags.StringVar(&r.toTenant, "to-tenant", "", "write the keys into this tenant, without --prefix; --to-prefix then lies within it")
 	flags.StringVar(&r.existing, "existing", string(online.Fail), "what to do if the prefix has keys: fail, keep, overwrite or replace")
+	r.preview.addFlags(cmd)
 	r.conn.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := r.parse(flags); err != nil {
@@ -107,7 +109,7 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 		switch prefix := flags.Changed("prefix"); {
 		case prefix && r.memberFlags.Lookup(f.Name) != nil:
 			err = fmt.Errorf("--%s describes a new cluster, and --prefix restores into a running one; give only one", f.Name)
-		case !prefix && (f.Name == "existing" || f.Name == "key-format" || strings.HasPrefix(f.Name, "to-") || r.conn.flags.Lookup(f.Name) != nil):
+		case !prefix && (slices.Contains([]string{"existing", "key-format", "dry-run", "yes", "list-all"}, f.Name) || strings.HasPrefix(f.Name, "to-") || r.conn.flags.Lookup(f.Name) != nil):
 			err = fmt.Errorf("--%s is for a restore into a running cluster; add --prefix, or leave it out", f.Name)
 		}
 	})
@@ -125,8 +127,11 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 	case !slices.Contains([]online.Existing{online.Fail, online.Keep, online.Overwrite, online.Replace}, online.Existing(r.existing)):
 		return errors.New("--existing must be fail, keep, overwrite or replace")
 	case flags.Changed("time"):
-		if r.selector.Time, err = time.Parse(time.RFC3339, r.time); err != nil || r.selector.Time.IsZero() {
-			return errors.New("--time must be an RFC 3339 time with a zone, such as 2026-01-31T08:30:00Z")
+		// The members of a new cluster would not agree on an age.
+		if age, err := durations.Parse(r.time); err == nil && age > 0 && flags.Changed("prefix") {
+			r.selector.Time = time.Now().Add(-age)
+		} else if r.selector.Time, err = time.Parse(time.RFC3339, r.time); err != nil || r.selector.Time.IsZero() {
+			return errors.New("--time must be an RFC 3339 time with a zone, such as 2026-01-31T08:30:00Z, or with --prefix an age such as 10m")
 		}
 	}
 	r.selector.Backup = archive.IDOf(withoutQuotes(r.selector.Backup))
@@ -178,6 +183,10 @@ type (
 		Deleted       int64 `json:"deleted"`
 		LeasesGranted int64 `json:"leases_granted"`
 		UnknownLeases int   `json:"unknown_leases"`
+		// Plan is what was to be done. With DryRun, nothing was.
+		Plan        tallyJSON `json:"plan"`
+		DryRun      bool      `json:"dry_run,omitempty"`
+		UndoCommand string    `json:"undo_command,omitempty"`
 	}
 )
 
@@ -229,53 +238,5 @@ func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point)
 	}
 	_, err = fmt.Fprintf(r.stdout, "Restored %s into %s (revision: %d, keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)\n",
 		pointOf(point).text(), config.PlainText(cfg.DataDir), done.Revision, done.Keys, done.Leases, done.Ranges, done.ClusterID, done.NodeID)
-	return err
-}
-
-func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point) error {
-	toTenant, err := tenantName(ctx, r.conn, r.toTenant, online.Existing(r.existing) != online.Fail)
-	if err != nil {
-		return err
-	}
-	dialer := &backupDialer{conn: r.conn}
-	defer dialer.close()
-	cluster, err := dialer.dial(ctx)
-	if err != nil {
-		return err
-	}
-	bar := newStageMeter(r.stderr)
-	var unknown []int64
-	var warnings []string
-	fallbacks := []string{"."}
-	if !archive.IsURL(r.dir) {
-		fallbacks = append(fallbacks, r.dir)
-	}
-	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
-		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(fallbacks...), Progress: bar.update,
-		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), GrantedUnknown: func(id int64) { unknown = append(unknown, id) },
-		ToPrefix: r.toPrefix, ToTenant: toTenant,
-		AllowExposedKeys: r.member.AllowExposedKeys, Warn: func(text string) { warnings = append(warnings, text) },
-	})
-	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
-	bar.end(err == nil)
-	for _, warning := range warnings {
-		warn(r.stderr, warning)
-	}
-	if r.warnOfUnknownLeases(unknown); err != nil {
-		full := errors.Is(err, rpctypes.ErrGRPCNoSpace)
-		if err = dialer.explain(err); ctx.Err() != nil {
-			err = errInterrupted
-		} else if full {
-			err = fmt.Errorf("%w; first make room (see `hawser quota list` and `etcdctl alarm list`)", err)
-		}
-		if done.Begun {
-			err = fmt.Errorf("%w; the prefix may be partly restored (%s); run the command again with --existing keep, overwrite or replace", err, counts)
-		}
-		return err
-	}
-	if r.format == outputJSON {
-		return writeJSON(r.stdout, restoredPrefixJSON{pointOf(point), done.Written, done.Kept, done.Deleted, done.LeasesGranted, len(unknown)})
-	}
-	_, err = fmt.Fprintf(r.stdout, "Restored prefix %q from %s (%s)\n", r.prefix, pointOf(point).text(), counts)
 	return err
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/hawser-kv/hawser/backup/datadir"
@@ -49,8 +50,10 @@ func failf(code int, format string, args ...any) error {
 type app struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
-	environ        []string
-	signals        <-chan os.Signal
+	// interactive: a user can see a question on stderr, and answer it on stdin.
+	interactive bool
+	environ     []string
+	signals     <-chan os.Signal
 	// sameSignal is for how long after a signal others are part of it.
 	sameSignal time.Duration
 	// abandonAfter is how long an interrupted command may take to return. 0 means any time.
@@ -72,8 +75,9 @@ func main() {
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	a := &app{
 		stdin: os.Stdin, stdout: os.Stdout, stderr: os.Stderr,
-		environ: os.Environ(),
-		signals: signals,
+		interactive: term.IsTerminal(int(os.Stdin.Fd())) && term.IsTerminal(int(os.Stderr.Fd())),
+		environ:     os.Environ(),
+		signals:     signals,
 		// timeout(1) and others signal a process and then its whole group.
 		sameSignal:   250 * time.Millisecond,
 		abandonAfter: 500 * time.Millisecond,
@@ -146,7 +150,7 @@ here has no effect and logs a warning.`,
 		}
 		return a.serve(cmd.Context(), image)
 	}
-	for _, cmd := range []*cobra.Command{a.versionCommand(), a.rangeCommand(), a.nodeCommand(), a.jobCommand(), a.clusterCommand(), a.rebalanceCommand(), a.usageCommand(), a.topCommand(), a.quotaCommand(), a.limitCommand(), a.tenantCommand(), a.debugCommand(), a.snapshotCommand(), a.recoverCommand(), a.backupCommand(), a.followCommand(), a.upgradeCommand(), a.statefulSetCommand()} {
+	for _, cmd := range []*cobra.Command{a.versionCommand(), a.rangeCommand(), a.nodeCommand(), a.jobCommand(), a.clusterCommand(), a.rebalanceCommand(), a.usageCommand(), a.topCommand(), a.quotaCommand(), a.limitCommand(), a.tenantCommand(), a.debugCommand(), a.snapshotCommand(), a.recoverCommand(), a.backupCommand(), a.historyCommand(), a.changesCommand(), a.undoCommand(), a.followCommand(), a.upgradeCommand(), a.statefulSetCommand()} {
 		refuseSecondValues(cmd)
 		root.AddCommand(cmd)
 	}

@@ -86,6 +86,7 @@ internal/process/fatal                                                     !net
 internal/process/inprocess
 internal/process/invariants                                                !time !net
 internal/process/starts                                                    !time !net !os
+internal/rewrite                                                           !net !os
 internal/storage/extsort                                                   !time !net !os
 internal/storage/gc    mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/storage/mismatch                                                  !time !net !os
@@ -110,6 +111,7 @@ internal/timing/doubling                                                   !time
 internal/timing/durations                                                  !net !os
 internal/timing/pacing                                                     !net !os
 internal/timing/patience                                                   !net !os
+internal/timing/revtime                                                    !time !net !os
 internal/timing/turn                                                       !net !os
 internal/timing/waits                                                      !net !os
 internal/upstream      proto/adminpb                                       !net !os
@@ -225,7 +227,9 @@ cmd/config             logfile                                             !go.e
 cmd/node/internal/linkqueue                                                !os
 cmd/node/internal/flow proto/rangepb
 cmd/node               cmd/node/internal/flow cmd/node/internal/linkqueue availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
-cmd/hawser             internal/eventlog internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/hawser/internal/authors                                                !net !os
+cmd/hawser/internal/past backup backup/archive backup/online backup/scratch mvcc proto/adminpb proto/placementpb  !net !os
+cmd/hawser             cmd/hawser/internal/... internal/eventlog internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # the node as a library
 embed/internal/disk

@@ -1,4 +1,4 @@
-// Package bulkload writes many keys into a running cluster: for an import, a live move and the restore of a prefix.
+// Package bulkload writes many keys into a running cluster: for an import and a live move. Package rewrite uses parts of it.
 // It forms the transactions, finds the differences from the keys that exist, and repeats rejected requests.
 package bulkload
 

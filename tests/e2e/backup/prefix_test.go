@@ -117,7 +117,7 @@ func TestRestorePrefixOfTheLargestPuts(t *testing.T) {
 	want := liveKeys(t, address(n), "")
 	restore := func(existing online.Existing, want online.PrefixResult) []string {
 		t.Helper()
-		want.Begun = true
+		want.Begun = want.Written > 0
 		opts := online.PrefixOptions{Existing: existing, Space: scratch.Space{Dir: t.TempDir()}}
 		if got, err := online.RestorePrefix(ctx, connect(t, n), find(t, dir, archive.Selector{}), opts); got != want || err != nil {
 			t.Errorf("%s: %+v, %v, want %+v", existing, got, err, want)

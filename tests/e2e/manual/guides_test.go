@@ -26,20 +26,26 @@ type reader struct {
 	config string
 }
 
-// TestGuides fails if a command of a guide fails, or if a guide has a block that no step uses.
-func TestGuides(t *testing.T) {
+// newGuideSite skips the test where the guides cannot run.
+func newGuideSite(t *testing.T) *site {
 	if testing.Short() {
-		t.Skip("it runs two clusters through all guides")
+		t.Skip("it runs clusters through the guides")
 	}
 	for _, program := range []string{"bash", "openssl"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip("the guides need", program)
 		}
 	}
-	r := &reader{site: newSite(t), unread: runbook.Read(t, "*")}
+	return newSite(t)
+}
+
+// TestGuides fails if a command of a guide fails, or if a guide has a block that no step uses.
+func TestGuides(t *testing.T) {
+	r := &reader{site: newGuideSite(t), unread: runbook.Read(t, "*")}
 	// These need Kubernetes, root or Prometheus. TestCertificateRecipe in tests/e2e/crash runs the flags, and tests/packaging/guest
 	// those for systemd and kubeadm.
 	delete(r.unread, "helm")
+	delete(r.unread, "undo") // TestUndoGuide has it.
 	for _, block := range runbook.Section(t, "kubernetes", "kubeadm") {
 		r.take("kubernetes", block)
 	}
@@ -207,7 +213,9 @@ func (r *reader) backUpAndRestore() {
 	r.run(r.take("backup", "backup verify"), "")
 	r.run(r.take("backup", "backup create"), "Wrote full")
 	r.run(r.take("backup", "snapshot save"), "Snapshot saved")
-	r.run("etcdctl del /app/store\n"+r.take("backup", "--prefix")+"etcdctl get /app/store", "/app/store\nhawser")
+	// The newest file has the delete, so only the time brings the key back.
+	restorePrefix := strings.Replace(r.take("backup", "--prefix"), "2026-01-31T08:30:00Z", "$then", 1)
+	r.run("then=$(date -u +%FT%T.%NZ); etcdctl del /app/store; hawser backup create backups\n"+restorePrefix+"etcdctl get /app/store", "/app/store\nhawser")
 
 	r.kill(founders...)
 	restore := r.take("backup", "--bump-revision")

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
+	"github.com/hawser-kv/hawser/internal/rewrite"
+)
+
+// restorePrefix writes a prefix of a point into the running cluster.
+func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point) error {
+	toTenant, err := tenantName(ctx, r.conn, r.toTenant, online.Existing(r.existing) != online.Fail)
+	if err != nil {
+		return err
+	}
+	dialer := &backupDialer{conn: r.conn}
+	defer dialer.close()
+	cluster, err := dialer.dial(ctx)
+	if err != nil {
+		return err
+	}
+	bar := newStageMeter(r.stderr)
+	var unknown []int64
+	report := restoredPrefixJSON{pointJSON: pointOf(point), DryRun: r.preview.dryRun}
+	var replaces bool
+	var goBack string
+	fallbacks := []string{"."}
+	if !archive.IsURL(r.dir) {
+		fallbacks = append(fallbacks, r.dir)
+	}
+	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
+		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(fallbacks...), Progress: bar.update,
+		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), GrantedUnknown: func(id int64) { unknown = append(unknown, id) },
+		ToPrefix: r.toPrefix, ToTenant: toTenant,
+		AllowExposedKeys: r.member.AllowExposedKeys,
+		Warn: func(text string) {
+			bar.keep()
+			warn(r.stderr, text)
+		},
+		Wrote: func(prefix []byte, first, last int64) {
+			keys := past.Keys{Key: prefix, IsPrefix: true}
+			report.UndoCommand = undoCommandLine(r.conn, keys, first-1, last)
+			goBack = undoCommandLine(r.conn, keys, first-1, 0) // A request that has failed may be applied later.
+		},
+		Review: func(plan *rewrite.Plan) (bool, error) {
+			bar.end(true)
+			report.Plan = tallyOf(&plan.Tally)
+			replaces = plan.Tally[rewrite.Change].Count+plan.Tally[rewrite.Delete].Count > 0
+			return r.review(point, plan)
+		},
+	})
+	if errors.Is(err, errDryRun) && r.format == outputJSON {
+		return writeJSON(r.stdout, report)
+	} else if errors.Is(err, errDryRun) {
+		return nil
+	}
+	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
+	bar.end(err == nil)
+	if r.warnOfUnknownLeases(unknown); err != nil {
+		full := errors.Is(err, rpctypes.ErrGRPCNoSpace)
+		if err = dialer.explain(err); ctx.Err() != nil {
+			err = errInterrupted
+		} else if full {
+			err = fmt.Errorf("%w; first make room (see `hawser quota list` and `etcdctl alarm list`)", err)
+		}
+		if done.Begun {
+			err = fmt.Errorf("%w; the prefix may be partly restored (%s); run the command again with --existing keep, overwrite or replace", err, counts)
+		}
+		if goBack != "" && replaces {
+			err = fmt.Errorf("%w\nTo go back to before it: %s", err, goBack)
+		}
+		return err
+	}
+	report.Written, report.Kept, report.Deleted = done.Written, done.Kept, done.Deleted
+	report.LeasesGranted, report.UnknownLeases = done.LeasesGranted, len(unknown)
+	if r.format == outputJSON {
+		return writeJSON(r.stdout, report)
+	}
+	_, err = fmt.Fprintf(r.stdout, "Restored prefix %q from %s (%s)\n", r.prefix, pointOf(point).text(), counts)
+	if done.Deleted > 0 {
+		_, err = fmt.Fprintf(r.stdout, "Keys deleted because the backup lacks them: %d\n", done.Deleted)
+	}
+	if replaces && report.UndoCommand != "" {
+		_, err = fmt.Fprintln(r.stdout, "To undo this:", report.UndoCommand)
+	}
+	return err
+}
+
+// review shows the plan of a prefix restore for a dry run, and on a terminal before it deletes. It reports
+// whether the user has agreed to it.
+func (r *backupRestore) review(point *archive.Point, plan *rewrite.Plan) (agreed bool, _ error) {
+	t := &plan.Tally
+	if t[rewrite.Create].Count+t[rewrite.Change].Count+t[rewrite.Keep].Count == 0 {
+		warn(r.stderr, fmt.Sprintf("The backup has no key with prefix %q at revision %d. If the keys were deleted before that, "+
+			"choose an earlier --time or --revision, or use `hawser undo`.", r.prefix, point.Revision))
+	}
+	asks := t[rewrite.Delete].Count > 0 && !r.preview.yes && !r.preview.dryRun && r.interactive
+	if asks || r.preview.dryRun && r.format == outputTable {
+		out := r.stdout
+		if asks {
+			out = r.stderr
+		}
+		fmt.Fprintf(out, "Restoring prefix %q from %s:\n", r.prefix, pointOf(point).text())
+		if err := r.preview.show(out, plan); err != nil {
+			return false, err
+		}
+	}
+	switch {
+	case r.preview.dryRun:
+		return false, errDryRun
+	case asks:
+		return true, r.confirm("Write these changes?")
+	}
+	return false, nil
+}

@@ -1,0 +1,154 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
+)
+
+// momentHelp ends the help of the commands that take a past.Moment.
+const momentHelp = `
+
+A "when" is a revision, an age such as 10m, or an RFC 3339 time such as 2026-01-31T08:30:00Z.
+History that the cluster has compacted is read from its scheduled backups, or from --backups.`
+
+// pastCommand is what `history`, `changes` and `undo` share.
+type pastCommand struct {
+	*app
+	conn          *connection
+	format        outputFormat
+	keyFormat     keyFormat
+	location      string
+	identityFiles []string
+
+	// server, source and bar are set while the command runs.
+	server *admin
+	source *past.Source
+	bar    *stageMeter
+}
+
+func (a *app) newPastCommand() pastCommand {
+	return pastCommand{app: a, conn: &connection{environ: a.environ, anyUser: true}}
+}
+
+func (p *pastCommand) addFlags(cmd *cobra.Command) {
+	cmd.Flags().SortFlags = false
+	cmd.Flags().StringVar(&p.location, "backups", "", "directory or s3:// URL of backups (default: the cluster's backup-url)")
+	addIdentityFlag(cmd, &p.identityFiles)
+	p.keyFormat.addFlag(cmd)
+	p.format.addFlag(cmd)
+	p.conn.addFlags(cmd)
+}
+
+// keys decodes a key or a prefix of the command line.
+func (p *pastCommand) keys(text string, isPrefix bool) (past.Keys, error) {
+	key, err := p.keyFormat.argument(text, p.stderr)
+	if err == nil && len(key) == 0 && !isPrefix {
+		err = failf(exitUsage, "the key must not be empty")
+	}
+	return past.Keys{Key: key, IsPrefix: isPrefix}, err
+}
+
+// withSource connects, and runs a command on the past of some keys.
+func (p *pastCommand) withSource(ctx context.Context, keys past.Keys, run func(context.Context) error) (err error) {
+	if p.server, err = p.conn.open(ctx); err != nil {
+		return err
+	}
+	defer closeQuietly(p.server.conn)
+	p.bar = newStageMeter(p.stderr)
+	p.source, err = past.Open(ctx, past.Config{
+		Conn: p.server.conn, Timeout: p.server.timeout, Keys: keys, Location: p.location, Space: scratch.Temporary("."),
+		List: func(ctx context.Context, location string) (*archive.Catalog, error) {
+			return p.listBackups(ctx, location, p.identityFiles)
+		},
+		Progress: p.bar.update,
+		Warn: func(text string) {
+			p.bar.keep()
+			warn(p.stderr, text)
+		},
+	})
+	if err == nil {
+		err = run(ctx)
+	}
+	p.bar.keep()
+	return p.explain(err)
+}
+
+// explain gives an error its exit code, unless it has one.
+func (p *pastCommand) explain(err error) error {
+	_, explained := errors.AsType[*exitError](err)
+	_, fromServer := status.FromError(err)
+	switch {
+	case err == nil || explained:
+		return err
+	case errors.Is(err, past.ErrNotKept):
+		return &exitError{exitNotFound, err}
+	case errors.Is(err, past.ErrFuture):
+		return &exitError{exitUsage, err}
+	case rpctypes.Error(err) == rpctypes.ErrPermissionDenied:
+		return failf(exitFailed, "%s: permission denied; the user must be able to read all the keys that the command names, and to write those that it changes", p.server.endpoint)
+	case rpctypes.Error(err) == rpctypes.ErrCompacted:
+		return failf(exitFailed, "the history was compacted while it was read; run the command again")
+	case status.Code(err) == codes.Unimplemented:
+		return failf(exitNotHawser, "%s keeps no history by key: it is not a Hawser server (a plain etcd?), or runs a release before 0.8.0", p.server.endpoint)
+	case fromServer:
+		return p.server.explain(err)
+	}
+	return withBackupExitCode(err)
+}
+
+// note tells the user something that is not part of the result.
+func (p *pastCommand) note(format string, args ...any) {
+	p.bar.keep()
+	fmt.Fprintln(p.stderr, config.PlainText(fmt.Sprintf(format, args...)))
+}
+
+// resolve returns the revision of a flag's moment, or a default if the flag was not given. It says if that is uncertain.
+func (p *pastCommand) resolve(ctx context.Context, flag string, m past.Moment, otherwise int64) (past.Resolved, error) {
+	if m.IsZero() {
+		return past.Resolved{Revision: otherwise, Latest: otherwise}, nil
+	}
+	r, err := p.source.Resolve(ctx, m)
+	if err != nil {
+		return r, fmt.Errorf("--%s: %w", flag, err)
+	}
+	if doubt := r.Doubt(); doubt != "" {
+		p.note("--%s: %s", flag, doubt)
+	}
+	return r, nil
+}
+
+// window resolves --since and --until to the changes with after < revision <= upTo. after is 0 without --since.
+func (p *pastCommand) window(ctx context.Context, since, until past.Moment) (after, upTo int64, _ error) {
+	first, err := p.resolve(ctx, "since", since, 0)
+	if err != nil {
+		return 0, 0, err
+	}
+	last, err := p.resolve(ctx, "until", until, p.source.Revision())
+	if err == nil && first.Revision > last.Revision {
+		err = failf(exitUsage, "--since is revision %d, which is after --until, revision %d", first.Revision, last.Revision)
+	}
+	return first.Revision, last.Revision, err
+}
+
+// backupFlags returns the words that give a later command the same backups.
+func (p *pastCommand) backupFlags() (words []string) {
+	if p.location != "" {
+		words = []string{"--backups", p.location}
+	}
+	for _, path := range p.identityFiles {
+		words = slices.Concat(words, []string{"--identity-file", path})
+	}
+	return words
+}

@@ -1,0 +1,287 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/cmd/hawser/internal/authors"
+	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// A table is aligned in parts of this size, so that a long one is never held in memory.
+const (
+	tablePartRows  = 1000
+	tablePartBytes = 4 << 20
+)
+
+// changeJSON is one change in the JSON of `history` and `changes`.
+type changeJSON struct {
+	Key      []byte `json:"key"`
+	Revision int64  `json:"revision"`
+	// The change was made after EarliestTime, and no later than Time. Either is null if it is unknown.
+	Time         *string `json:"time"`
+	EarliestTime *string `json:"earliest_time"`
+	Operation    string  `json:"operation"`
+	Version      int64   `json:"version"`
+	Size         int64   `json:"size"`
+	Lease        int64   `json:"lease"`
+	Value        []byte  `json:"value,omitzero"`
+	Diff         *string `json:"diff,omitempty"`
+	// Author is absent unless an audit log has the change.
+	Author *authorJSON `json:"author,omitempty"`
+}
+
+type authorJSON struct {
+	User     string `json:"user"`
+	Tenant   string `json:"tenant,omitempty"`
+	Address  string `json:"address"`
+	Inferred bool   `json:"inferred,omitempty"`
+}
+
+// name returns the user as a table shows it.
+func (a *authorJSON) name() string {
+	name := cmp.Or(a.User, "(anonymous)")
+	if a.Tenant != "" {
+		name += " of " + a.Tenant
+	}
+	if a.Inferred {
+		name += " (inferred)"
+	}
+	return name
+}
+
+// changeListing prints the changes of `history` and `changes` as they are read.
+type changeListing struct {
+	pastCommand
+	since, until past.Moment
+	values       bool
+	auditLogs    []string
+	showsKeys    bool
+
+	authors authors.Index
+	out     *bufio.Writer
+	// rows are not printed yet. Each has the text that follows it in details.
+	rows         [][]string
+	details      []string
+	pendingBytes int
+	widths       []int
+	count        int64
+	begun        bool
+}
+
+func (l *changeListing) addFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.Var(&l.since, "since", "list the changes after this")
+	flags.Var(&l.until, "until", "list the changes up to this (default: now)")
+	flags.BoolVar(&l.values, "values", false, "show the values")
+	flags.StringArrayVar(&l.auditLogs, "audit-log", nil, "audit log that names the user and address of each change; repeat it for each server's, or give a directory")
+	l.pastCommand.addFlags(cmd)
+}
+
+// readAuditLogs indexes the calls with after < revision <= upTo.
+func (l *changeListing) readAuditLogs(after, upTo int64) error {
+	for _, path := range l.auditLogs {
+		paths := []string{path}
+		if entries, err := os.ReadDir(path); err == nil {
+			paths = nil
+			for _, e := range entries {
+				if info, err := os.Stat(path + "/" + e.Name()); err == nil && info.Mode().IsRegular() {
+					paths = append(paths, path+"/"+e.Name())
+				}
+			}
+		}
+		before := l.authors.Records
+		for _, path := range paths {
+			if err := l.readAuditLog(path, after, upTo); err != nil {
+				return failf(exitUsage, "--audit-log: %w", err)
+			}
+		}
+		if l.authors.Records == before {
+			warn(l.stderr, path+" has no audit record")
+		}
+	}
+	if l.authors.Dropped > 0 || l.authors.Unreadable > 0 {
+		warn(l.stderr, fmt.Sprintf("Some changes may lack their user: the servers dropped %d audit records, and %d lines are no records", l.authors.Dropped, l.authors.Unreadable))
+	}
+	return nil
+}
+
+func (l *changeListing) readAuditLog(path string, after, upTo int64) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if err := l.authors.Read(file, after, upTo); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
+
+// authorOf returns nil if no audit log has the change.
+func (l *changeListing) authorOf(c *past.Change) *authorJSON {
+	date := l.source.DateOf(c.Revision)
+	a, found := l.authors.Of(authors.Change{Key: c.Key, Revision: c.Revision, Delete: c.IsDelete(), After: date.After, By: date.By})
+	if !found {
+		return nil
+	}
+	return &authorJSON{User: a.User, Tenant: a.Tenant, Address: a.Address, Inferred: a.Inferred}
+}
+
+// add prints a change. diff is nil unless it was asked for.
+func (l *changeListing) add(c past.Change, diff *string) error {
+	date := l.source.DateOf(c.Revision)
+	j := changeJSON{Key: c.Key, Revision: c.Revision, Operation: "put", Version: c.Version, Size: c.Size, Lease: c.Lease, Diff: diff, Author: l.authorOf(&c)}
+	if c.IsDelete() {
+		j.Operation = "delete"
+	} else if l.values {
+		j.Value = notNil(c.Value)
+	}
+	l.count++
+	if l.format == outputJSON {
+		j.Time, j.EarliestTime = dateJSON(date)
+		return l.addJSON(j)
+	}
+	row := []string{strconv.FormatInt(c.Revision, 10), date.String(), j.Operation, "-", "-"}
+	if !c.IsDelete() {
+		row[3] = strconv.FormatInt(c.Size, 10)
+	}
+	if c.Lease != 0 {
+		row[4] = fmt.Sprintf("%016x", c.Lease)
+	}
+	if j.Author != nil {
+		row = append(row, visibleText(j.Author.name()), visibleText(cmp.Or(j.Author.Address, "-")))
+	} else if len(l.auditLogs) > 0 {
+		row = append(row, "-", "-")
+	}
+	if l.showsKeys {
+		row = append(row, adminpb.KeyText(c.Key))
+	}
+	detail := indented(string(j.Value))
+	if diff != nil {
+		detail += indented(*diff)
+	}
+	l.rows = append(l.rows, row)
+	l.details = append(l.details, detail)
+	l.pendingBytes += len(detail)
+	if len(l.rows) < tablePartRows && l.pendingBytes < tablePartBytes {
+		return nil
+	}
+	return l.flushTable()
+}
+
+func dateJSON(d past.Date) (by, after *string) {
+	if !d.By.IsZero() {
+		by = new(d.By.Format(past.TimeLayout))
+	}
+	if !d.After.IsZero() {
+		after = new(d.After.Format(past.TimeLayout))
+	}
+	return by, after
+}
+
+// begin starts the output once, and reports whether it did so now.
+func (l *changeListing) begin() bool {
+	if l.begun {
+		return false
+	}
+	l.bar.keep()
+	l.out = bufio.NewWriter(l.stdout)
+	l.begun = true
+	return true
+}
+
+func (l *changeListing) addJSON(j changeJSON) error {
+	separator := ",\n"
+	if l.begin() {
+		separator = "{\n  \"changes\": [\n"
+	}
+	var encoded bytes.Buffer
+	if err := writeJSON(&encoded, j); err != nil {
+		return err
+	}
+	_, err := io.WriteString(l.out, separator+"    "+strings.ReplaceAll(strings.TrimSpace(encoded.String()), "\n", "\n    "))
+	return err
+}
+
+func (l *changeListing) flushTable() error {
+	if l.begin() {
+		header := []string{"REVISION", "TIME", "OPERATION", "SIZE", "LEASE"}
+		if len(l.auditLogs) > 0 {
+			header = append(header, "USER", "ADDRESS")
+		}
+		if l.showsKeys {
+			header = append(header, "KEY")
+		}
+		l.rows = append([][]string{header}, l.rows...)
+		l.details = append([]string{""}, l.details...)
+		l.widths = make([]int, len(header))
+	}
+	for _, row := range l.rows {
+		for i, cell := range row {
+			l.widths[i] = max(l.widths[i], utf8.RuneCountInString(cell))
+		}
+	}
+	for n, row := range l.rows {
+		last := len(row) - 1
+		for i, cell := range row[:last] {
+			fmt.Fprintf(l.out, "%-*s  ", l.widths[i], cell)
+		}
+		fmt.Fprint(l.out, row[last], "\n", l.details[n])
+	}
+	l.rows, l.details, l.pendingBytes = l.rows[:0], l.details[:0], 0
+	return l.out.Flush()
+}
+
+// finish prints the rest. After an error it leaves the JSON incomplete, so that no script takes it for the whole.
+func (l *changeListing) finish(after, upTo int64, failure error) error {
+	switch {
+	case failure != nil && l.count == 0:
+		return failure
+	case l.format == outputTable:
+		return cmp.Or(failure, l.flushTable())
+	case failure != nil:
+		_ = l.out.Flush() // The failure matters more.
+		return failure
+	case l.begin():
+		fmt.Fprint(l.out, "{\n  \"changes\": [")
+	default:
+		fmt.Fprint(l.out, "\n  ")
+	}
+	fmt.Fprintf(l.out, "],\n  \"since_revision\": %d,\n  \"until_revision\": %d\n}\n", after, upTo)
+	return l.out.Flush()
+}
+
+// visibleText escapes whatever in one line could act on a terminal, or would not show. Tabs stay.
+func visibleText(line string) string {
+	var text strings.Builder
+	for len(line) > 0 {
+		r, size := utf8.DecodeRuneInString(line)
+		char := line[:size]
+		if r == utf8.RuneError && size == 1 || !strconv.IsPrint(r) && r != '\t' {
+			char = strings.Trim(strconv.Quote(char), `"`)
+		}
+		text.WriteString(char)
+		line = line[size:]
+	}
+	return text.String()
+}
+
+// indented returns a user's text as lines that cannot be taken for rows of the table.
+func indented(text string) string {
+	var lines strings.Builder
+	for line := range strings.Lines(text) {
+		lines.WriteString("    " + visibleText(strings.TrimSuffix(line, "\n")) + "\n")
+	}
+	return lines.String()
+}
