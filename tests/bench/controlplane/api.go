@@ -10,6 +10,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -30,6 +31,8 @@ const (
 )
 
 const pollInterval = 200 * time.Millisecond
+
+var errNotFound = errors.New("not found")
 
 // object is a part of a request's body.
 type object = map[string]any
@@ -92,7 +95,7 @@ func selfSigned() (certificate, key []byte, _ error) {
 
 // get decodes the JSON at a path into answer, unless that is nil.
 func (c *apiClient) get(ctx context.Context, path string, answer any) error {
-	text, err := c.call(ctx, http.MethodGet, path, nil)
+	text, err := c.call(ctx, http.MethodGet, path, "", nil)
 	if err != nil || answer == nil {
 		return err
 	}
@@ -106,25 +109,28 @@ func (c *apiClient) apply(ctx context.Context, path string, o object) error {
 		return err
 	}
 	return await(ctx, path, func() error {
-		_, err := c.call(ctx, http.MethodPatch, path+"?fieldManager=benchmark", body)
+		_, err := c.call(ctx, http.MethodPatch, path+"?fieldManager=benchmark", "application/apply-patch+yaml", body)
 		return err
 	})
 }
 
-func (c *apiClient) call(ctx context.Context, method, path string, patch []byte) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, method, c.url+path, bytes.NewReader(patch))
+func (c *apiClient) call(ctx context.Context, method, path, contentType string, body []byte) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, method, c.url+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	request.Header.Set("Authorization", "Bearer "+c.token)
-	if patch != nil {
-		request.Header.Set("Content-Type", "application/apply-patch+yaml")
+	if contentType != "" {
+		request.Header.Set("Content-Type", contentType)
 	}
 	response, err := c.http.Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
+	if response.StatusCode == http.StatusNotFound {
+		return nil, fmt.Errorf("%s %s: %w", method, path, errNotFound)
+	}
 	text, err := io.ReadAll(response.Body)
 	if err == nil && response.StatusCode >= http.StatusMultipleChoices {
 		err = fmt.Errorf("%s %s: %s: %.300q", method, path, response.Status, text)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -47,8 +48,38 @@ func disturb(ctx context.Context, p *plane, pods, version int) error {
 	if err := harness.Pause(ctx, downtime); err != nil {
 		return err
 	}
-	_, err = p.store.Restart(ctx, victim)
-	return err
+	if _, err := p.store.Restart(ctx, victim); err != nil {
+		return err
+	}
+	return resync(ctx, p.api, version)
+}
+
+// resync annotates the pods that wait for KWOK, so that it looks at them again. Unlike a kubelet, it
+// never retries a write that the store has failed.
+func resync(ctx context.Context, api *apiClient, version int) error {
+	const path = "/api/v1/namespaces/default/pods"
+	var pods struct {
+		Items []struct {
+			Metadata struct{ Name, DeletionTimestamp string }
+			Spec     struct{ NodeName string }
+			Status   struct{ Phase string }
+		}
+	}
+	if err := api.get(ctx, path, &pods); err != nil {
+		return err
+	}
+	patch := fmt.Appendf(nil, `{"metadata": {"annotations": {"resync": "%d"}}}`, version)
+	for _, pod := range pods.Items {
+		starting := pod.Spec.NodeName != "" && pod.Status.Phase == "Pending"
+		if !starting && pod.Metadata.DeletionTimestamp == "" {
+			continue
+		}
+		_, err := api.call(ctx, http.MethodPatch, path+"/"+pod.Metadata.Name, "application/merge-patch+json", patch)
+		if err != nil && !errors.Is(err, errNotFound) {
+			return err
+		}
+	}
+	return nil
 }
 
 // splitKeys separates the busy resources and the deployments' pods. Each version has other keys.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
@@ -98,11 +99,25 @@ func measureRound(ctx context.Context, o *options, planes []*plane, round int) (
 
 // update replaces all pods, with faults if they are wanted.
 func update(ctx context.Context, o *options, p *plane, round int) error {
-	tasks := []func(context.Context) error{func(ctx context.Context) error { return rollOut(ctx, p, o.Pods, round) }}
-	if o.Faults {
-		tasks = append(tasks, func(ctx context.Context) error { return disturb(ctx, p, o.Pods, round) })
+	if !o.Faults {
+		return rollOut(ctx, p, o.Pods, round)
 	}
-	return harness.Together(ctx, len(tasks), func(ctx context.Context, i int) error { return tasks[i](ctx) })
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var faults sync.WaitGroup
+	var faultErr error
+	faults.Go(func() {
+		if faultErr = disturb(ctx, p, o.Pods, round); faultErr != nil {
+			cancel(faultErr)
+		}
+	})
+	if err := rollOut(ctx, p, o.Pods, round); err != nil {
+		cancel(err)
+		faults.Wait()
+		return err
+	}
+	faults.Wait()
+	return faultErr
 }
 
 // rest waits, and profiles the members meanwhile if that is wanted.

@@ -87,7 +87,7 @@ func readUsage(p *plane) (_ map[int]processes.Usage, err error) {
 type calls struct{ writes, gets, lists float64 }
 
 func readCalls(ctx context.Context, api *apiClient) (calls, error) {
-	metrics, err := api.call(ctx, http.MethodGet, "/metrics", nil)
+	metrics, err := api.call(ctx, http.MethodGet, "/metrics", "", nil)
 	if err != nil {
 		return calls{}, err
 	}
