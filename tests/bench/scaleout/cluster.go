@@ -2,12 +2,8 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"strconv"
 	"time"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/bench/harness"
@@ -100,33 +96,4 @@ func (c *cluster) prepare(ctx context.Context, keys int) error {
 			return err
 		}
 	}
-}
-
-// addMember adds a voting member, and returns when it serves.
-func (c *cluster) addMember(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	m, err := c.NewMember()
-	if err != nil {
-		return err
-	}
-	var added *pb.MemberAddResponse
-	for {
-		// The cluster refuses until it has heard the previous member for a while.
-		if added, err = pb.NewClusterClient(c.Conns[0]).MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{m.PeerURL()}}); err == nil {
-			break
-		}
-		if stop := harness.Pause(ctx, 200*time.Millisecond); stop != nil {
-			return fmt.Errorf("adding %s: %w", m.Name, errors.Join(stop, err))
-		}
-	}
-	if err := m.Join(added.Members); err != nil {
-		return err
-	}
-	if err := c.Await(ctx, m); err != nil {
-		return err
-	}
-	conns, err := c.Connect([]*processes.Member{m}, 1)
-	c.Conns = append(c.Conns, conns...)
-	return err
 }

@@ -118,10 +118,11 @@ func (o *options) drive(ctx context.Context, s scenario, c *cluster, l *load) (s
 		}
 		l.changed.Store(true)
 		for len(c.Members) < s.Members && time.Since(began) < elapsed+o.interval {
-			if err := c.addMember(ctx); err != nil {
+			_, added, err := c.AddMember(ctx)
+			if err != nil {
 				return nil, err
 			}
-			l.attach(ctx, len(c.Conns)-1, c.Conns[len(c.Conns)-1])
+			l.attach(ctx, len(c.Conns)-1, added)
 		}
 	}
 	return samples, nil
