@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -42,4 +43,17 @@ func (c *Cluster) AddMember(ctx context.Context) (*processes.Member, *grpc.Clien
 	}
 	c.Conns = append(c.Conns, conns...)
 	return m, conns[0], nil
+}
+
+// Rebalance runs Hawser's planner until the cluster is balanced.
+func (c *Cluster) Rebalance(ctx context.Context) error {
+	for poll := false; ; poll = true {
+		job, err := c.Admin().Rebalance(ctx, &adminpb.RebalanceRequest{Poll: poll})
+		if err != nil || job.State != adminpb.JobProgress_STATE_RUNNING {
+			return err
+		}
+		if err := Pause(ctx, time.Second); err != nil {
+			return err
+		}
+	}
 }

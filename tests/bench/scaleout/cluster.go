@@ -87,13 +87,5 @@ func (c *cluster) prepare(ctx context.Context, keys int) error {
 			return err
 		}
 	}
-	for poll := false; ; poll = true {
-		job, err := c.Admin().Rebalance(ctx, &adminpb.RebalanceRequest{Poll: poll})
-		if err != nil || job.State != adminpb.JobProgress_STATE_RUNNING {
-			return err
-		}
-		if err := harness.Pause(ctx, time.Second); err != nil {
-			return err
-		}
-	}
+	return c.Rebalance(ctx)
 }

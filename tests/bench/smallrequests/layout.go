@@ -11,7 +11,7 @@ const (
 	replicas = 3
 
 	layoutOptions = "Append +fixed to turn the planner off, +grown to begin with three members and add the others after a third of the run, " +
-		"+proxies to send the clients to three standalone proxies, or +N to split the keys into N ranges first"
+		"+proxies to send the clients to three standalone proxies, or +N to split the keys into N ranges and rebalance them first"
 )
 
 // layout describes a cluster.

@@ -39,6 +39,11 @@ func (o *options) compare(ctx context.Context, layouts []layout, w work, clients
 		if err := t.load.fill(ctx, c.Conns[0]); err != nil {
 			return nil, fmt.Errorf("filling %s: %w", l.name, err)
 		}
+		if l.ranges > 1 {
+			if err := c.Rebalance(ctx); err != nil {
+				return nil, fmt.Errorf("rebalancing %s: %w", l.name, err)
+			}
+		}
 		trials = append(trials, t)
 	}
 	for _, t := range trials {
