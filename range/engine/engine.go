@@ -196,7 +196,7 @@ func (e *Engine) open(cfg Config) error {
 	}
 	e.DB = db
 	e.spare.opened()
-	e.pace.opened(db)
+	e.pace.opened(db, e.memory.memTable)
 	if err := e.dir.checkEngine(db); err != nil {
 		return fmt.Errorf("%s: %w", e.dir.path, err)
 	}

@@ -20,6 +20,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	}
 	e.spare = newSpareFS(fs, e.dir.path, c.Logger)
 	e.pace = newPacer()
+	e.pace.loneCore = c.Cores == 1
 	e.pace.idleCores = c.IdleCores
 	e.pace.spareCPU = c.SpareCPU
 	if c.Simulated {

@@ -18,8 +18,8 @@ const (
 	// core, or for the disk, no longer than that.
 	paceWork = 200 * time.Microsecond
 	// restShare is how much longer it rests than it has worked: others have two thirds
-	// of its core.
-	restShare = 2
+	// of its core. On a single core that would leave them too little, so loneRestShare applies.
+	restShare, loneRestShare = 2, 5
 	// maxRest bounds a rest: what took long may have waited for a core itself.
 	maxRest = 20 * time.Millisecond
 	// lookInterval is the time between two looks at how far the engine is behind.
@@ -59,6 +59,8 @@ type pacer struct {
 	now      func() time.Time
 	sleep    func(time.Duration)
 	wal      walPriority
+	// loneCore is set if the process has only one core.
+	loneCore bool
 	// untimed leaves the WAL without priority, for a disk whose time is not real.
 	untimed bool
 	mu      struct {
@@ -71,11 +73,12 @@ type pacer struct {
 
 func newPacer() *pacer { return &pacer{now: time.Now, sleep: time.Sleep} }
 
-// opened starts pacing the flushes and LSM compactions of db, except while they are behind.
-func (p *pacer) opened(db *pebble.DB) {
+// opened starts pacing the flushes and LSM compactions of db, except while they are behind. Memtables count
+// by their size, because the first ones after a start are small.
+func (p *pacer) opened(db *pebble.DB, memTableBytes int64) {
 	behind := func() (flushes, merges bool) {
 		m := db.Metrics()
-		return m.MemTable.Count > maxCalmMemTables, m.Levels[0].TablesCount > maxPacedFiles || level0Backlog(db, m) > maxCalmSublevels
+		return int64(m.MemTable.Size) > maxCalmMemTables*memTableBytes, m.Levels[0].TablesCount > maxPacedFiles || level0Backlog(db, m) > maxCalmSublevels
 	}
 	p.behind.Store(&behind)
 }
@@ -130,7 +133,13 @@ func (p *pacer) look(c vfs.DiskWriteCategory) (calm, idleCores bool) {
 }
 
 // rest sleeps in proportion to the work done.
-func (p *pacer) rest(worked time.Duration) { p.sleep(min(restShare*worked, maxRest)) }
+func (p *pacer) rest(worked time.Duration) {
+	share := time.Duration(restShare)
+	if p.loneCore {
+		share = loneRestShare
+	}
+	p.sleep(min(share*worked, maxRest))
+}
 
 // restIfShort rests unless there is spare CPU. Then it only lets other goroutines pass.
 func (p *pacer) restIfShort(worked time.Duration) {

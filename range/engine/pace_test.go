@@ -230,3 +230,30 @@ func TestScansRestOnlyWhileCPUIsShort(t *testing.T) {
 		}
 	}
 }
+
+func TestALoneCoreGetsLongerRests(t *testing.T) {
+	p, rested := slowPacer()
+	p.loneCore = true
+	if p.rest(time.Millisecond); time.Duration(rested.Load()) != loneRestShare*time.Millisecond {
+		t.Errorf("rested for %v", time.Duration(rested.Load()))
+	}
+}
+
+// The first memtables are small, and Pebble flushes them together.
+func TestTheFirstFlushIsNotBehind(t *testing.T) {
+	const memTableBytes = 64 << 20
+	db, err := pebble.Open("", &pebble.Options{FS: vfs.NewMem(), MemTableSize: memTableBytes})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	for db.Metrics().MemTable.Count <= maxCalmMemTables {
+		if err := db.Set([]byte("key"), make([]byte, 64<<10), pebble.NoSync); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p := newPacer()
+	if p.opened(db, memTableBytes); !p.mayRest(flushCategory) {
+		t.Error("a flush may not rest")
+	}
+}

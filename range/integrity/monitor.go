@@ -84,6 +84,8 @@ type Config struct {
 	Query func(*background.Task, *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error)
 	// ThreadClock measures the work of the scrub. It may be nil.
 	ThreadClock scrub.ThreadClock
+	// CPUQuota is the cores that the process may use, or 0 if there is no quota.
+	CPUQuota float64
 }
 
 // Monitor knows what is corrupt on a node. It is safe for concurrent use once it is connected.
@@ -142,6 +144,7 @@ func (m *Monitor) Connect(cfg Config) {
 	m.Hasher.cfg, m.Hasher.engine, m.Hasher.scrub = m.cfg, m.engine, &m.Scrub
 	m.Scrub.cfg, m.Scrub.derived = m.cfg, derived{m.cfg, m.engine, &m.Index}
 	m.Scrub.Journal, m.Scrub.Budget.Clock = scrub.OpenJournal(m.engine.DB, m.engine.Fault.Write), cfg.ThreadClock
+	m.Scrub.Budget.Quota = cfg.CPUQuota
 	m.Compactions.cfg = m.cfg
 }
 

@@ -30,13 +30,15 @@ type ThreadClock func() (thread int, used time.Duration)
 type Budget struct {
 	// Clock tells work from waiting. Without it, all elapsed time is work.
 	Clock ThreadClock
+	// Quota is the CPU quota in cores. Below one, all shares are of that instead of a core. 0 means none.
+	Quota float64
 
 	mu struct {
 		sync.Mutex
 		// paidAt is when the work so far is paid for.
 		paidAt time.Time
 		spent  time.Duration
-		// share of a core counts if it is above minShare.
+		// share of a core counts if it is above the least.
 		share float64
 	}
 }
@@ -46,6 +48,14 @@ func (b *Budget) Spent() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.mu.spent
+}
+
+// ofCore turns a share of what the process may use of one core into a share of the core.
+func (b *Budget) ofCore(share float64) float64 {
+	if b.Quota > 0 {
+		return share * min(b.Quota, 1)
+	}
+	return share
 }
 
 func (b *Budget) setShare(share float64) {
@@ -62,7 +72,7 @@ func (b *Budget) charge(began time.Time, cost time.Duration) time.Time {
 		b.mu.paidAt = began
 	}
 	b.mu.spent += cost
-	b.mu.paidAt = b.mu.paidAt.Add(time.Duration(float64(cost) / max(b.mu.share, minShare)))
+	b.mu.paidAt = b.mu.paidAt.Add(time.Duration(float64(cost) / max(b.mu.share, b.ofCore(minShare))))
 	return b.mu.paidAt
 }
 

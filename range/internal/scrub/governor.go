@@ -42,13 +42,14 @@ func (g *Governor) Start(tasks *background.Group) {
 	}
 }
 
+// adjust sets the share for the next minute.
 func (g *Governor) adjust(now time.Time) {
 	deadline := max(g.Interval, minDeadline)
 	var passCost float64
 	if checked := g.CheckedBytes(); checked >= minSampleBytes {
 		passCost = float64(g.Budget.Spent()) / float64(checked) * float64(g.StoredBytes())
 	}
-	share := max(min(headroom*passCost/float64(deadline), g.MaxShare), minShare)
+	share := max(min(headroom*passCost/float64(deadline), g.Budget.ofCore(g.MaxShare)), g.Budget.ofCore(minShare))
 	g.Budget.setShare(share)
 
 	pass := time.Duration(passCost / share)
