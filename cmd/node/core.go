@@ -69,6 +69,10 @@ type CoreConfig struct {
 	embedded bool
 	// machine gives the default limits. It is zero in a simulation.
 	machine machine.Machine
+	// cpuQuota is that of the process, in cores. It is zero in a simulation.
+	cpuQuota float64
+	// pacer gives the workers and senders their turns.
+	pacer *pacer
 
 	Engine    engine.Config // Logger is filled in
 	MVCC      mvcc.Options

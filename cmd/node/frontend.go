@@ -104,6 +104,12 @@ func (c *CoreConfig) ensureDefaults() {
 	c.Store.TickInterval = cmp.Or(c.Store.TickInterval, config.DefaultHeartbeatInterval)
 	c.MaxVersion = cmp.Or(c.MaxVersion, placementpb.MaxVersion)
 	c.Router.ElectionTimeout = cmp.Or(c.Router.ElectionTimeout, c.electionTimeout())
+	if c.pacer == nil {
+		c.pacer = newPacer(c.electionTimeout())
+	}
+	if c.Router.QueryWindow == nil {
+		c.Router.QueryWindow = c.pacer.queryWindow
+	}
 	c.Router.EnsureDefaults()
 }
 
@@ -158,7 +164,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	kc.Router, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Router, f.cfg.Watch, f.paceCuts, f.log
 	kc.Router.Sequencer, kc.Router.Leases, kc.Router.Version = f.Client, f.Client, f.Version.Current
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
-	kc.Ranges.Slack = f.cfg.Router.Slack
+	kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.Router.Slack, f.cfg.pacer.Pacer
 	kc.Router.Floors, kc.Watch.Floors = floorsOf(f), floorsOf(f)
 	kc.Router.Defer = func(d *placementpb.Deferral) {
 		f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deferral{Deferral: d}})
@@ -176,6 +182,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 		return err
 	}
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
+	f.cfg.pacer.router.Store(f.Router)
 	f.Follow = ingest.New(ingest.Config{
 		Sequencer: f.Client, Router: f.Router, Version: f.Version.Current, BatchChanges: f.cfg.Follow.BatchChanges,
 		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
@@ -231,6 +238,9 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	f.Holds.Cut(cut) // before the floors (R17)
 	f.Floors.Cut(cut)
 	f.Members.Set(cut.Nodes)
+	if cut.Nodes != nil {
+		f.cfg.pacer.alone.Store(len(cut.Nodes.Nodes) == 1 && cut.Nodes.Get(f.NodeID) != nil)
+	}
 	f.BackupProgress.Cut(cut)
 	f.Follow.Cut(cut)
 	if cut.Follow != nil {

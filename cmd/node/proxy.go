@@ -109,13 +109,17 @@ func (p *Proxy) listenForClients() (err error) {
 	return p.listen()
 }
 
+// openFrontend opens the parts that serve clients, under a new id, for the cluster that was found.
 func (p *Proxy) openFrontend(found *placementpb.MemberDescription) error {
 	_, id := newIDs()
 	cc := p.frontendConfig()
 	if p.cfg.Tune != nil {
 		p.cfg.Tune(&cc)
 	}
-	p.link = placementremote.NewLink(placementremote.LinkConfig{ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Logger: p.log})
+	cc.ensureDefaults()
+	p.link = placementremote.NewLink(placementremote.LinkConfig{
+		ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Pacer: cc.pacer.Pacer, Logger: p.log,
+	})
 	f, err := OpenProxyFrontend(cc, ProxyIdentity{ClusterID: found.ClusterId, NodeID: id, Members: found.Members}, &Peers{
 		Sequencer: func(*placement.Service) client.Link { return p.link }, Followed: p.link.Followed, Conn: p.conns.Conn,
 	})

@@ -59,8 +59,9 @@ func (c *Core) wire() error {
 		c.flow.admitDeposit(rangeID, r, func() { c.Store.Post(rangeID, r) })
 	}}
 	c.Remote = rangeremote.NewServer(rangeremote.Config{
-		ClusterID: c.ClusterID, Ranges: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposits: c.Deposits, Clock: c.cfg.Clock,
+		ClusterID: c.ClusterID, Ranges: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposits: c.Deposits, Clock: c.cfg.Clock, Pacer: c.cfg.pacer.Pacer,
 	})
+	c.cfg.pacer.forwarded.Store(c.Remote)
 	if err := c.Ranges.EnsureBoundaries(ids); err != nil {
 		return c.explain("boundaries of the counts", err)
 	}
@@ -258,7 +259,7 @@ func (c *Core) wireCompaction() {
 
 func (c *Core) wireStore() error {
 	st := c.cfg.Store
-	st.Fault = c.engine.Fault
+	st.Fault, st.Pacer = c.engine.Fault, c.cfg.pacer.Pacer
 	if c.peers != nil {
 		st.Transport = c.peers.Transport
 	}

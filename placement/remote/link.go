@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -33,6 +34,8 @@ type LinkConfig struct {
 	// refused, or has ended. That its connection is there is waited for. Defaults 50 ms and
 	// 1 s.
 	MinBackoff, MaxBackoff time.Duration
+	// Pacer gives the senders their turns. May be nil.
+	Pacer *batching.Pacer
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -276,7 +279,7 @@ func (l *Link) converse(ctx context.Context, node uint64) (open bool, err error)
 	var sending sync.WaitGroup
 	sending.Go(func() {
 		// A stream that takes no more ends for Recv, too.
-		_ = s.send(ctx.Done(), func(messages [][]byte) error {
+		_ = s.send(ctx.Done(), l.cfg.Pacer.NewLoop(), func(messages [][]byte) error {
 			return g.Send(&placementpb.ConverseRequest{Messages: messages})
 		})
 	})

@@ -1,12 +1,11 @@
 package remote
 
 import (
-	"runtime"
 	"sync"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -22,9 +21,6 @@ const (
 	// payloadDiscount is how many bytes of a payload count as one against the limit. With the
 	// default limit, the largest transaction (1 GiB) fills half of the queue.
 	payloadDiscount = 32
-	// A sender that is woken within busyInterval of its last batch lets runnable goroutines add to
-	// the next one first. Go would otherwise run it right after the one that woke it.
-	busyInterval = 50 * time.Microsecond
 )
 
 // queue has what is to be sent on one stream, encoded. What comes together while the
@@ -193,43 +189,35 @@ func (q *queue) sent(bytes int) {
 	q.mu.Unlock()
 }
 
-// send gives what waits to a stream, in batches, until one cannot be sent or done is
-// closed.
-func (q *queue) send(done <-chan struct{}, send func([][]byte) error) error {
+// send gives what waits to a stream in each turn of the loop, until a message cannot be sent or done
+// is closed.
+func (q *queue) send(done <-chan struct{}, loop *batching.Loop, send func([][]byte) error) error {
 	var taken []queued
 	var batch [][]byte
 	for {
-		idleSince := time.Now()
 		select {
 		case <-done:
 			return nil
 		case <-q.wake:
 		}
-		if time.Since(idleSince) < busyInterval {
-			runtime.Gosched()
-		}
-		for {
-			taken = q.take(taken)
-			if len(taken) == 0 {
-				break
-			}
-			for rest := taken; len(rest) > 0; {
-				n, size, weight := 0, 0, 0
-				for batch = batch[:0]; n < len(rest) && size < batchBytes; n++ {
-					if !rest[n].recalled {
-						batch = append(batch, rest[n].data)
-					}
-					size += len(rest[n].data) + messageOverhead
-					weight += rest[n].weight
+		loop.AwaitTurn()
+		taken = q.take(taken)
+		for rest := taken; len(rest) > 0; {
+			n, size, weight := 0, 0, 0
+			for batch = batch[:0]; n < len(rest) && size < batchBytes; n++ {
+				if !rest[n].recalled {
+					batch = append(batch, rest[n].data)
 				}
-				if err := send(batch); err != nil {
-					return err
-				}
-				clear(batch)
-				clear(rest[:n])
-				rest = rest[n:]
-				q.sent(weight)
+				size += len(rest[n].data) + messageOverhead
+				weight += rest[n].weight
 			}
+			if err := send(batch); err != nil {
+				return err
+			}
+			clear(batch)
+			clear(rest[:n])
+			rest = rest[n:]
+			q.sent(weight)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -42,6 +43,8 @@ type ServerConfig struct {
 	Proxy func(id uint64) error
 	// MaxQueuedBytes bounds what waits for one node. Default 64 MiB.
 	MaxQueuedBytes int
+	// Pacer gives the senders their turns. May be nil.
+	Pacer *batching.Pacer
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -131,7 +134,7 @@ func (s *Server) Converse(g grpc.BidiStreamingServer[placementpb.ConverseRequest
 	}
 	// It ends soon after this call returns: gRPC gives no way to end a stream before.
 	go func() { end(s.receive(g, c)) }()
-	err = c.send(ctx.Done(), func(messages [][]byte) error {
+	err = c.send(ctx.Done(), s.cfg.Pacer.NewLoop(), func(messages [][]byte) error {
 		return g.Send(&placementpb.ConverseResponse{Messages: messages})
 	})
 	if ctx.Err() != nil {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -22,12 +23,13 @@ type grpcPeer struct {
 	spawn  func(func()) bool
 	ctx    context.Context
 	close  context.CancelFunc
+	pacer  *batching.Pacer
 	writes writeStream
 }
 
 // dialGRPC is the default of Config.Dial.
 func (r *Ranges) dialGRPC(node uint64) Peer {
-	p := &grpcPeer{conn: func() (grpc.ClientConnInterface, error) { return r.cfg.Conn(node) }, spawn: r.spawn}
+	p := &grpcPeer{conn: func() (grpc.ClientConnInterface, error) { return r.cfg.Conn(node) }, spawn: r.spawn, pacer: r.cfg.Pacer}
 	p.ctx, p.close = context.WithCancel(r.ctx)
 	p.writes.open(p)
 	return p

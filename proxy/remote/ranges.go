@@ -19,6 +19,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -67,6 +68,8 @@ type Config struct {
 	// Conn returns the gRPC connection to a node. It does not block; the error says why there
 	// is none now. Not needed with Dial.
 	Conn func(nodeID uint64) (grpc.ClientConnInterface, error)
+	// Pacer gives the senders on those connections their turns. May be nil.
+	Pacer *batching.Pacer
 	// Dial returns a new way to a node. It does not block. nil: gRPC over Conn.
 	Dial func(nodeID uint64) Peer
 	// After calls f once, d from now, unless stopped before. nil: time.AfterFunc.

@@ -13,7 +13,7 @@ func (r *Ranges) lessBusy(rangeID, first uint64, lead int64) uint64 {
 	if first == r.cfg.NodeID {
 		return first
 	}
-	best, fewest := first, r.contacts.get(first).calls.Load()-lead
+	best, fewest := first, r.contacts.get(first).sent()-lead
 	if fewest <= 0 {
 		return first
 	}
@@ -25,9 +25,21 @@ func (r *Ranges) lessBusy(rangeID, first uint64, lead int64) uint64 {
 		if node == r.cfg.NodeID || slices.Contains(slow, node) || r.Unreachable(node) {
 			continue
 		}
-		if calls := r.contacts.get(node).calls.Load(); calls < fewest {
+		if calls := r.contacts.get(node).sent(); calls < fewest {
 			best, fewest = node, calls
 		}
 	}
 	return best
+}
+
+// sent counts the calls in flight that have left this node. Gets that wait for the same batch thus
+// choose the same replica, and share a message.
+func (c *contact) sent() int64 {
+	calls := c.calls.Load()
+	if link, _ := c.peer(); calls > 0 {
+		if p, ok := link.(*grpcPeer); ok {
+			calls -= int64(p.writes.queued())
+		}
+	}
+	return calls
 }

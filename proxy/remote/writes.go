@@ -4,7 +4,6 @@ import (
 	"container/list"
 	"context"
 	"errors"
-	"runtime"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -45,10 +44,6 @@ type streamWrite struct {
 // maxBatchBytes bounds a message of the stream. A larger write travels alone.
 const maxBatchBytes = 1 << 20
 
-// busyWrites is the number of unanswered writes from which the sender lets runnable handlers add to a
-// batch first. Go would otherwise run it right after the one that woke it.
-const busyWrites = 8
-
 // writeBytes is at least the size of a write in a batch.
 func writeBytes(m *rangepb.WriteRequest) int {
 	const overhead = 96
@@ -65,12 +60,13 @@ func (w *writeStream) add(m *rangepb.WriteRequest, done func(*rangepb.WriteRespo
 	c := &streamWrite{stream: w, m: m, size: writeBytes(m), done: done}
 	w.mu.Lock()
 	c.queued = w.mu.queue.PushBack(c)
-	running := w.mu.running
+	first, running := w.mu.queue.Len() == 1, w.mu.running
 	w.mu.running = true
 	w.mu.Unlock()
-	if running {
+	if running && first {
 		signal(w.wake)
-	} else if !w.peer.spawn(w.run) {
+	}
+	if !running && !w.peer.spawn(w.run) {
 		w.end(errClosed)
 	}
 	return c
@@ -115,20 +111,16 @@ func (w *writeStream) run() {
 	}
 	broken := make(chan error, 1)
 	go func() { broken <- w.receive(g) }()
+	loop := w.peer.pacer.NewLoop()
 	for {
-		if batch := w.take(); len(batch) > 0 {
-			if g.Send(&rangepb.WritesRequest{Writes: batch}) == nil {
-				continue
-			}
+		loop.AwaitTurn()
+		if w.sendQueue(g) != nil {
 			cancel() // the receiver knows why, if there is a reason
 			w.end(<-broken)
 			return
 		}
 		select {
 		case <-w.wake:
-			if w.busy() {
-				runtime.Gosched()
-			}
 		case err := <-broken:
 			w.end(err)
 			return
@@ -136,14 +128,21 @@ func (w *writeStream) run() {
 	}
 }
 
-func (w *writeStream) busy() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.mu.sent) >= busyWrites
+// sendQueue sends what is queued, in as many messages as its size needs.
+func (w *writeStream) sendQueue(g grpc.BidiStreamingClient[rangepb.WritesRequest, rangepb.WritesResponse]) error {
+	for {
+		batch, more := w.take()
+		if len(batch) == 0 {
+			return nil
+		}
+		if err := g.Send(&rangepb.WritesRequest{Writes: batch}); err != nil || !more {
+			return err
+		}
+	}
 }
 
-// take returns the next batch. Its writes count as sent from here on.
-func (w *writeStream) take() (batch []*rangepb.NumberedWrite) {
+// take returns the next batch, and whether it has left any behind. Its writes count as sent from here on.
+func (w *writeStream) take() (batch []*rangepb.NumberedWrite, more bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for size := 0; w.mu.queue.Len() > 0; {
@@ -157,7 +156,7 @@ func (w *writeStream) take() (batch []*rangepb.NumberedWrite) {
 		batch = append(batch, &rangepb.NumberedWrite{Number: w.mu.last, Write: c.m})
 		c.m, c.queued = nil, nil
 	}
-	return batch
+	return batch, w.mu.queue.Len() > 0
 }
 
 // receive delivers answers until the stream breaks.
@@ -202,4 +201,11 @@ func (w *writeStream) end(err error) {
 	for _, done := range unsent {
 		done(nil, errors.Join(ErrNotSent, err))
 	}
+}
+
+// queued counts the writes that have not left.
+func (w *writeStream) queued() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.queue.Len()
 }

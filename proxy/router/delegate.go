@@ -104,7 +104,7 @@ func (o *write) delegateRevoke() bool {
 }
 
 // delegatedGet is a linearizable read of one key that another node runs. It falls back to an
-// ordinary read after an error, or if that node is slow.
+// ordinary read after an error, or if that node is slower than usual (getPatience).
 type delegatedGet struct {
 	mu sync.Mutex
 	// settled: the node has answered, the fallback has begun, or the client has left.
@@ -128,12 +128,16 @@ func (r *Router) readerOf(req *mvcc.Request) (node, rangeID uint64) {
 // delegateGet starts a delegatedGet.
 func (r *Router) delegateGet(node, id uint64, req *mvcc.Request, done func(*mvcc.Result, error), fallback func() (cancel func())) (cancel func()) {
 	g := &delegatedGet{}
-	stop := r.cfg.After(nudgeAfter, func() { g.fallBack(fallback) })
+	began, limit := r.now(), r.patience.limit(r.cfg.RequestTimeout)
+	stop := r.cfg.After(limit, func() { g.fallBack(fallback) })
 	withdraw := r.cfg.Peers.Delegate(node, id, req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		stop()
 		if res == nil {
 			g.fallBack(fallback)
-		} else if g.settle() {
+			return
+		}
+		r.patience.observe(r.now().Sub(began), limit)
+		if g.settle() {
 			r.sawRevision(a.Revision)
 			done(res, nil)
 		}

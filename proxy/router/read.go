@@ -179,7 +179,7 @@ func (o *read) begin() {
 		o.call.made(try, o.r.cfg.Leases.QueryLeases(o.permit, o.epochs(try), o.leases, done))
 		return
 	}
-	o.call.made(try, o.r.cfg.Sequencer.Query(o.permit, o.epochs(try), done))
+	o.call.made(try, o.r.queries.query(o.permit, o.epochs(try), done))
 }
 
 // epochs names the ranges of a try. Only the first uses o.one, which its query may keep.

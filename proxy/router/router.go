@@ -63,6 +63,9 @@ type Config struct {
 	After func(d time.Duration, f func()) (stop func())
 	// Now gives writes their age, by which a leader with a full link rejects them in time. May be nil.
 	Now func() time.Time
+	// QueryWindow returns how long a read of one range waits for others that can share its query. It must
+	// not block. nil: no read waits.
+	QueryWindow func() time.Duration
 	// Congested reports whether this node's link has had a queue lately. May be nil.
 	Congested func() bool
 	// RequestTimeout ends a request on the server's side (etcd/X8). 0:
@@ -137,6 +140,9 @@ func (c *Config) EnsureDefaults() {
 	}
 	if c.RequestTimeout == 0 {
 		c.RequestTimeout = 7 * time.Second
+	}
+	if c.QueryWindow == nil {
+		c.QueryWindow = func() time.Duration { return 0 }
 	}
 	if c.Slack == nil {
 		c.Slack = func() time.Duration { return 0 }
@@ -232,6 +238,8 @@ type Router struct {
 	turns turns
 	// delegated runs the requests of other nodes.
 	delegated Delegated
+	patience  getPatience
+	queries   sharedQueries
 	outages   outages
 
 	waiters waiterPool
@@ -263,6 +271,7 @@ func New(cfg Config) (*Router, error) {
 	}
 	r := &Router{cfg: cfg, ext: extensionsOf(&cfg)}
 	r.delegated.r, r.outages.r = r, r
+	r.queries.cfg, r.queries.open = &r.cfg, map[queryKey]*sharedQuery{}
 	for i := range r.stopped {
 		r.stopped[i] = make(chan struct{})
 	}

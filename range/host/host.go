@@ -189,7 +189,6 @@ func (h *Host) EnsureBoundaries(ids []uint64) error {
 // configuration are filled in. Who opens it starts and stops it.
 func (h *Host) Open(cfg store.Config) (err error) {
 	cfg.DB, cfg.Loader, cfg.Logger = h.cfg.DB, h.load, h.log
-	cfg.Gathers = isSmallWrite
 	h.Store, err = store.Open(cfg)
 	return err
 }

@@ -85,9 +85,11 @@ func (s *Server) Feeds(stream grpc.BidiStreamingServer[rangepb.FeedsRequest, ran
 			}
 		}
 	}()
+	loop := s.cfg.Pacer.NewLoop()
 	for ctx.Err() == nil {
 		select {
 		case <-ready:
+			loop.AwaitTurn()
 			if err := session.Flush(stream.Send); err != nil {
 				cancel(err)
 			}

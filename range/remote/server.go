@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/depositpb"
@@ -72,6 +73,8 @@ type Config struct {
 	Deposits depositpb.DepositsServer
 	// Clock times the stages of writes for their senders. nil: they are not reported.
 	Clock stages.Clock
+	// Pacer gives the senders of answers and feeds their turns. May be nil.
+	Pacer *batching.Pacer
 }
 
 // Server serves the ranges of a node to others.
@@ -87,6 +90,8 @@ type Server struct {
 	delegated Delegated
 
 	writeActivity atomic.Uint64
+	// pending counts the requests of streams of writes that have no answer yet.
+	pending atomic.Int64
 }
 
 // NewServer returns a server; Register makes gRPC serve it.

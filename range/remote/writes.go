@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
@@ -57,14 +58,15 @@ func (q *answers) take() []answeredWrite {
 // maxAnswersBytes is the size at which a message with answers is closed.
 const maxAnswersBytes = 1 << 20
 
-// send sends answers until ctx ends or the stream takes no more.
-func (q *answers) send(ctx context.Context, g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse]) {
+// send sends answers, a batch in each turn of the loop, until ctx ends or the stream takes no more.
+func (q *answers) send(ctx context.Context, loop *batching.Loop, g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse]) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-q.wake:
 		}
+		loop.AwaitTurn()
 		out, size := &rangepb.WritesResponse{}, 0
 		for _, x := range q.take() {
 			both := new(struct {
@@ -97,13 +99,16 @@ func (q *answers) send(ctx context.Context, g grpc.BidiStreamingServer[rangepb.W
 // WriteActivity grows whenever forwarded writes arrive or their answers leave.
 func (s *Server) WriteActivity() uint64 { return s.writeActivity.Load() }
 
+// Pending counts the forwarded requests that have no answer yet.
+func (s *Server) Pending() int64 { return s.pending.Load() }
+
 // Writes gives writes to the leaders of ranges. One that is not understood is answered so
 // and disturbs no other. That the stream ends withdraws none.
 func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse]) error {
 	q := &answers{wake: make(chan struct{}, 1), activity: &s.writeActivity}
 	ctx, cancel := context.WithCancel(g.Context())
 	var sending sync.WaitGroup
-	sending.Go(func() { q.send(ctx, g) })
+	sending.Go(func() { q.send(ctx, s.cfg.Pacer.NewLoop(), g) })
 	defer sending.Wait()
 	defer cancel()
 	for {
@@ -118,10 +123,13 @@ func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangep
 				return err
 			}
 			number, rangeID, timing := w.GetNumber(), m.GetRangeId(), stages.New(s.cfg.Clock)
+			s.pending.Add(1)
 			if err := s.submit(m, timing, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 				timing.Leave()
+				s.pending.Add(-1)
 				q.add(answeredWrite{number: number, rangeID: rangeID, timing: timing, res: res, a: a})
 			}); err != nil {
+				s.pending.Add(-1)
 				q.add(answeredWrite{number: number, malformed: err.Error()})
 			}
 		}

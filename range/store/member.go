@@ -74,13 +74,12 @@ type outgoing struct {
 
 // NeedSync says that the batch holds what must be durable before OnDurable
 // callbacks run: log appends, votes, the beginning of a group.
-func (r *Round) NeedSync() { r.sync, r.slot.appended = true, true }
+func (r *Round) NeedSync() { r.sync = true }
 
 // OnCommitted registers fn to run on the worker, in this round, once the batch
 // is visible to readers. It may be lost in a crash, unless what it shows rests
-// on a synced log. The store takes it as a sign that the member has applied entries, which ends its wave.
+// on a synced log.
 func (r *Round) OnCommitted(fn func()) {
-	r.shard.store.gather.end(r.slot.wave)
 	r.committed = append(r.committed, slotFunc{r.slot, r.slot.member, fn})
 }
 

@@ -109,7 +109,6 @@ func (s *shard) commit(r *Round) error {
 	if err := s.store.Err(); err != nil {
 		return err // a member has found a fault: the batch is worth nothing
 	}
-	s.store.gather.committing(s.touched)
 	s.send(r)
 	sync := r.sync && !r.Batch.Empty()
 	var began time.Time
@@ -323,7 +322,6 @@ func (s *shard) shut(err error) {
 		return
 	}
 	s.closed = true
-	s.store.gather.stop()
 	s.mu.Lock()
 	s.mu.refusing = err
 	var items []any

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"runtime"
 	"runtime/pprof"
 	"time"
 
@@ -75,9 +74,10 @@ func (s *Store) keepTime(ctx context.Context) {
 	}
 }
 
+// work runs rounds until ctx ends or the store has a fault.
 func (s *shard) work(ctx context.Context) {
 	defer close(s.toSync)
-	s.waking.base = time.Now()
+	loop := s.store.cfg.Pacer.NewLoop()
 	for {
 		began := s.now()
 		worked, err := s.run()
@@ -94,15 +94,9 @@ func (s *shard) work(ctx context.Context) {
 		if worked {
 			continue
 		}
-		s.waking.arm()
 		select {
 		case <-s.wake:
-			// Whoever is about to post has a turn first: a round for many items costs
-			// little more than one for a single one.
-			runtime.Gosched()
-			if wait, ok := s.waking.stop(); ok {
-				s.store.gather.observe(wait)
-			}
+			loop.AwaitTurn()
 		case <-s.store.Failed():
 		case <-ctx.Done():
 		}
@@ -147,7 +141,6 @@ const drainRounds = 1000
 // nothing is left to do or to wait for, then shuts the shard. What members wait
 // for from elsewhere they answer in Close.
 func (s *shard) drain() {
-	s.store.gather.stop()
 	for range drainRounds {
 		worked, err := s.run()
 		if err != nil {

@@ -20,10 +20,9 @@ import (
 // A slot exists while its group has a member, an item or a failure. So a group
 // that nobody touches costs nothing here, not even a slot.
 type shard struct {
-	store  *Store
-	index  int
-	wake   chan struct{} // capacity 1
-	waking stopwatch
+	store *Store
+	index int
+	wake  chan struct{} // capacity 1
 
 	mu struct {
 		sync.Mutex
@@ -96,11 +95,6 @@ type slot struct {
 	workload int64      // the moving average of work
 	arriving bool       // handed over, and not yet in shard.loaded
 	carried  []slotFunc // the OnDurable callbacks that came along
-
-	// The worker's, for the gatherer.
-	wrote    bool   // got a small write since its last append
-	appended bool   // Round.NeedSync, in this round
-	wave     uint64 // of its last append
 }
 
 type pendingSync struct {
@@ -119,7 +113,6 @@ func newShard(s *Store, index int) *shard {
 }
 
 func (s *shard) wakeUp() {
-	s.waking.start()
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -238,7 +231,6 @@ func (s *shard) visit(sl *slot) {
 	}
 	items := s.items
 	before := s.workInRound()
-	s.store.gather.delivering(sl, items)
 	for _, ev := range items {
 		sl.member.Handle(ev)
 	}

@@ -17,6 +17,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -79,8 +80,11 @@ type Config struct {
 	// MaxItems bounds the items of one inbox that are handled before the next
 	// member has its turn. Default 1024.
 	MaxItems int
-	// Gathers reports whether an item is a small write, which may wait for a fuller round while the node
-	// is short of CPU. Other items overtake it then. It is called concurrently, and may be nil.
+	// Pacer gives the workers their turns under Start. May be nil.
+	Pacer *batching.Pacer
+	// Gathers has no effect.
+	//
+	// Deprecated: Pacer makes rounds fuller, whatever their items.
 	Gathers func(item any) bool
 
 	// FreeBytes says how much room the engine's disk has; see LowSpace. Default:
@@ -159,7 +163,6 @@ func (c *Config) validate() error {
 type Store struct {
 	cfg        Config
 	shards     []*shard
-	gather     gatherer
 	assignment assignment
 	// busy has the nanoseconds that each shard has spent in rounds.
 	busy []atomic.Int64
@@ -183,7 +186,6 @@ func Open(cfg Config) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{cfg: cfg, busy: make([]atomic.Int64, cfg.workers())}
-	s.gather.store = s
 	for i := range cfg.workers() {
 		s.shards = append(s.shards, newShard(s, i))
 	}
@@ -217,12 +219,10 @@ func (s *Store) shardOf(id uint64) *shard {
 
 // Post puts an item into the inbox of a group, whose member is loaded if it is
 // not in memory, and wakes the worker. Safe for concurrent use, also from
-// members and callbacks; it never calls the member. See also Config.Gathers.
+// members and callbacks; it never calls the member.
 func (s *Store) Post(id uint64, ev any) {
 	if m, ok := ev.(*raftpb.Message); ok {
 		s.noteLargeEntries(m)
-	} else if s.gather.hold(id, ev) {
-		return
 	}
 	if err := s.shardOf(id).post(id, ev); err != nil {
 		refuse(ev, err)

@@ -70,6 +70,7 @@ proto/rangewire        internal/codec/kvcodec mvcc proto/rangepb proto/placement
 # shared leaves
 internal/access/exposure                                                   !time !net !os !google.golang.org/grpc
 internal/access/permit                                                     !time !net !os
+internal/capacity/batching                                                 !net !os
 internal/capacity/load proto/placementpb                                   !net !os
 internal/capacity/machine                                                  !time !net !os
 internal/capacity/rangesize proto/placementpb                              !time !net !os

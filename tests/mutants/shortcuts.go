@@ -244,9 +244,17 @@ var shortcutMutants = []mutant{
 		test:   &unitTest{"./range/raftgroup", "TestLargeEntryIsReadOnceForAllProbes"},
 	},
 	{
-		name: "wave-never-ends", rule: shortcutRule,
-		change: "Gathered writes wait without a limit for a range that cannot commit.",
-		edits:  []edit{{"range/store/gather.go", "func() { g.end(wave) }", "func() {}"}},
-		test:   &unitTest{"./range/store", "TestSmallWritesGatherOnlyUnderSaturation"},
+		name: "cycle-holds-a-lone-request", rule: shortcutRule,
+		change: "A server that is short of CPU delays requests although there are too few to share a batch.",
+		edits:  []edit{{"internal/capacity/batching/batching.go", "l.pacer.pending() >= minPending", "l.pacer.pending() >= 0"}},
+		test:   &unitTest{"./internal/capacity/batching", "TestTurnsWaitOnlyForManyRequestsOnASaturatedServer"},
+	},
+	{
+		name: "read-joins-a-made-query", rule: "R1",
+		change: "A read shares a query that was made before the read arrived.",
+		edits: []edit{
+			{"proxy/router/sharedqueries.go", "delete(s.open, key)\n\twanted := q.waiting > 0", "wanted := q.waiting > 0\n\tif !wanted {\n\t\tdelete(s.open, key)\n\t}"},
+			{"proxy/router/sharedqueries.go", "for _, done := range s.takeReaders(q) {", "s.mu.Lock(); delete(s.open, key); s.mu.Unlock(); for _, done := range s.takeReaders(q) {"},
+		},
 	},
 }

@@ -120,6 +120,7 @@ func (c Case) Options() (Options, error) {
 	o := Options{
 		Seed: c.Seed, Variant: c.Variant, Aim: d.has(aimed), Patience: 2000, Drift: 50, Log: c.Log,
 		Shards: oneOf(c, "workers", 1, 2, 2, 4), Registers: !d.has(singleNode), BoundStep: oneOf[int64](c, "bound step", 0, 0, 1, 1000),
+		QueryWindow: oneOf(c, "query window", 0, 0, 0, time.Millisecond, 10*time.Millisecond),
 	}
 	d.size(&o)
 	d.workload(&o)

@@ -114,7 +114,7 @@ func (n *simNode) config() node.CoreConfig {
 		// Deletes of few keys are large ones here.
 		Limits: replica.Limits{IdleTicks: idleTicks, SilentTicks: min(30, idleTicks-1), RetryTicks: 5, MaxDeletedKeys: 1},
 		Watch:  watch.Config{Limits: watch.Limits{StreamBytes: 4 << 10, CatchUpRevisions: 10, BufferBytes: 16 << 10}},
-		Router: router.Config{SpanKeys: 1, After: func(d time.Duration, f func()) func() {
+		Router: router.Config{SpanKeys: 1, QueryWindow: func() time.Duration { return w.opt.QueryWindow }, After: func(d time.Duration, f func()) func() {
 			return n.afterIn(life, d, f)
 		}, Go: func(f func()) { n.afterIn(life, 0, f) }},
 		Requests:    n.admissionConfig(),

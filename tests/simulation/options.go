@@ -159,6 +159,8 @@ type Options struct {
 	BoundStep int64
 	// HeavyRate is that of sequencer.Config.
 	HeavyRate int64
+	// QueryWindow is that of router.Config.
+	QueryWindow time.Duration
 	// Plant is a bug to be found by the checkers.
 	Plant Plant
 	// Log receives the logs of all servers. It may be nil.

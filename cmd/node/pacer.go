@@ -1,0 +1,59 @@
+package node
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
+	"github.com/hawser-kv/hawser/proxy/router"
+	rangeremote "github.com/hawser-kv/hawser/range/remote"
+)
+
+// cyclesPerElection bounds a cycle to a fifth of the usual heartbeat interval, since ticks and votes wait for one too.
+const cyclesPerElection = 50
+
+// windowsPerCycle keeps the wait for a shared query short beside that for the cycle in which it leaves.
+const windowsPerCycle = 4
+
+// pacer is a server's batching.Pacer, with the parts that count its requests. Those need the pacer, so they are set later.
+type pacer struct {
+	*batching.Pacer
+	router atomic.Pointer[router.Router]
+	// forwarded stays nil on a standalone proxy.
+	forwarded atomic.Pointer[rangeremote.Server]
+	// alone is set on the only member of a cluster, whose queries are function calls.
+	alone atomic.Bool
+}
+
+func newPacer(electionTimeout time.Duration) *pacer {
+	p := &pacer{}
+	p.Pacer = batching.NewPacer(electionTimeout/cyclesPerElection, p.pending)
+	return p
+}
+
+func (p *pacer) pending() (requests int64) {
+	if r := p.router.Load(); r != nil {
+		requests += r.Pending()
+	}
+	if s := p.forwarded.Load(); s != nil {
+		requests += s.Pending()
+	}
+	return requests
+}
+
+// queryWindow implements router.Config.QueryWindow.
+func (p *pacer) queryWindow() time.Duration {
+	if p.alone.Load() {
+		return 0
+	}
+	return p.CycleLength() / windowsPerCycle
+}
+
+// collector returns the metric of the cycles.
+func (p *pacer) collector() prometheus.Collector {
+	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "hawser_node_batch_cycle_seconds", Help: "How long this node's workers and senders may wait for fuller batches. It is 0 unless the node is short of CPU.",
+	}, func() float64 { return p.CycleLength().Seconds() })
+}

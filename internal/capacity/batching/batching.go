@@ -1,0 +1,128 @@
+// Package batching keeps batches large while a server is short of CPU. Time is then divided into cycles.
+// Each worker and each sender to a peer runs once in a cycle, and takes all that has arrived meanwhile.
+// internal/DESIGN.md has the reasons.
+package batching
+
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// minPending requests must be in progress, or a cycle would only delay the few that there are.
+	minPending = 16
+	// A loop that is woken within activeFor of its last turn is likely to get more work at once.
+	activeFor = time.Millisecond
+	// timerSlack is how late a timer of an idle process may fire. Only lateness beyond it is a wait for the CPU.
+	timerSlack = 1500 * time.Microsecond
+)
+
+// Pacer has the cycles of one server. It is safe for concurrent use. A nil Pacer holds nothing back.
+type Pacer struct {
+	pending func() int64
+	// current is a copy of length.get.
+	current atomic.Int64
+
+	mu     sync.Mutex
+	length cycleLength
+	// cycle is the number of the current cycle, which lasts at least until end.
+	cycle uint64
+	end   time.Time
+	// next is closed when the next cycle begins. It is nil while no loop waits for that.
+	next chan struct{}
+}
+
+// NewPacer returns a pacer whose cycles last at most longest. pending counts the requests in progress
+// at this server, and must not block.
+func NewPacer(longest time.Duration, pending func() int64) *Pacer {
+	return &Pacer{pending: pending, length: newCycleLength(longest)}
+}
+
+// CycleLength returns the length of a cycle, or 0 while nothing is held back.
+func (p *Pacer) CycleLength() time.Duration {
+	if p == nil || p.pending() < minPending {
+		return 0
+	}
+	return time.Duration(p.current.Load())
+}
+
+// Loop is a goroutine that takes its work in batches. It is not safe for concurrent use.
+type Loop struct {
+	pacer *Pacer
+	// cycle is that of its last turn, and ranAt the time.
+	cycle uint64
+	ranAt time.Time
+}
+
+// NewLoop returns a loop that has not had a turn yet.
+func (p *Pacer) NewLoop() *Loop { return &Loop{pacer: p} }
+
+// AwaitTurn is called when there is work, before it is taken. It returns at once on a quiet server, lets
+// runnable goroutines add to the batch on an active one, and waits for at most one cycle on a saturated one.
+func (l *Loop) AwaitTurn() {
+	now := time.Now()
+	switch {
+	case l.pacer != nil && l.pacer.pending() >= minPending:
+		l.cycle = l.pacer.awaitCycleAfter(l.cycle, now)
+	case now.Sub(l.ranAt) < activeFor:
+		runtime.Gosched()
+	}
+	l.ranAt = now
+}
+
+// awaitCycleAfter returns the number of a cycle after last, once that has begun.
+func (p *Pacer) awaitCycleAfter(last uint64, now time.Time) uint64 {
+	p.mu.Lock()
+	current := p.cycle
+	switch {
+	case p.next == nil && !now.Before(p.end):
+		p.beginLocked(now)
+		p.mu.Unlock()
+		p.observe(now)
+		return current + 1
+	case last != current:
+		p.mu.Unlock()
+		runtime.Gosched()
+		return current
+	case p.next == nil:
+		p.next = make(chan struct{})
+		end := p.end
+		time.AfterFunc(end.Sub(now), func() { p.release(end) })
+	}
+	next := p.next
+	p.mu.Unlock()
+	<-next
+	return current + 1
+}
+
+func (p *Pacer) beginLocked(now time.Time) {
+	p.cycle++
+	p.end = now.Add(p.length.get())
+}
+
+// release begins the cycle that loops wait for, which was due at a given time.
+func (p *Pacer) release(due time.Time) {
+	since := time.Now()
+	if late := due.Add(timerSlack); late.Before(since) {
+		since = late
+	}
+	p.observe(since)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.beginLocked(time.Now())
+	close(p.next)
+	p.next = nil
+}
+
+// observe lets the runnable goroutines go first, and takes the time since a moment as a wait for the CPU.
+// It runs before the work of a cycle, so it measures what the last one has left over.
+func (p *Pacer) observe(since time.Time) {
+	runtime.Gosched()
+	wait := time.Since(since)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.length.observe(wait)
+	p.current.Store(int64(p.length.get()))
+}

@@ -1,0 +1,35 @@
+package router
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// A delegated get may take patienceFactor times the mean, in which each answer counts for one part in latencyMemory.
+	patienceFactor = 4
+	latencyMemory  = 16
+)
+
+// getPatience says how long a delegated get waits before it falls back. That follows the latency of all
+// such gets, because falling back from nodes that are merely busy adds dearer reads to their queues.
+// It is safe for concurrent use.
+type getPatience struct{ meanLatency atomic.Int64 }
+
+// limit returns the wait, which leaves the fallback half of the request's time.
+func (p *getPatience) limit(requestTimeout time.Duration) time.Duration {
+	return max(min(patienceFactor*time.Duration(p.meanLatency.Load()), requestTimeout/2), nudgeAfter)
+}
+
+// observe takes the latency of a get that had a limit. A late one counts as that, so one stuck node hardly moves the mean.
+func (p *getPatience) observe(latency, limit time.Duration) {
+	p.meanLatency.Add((int64(min(latency, limit)) - p.meanLatency.Load()) / latencyMemory)
+}
+
+// now returns Config.Now, or always the same time without it.
+func (r *Router) now() time.Time {
+	if r.cfg.Now == nil {
+		return time.Time{}
+	}
+	return r.cfg.Now()
+}
