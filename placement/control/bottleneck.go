@@ -35,16 +35,25 @@ func (s *snapshot) bottleneck() *placementpb.Bottleneck {
 	}
 	switch {
 	case most > total/float64(max(members, 2)):
-		b.Cause, b.RangeId = load.CauseSequentialKeys, hottest.id()
-		if hottest.figures.indivisible.reason == placementpb.Indivisible_INDIVISIBLE_HOT_KEY {
-			b.Cause = load.CauseHotKey
-		}
+		b.Cause, b.RangeId = causeOf(hottest.figures.indivisible.reason), hottest.id()
 	case s.paused():
 		b.Cause = load.CausePlannerOff
 	case slices.ContainsFunc(s.ranges, s.spreading):
 		b.Cause = load.CauseSpreading
+	case s.trial.Failed() && (b.Resource == string(load.CPU) || b.Resource == string(load.Worker)):
+		b.Cause = load.CauseFewerRanges
 	}
 	return b
+}
+
+func causeOf(reason placementpb.Indivisible) string {
+	switch reason {
+	case placementpb.Indivisible_INDIVISIBLE_HOT_KEY:
+		return load.CauseHotKey
+	case placementpb.Indivisible_INDIVISIBLE_TRANSACTIONS:
+		return load.CauseFewerRanges
+	}
+	return load.CauseSequentialKeys
 }
 
 // spreading reports whether a range is being moved, or is about to be split.

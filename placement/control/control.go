@@ -120,6 +120,9 @@ func (c *Controller) Down(nodeID uint64) bool { return c.view.member(nodeID).Dow
 // CompactMeta reports whether the meta group is compact, as of the last Reconcile.
 func (c *Controller) CompactMeta() bool { return c.view.compactMeta }
 
+// ShortOfCPU reports whether some member's CPU has been saturated lately.
+func (c *Controller) ShortOfCPU() bool { return c.view.now < c.view.shortOfCPUUntil }
+
 // OutsideMeta reports whether the meta group is compact and has no replica on a node or proxy, as of
 // the last Reconcile.
 func (c *Controller) OutsideMeta(nodeID uint64) bool {

@@ -22,8 +22,9 @@ func planFor(s *snapshot, c *planner.Cluster) plan {
 			return plan{adoptCopysets: true}
 		}
 	}
-	result := plan{goals: map[uint64]*planner.Goal{}}
-	for _, a := range planner.Plan(c) {
+	actions := planner.Plan(c)
+	result := plan{goals: map[uint64]*planner.Goal{}, trial: c.Trial.After(c, actions)}
+	for _, a := range actions {
 		if a.Kind == planner.KindGoal {
 			result.goals[s.ranges[a.Range].id()] = a.Goal
 		} else {

@@ -58,17 +58,35 @@ func (x *rangeState) forgetObsolete() {
 	x.corrupt = slices.DeleteFunc(slices.Clone(x.corrupt), func(id uint64) bool { return x.Desc.Replica(id) == nil })
 }
 
-// Split divides what is known of a range between it and its new right half.
+// SplitParts returns SplitOrder.Parts for the split of a range that is being ordered.
+func (d *Directory) SplitParts(id uint64) uint32 { return uint32(d.table.get(id).splitOrders.parts) }
+
+// Split divides what is known of a range between it and its new right side.
 func (d *Directory) Split(left, right Range) {
-	x := d.table.edit(d.table.get(left.Desc.RangeId))
-	half := x.figures.halved(d.view.now)
-	half.splitByLoad = x.splitOrders.byLoad || x.figures.splitByLoad
-	x.Range, x.figures, x.splitOrders = left, half, splitOrders{}
+	x, now := d.table.edit(d.table.get(left.Desc.RangeId)), d.view.now
+	share := load.LeftShare(x.splitOrders.parts)
+	byLoad := x.splitOrders.byLoad || x.figures.splitByLoad
+	y := rangeState{
+		Range: right, caughtUp: x.caughtUp, figures: x.figures.part(1-share, now), order: x.order, abort: x.abort, pinnedUntil: x.pinnedUntil,
+		loadAtMove: x.loadAtMove, splitFrom: x.id(), splitAt: now,
+	}
+	if x.splitOrders.parts > 0 {
+		y.dividedAt = now
+	}
+	x.Range, x.figures, x.splitOrders = left, x.figures.part(share, now), splitOrders{}
+	x.figures.splitByLoad, y.figures.splitByLoad = byLoad, byLoad
 	delete(d.table.overloadedOn, x.id())
-	d.reconciler.splitOff(d.table.insert(rangeState{
-		Range: right, caughtUp: x.caughtUp, figures: x.figures, order: x.order, abort: x.abort, pinnedUntil: x.pinnedUntil,
-		loadAtMove: x.loadAtMove, splitFrom: x.id(), splitAt: d.view.now,
-	}))
+	d.reconciler.splitOff(d.table.insert(y))
+}
+
+// Committed takes the participants of a decided transaction, in key order.
+func (d *Directory) Committed(participants []*placementpb.Participant) {
+	for i := 1; i < len(participants); i++ {
+		if d.table.get(participants[i].RangeId).dividedAt != 0 {
+			d.view.crossings++
+			return
+		}
+	}
 }
 
 // Merged joins what is known of a range and of its former right neighbour.
@@ -157,6 +175,9 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 	}
 	if peak := load.PeakOf(report.Utilization); peak.Percent >= load.Saturated {
 		st.saturated, st.saturatedUntil = peak.Resource, d.view.now+saturationMemory
+	}
+	if report.Utilization.GetCpu() >= load.Saturated {
+		d.view.shortOfCPUUntil = d.view.now + saturationMemory
 	}
 	if load.LeaderPeakOf(report.Utilization).Percent >= load.Busy {
 		d.view.readsCountUntil = d.view.now + busyMemory

@@ -91,10 +91,7 @@ type nodeRate struct {
 
 // at returns the figures at a later time, if no report comes until then.
 func (f rangeFigures) at(now planner.Millis) rangeFigures {
-	current, reads := load.OfWrites(float64(f.writes), float64(f.writeBytes)), 0.0
-	for _, r := range f.reads {
-		reads += load.OfReads(float64(r.rate), float64(r.bytes))
-	}
+	current, reads := f.work()
 	if f.load != current || f.readLoad != reads {
 		kept := math.Exp(-float64(now-f.asOf) / float64(loadMemory))
 		f.load, f.readLoad = current+(f.load-current)*kept, reads+(f.readLoad-reads)*kept
@@ -106,13 +103,21 @@ func (f rangeFigures) at(now planner.Millis) rangeFigures {
 	return f
 }
 
-// halved returns the estimate for both halves of a split.
-func (f rangeFigures) halved(now planner.Millis) rangeFigures {
+// part returns the estimate for a side of a split that has a share of the range.
+func (f rangeFigures) part(share float64, now planner.Millis) rangeFigures {
 	f = f.at(now)
 	return rangeFigures{
-		bytes: f.bytes / 2, sized: f.sized, writes: f.writes / 2, writeBytes: f.writeBytes / 2,
-		load: f.load / 2, readLoad: f.readLoad / 2, leader: f.leader, busyAt: now, asOf: now,
+		bytes: int64(share * float64(f.bytes)), sized: f.sized, writes: float32(share) * f.writes, writeBytes: float32(share) * f.writeBytes,
+		load: share * f.load, readLoad: share * f.readLoad, leader: f.leader, busyAt: now, asOf: now,
 	}
+}
+
+// work returns that of the writes and of all replicas' reads, by the newest reports.
+func (f *rangeFigures) work() (writes, reads float64) {
+	for _, r := range f.reads {
+		reads += load.OfReads(float64(r.rate), float64(r.bytes))
+	}
+	return load.OfWrites(float64(f.writes), float64(f.writeBytes)), reads
 }
 
 func (f rangeFigures) joined(g rangeFigures, now planner.Millis) rangeFigures {

@@ -46,6 +46,7 @@ type scheduler struct {
 type plan struct {
 	actions []planner.Action
 	goals   map[uint64]*planner.Goal
+	trial   planner.Trial
 	// adoptCopysets: the setting is to be recorded before anything is planned.
 	adoptCopysets bool
 	// unfinished: a rebalance has something to wait for. stoppedBy is why it must end.
@@ -105,7 +106,7 @@ func (p *scheduler) finish(s *snapshot, result plan) {
 		p.adoptCopysets()
 		return
 	}
-	v.goals = result.goals
+	v.goals, v.trial = result.goals, result.trial
 	// Starting an action edits ranges, so all are checked first.
 	for _, a := range slices.DeleteFunc(slices.Clone(result.actions), func(a planner.Action) bool { return !p.valid(s, a) }) {
 		p.start(p.table.get(s.ranges[a.Range].id()), a)
@@ -143,7 +144,7 @@ func (p *scheduler) valid(s *snapshot, a planner.Action) bool {
 func (p *scheduler) start(x *rangeEntry, a planner.Action) {
 	switch a.Kind {
 	case placementpb.PlacementJob_KIND_SPLIT:
-		p.orderSplit(x, a.Reason == rangepb.MoveReason_MOVE_REASON_LOAD)
+		p.orderSplit(x, a.Reason == rangepb.MoveReason_MOVE_REASON_LOAD, a.Parts)
 	case placementpb.PlacementJob_KIND_MERGE:
 		p.host.StartMerge(x.id())
 	case placementpb.PlacementJob_KIND_MOVE:
@@ -155,16 +156,17 @@ func (p *scheduler) start(x *rangeEntry, a planner.Action) {
 	}
 }
 
-// orderSplit has a live voter of a range choose a boundary.
-func (p *scheduler) orderSplit(x *rangeEntry, byLoad bool) {
+// orderSplit has a live voter of a range choose a boundary. The host finds parts through Directory.SplitParts.
+func (p *scheduler) orderSplit(x *rangeEntry, byLoad bool, parts int) {
 	var live []uint64
 	for _, replica := range x.Desc.Voters() {
 		if p.view.member(replica.NodeId).Heard {
 			live = append(live, replica.NodeId)
 		}
 	}
+	o := &p.table.edit(x).splitOrders
+	o.parts = parts
 	if p.host.OrderSplit(x.id(), live, byLoad) {
-		o := &p.table.edit(x).splitOrders
 		o.byLoad = byLoad
 		switch {
 		case !byLoad:

@@ -50,6 +50,7 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 		Members: slices.Clone(s.members), Replicas: s.replicaTarget(s.records().Committed), Ranges: make([]planner.Range, len(s.ranges)),
 		MaxBytes: int64(settings.GetRangeMaxBytes()), MergeAfter: milliseconds(settings.GetMergeAfterMs()),
 		Paused: s.paused() && !thorough, Thorough: thorough, Copysets: s.copysets(thorough),
+		Now: s.now, Trial: s.trial, Crossings: s.crossings,
 	}
 	for i := range c.Members {
 		m := &c.Members[i]
@@ -67,8 +68,10 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 	}
 	for i, x := range s.ranges {
 		f := x.figures.at(s.now)
+		writes, reads := f.work()
 		c.Ranges[i] = planner.Range{
 			Group: x.group(!c.Paused), Load: f.load + readShare*f.readLoad, LoadAtMove: x.loadAtMove, Indivisible: x.indivisible(), Leader: f.leader,
+			Rate: writes + reads, DividedAt: x.dividedAt,
 			Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
 			Overloaded: s.overloaded[x.id()], SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
 			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until, Goal: s.goal(x),

@@ -51,6 +51,8 @@ type rangeState struct {
 	// splitFrom is the range from which it was split at splitAt, or 0.
 	splitFrom uint64
 	splitAt   planner.Millis
+	// dividedAt is planner.Range.DividedAt.
+	dividedAt planner.Millis
 }
 
 // splitOrders records the orders to split a range at its current epoch.
@@ -58,6 +60,8 @@ type splitOrders struct {
 	count  int
 	again  planner.Millis
 	byLoad bool
+	// parts is planner.Action.Parts of the last one.
+	parts int
 }
 
 // mergeBackoff delays the next attempt to merge a range with its right neighbour.

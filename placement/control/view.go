@@ -42,10 +42,15 @@ type view struct {
 
 	// readsCountUntil is the time until which reads are part of the ranges' load.
 	readsCountUntil planner.Millis
+	// shortOfCPUUntil is the time until which a saturated CPU is remembered.
+	shortOfCPUUntil planner.Millis
 
 	rebalance rebalance
 	// goals are those of the last plan, by range. The map is immutable.
 	goals map[uint64]*planner.Goal
+	// trial is that after the last plan, and crossings is planner.Cluster.Crossings.
+	trial     planner.Trial
+	crossings uint64
 }
 
 // rebalance is the state of the newest request to rebalance.

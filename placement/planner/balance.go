@@ -199,6 +199,7 @@ func (b *balancer) choose(from, to *Member, score func(*Range) float64) int {
 	return best
 }
 
-func (b *balancer) keepsZones(d *rangepb.RangeDescriptor, from, to *Member) bool {
-	return from.Zone == to.Zone || b.layout.sharing(d, to.Zone, from.NodeID) <= b.layout.sharing(d, from.Zone, from.NodeID)
+// keepsZones reports whether a move puts no more of a range into one zone.
+func (s *step) keepsZones(d *rangepb.RangeDescriptor, from, to *Member) bool {
+	return from.Zone == to.Zone || s.layout.sharing(d, to.Zone, from.NodeID) <= s.layout.sharing(d, from.Zone, from.NodeID)
 }

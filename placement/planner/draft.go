@@ -87,7 +87,7 @@ func newDraft(s *step, goals []Action) *draft {
 	}
 	for i := range s.Ranges {
 		r := &s.Ranges[i]
-		if pursued[i] || !s.movable(i) && (!s.layout.Steady(&r.Group) || s.layout.AllHeard(r.Desc)) {
+		if pursued[i] || !s.movable(i) && (!s.layout.Steady(&r.Group) || s.layout.AllHeard(r.Desc) && !s.staysPut(r)) {
 			continue
 		}
 		set := nodes{size: uint16(len(r.Desc.Replicas))}

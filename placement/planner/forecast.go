@@ -3,6 +3,7 @@ package planner
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -17,7 +18,7 @@ const (
 )
 
 // Forecast returns the jobs that would bring the cluster to rest, if no data changed meanwhile.
-// It assumes that a split halves a range, and lists both halves under the id of the whole.
+// It assumes that a split divides bytes as it does load, and lists both sides under the id of the whole.
 func Forecast(c *Cluster) (jobs []*placementpb.PlacementJob) {
 	model := *c
 	model.Members, model.Ranges = slices.Clone(c.Members), slices.Clone(c.Ranges)
@@ -130,8 +131,13 @@ func (c *Cluster) apply(actions []Action) (jobs []*placementpb.PlacementJob) {
 		r := c.Ranges[i]
 		switch reshaped[i].Kind {
 		case placementpb.PlacementJob_KIND_SPLIT:
-			r.Bytes, r.Load, r.Overloaded, r.Calm = r.Bytes/2, r.Load/2, false, 0
-			ranges = append(ranges, r)
+			left, share := r, load.LeftShare(reshaped[i].Parts)
+			left.Bytes, left.Load, left.Overloaded, left.Calm = int64(share*float64(r.Bytes)), share*r.Load, false, 0
+			r.Bytes, r.Load, r.Overloaded, r.Calm = r.Bytes-left.Bytes, r.Load-left.Load, false, 0
+			if r.DividedAt = 0; reshaped[i].Parts > 0 {
+				r.DividedAt = c.Now
+			}
+			ranges = append(ranges, left)
 		case placementpb.PlacementJob_KIND_MERGE:
 			i++
 			y := &c.Ranges[i]

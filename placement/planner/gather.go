@@ -22,13 +22,15 @@ const (
 
 // gathering decides whether leaders belong on the sequencer's node, for the ranges that have a
 // voter there. They then get revisions without a message, and their entries share frames and
-// fsyncs. This pays while no node that leads is busy.
+// fsyncs. This pays while no node that leads is busy, and often beyond (spreadingPays).
 type gathering struct {
 	// home is the sequencer's node, or 0 if it is not known.
 	home uint64
 	// busy is set from an overload until quietTime after loadedAt.
 	busy     bool
 	loadedAt time.Time
+	// spread is set while busy is, from when spreading the leaders pays.
+	spread bool
 	// linkLoad is the most write load that a node with a busy link has led, most recently at linkBusyAt.
 	linkLoad   float64
 	linkBusyAt time.Time
@@ -75,13 +77,14 @@ func (g *gathering) observeLinks(now time.Time, loads map[uint64]*placementpb.No
 // group's (R13). Any other saves no round trip on the sequencer's node. nil lifts the limit.
 func (l *Leaders) GatherOnlyFast(metaVoters []uint64) { l.fastOn = metaVoters }
 
+// gathers reports whether some leader belongs on the sequencer's node.
 func (l *Leaders) gathers(led []share, replicas func(uint64) []*rangepb.Replica) bool {
 	count := 0
 	for _, s := range led {
 		count += len(s.ranges)
 	}
 	l.many = count >= l.cfg.GatherRanges || l.many && 2*count >= l.cfg.GatherRanges
-	return l.many && !l.busy && slices.Contains(l.nodes, l.home) && slices.ContainsFunc(led, func(s share) bool {
+	return l.many && !l.spread && slices.Contains(l.nodes, l.home) && slices.ContainsFunc(led, func(s share) bool {
 		return slices.ContainsFunc(s.ranges, func(id uint64) bool { return l.belongsAtHome(replicas(id)) })
 	})
 }

@@ -59,9 +59,9 @@ func (b *balancer) pursueGoals() {
 }
 
 // outdated reports whether a range's goal was found for another load. All parts of a range that is
-// about to split would inherit it, and go to the same members.
+// about to split would inherit it, and go to the same members. A large range has none.
 func (b *balancer) outdated(r *Range) bool {
-	return b.loadHasShifted() || b.exceedsMember(r) && !r.Indivisible
+	return b.staysPut(r) || b.loadHasShifted() || b.exceedsMember(r) && !r.Indivisible
 }
 
 // mayAddGoals reports whether a search is due although goals remain. A draft would miscount a range

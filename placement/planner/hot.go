@@ -1,13 +1,14 @@
 package planner
 
 import (
+	"math"
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/capacity/load"
 )
 
 const (
-	// A hot range has more than a member's share of the load, divided by rangesPerMember. Smaller
+	// Unless CPU is the limit, a hot range has more than a member's share of the load, divided by rangesPerMember. Smaller
 	// ranges can be spread to within about a tenth.
 	rangesPerMember = 3
 	// A range above coarseFactor times that is split before anything is balanced.
@@ -26,8 +27,12 @@ type heat struct {
 	linkFull bool
 	// strained are the saturated members that smaller ranges would relieve.
 	strained []uint64
-	// limit is the load above which a range on one of them is hot. total is that of all ranges.
-	limit, total float64
+	// cpuBound is set if there are such members, and all of them lack CPU. part is then the load that a range should have (cpu.go).
+	cpuBound bool
+	part     float64
+	// limit is the load above which a range on one of them is hot. Above coarse, it is split before it is
+	// moved, and above excessive, it is too much for any member. total is the load of all ranges.
+	limit, coarse, excessive, total float64
 	// meanLoad and meanWeight are those of a range.
 	meanLoad, meanWeight float64
 }
@@ -48,6 +53,7 @@ func (s *step) measureHeat() (h heat) {
 		h.linkFull = h.linkFull || m.Saturated == load.Link
 		relievable := m.Saturated == load.CPU || m.Saturated == load.Link || m.Saturated != "" && members > s.layout.voters
 		if relievable && members > 1 {
+			h.cpuBound = isCPU(m.Saturated) && (h.cpuBound || len(h.strained) == 0)
 			h.strained = append(h.strained, m.NodeID)
 		}
 	}
@@ -57,6 +63,15 @@ func (s *step) measureHeat() (h heat) {
 	}
 	h.meanLoad = h.total / float64(max(len(s.Ranges), 1))
 	h.limit = max(h.total/float64(rangesPerMember*max(members, 1)), minHotLoad)
+	h.coarse, h.excessive = coarseFactor*h.limit, rangesPerMember*h.limit
+	if h.cpuBound {
+		var pays bool
+		h.part, pays = s.division(h.total)
+		if h.limit = math.Inf(1); pays {
+			h.limit = partSlack * h.part
+		}
+		h.coarse, h.excessive = h.limit, h.limit
+	}
 	return h
 }
 
@@ -65,7 +80,7 @@ func (s *step) hot(r *Range) bool {
 }
 
 // exceedsMember reports whether a hot range has more load than a whole member should have.
-func (s *step) exceedsMember(r *Range) bool { return s.hot(r) && r.Load > rangesPerMember*s.heat.limit }
+func (s *step) exceedsMember(r *Range) bool { return s.hot(r) && r.Load > s.heat.excessive }
 
 // mustSplit reports whether a range's load has doubled during its move, to more than a member's.
 // It cannot split until the move ends. If no split helps, its next move is left alone.

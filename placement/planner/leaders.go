@@ -121,7 +121,8 @@ func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad,
 		return Move{}, false
 	}
 	led := ledBy(nodes, loads)
-	if l.busy {
+	l.spread = l.busy && (l.spread || spreadingPays(loads, replicas))
+	if l.spread {
 		if m, led, ok = l.nextByLoad(now, append(led, ledBy(lagging, loads)...), loads, replicas); ok {
 			return m, true
 		}

@@ -31,13 +31,19 @@ func (s *step) merge() {
 	}
 }
 
-// mergeDue reports whether two neighbours are small and calm, and would not be hot together.
+// mergeDue reports whether two neighbours are small and calm, and would not be hot together. The halves
+// of a split that has not paid need only fit into one range.
 func (s *step) mergeDue(x, y *Range) bool {
+	if s.Paused || s.MergeAfter == 0 || !y.Desc.AutomaticStart || y.StartPinned || !x.Measured || !y.Measured || x.Pinned || y.Pinned {
+		return false
+	}
 	if s.heat.busy && x.Load+y.Load > s.heat.limit/2 {
 		return false
 	}
-	return x.Bytes+y.Bytes < s.MaxBytes/mergeDivisor && !s.Paused && s.MergeAfter > 0 && y.Desc.AutomaticStart && !y.StartPinned &&
-		x.Measured && y.Measured && !x.Pinned && !y.Pinned && min(x.Calm, y.Calm) >= s.MergeAfter
+	if s.Trial.undoes(y) {
+		return x.Bytes+y.Bytes < s.MaxBytes
+	}
+	return x.Bytes+y.Bytes < s.MaxBytes/mergeDivisor && min(x.Calm, y.Calm) >= s.MergeAfter
 }
 
 // advanceMerge reports whether the range and the next are on their way to a merge.

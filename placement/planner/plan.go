@@ -51,6 +51,12 @@ type Cluster struct {
 	Thorough bool
 	// Copysets limits the members with which a member shares ranges. A small cluster ignores it.
 	Copysets bool
+
+	// Now is the time of the plan, and Trial the result of Trial.After for the last one.
+	Now   Millis
+	Trial Trial
+	// Crossings counts the transactions so far that have crossed a boundary with Range.DividedAt.
+	Crossings uint64
 }
 
 // Layout returns the layout of the cluster's ranges, with a copy of its members.
@@ -63,6 +69,10 @@ type Range struct {
 	Group
 	// Load is the work that it causes on each replica, in small writes per second.
 	Load float64
+	// Rate is the work of its writes and of all its reads in the last seconds, in the same unit.
+	Rate float64
+	// DividedAt is when a split with Action.Parts made its start, or 0.
+	DividedAt Millis
 	// LoadAtMove is what Load was when a plan last moved it, or 0.
 	LoadAtMove float64
 	// Leader is the node that last led it, or 0.
@@ -99,6 +109,9 @@ type Action struct {
 	Order
 	// Load is the range's, for a move.
 	Load float64
+	// Parts is set for a split that is to relieve a CPU or a worker. The range has that many parts of the
+	// load, of which the left side gets half, rounded down. Such a split must cut few transactions.
+	Parts int
 	// Goal is set for KindGoal.
 	Goal *Goal
 }
@@ -127,6 +140,8 @@ type step struct {
 	// repairing is set while some range is being repaired, or could be. No optional move begins.
 	repairing bool
 	heat      heat
+	// occupied are the members that take part in the move of a large range.
+	occupied []uint64
 	// dividing is the load of the hot ranges that are about to be split, and coarsest that of the hottest.
 	dividing, coarsest float64
 	actions            []Action
@@ -171,9 +186,11 @@ func (l Layout) AllHeard(d *rangepb.RangeDescriptor) bool {
 	})
 }
 
+// plan returns the actions of the step.
 func (s *step) plan() []Action {
 	s.abandonMoves()
 	if !s.Paused {
+		s.separate()
 		s.split()
 	}
 	// Ranges that are to be merged are placed first, or balancing would separate them again.
@@ -182,6 +199,9 @@ func (s *step) plan() []Action {
 	if !s.Paused && s.unsized <= len(s.Ranges)/100 {
 		if !s.repairing {
 			s.spreadOverZones()
+		}
+		for i := range s.Ranges {
+			s.free[i] = s.free[i] && !s.staysPut(&s.Ranges[i])
 		}
 		b := newBalancer(s)
 		b.run()
@@ -199,9 +219,9 @@ func (s *step) split() {
 	splits := 0
 	for i := range s.Ranges {
 		r := &s.Ranges[i]
-		reason := rangepb.MoveReason_MOVE_REASON_BYTES
-		hot := s.hot(r)
-		if hot && r.Load > coarseFactor*s.heat.limit && !r.Indivisible && s.free[i] {
+		reason, parts := rangepb.MoveReason_MOVE_REASON_BYTES, 0
+		hot := s.hot(r) && !s.nearMove(r)
+		if hot && r.Load > s.heat.coarse && !r.Indivisible && s.free[i] {
 			s.free[i] = false
 			s.dividing += r.Load
 			s.coarsest = max(s.coarsest, r.Load)
@@ -210,8 +230,8 @@ func (s *step) split() {
 		case !r.Measured || r.Merging || r.SplitOrdered:
 			continue
 		case r.Bytes > s.MaxBytes:
-		case r.Overloaded || hot:
-			reason = rangepb.MoveReason_MOVE_REASON_LOAD
+		case r.Overloaded && !s.Trial.Failed() || hot:
+			reason, parts = rangepb.MoveReason_MOVE_REASON_LOAD, s.parts(r)
 		default:
 			continue
 		}
@@ -220,7 +240,7 @@ func (s *step) split() {
 		}
 		s.free[i] = false
 		if splits++; !s.paced || splits <= maxSplits {
-			s.actions = append(s.actions, Action{Kind: placementpb.PlacementJob_KIND_SPLIT, Range: i, Order: Order{Reason: reason}})
+			s.actions = append(s.actions, Action{Kind: placementpb.PlacementJob_KIND_SPLIT, Range: i, Order: Order{Reason: reason}, Parts: parts})
 		}
 	}
 }

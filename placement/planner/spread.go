@@ -2,6 +2,7 @@ package planner
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -19,8 +20,10 @@ const (
 	// A receiver must stay spreadMargin below the giver, and twice that once no step was due for settleTime.
 	spreadMargin = 0.08
 	settleTime   = 30 * time.Second
-	// sequencerShare of all load stands for the grants and cuts on the sequencer's node.
-	sequencerShare = 0.015
+	// sequencerShare of all load stands for the grants and cuts on the sequencer's node. They take few bytes,
+	// but sequencerCPUShare of the CPU that leaders need. So from five members on, a busy sequencer leads no written range.
+	sequencerShare    = 0.015
+	sequencerCPUShare = 0.2
 	// copyShare of the mean stands for each copy that a node sends while links are the limit.
 	copyShare = 0.6
 	// chainRanges is how many of a node's heaviest ranges are tried in steps of two moves.
@@ -117,7 +120,11 @@ func (l *Leaders) burdens(led []share, loads map[uint64]*placementpb.NodeLoad, r
 		total += b.sum
 	}
 	if home := byNode[l.home]; home != nil {
-		home.sum += sequencerShare * total
+		share := sequencerShare
+		if busiest(loads).Resource == load.CPU && !fullyReplicated(loads, replicas) {
+			share = sequencerCPUShare
+		}
+		home.sum += share * total
 	}
 	if slices.ContainsFunc(nodes, func(b *burden) bool { return b.peak.Resource == load.Link && b.peak.Percent >= load.Busy }) {
 		for _, b := range nodes {
@@ -162,4 +169,39 @@ func (b *burden) bestChain(margin float64) (first, second Move, ok bool) {
 		}
 	}
 	return first, second, ok
+}
+
+// busiest returns the highest of the nodes' loads.
+func busiest(loads map[uint64]*placementpb.NodeLoad) (peak load.Peak) {
+	for _, id := range slices.Sorted(maps.Keys(loads)) {
+		if p := load.LeaderPeakOf(loads[id].GetUtilization()); p.Percent > peak.Percent {
+			peak = p
+		}
+	}
+	return peak
+}
+
+// fullyReplicated reports whether every led range has a voter on each of the nodes.
+func fullyReplicated(loads map[uint64]*placementpb.NodeLoad, replicas func(uint64) []*rangepb.Replica) bool {
+	for _, n := range loads { // in any order
+		if slices.ContainsFunc(n.GetLeads(), func(r *placementpb.LedRange) bool { return len(replicas(r.RangeId)) < len(loads) }) {
+			return false
+		}
+	}
+	return true
+}
+
+// spreadingPays reports whether leaders should leave a busy node. If every node has every range, the
+// followers do most of a leader's work already, and spread leaders share no frames or syncs. For
+// CPU it then pays only while the others have much to spare.
+func spreadingPays(loads map[uint64]*placementpb.NodeLoad, replicas func(uint64) []*rangepb.Replica) bool {
+	peak := busiest(loads)
+	if peak.Resource != load.CPU || !fullyReplicated(loads, replicas) {
+		return true
+	}
+	sum := 0
+	for _, n := range loads { // in any order
+		sum += int(n.GetUtilization().GetCpu())
+	}
+	return float64(sum) <= sharedSpareShare*float64(peak.Percent*len(loads))
 }

@@ -18,6 +18,7 @@ func TestStatusNamesTheBottleneck(t *testing.T) {
 		{95, 0, true, "planner-off"},
 		{95, placementpb.Indivisible_INDIVISIBLE_HOT_KEY, false, "hot-key"},
 		{95, placementpb.Indivisible_INDIVISIBLE_SEQUENTIAL_KEYS, false, "sequential-keys"},
+		{95, placementpb.Indivisible_INDIVISIBLE_TRANSACTIONS, false, "fewer-ranges"},
 	} {
 		m := newElasticModel(t, 1, 3, 3, 2)
 		m.set(0, &placementpb.Settings{PlannerOff: &c.plannerOff})

@@ -31,8 +31,8 @@ type Config struct {
 	// ElectionTicks is for how long a member outside the meta group may be silent before it
 	// counts as down. Default 10.
 	ElectionTicks int
-	// HeavyRate is the requests per second from other servers at which the load counts as heavy,
-	// in a cluster with a compact meta group. Default 10,000.
+	// HeavyRate is the requests per second from other servers at which the load of a cluster with a compact
+	// meta group counts as heavy. With 0, it is heavy from a low rate on, but only while a member's CPU is saturated.
 	HeavyRate int64
 	// WakeTicks is after how many ticks S wakes the replicas of an active
 	// range again that nobody leads, or whose leader answers no poll. Default 10.
@@ -76,7 +76,6 @@ func (c *Config) EnsureDefaults() {
 	c.MaxHeld = cmp.Or(c.MaxHeld, 1<<16)
 	c.MaxAborted = cmp.Or(c.MaxAborted, 1<<16)
 	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
-	c.HeavyRate = cmp.Or(c.HeavyRate, 10_000)
 	c.WakeTicks = cmp.Or(c.WakeTicks, 10)
 	c.SplitTicks = cmp.Or(c.SplitTicks, 50)
 	c.UpgradeTicks = cmp.Or(c.UpgradeTicks, 30)

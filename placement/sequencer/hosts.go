@@ -106,7 +106,8 @@ func (h rangeHost) OrderSplit(id uint64, nodes []uint64, byLoad bool) bool {
 		return false
 	}
 	m := s.speech.to(n)
-	m.Body = &placementpb.FromSequencer_SplitOrder{SplitOrder: &placementpb.SplitOrder{RangeId: id, Epoch: s.directory.get(id).desc.Epoch, ByLoad: byLoad}}
+	order := &placementpb.SplitOrder{RangeId: id, Epoch: s.directory.get(id).desc.Epoch, ByLoad: byLoad, Parts: s.control.Directory.SplitParts(id)}
+	m.Body = &placementpb.FromSequencer_SplitOrder{SplitOrder: order}
 	s.speech.reply(n, m, 0, s.directory.barrier)
 	return true
 }

@@ -311,7 +311,7 @@ func (s *Sequencer) Tick() {
 	}
 	s.bound.tick()
 	s.speech.rounds.tick()
-	s.speech.load.tick(&s.cfg, s.control.CompactMeta())
+	s.speech.load.tick(&s.cfg, s.control.CompactMeta(), s.control.ShortOfCPU())
 	s.speech.confirmProbes(s.sessions.order)
 	if s.phase != serving {
 		for _, n := range s.sessions.order {

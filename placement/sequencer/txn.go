@@ -90,6 +90,7 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 		}
 	}
 	s.leasing.committed(t, barrier)
+	s.control.Directory.Committed(t.Participants)
 }
 
 // checkCommit says why a transaction cannot be decided, 0 if it can. Then every

@@ -1477,7 +1477,7 @@ type Bottleneck struct {
 	// resource is "cpu", "worker", "disk" or "link".
 	Resource string `protobuf:"bytes,2,opt,name=resource,proto3" json:"resource,omitempty"`
 	Percent  uint32 `protobuf:"varint,3,opt,name=percent,proto3" json:"percent,omitempty"`
-	// cause is "hot-key", "sequential-keys", "planner-off", "spreading" or "capacity".
+	// cause is "hot-key", "sequential-keys", "fewer-ranges", "planner-off", "spreading" or "capacity".
 	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
 	// range_id is the range with the hot key or the sequential keys, and otherwise 0.
 	RangeId uint64 `protobuf:"varint,5,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`

@@ -30,6 +30,8 @@ const (
 	Indivisible_INDIVISIBLE_UNSPECIFIED     Indivisible = 0
 	Indivisible_INDIVISIBLE_HOT_KEY         Indivisible = 1
 	Indivisible_INDIVISIBLE_SEQUENTIAL_KEYS Indivisible = 2
+	// INDIVISIBLE_TRANSACTIONS: the boundary that does would cut too many transactions.
+	Indivisible_INDIVISIBLE_TRANSACTIONS Indivisible = 3
 )
 
 // Enum value maps for Indivisible.
@@ -38,11 +40,13 @@ var (
 		0: "INDIVISIBLE_UNSPECIFIED",
 		1: "INDIVISIBLE_HOT_KEY",
 		2: "INDIVISIBLE_SEQUENTIAL_KEYS",
+		3: "INDIVISIBLE_TRANSACTIONS",
 	}
 	Indivisible_value = map[string]int32{
 		"INDIVISIBLE_UNSPECIFIED":     0,
 		"INDIVISIBLE_HOT_KEY":         1,
 		"INDIVISIBLE_SEQUENTIAL_KEYS": 2,
+		"INDIVISIBLE_TRANSACTIONS":    3,
 	}
 )
 
@@ -237,11 +241,12 @@ const file_proto_placementpb_load_proto_rawDesc = "" +
 	"\bresource\x18\x02 \x01(\tR\bresource\x12\x18\n" +
 	"\apercent\x18\x03 \x01(\rR\apercent\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x19\n" +
-	"\brange_id\x18\x05 \x01(\x04R\arangeId*d\n" +
+	"\brange_id\x18\x05 \x01(\x04R\arangeId*\x82\x01\n" +
 	"\vIndivisible\x12\x1b\n" +
 	"\x17INDIVISIBLE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13INDIVISIBLE_HOT_KEY\x10\x01\x12\x1f\n" +
-	"\x1bINDIVISIBLE_SEQUENTIAL_KEYS\x10\x02B/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
+	"\x1bINDIVISIBLE_SEQUENTIAL_KEYS\x10\x02\x12\x1c\n" +
+	"\x18INDIVISIBLE_TRANSACTIONS\x10\x03B/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
 	file_proto_placementpb_load_proto_rawDescOnce sync.Once

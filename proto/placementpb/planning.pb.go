@@ -879,7 +879,11 @@ type SplitOrder struct {
 	RangeId uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
 	Epoch   uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// by_load asks for a boundary that divides the load, not the bytes.
-	ByLoad        bool `protobuf:"varint,3,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
+	ByLoad bool `protobuf:"varint,3,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
+	// parts is set with by_load if CPU is the limit. The range is to end in so many parts of equal
+	// load, and the left side gets half of them, rounded down. The boundary must cut few
+	// transactions. Releases up to 0.7.0 ignore it, and halve the load.
+	Parts         uint32 `protobuf:"varint,4,opt,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -933,6 +937,13 @@ func (x *SplitOrder) GetByLoad() bool {
 		return x.ByLoad
 	}
 	return false
+}
+
+func (x *SplitOrder) GetParts() uint32 {
+	if x != nil {
+		return x.Parts
+	}
+	return 0
 }
 
 // PlacementRequest is an operator's request. All actions can be repeated safely, and return
@@ -1520,12 +1531,13 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"overloaded\x18\a \x01(\bR\n" +
 	"overloaded\x121\n" +
 	"\x15read_bytes_per_second\x18\b \x01(\x02R\x12readBytesPerSecond\x12A\n" +
-	"\vindivisible\x18\t \x01(\x0e2\x1f.hawser.placementpb.IndivisibleR\vindivisible\"V\n" +
+	"\vindivisible\x18\t \x01(\x0e2\x1f.hawser.placementpb.IndivisibleR\vindivisible\"l\n" +
 	"\n" +
 	"SplitOrder\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x17\n" +
-	"\aby_load\x18\x03 \x01(\bR\x06byLoad\"\xa3\x05\n" +
+	"\aby_load\x18\x03 \x01(\bR\x06byLoad\x12\x14\n" +
+	"\x05parts\x18\x04 \x01(\rR\x05parts\"\xa3\x05\n" +
 	"\x10PlacementRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12C\n" +
 	"\x06action\x18\x02 \x01(\x0e2+.hawser.placementpb.PlacementRequest.ActionR\x06action\x12\x19\n" +

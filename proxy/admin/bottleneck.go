@@ -22,6 +22,8 @@ func adviceFor(b *placementpb.Bottleneck) string {
 		return fmt.Sprintf("One key of range %d is hot, so more nodes would not help. `hawser top` shows it.", b.RangeId)
 	case load.CauseSequentialKeys:
 		return fmt.Sprintf("The keys of range %d are used in sequence, so more nodes would not help. Spread them over several prefixes.", b.RangeId)
+	case load.CauseFewerRanges:
+		return "Splitting the busy ranges would cost more CPU than it gains, for example because transactions would span them. Faster cores would help, and more nodes hardly would."
 	case load.CausePlannerOff:
 		return "The planner is off, so no range is split or moved. Run `hawser cluster set planner=on`."
 	case load.CauseSpreading:

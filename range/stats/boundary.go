@@ -23,6 +23,8 @@ const (
 // the middle it prefers boundaries that end in '/', and of those the one with the fewest.
 type chooser struct {
 	total, window int64
+	// offset moves the middle, for sides that are to be unequal.
+	offset int64
 	// before is the weight of the keys up to previous.
 	before   int64
 	previous []byte
@@ -48,7 +50,7 @@ func (c *chooser) add(key []byte, weight int64) (more bool) {
 			c.consider(key[:n+1], plainDepth)
 		}
 	}
-	more = c.before <= c.total/2+c.window
+	more = c.before <= c.total/2+c.offset+c.window
 	c.previous, c.before = append(c.previous[:0], key...), c.before+weight
 	return more
 }
@@ -58,7 +60,8 @@ func (c *chooser) consider(boundary []byte, depth int) {
 	if smaller := min(c.before, c.total-c.before); smaller <= 0 || smaller < c.total/minSideShare || len(boundary) > maxBoundaryBytes {
 		return
 	}
-	distance := max(c.before-c.total/2, c.total/2-c.before)
+	middle := c.total/2 + c.offset
+	distance := max(c.before-middle, middle-c.before)
 	if distance > c.window {
 		depth = outsideDepth
 	}

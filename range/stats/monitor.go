@@ -211,9 +211,8 @@ func (m *Monitor) Applied(rangeID uint64, events []mvcc.Event) {
 		return
 	}
 	m.sizes.apply(events)
-	for i := 0; i < len(events) && m.sampler.Active(); i++ {
-		kv := events[i].Kv
-		m.sampler.Observe(rangeID, kv.Key, load.OfWrites(1, float64(len(kv.Key)+len(kv.Value))))
+	if m.sampler.Active() {
+		sampleWrites(&m.sampler, rangeID, events)
 	}
 	m.inbox.Lock()
 	defer m.inbox.Unlock()

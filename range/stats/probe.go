@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -18,6 +19,8 @@ const (
 	// orderTicks is how long a probe works for an order, and verdictTicks how long its failure is reported.
 	orderTicks   = 60
 	verdictTicks = 120
+	// A split for CPU may cut the transactions of one part in maxCut of the work. Each then costs about three times as much.
+	maxCut = 8
 	// workUnits is the chooser's weight of a small write.
 	workUnits = 16
 )
@@ -27,6 +30,8 @@ const (
 type probe struct {
 	// orderedUntil is the tick until which the planner's order holds, or 0.
 	orderedUntil int
+	// parts is that of the order.
+	parts int
 	// batch has been gathered for batchTicks. confirming are the samples that chose and first confirmed boundary.
 	batch, confirming []load.Sample
 	batchTicks        int
@@ -47,9 +52,10 @@ func (p *probe) tick(samples []load.Sample) {
 	}
 	batch, ticks := p.batch, p.batchTicks
 	p.batch, p.batchTicks = nil, 0
-	if divides(p.boundary, batch) {
+	divided := divides(p.boundary, batch)
+	if divided && (p.parts == 0 || !cutsTransactions(p.boundary, batch)) {
 		if p.held == 0 {
-			p.boundary = chooseBoundary(slices.Concat(p.confirming, batch))
+			p.boundary = chooseBoundary(slices.Concat(p.confirming, batch), p.parts)
 		}
 		p.held += ticks
 		p.failures = 0
@@ -58,11 +64,46 @@ func (p *probe) tick(samples []load.Sample) {
 	if p.confirming != nil {
 		p.failures++
 	}
-	p.boundary, p.confirming, p.held = chooseBoundary(batch), batch, 0
-	p.verdict = placementpb.Indivisible_INDIVISIBLE_SEQUENTIAL_KEYS
-	if hasHotKey(batch) {
+	p.boundary, p.confirming, p.held = chooseBoundary(batch, p.parts), batch, 0
+	switch {
+	case divided:
+		p.verdict = placementpb.Indivisible_INDIVISIBLE_TRANSACTIONS
+	case hasHotKey(batch):
 		p.verdict = placementpb.Indivisible_INDIVISIBLE_HOT_KEY
+	default:
+		p.verdict = placementpb.Indivisible_INDIVISIBLE_SEQUENTIAL_KEYS
 	}
+}
+
+// sampleWrites offers each event to a sampler, with the span of its revision.
+func sampleWrites(sampler *load.Sampler, rangeID uint64, events []mvcc.Event) {
+	for len(events) > 0 {
+		n := 1
+		for n < len(events) && events[n].Revision == events[0].Revision {
+			n++
+		}
+		var first, last []byte
+		if n > 1 {
+			byKey := func(a, b mvcc.Event) int { return bytes.Compare(a.Kv.Key, b.Kv.Key) }
+			first, last = slices.MinFunc(events[:n], byKey).Kv.Key, slices.MaxFunc(events[:n], byKey).Kv.Key
+		}
+		for _, e := range events[:n] {
+			work := load.OfWrites(1, float64(len(e.Kv.Key)+len(e.Kv.Value)))
+			sampler.Offer(rangeID, load.Sample{Key: e.Kv.Key, Work: work, First: first, Last: last})
+		}
+		events = events[n:]
+	}
+}
+
+// cutsTransactions reports whether too much of the work belongs to writes with keys on both sides of a boundary.
+func cutsTransactions(boundary []byte, samples []load.Sample) bool {
+	cut := 0.0
+	for _, s := range samples {
+		if bytes.Compare(s.First, boundary) < 0 && bytes.Compare(s.Last, boundary) >= 0 {
+			cut += s.Work
+		}
+	}
+	return maxCut*cut > workOf(samples)
 }
 
 func workOf(samples []load.Sample) (sum float64) {
@@ -82,11 +123,12 @@ func divides(boundary []byte, samples []load.Sample) bool {
 	return minSide*min(left, all-left) >= all
 }
 
-// chooseBoundary sorts the samples and returns a boundary near the middle of their work, or nil.
-func chooseBoundary(samples []load.Sample) []byte {
+// chooseBoundary sorts the samples and returns a boundary that has about load.LeftShare(parts) of their work on its left, or nil.
+func chooseBoundary(samples []load.Sample, parts int) []byte {
 	slices.SortFunc(samples, func(a, b load.Sample) int { return bytes.Compare(a.Key, b.Key) })
 	total := int64(workUnits * workOf(samples))
-	c := chooser{total: total, window: total * windowPercent / 100}
+	share := load.LeftShare(parts)
+	c := chooser{total: total, offset: int64((share - 0.5) * float64(total)), window: int64(2*share*float64(total)) * windowPercent / 100}
 	for _, s := range samples {
 		if !c.add(s.Key, int64(workUnits*s.Work)) {
 			break
@@ -123,7 +165,7 @@ func (m *Monitor) advanceProbe(r *replica, saturates bool) {
 		return
 	}
 	if s.probe == nil {
-		s.probe = &probe{}
+		s.probe = &probe{parts: 2} // the worker is saturated
 	}
 	p := s.probe
 	p.tick(m.sampler.Take(id))
@@ -139,13 +181,17 @@ func (m *Monitor) advanceProbe(r *replica, saturates bool) {
 	}
 }
 
-// probeForOrder has a range split as soon as a boundary is confirmed.
-func (m *Monitor) probeForOrder(r *replica) {
+// probeForOrder has a range split as soon as a boundary is confirmed. parts is that of the order.
+func (m *Monitor) probeForOrder(r *replica, parts int) {
 	if r.split.probe == nil {
 		r.split.probe = &probe{}
 		m.sampler.Take(r.desc.RangeId)
 	}
-	r.split.probe.orderedUntil, r.split.probe.failures = m.ticks+orderTicks, 0
+	p := r.split.probe
+	if load.LeftShare(parts) != load.LeftShare(p.parts) || p.parts == 0 && parts > 0 {
+		p.held = 0 // the boundary was confirmed for other sides, or without a look at transactions
+	}
+	p.orderedUntil, p.failures, p.parts = m.ticks+orderTicks, 0, parts
 }
 
 func (m *Monitor) endProbe(r *replica) {

@@ -92,3 +92,40 @@ func TestASplitByLoadWaitsForAMove(t *testing.T) {
 		}
 	}
 }
+
+func TestASplitForCPULeavesItsShareAndCutsFewTransactions(t *testing.T) {
+	uniform := func(i int) int { return i * 389 % 1000 }
+	far := func(i int) int { return 999 - uniform(i) }
+	for _, c := range []struct {
+		name  string
+		parts uint32
+		// second returns the other key of a transaction.
+		second func(i int) int
+		// The boundary lies between from and to. Without them there is none.
+		from, to string
+	}{
+		{"thirds", 3, uniform, "28", "39"},
+		{"neighbouring keys", 2, func(i int) int { return uniform(i) ^ 1 }, "4", "6"},
+		{"distant keys", 2, far, "", ""},
+		{"distant keys behind a full link", 0, far, "4", "6"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := newFixture(t, 1<<30)
+			f.pass(time.Second)
+			f.m.SplitOrdered(&placementpb.SplitOrder{RangeId: 1, Epoch: f.ranges[0].Epoch, ByLoad: true, Parts: c.parts})
+			for i := range 1000 {
+				f.pass(10 * time.Millisecond)
+				f.rev++
+				var events []mvcc.Event
+				for _, key := range []int{uniform(i), c.second(i)} {
+					events = append(events, mvcc.Event{Kv: &mvccpb.KeyValue{Key: fmt.Appendf(nil, "%03d", key)}, Revision: f.rev})
+				}
+				f.m.Applied(1, events)
+			}
+			refused := f.reported[1].Indivisible == placementpb.Indivisible_INDIVISIBLE_TRANSACTIONS
+			if refused != (c.from == "") || refused != (len(f.splits) == 0) || !refused && (f.splits[0] < c.from || f.splits[0] > c.to) {
+				t.Errorf("split at %q, with the verdict %s", f.splits, f.reported[1].Indivisible)
+			}
+		})
+	}
+}

@@ -62,7 +62,7 @@ func (m *Monitor) obeyOrder() (more bool) {
 		return more
 	}
 	if order.ByLoad {
-		m.probeForOrder(r)
+		m.probeForOrder(r, int(order.Parts))
 	} else if key := m.middleOf(r); key != nil {
 		m.requestSplit(r, key)
 	}

@@ -17,6 +17,8 @@ const (
 type Sample struct {
 	Key  []byte
 	Work float64
+	// First and Last are the lowest and the highest key of a write that changed several, and otherwise nil.
+	First, Last []byte
 }
 
 // Sampler draws uniform samples of the requests of some ranges, by reservoir sampling. It is safe
@@ -35,8 +37,13 @@ type reservoir struct {
 // Active reports whether any range is sampled.
 func (s *Sampler) Active() bool { return s.count.Load() > 0 }
 
-// Observe takes a request. It does not keep key.
+// Observe takes a request for one key. It does not keep key.
 func (s *Sampler) Observe(rangeID uint64, key []byte, work float64) {
+	s.Offer(rangeID, Sample{Key: key, Work: work})
+}
+
+// Offer takes one key of a request. It does not keep the sample's keys.
+func (s *Sampler) Offer(rangeID uint64, sample Sample) {
 	if !s.Active() {
 		return
 	}
@@ -55,9 +62,11 @@ func (s *Sampler) Observe(rangeID uint64, key []byte, work float64) {
 		slot = r.random >> 33 % r.seen
 	}
 	if slot < maxSamples {
-		r.samples[slot] = Sample{bytes.Clone(key[:min(len(key), maxKeyBytes)]), work}
+		r.samples[slot] = Sample{Key: kept(sample.Key), Work: sample.Work, First: kept(sample.First), Last: kept(sample.Last)}
 	}
 }
+
+func kept(key []byte) []byte { return bytes.Clone(key[:min(len(key), maxKeyBytes)]) }
 
 // Take returns the samples of a range since the last call. The first call begins the sampling.
 func (s *Sampler) Take(rangeID uint64) []Sample {

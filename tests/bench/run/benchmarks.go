@@ -12,6 +12,7 @@ var benchmarks = []benchmark{
 	{name: "overload", summary: "one node under more writes than it can take", flags: "-duration 4m -interval 1m"},
 	{name: "roundtrips", summary: "latencies and rates with 10 ms between members, on etcd and on Hawser"},
 	{name: "scale", summary: "grow from three nodes to six with 6 GB, drain and kill; then 3, 6 and 9 nodes (needs 40 GB of disk)"},
+	{name: "smallrequests", summary: "saturated rates of small requests on 3 and 9 members with capped CPUs, beside etcd (half an hour; needs user namespaces)"},
 	{name: "snapshot", summary: "snapshots and backups of 0.5 GB and 5 GB, on etcd and on Hawser (needs 30 GB of disk)"},
 	{name: "splits", summary: "10,000 splits during puts, in several orders", program: ".", flags: "-targets hawser-1 -works split"},
 	{name: "tenants", summary: "1,000 tenants beside ten etcd clusters, the removal of a large one, and the cost of puts and history", needs: "bin/releases/e0529a7/hawser"},

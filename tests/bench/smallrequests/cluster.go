@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/tests/bench/harness"
-	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
 // cluster is a running layout.
