@@ -71,4 +71,5 @@ var (
 // The features of cluster version 7.
 var (
 	RevisionTimes = Feature{placementpb.Version7, "times of revisions"}
+	LatchStreams  = Feature{placementpb.Version7, "streams of latches"}
 )

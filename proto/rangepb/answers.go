@@ -24,5 +24,7 @@ type LatchAnswer struct {
 	// Resolved is what the leader had resolved when it gave the latch: a
 	// replica that has resolved it has every change of the latched spans.
 	Resolved int64
-	Err      error
+	// Heads may come with the latch of another node.
+	Heads *Heads
+	Err   error
 }

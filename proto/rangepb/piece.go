@@ -1,5 +1,7 @@
 package rangepb
 
+import "go.etcd.io/etcd/api/v3/mvccpb"
+
 // Piece is the part of a request that lies in one range.
 type Piece struct {
 	// RangeID and Epoch are as the directory or the sequencer named them.
@@ -12,4 +14,12 @@ type Piece struct {
 	Resolve int64
 	// Floor, in a pin of versions, replaces the compacted revision if it is higher (R17).
 	Floor int64
+	// Heads, in a latched piece, need not be read again. It may be nil.
+	Heads *Heads
+}
+
+// Heads has the newest versions of some latched keys, without their values.
+type Heads struct {
+	// ByKey has nil for a key that does not exist.
+	ByKey map[string]*mvccpb.KeyValue
 }

@@ -983,12 +983,14 @@ func (x *LatchSpan) GetWrite() bool {
 }
 
 type LatchRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	RangeId       uint64                 `protobuf:"varint,2,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Owner         *Owner                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
-	Spans         []*LatchSpan           `protobuf:"bytes,5,rep,name=spans,proto3" json:"spans,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	RangeId   uint64                 `protobuf:"varint,2,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	Epoch     uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Owner     *Owner                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
+	Spans     []*LatchSpan           `protobuf:"bytes,5,rep,name=spans,proto3" json:"spans,omitempty"`
+	// want_heads asks for LatchResponse.heads. It needs cluster version 7.
+	WantHeads     bool `protobuf:"varint,6,opt,name=want_heads,json=wantHeads,proto3" json:"want_heads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1058,13 +1060,23 @@ func (x *LatchRequest) GetSpans() []*LatchSpan {
 	return nil
 }
 
+func (x *LatchRequest) GetWantHeads() bool {
+	if x != nil {
+		return x.WantHeads
+	}
+	return false
+}
+
 type LatchResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Failure       *Failure               `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
-	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	Session       uint64                 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Resolved      int64                  `protobuf:"varint,5,opt,name=resolved,proto3" json:"resolved,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Failure  *Failure               `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	Term     uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	Session  uint64                 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
+	Epoch    uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Resolved int64                  `protobuf:"varint,5,opt,name=resolved,proto3" json:"resolved,omitempty"`
+	// heads is empty, or has an element for each span, all of which are then single keys. That is the key's
+	// newest version without its value (rangewire.AppendRow), or empty if the key does not exist.
+	Heads         [][]byte `protobuf:"bytes,6,rep,name=heads,proto3" json:"heads,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1134,6 +1146,225 @@ func (x *LatchResponse) GetResolved() int64 {
 	return 0
 }
 
+func (x *LatchResponse) GetHeads() [][]byte {
+	if x != nil {
+		return x.Heads
+	}
+	return nil
+}
+
+type LatchesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Latches       []*NumberedLatch       `protobuf:"bytes,1,rep,name=latches,proto3" json:"latches,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LatchesRequest) Reset() {
+	*x = LatchesRequest{}
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LatchesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LatchesRequest) ProtoMessage() {}
+
+func (x *LatchesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LatchesRequest.ProtoReflect.Descriptor instead.
+func (*LatchesRequest) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *LatchesRequest) GetLatches() []*NumberedLatch {
+	if x != nil {
+		return x.Latches
+	}
+	return nil
+}
+
+// NumberedLatch is a request of a stream, with a number that the stream has once.
+type NumberedLatch struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Latch  *LatchRequest          `protobuf:"bytes,2,opt,name=latch,proto3" json:"latch,omitempty"`
+	// release gives back or withdraws the latch, which an earlier request of the stream has asked for.
+	Release       bool `protobuf:"varint,3,opt,name=release,proto3" json:"release,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NumberedLatch) Reset() {
+	*x = NumberedLatch{}
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NumberedLatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NumberedLatch) ProtoMessage() {}
+
+func (x *NumberedLatch) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NumberedLatch.ProtoReflect.Descriptor instead.
+func (*NumberedLatch) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *NumberedLatch) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *NumberedLatch) GetLatch() *LatchRequest {
+	if x != nil {
+		return x.Latch
+	}
+	return nil
+}
+
+func (x *NumberedLatch) GetRelease() bool {
+	if x != nil {
+		return x.Release
+	}
+	return false
+}
+
+type LatchesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answers       []*NumberedLatchAnswer `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LatchesResponse) Reset() {
+	*x = LatchesResponse{}
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LatchesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LatchesResponse) ProtoMessage() {}
+
+func (x *LatchesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LatchesResponse.ProtoReflect.Descriptor instead.
+func (*LatchesResponse) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *LatchesResponse) GetAnswers() []*NumberedLatchAnswer {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
+// NumberedLatchAnswer is the answer to the request with the number.
+type NumberedLatchAnswer struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Answer *LatchResponse         `protobuf:"bytes,2,opt,name=answer,proto3" json:"answer,omitempty"`
+	// malformed says why the request was not understood; nothing was done for it.
+	Malformed     string `protobuf:"bytes,3,opt,name=malformed,proto3" json:"malformed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NumberedLatchAnswer) Reset() {
+	*x = NumberedLatchAnswer{}
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NumberedLatchAnswer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NumberedLatchAnswer) ProtoMessage() {}
+
+func (x *NumberedLatchAnswer) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NumberedLatchAnswer.ProtoReflect.Descriptor instead.
+func (*NumberedLatchAnswer) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *NumberedLatchAnswer) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *NumberedLatchAnswer) GetAnswer() *LatchResponse {
+	if x != nil {
+		return x.Answer
+	}
+	return nil
+}
+
+func (x *NumberedLatchAnswer) GetMalformed() string {
+	if x != nil {
+		return x.Malformed
+	}
+	return ""
+}
+
 type UnlatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1145,7 +1376,7 @@ type UnlatchRequest struct {
 
 func (x *UnlatchRequest) Reset() {
 	*x = UnlatchRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[14]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1157,7 +1388,7 @@ func (x *UnlatchRequest) String() string {
 func (*UnlatchRequest) ProtoMessage() {}
 
 func (x *UnlatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[14]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1170,7 +1401,7 @@ func (x *UnlatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlatchRequest.ProtoReflect.Descriptor instead.
 func (*UnlatchRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{14}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *UnlatchRequest) GetClusterId() uint64 {
@@ -1202,7 +1433,7 @@ type UnlatchResponse struct {
 
 func (x *UnlatchResponse) Reset() {
 	*x = UnlatchResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[15]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1445,7 @@ func (x *UnlatchResponse) String() string {
 func (*UnlatchResponse) ProtoMessage() {}
 
 func (x *UnlatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[15]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1458,7 @@ func (x *UnlatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlatchResponse.ProtoReflect.Descriptor instead.
 func (*UnlatchResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{15}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{19}
 }
 
 type AwaitRequest struct {
@@ -1242,7 +1473,7 @@ type AwaitRequest struct {
 
 func (x *AwaitRequest) Reset() {
 	*x = AwaitRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[16]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1254,7 +1485,7 @@ func (x *AwaitRequest) String() string {
 func (*AwaitRequest) ProtoMessage() {}
 
 func (x *AwaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[16]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1267,7 +1498,7 @@ func (x *AwaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitRequest.ProtoReflect.Descriptor instead.
 func (*AwaitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{16}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AwaitRequest) GetClusterId() uint64 {
@@ -1307,7 +1538,7 @@ type AwaitResponse struct {
 
 func (x *AwaitResponse) Reset() {
 	*x = AwaitResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[17]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1550,7 @@ func (x *AwaitResponse) String() string {
 func (*AwaitResponse) ProtoMessage() {}
 
 func (x *AwaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[17]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1563,7 @@ func (x *AwaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitResponse.ProtoReflect.Descriptor instead.
 func (*AwaitResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{17}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AwaitResponse) GetFailure() *Failure {
@@ -1366,7 +1597,7 @@ type ReadOp struct {
 
 func (x *ReadOp) Reset() {
 	*x = ReadOp{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[18]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1609,7 @@ func (x *ReadOp) String() string {
 func (*ReadOp) ProtoMessage() {}
 
 func (x *ReadOp) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[18]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1622,7 @@ func (x *ReadOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOp.ProtoReflect.Descriptor instead.
 func (*ReadOp) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{18}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReadOp) GetSpan() *KeySpan {
@@ -1467,7 +1698,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[19]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1479,7 +1710,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[19]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1492,7 +1723,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{19}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReadRequest) GetClusterId() uint64 {
@@ -1544,7 +1775,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[20]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1556,7 +1787,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[20]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1569,7 +1800,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{20}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReadResponse) GetFailure() *Failure {
@@ -1613,7 +1844,7 @@ type ReadResult struct {
 
 func (x *ReadResult) Reset() {
 	*x = ReadResult{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[21]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1625,7 +1856,7 @@ func (x *ReadResult) String() string {
 func (*ReadResult) ProtoMessage() {}
 
 func (x *ReadResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[21]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1638,7 +1869,7 @@ func (x *ReadResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResult.ProtoReflect.Descriptor instead.
 func (*ReadResult) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{21}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReadResult) GetRows() []byte {
@@ -1701,7 +1932,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[22]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +1944,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[22]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +1957,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{22}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *HashRequest) GetClusterId() uint64 {
@@ -1805,7 +2036,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[23]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1817,7 +2048,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[23]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1830,7 +2061,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{23}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *HashResponse) GetFailure() *Failure {
@@ -1864,7 +2095,7 @@ type HalfKeyRequest struct {
 
 func (x *HalfKeyRequest) Reset() {
 	*x = HalfKeyRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[24]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +2107,7 @@ func (x *HalfKeyRequest) String() string {
 func (*HalfKeyRequest) ProtoMessage() {}
 
 func (x *HalfKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[24]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +2120,7 @@ func (x *HalfKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HalfKeyRequest.ProtoReflect.Descriptor instead.
 func (*HalfKeyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{24}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *HalfKeyRequest) GetClusterId() uint64 {
@@ -1916,7 +2147,7 @@ type HalfKeyResponse struct {
 
 func (x *HalfKeyResponse) Reset() {
 	*x = HalfKeyResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[25]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2159,7 @@ func (x *HalfKeyResponse) String() string {
 func (*HalfKeyResponse) ProtoMessage() {}
 
 func (x *HalfKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[25]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2172,7 @@ func (x *HalfKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HalfKeyResponse.ProtoReflect.Descriptor instead.
 func (*HalfKeyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{25}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *HalfKeyResponse) GetFailure() *Failure {
@@ -1971,7 +2202,7 @@ type LeaseKeysRequest struct {
 
 func (x *LeaseKeysRequest) Reset() {
 	*x = LeaseKeysRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[26]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2214,7 @@ func (x *LeaseKeysRequest) String() string {
 func (*LeaseKeysRequest) ProtoMessage() {}
 
 func (x *LeaseKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[26]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2227,7 @@ func (x *LeaseKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeysRequest.ProtoReflect.Descriptor instead.
 func (*LeaseKeysRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{26}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LeaseKeysRequest) GetClusterId() uint64 {
@@ -2039,7 +2270,7 @@ type LeaseKeysResponse struct {
 
 func (x *LeaseKeysResponse) Reset() {
 	*x = LeaseKeysResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[27]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2051,7 +2282,7 @@ func (x *LeaseKeysResponse) String() string {
 func (*LeaseKeysResponse) ProtoMessage() {}
 
 func (x *LeaseKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[27]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2064,7 +2295,7 @@ func (x *LeaseKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeysResponse.ProtoReflect.Descriptor instead.
 func (*LeaseKeysResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{27}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *LeaseKeysResponse) GetFailure() *Failure {
@@ -2102,7 +2333,7 @@ type ProdRequest struct {
 
 func (x *ProdRequest) Reset() {
 	*x = ProdRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[28]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2114,7 +2345,7 @@ func (x *ProdRequest) String() string {
 func (*ProdRequest) ProtoMessage() {}
 
 func (x *ProdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[28]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2127,7 +2358,7 @@ func (x *ProdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProdRequest.ProtoReflect.Descriptor instead.
 func (*ProdRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{28}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ProdRequest) GetClusterId() uint64 {
@@ -2173,7 +2404,7 @@ type ProdResponse struct {
 
 func (x *ProdResponse) Reset() {
 	*x = ProdResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[29]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2185,7 +2416,7 @@ func (x *ProdResponse) String() string {
 func (*ProdResponse) ProtoMessage() {}
 
 func (x *ProdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[29]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2198,7 +2429,7 @@ func (x *ProdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProdResponse.ProtoReflect.Descriptor instead.
 func (*ProdResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{29}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{33}
 }
 
 type TransferLeaderRequest struct {
@@ -2213,7 +2444,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[30]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2225,7 +2456,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[30]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2238,7 +2469,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{30}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TransferLeaderRequest) GetClusterId() uint64 {
@@ -2271,7 +2502,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[31]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2514,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[31]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2527,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{31}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TransferLeaderResponse) GetFailure() *Failure {
@@ -2330,7 +2561,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[32]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2342,7 +2573,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[32]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2355,7 +2586,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{32}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *EventsRequest) GetClusterId() uint64 {
@@ -2432,7 +2663,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[33]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2444,7 +2675,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[33]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2457,7 +2688,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{33}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *EventsResponse) GetFailure() *Failure {
@@ -2521,7 +2752,7 @@ type FeedsRequest struct {
 
 func (x *FeedsRequest) Reset() {
 	*x = FeedsRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[34]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2533,7 +2764,7 @@ func (x *FeedsRequest) String() string {
 func (*FeedsRequest) ProtoMessage() {}
 
 func (x *FeedsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[34]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2546,7 +2777,7 @@ func (x *FeedsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedsRequest.ProtoReflect.Descriptor instead.
 func (*FeedsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{34}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FeedsRequest) GetClusterId() uint64 {
@@ -2608,7 +2839,7 @@ type FeedsResponse struct {
 
 func (x *FeedsResponse) Reset() {
 	*x = FeedsResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[35]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2620,7 +2851,7 @@ func (x *FeedsResponse) String() string {
 func (*FeedsResponse) ProtoMessage() {}
 
 func (x *FeedsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[35]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2633,7 +2864,7 @@ func (x *FeedsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedsResponse.ProtoReflect.Descriptor instead.
 func (*FeedsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{35}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FeedsResponse) GetRangeId() uint64 {
@@ -2714,7 +2945,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[36]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +2957,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[36]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +2970,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{36}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Chunk) GetSpan() *KeySpan {
@@ -2788,7 +3019,7 @@ type Pending struct {
 
 func (x *Pending) Reset() {
 	*x = Pending{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[37]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2800,7 +3031,7 @@ func (x *Pending) String() string {
 func (*Pending) ProtoMessage() {}
 
 func (x *Pending) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[37]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2813,7 +3044,7 @@ func (x *Pending) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pending.ProtoReflect.Descriptor instead.
 func (*Pending) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{37}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Pending) GetSpans() []*PendingSpan {
@@ -2833,7 +3064,7 @@ type PendingSpan struct {
 
 func (x *PendingSpan) Reset() {
 	*x = PendingSpan{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[38]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +3076,7 @@ func (x *PendingSpan) String() string {
 func (*PendingSpan) ProtoMessage() {}
 
 func (x *PendingSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[38]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +3089,7 @@ func (x *PendingSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingSpan.ProtoReflect.Descriptor instead.
 func (*PendingSpan) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{38}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PendingSpan) GetSpan() *KeySpan {
@@ -2883,7 +3114,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +3126,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +3139,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{39}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{43}
 }
 
 type PingResponse struct {
@@ -2919,7 +3150,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +3162,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3175,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{40}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{44}
 }
 
 type VersionsRequest struct {
@@ -2960,7 +3191,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2972,7 +3203,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2985,7 +3216,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{41}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *VersionsRequest) GetClusterId() uint64 {
@@ -3031,7 +3262,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3043,7 +3274,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3056,7 +3287,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{42}
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *VersionsResponse) GetFailure() *Failure {
@@ -3147,20 +3378,35 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\tmalformed\x18\x03 \x01(\tR\tmalformed\"N\n" +
 	"\tLatchSpan\x12+\n" +
 	"\x04span\x18\x01 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x14\n" +
-	"\x05write\x18\x02 \x01(\bR\x05write\"\xbc\x01\n" +
+	"\x05write\x18\x02 \x01(\bR\x05write\"\xdb\x01\n" +
 	"\fLatchRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12+\n" +
 	"\x05owner\x18\x04 \x01(\v2\x15.hawser.rangepb.OwnerR\x05owner\x12/\n" +
-	"\x05spans\x18\x05 \x03(\v2\x19.hawser.rangepb.LatchSpanR\x05spans\"\xa2\x01\n" +
+	"\x05spans\x18\x05 \x03(\v2\x19.hawser.rangepb.LatchSpanR\x05spans\x12\x1d\n" +
+	"\n" +
+	"want_heads\x18\x06 \x01(\bR\twantHeads\"\xb8\x01\n" +
 	"\rLatchResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x04R\asession\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\bresolved\x18\x05 \x01(\x03R\bresolved\"w\n" +
+	"\bresolved\x18\x05 \x01(\x03R\bresolved\x12\x14\n" +
+	"\x05heads\x18\x06 \x03(\fR\x05heads\"I\n" +
+	"\x0eLatchesRequest\x127\n" +
+	"\alatches\x18\x01 \x03(\v2\x1d.hawser.rangepb.NumberedLatchR\alatches\"u\n" +
+	"\rNumberedLatch\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x122\n" +
+	"\x05latch\x18\x02 \x01(\v2\x1c.hawser.rangepb.LatchRequestR\x05latch\x12\x18\n" +
+	"\arelease\x18\x03 \x01(\bR\arelease\"P\n" +
+	"\x0fLatchesResponse\x12=\n" +
+	"\aanswers\x18\x01 \x03(\v2#.hawser.rangepb.NumberedLatchAnswerR\aanswers\"\x82\x01\n" +
+	"\x13NumberedLatchAnswer\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x125\n" +
+	"\x06answer\x18\x02 \x01(\v2\x1d.hawser.rangepb.LatchResponseR\x06answer\x12\x1c\n" +
+	"\tmalformed\x18\x03 \x01(\tR\tmalformed\"w\n" +
 	"\x0eUnlatchRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
@@ -3318,11 +3564,12 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x17REFUSAL_FUTURE_REVISION\x10\x04\x12\x15\n" +
 	"\x11REFUSAL_TOO_LARGE\x10\x05\x12\x13\n" +
 	"\x0fREFUSAL_PENDING\x10\x06\x12\x11\n" +
-	"\rREFUSAL_OTHER\x10\a2\xe2\b\n" +
+	"\rREFUSAL_OTHER\x10\a2\xb2\t\n" +
 	"\x06Ranges\x12D\n" +
 	"\x05Write\x12\x1c.hawser.rangepb.WriteRequest\x1a\x1d.hawser.rangepb.WriteResponse\x12K\n" +
 	"\x06Writes\x12\x1d.hawser.rangepb.WritesRequest\x1a\x1e.hawser.rangepb.WritesResponse(\x010\x01\x12D\n" +
-	"\x05Latch\x12\x1c.hawser.rangepb.LatchRequest\x1a\x1d.hawser.rangepb.LatchResponse\x12J\n" +
+	"\x05Latch\x12\x1c.hawser.rangepb.LatchRequest\x1a\x1d.hawser.rangepb.LatchResponse\x12N\n" +
+	"\aLatches\x12\x1e.hawser.rangepb.LatchesRequest\x1a\x1f.hawser.rangepb.LatchesResponse(\x010\x01\x12J\n" +
 	"\aUnlatch\x12\x1e.hawser.rangepb.UnlatchRequest\x1a\x1f.hawser.rangepb.UnlatchResponse\x12D\n" +
 	"\x05Await\x12\x1c.hawser.rangepb.AwaitRequest\x1a\x1d.hawser.rangepb.AwaitResponse\x12A\n" +
 	"\x04Read\x12\x1b.hawser.rangepb.ReadRequest\x1a\x1c.hawser.rangepb.ReadResponse\x12A\n" +
@@ -3349,7 +3596,7 @@ func file_proto_rangepb_ranges_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_rangepb_ranges_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_rangepb_ranges_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_proto_rangepb_ranges_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_proto_rangepb_ranges_proto_goTypes = []any{
 	(Refusal)(0),                   // 0: hawser.rangepb.Refusal
 	(*KeySpan)(nil),                // 1: hawser.rangepb.KeySpan
@@ -3366,39 +3613,43 @@ var file_proto_rangepb_ranges_proto_goTypes = []any{
 	(*LatchSpan)(nil),              // 12: hawser.rangepb.LatchSpan
 	(*LatchRequest)(nil),           // 13: hawser.rangepb.LatchRequest
 	(*LatchResponse)(nil),          // 14: hawser.rangepb.LatchResponse
-	(*UnlatchRequest)(nil),         // 15: hawser.rangepb.UnlatchRequest
-	(*UnlatchResponse)(nil),        // 16: hawser.rangepb.UnlatchResponse
-	(*AwaitRequest)(nil),           // 17: hawser.rangepb.AwaitRequest
-	(*AwaitResponse)(nil),          // 18: hawser.rangepb.AwaitResponse
-	(*ReadOp)(nil),                 // 19: hawser.rangepb.ReadOp
-	(*ReadRequest)(nil),            // 20: hawser.rangepb.ReadRequest
-	(*ReadResponse)(nil),           // 21: hawser.rangepb.ReadResponse
-	(*ReadResult)(nil),             // 22: hawser.rangepb.ReadResult
-	(*HashRequest)(nil),            // 23: hawser.rangepb.HashRequest
-	(*HashResponse)(nil),           // 24: hawser.rangepb.HashResponse
-	(*HalfKeyRequest)(nil),         // 25: hawser.rangepb.HalfKeyRequest
-	(*HalfKeyResponse)(nil),        // 26: hawser.rangepb.HalfKeyResponse
-	(*LeaseKeysRequest)(nil),       // 27: hawser.rangepb.LeaseKeysRequest
-	(*LeaseKeysResponse)(nil),      // 28: hawser.rangepb.LeaseKeysResponse
-	(*ProdRequest)(nil),            // 29: hawser.rangepb.ProdRequest
-	(*ProdResponse)(nil),           // 30: hawser.rangepb.ProdResponse
-	(*TransferLeaderRequest)(nil),  // 31: hawser.rangepb.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil), // 32: hawser.rangepb.TransferLeaderResponse
-	(*EventsRequest)(nil),          // 33: hawser.rangepb.EventsRequest
-	(*EventsResponse)(nil),         // 34: hawser.rangepb.EventsResponse
-	(*FeedsRequest)(nil),           // 35: hawser.rangepb.FeedsRequest
-	(*FeedsResponse)(nil),          // 36: hawser.rangepb.FeedsResponse
-	(*Chunk)(nil),                  // 37: hawser.rangepb.Chunk
-	(*Pending)(nil),                // 38: hawser.rangepb.Pending
-	(*PendingSpan)(nil),            // 39: hawser.rangepb.PendingSpan
-	(*PingRequest)(nil),            // 40: hawser.rangepb.PingRequest
-	(*PingResponse)(nil),           // 41: hawser.rangepb.PingResponse
-	(*VersionsRequest)(nil),        // 42: hawser.rangepb.VersionsRequest
-	(*VersionsResponse)(nil),       // 43: hawser.rangepb.VersionsResponse
-	(*RangeDescriptor)(nil),        // 44: hawser.rangepb.RangeDescriptor
+	(*LatchesRequest)(nil),         // 15: hawser.rangepb.LatchesRequest
+	(*NumberedLatch)(nil),          // 16: hawser.rangepb.NumberedLatch
+	(*LatchesResponse)(nil),        // 17: hawser.rangepb.LatchesResponse
+	(*NumberedLatchAnswer)(nil),    // 18: hawser.rangepb.NumberedLatchAnswer
+	(*UnlatchRequest)(nil),         // 19: hawser.rangepb.UnlatchRequest
+	(*UnlatchResponse)(nil),        // 20: hawser.rangepb.UnlatchResponse
+	(*AwaitRequest)(nil),           // 21: hawser.rangepb.AwaitRequest
+	(*AwaitResponse)(nil),          // 22: hawser.rangepb.AwaitResponse
+	(*ReadOp)(nil),                 // 23: hawser.rangepb.ReadOp
+	(*ReadRequest)(nil),            // 24: hawser.rangepb.ReadRequest
+	(*ReadResponse)(nil),           // 25: hawser.rangepb.ReadResponse
+	(*ReadResult)(nil),             // 26: hawser.rangepb.ReadResult
+	(*HashRequest)(nil),            // 27: hawser.rangepb.HashRequest
+	(*HashResponse)(nil),           // 28: hawser.rangepb.HashResponse
+	(*HalfKeyRequest)(nil),         // 29: hawser.rangepb.HalfKeyRequest
+	(*HalfKeyResponse)(nil),        // 30: hawser.rangepb.HalfKeyResponse
+	(*LeaseKeysRequest)(nil),       // 31: hawser.rangepb.LeaseKeysRequest
+	(*LeaseKeysResponse)(nil),      // 32: hawser.rangepb.LeaseKeysResponse
+	(*ProdRequest)(nil),            // 33: hawser.rangepb.ProdRequest
+	(*ProdResponse)(nil),           // 34: hawser.rangepb.ProdResponse
+	(*TransferLeaderRequest)(nil),  // 35: hawser.rangepb.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil), // 36: hawser.rangepb.TransferLeaderResponse
+	(*EventsRequest)(nil),          // 37: hawser.rangepb.EventsRequest
+	(*EventsResponse)(nil),         // 38: hawser.rangepb.EventsResponse
+	(*FeedsRequest)(nil),           // 39: hawser.rangepb.FeedsRequest
+	(*FeedsResponse)(nil),          // 40: hawser.rangepb.FeedsResponse
+	(*Chunk)(nil),                  // 41: hawser.rangepb.Chunk
+	(*Pending)(nil),                // 42: hawser.rangepb.Pending
+	(*PendingSpan)(nil),            // 43: hawser.rangepb.PendingSpan
+	(*PingRequest)(nil),            // 44: hawser.rangepb.PingRequest
+	(*PingResponse)(nil),           // 45: hawser.rangepb.PingResponse
+	(*VersionsRequest)(nil),        // 46: hawser.rangepb.VersionsRequest
+	(*VersionsResponse)(nil),       // 47: hawser.rangepb.VersionsResponse
+	(*RangeDescriptor)(nil),        // 48: hawser.rangepb.RangeDescriptor
 }
 var file_proto_rangepb_ranges_proto_depIdxs = []int32{
-	44, // 0: hawser.rangepb.RangeError.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	48, // 0: hawser.rangepb.RangeError.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	2,  // 1: hawser.rangepb.Failure.error:type_name -> hawser.rangepb.RangeError
 	0,  // 2: hawser.rangepb.Failure.refusal:type_name -> hawser.rangepb.Refusal
 	1,  // 3: hawser.rangepb.PieceRef.span:type_name -> hawser.rangepb.KeySpan
@@ -3411,66 +3662,72 @@ var file_proto_rangepb_ranges_proto_depIdxs = []int32{
 	4,  // 10: hawser.rangepb.LatchRequest.owner:type_name -> hawser.rangepb.Owner
 	12, // 11: hawser.rangepb.LatchRequest.spans:type_name -> hawser.rangepb.LatchSpan
 	3,  // 12: hawser.rangepb.LatchResponse.failure:type_name -> hawser.rangepb.Failure
-	4,  // 13: hawser.rangepb.UnlatchRequest.owner:type_name -> hawser.rangepb.Owner
-	3,  // 14: hawser.rangepb.AwaitResponse.failure:type_name -> hawser.rangepb.Failure
-	1,  // 15: hawser.rangepb.ReadOp.span:type_name -> hawser.rangepb.KeySpan
-	5,  // 16: hawser.rangepb.ReadRequest.piece:type_name -> hawser.rangepb.PieceRef
-	19, // 17: hawser.rangepb.ReadRequest.ops:type_name -> hawser.rangepb.ReadOp
-	3,  // 18: hawser.rangepb.ReadResponse.failure:type_name -> hawser.rangepb.Failure
-	22, // 19: hawser.rangepb.ReadResponse.results:type_name -> hawser.rangepb.ReadResult
-	5,  // 20: hawser.rangepb.HashRequest.piece:type_name -> hawser.rangepb.PieceRef
-	3,  // 21: hawser.rangepb.HashResponse.failure:type_name -> hawser.rangepb.Failure
-	5,  // 22: hawser.rangepb.HalfKeyRequest.piece:type_name -> hawser.rangepb.PieceRef
-	3,  // 23: hawser.rangepb.HalfKeyResponse.failure:type_name -> hawser.rangepb.Failure
-	5,  // 24: hawser.rangepb.LeaseKeysRequest.piece:type_name -> hawser.rangepb.PieceRef
-	3,  // 25: hawser.rangepb.LeaseKeysResponse.failure:type_name -> hawser.rangepb.Failure
-	3,  // 26: hawser.rangepb.TransferLeaderResponse.failure:type_name -> hawser.rangepb.Failure
-	5,  // 27: hawser.rangepb.EventsRequest.pieces:type_name -> hawser.rangepb.PieceRef
-	3,  // 28: hawser.rangepb.EventsResponse.failure:type_name -> hawser.rangepb.Failure
-	38, // 29: hawser.rangepb.EventsResponse.pending:type_name -> hawser.rangepb.Pending
-	37, // 30: hawser.rangepb.FeedsResponse.chunk:type_name -> hawser.rangepb.Chunk
-	38, // 31: hawser.rangepb.FeedsResponse.pending:type_name -> hawser.rangepb.Pending
-	3,  // 32: hawser.rangepb.FeedsResponse.ended:type_name -> hawser.rangepb.Failure
-	1,  // 33: hawser.rangepb.Chunk.span:type_name -> hawser.rangepb.KeySpan
-	39, // 34: hawser.rangepb.Pending.spans:type_name -> hawser.rangepb.PendingSpan
-	1,  // 35: hawser.rangepb.PendingSpan.span:type_name -> hawser.rangepb.KeySpan
-	5,  // 36: hawser.rangepb.VersionsRequest.pieces:type_name -> hawser.rangepb.PieceRef
-	3,  // 37: hawser.rangepb.VersionsResponse.failure:type_name -> hawser.rangepb.Failure
-	6,  // 38: hawser.rangepb.Ranges.Write:input_type -> hawser.rangepb.WriteRequest
-	8,  // 39: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
-	13, // 40: hawser.rangepb.Ranges.Latch:input_type -> hawser.rangepb.LatchRequest
-	15, // 41: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
-	17, // 42: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
-	20, // 43: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
-	23, // 44: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
-	25, // 45: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
-	27, // 46: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
-	29, // 47: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
-	31, // 48: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
-	33, // 49: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
-	35, // 50: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
-	40, // 51: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
-	42, // 52: hawser.rangepb.Ranges.Versions:input_type -> hawser.rangepb.VersionsRequest
-	7,  // 53: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
-	10, // 54: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
-	14, // 55: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
-	16, // 56: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
-	18, // 57: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
-	21, // 58: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
-	24, // 59: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
-	26, // 60: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
-	28, // 61: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
-	30, // 62: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
-	32, // 63: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
-	34, // 64: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
-	36, // 65: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
-	41, // 66: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
-	43, // 67: hawser.rangepb.Ranges.Versions:output_type -> hawser.rangepb.VersionsResponse
-	53, // [53:68] is the sub-list for method output_type
-	38, // [38:53] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	16, // 13: hawser.rangepb.LatchesRequest.latches:type_name -> hawser.rangepb.NumberedLatch
+	13, // 14: hawser.rangepb.NumberedLatch.latch:type_name -> hawser.rangepb.LatchRequest
+	18, // 15: hawser.rangepb.LatchesResponse.answers:type_name -> hawser.rangepb.NumberedLatchAnswer
+	14, // 16: hawser.rangepb.NumberedLatchAnswer.answer:type_name -> hawser.rangepb.LatchResponse
+	4,  // 17: hawser.rangepb.UnlatchRequest.owner:type_name -> hawser.rangepb.Owner
+	3,  // 18: hawser.rangepb.AwaitResponse.failure:type_name -> hawser.rangepb.Failure
+	1,  // 19: hawser.rangepb.ReadOp.span:type_name -> hawser.rangepb.KeySpan
+	5,  // 20: hawser.rangepb.ReadRequest.piece:type_name -> hawser.rangepb.PieceRef
+	23, // 21: hawser.rangepb.ReadRequest.ops:type_name -> hawser.rangepb.ReadOp
+	3,  // 22: hawser.rangepb.ReadResponse.failure:type_name -> hawser.rangepb.Failure
+	26, // 23: hawser.rangepb.ReadResponse.results:type_name -> hawser.rangepb.ReadResult
+	5,  // 24: hawser.rangepb.HashRequest.piece:type_name -> hawser.rangepb.PieceRef
+	3,  // 25: hawser.rangepb.HashResponse.failure:type_name -> hawser.rangepb.Failure
+	5,  // 26: hawser.rangepb.HalfKeyRequest.piece:type_name -> hawser.rangepb.PieceRef
+	3,  // 27: hawser.rangepb.HalfKeyResponse.failure:type_name -> hawser.rangepb.Failure
+	5,  // 28: hawser.rangepb.LeaseKeysRequest.piece:type_name -> hawser.rangepb.PieceRef
+	3,  // 29: hawser.rangepb.LeaseKeysResponse.failure:type_name -> hawser.rangepb.Failure
+	3,  // 30: hawser.rangepb.TransferLeaderResponse.failure:type_name -> hawser.rangepb.Failure
+	5,  // 31: hawser.rangepb.EventsRequest.pieces:type_name -> hawser.rangepb.PieceRef
+	3,  // 32: hawser.rangepb.EventsResponse.failure:type_name -> hawser.rangepb.Failure
+	42, // 33: hawser.rangepb.EventsResponse.pending:type_name -> hawser.rangepb.Pending
+	41, // 34: hawser.rangepb.FeedsResponse.chunk:type_name -> hawser.rangepb.Chunk
+	42, // 35: hawser.rangepb.FeedsResponse.pending:type_name -> hawser.rangepb.Pending
+	3,  // 36: hawser.rangepb.FeedsResponse.ended:type_name -> hawser.rangepb.Failure
+	1,  // 37: hawser.rangepb.Chunk.span:type_name -> hawser.rangepb.KeySpan
+	43, // 38: hawser.rangepb.Pending.spans:type_name -> hawser.rangepb.PendingSpan
+	1,  // 39: hawser.rangepb.PendingSpan.span:type_name -> hawser.rangepb.KeySpan
+	5,  // 40: hawser.rangepb.VersionsRequest.pieces:type_name -> hawser.rangepb.PieceRef
+	3,  // 41: hawser.rangepb.VersionsResponse.failure:type_name -> hawser.rangepb.Failure
+	6,  // 42: hawser.rangepb.Ranges.Write:input_type -> hawser.rangepb.WriteRequest
+	8,  // 43: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
+	13, // 44: hawser.rangepb.Ranges.Latch:input_type -> hawser.rangepb.LatchRequest
+	15, // 45: hawser.rangepb.Ranges.Latches:input_type -> hawser.rangepb.LatchesRequest
+	19, // 46: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
+	21, // 47: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
+	24, // 48: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
+	27, // 49: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
+	29, // 50: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
+	31, // 51: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
+	33, // 52: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
+	35, // 53: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
+	37, // 54: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
+	39, // 55: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
+	44, // 56: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
+	46, // 57: hawser.rangepb.Ranges.Versions:input_type -> hawser.rangepb.VersionsRequest
+	7,  // 58: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
+	10, // 59: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
+	14, // 60: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
+	17, // 61: hawser.rangepb.Ranges.Latches:output_type -> hawser.rangepb.LatchesResponse
+	20, // 62: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
+	22, // 63: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
+	25, // 64: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
+	28, // 65: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
+	30, // 66: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
+	32, // 67: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
+	34, // 68: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
+	36, // 69: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
+	38, // 70: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
+	40, // 71: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
+	45, // 72: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
+	47, // 73: hawser.rangepb.Ranges.Versions:output_type -> hawser.rangepb.VersionsResponse
+	58, // [58:74] is the sub-list for method output_type
+	42, // [42:58] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_proto_rangepb_ranges_proto_init() }
@@ -3486,7 +3743,7 @@ func file_proto_rangepb_ranges_proto_init() {
 		(*WriteRequest_Range)(nil),
 		(*WriteRequest_RevokeLease)(nil),
 	}
-	file_proto_rangepb_ranges_proto_msgTypes[35].OneofWrappers = []any{
+	file_proto_rangepb_ranges_proto_msgTypes[39].OneofWrappers = []any{
 		(*FeedsResponse_Chunk)(nil),
 		(*FeedsResponse_Pending)(nil),
 		(*FeedsResponse_Ended)(nil),
@@ -3497,7 +3754,7 @@ func file_proto_rangepb_ranges_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_rangepb_ranges_proto_rawDesc), len(file_proto_rangepb_ranges_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   43,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	Ranges_Write_FullMethodName          = "/hawser.rangepb.Ranges/Write"
 	Ranges_Writes_FullMethodName         = "/hawser.rangepb.Ranges/Writes"
 	Ranges_Latch_FullMethodName          = "/hawser.rangepb.Ranges/Latch"
+	Ranges_Latches_FullMethodName        = "/hawser.rangepb.Ranges/Latches"
 	Ranges_Unlatch_FullMethodName        = "/hawser.rangepb.Ranges/Unlatch"
 	Ranges_Await_FullMethodName          = "/hawser.rangepb.Ranges/Await"
 	Ranges_Read_FullMethodName           = "/hawser.rangepb.Ranges/Read"
@@ -56,6 +57,8 @@ type RangesClient interface {
 	Writes(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WritesRequest, WritesResponse], error)
 	// Latch takes latches on spans of a range for an owner (R7).
 	Latch(ctx context.Context, in *LatchRequest, opts ...grpc.CallOption) (*LatchResponse, error)
+	// Latches is Latch for all transactions of a server, from cluster version 7.
+	Latches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LatchesRequest, LatchesResponse], error)
 	// Unlatch gives the owner's latch back.
 	Unlatch(ctx context.Context, in *UnlatchRequest, opts ...grpc.CallOption) (*UnlatchResponse, error)
 	// Await answers when the replica has resolved a revision.
@@ -124,6 +127,19 @@ func (c *rangesClient) Latch(ctx context.Context, in *LatchRequest, opts ...grpc
 	}
 	return out, nil
 }
+
+func (c *rangesClient) Latches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LatchesRequest, LatchesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[1], Ranges_Latches_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[LatchesRequest, LatchesResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Ranges_LatchesClient = grpc.BidiStreamingClient[LatchesRequest, LatchesResponse]
 
 func (c *rangesClient) Unlatch(ctx context.Context, in *UnlatchRequest, opts ...grpc.CallOption) (*UnlatchResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -217,7 +233,7 @@ func (c *rangesClient) Events(ctx context.Context, in *EventsRequest, opts ...gr
 
 func (c *rangesClient) Feeds(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FeedsRequest, FeedsResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[1], Ranges_Feeds_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[2], Ranges_Feeds_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -240,7 +256,7 @@ func (c *rangesClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc.C
 
 func (c *rangesClient) Versions(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VersionsResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[2], Ranges_Versions_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[3], Ranges_Versions_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -273,6 +289,8 @@ type RangesServer interface {
 	Writes(grpc.BidiStreamingServer[WritesRequest, WritesResponse]) error
 	// Latch takes latches on spans of a range for an owner (R7).
 	Latch(context.Context, *LatchRequest) (*LatchResponse, error)
+	// Latches is Latch for all transactions of a server, from cluster version 7.
+	Latches(grpc.BidiStreamingServer[LatchesRequest, LatchesResponse]) error
 	// Unlatch gives the owner's latch back.
 	Unlatch(context.Context, *UnlatchRequest) (*UnlatchResponse, error)
 	// Await answers when the replica has resolved a revision.
@@ -317,6 +335,9 @@ func (UnimplementedRangesServer) Writes(grpc.BidiStreamingServer[WritesRequest, 
 }
 func (UnimplementedRangesServer) Latch(context.Context, *LatchRequest) (*LatchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Latch not implemented")
+}
+func (UnimplementedRangesServer) Latches(grpc.BidiStreamingServer[LatchesRequest, LatchesResponse]) error {
+	return status.Error(codes.Unimplemented, "method Latches not implemented")
 }
 func (UnimplementedRangesServer) Unlatch(context.Context, *UnlatchRequest) (*UnlatchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Unlatch not implemented")
@@ -417,6 +438,13 @@ func _Ranges_Latch_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	return interceptor(ctx, in, info, handler)
 }
+
+func _Ranges_Latches_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(RangesServer).Latches(&grpc.GenericServerStream[LatchesRequest, LatchesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Ranges_LatchesServer = grpc.BidiStreamingServer[LatchesRequest, LatchesResponse]
 
 func _Ranges_Unlatch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UnlatchRequest)
@@ -676,6 +704,12 @@ var Ranges_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Writes",
 			Handler:       _Ranges_Writes_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Latches",
+			Handler:       _Ranges_Latches_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -127,6 +128,7 @@ func (c *contact) latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans [
 	m := &rangepb.LatchRequest{
 		ClusterId: c.r.cfg.ClusterID, RangeId: rangeID, Epoch: epoch,
 		Owner: rangewire.OwnerOf(owner), Spans: rangewire.LatchSpansOf(spans),
+		WantHeads: c.r.cfg.Version != nil && feature.LatchStreams.In(c.r.cfg.Version()),
 	}
 	call := &leaderCall{rangeID: rangeID}
 	c.calls.Add(1)
@@ -147,7 +149,8 @@ func (c *contact) latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans [
 			return
 		}
 		c.r.learnResolved(rangeID, c.node, epoch, out.GetResolved())
-		done(rangepb.LatchAnswer{Term: out.GetTerm(), Session: out.GetSession(), Epoch: out.GetEpoch(), Resolved: out.GetResolved()})
+		heads, _ := headsOf(out, spans) // without them the keys are read
+		done(rangepb.LatchAnswer{Term: out.GetTerm(), Session: out.GetSession(), Epoch: out.GetEpoch(), Resolved: out.GetResolved(), Heads: heads})
 	})
 	c.leaderCalls.watch(call, cancel)
 	return cancel

@@ -20,18 +20,19 @@ import (
 type grpcPeer struct {
 	conn func() (grpc.ClientConnInterface, error)
 	// spawn starts a goroutine, or returns false if the proxy is closed.
-	spawn  func(func()) bool
-	ctx    context.Context
-	close  context.CancelFunc
-	pacer  *batching.Pacer
-	writes writeStream
+	spawn   func(func()) bool
+	ctx     context.Context
+	close   context.CancelFunc
+	pacer   *batching.Pacer
+	writes  *callStream[rangepb.WriteRequest, rangepb.WriteResponse]
+	latches *callStream[rangepb.NumberedLatch, rangepb.LatchResponse]
 }
 
 // dialGRPC is the default of Config.Dial.
 func (r *Ranges) dialGRPC(node uint64) Peer {
 	p := &grpcPeer{conn: func() (grpc.ClientConnInterface, error) { return r.cfg.Conn(node) }, spawn: r.spawn, pacer: r.cfg.Pacer}
 	p.ctx, p.close = context.WithCancel(r.ctx)
-	p.writes.open(p)
+	p.writes, p.latches = newCallStream(p, dialWrites), newCallStream(p, dialLatches)
 	return p
 }
 
@@ -40,11 +41,14 @@ func (p *grpcPeer) Close() { p.close() }
 
 // Write implements Peer.
 func (p *grpcPeer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) PendingWrite {
-	return p.writes.add(m, done)
+	return p.writes.add(m, writeBytes(m), done)
 }
 
-// Latch implements Peer.
+// Latch implements Peer. A node that can be asked for heads also has the stream of latches.
 func (p *grpcPeer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
+	if m.GetWantHeads() {
+		return p.streamLatch(m, done)
+	}
 	out := &rangepb.LatchResponse{}
 	return p.start(func(ctx context.Context, conn grpc.ClientConnInterface) error {
 		return sendOnce(ctx, conn, rangepb.Ranges_Latch_FullMethodName, m, out)

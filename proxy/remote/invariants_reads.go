@@ -101,3 +101,18 @@ func (v *view) verifyCounts(parts []part, span rangepb.Span, counts []int64) {
 		}
 	}
 }
+
+// verifyHeads compares the heads that came with a latch with the local replica. That is ahead of them
+// if the latch has been lost, and the commit is then refused.
+func (v *view) verifyHeads(p *rangepb.Piece) {
+	for key, head := range p.Heads.ByKey { // in any order: all must pass
+		kv, err := v.here.Get([]byte(key))
+		if err != nil || kv == nil {
+			continue
+		}
+		same := head.GetModRevision() == kv.ModRevision && head.GetVersion() == kv.Version && head.GetLease() == kv.Lease
+		if kv.ModRevision <= p.Resolve && !same {
+			invariants.Failf("heads: the latch of %q came with %v, and the local replica has %v", key, head, kv)
+		}
+	}
+}

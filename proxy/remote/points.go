@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"context"
+	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -89,7 +90,7 @@ func (v *view) batchesOf(keys [][]byte, most int) (batches []*pointBatch) {
 	return batches
 }
 
-// Prefetch asks for the keys among the spans, all at once: one by one each would cost a
+// Prefetch asks for the keys among the spans that are not known yet, all at once: one by one each would cost a
 // message and its answer.
 func (v *view) Prefetch(spans []mvcc.Access) {
 	if len(spans) < 2 {
@@ -97,7 +98,7 @@ func (v *view) Prefetch(spans []mvcc.Access) {
 	}
 	var keys [][]byte
 	for _, s := range spans {
-		if isPoint(s.Start, s.End) && v.remotePart(s.Start) != nil {
+		if _, known := v.points[string(s.Start)]; !known && isPoint(s.Start, s.End) && v.remotePart(s.Start) != nil {
 			keys = append(keys, s.Start)
 		}
 	}
@@ -118,7 +119,9 @@ func (v *view) Prefetch(spans []mvcc.Access) {
 			}
 		}
 	})
-	v.points = make(map[string]*mvccpb.KeyValue, len(keys))
+	if v.points == nil {
+		v.points = make(map[string]*mvccpb.KeyValue, len(keys))
+	}
 	for _, b := range batches {
 		for j, kv := range b.versions {
 			v.points[string(b.keys[j])] = kv
@@ -130,8 +133,19 @@ func (v *view) Prefetch(spans []mvcc.Access) {
 }
 
 // PrefetchHeads is Prefetch for a reader that looks at no value. From now on, Get omits those of remote keys.
+// Heads that came with a latch are not read again.
 func (v *view) PrefetchHeads(spans []mvcc.Access) {
 	v.headsOnly = true
+	v.points = make(map[string]*mvccpb.KeyValue, len(spans))
+	for i := range v.parts {
+		switch p := &v.parts[i]; {
+		case p.piece.Heads == nil:
+		case !p.local:
+			maps.Copy(v.points, p.piece.Heads.ByKey)
+		case invariants.Enabled:
+			v.verifyHeads(&p.piece)
+		}
+	}
 	v.Prefetch(spans)
 }
 

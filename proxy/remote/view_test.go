@@ -219,13 +219,15 @@ func (l loopback) Invoke(ctx context.Context, method string, args, reply any, _ 
 }
 
 func (l loopback) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
-	if method == rangepb.Ranges_Writes_FullMethodName {
-		return newWritesPipe(ctx, l.server), nil
+	for _, s := range rangepb.Ranges_ServiceDesc.Streams {
+		if "/"+rangepb.Ranges_ServiceDesc.ServiceName+"/"+s.StreamName == method && method != rangepb.Ranges_Feeds_FullMethodName {
+			return newWritesPipe(ctx, l.server, s.Handler), nil
+		}
 	}
 	return &call{l: l, ctx: ctx, method: method}, nil
 }
 
-// writesPipe is a stream of writes, both ends of it.
+// writesPipe is a stream of writes or latches, both ends of it.
 type writesPipe struct {
 	grpc.ClientStream
 	ctx   context.Context
@@ -234,11 +236,9 @@ type writesPipe struct {
 	ended chan error
 }
 
-func newWritesPipe(ctx context.Context, s *rangeremote.Server) *writesPipe {
+func newWritesPipe(ctx context.Context, s *rangeremote.Server, serve grpc.StreamHandler) *writesPipe {
 	p := &writesPipe{ctx: ctx, there: make(chan proto.Message), back: make(chan proto.Message), ended: make(chan error, 1)}
-	go func() {
-		p.ended <- s.Writes(&grpc.GenericServerStream[rangepb.WritesRequest, rangepb.WritesResponse]{ServerStream: writesEnd{p: p}})
-	}()
+	go func() { p.ended <- serve(s, writesEnd{p: p}) }()
 	return p
 }
 

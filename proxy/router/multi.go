@@ -260,7 +260,7 @@ func (m *multi) latched(index int, l rangepb.LatchAnswer) {
 // noteLatch learns from a leader's answer, and returns it for the coordinator.
 func (m *multi) noteLatch(index int, l rangepb.LatchAnswer) txn.Latch {
 	if l.Err == nil {
-		m.pieces[index].Resolve = l.Resolved
+		m.pieces[index].Resolve, m.pieces[index].Heads = l.Resolved, l.Heads
 		return txn.Latch{Term: l.Term, Session: l.Session}
 	}
 	var re *rangepb.Error

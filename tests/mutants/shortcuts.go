@@ -257,4 +257,21 @@ var shortcutMutants = []mutant{
 			{"proxy/router/sharedqueries.go", "for _, done := range s.takeReaders(q) {", "s.mu.Lock(); delete(s.open, key); s.mu.Unlock(); for _, done := range s.takeReaders(q) {"},
 		},
 	},
+	{
+		name: "heads-forget-a-key", rule: "R7",
+		change: "The heads of a latch say that a key with several versions does not exist.",
+		edits:  []edit{{"range/remote/latches.go", "if kv != nil {", "if kv != nil && kv.Version == 1 {"}},
+	},
+	{
+		name: "broken-stream-releases-given-latch", rule: "R7",
+		change: "The end of a stream releases latches that a commit may name.",
+		edits:  []edit{{"range/remote/latches.go", "\tdelete(l.unsent, number)\n", ""}},
+		test:   &unitTest{"./proxy/remote", "TestABrokenStreamReleasesOnlyTheLatchesThatItHasNotAnswered"},
+	},
+	{
+		name: "cancelled-latch-stays", rule: "R7",
+		change: "A coordinator that stops waiting sends no release on the stream.",
+		edits:  []edit{{"proxy/remote/latches.go", "&& !errors.Is(err, ErrNotSent)", "&& errors.Is(err, ErrNotSent)"}},
+		test:   &unitTest{"./proxy/remote", "TestACancelledLatchIsReleasedOnItsStream"},
+	},
 }

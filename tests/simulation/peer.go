@@ -221,7 +221,18 @@ func (p *peer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, 
 	return p.call(m, func(err error) { done(out, err) }, func(x *exchange) {
 		server := p.to.core.Remote
 		x.abandon = func() { server.AbandonLatch(m) }
-		x.refuse(server.StartLatch(proto.CloneOf(m), func(r *rangepb.LatchResponse) { x.answer(out, r, nil) }))
+		x.refuse(server.StartLatch(proto.CloneOf(m), func(r *rangepb.LatchResponse) {
+			if !m.WantHeads {
+				x.answer(out, r, nil)
+				return
+			}
+			p.to.w.arriveAt(p.to.index, p.to.w.time.now, func() { // not on the worker
+				if x.serving() {
+					server.AddHeads(m, r)
+					x.answer(out, r, nil)
+				}
+			})
+		}))
 	}).Cancel
 }
 

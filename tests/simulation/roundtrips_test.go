@@ -56,7 +56,7 @@ func TestRoundTripBudget(t *testing.T) {
 		{"3 nodes, spread, on the leader", layout{3, 3, 0, []int{1, 2, 0}, 1}, budget{2, 1, 1, 3, 3, 2, 3, 4, 2}},
 		{"5 nodes, spread, on a follower", layout{5, 5, 0, []int{1, 2, 3}, 4}, budget{3, 1, 2, 3, 3, 2, 4, 4, 3}},
 		{"5 nodes, gathered, on a proxy", layout{5, 3, 0, []int{0}, viaProxy}, budget{3, 2, 2, 2, 2, 2, 3, 3, 3}},
-		{"5 nodes, spread, on a proxy", layout{5, 3, 3, []int{0, 1, 2}, viaProxy}, budget{3, 2, 2, 4, 4, 2, 4, 7, 3}},
+		{"5 nodes, spread, on a proxy", layout{5, 3, 3, []int{0, 1, 2}, viaProxy}, budget{3, 2, 2, 3, 3, 2, 4, 7, 3}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()

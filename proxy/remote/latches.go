@@ -1,0 +1,70 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/rangewire"
+)
+
+// streamLatch requests a latch on the node's stream of latches. If it is cancelled after it has left,
+// a release follows it there.
+func (p *grpcPeer) streamLatch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
+	size := proto.Size(m)
+	return p.latches.add(&rangepb.NumberedLatch{Latch: m}, size, func(out *rangepb.LatchResponse, err error) {
+		if errors.Is(err, context.Canceled) && !errors.Is(err, ErrNotSent) {
+			p.latches.add(&rangepb.NumberedLatch{Latch: m, Release: true}, size, func(*rangepb.LatchResponse, error) {})
+		}
+		done(out, err)
+	}).Cancel
+}
+
+// latchConn is the batchConn of latches.
+type latchConn struct{ stream rangepb.Ranges_LatchesClient }
+
+func dialLatches(ctx context.Context, conn grpc.ClientConnInterface) (batchConn[rangepb.NumberedLatch, rangepb.LatchResponse], error) {
+	stream, err := rangepb.NewRangesClient(conn).Latches(ctx)
+	return latchConn{stream}, err
+}
+
+func (c latchConn) send(first uint64, batch []*rangepb.NumberedLatch) error {
+	for i, m := range batch {
+		m.Number = first + uint64(i)
+	}
+	return c.stream.Send(&rangepb.LatchesRequest{Latches: batch})
+}
+
+func (c latchConn) receive(deliver func(numberedAnswer[rangepb.LatchResponse]) error) error {
+	in, err := c.stream.Recv()
+	for i := 0; err == nil && i < len(in.Answers); i++ {
+		err = deliver(in.Answers[i])
+	}
+	return err
+}
+
+// headsOf decodes the heads that came with the latch of some spans. It returns nil if there are none.
+func headsOf(out *rangepb.LatchResponse, spans []mvcc.Access) (*rangepb.Heads, error) {
+	encoded := out.GetHeads()
+	if len(encoded) == 0 {
+		return nil, nil
+	}
+	if len(encoded) != len(spans) {
+		return nil, fmt.Errorf("%w: %d heads for %d spans", rangewire.ErrMalformed, len(encoded), len(spans))
+	}
+	heads := &rangepb.Heads{ByKey: make(map[string]*mvccpb.KeyValue, len(spans))}
+	for i, s := range spans {
+		rows, err := rowsOf(&rangepb.ReadResult{Rows: encoded[i]}, rangepb.Span{Start: s.Start, End: s.End})
+		if err != nil {
+			return nil, err
+		}
+		heads.ByKey[string(s.Start)] = append(rows, nil)[0]
+	}
+	return heads, nil
+}
