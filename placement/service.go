@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -379,6 +380,9 @@ func (s *Service) Apply(b *pebble.Batch, index, term uint64, data []byte) error 
 	cmd, err := meta.DecodeCommand(data)
 	if err != nil {
 		return fmt.Errorf("placement: entry %d: %w", index, err)
+	}
+	if invariants.Enabled {
+		s.verifyStored(b, index)
 	}
 	s.mu.Lock()
 	state := s.mu.state

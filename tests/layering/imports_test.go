@@ -161,7 +161,7 @@ placement/join         internal/feature durable placement/membership placement/r
 placement/etcddiscovery   !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement/discovery    placement/membership proto/placementpb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/remote       internal/process/invariants loglimit placement/client proto/placementpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-placement              placement/... proto/rangepb proto/placementpb       !net !google.golang.org/grpc
+placement              placement/... proto/rangepb proto/placementpb range/keys  !net !google.golang.org/grpc
 
 # keeping a node within its storage space
 space/alarm            placement/retry proto/placementpb                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
