@@ -32,6 +32,9 @@ type cutScope struct {
 	}
 }
 
+// wholeCutTimeouts is the number of election timeouts for which a serializable read keeps the cuts whole.
+const wholeCutTimeouts = 3
+
 // needWhole notes a serializable read.
 func (s *cutScope) needWhole() {
 	if !s.read.Load() {
@@ -59,7 +62,7 @@ func (s *cutScope) tick(electionTicks int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.wholeFor = max(s.mu.wholeFor-1, 0); s.read.Swap(false) {
-		s.mu.wholeFor = relaxTimeouts * electionTicks
+		s.mu.wholeFor = wholeCutTimeouts * electionTicks
 	}
 	s.updateLocked()
 }

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -114,7 +115,7 @@ func (a *aimer) hit(s strike) {
 	if draw == 0 || !w.opt.Faults { // A fault counts itself.
 		w.faultsSpent++
 	}
-	if draw < 2 && s.server.up() && s.server.proxy == nil {
+	if draw < 2 {
 		a.provoke(s)
 	}
 	if victim := a.victim(s.server); draw > 0 && w.opt.Faults && victim != nil && victim.up() {
@@ -133,29 +134,87 @@ func (a *aimer) victim(server *simNode) *simNode {
 	return server
 }
 
-// provoke begins something that the world's features allow, and that races what the member has just done.
+// provoke begins something that the world's features allow, and that races what a member has just done.
 func (a *aimer) provoke(s strike) {
 	w, n := a.w, s.server
-	if w.following != nil && (w.following.copying() || !w.following.started) || n.core.Router.Directory() == nil {
+	if !w.takesWrites() || !n.up() || n.proxy != nil || n.core.Router.Directory() == nil {
 		return
 	}
 	client, d := w.clients[0], a.rangeOf(s)
-	choices := []func(){client.burst, client.compactAll, client.deleteSpan, w.rest}
-	offer := func(allowed bool, f func()) {
-		if allowed {
-			choices = append(choices, f)
+	choices := append(w.reshapings(n, d), client.burst, client.compactAll, client.deleteSpan, n.spotRead, w.rest, func() { a.outrun(w.keyIn(d)) })
+	choices.offer(w.opt.Leases, client.lease)
+	choices.offer(w.clustered() && !w.opt.NoTransfers, w.moveSequencer)
+	choices.offer(w.opt.HeavyRate > 0, w.loadSequencer)
+	choices.offer(w.rehearsals != nil, w.rehearsals.fromRandomNodes)
+	choices.offer(w.stats.Answered > w.opt.Answers/2 && w.opt.FaultPace > 0, func() { w.cutShort = true })
+	w.oneOf(choices)
+}
+
+// operations are those that a world may begin.
+type operations []func()
+
+func (o *operations) offer(allowed bool, begin func()) {
+	if allowed {
+		*o = append(*o, begin)
+	}
+}
+
+func (w *world) oneOf(choices operations) {
+	if len(choices) > 0 {
+		choices[w.rng.IntN(len(choices))]()
+	}
+}
+
+// reshapings returns the allowed operations that change the span, the replicas or the leader of a range that a member knows.
+func (w *world) reshapings(n *simNode, d *rangepb.RangeDescriptor) (choices operations) {
+	choices.offer(w.opt.Splits > 0, w.clients[0].split)
+	choices.offer(w.opt.Merges, func() { w.merger.askAround(n, d) })
+	choices.offer(w.clustered() && !w.opt.NoTransfers, func() { w.gatherLeader(d.RangeId, w.pick()) })
+	choices.offer(w.mover.takesRequests(), func() { w.mover.moveOff(n, d) })
+	return choices
+}
+
+// outrun writes keys beside one, deletes them and compacts, so that whatever has just begun finds its history gone.
+func (a *aimer) outrun(key []byte) {
+	w, c := a.w, a.w.addClient()
+	steps := []func(){
+		func() { c.fillBeside(key) },
+		func() { c.deleteKeys(fmt.Appendf(nil, "%s/", key), fmt.Appendf(nil, "%s0", key)) },
+		c.burst, c.compactAll, c.compactAll,
+	}
+	var next func()
+	next = func() {
+		if !a.active() || !w.takesWrites() || len(steps) == 0 {
+			return
+		}
+		if c.op == nil {
+			steps[0]()
+			steps = steps[1:]
+		}
+		w.time.after(tickInterval/2, next)
+	}
+	w.time.after(0, next)
+}
+
+// copying takes a snapshot that a member begins to send. Half of these are outrun. a may be nil.
+func (a *aimer) copying(n *simNode, rangeID uint64) {
+	if !a.active() || !a.w.hasEarnedFault(rareOverdraft) || a.w.rng.IntN(2) == 0 {
+		return
+	}
+	if d := n.core.Ranges.Readers.Known(rangeID); d != nil {
+		a.w.faultsSpent++
+		a.outrun(a.w.keyIn(d))
+	}
+}
+
+// keyIn draws one of the clients' keys in a range, or any if it has none.
+func (w *world) keyIn(d *rangepb.RangeDescriptor) (key []byte) {
+	for _, i := range w.rng.Perm(w.keys()) {
+		if key = keyAt(i); d.Span().Contains(key) {
+			break
 		}
 	}
-	offer(w.opt.Splits > 0, client.split)
-	offer(w.opt.Merges, func() { w.merger.askAround(n, d) })
-	offer(w.opt.Leases, client.lease)
-	offer(w.clustered() && !w.opt.NoTransfers, w.moveSequencer)
-	offer(w.clustered() && !w.opt.NoTransfers, func() { w.gatherLeader(d.RangeId, w.pick()) })
-	offer(w.mover.takesRequests(), func() { w.mover.moveOff(n, d) })
-	offer(w.opt.HeavyRate > 0, w.loadSequencer)
-	offer(w.rehearsals != nil, w.rehearsals.fromRandomNodes)
-	offer(w.stats.Answered > w.opt.Answers/2 && w.opt.FaultPace > 0, func() { w.cutShort = true })
-	choices[w.rng.IntN(len(choices))]()
+	return key
 }
 
 // rangeOf returns the range of a strike, or else that of a key which the clients have just used.

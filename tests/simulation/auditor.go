@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
@@ -79,6 +80,8 @@ type auditTrail struct {
 	published map[uint64]publication
 	// opened has the newest registration that its sequencer has answered for each range.
 	opened map[uint64]registrationID
+	// nudged has when it last told another member's replica of each range to look after itself.
+	nudged map[uint64]time.Duration
 	// smallEpoch is the last epoch in which its sequencer had fewer than three voters.
 	smallEpoch uint64
 	// claims must hold in the committed meta state. They wait for the end of the round that applies it.
@@ -94,7 +97,7 @@ type publication struct {
 }
 
 func newAuditTrail() auditTrail {
-	return auditTrail{heardAt: map[int]int{}, published: map[uint64]publication{}, opened: map[uint64]registrationID{}}
+	return auditTrail{heardAt: map[int]int{}, published: map[uint64]publication{}, opened: map[uint64]registrationID{}, nudged: map[uint64]time.Duration{}}
 }
 
 // newAuditor returns nil for a world with a planted bug, which the other checkers must find.

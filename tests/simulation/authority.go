@@ -91,7 +91,6 @@ func (w *world) changeAuthority() {
 		if err != nil || res.Refused && res.Refusal == 0 {
 			return // it may have been made, or not
 		}
-		w.stats.AuthChanges++
 		if len(a.first) > 0 && change != nil {
 			a.on = len(a.first) == 1
 			a.first = a.first[1:]

@@ -113,8 +113,6 @@ func (c *checker) node(n *simNode) error {
 			c.applied[at] = appliedState{a.Term, n.index, bytes.Clone(a.Machine)}
 		} else if was.term != a.Term || !bytes.Equal(was.machine, a.Machine) {
 			return fmt.Errorf("group %d at index %d: term %d, state %x; node %d had term %d, state %x", id, a.Index, a.Term, a.Machine, was.node, was.term, was.machine)
-		} else if was.node != n.index {
-			n.w.stats.Compared++
 		}
 		if id == keys.MetaGroupID {
 			continue
@@ -211,8 +209,8 @@ func (c *checker) sameRange(w *world, id uint64, nodes []*simNode) error {
 		if err != nil {
 			return fmt.Errorf("node %d at revision %d: %w", n.index, rev, err)
 		}
-		if count, scanned, err := n.countAndScan(span, rev); err != nil || count != scanned && !w.damager.taints(n) {
-			return errors.Join(err, fmt.Errorf("at revision %d, node %d counts %d keys, and a scan finds %d", rev, n.index, count, scanned))
+		if count, err := n.count(span, rev); err != nil || count != int64(len(kvs)) && !w.damager.taints(n) {
+			return errors.Join(err, fmt.Errorf("at revision %d, node %d counts %d keys, and a scan finds %d", rev, n.index, count, len(kvs)))
 		}
 		if err := w.following.sameAsSource(kvs, span, rev); err != nil {
 			return fmt.Errorf("node %d and the source at revision %d: %w", n.index, rev, err)
@@ -224,7 +222,6 @@ func (c *checker) sameRange(w *world, id uint64, nodes []*simNode) error {
 		if err := sameState(first, kvs); err != nil {
 			return fmt.Errorf("nodes %d and %d at revision %d: %w", nodes[0].index, n.index, rev, err)
 		}
-		w.stats.Compared++
 	}
 	return nil
 }
@@ -275,7 +272,6 @@ func (c *checker) replicasEqual(w *world) error {
 				return fmt.Errorf("nodes %d and %d: %w", nodes[0].index, n.index, err)
 			}
 		}
-		w.stats.Compared++
 	}
 	return nil
 }

@@ -26,6 +26,7 @@ func (w *world) clusterStep() error {
 		n.core.Watch.Step()
 	case p < 585:
 		n.core.Watch.ReadHistory()
+	case p < 605 && n.leftToTasks():
 	case p < 595:
 		_, err := n.core.Compactor.Step()
 		return n.faulted(err)

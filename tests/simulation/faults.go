@@ -42,7 +42,7 @@ func allFaults() []fault {
 		{brokenStreams, 1, (*simNode).breakStream},
 		{silentStreams, 0, (*simNode).silenceStreams},
 		{deposals, 0, func(n *simNode) error { n.w.depose(n); return nil }},
-		{stragglers, 0, func(n *simNode) error { n.straggle(); return nil }},
+		{stragglers, 0, (*simNode).straggle},
 	}
 }
 
@@ -145,6 +145,28 @@ func (n *simNode) stayAway() error {
 	}
 	w.stats.Crashes++
 	return n.crashFor(w.faultTime(maxAbsence), breakNoticed)
+}
+
+// noticedAbsence is how long a member has been away when all mechanisms must have reacted.
+const noticedAbsence = (maxSilentTicks + 2) * tickInterval
+
+// beginDegraded may crash a member long before the random phase. A small world would end before an
+// absence within that phase had grown old.
+func (w *world) beginDegraded() error {
+	members := w.remaining()
+	if w.opt.FaultWeights[absences] == 0 || w.opt.FaultPace == 0 || len(members) < 3 || w.rng.IntN(2) == 0 {
+		return nil
+	}
+	n := members[w.rng.IntN(len(members))]
+	if n.down {
+		return nil
+	}
+	w.stats.Crashes++
+	if err := n.crashFor(noticedAbsence+w.upTo(2*time.Second), breakNoticed); err != nil {
+		return err
+	}
+	until := w.time.now + noticedAbsence
+	return w.quiesce(func() bool { return w.time.now >= until })
 }
 
 func (n *simNode) pause() error {

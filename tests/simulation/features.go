@@ -79,6 +79,8 @@ const (
 	slowDisks     Feature = "slow-disks"
 	slowWorkers   Feature = "slow-workers"
 	starvedTasks  Feature = "starved-tasks"
+	sluggishTasks Feature = "sluggish-tasks"
+	earlyTimeouts Feature = "early-timeouts"
 	heldFollowers Feature = "held-followers"
 	readErrors    Feature = "read-errors"
 	wipes         Feature = "wipes"
@@ -112,7 +114,7 @@ var featureRules = []featureRule{
 	{feature: singleNode, percent: 5, layout: true, local: true},
 	{feature: thirtyNodes, percent: 0.1, layout: true, long: true, needs: []Feature{manyNodes, scatter}, excludes: []Feature{nineNodes, longOutage, followSource}},
 	{feature: nineNodes, percent: 1, layout: true, needs: []Feature{manyNodes, scatter}, excludes: []Feature{longOutage}},
-	{feature: manyNodes, percent: 12, layout: true, needs: []Feature{spareNodes}, excludes: []Feature{joins, lostRanges}},
+	{feature: manyNodes, percent: 14, layout: true, needs: []Feature{spareNodes}, excludes: []Feature{joins, lostRanges}},
 	{feature: joins, percent: 3, layout: true},
 	{feature: twins, percent: 1.5, layout: true, needs: []Feature{joins}},
 	{feature: spareNodes, percent: 40, layout: true},
@@ -135,7 +137,7 @@ var featureRules = []featureRule{
 	{feature: moves, percent: 45, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
 	{feature: memberChanges, percent: 6, excludes: []Feature{joins}},
 	{feature: recoveries, percent: 4, needs: []Feature{authUse}, excludes: []Feature{joins}},
-	{feature: rehearsing, percent: 20, excludes: []Feature{joins, memberChanges}},
+	{feature: rehearsing, percent: 30, excludes: []Feature{joins, memberChanges}},
 	{feature: longOutage, percent: 0.05, needs: []Feature{lastingOutage}, excludes: []Feature{backupSchedule, divergence}},
 	{feature: backupSchedule, percent: 6},
 	{feature: oldVersion, percent: 8, excludes: []Feature{joins}},
@@ -185,6 +187,8 @@ var featureRules = []featureRule{
 	{feature: slowDisks, percent: 40, fault: true},
 	{feature: slowWorkers, percent: 40, fault: true},
 	{feature: starvedTasks, percent: 40, fault: true},
+	{feature: sluggishTasks, percent: 25, fault: true},
+	{feature: earlyTimeouts, percent: 35, fault: true},
 	{feature: heldFollowers, percent: 50, fault: true},
 	{feature: readErrors, percent: 15, fault: true, excludes: []Feature{divergence, rehearsing}},
 	{feature: wipes, percent: 10, fault: true, excludes: []Feature{

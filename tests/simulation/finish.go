@@ -64,6 +64,12 @@ func (w *world) finish() error {
 	if err := w.quiesce(idle); err != nil {
 		return err
 	}
+	if err := w.playCoda(); err != nil {
+		return fmt.Errorf("coda: %w", err)
+	}
+	if err := w.quiesce(idle); err != nil {
+		return err
+	}
 	// Whose client has left may still be written.
 	arrived := w.time.now + 2*w.opt.Network.MaxDelay
 	if err := w.quiesce(func() bool { return w.time.now >= arrived && w.nothingQueued() }); err != nil {

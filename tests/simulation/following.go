@@ -369,39 +369,20 @@ func (f *following) revokeCopied() {
 }
 
 // calling may bring a fault while a node calls the source during a promotion. A paused node goes on
-// with its step after another has taken over. A directed run gets an outage behind the fence, then a crash.
+// with its step after another has taken over.
 func (f *following) calling(n *simNode) {
 	w := f.w
-	if n.proxy != nil || f.state.GetMode() != placementpb.FollowMode_FOLLOW_MODE_PROMOTING || !w.opt.Faults && !f.doomed {
-		return
-	}
-	odds, fault := promotionFaultOdds, w.rng.IntN(5)
 	switch {
-	case f.doomed && f.directed() && f.source.fenced():
-		odds = 1
+	case n.proxy != nil || f.state.GetMode() != placementpb.FollowMode_FOLLOW_MODE_PROMOTING:
 	case f.doomed:
-		odds = 4
-	case f.lacks(releasedFence):
-		if odds, fault = 2, sourceOutage; !f.source.fenced() {
-			return
-		}
-	case f.lacks(failoverInPromotion):
-		odds, fault = 2, callerCrash
-	case f.directed():
-		return
-	}
-	if w.rng.IntN(odds) > 0 {
-		return
-	}
-	if f.doomed {
-		f.source.gone = true
-	} else {
-		f.source.disturb(n, fault)
+		f.source.gone = f.source.gone || w.rng.IntN(4) == 0
+	case w.opt.Faults && w.rng.IntN(promotionFaultOdds) == 0:
+		f.source.disturb(n, w.rng.IntN(5))
 	}
 }
 
-// The faults of a call to the source. Any higher number is an outage too.
-const callerCrash, callerPause, callerDeposal, sourceOutage = 0, 1, 2, 3
+// The faults of a call to the source. Any higher number is an outage of the source.
+const callerCrash, callerPause, callerDeposal = 0, 1, 2
 
 func (s *source) disturb(n *simNode, fault int) {
 	switch w := s.w; fault {
@@ -422,19 +403,8 @@ func (s *source) disturb(n *simNode, fault int) {
 	}
 }
 
-// directedSeed holds for a third of the seeds, among them the first. Their runs aim at the rare
-// events, so that a few have them all. The others leave them to chance.
-func directedSeed(seed uint64) bool { return seed/8%3 == 0 }
-
-func (f *following) directed() bool { return directedSeed(f.w.opt.Seed) }
-
-// lacks reports whether a directed run still has to bring an event about.
-func (f *following) lacks(e followEvent) bool {
-	return f.directed() && f.w.opt.Plant == NoPlant && f.w.stats.Following[e] == 0
-}
-
 // promotionFaultOdds: one of so many calls of a promotion brings a fault. It makes about eight.
-const promotionFaultOdds = 12
+const promotionFaultOdds = 6
 
 // serving returns a context that ends when a node must stop serving what it has read, as its gate says.
 func (n *simNode) serving() context.Context {

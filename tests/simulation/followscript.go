@@ -32,9 +32,6 @@ func followAndPromote(w *world) error {
 	if w.opt.Seed%3 == 1 {
 		script = append(script, f.stop, f.start)
 	}
-	if w.mover != nil {
-		script = append(script, f.seeMove)
-	}
 	f.doomed = w.opt.Seed%5 == 0 && w.opt.Plant == NoPlant
 	if w.opt.Auth && w.opt.Seed%2 == 1 && w.opt.Plant == NoPlant {
 		script = append(script, f.pass, f.loaded, f.outrunKeys, f.loaded, f.force)
@@ -58,11 +55,6 @@ func followAndPromote(w *world) error {
 func (f *following) pass() error {
 	f.w.opt.Splits = f.w.stats.Splits + 4
 	return f.run(followSteps/2, nil)
-}
-
-// seeMove gives a directed run more time for a move.
-func (f *following) seeMove() error {
-	return f.run(followSteps, func() bool { return !f.lacks(moveWhileFollowing) })
 }
 
 // run takes some steps with the faults of the seed, or fewer if done holds. done may be nil.
@@ -143,13 +135,7 @@ func (f *following) stop() error {
 	}
 	f.w.stats.Following[stoppedFollowing]++
 	end := f.w.time.now + f.w.upTo(maxOutage/2)
-	err := f.w.stage("a pause", func() bool { return f.w.time.now >= end })
-	if s := f.source; f.lacks(reload) && !s.fenced() {
-		s.write(1)
-		s.write(1)
-		s.compacted = s.revision
-	}
-	return err
+	return f.w.stage("a pause", func() bool { return f.w.time.now >= end })
 }
 
 // promote makes attempts until one succeeds. After a failure it may try again at once, beside the
@@ -162,7 +148,7 @@ func (f *following) promote() error {
 	for attempts := 1; ; attempts++ {
 		// Under faults, few attempts get as far as the fence. So most have none until they hold requests.
 		faulty := faults && attempts <= faultyAttempts
-		if w.opt.Faults = faulty && !f.directed() && w.rng.IntN(2) == 0; !w.opt.Faults {
+		if w.opt.Faults = faulty && w.rng.IntN(2) == 0; !w.opt.Faults {
 			w.healed()
 		}
 		if err := f.await("catching up", f.caughtUp); err != nil {

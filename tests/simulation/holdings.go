@@ -101,12 +101,17 @@ func (n *simNode) countAndScan(span rangepb.Span, revision int64) (count, scanne
 	if err != nil {
 		return 0, 0, err
 	}
+	count, err = n.count(span, revision)
+	return count, int64(len(kvs)), err
+}
+
+func (n *simNode) count(span rangepb.Span, revision int64) (int64, error) {
 	v, err := n.core.MVCC.View(revision)
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
-	count, err = v.Count(span.Start, span.End)
-	return count, int64(len(kvs)), errors.Join(err, v.Close())
+	count, err := v.Count(span.Start, span.End)
+	return count, errors.Join(err, v.Close())
 }
 
 // checkGarbage checks that a node which has finished its compactions has left nothing of them.

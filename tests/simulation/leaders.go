@@ -37,7 +37,6 @@ func (w *world) transfer(n *simNode) {
 		return
 	}
 	id, to := ranges[w.rng.IntN(len(ranges))], uint64(w.rng.IntN(len(w.nodes)+1))
-	w.stats.Transfers++
 	for _, at := range w.nodes {
 		if !at.up() {
 			continue
@@ -64,7 +63,6 @@ func (w *world) moveSequencer() {
 		if !at.up() || at.core.Meta.Leader() != at.id() {
 			continue
 		}
-		w.stats.Departures++
 		asked := false
 		at.core.Placement.Transfer(to, func(err error) {
 			// A node that has no sequencer yet answers at once.

@@ -307,6 +307,28 @@ func (l *liveness) checkLeases() error {
 	return nil
 }
 
+// nudgeTicks is how long a member may wait for a range without waking it, so that the promise can
+// hold whenever that range regains its quorum.
+const nudgeTicks = 5 * electionTicks / 2
+
+// checkNudges fails if a member of the majority has stopped waking a range that holds its frontier back (R6). o may be nil.
+func (o *outage) checkNudges(n *simNode) error {
+	steady := func(n *simNode) bool { return !o.isLost(n) && n != o.absent && n != o.returned }
+	if o == nil || o.live == nil || !steady(n) || n.core.Router.Directory() == nil {
+		return nil
+	}
+	for _, span := range n.core.Frontier.Stalled(nudgeTicks) {
+		d := n.core.Router.Directory().Lookup(span.Start)
+		live, _ := o.liveVoters(d)
+		reachable := slices.ContainsFunc(live, func(other *simNode) bool { return other != n && steady(other) })
+		idle := o.w.time.now - max(n.peers.audit.nudged[d.RangeId], o.live.since)
+		if reachable && idle > nudgeTicks*tickInterval {
+			return fmt.Errorf("node %d waits for range %d, and has not woken it for %v (R6)", n.index, d.RangeId, idle)
+		}
+	}
+	return nil
+}
+
 func (l *liveness) overdue(server *simNode, what string) error {
 	w := l.o.w
 	return fmt.Errorf("after %v, server %d is late with the %s; ranges: %v; %s", w.time.now-l.o.began, server.index, what, l.o.directory(), w.pending())

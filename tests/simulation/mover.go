@@ -97,15 +97,24 @@ func (m *mover) next() {
 }
 
 // takesRequests reports whether moves may be asked for beside the mover's own work. m may be nil.
-func (m *mover) takesRequests() bool { return m != nil && m.left > 1 && m.w.diverger == nil }
+func (m *mover) takesRequests() bool {
+	return m != nil && (m.left > 1 || m.w.hushed) && m.w.diverger == nil
+}
 
 // moveOff asks once for a move of a range: away from a member if that has a replica, and otherwise to it.
 func (m *mover) moveOff(n *simNode, d *rangepb.RangeDescriptor) {
-	from, to := n.id(), m.randomMember().id()
+	from, to := n.id(), n.id()
 	if d.ReplicaOn(from) == nil {
-		from, to = d.Replicas[m.w.rng.IntN(len(d.Replicas))].NodeId, n.id()
+		from = d.Replicas[m.w.rng.IntN(len(d.Replicas))].NodeId
+	} else if spare := m.without(d); len(spare) > 0 {
+		to = spare[m.w.rng.IntN(len(spare))].id()
 	}
 	m.w.set(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: d.RangeId, NodeId: from, TargetNodeId: to}, func() {})
+}
+
+// without returns the members that have no replica of a range.
+func (m *mover) without(d *rangepb.RangeDescriptor) []*simNode {
+	return slices.DeleteFunc(m.w.remaining(), func(n *simNode) bool { return d.ReplicaOn(n.id()) != nil })
 }
 
 // changeMembers has the operator add or remove one member. It may kill one first, so every range
@@ -245,7 +254,7 @@ func (m *mover) move(cancel bool) {
 		return
 	}
 	d := all[w.rng.IntN(len(all))]
-	spare := slices.DeleteFunc(w.remaining(), func(n *simNode) bool { return d.ReplicaOn(n.id()) != nil })
+	spare := m.without(d)
 	if len(spare) == 0 {
 		m.until("a pause", func() bool { return true }, m.next)
 		return

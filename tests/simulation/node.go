@@ -70,6 +70,8 @@ type simNode struct {
 	starvedUntil  time.Duration
 	// starvedHalf has a bit for each task that is starved, by its number.
 	starvedHalf uint64
+	// sluggish has a bit for each task that is late throughout the random phase.
+	sluggish uint64
 	// counted is the revision at which each range's key count was last checked.
 	counted map[uint64]int64
 	// handicap is what it cannot do although it answers.
@@ -116,6 +118,7 @@ func (n *simNode) start() error {
 	n.tasks = n.newTasks(life)
 	n.tasks.delay = n.w.schedulingDelay
 	n.tasks.starvedFor = n.starvedFor
+	n.tasks.lag = n.lag
 	cfg := n.config()
 	if n.ticket != nil {
 		cfg.UseTicket(n.ticket)
@@ -202,6 +205,7 @@ func (n *simNode) tickLater() {
 			n.peers.audit.ticks++
 			n.w.failedIf(n.w.auditor.ticked(n))
 		}
+		n.w.failedIf(n.w.outage.checkNudges(n))
 		n.w.failedIf(n.w.mover.ticked(n))
 		n.w.failedIf(n.relieve())
 		n.w.failedIf(n.checkReadiness())
@@ -242,7 +246,6 @@ func (n *simNode) crashFor(down, noticed time.Duration) error {
 	w.note("node %d crashes and keeps %d bytes", n.index, kept)
 	if kept > 0 {
 		w.stats.Kept++
-		w.stats.KeptBytes += kept
 	}
 	if old.Meta.Leader() == n.id() {
 		w.stats.SequencerCrashes++

@@ -115,7 +115,7 @@ func (n *simNode) config() node.CoreConfig {
 		Limits: replica.Limits{IdleTicks: idleTicks, SilentTicks: min(30, idleTicks-1), RetryTicks: 5, MaxDeletedKeys: 1},
 		Watch:  watch.Config{Limits: watch.Limits{StreamBytes: 4 << 10, CatchUpRevisions: 10, BufferBytes: 16 << 10}},
 		Router: router.Config{SpanKeys: 1, QueryWindow: func() time.Duration { return w.opt.QueryWindow }, After: func(d time.Duration, f func()) func() {
-			return n.afterIn(life, d, f)
+			return n.afterIn(life, w.timeout(d), f)
 		}, Go: func(f func()) { n.afterIn(life, 0, f) }},
 		Requests:    n.admissionConfig(),
 		KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes,

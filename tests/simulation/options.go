@@ -37,7 +37,7 @@ type Options struct {
 	LateFounder bool
 	// KeepRemoved has the operator leave a removed member running, until it stops by itself.
 	KeepRemoved bool
-	// PartialCuts makes serializable reads rare, because each brings its node whole cuts for seconds.
+	// PartialCuts keeps watchers away from some members, whose cuts then leave ranges out.
 	PartialCuts bool
 	// Proxies is the number of standalone proxies of a cluster. Clients use them half the time.
 	Proxies int

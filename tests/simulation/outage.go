@@ -36,8 +36,10 @@ type outage struct {
 	// lost is the minority, and absent a survivor that was away until the outage began. It may be nil.
 	lost   []*simNode
 	absent *simNode
-	began  time.Duration
-	live   *liveness
+	// returned is nil until one of the minority has returned.
+	returned *simNode
+	began    time.Duration
+	live     *liveness
 	// siege is nil without one. halfReceived are the snapshots whose senders have fallen silent.
 	siege        *siege
 	halfReceived []*transfer
@@ -276,7 +278,7 @@ func (o *outage) returnOne() error {
 		return nil
 	}
 	back := o.lost[len(o.lost)-1]
-	o.lost = o.lost[:len(o.lost)-1]
+	o.lost, o.returned = o.lost[:len(o.lost)-1], back
 	maps.DeleteFunc(w.net.lasting, func(link [2]int, _ bool) bool {
 		return slices.Contains(link[:], back.index) && !slices.ContainsFunc(o.lost, func(n *simNode) bool { return slices.Contains(link[:], n.index) })
 	})

@@ -198,7 +198,6 @@ func (x *exchange) refuse(err error) {
 
 // Write implements remote.Peer.
 func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) remote.PendingWrite {
-	p.to.w.stats.Forwarded++
 	if m.Delegated {
 		p.to.w.stats.Delegated++
 	}
@@ -213,7 +212,6 @@ func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, 
 
 // Latch implements remote.Peer.
 func (p *peer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
-	p.to.w.stats.Forwarded++
 	if len(m.Spans) == 0 {
 		p.to.w.auditor.needsVersion4(p.from.n, m)
 	}
@@ -239,6 +237,9 @@ func (p *peer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, 
 // Call implements remote.Peer.
 func (p *peer) Call(method string, in, out proto.Message, done func(error)) (cancel func()) {
 	p.to.w.diverger.sent(in)
+	if prod, ok := in.(*rangepb.ProdRequest); ok && prod.Nudge {
+		p.from.audit.nudged[prod.RangeId] = p.to.w.time.now
+	}
 	return p.call(in, done, func(x *exchange) {
 		switch core := p.to.core; m := in.(type) {
 		case *rangepb.AwaitRequest:

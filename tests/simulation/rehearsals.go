@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -17,17 +18,27 @@ import (
 // maxRehearsalPause is the longest time between two rehearsals from random nodes.
 const maxRehearsalPause = 600 * time.Millisecond
 
+// maxRehearsals is the number of plans from which on stragglers get no further rehearsals.
+const maxRehearsals = 60
+
 // rehearsals plans recoveries from the engines of running nodes, and checks their keys as those of a
 // disaster. It copies no disk and builds no cluster, so a world can afford a hundred.
 // A world without them has nil.
 type rehearsals struct {
 	w       *world
 	planned []*recovered
+	// resolved has what each replica had resolved at the last look, and rehearsed that of its last rehearsal.
+	resolved, rehearsed map[logID]int64
 }
 
 func newRehearsals(w *world) *rehearsals {
-	h := &rehearsals{w: w}
+	h := &rehearsals{w: w, resolved: map[logID]int64{}, rehearsed: map[logID]int64{}}
 	w.repeat(maxRehearsalPause, h.fromRandomNodes)
+	w.repeat(tickInterval/2, func() {
+		for _, n := range w.remaining() {
+			h.fromStraggler(n)
+		}
+	})
 	return h
 }
 
@@ -37,16 +48,35 @@ func (h *rehearsals) fromRandomNodes() {
 	}
 }
 
-// around rehearses with a node alone, with some others, and with all of them. It reports whether any gave a plan.
-func (h *rehearsals) around(n *simNode, others []*simNode) (planned bool) {
-	if h == nil {
-		return false
+// fromStraggler rehearses from a member one of whose replicas has stood still since the last look, although another
+// is further. Whatever the cause, a recovery from that member has a gap to find.
+func (h *rehearsals) fromStraggler(n *simNode) {
+	if n.down || len(h.planned) >= maxRehearsals {
+		return
 	}
-	before := len(h.planned)
-	for _, company := range [][]*simNode{nil, h.someOf(others), others} {
-		h.from(append([]*simNode{n}, company...))
+	for _, id := range slices.Sorted(maps.Keys(n.core.Ranges.Readers.Spans())) {
+		own, _ := n.core.Ranges.Readers.Resolved(id)
+		replica := logID{n.disk, id}
+		stands := h.resolved[replica] == own
+		h.resolved[replica] = own
+		if !stands || h.rehearsed[replica] == own {
+			continue
+		}
+		all := slices.DeleteFunc(h.w.remaining(), func(other *simNode) bool { return other.down })
+		noFurther := slices.DeleteFunc(slices.Clone(all), func(other *simNode) bool {
+			resolved, _ := other.core.Ranges.Readers.Resolved(id)
+			return other == n || resolved > own
+		})
+		if len(noFurther) < len(all)-1 {
+			h.rehearsed[replica] = own
+			h.w.sightings.count(recoveryFromStraggler, true)
+			h.from([]*simNode{n})
+			if len(noFurther) > 0 {
+				h.from(append(noFurther, n))
+			}
+			return
+		}
 	}
-	return len(h.planned) > before
 }
 
 // someOf draws a subset. Each size is as likely.

@@ -78,14 +78,13 @@ func (n *simNode) interleave(shard int) error {
 		if _, err := n.runRound(other); err != nil {
 			return err
 		}
-		w.stats.Interleaved++
 	}
-	if w.rng.IntN(4) == 0 && !n.starved() {
+	if w.rng.IntN(4) == 0 && !n.leftToTasks() {
 		if err := n.materialise(); err != nil {
 			return err
 		}
 	}
-	if w.rng.IntN(8) == 0 && !n.starved() {
+	if w.rng.IntN(8) == 0 && !n.leftToTasks() {
 		if _, err := n.core.Compactor.Step(); err != nil {
 			return err
 		}
@@ -98,9 +97,6 @@ func (n *simNode) interleave(shard int) error {
 
 // materialise writes out some of a large deletion.
 func (n *simNode) materialise() error {
-	if n.core.MVCC.Pending() > 0 {
-		n.w.stats.Written++
-	}
 	_, err := n.core.Materialiser.Step()
 	return err
 }

@@ -24,9 +24,11 @@ type taskRuntime struct {
 	delay func() time.Duration
 	// starvedFor returns for how much longer the task with a number gets no core. Nil: all get one.
 	starvedFor func(task int) time.Duration
-	started    int
-	group      *background.Group
-	threads    []*coroutine
+	// lag returns how late each resumption of a task is. Nil: none is.
+	lag     func(task int) time.Duration
+	started int
+	group   *background.Group
+	threads []*coroutine
 	// running is the thread that has been resumed last.
 	running *coroutine
 	// handlers is nil unless the process forwards.
@@ -126,6 +128,9 @@ func (c *coroutine) Unpark() {
 
 func (c *coroutine) resumeAfter(d time.Duration) {
 	c.withdraw()
+	if lag := c.runtime.lag; lag != nil {
+		d += lag(c.number)
+	}
 	// A timer that has fired may still be waiting for a paused process, where stop cannot reach it.
 	withdrawn := false
 	stop := c.runtime.after(d, func() {

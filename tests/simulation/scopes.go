@@ -18,6 +18,9 @@ type scopeAudit struct {
 	confirmed []uint64
 }
 
+// spotReadOdds: one of so many partial cuts is followed by a read.
+const spotReadOdds = 3
+
 // delivered takes a message that a server has handled.
 func (a *scopeAudit) delivered(n *simNode, m *placementpb.FromSequencer) error {
 	cut, front := m.GetCut(), n.front()
@@ -35,6 +38,9 @@ func (a *scopeAudit) delivered(n *simNode, m *placementpb.FromSequencer) error {
 	}
 	if applied, _ := front.Frontier.Revision(); applied != cut.Revision { // It waits behind an unconfirmed answer.
 		return nil
+	}
+	if w := n.w; w.aimer.active() && w.rng.IntN(spotReadOdds) == 0 { // The server knows least about the other ranges now.
+		n.after(0, n.spotRead)
 	}
 	for _, d := range front.Router.Directory().All() {
 		if cut.Revision <= a.whole || slices.Contains(a.confirmed, d.RangeId) {
@@ -61,7 +67,7 @@ type visitor struct {
 }
 
 func newVisitor(w *world) *visitor {
-	v := &visitor{c: w.addClient(), node: w.nodes[len(w.nodes)-1], narrow: w.rng.IntN(2) == 0}
+	v := &visitor{c: w.addClient(), node: w.nodes[len(w.nodes)-1], narrow: w.rng.IntN(4) > 0}
 	w.repeat(visitPause, v.next)
 	w.repeat(visitPause/10, v.write)
 	w.repeat(time.Second, w.disturbLargeCluster)
@@ -81,7 +87,7 @@ func (v *visitor) serverFor(c *simClient) *simNode {
 	return nil
 }
 
-// avoids reports whether the other watchers leave a server alone too. In half of the worlds they avoid all
+// avoids reports whether the other watchers leave a server alone too. In most worlds they avoid all
 // members outside the meta group, whose scopes then stay narrow. n may be nil.
 func (v *visitor) avoids(n *simNode) bool {
 	return v.narrow && n != nil && n.proxy == nil && n.index >= placementpb.MaxMetaVoters
@@ -89,7 +95,7 @@ func (v *visitor) avoids(n *simNode) bool {
 
 func (v *visitor) next() {
 	c := v.c
-	if v.left || c.w.following.copying() || c.w.following != nil && !c.w.following.started {
+	if v.left || !c.w.takesWrites() {
 		return
 	}
 	for _, wt := range c.watches {
@@ -140,6 +146,6 @@ func (w *world) disturbLargeCluster() {
 		w.loadSequencer()
 		w.restsUntil = max(w.restsUntil, w.time.now+w.upTo(3*electionTimeout))
 	case w.opt.Faults && w.opt.FaultWeights[stragglers] > 0 && outsider.up():
-		outsider.straggle()
+		w.failedIf(outsider.straggle())
 	}
 }

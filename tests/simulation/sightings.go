@@ -92,7 +92,6 @@ const (
 	witnessesAfterHeavyLoad
 	readOutsideScope
 	recoveryFromStraggler
-	recoveryWithPartialCuts
 	decidedDeposit
 	depositAtRegistration
 	failedDeposit
@@ -100,7 +99,6 @@ const (
 	rehearsalDropsChanges
 	rehearsalLosesSpan
 	deposedUnderHeavyLoad
-	readOfRemoteStraggler
 	sightingCount
 )
 
@@ -128,11 +126,10 @@ var sightingNames = [sightingCount]string{
 	"abandoned move into a tenant", "failed promotion of a tenant", "promotion of a tenant",
 	"forwarded call", "call held until a tenant opens", "relayed event", "backfill of relayed watchers", "watcher that continues after a move",
 	"writes beside a fenced tenant",
-	"witnesses after a heavy load", "serializable read of a straggler and a range outside the scope",
-	"recovery from a straggler", "recovery with a survivor whose cuts leave the straggler out",
+	"witnesses after a heavy load", "serializable read outside the scope",
+	"recovery from a straggler",
 	"decided deposit", "reference to a deposit at a registration", "failed deposit", "discarded deposit",
 	"rehearsed recovery that drops changes", "rehearsed recovery that loses a span", "sequencer deposed under heavy load",
-	"serializable read of a stalled range outside the scope",
 }
 
 // sightings watches the messages between nodes for rare states, and passes them to the aimer.

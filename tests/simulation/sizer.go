@@ -99,7 +99,6 @@ func (z *sizer) heard(n *simNode, m *placementpb.FromSequencer) {
 		}
 		if !z.published[d.RangeId] {
 			z.published[d.RangeId] = true
-			z.w.stats.AutomaticSplits++
 			if z.w.opt.Faults {
 				z.w.stats.AutomaticSplitsUnderFaults++
 			}

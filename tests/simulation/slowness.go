@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/hawser-kv/hawser/range/keys"
@@ -15,6 +16,9 @@ const (
 	maxStarvation  = 2 * time.Second
 	maxHoldBack    = 2 * time.Second
 )
+
+// At the lowest weight, a sluggish task is up to sluggishLag late, and one of earlyTimeoutOdds timers is early.
+const sluggishLag, earlyTimeoutOdds = 200 * time.Millisecond, 8
 
 // stalledWorker is one of the store's workers that does no round until some time.
 type stalledWorker struct {
@@ -52,6 +56,30 @@ func (n *simNode) starveTasks() error {
 
 // starved reports whether tasks are starved. The world then takes none of their steps either.
 func (n *simNode) starved() bool { return n.w.time.now < n.starvedUntil }
+
+// lag is taskRuntime.lag. A sluggish task is late at every step, so its unfinished work meets all else that happens.
+func (n *simNode) lag(task int) time.Duration {
+	if w := n.w; (w.playing && w.opt.Faults || w.hushed) && n.sluggish>>(task%64)&1 == 1 {
+		return w.upTo(time.Duration(cmp.Or(w.opt.FaultWeights[sluggishTasks], 4)) * sluggishLag)
+	}
+	return 0
+}
+
+// leftToTasks reports whether the world takes no steps of the materialiser and the compactor.
+func (n *simNode) leftToTasks() bool { return n.starved() || n.sluggish != 0 && n.w.playing }
+
+// timeout returns when a timer of a server's router fires. To the router, an early one looks as if all else were slow.
+func (w *world) timeout(d time.Duration) time.Duration {
+	if w.impatient {
+		return 0
+	}
+	weight := w.opt.FaultWeights[earlyTimeouts]
+	if weight == 0 || d == 0 || !w.playing || !w.opt.Faults || w.rng.IntN(earlyTimeoutOdds) >= weight {
+		return d
+	}
+	w.stats.Pauses++
+	return w.upTo(d) >> w.rng.IntN(12)
+}
 
 // starvedFor is taskRuntime.starvedFor.
 func (n *simNode) starvedFor(task int) time.Duration {

@@ -56,6 +56,7 @@ func (n *simNode) sendSnapshot(o *host.OutgoingSnapshot) {
 	}
 	o.OnGiveUp(func() { w.time.after(0, func() { t.end(errBroken) }) })
 	w.stats.Snapshots++
+	w.aimer.copying(n, o.Group)
 	if len(w.clients) > 0 { // a script may count those that have ended
 		n.transfers = slices.DeleteFunc(n.transfers, func(t *transfer) bool { return t.ended })
 	}
@@ -150,7 +151,6 @@ func (t *transfer) next() {
 		in.Received(func(err error) {
 			if err == nil {
 				t.w.stats.Taken++
-				t.w.stats.Chunks += t.chunks
 			}
 			t.answer(err)
 		})

@@ -2,10 +2,12 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
@@ -38,6 +40,19 @@ func putRequest(key, value []byte, lease int64) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: value, Lease: lease}}}
 }
 
+// fillBeside puts enough keys right after one for a large delete.
+func (c *simClient) fillBeside(key []byte) {
+	txn := &pb.TxnRequest{}
+	for i := range 10 {
+		txn.Success = append(txn.Success, putRequest(fmt.Appendf(nil, "%s/%d", key, i), c.value(), 0))
+	}
+	c.begin(&history.Op{Client: c.id, Txn: txn})
+}
+
+func (c *simClient) deleteKeys(start, end []byte) {
+	c.begin(&history.Op{Client: c.id, Delete: &pb.DeleteRangeRequest{Key: start, RangeEnd: end}})
+}
+
 // ballastBatch is how many keys one transaction of the ballast puts.
 const ballastBatch = 50
 
@@ -56,4 +71,37 @@ func (w *world) loadBallast(from int) {
 		from += ballastBatch
 	}
 	w.time.after(50*time.Millisecond, func() { w.loadBallast(from) })
+}
+
+// takesWrites reports whether the cluster is neither a follower nor about to become one.
+func (w *world) takesWrites() bool { return !w.following.copying() }
+
+// spotRead has a server answer a serializable read of a range by itself, mostly together with one that it stores.
+// The read's timers fire at once, so it goes on as it would without a sequencer, but while writes are in flight.
+func (n *simNode) spotRead() {
+	w := n.w
+	c := w.spareClient(straggleClients)
+	if c == nil || !n.up() || n.front().Router.Directory() == nil || !w.takesWrites() {
+		return
+	}
+	op := &history.Op{Client: c.id, Txn: &pb.TxnRequest{}}
+	for _, key := range [][]byte{n.storedKey(), keyAt(w.rng.IntN(w.keys()))}[w.rng.IntN(4)/3:] {
+		r := &pb.RangeRequest{Serializable: true}
+		r.Key, r.RangeEnd = clientKeysOf(n.front().Router.Directory().Lookup(key))
+		op.Txn.Success = append(op.Txn.Success, rangeRequest(r))
+	}
+	w.sightings.count(readOutsideScope, slices.ContainsFunc(spansOf(op), func(s rangepb.Span) bool { return n.front().Frontier.Outdated(s.Start, s.End) }))
+	c.server, w.impatient = n, true
+	c.begin(op)
+	w.impatient = false
+}
+
+// storedKey draws one of the clients' keys of which the server has a replica, or any if there is none.
+func (n *simNode) storedKey() (key []byte) {
+	for _, i := range n.w.rng.Perm(n.w.keys()) {
+		if key = keyAt(i); n.front().Router.Directory().Lookup(key).ReplicaOn(n.id()) != nil {
+			break
+		}
+	}
+	return key
 }

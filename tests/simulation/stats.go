@@ -8,39 +8,34 @@ import (
 // Stats says what happened in a run.
 type Stats struct {
 	Steps, Crashes, CommitCrashes, DiskFaults, FullDisks int
-	// Kept are the crashes that kept something that was not synced, KeptBytes how much.
-	Kept, KeptBytes int
+	// Kept are the crashes that kept something that was not synced.
+	Kept int
 	// Compacted are the flushes and compactions of the engine, CompactionCrashes the
 	// crashes within one.
 	Compacted, CompactionCrashes int
 	Splits, Compactions          int
-	// Interleaved rounds of one worker lay within that of another.
-	Interleaved                int
-	Answered, Refused, Unknown int
-	Events, Watches            int
-	Revision                   int64
-	// Written is how often some of a large deletion was written out.
-	Written int
+	Answered, Refused, Unknown   int
+	Events, Watches              int
+	Revision                     int64
 	// Of several nodes. Partitions, some of one direction, Broken connections, Pauses;
-	// Spoken messages arrived over connections, Forwarded writes and latches went to
-	// another node's leader; Frames of Raft messages were sent, lost, repeated and late.
-	Partitions, OneWay, Broken, Pauses, Spoken, Forwarded int
-	Frames, FramesLost, FramesRepeated, FramesLate        int
+	// Spoken messages arrived over connections. Frames of Raft messages were sent, lost, repeated and late.
+	Partitions, OneWay, Broken, Pauses, Spoken     int
+	Frames, FramesLost, FramesRepeated, FramesLate int
 	// Snapshots were sent, Taken of them installed or not needed any more; InstallCrashes
 	// came within the installation of one.
 	Snapshots, Taken, InstallCrashes int
-	// Chunks are those of the snapshots that were taken. CutOff snapshots ended after some rows.
-	Chunks, CutOff int
-	// Transfers of ranges were asked for, Transferred were done.
-	Transfers, Transferred int
+	// CutOff snapshots ended after some rows.
+	CutOff int
+	// Transferred counts the finished transfers of range leaders.
+	Transferred int
 	// Balanced leaders were moved to even out the nodes. Left nodes handed over before they stopped.
 	Balanced, Left int
 	// RemoteReads and RemoteHistory are reads served for other nodes, Fed the messages of their feeds.
 	RemoteReads, RemoteHistory, Fed int
 	// FedPrevious and HistoryPrevious are the previous versions that feeds and remote history carried.
 	FedPrevious, HistoryPrevious int
-	// Departures of the sequencer were asked for; Departed is how often it then left.
-	Departures, Departed int
+	// Departed is how often the sequencer left on request.
+	Departed int
 	// Fenced counts the polls of new sequencers' fences, and Witnessed the answers to probes.
 	// Delegated requests ran on another node. Unordered latches were requested all at once.
 	Fenced, Witnessed, Delegated, Unordered int
@@ -63,8 +58,8 @@ type Stats struct {
 	Served map[Pair]bool
 	// Merges were announced by cuts.
 	Merges int
-	// The planner ordered AutomaticSplits and AutomaticMerges. ManualBoundaries were found to have stayed.
-	AutomaticSplits, AutomaticSplitsUnderFaults, AutomaticMerges, ManualBoundaries int
+	// The planner ordered AutomaticSplitsUnderFaults and AutomaticMerges. ManualBoundaries were found to have stayed.
+	AutomaticSplitsUnderFaults, AutomaticMerges, ManualBoundaries int
 	// Moves counts the events of moves and repairs.
 	Moves [moveEvents]int
 	// Writes counts the events of the write path, and LoadSplits the automatic splits by load.
@@ -80,10 +75,8 @@ type Stats struct {
 	Blackouts, SlowDisks int
 	// Leases were granted, Ended of them with keys.
 	Leases, Ended int
-	// AuthChanges were answered, Stale requests checked anew because of them.
-	AuthChanges, Stale int
-	// Compared is how often two replicas were found equal.
-	Compared int
+	// Stale requests were checked anew because of an auth change.
+	Stale int
 	// Slept is how often a replica left the memory because nobody needed it.
 	Slept int
 	// Virtual is how long the run took on its timeline, Rest the longest time that the

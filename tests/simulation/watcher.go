@@ -91,10 +91,12 @@ func (wt *simWatch) connect() {
 	if wt.over || wt.conn != nil || wt.node != nil {
 		return
 	}
-	n := wt.c.w.visitor.serverFor(wt.c)
-	if n == nil {
-		return
+	if n := wt.c.w.visitor.serverFor(wt.c); n != nil {
+		wt.connectTo(n)
 	}
+}
+
+func (wt *simWatch) connectTo(n *simNode) {
 	if wt.served = n.serving(); wt.served.Err() != nil {
 		return
 	}

@@ -28,6 +28,8 @@ type requestMix struct {
 	weights [requestKinds]int
 	// edgePercent is the share of keys that keyChooser takes from edges.
 	edgePercent int
+	// serializablePercent is the share of reads that are serializable. Each brings its server whole cuts for a while.
+	serializablePercent int
 	// watches is how many each client opens.
 	watches int
 	// These are the percentages of a client's actions that are compactions and merges, beyond the usual one.
@@ -43,7 +45,7 @@ type requestMix struct {
 }
 
 // evenMix is the mix of a world that has not drawn one.
-var evenMix = requestMix{weights: [requestKinds]int{35, 25, 8, 32}, watches: 4, leaseOdds: 3, keptRevisions: 10, longestTTL: leaseTTL}
+var evenMix = requestMix{weights: [requestKinds]int{35, 25, 8, 32}, serializablePercent: 20, watches: 4, leaseOdds: 3, keptRevisions: 10, longestTTL: leaseTTL}
 
 func drawMix(c Case) requestMix {
 	return requestMix{
@@ -56,14 +58,15 @@ func drawMix(c Case) requestMix {
 			spanTxnKind:    oneOf(c, "span transactions", 0, 0, 2, 10),
 			readTxnKind:    oneOf(c, "read transactions", 0, 4, 15),
 		},
-		edgePercent:      oneOf(c, "edges", 0, 30, 60, 90),
-		watches:          oneOf(c, "watches", 1, 2, 4),
-		extraCompactions: oneOf(c, "compactions", 0, 2, 6),
-		extraMerges:      oneOf(c, "merge rate", 0, 4, 10),
-		leaseOdds:        oneOf(c, "leased puts", 2, 3, 10),
-		keptRevisions:    oneOf[int64](c, "kept revisions", 1, 3, 10, 10),
-		lastingLeases:    oneOf(c, "lasting leases", false, true),
-		longestTTL:       oneOf[int64](c, "longest TTL", 1, 2, 2, leaseTTL),
+		edgePercent:         oneOf(c, "edges", 0, 30, 60, 90),
+		serializablePercent: oneOf(c, "serializable", 1, 20, 20, 60),
+		watches:             oneOf(c, "watches", 1, 2, 4),
+		extraCompactions:    oneOf(c, "compactions", 0, 2, 6),
+		extraMerges:         oneOf(c, "merge rate", 0, 4, 10),
+		leaseOdds:           oneOf(c, "leased puts", 2, 3, 10),
+		keptRevisions:       oneOf[int64](c, "kept revisions", 1, 3, 10, 10),
+		lastingLeases:       oneOf(c, "lasting leases", false, true),
+		longestTTL:          oneOf[int64](c, "longest TTL", 1, 2, 2, leaseTTL),
 	}
 }
 
@@ -117,14 +120,16 @@ func (c *simClient) rangeRequest() *pb.RangeRequest {
 	if rng.IntN(4) == 0 && c.w.stats.Steps > 100 {
 		r.Revision = max(1, c.lastRevision()-rng.Int64N(20))
 	}
-	r.Serializable = rng.IntN(5) == 0 && (!c.w.opt.PartialCuts || rng.IntN(20) == 0)
+	r.Serializable = c.w.readsLocally()
 	return r
 }
 
-// readTxn reads several keys or spans at one revision. Half of such transactions are serializable.
+// readsLocally draws whether a read is serializable.
+func (w *world) readsLocally() bool { return w.rng.IntN(100) < w.opt.mix.serializablePercent }
+
+// readTxn reads several keys or spans at one revision.
 func (c *simClient) readTxn() *pb.TxnRequest {
-	rng := c.w.rng
-	serializable := rng.IntN(2) == 0 && (!c.w.opt.PartialCuts || rng.IntN(20) == 0)
+	rng, serializable := c.w.rng, c.w.readsLocally()
 	txn := &pb.TxnRequest{}
 	for range 2 + rng.IntN(2) {
 		r := c.requests.Range()

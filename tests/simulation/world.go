@@ -39,6 +39,10 @@ type world struct {
 	playing bool
 	// preparing is set while a world gets ready for its random phase, without faults. cutShort ends that phase.
 	preparing, cutShort bool
+	// hushed is set while the tasks of a coda are sluggish.
+	hushed bool
+	// impatient is set while the routers' new timers are to fire at once.
+	impatient bool
 	// troubledUntil is when the last silence of a stream ends.
 	troubledUntil time.Duration
 	// lastAnswered is the highest revision that a client has been told.
@@ -130,6 +134,10 @@ func newWorld(opt Options) (*world, error) {
 			n.clock.rate += int64(w.rng.IntN(2*opt.Drift+1) - opt.Drift)
 		}
 		w.nodes = append(w.nodes, n)
+		if opt.FaultWeights[sluggishTasks] > 0 && w.rng.IntN(2) == 0 {
+			w.stats.Pauses++
+			n.sluggish = w.rng.Uint64()
+		}
 		if n.clock.rate != w.nodes[0].clock.rate {
 			w.stats.Skewed++
 		}
@@ -387,8 +395,11 @@ func (w *world) prepare() error {
 	w.restsUntil = w.time.now + 2*prepareWithin
 	err := w.stepUntil("the start", 2*prepareWithin, func() bool { return w.whole() && (!w.opt.Scatter || w.mover.scattered) })
 	w.restsUntil = 0
-	if err != nil || !w.opt.HotRange {
+	if err != nil {
 		return err
+	}
+	if !w.opt.HotRange {
+		return w.beginDegraded()
 	}
 	// A split by load needs seconds of steady writes under one leader. A world may be too slow for it.
 	until := w.time.now + prepareWithin
