@@ -33,7 +33,7 @@ func run() error {
 	jobs := flag.Int("jobs", runtime.GOMAXPROCS(0), "number of mutants that run at once")
 	with := flag.String("with", "", "`features` that every world has, as for the explorer")
 	overlay := flag.String("overlay", "", "only write the overlay of the mutant with this `name`, and print its path")
-	explorer := flag.String("explorer", "", "only build the explorer, without a mutant, into this `file`")
+	explorer := flag.String("explorer", "", "only build the explorer into this `file`; with -run, "+selectorVariable+" selects one of those mutants in it")
 	sampled := flag.Bool("sample", false, "run only the sample of the release check")
 	flag.Parse()
 	if flag.NArg() > 0 || *budget <= 0 || *jobs <= 0 {
@@ -45,11 +45,7 @@ func run() error {
 	}
 	root := strings.TrimSpace(string(out))
 	if *explorer != "" {
-		binary, err := filepath.Abs(*explorer)
-		if err != nil {
-			return err
-		}
-		return buildExplorer(context.Background(), root, nil, binary)
+		return buildOnly(root, *pattern, *explorer)
 	}
 	if *overlay != "" {
 		*pattern = "^" + regexp.QuoteMeta(*overlay) + "$"
@@ -75,6 +71,29 @@ func run() error {
 	}
 	fmt.Print("\n", table(results))
 	return verdict(results)
+}
+
+// buildOnly builds an explorer with the schema of the mutants that match a pattern, or with "" of none.
+func buildOnly(root, pattern, file string) error {
+	binary, err := filepath.Abs(file)
+	if err != nil {
+		return err
+	}
+	s := newSchema(root)
+	if pattern != "" {
+		mutants, err := matching(allMutants(), pattern)
+		if err != nil {
+			return err
+		}
+		for _, m := range mutants {
+			if shared, err := s.add(m); err != nil {
+				return err
+			} else if !shared {
+				fmt.Fprintf(os.Stderr, "mutants: %s is left out, because it changes more than the bodies of functions\n", m.name)
+			}
+		}
+	}
+	return buildExplorer(context.Background(), root, s.files(), binary)
 }
 
 // matching returns the mutants whose names match, at least one.
