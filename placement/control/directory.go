@@ -153,13 +153,18 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 	if d.view.records().Committed.Get(nodeID) == nil {
 		return
 	}
+	complete := !slices.ContainsFunc(d.view.members, func(m planner.Member) bool { return m.Down })
 	for _, st := range report.Ranges {
 		x := d.table.get(st.RangeId)
 		if x == nil || x.Desc.Epoch != st.Epoch || x.Desc.ReplicaOn(nodeID) == nil {
 			continue
 		}
 		if !x.figures.has(nodeID, st) {
-			d.table.measure(x).take(x.Desc.ReplicaOn(nodeID), st, d.view.now)
+			f := d.table.measure(x)
+			f.take(x.Desc.ReplicaOn(nodeID), st, d.view.now)
+			if complete {
+				f.missed = 0
+			}
 		}
 		if st.Overloaded {
 			d.table.overloadedOn[st.RangeId] = nodeID

@@ -40,10 +40,11 @@ func (s *step) mergeDue(x, y *Range) bool {
 	if s.heat.busy && x.Load+y.Load > s.heat.limit/2 {
 		return false
 	}
+	limit := min(s.maxBytes(x), s.maxBytes(y))
 	if s.Trial.undoes(y) {
-		return x.Bytes+y.Bytes < s.MaxBytes
+		return x.Bytes+y.Bytes < limit
 	}
-	return x.Bytes+y.Bytes < s.MaxBytes/mergeDivisor && min(x.Calm, y.Calm) >= s.MergeAfter
+	return x.Bytes+y.Bytes < limit/mergeDivisor && min(x.Calm, y.Calm) >= s.MergeAfter
 }
 
 // advanceMerge reports whether the range and the next are on their way to a merge.

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -71,6 +72,8 @@ type Range struct {
 	Load float64
 	// Rate is the work of its writes and of all its reads in the last seconds, in the same unit.
 	Rate float64
+	// MaxBytes replaces Cluster.MaxBytes for it, unless it is 0.
+	MaxBytes int64
 	// DividedAt is when a split with Action.Parts made its start, or 0.
 	DividedAt Millis
 	// LoadAtMove is what Load was when a plan last moved it, or 0.
@@ -186,6 +189,9 @@ func (l Layout) AllHeard(d *rangepb.RangeDescriptor) bool {
 	})
 }
 
+// maxBytes returns the size above which a range is split.
+func (s *step) maxBytes(r *Range) int64 { return cmp.Or(r.MaxBytes, s.MaxBytes) }
+
 // plan returns the actions of the step.
 func (s *step) plan() []Action {
 	s.abandonMoves()
@@ -229,7 +235,7 @@ func (s *step) split() {
 		switch {
 		case !r.Measured || r.Merging || r.SplitOrdered:
 			continue
-		case r.Bytes > s.MaxBytes:
+		case r.Bytes > s.maxBytes(r):
 		case r.Overloaded && !s.Trial.Failed() || hot:
 			reason, parts = rangepb.MoveReason_MOVE_REASON_LOAD, s.parts(r)
 		default:

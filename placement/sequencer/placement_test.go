@@ -229,7 +229,7 @@ func TestSplitOrdersBackOff(t *testing.T) {
 	orders := 0
 	for range 1000 {
 		m.last = nil
-		m.reportStores(1200 << 20)
+		m.reportStores(9 << 30)
 		if m.tick(); m.last.GetSplitOrder() != nil {
 			orders++
 		}

@@ -7,9 +7,22 @@ package rangesize
 
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
-// unspreadBytes is the default while every voting member holds every range. It bounds the pause of a
-// range whose quorum needs a snapshot.
-const unspreadBytes = 512 << 20
+const (
+	// unspreadBytes is the default while every voting member holds every range.
+	unspreadBytes = 4 << 30
+	// missedBytes replaces it for a range of which an absent member has missed more than maxMissed bytes.
+	// That bounds the pause of the range if its quorum then needs that member.
+	missedBytes, maxMissed = 512 << 20, 128 << 20
+)
+
+// Limit returns the size at which a range splits, if the setting in force is limit and an absent member has missed so many
+// bytes of its writes. A range that has missed little is not split, because its new part would need a snapshot in place of a short replay.
+func Limit(members *placementpb.NodeList, limit int64, missed float64) int64 {
+	if missed > maxMissed && members.GetHeader().GetSettings().GetRangeMaxBytes() == 0 {
+		return min(limit, missedBytes)
+	}
+	return limit
+}
 
 // Settings returns the settings in force for the members and their replica target, with all defaults.
 // Learners do not count, because balancing moves nothing to them. members may be nil.
