@@ -27,6 +27,8 @@ type Request struct {
 	Stages *stages.Record
 	// Stopwatch, if not nil, has run since the request's timeout began. This package only carries it.
 	Stopwatch interface{ Milliseconds() int64 }
+
+	class Class
 }
 
 // Access is a span of keys that a request may touch.

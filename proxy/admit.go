@@ -179,12 +179,14 @@ func (g gate) enterHeavy(ctx context.Context, guard *Guard, kind heavyKind) (lea
 	return leave, toGRPC(err)
 }
 
-// enterKeys admits a request of the KV service, and returns the context in which it runs.
+// enterKeys classifies and admits a request of the KV service, and returns the context in which it runs.
 func (g gate) enterKeys(ctx context.Context, user string, req *mvcc.Request) (context.Context, pass, error) {
+	client := clientOf(ctx, user)
+	req.Classify(client.Hash())
 	if p, ok := g.bypass(ctx, req); ok {
 		return ctx, p, nil
 	}
-	r := admission.ForKeys(clientOf(ctx, user), req)
+	r := admission.ForKeys(client, req)
 	t, err := g.enter(ctx, r)
 	if err != nil || !r.MayScan() {
 		return ctx, pass{ticket: t}, err

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/cmd/node/internal/flow"
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -55,22 +55,19 @@ func followersOf(readers *replica.Readers, self, rangeID uint64) (replicas []*ra
 	return replicas, desc.GetEpoch()
 }
 
-// admitWrite is host.Config.AdmitWrite. The release of a lock is never held.
+// admitWrite is host.Config.AdmitWrite. An urgent write is never held.
 func (f flowControl) admitWrite(rangeID uint64, w *replica.Write, post func(uint64, *replica.Write)) {
-	if !f.congested() || w.Req.MayReleaseLock() {
+	class := w.Req.Class()
+	if !f.congested() || class.Priority == mvcc.Urgent {
 		post(rangeID, w)
 		return
-	}
-	bytes := len(w.Req.Put.GetKey()) + len(w.Req.Put.GetValue()) + len(w.Req.DeleteRange.GetKey()) + len(w.Req.DeleteRange.GetRangeEnd())
-	if w.Req.Txn != nil {
-		bytes = kvcodec.Size(w.Req.Txn)
 	}
 	var age time.Duration
 	if w.Req.Stopwatch != nil {
 		age = time.Duration(w.Req.Stopwatch.Milliseconds()) * time.Millisecond
 	}
 	f.Admit(flow.Write{
-		RangeID: rangeID, Epoch: w.Epoch, Bytes: bytes, Age: age,
+		RangeID: rangeID, Epoch: w.Epoch, Bytes: int(class.Bytes), Age: age,
 		Proceed: func() { post(rangeID, w) }, Reject: func() { w.Refuse(errLinkFull) },
 	})
 }

@@ -30,6 +30,7 @@ const (
 // AppendWrite puts a request of a client into m.
 func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 	m.Permit = r.Permit
+	m.Client = r.Class().Client
 	if r.Stopwatch != nil {
 		m.AgeMs = uint32(r.Stopwatch.Milliseconds())
 	}
@@ -59,7 +60,7 @@ type ageAtSending uint32
 
 func (ms ageAtSending) Milliseconds() int64 { return int64(ms) }
 
-// WriteOf returns the request of a client in m. It passes mvcc.CheckRequest, whatever the
+// WriteOf returns the request of a client in m, with its class. It passes mvcc.CheckRequest, whatever the
 // number of its operations, and may change something. A large value shares its memory with m.
 func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	r := &mvcc.Request{Permit: m.GetPermit()}
@@ -89,6 +90,7 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	if r.IsReadOnly() {
 		return nil, fmt.Errorf("%w: write that only reads", ErrMalformed)
 	}
+	r.Classify(m.GetClient())
 	return r, nil
 }
 
@@ -102,6 +104,7 @@ func GetOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: get: %w", ErrMalformed, err)
 	}
+	r.Classify(m.GetClient())
 	return r, nil
 }
 

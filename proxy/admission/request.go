@@ -4,9 +4,6 @@ import (
 	"math/bits"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -16,6 +13,16 @@ type Client struct {
 	// Principal is the user or certificate name, or else the host.
 	Principal  string
 	Connection uint64
+}
+
+// Hash returns the client as a request's class names it, which is never 0.
+func (c Client) Hash() uint32 {
+	const offset, prime = 2166136261, 16777619 // FNV-1a, so that all servers agree
+	hash := uint32(offset)
+	for i := range len(c.Principal) {
+		hash = (hash ^ uint32(c.Principal[i])) * prime
+	}
+	return max(hash, 1)
 }
 
 // Lane is a kind of work with its own window and queue. No request waits behind one of another lane.
@@ -43,15 +50,10 @@ func (l Lane) String() string {
 	return [laneCount]string{"read", "write", "bulk_write", "scan", "fetch"}[l]
 }
 
-// Costs are in bytes: a fixed amount of work counts like the data that takes as long to write.
 const (
-	requestCost   = 4 << 10
-	operationCost = 1 << 10
-	// bulkCost is the cost from which a write is bulk work. An interval, whose size is not known
-	// beforehand, costs that much.
-	bulkCost = 32 << 10
-	// smallLimit is the highest limit with which a range in a transaction counts as one operation.
-	smallLimit = 8
+	requestCost = mvcc.RequestCost
+	// bulkCost is the cost from which a write is bulk work.
+	bulkCost = mvcc.IntervalCost
 	// requestBytes is about the memory of a waiting call: its goroutine and its gRPC stream.
 	requestBytes = 16 << 10
 )
@@ -76,8 +78,8 @@ type Request struct {
 	// begun: it continues work that has had a turn, so it is never rejected. resumed: that turn
 	// was in the same tier, so it goes first there.
 	begun, resumed bool
-	// joinsLock: it makes its client a waiter of a lock, which expects to wait.
-	joinsLock bool
+	// patient: it waits without a time limit.
+	patient bool
 }
 
 // Lane returns the lane in which the request waits.
@@ -88,7 +90,7 @@ func (r *Request) MayScan() bool { return r.lane == Read && r.cost > requestCost
 
 // mayExpire reports whether the request is rejected if it would wait too long.
 func (r *Request) mayExpire() bool {
-	return !r.begun && !r.Spared && !r.joinsLock && r.Origin == Remote
+	return !r.begun && !r.Spared && !r.patient && r.Origin == Remote
 }
 
 type tier uint8
@@ -123,92 +125,40 @@ func classOf(k kind, cost int64) class {
 	return class(int(k)*magnitudes + min(bits.Len64(uint64(cost/(2*requestCost))), magnitudes-1))
 }
 
-// ForKeys describes a request of the KV service.
+// ForKeys describes a request of the KV service, from its class.
 func ForKeys(client Client, req *mvcc.Request) Request {
-	var size, extra int64
-	k := txnKind
-	switch {
-	case req.Put != nil:
-		k, size = putKind, int64(len(req.Put.Key)+len(req.Put.Value))
-	case req.DeleteRange != nil:
-		d := req.DeleteRange
-		k, size, extra = deleteKind, int64(len(d.Key)+len(d.RangeEnd)), intervalCost(d.RangeEnd)
-	case req.Range != nil:
-		k, size = getKind, int64(len(req.Range.Key)+len(req.Range.RangeEnd))
-		extra = intervalCost(req.Range.RangeEnd)
-	default:
-		size, extra = int64(kvcodec.Size(req.Txn)), txnCost(req.Txn)
-	}
-	r := Request{Client: client, lane: Write, cost: requestCost + size + extra, bytes: requestBytes + size}
-	r.Spared = req.MayReleaseLock() || findsPredecessor(req.Range)
+	class := req.Class()
+	r := Request{Client: client, lane: Write, cost: class.Cost, bytes: requestBytes + class.Bytes}
+	r.Spared = class.Priority == mvcc.Urgent
+	r.patient = class.Priority == mvcc.Patient
 	switch {
 	case req.IsReadOnly():
-		r.lane, r.cost = Read, requestCost+extra
-		if req.IsSerializable() {
-			k = localGetKind
-		}
-		if r.cost >= bulkCost {
-			r.tier = largeTier
-		}
-	case r.cost >= bulkCost:
+		r.lane = Read
+	case r.cost >= bulkCost && !r.patient:
 		r.lane = BulkWrite
-	case findsHolder(req.Txn):
-		// These read all waiters, one after the other. Few may be in flight, or they would time out
-		// in the range's queue, and leave their keys behind.
-		r.joinsLock = true
-		r.cost = bulkCost
+	}
+	if r.cost >= bulkCost {
 		r.tier = largeTier
 	}
-	r.class = classOf(k, r.cost)
+	r.class = classOf(kindOf(req), r.cost)
 	return r
 }
 
-// findsHolder reports whether a transaction is that with which etcd's Mutex puts its key and gets the oldest one.
-func findsHolder(t *pb.TxnRequest) bool {
-	ops := t.GetSuccess()
-	if len(ops) != 2 || ops[0].GetRequestPut() == nil {
-		return false
+func kindOf(req *mvcc.Request) kind {
+	switch {
+	case req.Put != nil:
+		return putKind
+	case req.DeleteRange != nil:
+		return deleteKind
+	case req.IsSerializable():
+		return localGetKind
+	case req.Range != nil:
+		return getKind
 	}
-	get := ops[1].GetRequestRange()
-	return get.GetLimit() == 1 && get.SortTarget == pb.RangeRequest_CREATE
-}
-
-// findsPredecessor reports whether a get is that with which a waiter of a lock or an election finds
-// the key before its own. If it fails, etcd's Campaign returns without deleting the waiter's key.
-func findsPredecessor(r *pb.RangeRequest) bool {
-	return r.GetLimit() == 1 && r.MaxCreateRevision > 0 && r.SortTarget == pb.RangeRequest_CREATE
+	return txnKind
 }
 
 // ForLease describes a call that reads or writes a lease. A keep-alive needs no admission.
 func ForLease(client Client, lane Lane) Request {
 	return Request{Client: client, lane: lane, cost: requestCost, bytes: requestBytes, class: classOf(leaseKind, requestCost)}
-}
-
-func intervalCost(rangeEnd []byte) int64 {
-	if len(rangeEnd) > 0 {
-		return bulkCost
-	}
-	return 0
-}
-
-// txnCost counts the compares and the more expensive branch.
-func txnCost(t *pb.TxnRequest) int64 {
-	var most int64
-	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
-		var cost int64
-		for _, op := range ops {
-			cost += operationCost + intervalCost(op.GetRequestDeleteRange().GetRangeEnd())
-			if r := op.GetRequestRange(); r.GetLimit() <= 0 || r.GetLimit() > smallLimit {
-				cost += intervalCost(r.GetRangeEnd())
-			}
-			if nested := op.GetRequestTxn(); nested != nil {
-				cost += txnCost(nested)
-			}
-		}
-		most = max(most, cost)
-	}
-	for _, c := range t.GetCompare() {
-		most += operationCost + intervalCost(c.GetRangeEnd())
-	}
-	return most
 }

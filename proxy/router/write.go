@@ -9,7 +9,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -94,25 +93,19 @@ func (o *write) start() {
 // requestBytes is about what a request takes in memory.
 func requestBytes(req *mvcc.Request) int64 {
 	const overhead = 512
-	switch {
-	case req.Put != nil:
-		return int64(overhead + len(req.Put.Key) + len(req.Put.Value))
-	case req.Txn != nil:
-		return int64(overhead + kvcodec.Size(req.Txn))
-	}
-	return int64(overhead + len(req.DeleteRange.GetKey()) + len(req.DeleteRange.GetRangeEnd()))
+	return overhead + req.Class().Bytes
 }
 
 // hold counts the write as held by a range or by S until letGo. False: there is
 // no room; without takes it all the same. What unavailable ranges hold does not count, up to half
-// of the limit. Nor does an expiry, which clients must not keep out; S paces those. The release of a lock may
+// of the limit. Nor does an expiry, which clients must not keep out; S paces those. An urgent write may
 // exceed the limit by a quarter.
 func (o *write) hold(without bool) bool {
 	if o.isExpiry() {
 		return true
 	}
 	limit := o.r.cfg.MaxHeldBytes
-	if o.revoke != nil || o.req.MayReleaseLock() {
+	if o.revoke != nil || o.req.Class().Priority == mvcc.Urgent {
 		limit += limit / 4
 	}
 	if over := o.r.held.Add(o.size) - limit; over <= 0 || without || over <= limit/2 && over <= o.r.outages.heldBytes() {

@@ -249,7 +249,7 @@ func (l *leader) maxQueuedBytes(q *request) int {
 
 // handleWrite queues a write, or refuses it if the queue or the disk is full.
 func (l *leader) handleWrite(w *Write) {
-	release := w.Req.MayReleaseLock()
+	release := w.Req.Class().Priority == mvcc.Urgent
 	reserve := 0
 	if release {
 		reserve = l.releaseReserve()

@@ -3,7 +3,6 @@ package replica
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -70,23 +69,17 @@ type ownerID = deposit.Owner
 func ownerOf(t *placementpb.TxnID) ownerID { return deposit.OwnerOf(t) }
 
 func newWriteRequest(w *Write) *request {
-	q := &request{write: w}
+	q := &request{write: w, bytes: requestOverhead + int(w.Req.Class().Bytes)}
 	q.ticket.owner = q
 	q.accesses = q.inline[:0]
 	switch {
 	case w.Req.Put != nil:
-		q.bytes = len(w.Req.Put.Key) + len(w.Req.Put.Value)
 		q.accesses = append(q.accesses, pointAccess(w.Req.Put.Key, true))
 	case w.Req.DeleteRange != nil && len(w.Req.DeleteRange.RangeEnd) == 0:
-		q.bytes = len(w.Req.DeleteRange.Key)
 		q.accesses = append(q.accesses, pointAccess(w.Req.DeleteRange.Key, true))
 	default:
 		q.setAccesses(w.Req.Spans())
-		if w.Req.Txn != nil {
-			q.bytes = kvcodec.Size(w.Req.Txn)
-		}
 	}
-	q.bytes += requestOverhead
 	return q
 }
 
