@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/timing/pacing"
-	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/internal/admission"
 )
 
 const (

@@ -3,8 +3,8 @@ package proxy
 import (
 	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
-	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 

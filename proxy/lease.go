@@ -12,7 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"

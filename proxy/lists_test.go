@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 

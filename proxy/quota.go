@@ -5,7 +5,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admin"
-	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/internal/admission"
 )
 
 // QuotaCharge reports whether a request is subject to the quota and to NOSPACE, and how many bytes

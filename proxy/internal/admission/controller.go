@@ -1,6 +1,6 @@
 // Package admission decides when a node starts its clients' requests. It keeps only as much work in
 // flight as the cluster serves without delay, and holds the rest in queues that are fair between
-// clients. See DESIGN.md.
+// clients. See proxy/admission/DESIGN.md.
 //
 // The Controller is a state machine with no goroutine or clock of its own.
 package admission
