@@ -119,7 +119,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.machine.OpenFiles(), NoSync: c.UnsafeNoFsync,
 			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, IdleCores: (&idleCores{machine: n.machine}).exist, Abort: c.Abort,
-			SpareCPU: newSpareCPU(n.machine).exists, DiskReadBytes: diskReadBytes,
+			SpareCPU: newSpareCPU(n.machine).exists, DiskReadBytes: diskReadBytes, CPUQuota: cgroup.Cores(os.DirFS("/")),
 		},
 		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions, Counts: counts.Options{MemoryBytes: n.memory.Counts}},
 		Founding: foundingOf(cluster, c.Replicas),

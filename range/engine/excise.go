@@ -13,6 +13,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
+// deferredMemTables leaves room among the memtables for a deferred excise and the ingest of an index after it.
+// Pebble defers neither once it has maxMemTables, however small they are.
+const deferredMemTables = 3
+
 // Excise drops the rows of [lower, upper) without reading them, and with them any corrupt block in
 // between. A range deletion would leave such a block for LSM compactions to fail on. If
 // CheckExcise fails, nothing changes.
@@ -25,10 +29,10 @@ func (e *Engine) Excise(lower, upper []byte) error {
 }
 
 // GuardExcise calls excise, which excises the span through DB after CheckExcise has passed. If a block
-// at one of its bounds has gone bad since, the engine halts instead of losing rows.
+// at one of its bounds has gone bad since, the engine halts instead of losing rows. It may first wait for a flush.
 func (e *Engine) GuardExcise(span pebble.KeyRange, excise func() error) error {
-	// The cut will not be deferred, so all writers would wait for the flush of what it overlaps.
-	if e.cuts.suspect.Load() {
+	// If Pebble cannot defer the cut, all writers would wait for the flush of what it overlaps.
+	if e.cuts.suspect.Load() || e.DB.Metrics().MemTable.Count+deferredMemTables >= maxMemTables {
 		if err := e.Fault.Write(e.DB.Flush); err != nil {
 			return err
 		}

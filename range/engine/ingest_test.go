@@ -65,3 +65,26 @@ func TestEngineOpensAfterAnIngest(t *testing.T) {
 		}
 	}
 }
+
+// The first memtables are small, so a new engine soon has as many as stop Pebble from deferring a cut.
+func TestAnExciseAmongManyMemTablesFlushesThemFirst(t *testing.T) {
+	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemTableBytes: 256 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	for e.DB.Metrics().MemTable.Count < maxMemTables {
+		if err := e.DB.Set([]byte("b"), make([]byte, 64<<10), pebble.NoSync); err != nil {
+			t.Fatal(err)
+		}
+	}
+	err = e.GuardExcise(pebble.KeyRange{Start: []byte("b"), End: []byte("c")}, func() error {
+		if count := e.DB.Metrics().MemTable.Count; count >= maxMemTables {
+			return fmt.Errorf("the cut meets %d memtables", count)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -20,7 +21,9 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	}
 	e.spare = newSpareFS(fs, e.dir.path, c.Logger)
 	e.pace = newPacer()
-	e.pace.loneCore = c.Cores == 1
+	if c.Cores == 1 {
+		e.pace.lone = min(cmp.Or(c.CPUQuota, 1), 1)
+	}
 	e.pace.idleCores = c.IdleCores
 	e.pace.spareCPU = c.SpareCPU
 	if c.Simulated {

@@ -18,8 +18,10 @@ const (
 	// core, or for the disk, no longer than that.
 	paceWork = 200 * time.Microsecond
 	// restShare is how much longer it rests than it has worked: others have two thirds
-	// of its core. On a single core that would leave them too little, so loneRestShare applies.
-	restShare, loneRestShare = 2, 5
+	// of its core.
+	restShare = 2
+	// A process with at most one core would have too little left. It gives this part of its CPU to such work.
+	loneShare = 1.0 / 8
 	// maxRest bounds a rest: what took long may have waited for a core itself.
 	maxRest = 20 * time.Millisecond
 	// lookInterval is the time between two looks at how far the engine is behind.
@@ -59,8 +61,8 @@ type pacer struct {
 	now      func() time.Time
 	sleep    func(time.Duration)
 	wal      walPriority
-	// loneCore is set if the process has only one core.
-	loneCore bool
+	// lone is the part of a core that the process may use, or 0 if it has several cores.
+	lone float64
 	// untimed leaves the WAL without priority, for a disk whose time is not real.
 	untimed bool
 	mu      struct {
@@ -134,11 +136,11 @@ func (p *pacer) look(c vfs.DiskWriteCategory) (calm, idleCores bool) {
 
 // rest sleeps in proportion to the work done.
 func (p *pacer) rest(worked time.Duration) {
-	share := time.Duration(restShare)
-	if p.loneCore {
-		share = loneRestShare
+	share := float64(restShare)
+	if p.lone > 0 {
+		share = 1/(loneShare*p.lone) - 1
 	}
-	p.sleep(min(share*worked, maxRest))
+	p.sleep(min(time.Duration(share*float64(worked)), maxRest))
 }
 
 // restIfShort rests unless there is spare CPU. Then it only lets other goroutines pass.

@@ -231,11 +231,14 @@ func TestScansRestOnlyWhileCPUIsShort(t *testing.T) {
 	}
 }
 
-func TestALoneCoreGetsLongerRests(t *testing.T) {
-	p, rested := slowPacer()
-	p.loneCore = true
-	if p.rest(time.Millisecond); time.Duration(rested.Load()) != loneRestShare*time.Millisecond {
-		t.Errorf("rested for %v", time.Duration(rested.Load()))
+// A member with a small quota is idle between its batches, so a share of a whole core could use all of the quota.
+func TestRestsLeaveMostOfALoneCoreOrOfItsQuota(t *testing.T) {
+	for quota, want := range map[float64]time.Duration{1: 700 * time.Microsecond, 0.125: 6300 * time.Microsecond} {
+		p, rested := slowPacer()
+		p.lone = quota
+		if p.rest(100 * time.Microsecond); time.Duration(rested.Load()) != want {
+			t.Errorf("with %g of a core, it rested for %v", quota, time.Duration(rested.Load()))
+		}
 	}
 }
 
