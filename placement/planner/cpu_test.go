@@ -186,10 +186,6 @@ func TestABusySequencerLeadsNoRange(t *testing.T) {
 	l, now := NewLeaders(Config{}), time.Unix(1e9, 0)
 	l.ObserveSequencer(now, 4, 70)
 	l.Observe(now, loads, voters)
-	l.Copying = func(id uint64) bool { return id == 3 }
-	if m, ok := l.Observe(now.Add(time.Minute), loads, voters); ok {
-		t.Errorf("%+v moves while a large range is copied", m)
-	}
 	if m, ok := l.Observe(now.Add(time.Hour), loads, voters); !ok || m.From != 4 {
 		t.Errorf("the move is %+v (%t)", m, ok)
 	}

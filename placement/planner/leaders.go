@@ -117,7 +117,7 @@ func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad,
 	if l.busy {
 		calm /= busyHaste
 	}
-	if now.Sub(l.since) < calm || l.busy && busiest(loads).Resource == load.CPU && l.copies.carryMuch(loads) {
+	if now.Sub(l.since) < calm {
 		return Move{}, false
 	}
 	led := ledBy(nodes, loads)
