@@ -21,12 +21,12 @@ type result struct {
 	Failures map[string]int
 }
 
-// worstDip returns the lowest ratio of an interval's rate to that of the one before, or 1 if the rate never fell.
+// worstDip returns the lowest ratio of an interval's rate to that of the one before or of the first one, or 1 if the rate never fell.
 func (r result) worstDip() float64 {
 	worst := 1.0
 	for i := 1; i < len(r.Rates); i++ {
-		if r.Rates[i] < r.Rates[i-1] {
-			worst = min(worst, r.Rates[i]/r.Rates[i-1])
+		if before := max(r.Rates[0], r.Rates[i-1]); r.Rates[i] < before {
+			worst = min(worst, r.Rates[i]/before)
 		}
 	}
 	return worst
