@@ -21,14 +21,14 @@ import (
 	"github.com/hawser-kv/hawser/stages"
 )
 
-// newAdmission returns a controller, by default on the system's clock and processors.
-func newAdmission(cfg admission.Config) *admission.Controller {
+// newAdmission returns a controller, by default on the system's clock and processors. held is Router.Held.
+func newAdmission(cfg admission.Config, held func() (bytes, limit int64)) *admission.Controller {
 	if cfg.Now == nil {
 		start := time.Now()
 		cfg.Now, cfg.After = func() time.Duration { return time.Since(start) }, background.System{}.After
 	}
 	cfg.Cores = cmp.Or(cfg.Cores, runtime.GOMAXPROCS(0))
-	return admission.New(cfg)
+	return admission.New(cfg, held)
 }
 
 // gate passes the calls of gRPC handlers through admission.
@@ -172,21 +172,15 @@ func (g gate) reserveCall(ctx context.Context, guard *Guard, lane admission.Lane
 	}
 }
 
-// enterHeavy waits for the turn of a heavy call without keys.
-func (g gate) enterHeavy(ctx context.Context, guard *Guard, kind heavyKind) (leave func(), _ error) {
-	c, _ := guard.who(ctx) // the handler reports a bad token
-	leave, err := guard.heavy.enter(ctx, c.space.ID(), kind, g.reserveCall(ctx, guard, admission.BulkWrite))
-	return leave, toGRPC(err)
-}
-
 // enterKeys classifies and admits a request of the KV service, and returns the context in which it runs.
-func (g gate) enterKeys(ctx context.Context, user string, req *mvcc.Request) (context.Context, pass, error) {
-	client := clientOf(ctx, user)
+func (g gate) enterKeys(ctx context.Context, c *caller, req *mvcc.Request) (context.Context, pass, error) {
+	client := clientOf(ctx, c.principal())
 	req.Classify(client.Hash())
 	if p, ok := g.bypass(ctx, req); ok {
 		return ctx, p, nil
 	}
 	r := admission.ForKeys(client, req)
+	r.Tenant = c.space.ID() != 0
 	t, err := g.enter(ctx, r)
 	if err != nil || !r.MayScan() {
 		return ctx, pass{ticket: t}, err
@@ -224,6 +218,8 @@ func (g gate) enterLease(ctx context.Context, guard *Guard, lane admission.Lane)
 	r := admission.ForLease(clientOf(ctx, c.principal()), lane)
 	method, _ := grpc.Method(ctx)
 	r.Spared = method == pb.Lease_LeaseRevoke_FullMethodName // It releases the locks of a session.
+	r.Heavy = method == pb.Lease_LeaseLeases_FullMethodName
+	r.Tenant = c.space.ID() != 0
 	t, err := g.enter(ctx, r)
 	if err != nil {
 		return nil, toGRPC(err)

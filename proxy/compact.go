@@ -42,39 +42,32 @@ func (k keyCall) moveCompaction(ctx context.Context) keyOutcome {
 	return k.next(ctx)
 }
 
-// awaitCompactionTurn is passHeavyCalls for a compaction. A physical one keeps its turn, but not its admission,
-// until the history of the caller's keys is removed (R15).
-func (k keyCall) awaitCompactionTurn(ctx context.Context) keyOutcome {
-	if k.source != nil {
-		return k.next(ctx)
+// admitCompaction is passAdmission for a compaction. Only a tenant's waits, as a heavy write. A physical one keeps its
+// turn, but not its place in the window, until the history of the caller's keys is removed (R15).
+func (k keyCall) admitCompaction(ctx context.Context) (out keyOutcome) {
+	stepAside := func() {}
+	if k.caller.space.ID() != 0 {
+		r := admission.ForLease(clientOf(ctx, k.caller.principal()), admission.Write)
+		r.Tenant, r.Heavy = true, true
+		t, err := k.s.gate.enter(ctx, r)
+		if err != nil {
+			return keyOutcome{err: err}
+		}
+		defer func() { t.Done(out.err == nil) }()
+		stepAside = t.StepAside
 	}
-	rest, err := k.s.gate.enterHeavy(ctx, k.s.guard, compaction)
-	if err != nil {
-		return keyOutcome{err: err}
-	}
-	defer rest()
-	if out := k.next(ctx); out.err != nil || !k.compaction.request.Physical {
+	if out = k.next(ctx); out.err != nil || !k.compaction.request.Physical {
 		return out
 	}
+	stepAside()
 	by, revision := &k.compaction.by, k.compaction.request.Revision
+	var err error
 	if tenants := tenantsOf(by.view); tenants == nil {
 		err = k.s.storage.WaitCompacted(ctx, revision)
 	} else if k.s.awaitFloors != nil {
 		err = k.s.awaitFloors(ctx, floors.Only(by.space.Tenant(), tenants, revision))
 	}
 	return keyOutcome{err: toGRPC(err)}
-}
-
-// admitCompaction is passAdmission for a compaction. Only a tenant's waits, as a write does.
-func (k keyCall) admitCompaction(ctx context.Context) (out keyOutcome) {
-	if k.s.guard.client(ctx).Tenant {
-		leave, err := k.s.gate.enterLease(ctx, k.s.guard, admission.Write)
-		if err != nil {
-			return keyOutcome{err: err}
-		}
-		defer leave(&out.err)
-	}
-	return k.next(ctx)
 }
 
 // executeCompaction compacts this cluster, or the follower's source.

@@ -185,7 +185,7 @@ func TestForwardedCallsWaitForTheirRevision(t *testing.T) {
 func TestForwardedAndHeldWritesTakeMemoryButNoWindow(t *testing.T) {
 	b, ctx := newBackend(t, router.Config{}), limited(t)
 	source, puts := startSource(t)
-	gate, admit := forwardingGate(source), newAdmission(admission.Config{Window: 1})
+	gate, admit := forwardingGate(source), newAdmission(admission.Config{Window: 1}, nothingHeld)
 	_, addr := startServer(t, b, func(c *Config) { c.Standby, c.Admission = gate, admit })
 	kv := pb.NewKVClient(dial(t, addr))
 	done := make(chan error, 3)

@@ -21,7 +21,6 @@ var writeGates = []keyGate{
 	passMove,
 	retryAfterOutage,
 	translate,
-	passHeavyCalls,
 	passPrefixQuota,
 	passAdmission,
 	passQuota,
@@ -169,22 +168,6 @@ func translate(ctx context.Context, k keyCall) keyOutcome {
 	return k.next(ctx)
 }
 
-// passHeavyCalls makes a tenant's large writes and compactions take turns while it shares the server.
-func passHeavyCalls(ctx context.Context, k keyCall) keyOutcome {
-	if k.compaction != nil {
-		return k.awaitCompactionTurn(ctx)
-	}
-	if heavy := k.s.guard.heavy; heavy.shared(k.space.ID()) && isLargeWrite(k.stored) {
-		reserve := func() (func(), error) { return k.reserve(ctx, k.stored) }
-		leave, err := heavy.enter(ctx, k.space.ID(), largeWrite, reserve)
-		if err != nil {
-			return keyOutcome{err: err}
-		}
-		defer leave()
-	}
-	return k.next(ctx)
-}
-
 // passPrefixQuota charges puts to the quotas of their prefixes and of their tenant's history.
 func passPrefixQuota(ctx context.Context, k keyCall) (out keyOutcome) {
 	leave, err := k.s.enterQuotas(ctx, &k.caller, k.stored, k.source == nil)
@@ -205,7 +188,7 @@ func passAdmission(ctx context.Context, k keyCall) (out keyOutcome) {
 	if k.compaction != nil {
 		return k.admitCompaction(ctx)
 	}
-	ctx, pass, err := k.s.gate.enterKeys(ctx, k.caller.principal(), k.stored)
+	ctx, pass, err := k.s.gate.enterKeys(ctx, &k.caller, k.stored)
 	if err != nil {
 		return keyOutcome{err: err}
 	}

@@ -67,15 +67,13 @@ type Guard struct {
 
 	denied, stale atomic.Uint64
 
-	// heavy is shared by all services, like the guard.
-	heavy *heavyCalls
 	authExtensions
 }
 
 // NewGuard returns a guard over the node's state and its tokens. certNames lets the
 // common names of client certificates stand for tokens.
 func NewGuard(a Auth, tokens auth.Tokens, certNames bool) *Guard {
-	return &Guard{auth: a, tokens: tokens, certNames: certNames, heavy: new(heavyCalls), authExtensions: authExtensionsOf(a, tokens)}
+	return &Guard{auth: a, tokens: tokens, certNames: certNames, authExtensions: authExtensionsOf(a, tokens)}
 }
 
 // knowsByCertificate reports whether a certificate can stand for a token now.

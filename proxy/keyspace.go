@@ -85,7 +85,6 @@ const releaseTimeouts = 2
 // Watch, stops Router and closes Ranges.
 func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 	k := &Keyspace{History: cfg.History, Frontier: watch.NewFrontier(), nodeID: cfg.Ranges.NodeID, damaged: cfg.Damaged, follow: cfg.Follow}
-	k.Admission = newAdmission(cfg.Admission)
 	if k.History == nil {
 		k.History = &remote.History{}
 	}
@@ -136,6 +135,7 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 		k.Ranges.Close()
 		return nil, err
 	}
+	k.Admission = newAdmission(cfg.Admission, k.Router.Held)
 	return k, nil
 }
 

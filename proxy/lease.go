@@ -218,11 +218,6 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 			return nil, toGRPC(err)
 		}
 		defer end()
-		leave, err := s.gate.enterHeavy(ctx, s.guard, leaseList)
-		if err != nil {
-			return nil, err
-		}
-		defer leave()
 	}
 	var ids []int64
 	err := s.runLease(ctx, admission.Read, func(ctx context.Context) (err error) {

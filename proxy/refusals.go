@@ -60,6 +60,7 @@ var limits = []struct {
 	{router.ErrHeadroomWithheld, limit{"the node is too busy for a list beyond the response budget", "--memory-limit-bytes"}},
 	{spill.ErrBusy, limit{"other responses hold the scratch space", responseMemory}},
 	{admission.ErrMemoryFull, limit{"waiting requests hold the memory", "--memory-limit-bytes"}},
+	{admission.ErrWritesHeld, routerLimits[router.WritesHeld]},
 	{admission.ErrOverloaded, limit{"the node cannot serve the request in time", noSetting}},
 	{auth.ErrTooManyWaiting, limit{"too many password checks are waiting", "--bcrypt-cost"}},
 }

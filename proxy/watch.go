@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -35,6 +36,8 @@ type WatchConfig struct {
 	Known func() (revision int64, ok bool)
 	// Guard says who may watch what. nil: everybody everything.
 	Guard *Guard
+	// Admission spaces out the bursts of a tenant's events. May be nil.
+	Admission *admission.Controller
 	// Limiter bounds the watchers of each user. May be nil.
 	Limiter *userlimit.Limiter
 	// Logger is told of watchers that a limit refuses. May be nil.
@@ -295,12 +298,12 @@ func (s *watchServer) send(ctx, served context.Context, stream *boundStream, cli
 func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead *watch.ReadAhead, responses []*watch.Response) (rest []*watch.Response, err error) {
 	owner := stream.owner.Load()
 	n, heavy := nextBurst(responses)
-	if owner != nil && heavy {
-		leave, err := s.cfg.Guard.heavy.enter(ctx, owner.space.ID(), eventBurst, nil)
+	if heavy && owner != nil && owner.space.ID() != 0 && s.cfg.Admission != nil {
+		t, err := admitBurst(ctx, s.cfg.Admission, owner)
 		if err != nil {
 			return nil, err
 		}
-		defer leave()
+		defer t.Done(false)
 	}
 	for i, r := range responses[:n] {
 		responses[i] = nil // what is sent is not held

@@ -67,6 +67,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 			PreviousVersions: c.Keyspace.History.PreviousVersions,
 			FillHeader:       proxy.FillHeader(c.ClusterID, c.NodeID, &c.Meta),
 			FragmentBytes:    n.cfg.MaxRequestBytes + 512<<10,
+			Admission:        c.Keyspace.Admission,
 			Responses:        c.Router.Responses(),
 			Sent:             n.metrics.SentEvents,
 			Sampler:          own.Inspector.Sampler,

@@ -3,6 +3,8 @@
 package admission
 
 import (
+	"math"
+
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/internal/admission"
 )
@@ -40,8 +42,10 @@ var (
 	Lanes         = admission.Lanes
 )
 
-// New returns a controller.
-func New(cfg Config) *Controller { return admission.New(cfg) }
+// New returns a controller that knows no router. That of a proxy.Keyspace also bounds what its router holds.
+func New(cfg Config) *Controller {
+	return admission.New(cfg, func() (bytes, limit int64) { return 0, math.MaxInt64 / 2 })
+}
 
 // ForKeys describes a request of the KV service.
 func ForKeys(client Client, req *mvcc.Request) Request { return admission.ForKeys(client, req) }

@@ -73,9 +73,10 @@ func (o *write) delegate() bool {
 	}
 	ids := o.dir.rangesOfKeys(o.spans)
 	node, here := peers.CommonLeader(ids)
-	if node == 0 || here || !o.hold(false) {
+	if node == 0 || here {
 		return false
 	}
+	o.hold()
 	o.kept = true
 	try := o.call.begin()
 	o.call.made(try, peers.Delegate(node, ids[0], o.req, o.written))

@@ -39,6 +39,11 @@ func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.Write
 		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.NotLeader}})
 		return
 	}
+	// The sender's admission does not know what this node holds.
+	if held, limit := r.Held(); req.Range == nil && held+req.Class().Bytes > limit {
+		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Busy, Err: errHeld}})
+		return
+	}
 	d.run(done, func(x *delegation, end func(*mvcc.Result, error)) func() {
 		if req.Range != nil {
 			return r.startQuery(req, x.share, true, x.exec, end)

@@ -5,15 +5,13 @@ import (
 	"strings"
 	"testing"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
-// Ranges that stand still hold what they were sent after the clients have left:
-// that is bounded, for clients that come again and again would fill the memory.
-func TestWritesThatRangesHoldAreBounded(t *testing.T) {
+// Ranges that stall hold what they were sent after the clients have left. Admission bounds that.
+func TestWritesThatRangesHoldAreCounted(t *testing.T) {
 	large := strings.Repeat("x", 10_000)
 	for _, c := range []struct {
 		name  string
@@ -31,21 +29,11 @@ func TestWritesThatRangesHoldAreBounded(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t, 1, "m")
 			w.sendCut()
-			w.router.cfg.MaxHeldBytes = 30_000
-			taken := 0
 			for range 10 {
-				o := c.start(w)
-				if !o.done {
-					taken++
-					o.cancel()
-					continue
-				}
-				if !errors.Is(o.err, ErrTooManyRequests) {
-					t.Fatalf("refused with %v", o.err)
-				}
+				c.start(w).cancel()
 			}
-			if taken == 0 || taken > 3 {
-				t.Errorf("%d writes of 10,000 bytes are held, want 1 to 3", taken)
+			if held, _ := w.router.Held(); held < 100_000 || held > 220_000 {
+				t.Errorf("ten abandoned writes count as %d bytes", held)
 			}
 			for w.step() {
 				continue
@@ -74,17 +62,20 @@ func TestHeldWritesDoNotKeepALeaseFromExpiring(t *testing.T) {
 	}
 }
 
-func TestHeldWritesDoNotKeepALockFromBeingReleased(t *testing.T) {
+// leadsAll are the peers of a node that leads every range.
+type leadsAll struct{ Peers }
+
+func (leadsAll) CommonLeader([]uint64) (node uint64, here bool) { return 1, true }
+
+func TestHeldWritesRejectADelegatedTransaction(t *testing.T) {
 	w := newWorld(t, 1, "m")
 	w.sendCut()
-	w.must(put("lock", ""))
+	w.router.cfg.Peers = leadsAll{}
 	w.router.held.Store(w.router.cfg.MaxHeldBytes)
-	if o := w.start(put("a", "1")); !errors.Is(o.err, ErrTooManyRequests) {
-		t.Fatalf("a put ends with %v", o.err)
-	}
-	unlock := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("lock")}}
-	if deleted := w.must(unlock).DeleteRange.Deleted; deleted != 1 {
-		t.Errorf("%d keys were deleted", deleted)
+	var err error
+	w.router.Delegated().Run(putBoth("a", "z"), func(_ *mvcc.Result, a rangepb.WriteAnswer) { err = clientError(a.Err) })
+	if !errors.Is(err, ErrTooManyRequests) {
+		t.Errorf("the transaction ends with %v", err)
 	}
 }
 

@@ -115,10 +115,7 @@ func (m *multi) perform(a txn.Action) {
 	switch a.Kind {
 	case txn.ActLatch:
 		p := a.Participant
-		if !m.o.hold(false) {
-			m.latched(a.Index, rangepb.LatchAnswer{Err: &rangepb.Error{Kind: rangepb.Busy, RangeID: p.RangeID, Err: errHeld}})
-			return
-		}
+		m.o.hold()
 		m.setLatching(p.RangeID, true)
 		m.latch(p, m.requester(a.Index > 0), func(l rangepb.LatchAnswer) {
 			m.setLatching(p.RangeID, false)
@@ -148,8 +145,7 @@ func (m *multi) perform(a txn.Action) {
 // commit deposits the large effects of a commit, and sends it to the sequencer.
 func (m *multi) commit(c *placementpb.TxnCommit) {
 	o := m.o
-	// The transaction has its latches: to refuse it now would help nobody.
-	o.hold(true)
+	o.hold()
 	o.req.Stages.Enter(stages.Replication)
 	c.Permit = o.req.Permit
 	spans := m.spans

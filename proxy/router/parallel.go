@@ -42,10 +42,7 @@ func (m *multi) latchByAge() {
 // startAll starts an attempt that latches in parallel. Unless it returns no requests, the write is held.
 func (m *multi) startAll() []txn.Action {
 	o := m.o
-	if !o.hold(false) {
-		m.ended(txn.Outcome{Verdict: txn.Refused, Err: &rangepb.Error{Kind: rangepb.Busy, Err: errHeld}})
-		return nil
-	}
+	o.hold()
 	o.mu.Lock()
 	acts := m.coord.StartAll()
 	o.mu.Unlock()

@@ -96,26 +96,21 @@ func requestBytes(req *mvcc.Request) int64 {
 	return overhead + req.Class().Bytes
 }
 
-// hold counts the write as held by a range or by S until letGo. False: there is
-// no room; without takes it all the same. What unavailable ranges hold does not count, up to half
-// of the limit. Nor does an expiry, which clients must not keep out; S paces those. An urgent write may
-// exceed the limit by a quarter.
-func (o *write) hold(without bool) bool {
-	if o.isExpiry() {
-		return true
-	}
-	limit := o.r.cfg.MaxHeldBytes
-	if o.revoke != nil || o.req.Class().Priority == mvcc.Urgent {
-		limit += limit / 4
-	}
-	if over := o.r.held.Add(o.size) - limit; over <= 0 || without || over <= limit/2 && over <= o.r.outages.heldBytes() {
-		return true
-	}
-	o.r.held.Add(-o.size)
-	return false
+// Held returns the memory of the writes that ranges and the sequencer have not answered, and Config.MaxHeldBytes.
+// What unavailable ranges hold does not count, up to half of the limit.
+func (r *Router) Held() (bytes, limit int64) {
+	limit = r.cfg.MaxHeldBytes
+	return r.held.Load() - min(r.outages.heldBytes(), limit/2), limit
 }
 
-// letGo ends a successful hold.
+// hold counts the write as held until letGo. An expiry does not count, because the sequencer paces those.
+func (o *write) hold() {
+	if !o.isExpiry() {
+		o.r.held.Add(o.size)
+	}
+}
+
+// letGo ends a hold.
 func (o *write) letGo() {
 	if !o.isExpiry() {
 		o.r.held.Add(-o.size)
@@ -218,10 +213,7 @@ func (o *write) begin() {
 	case len(o.spans) == 0: // a transaction of no operation but nested ones
 		o.asRead()
 	case single && !o.strict && !o.wide:
-		if !o.hold(false) {
-			o.finish(nil, fmt.Errorf("%w (%w)", ErrTooManyRequests, errHeld))
-			return
-		}
+		o.hold()
 		try, call := o.call.begin(), o.r.outages.begin(d.RangeId, o.size, nil)
 		o.call.made(try, o.r.cfg.Ranges.Write(d.RangeId, d.Epoch, o.req, func(res *mvcc.Result, w rangepb.WriteAnswer) {
 			o.r.outages.end(call, w.Err)

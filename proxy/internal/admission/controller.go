@@ -21,6 +21,9 @@ var ErrOverloaded = errors.New("admission: the node cannot serve the request in 
 // ErrMemoryFull is the ErrOverloaded of a request that found too little of Config.MaxBytes free.
 var ErrMemoryFull = fmt.Errorf("%w: other requests hold the memory", ErrOverloaded)
 
+// ErrWritesHeld is the ErrOverloaded of a write for which the router has no memory.
+var ErrWritesHeld = fmt.Errorf("%w: the ranges hold too many writes", ErrOverloaded)
+
 // Config says what a Controller is made of.
 type Config struct {
 	// Now returns the time since a fixed moment. After calls f once, d from now, never inline.
@@ -52,6 +55,8 @@ const (
 // Controller admits the requests of one node. It is safe for concurrent use.
 type Controller struct {
 	cfg Config
+	// held is the argument of New.
+	held func() (bytes, limit int64)
 	// active counts the admitted requests that have not ended.
 	active atomic.Int64
 
@@ -63,8 +68,9 @@ type Controller struct {
 	// local is used before memory by requests of that Origin.
 	local   memory
 	ticking bool
-	// givingWay is the last argument of GiveWay.
-	givingWay bool
+	// lastTenant sent the latest request of any tenant. Until sharedUntil, several tenants use the server.
+	lastTenant  string
+	sharedUntil time.Duration
 	// contendedUntil and repairingUntil are when background work stops yielding for these reasons.
 	contendedUntil, repairingUntil time.Duration
 	// overloadedUntil is when Scanner.Overloaded stops reporting true.
@@ -73,7 +79,7 @@ type Controller struct {
 
 type lane struct {
 	window     window
-	link       linkLimit
+	unanswered unanswered
 	queue      queue
 	throughput throughput
 	stuckAfter time.Duration
@@ -81,20 +87,29 @@ type lane struct {
 	running list.List
 	cost    int64
 	stats   LaneStats
-	host    hostLimit
+	// heavy has, for each tenant, the call of the pace oneAtATime that runs or rests.
+	heavy map[string]*Ticket
 }
 
-// New returns a controller.
-func New(cfg Config) *Controller {
+// New returns a controller. held returns the memory of the writes that ranges have not answered, and its limit.
+// That includes the writes whose clients have left, and whose tickets have therefore ended.
+func New(cfg Config, held func() (bytes, limit int64)) *Controller {
 	cfg.MaxBytes, cfg.MaxWait = cmp.Or(cfg.MaxBytes, 512<<20), cmp.Or(cfg.MaxWait, 3500*time.Millisecond)
-	c := &Controller{cfg: cfg}
+	if cfg.Congested == nil {
+		cfg.Congested = func() bool { return false }
+	}
+	c := &Controller{cfg: cfg, held: held}
 	c.memory.limit = cfg.MaxBytes
 	c.reserve.limit = cfg.MaxBytes / 2
+	c.local.limit = localFactor * cfg.MaxBytes
 	open := func(l Lane, lowest int64, slack, stuck time.Duration) {
 		lowest = cmp.Or(cfg.Window, lowest)
-		bounds := windowBounds{lowest, slack}
-		c.lanes[l].window = window{limit: lowest, highest: max(cfg.MaxBytes/8, lowest), windowBounds: bounds, usual: bounds}
-		c.lanes[l].stuckAfter = stuck
+		c.lanes[l] = lane{
+			window:     window{limit: lowest, lowest: lowest, highest: max(cfg.MaxBytes/8, lowest), slack: slack},
+			unanswered: unanswered{horizon: max(cfg.MaxWait/3, 1)},
+			stuckAfter: stuck,
+			heavy:      map[string]*Ticket{},
+		}
 	}
 	// Small requests are cheap only in batches, so they may queue for longer.
 	open(Read, 256*requestCost, 10*time.Millisecond, stuckAfter)
@@ -103,13 +118,6 @@ func New(cfg Config) *Controller {
 	// Scans need only a processor, so their window is fixed.
 	open(Scan, int64(max(cfg.Cores*3/4, 1))*sliceBytes, 0, scanStuckAfter)
 	open(Fetch, 2*sliceBytes, 10*time.Millisecond, stuckAfter)
-	for _, l := range []Lane{Read, Write, BulkWrite} {
-		c.lanes[l].link = linkLimit{congested: cfg.Congested, horizon: cfg.MaxWait / horizonDivisor}
-	}
-	c.local.limit = localFactor * cfg.MaxBytes
-	for _, l := range []Lane{Write, BulkWrite} {
-		c.lanes[l].host.maxCost = min(cfg.MaxBytes/4, hostWrites*requestCost)
-	}
 	return c
 }
 
@@ -117,47 +125,61 @@ func New(cfg Config) *Controller {
 // in any case. The error is ErrOverloaded.
 func (c *Controller) Submit(r Request) (*Ticket, error) { return c.submit(r, nil) }
 
+// GiveWay says whether other servers' requests to this node's sequencer go before its own clients. These
+// then keep their throughput while they see almost no queue, and are the first to back off when they do.
+func (c *Controller) GiveWay(on bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range c.lanes {
+		c.lanes[i].window.giveWay(on)
+	}
+}
+
 // submit ends the previous ticket, if there is one, in the same step. So its place goes to the new
 // request if that is next in line.
 func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	t, l := &Ticket{Request: r, of: c}, &c.lanes[r.lane]
+	var err error
+	if c.exceedsHeld(&r) {
+		err = ErrWritesHeld
+	}
 	var decided decisions
 	defer func() { decided.announce() }()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.cfg.Now()
 	if previous != nil {
-		c.end(previous)
+		c.end(previous, now)
 	}
-	budget, full := c.budgetFor(&r)
-	t.memory = budget
-	if full || r.mayExpire() && c.tooLate(l, &r, now) {
+	t.pace = c.paceOf(&r, now)
+	if err == nil {
+		t.memory, err = c.budgetFor(&r)
+	}
+	if err == nil && t.mayExpire() && c.tooLate(l, t, r.Patience, now) {
+		err = ErrOverloaded
+	}
+	if err != nil {
 		l.stats.Rejected++
-		r.Patience = 0 // a client's short deadline is no sign of overload
-		if full || c.tooLate(l, &r, now) {
+		// A client's short deadline is no sign of overload.
+		if errors.Is(err, ErrMemoryFull) || c.tooLate(l, t, 0, now) {
 			c.overloadedUntil = now + overloadPeriod
 		}
 		c.contendedUntil = now + yieldMemory
 		c.dispatch(l, now, &decided)
-		if full {
-			return nil, ErrMemoryFull
-		}
-		return nil, ErrOverloaded
+		return nil, err
 	}
 	t.memory.add(&r, r.bytes)
-	inLane := l.host.enter(t, l.link.served)
-	if inLane && l.queue.length == 0 && l.fits(t) {
+	isFirst := c.next(l) == nil
+	if isFirst && c.mayGo(l, t.sender()) && c.fits(l, t) {
 		c.start(l, t, now)
 		t.immediate = true
 		return t, nil
 	}
-	if l.queue.length == 0 {
+	if isFirst {
 		l.throughput.restart(now)
 	}
 	t.since = now
-	if inLane {
-		l.queue.push(t)
-	}
+	l.queue.push(t)
 	l.stats.Delayed++
 	c.dispatch(l, now, &decided)
 	if !c.ticking {
@@ -169,43 +191,51 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 
 // tooLate predicts that a request would wait too long. Only a queue that has lasted is evidence:
 // the window may still grow for a sudden burst.
-func (c *Controller) tooLate(l *lane, r *Request, now time.Duration) bool {
-	limit := c.cfg.MaxWait
-	if r.Patience > 0 {
-		limit = min(limit, r.Patience)
-	}
+func (c *Controller) tooLate(l *lane, t *Ticket, patience, now time.Duration) bool {
+	limit := min(c.cfg.MaxWait, cmp.Or(patience, c.cfg.MaxWait))
 	oldest := l.queue.oldest()
 	if oldest == nil || now-oldest.since < limit/4 || l.throughput.perSecond == 0 {
 		return false
 	}
-	return float64(l.queue.ahead(r))/l.throughput.perSecond > limit.Seconds()
+	return float64(l.queue.ahead(t))/l.throughput.perSecond > limit.Seconds()
 }
 
-func (l *lane) waiting() int { return l.queue.length + l.host.parked.Len() }
+// next returns the waiting request whose turn it is, or nil.
+func (c *Controller) next(l *lane) *Ticket {
+	return l.queue.first(func(s sender) bool { return c.mayGo(l, s) })
+}
 
-// fits reports whether the window and the link have room for a request.
-func (l *lane) fits(t *Ticket) bool {
-	return (l.cost == 0 || l.cost+t.cost <= l.window.current()) && l.link.fits(t)
+// fits reports whether a lane has room for a request. While the link is full, stuck requests count too.
+func (c *Controller) fits(l *lane, t *Ticket) bool {
+	if l.cost > 0 && l.cost+t.cost > l.window.current() {
+		return false
+	}
+	isSlice := t.lane == Scan || t.lane == Fetch
+	return isSlice || t.Spared || l.unanswered.servesInTime(t) || !c.cfg.Congested()
 }
 
 // start admits a request.
 func (c *Controller) start(l *lane, t *Ticket, now time.Duration) {
-	t.light = l.cost == 0 || l.cost+t.cost <= l.window.lowest
+	t.light = l.cost == 0 || l.cost+t.cost <= l.window.floor()
 	t.state, t.since, t.inOrder = running, now, l.running.PushBack(t)
 	l.cost += t.cost
-	l.link.enter(t)
+	l.unanswered.add(t, 1)
 	l.stats.Admitted++
 	c.active.Add(1)
+	if t.pace == oneAtATime {
+		l.heavy[t.Client.Principal] = t
+		c.endRestAfter(stuckAfter, t)
+	}
 }
 
 // dispatch admits what fits the window.
 func (c *Controller) dispatch(l *lane, now time.Duration, decided *decisions) {
-	for l.queue.length > 0 {
-		if !l.fits(l.queue.peek()) {
+	for t := c.next(l); t != nil; t = c.next(l) {
+		if !c.fits(l, t) {
 			l.window.limited, c.contendedUntil = true, now+yieldMemory
 			return
 		}
-		t := l.queue.pop()
+		l.queue.take(t)
 		l.stats.Waited += now - t.since
 		l.throughput.served(now, t.cost)
 		c.start(l, t, now)
@@ -213,31 +243,52 @@ func (c *Controller) dispatch(l *lane, now time.Duration, decided *decisions) {
 	}
 }
 
+// update changes a lane under the lock, and then admits what fits.
+func (c *Controller) update(l *lane, change func(l *lane, now time.Duration)) {
+	var decided decisions
+	c.mu.Lock()
+	now := c.cfg.Now()
+	change(l, now)
+	c.dispatch(l, now, &decided)
+	c.mu.Unlock()
+	decided.announce()
+}
+
 // end removes a ticket from wherever it is.
-func (c *Controller) end(t *Ticket) {
+func (c *Controller) end(t *Ticket, now time.Duration) {
 	l := &c.lanes[t.lane]
 	switch t.state {
 	case ended:
 		return
 	case waiting:
-		if t.parked == nil {
-			l.queue.remove(t)
-		}
-	case running:
-		l.leaveWindow(t)
-		fallthrough
-	case stuck:
-		l.link.leave(t)
+		l.queue.remove(t)
+	default:
+		l.stepAside(t)
 		c.active.Add(-1)
+		if l.heavy[t.Client.Principal] == t {
+			c.endRestAfter(min(restFactor*(now-t.since), stuckAfter), t)
+		}
 	}
 	t.state = ended
-	l.host.leave(t, &l.queue, l.link.served)
 	t.memory.add(&t.Request, -t.bytes)
 }
 
+// stepAside makes an admitted ticket count for nothing but its memory.
+func (l *lane) stepAside(t *Ticket) {
+	if t.state == running {
+		l.leaveWindow(t)
+	}
+	if t.state == stuck {
+		l.unanswered.add(t, -1)
+		t.state = aside
+	}
+}
+
+// leaveWindow makes a running ticket a stuck one.
 func (l *lane) leaveWindow(t *Ticket) {
 	l.running.Remove(t.inOrder)
 	l.cost, t.inOrder = l.cost-t.cost, nil
+	t.state = stuck
 }
 
 // tick applies the time limits while any request waits.
@@ -256,17 +307,16 @@ func (c *Controller) tick() {
 				break
 			}
 			l.leaveWindow(t)
-			t.state = stuck
 		}
 		for t := l.queue.oldest(); t != nil && now-t.since >= c.cfg.MaxWait; t = l.queue.oldest() {
-			c.end(t)
+			c.end(t, now)
 			t.err = ErrOverloaded
 			l.stats.Rejected++
 			c.overloadedUntil = now + overloadPeriod
 			decided.add(t)
 		}
 		c.dispatch(l, now, &decided)
-		c.ticking = c.ticking || l.waiting() > 0
+		c.ticking = c.ticking || l.queue.length > 0
 	}
 	if c.ticking {
 		c.cfg.After(tick, c.tick)
@@ -293,7 +343,7 @@ func (c *Controller) Stats() (lanes [laneCount]LaneStats, heldBytes int64) {
 	for i := range c.lanes {
 		l := &c.lanes[i]
 		lanes[i] = l.stats
-		lanes[i].Window, lanes[i].InFlight, lanes[i].Waiting = l.window.limit, l.cost, l.waiting()
+		lanes[i].Window, lanes[i].InFlight, lanes[i].Waiting = l.window.limit, l.cost, l.queue.length
 	}
-	return lanes, c.memory.held + c.reserve.held + c.local.held
+	return lanes, c.memory.principals.Total() + c.reserve.principals.Total() + c.local.principals.Total()
 }

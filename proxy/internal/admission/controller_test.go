@@ -23,7 +23,11 @@ type model struct {
 	// bytesPerSecond is the capacity, and free the time at which the queue is empty.
 	bytesPerSecond int64
 	delay, free    time.Duration
+	// held is what the router holds, of heldLimit.
+	held int64
 }
+
+const heldLimit = 32 << 20
 
 type timer struct {
 	at time.Duration
@@ -49,7 +53,7 @@ func (m *model) run(d time.Duration) {
 
 func (m *model) node(cfg Config) *Controller {
 	cfg.Now, cfg.After = func() time.Duration { return m.now }, m.after
-	return New(cfg)
+	return New(cfg, func() (bytes, limit int64) { return m.held, heldLimit })
 }
 
 // load is what a closed loop of requests has seen since the last reset.
@@ -261,6 +265,7 @@ func TestRandomUseLeavesNothingBehind(t *testing.T) {
 				r := put(fmt.Sprint(rng.IntN(3)), rng.Uint64N(3), rng.IntN(60<<10))
 				r.Origin = Origin(rng.IntN(3))
 				r.Spared = rng.IntN(8) == 0
+				r.Tenant, r.Heavy = rng.IntN(2) == 0, rng.IntN(4) == 0
 				if ticket, err := c.Submit(r); err == nil {
 					open = append(open, ticket)
 				}
@@ -275,10 +280,11 @@ func TestRandomUseLeavesNothingBehind(t *testing.T) {
 		for _, ticket := range open {
 			ticket.Done(false)
 		}
-		m.run(tick)
+		m.run(stuckAfter)
+		l := &c.lanes[BulkWrite]
 		stats, held := c.Stats()
 		busy := slices.ContainsFunc(stats[:], func(s LaneStats) bool { return s.InFlight != 0 || s.Waiting != 0 })
-		if busy || c.lanes[BulkWrite].host.cost != 0 || held != 0 || c.Active() || len(m.timers)+len(c.memory.lanes[Write].principals)+len(c.memory.lanes[BulkWrite].connections) > 0 {
+		if busy || l.unanswered.hostCost != 0 || l.unanswered.requests != 0 || len(l.heavy) > 0 || held != 0 || c.Active() || len(m.timers) > 0 || c.memory.lanes[BulkWrite].connections.Total() != 0 {
 			t.Fatalf("seed %d: %+v, %d bytes, %d timers", seed, stats, held, len(m.timers))
 		}
 	}
@@ -368,7 +374,7 @@ func TestBackgroundWorkYieldsButNeverStops(t *testing.T) {
 
 func BenchmarkUncontended(b *testing.B) {
 	start := time.Now()
-	c := New(Config{Now: func() time.Duration { return time.Since(start) }})
+	c := New(Config{Now: func() time.Duration { return time.Since(start) }}, func() (bytes, limit int64) { return 0, heldLimit })
 	req := &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}}
 	for b.Loop() {
 		t, _ := c.Submit(ForKeys(Client{"127.0.0.1", 1}, req))

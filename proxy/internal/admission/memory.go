@@ -1,5 +1,10 @@
 package admission
 
+import "github.com/hawser-kv/hawser/proxy/internal/fairshare"
+
+// localFactor is the memory of Local requests, as a multiple of Config.MaxBytes.
+const localFactor = 8
+
 // freeWeight lets a lane hold that many times the free bytes. One connection alone can then use about
 // three quarters of the limit.
 const freeWeight = 12
@@ -17,85 +22,81 @@ const smallPart = 7
 // always remains for whoever holds less. The parts that are kept for others do not count as free. A
 // fixed cap in their place would reject a principal's quiet connections along with its busy ones.
 type memory struct {
-	limit, held int64
-	principals  map[string]int64
-	lanes       [laneCount]account
+	limit      int64
+	principals fairshare.Ledger[string]
+	lanes      [laneCount]account
 }
 
 type account struct {
-	held        int64
-	principals  map[string]int64
-	connections map[Client]int64
+	principals  fairshare.Ledger[string]
+	connections fairshare.Ledger[Client]
 }
 
 // admits reports whether there is room for a request.
 func (m *memory) admits(r *Request) bool {
-	a := &m.lanes[r.lane]
-	own, free := m.principals[r.Client.Principal]+r.bytes, m.limit-m.held-r.bytes
+	a, held := &m.lanes[r.lane], m.principals.Total()
+	own, free := m.principals.Of(r.Client.Principal)+r.bytes, m.limit-held-r.bytes
 	kept := m.limit / keptPart
 	switch {
-	case m.held == 0:
+	case held == 0:
 		return true
-	case free < kept/4 && m.held-own > kept && own > max(r.bytes, free/2):
+	case free < kept/4 && held-own > kept && own > max(r.bytes, free/2):
 		return false
 	case own <= kept/2 || own == r.bytes:
 		return free >= 0
 	}
-	if a.principals[r.Client.Principal]+r.bytes > kept/4 {
+	inLane := a.principals.Of(r.Client.Principal)
+	if inLane+r.bytes > kept/4 {
 		free -= kept
 		if r.cost >= bulkCost {
 			free -= m.limit / smallPart
 		}
 	}
-	return freeWeight*free-a.held >= a.principals[r.Client.Principal]/2+a.connections[r.Client]
+	return freeWeight*free-a.principals.Total() >= inLane/2+a.connections.Of(r.Client)
 }
 
 // add counts a request's bytes, which are negative when it ends. A nil budget counts nothing.
 func (m *memory) add(r *Request, bytes int64) {
-	if m == nil {
-		return
-	}
-	a := &m.lanes[r.lane]
-	if a.principals == nil {
-		a.principals, a.connections = map[string]int64{}, map[Client]int64{}
-	}
-	if m.principals == nil {
-		m.principals = map[string]int64{}
-	}
-	addTo(m.principals, r.Client.Principal, bytes)
-	m.held, a.held = m.held+bytes, a.held+bytes
-	addTo(a.principals, r.Client.Principal, bytes)
-	addTo(a.connections, r.Client, bytes)
-}
-
-func addTo[K comparable](held map[K]int64, key K, bytes int64) {
-	if sum := held[key] + bytes; sum != 0 {
-		held[key] = sum
-	} else {
-		delete(held, key)
+	if m != nil {
+		m.principals.Add(r.Client.Principal, bytes)
+		m.lanes[r.lane].principals.Add(r.Client.Principal, bytes)
+		m.lanes[r.lane].connections.Add(r.Client, bytes)
 	}
 }
 
-// budgetFor returns the budget that has room for a request, or nil if it needs none.
-func (c *Controller) budgetFor(r *Request) (_ *memory, full bool) {
+// budgetFor returns the budget that has room for a request, or nil if it needs none. The error is ErrMemoryFull.
+func (c *Controller) budgetFor(r *Request) (*memory, error) {
 	switch {
 	case r.bytes == 0 || r.Origin == InProcess:
-		return nil, false
+		return nil, nil
 	case r.Origin == Local && c.local.admits(r):
-		return &c.local, false
+		return &c.local, nil
 	case c.memory.admits(r):
-		return &c.memory, false
+		return &c.memory, nil
 	case c.mayUseReserve(r) && c.reserve.admits(r):
-		return &c.reserve, false
+		return &c.reserve, nil
 	}
-	return nil, true
+	return nil, ErrMemoryFull
+}
+
+// exceedsHeld reports whether a write finds no room beside those that ranges have not answered. That bounds memory
+// while a disk stalls and clients retry. A spared write has a quarter more. The caller must not hold the lock.
+func (c *Controller) exceedsHeld(r *Request) bool {
+	if r.written == 0 {
+		return false
+	}
+	held, limit := c.held()
+	if r.Spared {
+		limit += limit / 4
+	}
+	return held+r.written > limit
 }
 
 // mayUseReserve reports whether a request is spared, or a small write that other lanes have crowded
 // out. Those writes leave half of the reserve.
 func (c *Controller) mayUseReserve(r *Request) bool {
-	crowdedOut := r.lane == Write && c.memory.lanes[Write].held < c.memory.limit/3
-	return r.Spared || crowdedOut && c.reserve.held < c.reserve.limit/2
+	crowdedOut := r.lane == Write && c.memory.lanes[Write].principals.Total() < c.memory.limit/3
+	return r.Spared || crowdedOut && c.reserve.principals.Total() < c.reserve.limit/2
 }
 
 // Reserve counts the memory of a request that waits for something else before it asks for admission.
@@ -103,10 +104,10 @@ func (c *Controller) mayUseReserve(r *Request) bool {
 func (c *Controller) Reserve(r Request) (release func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	budget, full := c.budgetFor(&r)
-	if full {
+	budget, err := c.budgetFor(&r)
+	if err != nil {
 		c.lanes[r.lane].stats.Rejected++
-		return nil, ErrMemoryFull
+		return nil, err
 	}
 	budget.add(&r, r.bytes)
 	return func() {

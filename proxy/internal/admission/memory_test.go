@@ -24,7 +24,7 @@ func wantMemoryBeside(t *testing.T, requests int, floods ...string) {
 		for i := range requests {
 			r := ForLease(Client{Principal: "quiet"}, l)
 			if !m.admits(&r) {
-				t.Fatalf("request %d of a quiet principal is rejected in lane %v, with %d bytes held", i, l, m.held)
+				t.Fatalf("request %d of a quiet principal is rejected in lane %v, with %d bytes held", i, l, m.principals.Total())
 			}
 			m.add(&r, r.bytes)
 		}

@@ -6,29 +6,40 @@ import (
 	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 )
 
-// queue orders waiting tickets by self-clocked fair queueing, on two levels: between principals,
-// and between the flows of a principal. A flow is first in, first out.
+// queue orders waiting tickets by self-clocked fair queueing, on two levels: between senders,
+// and between the flows of a sender. A flow is first in, first out.
 type queue struct {
-	root       branch
-	principals map[string]*branch
-	flows      map[flowKey]*branch
+	root    branch
+	senders map[sender]*branch
+	flows   map[flowKey]*branch
 	// arrivals has the tickets that may expire, oldest first.
 	arrivals list.List
 	length   int
 }
 
-type flowKey struct {
-	Client
-	tier   tier
-	spared bool
+// sender is a principal, for its requests of one pace.
+type sender struct {
+	principal string
+	pace      pace
 }
 
-func (r *Request) flowKey() flowKey { return flowKey{r.Client, r.tier, r.Spared} }
+func (t *Ticket) sender() sender { return sender{t.Client.Principal, t.pace} }
 
-// branch is the root, a principal or a flow. Only those with waiting tickets exist.
+type flowKey struct {
+	sender
+	connection uint64
+	tier       tier
+	spared     bool
+}
+
+func (t *Ticket) flowKey() flowKey { return flowKey{t.sender(), t.Client.Connection, t.tier, t.Spared} }
+
+// branch is the root, a sender or a flow. Only those with waiting tickets exist.
 type branch = fairshare.Flow[backlog]
 
 type backlog struct {
+	// sender is set for the branch of one.
+	sender sender
 	// tickets are those of a flow.
 	tickets list.List
 	// cost is the sum over all tickets below.
@@ -46,21 +57,35 @@ func head(b *branch) *Ticket {
 	return nil
 }
 
-func (q *queue) peek() *Ticket { return head(&q.root) }
+// first returns the next ticket of the senders that may go, or nil.
+func (q *queue) first(mayGo func(sender) bool) *Ticket {
+	if q.length == 0 {
+		return nil
+	}
+	b := q.root.First()
+	if !mayGo(b.Value.sender) {
+		b = q.root.FirstOf(func(b *backlog) bool { return mayGo(b.sender) })
+	}
+	if b == nil {
+		return nil
+	}
+	return head(b)
+}
 
 func (q *queue) push(t *Ticket) {
 	if q.flows == nil {
-		q.principals, q.flows = map[string]*branch{}, map[flowKey]*branch{}
+		q.senders, q.flows = map[sender]*branch{}, map[flowKey]*branch{}
 	}
 	key := t.flowKey()
 	flow := q.flows[key]
 	if flow == nil {
-		principal := q.principals[key.Principal]
-		if principal == nil {
-			principal = q.root.Add()
-			q.principals[key.Principal] = principal
+		parent := q.senders[key.sender]
+		if parent == nil {
+			parent = q.root.Add()
+			parent.Value.sender = key.sender
+			q.senders[key.sender] = parent
 		}
-		flow = principal.Add()
+		flow = parent.Add()
 		q.flows[key] = flow
 	}
 	if t.flow = flow; t.resumed {
@@ -75,14 +100,12 @@ func (q *queue) push(t *Ticket) {
 	q.settle(flow, t.cost)
 }
 
-// pop removes the head, and charges its cost to its flow and its principal.
-func (q *queue) pop() *Ticket {
-	t := q.peek()
+// take removes the ticket that first has returned, and charges its cost to its flow and its sender.
+func (q *queue) take(t *Ticket) {
 	for b := t.flow; b.Parent() != nil; b = b.Parent() {
 		b.Charge()
 	}
 	q.remove(t)
-	return t
 }
 
 func (q *queue) remove(t *Ticket) {
@@ -98,10 +121,10 @@ func (q *queue) remove(t *Ticket) {
 		delete(q.flows, t.flowKey())
 	}
 	if flow.Parent().Value.cost == 0 {
-		delete(q.principals, t.Client.Principal)
+		delete(q.senders, t.sender())
 	}
 	if q.length == 0 {
-		q.principals, q.flows = nil, nil // a map does not shrink after a burst
+		q.senders, q.flows = nil, nil // a map does not shrink after a burst
 	}
 }
 
@@ -126,13 +149,13 @@ func (q *queue) oldest() *Ticket {
 }
 
 // ahead returns at most how much cost is served before a new request, if all flows stay backlogged.
-func (q *queue) ahead(r *Request) int64 {
-	cost := r.cost
-	if flow := q.flows[r.flowKey()]; flow != nil {
+func (q *queue) ahead(t *Ticket) int64 {
+	cost := t.cost
+	if flow := q.flows[t.flowKey()]; flow != nil {
 		cost += flow.Value.cost
 	}
-	if principal := q.principals[r.Client.Principal]; principal != nil {
-		cost = min(cost*int64(principal.Len()), principal.Value.cost+r.cost)
+	if sender := q.senders[t.sender()]; sender != nil {
+		cost = min(cost*int64(sender.Len()), sender.Value.cost+t.cost)
 	}
 	return min(cost*int64(q.root.Len()), q.root.Value.cost)
 }

@@ -25,6 +25,20 @@ func (c Client) Hash() uint32 {
 	return max(hash, 1)
 }
 
+// Origin says where a request to an embedded server comes from. The program that embeds the server,
+// its host, expects bursts to wait as they do in etcd.
+type Origin uint8
+
+const (
+	// Remote is a client on another machine, and every client of a server that is not embedded.
+	Remote Origin = iota
+	// Local may be the host or another program. Its requests wait without a time limit, within
+	// localFactor times the usual memory.
+	Local
+	// InProcess is the host. Its requests are never rejected, because the memory is its own.
+	InProcess
+)
+
 // Lane is a kind of work with its own window and queue. No request waits behind one of another lane.
 type Lane uint8
 
@@ -54,6 +68,8 @@ const (
 	requestCost = mvcc.RequestCost
 	// bulkCost is the cost from which a write is bulk work.
 	bulkCost = mvcc.IntervalCost
+	// heavyBytes is the size from which a write is a heavy call.
+	heavyBytes = 256 << 10
 	// requestBytes is about the memory of a waiting call: its goroutine and its gRPC stream.
 	requestBytes = 16 << 10
 )
@@ -67,6 +83,9 @@ type Request struct {
 	// passes its connection's backlog, waits without a time limit, and may use reserved memory.
 	Spared bool
 	Origin Origin
+	// Tenant says that the principal is one. Heavy marks a call that cannot be done in slices, and that
+	// delays every client while it runs.
+	Tenant, Heavy bool
 
 	lane Lane
 	// cost is its share of a window, and bytes the memory that it holds.
@@ -75,11 +94,11 @@ type Request struct {
 	tier tier
 	// class names the requests that take equally long on an idle cluster.
 	class class
-	// begun: it continues work that has had a turn, so it is never rejected. resumed: that turn
+	// patient: it waits without a time limit, as does work that has had a turn. resumed: that turn
 	// was in the same tier, so it goes first there.
-	begun, resumed bool
-	// patient: it waits without a time limit.
-	patient bool
+	patient, resumed bool
+	// written is the size of a write of keys, and 0 for other requests.
+	written int64
 }
 
 // Lane returns the lane in which the request waits.
@@ -87,11 +106,6 @@ func (r *Request) Lane() Lane { return r.lane }
 
 // MayScan reports whether the request is a read of more than one key, which needs a Scanner.
 func (r *Request) MayScan() bool { return r.lane == Read && r.cost > requestCost }
-
-// mayExpire reports whether the request is rejected if it would wait too long.
-func (r *Request) mayExpire() bool {
-	return !r.begun && !r.Spared && !r.patient && r.Origin == Remote
-}
 
 type tier uint8
 
@@ -131,11 +145,14 @@ func ForKeys(client Client, req *mvcc.Request) Request {
 	r := Request{Client: client, lane: Write, cost: class.Cost, bytes: requestBytes + class.Bytes}
 	r.Spared = class.Priority == mvcc.Urgent
 	r.patient = class.Priority == mvcc.Patient
-	switch {
-	case req.IsReadOnly():
+	if req.IsReadOnly() {
 		r.lane = Read
-	case r.cost >= bulkCost && !r.patient:
-		r.lane = BulkWrite
+	} else {
+		r.written = class.Bytes
+		r.Heavy = class.Bytes >= heavyBytes
+		if r.cost >= bulkCost && !r.patient {
+			r.lane = BulkWrite
+		}
 	}
 	if r.cost >= bulkCost {
 		r.tier = largeTier
@@ -161,4 +178,9 @@ func kindOf(req *mvcc.Request) kind {
 // ForLease describes a call that reads or writes a lease. A keep-alive needs no admission.
 func ForLease(client Client, lane Lane) Request {
 	return Request{Client: client, lane: lane, cost: requestCost, bytes: requestBytes, class: classOf(leaseKind, requestCost)}
+}
+
+// ForBurst describes a tenant's burst of watch events. It is never rejected, because watches have their own memory.
+func ForBurst(client Client) Request {
+	return Request{Client: client, Tenant: true, Heavy: true, lane: Read, cost: requestCost, patient: true}
 }

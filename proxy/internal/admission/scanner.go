@@ -63,7 +63,7 @@ func (s *Scanner) Omitted(rows, bytes int64) {
 
 // slice returns the request for the next slice in a lane.
 func (s *Scanner) slice(l Lane) Request {
-	r := Request{Client: s.first.Client, lane: l, cost: sliceBytes, begun: s.begun, Spared: s.first.Spared, Origin: s.first.Origin}
+	r := Request{Client: s.first.Client, lane: l, cost: sliceBytes, patient: s.begun, Spared: s.first.Spared, Origin: s.first.Origin}
 	switch {
 	case s.read >= hugeBytes && !s.KeepsLittle:
 		r.Client, r.resumed = hugeScans, s.huge
@@ -92,7 +92,7 @@ func (s *Scanner) nextTurn() error {
 	// Until here the read kept its place in the window, which bounds the scans that wait with an
 	// open view.
 	if !s.begun {
-		s.first.moveOn()
+		s.first.StepAside()
 	}
 	s.turn, s.allowed, s.begun = t, s.read+sliceBytes, true
 	return nil
@@ -116,7 +116,7 @@ func (s *Scanner) Principal() string { return s.first.Client.Principal }
 func (s *Scanner) Fetch() func(ctx context.Context, read func() (bytes int)) error {
 	c, r := s.first.of, s.slice(Fetch)
 	return func(ctx context.Context, read func() int) error {
-		if !r.begun { // It still has its place in the Read lane.
+		if !r.patient { // It still has its place in the Read lane.
 			read()
 			return nil
 		}

@@ -149,3 +149,19 @@ func TestWaitersOfALockEnterFewAtATime(t *testing.T) {
 		t.Errorf("%+v, and the range has work for %v", waiters, backlog)
 	}
 }
+
+func TestHeldWritesRejectOnlyOtherWrites(t *testing.T) {
+	m := &model{held: heldLimit}
+	c := m.node(Config{})
+	if _, err := c.Submit(put("a", 1, 1)); !errors.Is(err, ErrWritesHeld) {
+		t.Errorf("a put: %v", err)
+	}
+	submit(t, c, listOf("a"))
+	submit(t, c, ForLease(Client{Principal: "a"}, Write))
+	unlock := lockCalls(Client{Principal: "a"})["unlock"]
+	submit(t, c, unlock)
+	m.held += heldLimit / 4
+	if _, err := c.Submit(unlock); !errors.Is(err, ErrWritesHeld) {
+		t.Errorf("an unlock beyond the reserve: %v", err)
+	}
+}

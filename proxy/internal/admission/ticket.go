@@ -13,6 +13,8 @@ const (
 	running
 	// stuck is running, but outside the window.
 	stuck
+	// aside is running, but waits for something that says nothing about its lane: see StepAside.
+	aside
 	ended
 )
 
@@ -24,6 +26,7 @@ type Ticket struct {
 	immediate bool
 	// memory is the budget that counts its bytes, or nil.
 	memory *memory
+	pace   pace
 
 	// The rest is guarded by the controller's lock.
 	state state
@@ -31,8 +34,6 @@ type Ticket struct {
 	since time.Duration
 	// light: it was admitted within the window's lowest limit.
 	light bool
-	// scanned: it has moved on to the Scan lane, so its latency says nothing about its own.
-	scanned bool
 	// abandoned: its client has left.
 	abandoned bool
 	err       error
@@ -40,8 +41,11 @@ type Ticket struct {
 	flow      *branch
 	// inOrder is its place among the lane's arrivals or running tickets.
 	inFlow, inOrder *list.Element
-	// parked is its place in the lane's hostLimit.
-	parked *list.Element
+}
+
+// mayExpire reports whether the request is rejected if it would wait too long.
+func (t *Ticket) mayExpire() bool {
+	return !t.patient && !t.Spared && t.Origin == Remote && t.pace == free
 }
 
 // Immediate reports whether the request was admitted without waiting.
@@ -81,21 +85,17 @@ func (t *Ticket) Wait(ctx context.Context) error {
 // Done ends the request. It may be called again. served says that the request went the whole way of
 // its kind, so that its latency shows the load; an error or a failed compare does not.
 func (t *Ticket) Done(served bool) {
-	c, l := t.of, &t.of.lanes[t.lane]
-	var decided decisions
-	c.mu.Lock()
-	now := c.cfg.Now()
-	if served && !t.scanned && (t.state == running || t.state == stuck) {
-		// More reads in flight would only wait for the scans.
-		l.window.observe(now, t.since, t.class, t.light, t.lane != Read || c.lanes[Scan].queue.length == 0)
-	}
-	if t.state == running || t.state == stuck {
-		l.link.answered(now, t, served)
-	}
-	c.end(t)
-	c.dispatch(l, now, &decided)
-	c.mu.Unlock()
-	decided.announce()
+	c := t.of
+	c.update(&c.lanes[t.lane], func(l *lane, now time.Duration) {
+		if t.state == running || t.state == stuck {
+			l.unanswered.answered(now, t, served)
+			if served {
+				// More reads in flight would only wait for the scans.
+				l.window.observe(now, t.since, t.class, t.light, t.lane != Read || c.lanes[Scan].queue.length == 0)
+			}
+		}
+		c.end(t, now)
+	})
 }
 
 // Abandon ends a write whose client has left. The write may go on, so it keeps its place for a few
@@ -113,21 +113,10 @@ func (t *Ticket) Abandon() {
 	c.cfg.After(min(4*ran, stuckAfter-ran), func() { t.Done(false) })
 }
 
-// moveOn takes a ticket out of its window and its linkLimit. It keeps its memory until it is done.
-func (t *Ticket) moveOn() {
-	c, l := t.of, &t.of.lanes[t.lane]
-	var decided decisions
-	c.mu.Lock()
-	if t.state == running || t.state == stuck {
-		l.link.leave(t)
-	}
-	if t.state == running {
-		l.leaveWindow(t)
-		c.dispatch(l, c.cfg.Now(), &decided)
-	}
-	t.state, t.scanned = stuck, true
-	c.mu.Unlock()
-	decided.announce()
+// StepAside gives up the place of an admitted request that goes on as a scan, or that waits for its client or for
+// background work. It keeps its memory, and a heavy call its turn, until it is done.
+func (t *Ticket) StepAside() {
+	t.of.update(&t.of.lanes[t.lane], func(l *lane, _ time.Duration) { l.stepAside(t) })
 }
 
 // decisions are the tickets whose owners are told once the lock is released.

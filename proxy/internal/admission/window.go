@@ -19,10 +19,11 @@ const (
 // of them are answered almost as fast as under light load. It shrinks when none is, because they
 // then wait in a queue further on, where no fairness applies.
 type window struct {
-	limit, highest int64
-	// The bounds are the usual ones unless the node gives way.
-	windowBounds
-	usual     windowBounds
+	limit, lowest, highest int64
+	// slack is the standing delay that the window may cause. It is 0 for a fixed window.
+	slack time.Duration
+	// shift divides lowest and slack by a power of two while the node gives way.
+	shift     uint8
 	baselines [classCount]baseline
 	cautious  int
 
@@ -35,12 +36,6 @@ type window struct {
 	// for the baseline and keep adding to them.
 	probed  time.Duration
 	probing bool
-}
-
-type windowBounds struct {
-	lowest int64
-	// slack is the standing delay that the window may cause. It is 0 for a fixed window.
-	slack time.Duration
 }
 
 // baseline is the lowest latency of a class under light load.
@@ -71,10 +66,24 @@ func (b *baseline) observe(now, latency time.Duration, light bool) {
 	}
 }
 
+// floor returns the lowest limit that applies now.
+func (w *window) floor() int64 { return w.lowest >> w.shift }
+
+// giveWay sets the lowest limit and the slack to an eighth, or restores them.
+func (w *window) giveWay(on bool) {
+	w.shift = 0
+	if on {
+		w.shift = 3
+	}
+	if w.slack == 0 || w.limit < w.floor() {
+		w.limit = w.floor()
+	}
+}
+
 // current returns the limit that applies now.
 func (w *window) current() int64 {
 	if w.probing {
-		return w.lowest
+		return w.floor()
 	}
 	return w.limit
 }
@@ -93,13 +102,13 @@ func (w *window) observe(now, admitted time.Duration, c class, light, mayGrow bo
 		return
 	}
 	w.samples++
-	w.fast = w.fast || b.known && latency <= b.latency+w.slack
+	w.fast = w.fast || b.known && latency <= b.latency+w.slack>>w.shift
 	if w.samples < roundSamples || now-w.began < max(minRound, 2*latency) {
 		return
 	}
 	switch {
 	case !w.fast:
-		w.limit, w.cautious = max(w.limit*2/3, w.lowest), cautiousRounds
+		w.limit, w.cautious = max(w.limit*2/3, w.floor()), cautiousRounds
 	case w.limited && mayGrow && w.cautious > 0:
 		w.limit, w.cautious = min(w.limit*9/8, w.highest), w.cautious-1
 	case w.limited && mayGrow:

@@ -35,10 +35,12 @@ func (f *Flow[T]) SetNext(cost int64) {
 	heap.Fix(&f.parent.children, f.index)
 }
 
-// Charge counts that item as served. SetNext or Remove must follow.
+// Charge counts that item as served. A flow gains no credit for the time in which others have passed it. SetNext or
+// Remove must follow.
 func (f *Flow[T]) Charge() {
 	f.parent.sequences++
-	f.start, f.sequence, f.parent.now = f.finish, f.parent.sequences, max(f.parent.now, f.finish)
+	f.parent.now = max(f.parent.now, f.finish)
+	f.start, f.sequence = f.parent.now, f.parent.sequences
 }
 
 // Remove takes the flow out of its parent's children.

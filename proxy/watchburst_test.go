@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -11,51 +10,19 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
-func TestHeavyCallsRestOnlyBesideAnotherTenant(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		var h heavyCalls
-		advance := func(d time.Duration) { <-time.After(d) } // the bubble's clock
-		enter := func(tenant uint64, kind heavyKind, wait time.Duration) (leave func()) {
-			t.Helper()
-			began := time.Now()
-			leave, err := h.enter(t.Context(), tenant, kind, nil)
-			if waited := time.Since(began); err != nil || waited != wait {
-				t.Fatalf("waited for %v, want %v: %v", waited, wait, err)
-			}
-			return leave
-		}
-		enter(1, largeWrite, 0)
-		enter(1, largeWrite, 0)
-
-		enter(2, largeWrite, 0)
-		leave := enter(1, largeWrite, 0)
-		enter(1, leaseList, 0)
-		enter(0, largeWrite, 0)
-		enter(0, largeWrite, 0)
-		advance(time.Millisecond)
-		leave()
-		enter(1, largeWrite, restFactor*time.Millisecond) // it never ends
-		enter(1, largeWrite, longestTurn)
-
-		advance(sharedFor)
-		enter(1, largeWrite, 0)
-		enter(1, largeWrite, 0)
-		if synctest.Wait(); len(h.turns[largeWrite].lines) != 0 {
-			t.Errorf("tenants are still in line: %v", h.turns[largeWrite].lines)
-		}
-	})
-}
+func nothingHeld() (bytes, limit int64) { return 0, 1 << 30 }
 
 func TestBurstsOfEventsTakeTurns(t *testing.T) {
 	for _, c := range []struct {
 		user     string
 		watchers int
 		wait     time.Duration
-	}{{"a", burstEvents - 1, 0}, {"a", 2*burstEvents + 1, longestTurn}, {"root", burstEvents, 0}} {
+	}{{"a", burstEvents - 1, 0}, {"a", 2*burstEvents + 1, 250 * time.Millisecond}, {"root", burstEvents, 0}} {
 		bubble.Test(t, func(t *testing.T) {
 			service := watch.NewService(watch.NewFrontier(), watch.Config{})
 			service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
@@ -72,11 +39,14 @@ func TestBurstsOfEventsTakeTurns(t *testing.T) {
 			guard, call := NewGuard(state, nil, false), &watchCall{ctx: t.Context(), responses: make(chan *pb.WatchResponse)}
 			stream := &boundStream{Watch_WatchServer: call, guard: guard}
 			stream.owner.Store(new(state.caller(c.user)))
-			guard.heavy.shared(someTenant.Id + 1)
-			if _, err := guard.heavy.enter(t.Context(), someTenant.Id, eventBurst, nil); err != nil { // another stream's, which never ends
-				t.Fatal(err)
+			gate := newAdmission(admission.Config{}, nothingHeld)
+			tenant := state.caller("a")
+			for _, principal := range []string{"another tenant", tenant.principal()} { // The second is another stream's, which never ends.
+				if _, err := gate.Submit(admission.ForBurst(admission.Client{Principal: principal})); err != nil {
+					t.Fatal(err)
+				}
 			}
-			server := NewWatchServer(WatchConfig{Guard: guard, FillHeader: func(*pb.ResponseHeader) {}}).(*watchServer)
+			server := NewWatchServer(WatchConfig{Guard: guard, Admission: gate, FillHeader: func(*pb.ResponseHeader) {}}).(*watchServer)
 			began, ended := time.Now(), make(chan error, 1)
 			go func() { ended <- server.send(t.Context(), t.Context(), stream, client) }()
 			for i := range 2 * c.watchers { // the creations, then the events
