@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"cmp"
+	"net"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,6 +12,7 @@ import (
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proxy/gateway"
+	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -37,8 +40,22 @@ func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOpt
 	}
 	g.Gateway, err = gateway.New(g.conn, gateway.Config{
 		MaxMessageBytes: s.cfg.MaxRequestBytes + grpcOverheadBytes, Patience: answerTimeouts * s.cfg.HeaderTimeout,
+		Reserve: s.reserveBody,
 	})
 	return g, err
+}
+
+// reserveBody counts a part of a request's JSON in admission's memory. The sender's token is not checked yet, so its
+// certificate or its host names it.
+func (s *Server) reserveBody(r *http.Request, bytes int64) (release func(), _ error) {
+	sender := gateway.ClientOf(r)
+	host, _, _ := net.SplitHostPort(sender.Address) // A Unix socket has none.
+	client := admission.Client{Principal: cmp.Or(sender.CommonName, host, sender.Address)}
+	release, err := s.cfg.Admission.Reserve(admission.ForBody(client, bytes))
+	if err = toGRPC(err); err != nil {
+		s.refusals.failed(r.Context(), r.URL.Path, nil, err)
+	}
+	return release, err
 }
 
 // serveGateway refuses who would be known by the certificate that he shows: over the

@@ -4,15 +4,19 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -50,6 +54,51 @@ func TestGatewayIsThere(t *testing.T) {
 	_, addr = startServer(t, b, func(c *Config) { c.NoGateway = true })
 	if code, body := httpPost(t, "http://"+addr+"/v3/kv/range", `{"key":"YQ=="}`); code != 404 {
 		t.Errorf("without a gateway: %d %s", code, body)
+	}
+}
+
+// Requests that have not reached admission share its memory, however many a client sends.
+func TestUnfinishedGatewayRequestsShareAdmissionsMemory(t *testing.T) {
+	gate := newAdmission(admission.Config{MaxBytes: 4 << 20}, nothingHeld)
+	_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) { c.Admission = gate })
+	put := `{"key":"YQ==","value":"` + strings.Repeat("A", 1<<20)
+	awaitHeld := func(enough func(held int) bool) {
+		t.Helper()
+		deadline := time.After(2 * time.Minute)
+		for _, held := gate.Stats(); !enough(int(held)); _, held = gate.Stats() {
+			select {
+			case <-time.After(time.Millisecond):
+			case <-deadline:
+				t.Fatalf("%d bytes are held", held)
+			}
+		}
+	}
+	var uploads []net.Conn
+	for i := range 2 {
+		conn, err := net.Dial("tcp", addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		uploads = append(uploads, conn)
+		if _, err := fmt.Fprintf(conn, "POST /v3/kv/put HTTP/1.1\r\nHost: hawser\r\nContent-Length: %d\r\n\r\n%s", len(put)+2, put); err != nil {
+			t.Fatal(err)
+		}
+		awaitHeld(func(held int) bool { return held >= (i+1)*(len(put)-8<<10) })
+	}
+	url := "http://" + addr + "/v3/kv/put"
+	if code, body := httpPost(t, url, put+put[len(put)-1<<20:]+`"}`); code != 500 || !strings.Contains(body, "too many requests") {
+		t.Errorf("a further large put: %d %s", code, body)
+	}
+	if code, body := httpPost(t, url, `{"key":"YQ=="}`); code != 200 {
+		t.Errorf("a small put: %d %s", code, body)
+	}
+	for _, conn := range uploads {
+		conn.Close()
+	}
+	awaitHeld(func(held int) bool { return held == 0 })
+	if code, body := httpPost(t, url, put+`"}`); code != 200 {
+		t.Errorf("a large put afterwards: %d %s", code, body)
 	}
 }
 

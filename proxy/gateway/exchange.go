@@ -22,6 +22,9 @@ import (
 // takes a third more, and a small field is mostly its name. A transaction may exceed it (txn.go).
 const jsonFactor = 4
 
+// freeBodyBytes of a body need no reservation, so that overload refuses no keep-alive and no release of a lock.
+const freeBodyBytes = 8 << 10
+
 // exchange is a request and its answer, of which neither may take a client for ever.
 type exchange struct {
 	slot    *largejson.Slot
@@ -45,6 +48,7 @@ func newExchange(cfg Config, w http.ResponseWriter, r *http.Request, cancel func
 	control := x.answer.control
 	x.request.ReadCloser, x.request.mu.control, x.request.cancel = r.Body, control, cancel
 	x.request.limit = jsonFactor * int64(cfg.MaxMessageBytes)
+	x.request.of, x.request.reserve, x.request.covered = r, cfg.Reserve, freeBodyBytes
 	// A call may take long, and an answer that is a stream any time. Errors of these mean
 	// that the connection is no more, or is one that needs nothing of it.
 	_ = control.SetWriteDeadline(time.Time{})
@@ -93,13 +97,19 @@ type requestBody struct {
 	// read are the bytes of this message, at most limit.
 	read, limit int64
 	cancel      func()
-	// refused is set once, when the body is too large.
+	// reserve is Config.Reserve for the request of. covered is how large a message may be without more memory.
+	reserve func(*http.Request, int64) (release func(), err error)
+	of      *http.Request
+	covered int64
+	// refused is set once, when the body is too large or finds no memory.
 	refused atomic.Pointer[status.Status]
 
 	mu struct {
 		sync.Mutex
 		// control is nil when the exchange has ended: the connection may be with another.
 		control *http.ResponseController
+		// releases give back the reserved memory.
+		releases []func()
 	}
 }
 
@@ -112,11 +122,34 @@ func (b *requestBody) isRead() {
 	}
 }
 
-// end is called before the exchange ends.
+// end is called before the exchange ends, and gives back the reserved memory.
 func (b *requestBody) end() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.control = nil
+	for _, release := range b.mu.releases {
+		release()
+	}
+	b.mu.releases = nil
+}
+
+// cover reserves memory for what has been read of a message, in steps of at least a quarter.
+func (b *requestBody) cover() error {
+	if b.read <= b.covered || b.reserve == nil {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.mu.control == nil {
+		return nil
+	}
+	more := max(b.read-b.covered, b.covered/4)
+	release, err := b.reserve(b.of, more)
+	if err == nil {
+		b.covered += more
+		b.mu.releases = append(b.mu.releases, release)
+	}
+	return err
 }
 
 func (b *requestBody) Read(p []byte) (int, error) {
@@ -128,6 +161,10 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	if b.read > b.limit {
 		rest, err := b.discard()
 		return 0, errors.Join(b.refuse(b.read+rest, b.limit), err)
+	}
+	if full := b.cover(); full != nil {
+		_, err := b.discard()
+		return 0, errors.Join(b.fail(status.Convert(full)), err)
 	}
 	switch {
 	case errors.Is(err, io.EOF):
@@ -149,7 +186,11 @@ func (b *requestBody) discard() (int64, error) {
 
 // refuse ends the call with gRPC's error for a message that is too large.
 func (b *requestBody) refuse(size, limit int64) error {
-	refused := status.Newf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit)
+	return b.fail(status.Newf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, limit))
+}
+
+// fail ends the call with an error.
+func (b *requestBody) fail(refused *status.Status) error {
 	b.refused.Store(refused)
 	b.cancel()
 	return refused.Err()
@@ -164,7 +205,7 @@ func exchangeOf(ctx context.Context) *exchange {
 	return x
 }
 
-// explain says why a call has ended: its request was too large, or err.
+// explain says why a call has ended: its request was refused, or err.
 func explain(ctx context.Context, err error) error {
 	if refused := exchangeOf(ctx).request.refused.Load(); refused != nil {
 		return refused.Err()

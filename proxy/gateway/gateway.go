@@ -33,6 +33,9 @@ type Config struct {
 	// Hold, unless nil, is called with the memory that an answer takes until it has been written; it may
 	// wait for it, or refuse with an error of gRPC. release gives it back.
 	Hold func(ctx context.Context, bytes int64) (release func(), err error)
+	// Reserve, unless nil, is called with more memory that a request's body takes until its call ends. It must
+	// not wait, and may refuse with an error of gRPC.
+	Reserve func(r *http.Request, bytes int64) (release func(), err error)
 }
 
 // Gateway serves the paths below Prefix.

@@ -184,3 +184,12 @@ func ForLease(client Client, lane Lane) Request {
 func ForBurst(client Client) Request {
 	return Request{Client: client, Tenant: true, Heavy: true, lane: Read, cost: requestCost, patient: true}
 }
+
+// ForBody describes, for Reserve, a part of a request that has arrived and is not decoded yet.
+func ForBody(client Client, bytes int64) Request {
+	r := Request{Client: client, lane: Write, cost: bytes, bytes: bytes}
+	if bytes >= bulkCost {
+		r.lane = BulkWrite
+	}
+	return r
+}
