@@ -134,9 +134,9 @@ func (s *step) mayTake(r *Range, from, to *Member) bool {
 		s.canReceive(to) && s.keepsZones(r.Desc, from, to) && !overloads(from.Peak, to.Peak)
 }
 
-// staysPut reports whether balancing must leave a range to separate. It may still make room on a full member.
+// staysPut reports whether balancing must leave a range alone, because it is large or the anchor. It may still make room on a full member.
 func (s *step) staysPut(r *Range) bool {
-	return s.large(r) && !s.Thorough && !slices.ContainsFunc(r.Desc.Replicas, func(replica *rangepb.Replica) bool {
+	return (s.large(r) || r == s.heat.anchor) && !s.Thorough && !slices.ContainsFunc(r.Desc.Replicas, func(replica *rangepb.Replica) bool {
 		m := s.layout.member(replica.NodeId)
 		return m != nil && m.Excess > 0
 	})

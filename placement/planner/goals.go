@@ -59,7 +59,7 @@ func (b *balancer) pursueGoals() {
 }
 
 // outdated reports whether a range's goal was found for another load. All parts of a range that is
-// about to split would inherit it, and go to the same members. A large range has none.
+// about to split would inherit it, and go to the same members. A large range and the anchor have none.
 func (b *balancer) outdated(r *Range) bool {
 	return b.staysPut(r) || b.loadHasShifted() || b.exceedsMember(r) && !r.Indivisible
 }

@@ -33,6 +33,9 @@ type heat struct {
 	// limit is the load above which a range on one of them is hot. Above coarse, it is split before it is
 	// moved, and above excessive, it is too much for any member. total is the load of all ranges.
 	limit, coarse, excessive, total float64
+	// anchor is the hottest range that is too coarse and cannot be divided, while a link is full. It may be nil.
+	// Its leader could neither send its history nor hand it over meanwhile, so the other ranges move away instead.
+	anchor *Range
 	// meanLoad and meanWeight are those of a range.
 	meanLoad, meanWeight float64
 }
@@ -64,6 +67,11 @@ func (s *step) measureHeat() (h heat) {
 	h.meanLoad = h.total / float64(max(len(s.Ranges), 1))
 	h.limit = max(h.total/float64(rangesPerMember*max(members, 1)), minHotLoad)
 	h.coarse, h.excessive = coarseFactor*h.limit, rangesPerMember*h.limit
+	for i := 0; h.linkFull && i < len(s.Ranges); i++ {
+		if r := &s.Ranges[i]; r.Indivisible && r.Load > h.coarse && (h.anchor == nil || r.Load > h.anchor.Load) {
+			h.anchor = r
+		}
+	}
 	if h.cpuBound {
 		var pays bool
 		h.part, pays = s.division(h.total)

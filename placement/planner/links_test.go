@@ -253,6 +253,26 @@ func TestAMemberGetsTwoCopiesAtATimeOverFullLinks(t *testing.T) {
 	}
 }
 
+func TestTheHottestRangeStaysIfItCannotBeDivided(t *testing.T) {
+	for hottest := range 12 {
+		m := crowded(t, 9)
+		r := &m.Ranges[hottest]
+		r.Load, r.Indivisible, r.SplitOrdered = 200, true, true
+		moves := 0
+		for _, a := range Plan(&m.Cluster) {
+			if a.Kind == placementpb.PlacementJob_KIND_SPLIT {
+				continue
+			}
+			if moves++; a.Range == hottest {
+				t.Errorf("the plan has %+v", a)
+			}
+		}
+		if moves == 0 {
+			t.Error("no other range moves")
+		}
+	}
+}
+
 func TestGoalsDoNotKeepALateMemberEmpty(t *testing.T) {
 	m := crowded(t, 9)
 	m.Members[8].Unreported = true
