@@ -54,7 +54,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 			bar.end(true)
 			report.Plan = tallyOf(&plan.Tally)
 			replaces = plan.Tally[rewrite.Change].Count+plan.Tally[rewrite.Delete].Count > 0
-			return r.review(point, plan)
+			return r.review(ctx, point, plan)
 		},
 	})
 	if errors.Is(err, errDryRun) && r.format == outputJSON {
@@ -66,7 +66,9 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	bar.end(err == nil)
 	if r.warnOfUnknownLeases(unknown); err != nil {
 		full := errors.Is(err, rpctypes.ErrGRPCNoSpace)
-		if err = dialer.explain(err); ctx.Err() != nil {
+		if err = dialer.explain(err); ctx.Err() != nil && !done.Begun {
+			err = unchangedIfInterrupted(ctx.Err())
+		} else if ctx.Err() != nil {
 			err = errInterrupted
 		} else if full {
 			err = fmt.Errorf("%w; first make room (see `hawser quota list` and `etcdctl alarm list`)", err)
@@ -96,7 +98,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 
 // review shows the plan of a prefix restore for a dry run, and on a terminal before it deletes. It reports
 // whether the user has agreed to it.
-func (r *backupRestore) review(point *archive.Point, plan *rewrite.Plan) (agreed bool, _ error) {
+func (r *backupRestore) review(ctx context.Context, point *archive.Point, plan *rewrite.Plan) (agreed bool, _ error) {
 	t := &plan.Tally
 	if t[rewrite.Create].Count+t[rewrite.Change].Count+t[rewrite.Keep].Count == 0 {
 		warn(r.stderr, fmt.Sprintf("The backup has no key with prefix %q at revision %d. If the keys were deleted before that, "+
@@ -117,7 +119,7 @@ func (r *backupRestore) review(point *archive.Point, plan *rewrite.Plan) (agreed
 	case r.preview.dryRun:
 		return false, errDryRun
 	case asks:
-		return true, r.confirm("Write these changes?")
+		return true, r.confirm(ctx, "Write these changes?")
 	}
 	return false, nil
 }

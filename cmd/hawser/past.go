@@ -31,6 +31,8 @@ type pastCommand struct {
 	keyFormat     keyFormat
 	location      string
 	identityFiles []string
+	// needsDates rejects a time that precedes all known ones.
+	needsDates bool
 
 	// server, source and bar are set while the command runs.
 	server *admin
@@ -120,6 +122,9 @@ func (p *pastCommand) resolve(ctx context.Context, flag string, m past.Moment, o
 		return past.Resolved{Revision: otherwise, Latest: otherwise}, nil
 	}
 	r, err := p.source.Resolve(ctx, m)
+	if err == nil && p.needsDates {
+		err = p.source.RequireDated(r)
+	}
 	if err != nil {
 		return r, fmt.Errorf("--%s: %w", flag, err)
 	}

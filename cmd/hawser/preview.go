@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -93,13 +94,24 @@ func listKeys(w io.Writer, t *rewrite.Tally, from rewrite.Action) {
 }
 
 // confirm returns an error unless the user answers yes.
-func (a *app) confirm(question string) error {
+func (a *app) confirm(ctx context.Context, question string) error {
 	fmt.Fprintf(a.stderr, "%s [y/N] ", question)
-	answer, _ := bufio.NewReader(a.stdin).ReadString('\n') // The end of the input is a no.
-	if answer = strings.ToLower(strings.TrimSpace(answer)); answer == "y" || answer == "yes" {
-		return nil
+	answered := make(chan string, 1)
+	// A read of the terminal cannot be canceled, so this may last until the program ends.
+	go func() {
+		line, _ := bufio.NewReader(a.stdin).ReadString('\n') // The end of the input is a no.
+		answered <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case answer := <-answered:
+		if answer == "y" || answer == "yes" {
+			return nil
+		}
+		return failf(exitNeedsConsent, "not confirmed; nothing was changed")
+	case <-ctx.Done():
+		fmt.Fprintln(a.stderr)
+		return ctx.Err()
 	}
-	return failf(exitNeedsConsent, "not confirmed; nothing was changed")
 }
 
 // undoCommandLine returns the command that undoes the changes of some keys with to < revision <= until.

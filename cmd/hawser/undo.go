@@ -34,6 +34,7 @@ that is written after the preview, or whose lease has ended.` + momentHelp,
 		Args: cobra.MaximumNArgs(1),
 	}
 	u, flags := &keyUndo{pastCommand: a.newPastCommand()}, cmd.Flags()
+	u.needsDates = true
 	prefix := flags.String("prefix", "", `put back all keys with this prefix; "" means all keys`)
 	flags.Var(&u.to, "to", "undo the changes after this")
 	flags.Var(&u.until, "until", "undo only the changes up to this, and leave alone the keys that were written later")
@@ -84,9 +85,6 @@ func (u *keyUndo) resolveRevisions(ctx context.Context) error {
 		flag, moment = "revision", u.revision
 	}
 	first, err := u.resolve(ctx, flag, moment, 0)
-	if err == nil {
-		err = u.source.RequireDated(first)
-	}
 	if err != nil {
 		return err
 	}
@@ -104,7 +102,7 @@ func (u *keyUndo) resolveRevisions(ctx context.Context) error {
 
 func (u *keyUndo) run(ctx context.Context) error {
 	if err := u.resolveRevisions(ctx); err != nil {
-		return unchangedIfInterrupted(err)
+		return u.beforeWriting(ctx, err)
 	}
 	plan, err := u.source.PlanUndo(ctx, u.opts)
 	if u.bar.end(err == nil); err != nil {
@@ -112,15 +110,12 @@ func (u *keyUndo) run(ctx context.Context) error {
 	}
 	defer plan.Close()
 	report := undoJSON{ToRevision: u.opts.To, UntilRevision: u.opts.Until, PreviewRevision: u.source.Revision(), Plan: tallyOf(&plan.Tally)}
-	if err := u.review(plan.Plan); errors.Is(err, errDryRun) && u.format == outputJSON {
+	if err := u.review(ctx, plan.Plan); errors.Is(err, errDryRun) && u.format == outputJSON {
 		return writeJSON(u.stdout, report)
 	} else if errors.Is(err, errDryRun) {
 		return nil
-	} else if err != nil {
-		return err
-	}
-	if ctx.Err() != nil {
-		return u.beforeWriting(ctx, ctx.Err())
+	} else if err != nil || ctx.Err() != nil {
+		return u.beforeWriting(ctx, err)
 	}
 	if !plan.FitsOneRevision() {
 		u.note("This takes several revisions. If it is interrupted, resume it with: %s", u.resumeCommand())
@@ -133,15 +128,16 @@ func (u *keyUndo) run(ctx context.Context) error {
 	return u.report(report, &done)
 }
 
+// beforeWriting returns err, or after an interruption says that nothing was changed.
 func (u *keyUndo) beforeWriting(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return unchangedIfInterrupted(ctx.Err())
+		return &exitError{exitInterrupted, unchangedIfInterrupted(ctx.Err())}
 	}
 	return err
 }
 
 // review shows the plan, and returns nil if it is to be written.
-func (u *keyUndo) review(plan *rewrite.Plan) error {
+func (u *keyUndo) review(ctx context.Context, plan *rewrite.Plan) error {
 	asks := !u.preview.yes && !u.preview.dryRun && plan.Tally.Writes() > 0
 	out := u.stdout
 	if u.format == outputJSON && asks {
@@ -164,7 +160,7 @@ func (u *keyUndo) review(plan *rewrite.Plan) error {
 	case !u.interactive:
 		return failf(exitNeedsConsent, "nothing was changed, because there is no terminal to ask on; give --yes to write these changes")
 	}
-	return u.confirm("Write these changes?")
+	return u.confirm(ctx, "Write these changes?")
 }
 
 // resumeCommand names the revisions of this run, so it leaves alone whatever was written since the preview.

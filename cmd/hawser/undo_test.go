@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -209,6 +210,18 @@ func TestUndoAsksFirst(t *testing.T) {
 	r.expect(0, "Nothing was changed", undo...)
 }
 
+func TestCtrlCAtTheQuestionSaysThatNothingWasChanged(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	revision := r.put("k", "v")
+	r.signals = make(chan os.Signal, 1)
+	r.terminal = answering{answer: "y", meanwhile: func() {
+		r.signals <- os.Interrupt
+		<-t.Context().Done()
+	}}
+	r.expect(exitInterrupted, "interrupted; nothing was changed", "undo", "k", "--revision", revision)
+	r.wantValues("", map[string]string{"k": "v"})
+}
+
 func TestUndoNeverOverwritesAWriteAfterItsPreview(t *testing.T) {
 	r := newUndoRig(t, testcluster.Options{Splits: []string{"d"}})
 	lease, err := r.client.Grant(t.Context(), 3600)
@@ -385,7 +398,7 @@ func TestUndoRejectsBadArguments(t *testing.T) {
 	} {
 		r.expect(exitUsage, pattern, printed(line)...)
 	}
-	r.expect(exitNotFound, "precedes the first known time", "undo", "k", "--to", "24h", "--yes")
+	r.expect(exitNotFound, "^Error: --to: .*precedes the first known time", "undo", "k", "--to", "24h", "--yes")
 	r.wantValues("", map[string]string{"k": "2"})
 }
 

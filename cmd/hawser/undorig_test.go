@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -28,6 +29,8 @@ type undoRig struct {
 	user string
 	// terminal, unless nil, has the user's answers.
 	terminal io.Reader
+	// signals, unless nil, interrupt the commands.
+	signals chan os.Signal
 }
 
 func newUndoRig(t *testing.T, opt testcluster.Options) *undoRig {
@@ -65,7 +68,7 @@ func (r *undoRig) exec(args ...any) (code int, stdout, stderr string) {
 		words = append(words, "--user", r.user)
 	}
 	var out, errs bytes.Buffer
-	a := &app{stdin: r.terminal, interactive: r.terminal != nil, stdout: &out, stderr: &errs}
+	a := &app{stdin: r.terminal, interactive: r.terminal != nil, stdout: &out, stderr: &errs, signals: r.signals, abandonAfter: time.Second}
 	return a.run(words), out.String(), errs.String()
 }
 

@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"iter"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
@@ -21,6 +24,9 @@ const comparing backup.Stage = "comparing"
 
 // minMeteredKeys is the number of keys below which they are read too quickly for a progress bar.
 const minMeteredKeys = 50_000
+
+// maxPageBytes ends a page of keys.
+const maxPageBytes = 4 << 20
 
 // scan visits keys in ascending order. A key-value is valid during the call.
 type scan func(visit func(*mvccpb.KeyValue) error) error
@@ -89,19 +95,51 @@ func (s *Source) state(ctx context.Context, revision int64, m *stateMeter, check
 		}
 	}
 	return func(visit func(*mvccpb.KeyValue) error) error {
+		count, err := s.count(ctx, revision)
+		if err != nil {
+			return err
+		}
+		m.total += count
 		first, end := s.cfg.Keys.interval()
-		kv, counted := pb.NewKVClient(s.cfg.Conn), false
-		_, err := bulkload.NewListing(first, func(from []byte, limit int64) (*pb.RangeResponse, error) {
-			page, err := call(ctx, s, kv.Range, &pb.RangeRequest{Key: from, RangeEnd: end, Revision: revision, Limit: limit})
-			if !counted {
-				m.total += page.GetCount()
-				counted = true
-			}
+		_, err = bulkload.NewListing(first, func(from []byte, limit int64) (*pb.RangeResponse, error) {
+			page, err := call(ctx, s, s.readPage, &pb.RangeRequest{Key: from, RangeEnd: end, Revision: revision, Limit: limit})
 			m.advance(int64(len(page.GetKvs())))
 			return page, err
 		}).Seek(nil, visit)
 		return err
 	}
+}
+
+// count returns the number of keys at a revision that the cluster has.
+func (s *Source) count(ctx context.Context, revision int64) (int64, error) {
+	key, end := s.cfg.Keys.interval()
+	found, err := call(ctx, s, pb.NewKVClient(s.cfg.Conn).Range, &pb.RangeRequest{Key: key, RangeEnd: end, Revision: revision, CountOnly: true})
+	return found.GetCount(), err
+}
+
+// readPage is a Range that ends after about maxPageBytes. A limit bounds only the keys, whose values may have any size.
+func (s *Source) readPage(ctx context.Context, request *pb.RangeRequest, opts ...grpc.CallOption) (*pb.RangeResponse, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := pb.NewKVClient(s.cfg.Conn).RangeStream(ctx, request, opts...)
+	if err != nil {
+		return nil, err
+	}
+	page := new(pb.RangeResponse)
+	for size := 0; size < maxPageBytes || page.Header != nil; { // Only the last chunk has a header.
+		m, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return page, nil
+		} else if err != nil {
+			return nil, err
+		}
+		chunk := m.GetRangeResponse()
+		page.Kvs = append(page.Kvs, chunk.GetKvs()...)
+		page.Header, page.More = chunk.GetHeader(), chunk.GetMore()
+		size += proto.Size(chunk)
+	}
+	page.More = true
+	return page, nil
 }
 
 func (s *Source) savedState(ctx context.Context, revision int64, checkReaders bool, visit func(*mvccpb.KeyValue) error) error {

@@ -43,18 +43,29 @@ func (s *Source) PlanUndo(ctx context.Context, opts UndoOptions) (*Undo, error) 
 	return u, nil
 }
 
+// merge adds the steps. It compares only the changed keys if these are few, and otherwise all.
 func (u *Undo) merge(ctx context.Context, opts UndoOptions) error {
 	s, m := u.s, &stateMeter{progress: u.s.cfg.Progress}
-	target := newCursor(s.state(ctx, opts.To, m, !opts.AllowExposedKeys))
+	changed, few, err := s.changedIfFew(ctx, opts.To, opts.Until)
+	if err != nil {
+		return err
+	}
+	keysAt := func(revision int64, checkReaders bool) *cursor {
+		if few {
+			return newCursor(s.stateOf(ctx, changed, revision))
+		}
+		return newCursor(s.state(ctx, revision, m, checkReaders))
+	}
+	target := keysAt(opts.To, !opts.AllowExposedKeys)
 	defer target.close()
 	if target.err != nil {
 		return target.err
 	}
-	mistake := newCursor(s.state(ctx, opts.Until, m, false))
+	mistake := keysAt(opts.Until, false)
 	defer mistake.close()
 	present, deletedLater := mistake, new(cursor)
 	if opts.Until < s.Revision() && mistake.err == nil {
-		present = newCursor(s.state(ctx, s.Revision(), m, false))
+		present = keysAt(s.Revision(), false)
 		defer present.close()
 		deletedLater = newCursor(s.deleted(ctx, opts.Until, s.Revision()))
 		defer deletedLater.close()

@@ -4,12 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // unaskedBackupBytes bounds the backup files that are read for a history with no start. They have no index by key.
 const unaskedBackupBytes = 1 << 30
+
+// deletePatience is how long a large delete may take to be written out.
+const deletePatience = 10 * time.Minute
 
 // errEnough ends a listing that has reached its limit or its start.
 var errEnough = errors.New("enough versions")
@@ -63,7 +70,7 @@ func (w *versionWalk) take(c Change) error {
 func (w *versionWalk) inCluster(ctx context.Context) error {
 	for more := true; more && !w.done(); {
 		request := &adminpb.KeyVersionsRequest{Key: w.cfg.Keys.Key, UpTo: w.UpTo, Limit: max(w.Limit-w.visited, 0), Values: w.Values}
-		page, err := call(ctx, w.Source, adminpb.NewPastClient(w.cfg.Conn).KeyVersions, request)
+		page, err := w.readVersions(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -79,6 +86,23 @@ func (w *versionWalk) inCluster(ctx context.Context) error {
 	}
 	w.UpTo = min(w.UpTo, w.cluster.OldestChange-1)
 	return nil
+}
+
+// readVersions returns a page. The server has it only once a large delete that covers the key is written
+// out, so a request that times out is repeated while the server answers others.
+func (s *Source) readVersions(ctx context.Context, request *adminpb.KeyVersionsRequest) (*adminpb.KeyVersionsResponse, error) {
+	for began, warned := time.Now(), false; ; warned = true {
+		page, err := call(ctx, s, adminpb.NewPastClient(s.cfg.Conn).KeyVersions, request)
+		if status.Code(err) != codes.DeadlineExceeded || time.Since(began) > deletePatience {
+			return page, err
+		}
+		if _, _, err := s.describe(ctx, s.Revision()); err != nil {
+			return nil, err
+		}
+		if !warned {
+			s.cfg.Warn("Waiting for the server, which may still be writing out a large delete.")
+		}
+	}
 }
 
 func (w *versionWalk) inBackups(ctx context.Context) error {
