@@ -1,6 +1,8 @@
 package node
 
 import (
+	"slices"
+
 	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -18,12 +20,16 @@ func openEventLog(c *Core) *eventlog.Log {
 			}
 			return node, term
 		},
-		// Only the meta voters watch the others, because watching a member may mean pinging it.
+		// The sequencer's node tracks every member for its diagnosis of outages. No other begins to ping one for this.
 		Watched: func() []*placementpb.Node {
 			if _, votes := f.Meta.ReplicaOf(f.NodeID); !votes {
 				return nil
 			}
-			return f.Members.Known()
+			if f.Meta.Leader() == f.NodeID {
+				return f.Members.Known()
+			}
+			untracked := func(n *placementpb.Node) bool { return !f.Keyspace.Ranges.Tracks(n.NodeId) }
+			return slices.DeleteFunc(slices.Clone(f.Members.Known()), untracked)
 		},
 		Unreachable: f.Keyspace.Ranges.Unreachable,
 	})

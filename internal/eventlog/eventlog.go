@@ -64,7 +64,7 @@ type Config struct {
 	Members func() *placementpb.NodeList
 	// Sequencer returns the node and the term of the sequencer, or zeros unless one answers.
 	Sequencer func() (node, term uint64)
-	// Watched returns the members whose loss this one should notice.
+	// Watched returns the members for which Unreachable may be asked.
 	Watched func() []*placementpb.Node
 	// Unreachable reports whether a member does not answer this one. It begins with false.
 	Unreachable func(node uint64) bool
@@ -86,6 +86,8 @@ type Log struct {
 		polled, inTouch, subscribed time.Time
 		watched                     map[uint64]*watchedMember
 		known                       clusterState
+		// sequencer is the node of the last one that has answered.
+		sequencer uint64
 	}
 }
 

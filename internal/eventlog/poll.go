@@ -1,6 +1,7 @@
 package eventlog
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -24,8 +25,8 @@ func (l *Log) pollInterval() time.Duration { return l.cfg.ElectionTimeout / 2 }
 
 // poll looks for a new sequencer, and for members that have stopped or begun to answer.
 func (l *Log) poll() {
-	members, watched := l.cfg.Members(), l.cfg.Watched()
 	sequencer, term := l.cfg.Sequencer()
+	members, watched := l.cfg.Members(), l.cfg.Watched()
 	unreachable := make(map[uint64]bool, len(watched))
 	for _, m := range watched {
 		if m.NodeId != l.cfg.NodeID && m.Started() {
@@ -42,6 +43,15 @@ func (l *Log) poll() {
 			w.polls = 0
 		}
 		return
+	}
+	// A sequencer's answers show that its node is up. So the member that replaces it knows when it was lost.
+	if sequencer != 0 {
+		l.mu.sequencer = sequencer
+	}
+	last := members.Get(l.mu.sequencer)
+	if _, isWatched := unreachable[l.mu.sequencer]; last != nil && !isWatched && last.NodeId != l.cfg.NodeID {
+		watched = append(slices.Clone(watched), last)
+		unreachable[last.NodeId] = false
 	}
 	l.noteMembersLocked(watched, unreachable)
 	if sequencer != 0 {

@@ -172,6 +172,14 @@ func (r *Ranges) Unreachable(nodeID uint64) bool {
 	return refused || r.Silent(nodeID)
 }
 
+// Tracks reports whether Unreachable knows of a node without further pings: it has a contact, or the
+// sequencer's heartbeats speak for it.
+func (r *Ranges) Tracks(nodeID uint64) bool {
+	r.contacts.mu.RLock()
+	defer r.contacts.mu.RUnlock()
+	return r.contacts.byNode[nodeID] != nil || r.contacts.roll.counts()
+}
+
 // peer returns the way to the node, or an error that wraps ErrNotSent.
 func (c *contact) peer() (Peer, error) {
 	c.mu.Lock()

@@ -23,11 +23,14 @@ type rollCall struct {
 
 func (c *rollCall) tick() { c.age++ }
 
+func (c *rollCall) counts() bool { return c.taken && (!c.outdated || c.age < rollCallTicks) }
+
+// vouchesFor reports whether a node needs no ping.
 func (c *rollCall) vouchesFor(node uint64) bool {
 	if node == c.sequencer {
 		return c.age < overdueTicks
 	}
-	return c.taken && (!c.outdated || c.age < rollCallTicks) && !slices.Contains(c.absent, node)
+	return c.counts() && !slices.Contains(c.absent, node)
 }
 
 // RollCall takes a heartbeat from the sequencer's node, with the members that do not answer it.

@@ -55,3 +55,21 @@ func TestOnlyNodesInDoubtArePinged(t *testing.T) {
 	r.contacts.setMembers(nil)
 	expect("heartbeats have ended", 2, 2, 2)
 }
+
+func TestOnlyCalledNodesAreTrackedWithoutHeartbeats(t *testing.T) {
+	const called, idle = 2, 3
+	r := New(Config{
+		NodeID: 1, SilentAfter: time.Second, Dial: func(uint64) Peer { return &pingCounter{} },
+		After: func(time.Duration, func()) func() { return nothing },
+	})
+	r.Call(called, "slow", nil, nil, time.Hour, func(error) {})()
+	for range 2 { // The question itself begins no contact.
+		if !r.Tracks(called) || r.Tracks(idle) {
+			t.Errorf("the called node is tracked: %v, the idle one: %v", r.Tracks(called), r.Tracks(idle))
+		}
+	}
+	r.RollCall(called, nil)
+	if !r.Tracks(idle) {
+		t.Error("a heartbeat does not speak for an idle node")
+	}
+}
