@@ -151,6 +151,9 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 			sampled := s.sampling(ctx, &c)
 			sampled.scanned = scannedBy(scanner)
 			sampled.request(req, res)
+			if !reads && res != nil {
+				sampled.heldCompares(s.router, req.Txn, res.Txn)
+			}
 			return res, share, err
 		}
 		if c, err = s.guard.who(ctx); err != nil {

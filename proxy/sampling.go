@@ -14,8 +14,10 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/codec/fields"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
+	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
@@ -213,6 +215,49 @@ func (s *sampling) restOfScan(r *pb.TxnRequest) {
 	if key, end := firstInterval(r); len(end) > 0 {
 		s.offer(traffic.Read, key, end, traffic.Cost{Scanned: s.scanned.rows, ScannedBytes: s.scanned.bytes, Continued: true})
 	}
+}
+
+// countPatience bounds how long the response of a write waits for a count that only statistics need.
+const countPatience = 100 * time.Millisecond
+
+// heldCompares charges a write for the intervals that it has compared, which no scanner sees. A compare that
+// holds has read all of its keys, so they are counted afterwards. Both arguments may be nil.
+func (s *sampling) heldCompares(keyspace *router.Router, r *pb.TxnRequest, resp *pb.TxnResponse) {
+	if s.sampler == nil {
+		return
+	}
+	ops := r.GetFailure()
+	if resp.GetSucceeded() {
+		ops = r.GetSuccess()
+		for _, c := range r.GetCompare() {
+			if len(c.GetRangeEnd()) > 0 && !holdsOnlyWithoutKeys(c) {
+				s.offer(traffic.Read, c.Key, c.RangeEnd, traffic.Cost{Scanned: s.countKeys(keyspace, c), Continued: true})
+			}
+		}
+	}
+	for i, answer := range resp.GetResponses() {
+		if nested := answer.GetResponseTxn(); nested != nil {
+			s.heldCompares(keyspace, ops[i].GetRequestTxn(), nested)
+		}
+	}
+}
+
+// holdsOnlyWithoutKeys recognizes the usual test for an empty interval.
+func holdsOnlyWithoutKeys(c *pb.Compare) bool {
+	return c.Result == pb.Compare_EQUAL && c.Target != pb.Compare_VALUE && c.Target != pb.Compare_LEASE &&
+		c.GetVersion()|c.GetCreateRevision()|c.GetModRevision() == 0
+}
+
+// countKeys returns the keys in a compare's interval, or 0 if that fails.
+func (s *sampling) countKeys(keyspace *router.Router, c *pb.Compare) int64 {
+	ctx, cancel := context.WithTimeout(s.ctx, countPatience)
+	defer cancel()
+	count := &pb.RangeRequest{Key: c.Key, RangeEnd: c.RangeEnd, CountOnly: true, Serializable: true}
+	res, err := keyspace.Do(ctx, &mvcc.Request{Range: count, Permit: placementpb.Unchecked})
+	if err != nil {
+		return 0
+	}
+	return res.Range.GetCount()
 }
 
 // firstInterval returns the first interval that a transaction compares or gets, if there is one.

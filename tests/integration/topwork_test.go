@@ -2,6 +2,7 @@ package integration
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,6 +50,25 @@ func TestTopRanksScansThatReturnLittleFirst(t *testing.T) {
 	}
 	if reads := n.top(&adminpb.TopRequest{}).Calls.Reads; reads.P50Ms <= 0 || len(reads.Errors) != 1 || reads.Errors["OutOfRange"] == 0 {
 		t.Errorf("reads: %v", reads)
+	}
+}
+
+func TestTopCountsTheKeysThatAWriteCompares(t *testing.T) {
+	t.Parallel()
+	n, ctx := startForTenants(t, testcluster.Options{FS: vfs.NewMem()}), t.Context()
+	comparer, putter := n.addTenant("comparer", "/c/"), n.addTenant("putter", "/p/")
+	statisticsClient{tb: t, Client: n.root}.load(10_000, 10, func(i int) string { return fmt.Sprint("/c/k", i) })
+	unchanged := clientv3.Compare(clientv3.ModRevision("k"), "<", 1<<40).WithPrefix()
+	for range 20 {
+		must(t)(comparer.Txn(ctx).Then(clientv3.OpTxn([]clientv3.Cmp{unchanged}, []clientv3.Op{clientv3.OpPut("x", "")}, nil)).Commit())
+		for range 2 {
+			must(t)(putter.Put(ctx, "x", ""))
+		}
+	}
+	clients := n.top(&adminpb.TopRequest{Order: adminpb.TopRequest_ORDER_WORK}).Clients
+	clients = slices.DeleteFunc(clients, func(c *adminpb.TopEntry) bool { return c.User == "root" })
+	if len(clients) != 2 || clients[0].User != "comparer" {
+		t.Errorf("by work: %v", clients)
 	}
 }
 
