@@ -14,6 +14,9 @@ import (
 func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.serveCut(cut)
 	c.record.Cut(cut)
+	if cut.Auth != nil || len(cut.AuthChanges) > 0 {
+		c.events.Tenants(c.Auth.View().Tenants().All())
+	}
 	c.events.Cut(cut)
 	c.marks.Cut(cut)
 	c.marks.Users(c.Auth.View().State, cut.Revision)

@@ -22,6 +22,8 @@ type clusterState struct {
 	version uint32
 	// moving has the names of the tenants that follow a source, by id.
 	moving map[uint64]string
+	// departures has those of the tenants that have one, by id.
+	departures map[uint64]*placementpb.TenantDeparture
 }
 
 // note logs an event.
@@ -87,6 +89,31 @@ func (l *Log) TenantMove(id uint64, name string, open bool) {
 		l.noteLocked()(tenantMove, 0, "The move into tenant %s ended.", known)
 		delete(moving, id)
 	}
+}
+
+// Tenants takes all tenants after a cut that may have changed them, before Cut gets that. It logs the steps of their moves out.
+func (l *Log) Tenants(all []*placementpb.Tenant) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	note, departures := l.noteLocked(), map[uint64]*placementpb.TenantDeparture{}
+	for _, t := range all {
+		before, after := l.mu.known.departures[t.Id], t.Departure
+		switch {
+		case t.Removing: // That ends its consent and its fence.
+		case after.GetFenced() && !before.GetFenced():
+			note(tenantMove, 0, "Tenant %s was fenced for its move out.", t.Name)
+		case before.GetFenced() && !after.GetFenced():
+			note(tenantMove, 0, "The fence of tenant %s was lifted.", t.Name)
+		case after.GetAllowed() && !before.GetAllowed():
+			note(tenantMove, 0, "Tenant %s may now move out.", t.Name)
+		case before.GetAllowed() && !after.GetAllowed():
+			note(tenantMove, 0, "Tenant %s may no longer move out.", t.Name)
+		}
+		if after != nil {
+			departures[t.Id] = after
+		}
+	}
+	l.mu.known.departures = departures
 }
 
 func noteMembers(note note, before, after *placementpb.NodeList) {

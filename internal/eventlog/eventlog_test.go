@@ -220,6 +220,37 @@ func TestChangesInCuts(t *testing.T) {
 	}
 }
 
+// Only the sequencer's node watches the others.
+func TestTheNextSequencerKnowsWhenTheLastWasLost(t *testing.T) {
+	w := newWorld(t)
+	w.b.cfg.Watched = func() []*placementpb.Node {
+		if w.sequencer != 2 {
+			return nil
+		}
+		return w.list.Nodes
+	}
+	w.b.restart()
+	w.run(time.Minute)
+	w.a.away, w.b.silent[1], w.sequencer = true, true, 0
+	w.run(time.Second)
+	w.sequencer, w.term = 2, 2
+	w.run(time.Minute)
+	w.want(w.merged().Down, "71 [2] n1 stopped answering.")
+}
+
+func TestAMoveOutOfATenantIsLogged(t *testing.T) {
+	w := newWorld(t)
+	for _, d := range []*placementpb.TenantDeparture{
+		nil, {Allowed: true}, {Allowed: true}, {Allowed: true, Fenced: true}, {Allowed: true}, nil, {Allowed: true},
+	} {
+		w.a.Tenants([]*placementpb.Tenant{{Id: 7, Name: "team", Departure: d}})
+	}
+	w.a.Tenants([]*placementpb.Tenant{{Id: 7, Name: "team", Removing: true}})
+	w.want(w.merged(tenantMove).Events,
+		"10 [1] Tenant team may now move out.", "10 [1] Tenant team was fenced for its move out.", "10 [1] The fence of tenant team was lifted.",
+		"10 [1] Tenant team may no longer move out.", "10 [1] Tenant team may now move out.")
+}
+
 func TestAMemberThatWasAwayRepeatsNoEvent(t *testing.T) {
 	w := newWorld(t)
 	w.b.away = true

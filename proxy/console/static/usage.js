@@ -47,13 +47,18 @@ function showQuotas(quotas) {
 // maxTenants is how many tenants are listed. Those that keep the most history come first.
 const maxTenants = 100;
 
+function tenantName({ name, removing, fenced, moveAllowed }) {
+  const state = (removing && 'being removed') || (fenced && 'fenced for its move out') || (moveAllowed && 'may move out');
+  return state ? `${name} (${state})` : name;
+}
+
 function showTenants(tenants) {
   const bytes = (t, field) => (t.size?.incomplete ? '≥ ' : '') + size(t.size?.[field] ?? null);
   const quota = (q) => (Number(q?.bytes) ? ` of ${size(q.bytes)}, then ${q.refuse ? 'refused' : 'compacted'}` : '');
   $('#tenants').hidden = tenants.length === 0;
   notice('#tenants', tenants.length > maxTenants ? `The ${maxTenants} of ${plural(tenants.length, 'tenant')} with the most history are listed.` : '');
   show($('#tenants .body'), tenants.length > 0 && table([
-    ['Tenant', (t) => (t.removing ? `${t.name} (being removed)` : t.name)],
+    ['Tenant', tenantName],
     ['Prefix', (t) => link(atob(t.prefix), keyText(atob(t.prefix)))],
     ['Users', (t) => count(t.users.length), 'number'],
     ['Compacted revision', (t) => t.compacted, 'number'],

@@ -38,4 +38,7 @@ func TestTenantsAndTheirMovesAreShown(t *testing.T) {
 	p.screenshot("tenant-move")
 	must(t)(moves.PromoteMove(ctx, &adminpb.MoveRequest{Name: "team-a"}))
 	p.await(shows("#jobs", "No jobs") + "&&" + shows("#events td", "The move into tenant team-a ended."))
+
+	must(t)(adminpb.NewTenantDeparturesClient(root.ActiveConnection()).AllowMove(ctx, &adminpb.AllowMoveRequest{Name: "team-a"}))
+	p.await(shows("#tenants .body", "team-a (may move out)") + "&&" + shows("#events td", "Tenant team-a may now move out."))
 }
