@@ -46,6 +46,8 @@ var benchmarks = []benchmark{
 	{name: "ui", summary: "page load of the web console on three nodes with 10,000 ranges (needs Chromium)", script: `make build
 		HAWSER_BINARY=$PWD/bin/hawser HAWSER_UI_SCREENSHOTS=$PWD/bin/screenshots \
 		go test -C tests/e2e/ui -count=1 -vet=off -timeout "${LONG_TIMEOUT:-4h}" -run '^$' -bench PageLoad -benchtime 10x "$@"`},
+	{name: "undo", summary: "time and memory of an undo of a million deleted keys, beside a prefix restore", script: `make build
+		HAWSER_BINARY=$PWD/bin/hawser go test ./tests/e2e/backup -v -vet=off -timeout "${LONG_TIMEOUT:-4h}" -run '^$' -bench '^BenchmarkUndo$' -benchtime 1x "$@"`},
 }
 
 const (
