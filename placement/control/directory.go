@@ -79,10 +79,19 @@ func (d *Directory) Split(left, right Range) {
 	d.reconciler.splitOff(d.table.insert(y))
 }
 
-// Committed takes the participants of a decided transaction, in key order.
+// Committed takes the participants of a decided transaction, in key order. It counts a crossing if only
+// splits for CPU divide them, since any other transaction would need several ranges anyway.
 func (d *Directory) Committed(participants []*placementpb.Participant) {
-	for i := 1; i < len(participants); i++ {
-		if d.table.get(participants[i].RangeId).dividedAt != 0 {
+	if len(participants) < 2 {
+		return
+	}
+	first, last := participants[0].RangeId, participants[len(participants)-1].RangeId
+	if d.table.get(last).dividedAt == 0 { // the usual case needs no search for neighbours
+		return
+	}
+	ranges := d.reconciler.host
+	for id := ranges.Right(first); id != 0 && d.table.get(id).dividedAt != 0; id = ranges.Right(id) {
+		if id == last {
 			d.view.crossings++
 			return
 		}

@@ -56,7 +56,7 @@ type Cluster struct {
 	// Now is the time of the plan, and Trial the result of Trial.After for the last one.
 	Now   Millis
 	Trial Trial
-	// Crossings counts the transactions so far that have crossed a boundary with Range.DividedAt.
+	// Crossings counts the transactions so far that have crossed boundaries with Range.DividedAt, and no others.
 	Crossings uint64
 }
 
