@@ -121,6 +121,44 @@ func TestSplitsThatDoNotPayAreUndoneAndRemembered(t *testing.T) {
 	}
 }
 
+func TestNewMembersEndTheRegretOfATrial(t *testing.T) {
+	c := newCPUs(t, 6)
+	c.penalty = 1
+	if c.pass(5 * Minute); !c.Trial.Failed() {
+		t.Fatal("the trial has not failed")
+	}
+	for _, heard := range []bool{false, true} {
+		c.Members[5].Heard = heard
+		if c.pass(Minute); !c.Trial.Failed() {
+			t.Fatal("a member's restart has ended the regret")
+		}
+	}
+	c.penalty = 0.02
+	for id := uint64(7); id <= 9; id++ {
+		c.Members = append(c.Members, Member{NodeID: id, Heard: true, Usage: c.Members[0].Usage})
+	}
+	if c.pass(5 * Minute); len(c.Ranges) != 3 {
+		t.Errorf("%d ranges on nine members", len(c.Ranges))
+	}
+}
+
+// While every member has every range, a saturated worker strains no member.
+func TestAFailedSplitForAWorkerIsUndone(t *testing.T) {
+	for saturated, merges := range map[load.Resource]bool{load.Worker: true, load.CPU: true, load.Link: false} {
+		m := newModel(t, 1, 3, 3, 2)
+		m.Members[0].Saturated, m.Members[0].Peak = saturated, 100
+		for i := range m.Ranges {
+			m.Ranges[i].Bytes, m.Ranges[i].Load, m.Ranges[i].SplitOrdered = 16*mib, 1000, true
+		}
+		m.Ranges[1].DividedAt = Second
+		m.Trial.fail(Minute, Second)
+		isMerge := func(a Action) bool { return a.Kind == placementpb.PlacementJob_KIND_MERGE }
+		if got := slices.ContainsFunc(Plan(&m.Cluster), isMerge); got != merges {
+			t.Errorf("with a saturated %s, merged: %t", saturated, got)
+		}
+	}
+}
+
 func TestALowerDemandIsNoFailure(t *testing.T) {
 	c := newCPUs(t, 9)
 	c.pass(20 * Second)

@@ -32,16 +32,18 @@ func (s *step) merge() {
 }
 
 // mergeDue reports whether two neighbours are small and calm, and would not be hot together. The halves
-// of a split that has not paid need only fit into one range.
+// of a split that has not paid need only fit into one range, unless a link or a disk needs them apart.
 func (s *step) mergeDue(x, y *Range) bool {
 	if s.Paused || s.MergeAfter == 0 || !y.Desc.AutomaticStart || y.StartPinned || !x.Measured || !y.Measured || x.Pinned || y.Pinned {
 		return false
 	}
-	if s.heat.busy && x.Load+y.Load > s.heat.limit/2 {
+	undone := s.Trial.undoes(y)
+	onlyCPU := s.heat.cpuBound || len(s.heat.strained) == 0
+	if s.heat.busy && x.Load+y.Load > s.heat.limit/2 && !(undone && onlyCPU) {
 		return false
 	}
 	limit := min(s.maxBytes(x), s.maxBytes(y))
-	if s.Trial.undoes(y) {
+	if undone {
 		return x.Bytes+y.Bytes < limit
 	}
 	return x.Bytes+y.Bytes < limit/mergeDivisor && min(x.Calm, y.Calm) >= s.MergeAfter

@@ -33,14 +33,22 @@ type Trial struct {
 	// failed is set until regretUntil, for the boundaries from undoFrom on. regret is the length of that time.
 	failed                        bool
 	undoFrom, regretUntil, regret Millis
+	// sets is Cluster.sets as of the last plan before the failure.
+	sets float64
 }
 
 // Failed reports whether splits for CPU have lately cost more than they gained.
 func (t Trial) Failed() bool { return t.failed }
 
 // After returns the trial for the next plan. c has the present one, and actions are its plan.
+// A failure is forgotten once the cluster has grown, because the parts can then go to other members.
 func (t Trial) After(c *Cluster, actions []Action) Trial {
-	t.failed = t.failed && c.Now < t.regretUntil
+	if t.failed && c.sets() > t.sets {
+		t.regret, t.regretUntil = 0, c.Now
+	}
+	if t.failed = t.failed && c.Now < t.regretUntil; !t.failed {
+		t.sets = c.sets()
+	}
 	if !t.open && !t.failed && slices.ContainsFunc(actions, func(a Action) bool { return a.Parts > 0 }) {
 		t.open, t.began, t.rate = true, c.Now, c.rate()
 	}
@@ -75,6 +83,15 @@ func (r *Range) dividedSince(at Millis) bool { return r.DividedAt != 0 && r.Divi
 
 func (c *Cluster) dividedSince(at Millis) bool {
 	return slices.ContainsFunc(c.Ranges, func(r Range) bool { return r.dividedSince(at) })
+}
+
+// sets returns the voting members for each replica of a range, whether they are up or not.
+func (c *Cluster) sets() float64 {
+	voters := 0
+	for i := range c.Members {
+		voters += count(c.Members[i].Role == roleVoter)
+	}
+	return float64(voters) / float64(max(c.Replicas, 1))
 }
 
 func (c *Cluster) rate() (sum float64) {
