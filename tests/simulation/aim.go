@@ -141,13 +141,14 @@ func (a *aimer) provoke(s strike) {
 		return
 	}
 	client, d := w.clients[0], a.rangeOf(s)
-	choices := append(w.reshapings(n, d), client.burst, client.compactAll, client.deleteSpan, n.spotRead, w.rest, func() { a.outrun(w.keyIn(d)) })
+	choices := append(w.reshapings(n, d), client.burst, client.compactAll, client.deleteSpan, w.rest,
+		func() { n.spotRead(w.keyIn(d)) }, func() { a.outrun(w.keyIn(d)) })
 	choices.offer(w.opt.Leases, client.lease)
 	choices.offer(w.clustered() && !w.opt.NoTransfers, w.moveSequencer)
 	choices.offer(w.opt.HeavyRate > 0, w.loadSequencer)
 	choices.offer(w.rehearsals != nil, w.rehearsals.fromRandomNodes)
 	choices.offer(w.stats.Answered > w.opt.Answers/2 && w.opt.FaultPace > 0, func() { w.cutShort = true })
-	w.oneOf(choices)
+	choices[w.rng.IntN(len(choices))]()
 }
 
 // operations are those that a world may begin.
@@ -159,15 +160,9 @@ func (o *operations) offer(allowed bool, begin func()) {
 	}
 }
 
-func (w *world) oneOf(choices operations) {
-	if len(choices) > 0 {
-		choices[w.rng.IntN(len(choices))]()
-	}
-}
-
 // reshapings returns the allowed operations that change the span, the replicas or the leader of a range that a member knows.
 func (w *world) reshapings(n *simNode, d *rangepb.RangeDescriptor) (choices operations) {
-	choices.offer(w.opt.Splits > 0, w.clients[0].split)
+	choices.offer(w.opt.Splits > 0, func() { w.clients[0].splitAt(func() []byte { return w.keyIn(d) }) })
 	choices.offer(w.opt.Merges, func() { w.merger.askAround(n, d) })
 	choices.offer(w.clustered() && !w.opt.NoTransfers, func() { w.gatherLeader(d.RangeId, w.pick()) })
 	choices.offer(w.mover.takesRequests(), func() { w.mover.moveOff(n, d) })
@@ -208,9 +203,12 @@ func (a *aimer) copying(n *simNode, rangeID uint64) {
 }
 
 // keyIn draws one of the clients' keys in a range, or any if it has none.
-func (w *world) keyIn(d *rangepb.RangeDescriptor) (key []byte) {
+func (w *world) keyIn(d *rangepb.RangeDescriptor) []byte { return w.keyWith(d.Span().Contains) }
+
+// keyWith draws one of the clients' keys that has a property, or any if none has.
+func (w *world) keyWith(property func(key []byte) bool) (key []byte) {
 	for _, i := range w.rng.Perm(w.keys()) {
-		if key = keyAt(i); d.Span().Contains(key) {
+		if key = keyAt(i); property(key) {
 			break
 		}
 	}

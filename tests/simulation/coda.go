@@ -9,37 +9,59 @@ import (
 )
 
 const (
-	// One of codaOdds worlds with moves or merges has a coda, of at most codaSteps steps that are codaPause apart.
-	codaOdds, codaSteps = 2, 12
-	codaPause           = 4 * tickInterval
+	// A world has up to maxCodas codas, each of at most codaSteps steps that are codaPause apart.
+	maxCodas, codaSteps = 4, 8
+	codaPause           = 3 * tickInterval
 )
 
-// playCoda may give a world that has come to rest a last write, to a range that all servers watch. While sluggish
-// tasks do what follows from it, that range is split, merged, moved or handed over. Each write wakes most of what
-// waits, so a wake-up that such an operation loses shows only after the last one.
-func (w *world) playCoda() error {
-	if w.aimer == nil || w.opt.FaultPace == 0 || w.mover == nil && w.merger == nil || w.rng.IntN(codaOdds) > 0 {
+// playCodas gives a small, aimed world with moves or merges some codas, once it is at rest.
+func (w *world) playCodas() error {
+	if w.aimer == nil || w.opt.FaultPace == 0 || w.mover == nil && w.merger == nil {
 		return nil
 	}
 	if err := w.quiesce(func() bool { return len(w.leases.attached) == 0 && w.whole() }); err != nil {
 		return fmt.Errorf("leases that nobody renews do not end: %v: %w", w.leases.attached, err)
 	}
-	key := keyAt(w.keyChooser.recent())
+	for range w.rng.IntN(maxCodas + 1) {
+		if err := w.playCoda(keyAt(w.rng.IntN(w.keys()))); err != nil {
+			return fmt.Errorf("coda: %w", err)
+		}
+	}
+	return nil
+}
+
+// playCoda has all servers watch the range of a key, and deletes its keys. While sluggish tasks write that out,
+// the range is reshaped. Each write wakes most of what waits, so none follows until all watchers have their events.
+func (w *world) playCoda(key []byte) error {
 	start, end := clientKeysOf(w.pick().core.Router.Directory().Lookup(key))
-	w.watchEverywhere(start, end)
-	c := w.addClient()
+	c := w.watchEverywhere(start, end)
 	c.fillBeside(key)
 	if err := w.quiesce(func() bool { return c.op == nil }); err != nil {
 		return err
 	}
+	c.deleteKeys(start, end)
+	if err := w.reshapeWhileDeleting(key); err != nil {
+		return err
+	}
+	if err := w.quiesce(func() bool { return c.op == nil && c.reached(w.lastAnswered) }); err != nil {
+		return fmt.Errorf("watchers do not reach revision %d: %w", w.lastAnswered, err)
+	}
+	c.stopWatching()
+	return nil
+}
+
+// reshapeWhileDeleting repeats one kind of operation on the range of a key, for as long as a member has a pending
+// deletion. Different kinds would mostly keep each other from beginning.
+func (w *world) reshapeWhileDeleting(key []byte) error {
 	w.hushed = true
 	defer func() { w.hushed = false }()
 	for _, n := range w.nodes {
-		if n.sluggish = w.rng.Uint64(); n == w.sequencer() { // It runs the operations.
+		n.sluggish = w.rng.Uint64()
+		if n == w.sequencer() { // It runs the operations.
 			n.sluggish = 0
 		}
 	}
-	c.deleteKeys(start, end)
+	kind := w.rng.Uint()
 	for range codaSteps {
 		until := w.time.now + codaPause
 		if err := w.quiesce(func() bool { return w.time.now >= until }); err != nil {
@@ -51,9 +73,9 @@ func (w *world) playCoda() error {
 		if len(busy) == 0 {
 			break
 		}
-		for range 3 {
-			n := busy[w.rng.IntN(len(busy))]
-			w.oneOf(w.reshapings(n, n.core.Router.Directory().Lookup(key)))
+		n := busy[w.rng.IntN(len(busy))]
+		if choices := w.reshapings(n, n.core.Router.Directory().Lookup(key)); len(choices) > 0 {
+			choices[kind%uint(len(choices))]()
 		}
 	}
 	return nil
@@ -68,8 +90,8 @@ func clientKeysOf(d *rangepb.RangeDescriptor) (start, end []byte) {
 	return []byte(max("k", string(d.Start))), []byte(last)
 }
 
-// watchEverywhere opens a watcher of a span on each server that is up.
-func (w *world) watchEverywhere(start, end []byte) {
+// watchEverywhere returns a new client that watches a span on each server that is up.
+func (w *world) watchEverywhere(start, end []byte) *simClient {
 	c := w.addClient()
 	for _, n := range slices.Concat(w.nodes, w.proxies) {
 		if n.up() && (n.proxy == nil || n.proxy.ready) {
@@ -78,4 +100,5 @@ func (w *world) watchEverywhere(start, end []byte) {
 			wt.connectTo(n)
 		}
 	}
+	return c
 }

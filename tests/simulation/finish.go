@@ -64,8 +64,8 @@ func (w *world) finish() error {
 	if err := w.quiesce(idle); err != nil {
 		return err
 	}
-	if err := w.playCoda(); err != nil {
-		return fmt.Errorf("coda: %w", err)
+	if err := w.playCodas(); err != nil {
+		return err
 	}
 	if err := w.quiesce(idle); err != nil {
 		return err

@@ -40,7 +40,8 @@ func (a *scopeAudit) delivered(n *simNode, m *placementpb.FromSequencer) error {
 		return nil
 	}
 	if w := n.w; w.aimer.active() && w.rng.IntN(spotReadOdds) == 0 { // The server knows least about the other ranges now.
-		n.after(0, n.spotRead)
+		key := w.keyWith(n.stores)
+		n.after(0, func() { n.spotRead(key) })
 	}
 	for _, d := range front.Router.Directory().All() {
 		if cut.Revision <= a.whole || slices.Contains(a.confirmed, d.RangeId) {
@@ -129,12 +130,7 @@ func (v *visitor) leave() {
 		return
 	}
 	v.left = true
-	for _, wt := range v.c.watches {
-		if !wt.over && wt.conn != nil {
-			wt.disconnect()
-		}
-		wt.over = true
-	}
+	v.c.stopWatching()
 }
 
 // disturbLargeCluster loads the sequencer, or gives a member outside the meta group a straggler. Few worlds have

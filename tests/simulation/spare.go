@@ -76,16 +76,20 @@ func (w *world) loadBallast(from int) {
 // takesWrites reports whether the cluster is neither a follower nor about to become one.
 func (w *world) takesWrites() bool { return !w.following.copying() }
 
-// spotRead has a server answer a serializable read of a range by itself, mostly together with one that it stores.
-// The read's timers fire at once, so it goes on as it would without a sequencer, but while writes are in flight.
-func (n *simNode) spotRead() {
+// spotRead has a server answer a serializable read by itself: of a range that it does not store, and mostly also of
+// that of a key. The read's timers fire at once, so it goes on as it would without a sequencer, but while writes are in flight.
+func (n *simNode) spotRead(key []byte) {
 	w := n.w
 	c := w.spareClient(straggleClients)
 	if c == nil || !n.up() || n.front().Router.Directory() == nil || !w.takesWrites() {
 		return
 	}
+	keys := [][]byte{w.keyWith(func(key []byte) bool { return !n.stores(key) })}
+	if w.rng.IntN(4) > 0 {
+		keys = append(keys, key)
+	}
 	op := &history.Op{Client: c.id, Txn: &pb.TxnRequest{}}
-	for _, key := range [][]byte{n.storedKey(), keyAt(w.rng.IntN(w.keys()))}[w.rng.IntN(4)/3:] {
+	for _, key := range keys {
 		r := &pb.RangeRequest{Serializable: true}
 		r.Key, r.RangeEnd = clientKeysOf(n.front().Router.Directory().Lookup(key))
 		op.Txn.Success = append(op.Txn.Success, rangeRequest(r))
@@ -96,12 +100,7 @@ func (n *simNode) spotRead() {
 	w.impatient = false
 }
 
-// storedKey draws one of the clients' keys of which the server has a replica, or any if there is none.
-func (n *simNode) storedKey() (key []byte) {
-	for _, i := range n.w.rng.Perm(n.w.keys()) {
-		if key = keyAt(i); n.front().Router.Directory().Lookup(key).ReplicaOn(n.id()) != nil {
-			break
-		}
-	}
-	return key
+// stores reports whether the server's directory lists it for a key.
+func (n *simNode) stores(key []byte) bool {
+	return n.front().Router.Directory().Lookup(key).ReplicaOn(n.id()) != nil
 }

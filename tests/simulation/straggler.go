@@ -28,13 +28,13 @@ type straggler struct {
 	ends     time.Duration
 }
 
-// straggle makes a straggler of a range, mostly one that the node stores. If the node has no replica, all replicas straggle.
+// straggle makes a straggler of a range, mostly one of the node's followers. If the node has no replica, all replicas straggle.
 func (n *simNode) straggle() error {
 	w, dir := n.w, n.core.Router.Directory()
 	if w.straggler != nil || dir == nil || len(w.remaining()) < 3 || !w.takesWrites() {
 		return nil
 	}
-	key := n.storedKey()
+	key := w.keyWith(func(key []byte) bool { return n.stores(key) && n.core.Ranges.Readers.LedIn(dir.Lookup(key).RangeId) == 0 })
 	if w.rng.IntN(4) == 0 {
 		key = keyAt(w.rng.IntN(w.keys()))
 	}
@@ -65,6 +65,9 @@ func (s *straggler) step(key []byte) {
 	}
 	w.time.after(stragglePace, func() { s.step(key) })
 	c, server := w.spareClient(straggleClients), n.otherNode()
+	if w.rng.IntN(3) == 0 { // It then acknowledges what its replica lacks.
+		server = n
+	}
 	if c == nil || !server.up() {
 		return
 	}
@@ -76,6 +79,6 @@ func (s *straggler) step(key []byte) {
 	c.server = server
 	c.begin(&history.Op{Client: c.id, Txn: txn})
 	if w.rng.IntN(3) == 0 {
-		n.spotRead()
+		n.spotRead(key)
 	}
 }

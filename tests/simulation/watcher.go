@@ -158,6 +158,16 @@ func (wt *simWatch) disconnect() {
 	wt.conn, wt.node, wt.asks = nil, nil, false
 }
 
+// stopWatching ends all watches of the client.
+func (c *simClient) stopWatching() {
+	for _, wt := range c.watches {
+		if !wt.over && wt.conn != nil {
+			wt.disconnect()
+		}
+		wt.over = true
+	}
+}
+
 // take reads what the watcher has been sent. It resumes elsewhere if its node ends the stream.
 func (wt *simWatch) take() {
 	w := wt.c.w
