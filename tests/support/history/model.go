@@ -160,8 +160,7 @@ func (s *state) header() *pb.ResponseHeader {
 	return &pb.ResponseHeader{Revision: rev}
 }
 
-// rng answers a range without sort and filters. at is the view, which an
-// explicit revision changes.
+// rng answers a range, at its explicit revision if it has one.
 func (s *state) rng(r *pb.RangeRequest) *pb.RangeResponse {
 	view := s
 	if r.Revision > 0 {
@@ -172,6 +171,7 @@ func (s *state) rng(r *pb.RangeRequest) *pb.RangeResponse {
 	if r.CountOnly {
 		return resp
 	}
+	kvs = selected(kvs, r)
 	if r.Limit > 0 && int64(len(kvs)) > r.Limit {
 		kvs, resp.More = kvs[:r.Limit], true
 	}
@@ -183,6 +183,30 @@ func (s *state) rng(r *pb.RangeRequest) *pb.RangeResponse {
 		resp.Kvs = append(resp.Kvs, kv)
 	}
 	return resp
+}
+
+// selected filters and sorts the rows of a range. It knows only the orders without ties: by key, and by
+// value where all values differ.
+func selected(kvs []*mvccpb.KeyValue, r *pb.RangeRequest) []*mvccpb.KeyValue {
+	outside := func(revision, least, most int64) bool { return revision < least || most > 0 && revision > most }
+	kvs = slices.DeleteFunc(slices.Clone(kvs), func(kv *mvccpb.KeyValue) bool {
+		return outside(kv.ModRevision, r.MinModRevision, r.MaxModRevision) || outside(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision)
+	})
+	unfiltered := r.MinModRevision|r.MaxModRevision|r.MinCreateRevision|r.MaxCreateRevision == 0
+	if r.Limit > 0 && r.SortOrder == pb.RangeRequest_NONE && unfiltered { // etcd/R9
+		kvs = kvs[:min(int64(len(kvs)), r.Limit+1)]
+	}
+	switch r.SortTarget {
+	case pb.RangeRequest_KEY:
+	case pb.RangeRequest_VALUE:
+		slices.SortFunc(kvs, func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Value, b.Value) })
+	default:
+		panic(fmt.Sprintf("history: sort target %v", r.SortTarget))
+	}
+	if r.SortOrder == pb.RangeRequest_DESCEND {
+		slices.Reverse(kvs)
+	}
+	return kvs
 }
 
 func (s *state) put(r *pb.PutRequest, own int64) *pb.PutResponse {
@@ -215,9 +239,20 @@ func (s *state) del(r *pb.DeleteRangeRequest, own int64) *pb.DeleteRangeResponse
 	return resp
 }
 
-// holds evaluates a compare on one key.
+// holds evaluates a compare. One over a span must hold for each of its keys.
 func (s *state) holds(c *pb.Compare) bool {
-	kv := s.get(string(c.Key))
+	if len(c.RangeEnd) == 0 {
+		return holdsFor(c, s.get(string(c.Key)))
+	}
+	kvs := s.scan(string(c.Key), string(c.RangeEnd))
+	if len(kvs) == 0 {
+		return holdsFor(c, nil)
+	}
+	return !slices.ContainsFunc(kvs, func(kv *mvccpb.KeyValue) bool { return !holdsFor(c, kv) })
+}
+
+// holdsFor evaluates a compare on one key-value, which is nil for a key that is not live.
+func holdsFor(c *pb.Compare, kv *mvccpb.KeyValue) bool {
 	if kv == nil {
 		if c.Target == pb.Compare_VALUE {
 			return false
@@ -234,6 +269,8 @@ func (s *state) holds(c *pb.Compare) bool {
 		sign = compareInts(kv.CreateRevision, c.GetCreateRevision())
 	case pb.Compare_VERSION:
 		sign = compareInts(kv.Version, c.GetVersion())
+	case pb.Compare_LEASE:
+		sign = compareInts(kv.Lease, c.GetLease())
 	default:
 		panic(fmt.Sprintf("history: compare target %v", c.Target))
 	}
