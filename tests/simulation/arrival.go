@@ -78,7 +78,7 @@ func (a *arrival) changed(n *simNode) {
 	}
 	for _, l := range s.ttls(s.leaseIDs()) { // over keeps the world's clients from using it
 		id := leaseowner.Mapping(t).Stored(l.ID)
-		w.run.Leases[id], w.leases.known = true, append(w.leases.known, &simLease{id: id, until: a.closedAt + lasting(l.TTL), over: true})
+		w.run.Leases[id], w.leases.known = true, append(w.leases.known, &simLease{id: id, until: a.closedAt + lasting(l.TTL), ofGuest: true})
 	}
 }
 

@@ -32,12 +32,14 @@ type auditor struct {
 	// serving is the highest epoch with a cut, and heardEpochs the highest that each server has heard.
 	serving     uint64
 	heardEpochs map[uint64]uint64
-	// questions are the grant requests and queries without an answer.
+	// questions are the grant requests, queries and questions about leases without an answer.
 	questions map[questionID]question
 	// registrations has the first answer to each registration.
 	registrations map[registrationID]registration
 	// reported is the highest revision that a node has reported for a merge, by node and range.
 	reported map[[2]uint64]int64
+	// decided has the revision of each decided write, by range and meta index.
+	decided map[[2]uint64]int64
 	// paired has the leases whose first grant is checked.
 	paired map[int64]bool
 	// lostLatches has the commits that must be rejected, each with a range that is the reason.
@@ -107,7 +109,8 @@ func newAuditor(w *world) *auditor {
 	}
 	return &auditor{
 		w: w, questions: map[questionID]question{}, registrations: map[registrationID]registration{},
-		reported: map[[2]uint64]int64{}, paired: map[int64]bool{}, lostLatches: map[ownerID]uint64{}, heardEpochs: map[uint64]uint64{},
+		reported: map[[2]uint64]int64{}, decided: map[[2]uint64]int64{},
+		paired: map[int64]bool{}, lostLatches: map[ownerID]uint64{}, heardEpochs: map[uint64]uint64{},
 		deposits: depositAudit{map[depositID]bool{}}, probed: map[probeID]int64{}, durability: newDurabilityAudit(),
 	}
 }
@@ -138,17 +141,29 @@ func (a *auditor) said(p *peers, m *placementpb.ToSequencer) {
 		q.silentVoter = silentVoter(p, id.rangeID)
 		q.marked = slices.ContainsFunc(p.n.core.Placement.FastRanges(), func(d *rangepb.RangeDescriptor) bool { return d.RangeId == id.rangeID })
 		a.questions[id] = q
-	case *placementpb.ToSequencer_Query:
-		id.number = body.Query.Id
+	case *placementpb.ToSequencer_Query, *placementpb.ToSequencer_LeaseKeepAlive, *placementpb.ToSequencer_LeaseQuery, *placementpb.ToSequencer_LeaseList:
+		id.number = max(m.GetQuery().GetId(), m.GetLeaseKeepAlive().GetId(), m.GetLeaseQuery().GetId(), m.GetLeaseList().GetId())
 		a.questions[id] = q
+	case *placementpb.ToSequencer_Report:
+		a.checkResolved(p.n, body.Report.RangeId, a.decided[[2]uint64{body.Report.RangeId, body.Report.MetaIndex}])
+	case *placementpb.ToSequencer_Deactivate:
+		a.checkResolved(p.n, body.Deactivate.RangeId, body.Deactivate.Resolved)
 	case *placementpb.ToSequencer_MergeReport:
 		at := [2]uint64{p.n.id(), body.MergeReport.RangeId}
 		a.reported[at] = max(a.reported[at], body.MergeReport.Resolved)
+		a.checkResolved(p.n, body.MergeReport.RangeId, body.MergeReport.Resolved)
 	case *placementpb.ToSequencer_TxnCommit:
 		a.checkLatches(body.TxnCommit)
 		a.deposits.commit(a.w, body.TxnCommit)
 	case *placementpb.ToSequencer_CutScope:
 		a.needsVersion4(p.n, m)
+	}
+}
+
+// checkResolved checks a member's word to the sequencer that its replica has applied a revision.
+func (a *auditor) checkResolved(n *simNode, rangeID uint64, revision int64) {
+	if resolved, ok := n.core.Ranges.Readers.Resolved(rangeID); ok && resolved < revision {
+		a.w.failed(fmt.Errorf("node %d reports revision %d of range %d, and has resolved only %d", n.index, revision, rangeID, resolved))
 	}
 }
 
@@ -241,6 +256,14 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 		if q, ok := a.answer(questionID{node: to, session: m.Session, number: body.Query.Id}); ok && !body.Query.Refused {
 			a.stated = max(a.stated, body.Query.Revision)
 			a.checkQuery(s, q, m)
+		}
+	case *placementpb.FromSequencer_Lease, *placementpb.FromSequencer_Leases:
+		q, ok := a.answer(questionID{node: to, session: m.Session, number: max(m.GetLease().GetId(), m.GetLeases().GetId())})
+		tells := !m.GetLease().GetRefused() && !m.GetLeases().GetRefused() || m.GetLease().GetReason() == placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND
+		if ok && tells && !confirmed(s, q, m) {
+			claimUnconfirmed(s, m.Epoch, func(*meta.State) error {
+				return errors.New("a question about leases is answered without confirmation (R1)")
+			})
 		}
 	case *placementpb.FromSequencer_Grant:
 		g := body.Grant
@@ -351,6 +374,9 @@ func (a *auditor) checkRegistered(s *peers, r *placementpb.Registered, session u
 func (a *auditor) checkDecided(d *placementpb.Decided) {
 	if d.MetaIndex == 0 {
 		a.w.failed(fmt.Errorf("range %d gets the entry of revision %d before it is committed (I6)", d.RangeId, d.Revision))
+	}
+	if d.NewDescriptor() == nil {
+		a.decided[[2]uint64{d.RangeId, d.MetaIndex}] = d.Revision
 	}
 	merge := d.GetMerge()
 	for _, r := range merge.GetRight().GetReplicas() {

@@ -160,6 +160,9 @@ func (d drawing) workload(o *Options) {
 	if d.has(derivedDamage) { // The history's model allows wrong counts only in deletes outside transactions.
 		o.mix.weights[spanTxnKind] = 0
 	}
+	if d.has(derivedDamage) || d.has(followSource) { // Nor does it know compares of wrong rows, or the values of a source.
+		o.mix.variedPercent = 0
+	}
 	o.Leases, o.Auth, o.LargeValues, o.Merges = d.has(leaseUse), d.has(authUse), d.has(largeValues), d.has(merges)
 	o.Tenants, o.Fills = d.has(tenantUse), d.has(fills)
 	if d.has(splits) {

@@ -34,6 +34,8 @@ type simLease struct {
 	until time.Duration
 	// revoked: a client has asked for its end. over: it is known to be gone.
 	revoked, over bool
+	// ofGuest: it has come with a tenant, so the clients leave it alone.
+	ofGuest bool
 	// granted is when it was asked for, and renewed when a grant or keep-alive was last answered.
 	// renewals counts the keep-alives in flight.
 	granted, renewed time.Duration
@@ -57,7 +59,7 @@ func lasting(granted int64) time.Duration { return time.Duration(granted) * 9 * 
 func (w *world) living() *simLease {
 	var some []*simLease
 	for _, l := range w.leases.known {
-		if !l.over && !l.revoked {
+		if !l.over && !l.revoked && !l.ofGuest {
 			some = append(some, l)
 		}
 	}
@@ -77,6 +79,9 @@ func (c *simClient) lease() {
 	if w.opt.mix.lastingLeases && w.rng.IntN(3) == 0 {
 		w.leases.useLasting(n)
 		return
+	}
+	if w.rng.IntN(4) == 0 {
+		w.leases.inquire(n)
 	}
 	l, asked, life := w.living(), w.time.now, n.life
 	what := w.rng.IntN(10)
@@ -128,6 +133,9 @@ func (c *simClient) lease() {
 		n.front().Router.Leasing().StartRevoke(placementpb.Unchecked, l.id, func(f func()) { f() }, func(err error) {
 			answered()
 			l.over = l.over || n.life == life && (err == nil || errors.Is(err, mvcc.ErrLeaseNotFound))
+			if l.over {
+				n.after(0, func() { l.inquire(n) })
+			}
 		})
 	}
 }

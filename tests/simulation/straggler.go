@@ -34,7 +34,9 @@ func (n *simNode) straggle() error {
 	if w.straggler != nil || dir == nil || len(w.remaining()) < 3 || !w.takesWrites() {
 		return nil
 	}
-	key := w.keyWith(func(key []byte) bool { return n.stores(key) && n.core.Ranges.Readers.LedIn(dir.Lookup(key).RangeId) == 0 })
+	key := w.keyWith(func(key []byte) bool {
+		return n.stores(key) && n.core.Ranges.Readers.LedIn(dir.Lookup(key).RangeId) == 0
+	})
 	if w.rng.IntN(4) == 0 {
 		key = keyAt(w.rng.IntN(w.keys()))
 	}

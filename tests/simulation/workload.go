@@ -30,6 +30,8 @@ type requestMix struct {
 	edgePercent int
 	// serializablePercent is the share of reads that are serializable. Each brings its server whole cuts for a while.
 	serializablePercent int
+	// variedPercent is the share of requests that get unusual options.
+	variedPercent int
 	// watches is how many each client opens.
 	watches int
 	// These are the percentages of a client's actions that are compactions and merges, beyond the usual one.
@@ -60,6 +62,7 @@ func drawMix(c Case) requestMix {
 		},
 		edgePercent:         oneOf(c, "edges", 0, 30, 60, 90),
 		serializablePercent: oneOf(c, "serializable", 1, 20, 20, 60),
+		variedPercent:       oneOf(c, "varied requests", 0, 20, 60),
 		watches:             oneOf(c, "watches", 1, 2, 4),
 		extraCompactions:    oneOf(c, "compactions", 0, 2, 6),
 		extraMerges:         oneOf(c, "merge rate", 0, 4, 10),
@@ -110,6 +113,7 @@ func (c *simClient) requestOf(kind requestKind) {
 	}
 	if c.user() == "" {
 		c.w.attach(op)
+		c.vary(op)
 	}
 	c.begin(op)
 }
@@ -118,7 +122,7 @@ func (c *simClient) rangeRequest() *pb.RangeRequest {
 	rng := c.w.rng
 	r := c.requests.Range()
 	if rng.IntN(4) == 0 && c.w.stats.Steps > 100 {
-		r.Revision = max(1, c.lastRevision()-rng.Int64N(20))
+		r.Revision = c.recentRevision()
 	}
 	r.Serializable = c.w.readsLocally()
 	return r
