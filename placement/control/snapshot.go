@@ -72,7 +72,7 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 		writes, reads := f.work()
 		c.Ranges[i] = planner.Range{
 			Group: x.group(!c.Paused), Load: f.load + readShare*f.readLoad, LoadAtMove: x.loadAtMove, Indivisible: x.indivisible(), Leader: f.leader,
-			Rate: writes + reads, DividedAt: x.dividedAt, MaxBytes: rangesize.Limit(s.records().Committed, c.MaxBytes, f.missed),
+			Rate: writes + reads, DividedAt: x.dividedAt, MaxBytes: rangesize.Limit(s.records().Committed, c.MaxBytes, f.bytes, f.missed),
 			Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
 			Overloaded: s.overloaded[x.id()], SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
 			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until, Goal: s.goal(x),

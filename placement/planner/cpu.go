@@ -18,7 +18,7 @@ const (
 	// A split needs members with CPU to spare. The mean utilization of those that would get a part must be
 	// at most spareShare of the highest. If the parts would share most of their members, that of all must
 	// be at most sharedSpareShare.
-	spareShare       = 0.45
+	spareShare       = 0.37
 	sharedSpareShare = 0.6
 )
 

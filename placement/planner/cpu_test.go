@@ -228,3 +228,33 @@ func TestABusySequencerLeadsNoRange(t *testing.T) {
 		t.Errorf("the move is %+v (%t)", m, ok)
 	}
 }
+
+// Members that only pass gets on are half as busy as the replicas, and more so once each get has several possible targets.
+func TestWhichMembersMakeASplitForCPUPay(t *testing.T) {
+	for name, want := range map[string]struct {
+		others int
+		third  load.Resource
+		parts  int
+	}{
+		"idle others":             {25, load.CPU, 3},
+		"half busy others":        {44, load.CPU, 0},
+		"one disk among the CPUs": {25, load.Disk, 3},
+	} {
+		m := newModel(t, 1, 9, 3, 1)
+		m.Ranges[0].Load = 1000
+		for i := range m.Members {
+			m.Members[i].Peak = want.others
+		}
+		for i, saturated := range []load.Resource{load.CPU, load.CPU, want.third} {
+			holder := &m.Members[m.Ranges[0].Desc.Replicas[i].NodeId-1]
+			holder.Peak, holder.Saturated = 100, saturated
+		}
+		parts := 0
+		for _, a := range Plan(&m.Cluster) {
+			parts += a.Parts
+		}
+		if parts != want.parts {
+			t.Errorf("%s: %d parts", name, parts)
+		}
+	}
+}

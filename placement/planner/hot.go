@@ -27,7 +27,7 @@ type heat struct {
 	linkFull bool
 	// strained are the saturated members that smaller ranges would relieve.
 	strained []uint64
-	// cpuBound is set if there are such members, and all of them lack CPU. part is then the load that a range should have (cpu.go).
+	// cpuBound is set if most of them lack CPU. part is then the load that a range should have (cpu.go).
 	cpuBound bool
 	part     float64
 	// limit is the load above which a range on one of them is hot. Above coarse, it is split before it is
@@ -43,7 +43,7 @@ type heat struct {
 // measureHeat looks at the members that are heard. While each has every range, only leaders can move,
 // which does nothing for a disk. Whether another worker is free, a range's leader knows best (Range.Overloaded).
 func (s *step) measureHeat() (h heat) {
-	members := 0
+	members, lackCPU := 0, 0
 	for i := range s.layout.members {
 		members += count(s.layout.members[i].accepts())
 	}
@@ -56,10 +56,11 @@ func (s *step) measureHeat() (h heat) {
 		h.linkFull = h.linkFull || m.Saturated == load.Link
 		relievable := m.Saturated == load.CPU || m.Saturated == load.Link || m.Saturated != "" && members > s.layout.voters
 		if relievable && members > 1 {
-			h.cpuBound = isCPU(m.Saturated) && (h.cpuBound || len(h.strained) == 0)
+			lackCPU += count(isCPU(m.Saturated))
 			h.strained = append(h.strained, m.NodeID)
 		}
 	}
+	h.cpuBound = 2*lackCPU > len(h.strained)
 	for i := range s.Ranges {
 		h.total += s.Ranges[i].Load
 		h.meanWeight += float64(s.Ranges[i].weight()) / float64(len(s.Ranges))

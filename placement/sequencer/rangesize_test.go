@@ -37,7 +37,7 @@ func TestALargeRangeIsSplitOnceAnAbsentMemberHasMissedMuchOfIt(t *testing.T) {
 		splits     bool
 	}{
 		"all are up":    {false, 50 << 20, false},
-		"little missed": {true, 1 << 10, false},
+		"little missed": {true, 10 << 20, false},
 		"much missed":   {true, 50 << 20, true},
 	} {
 		m := newElasticModel(t, 1, 4, 5, 1)

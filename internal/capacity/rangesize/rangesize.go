@@ -10,15 +10,15 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 const (
 	// unspreadBytes is the default while every voting member holds every range.
 	unspreadBytes = 4 << 30
-	// missedBytes replaces it for a range of which an absent member has missed more than maxMissed bytes.
-	// That bounds the pause of the range if its quorum then needs that member.
-	missedBytes, maxMissed = 512 << 20, 128 << 20
+	// missedBytes replaces it for a range of which an absent member has missed one part in missedShare. The member is then
+	// about to need a snapshot, whose size bounds the pause of the range if its quorum needs that member.
+	missedBytes, missedShare = 512 << 20, 4
 )
 
 // Limit returns the size at which a range splits, if the setting in force is limit and an absent member has missed so many
-// bytes of its writes. A range that has missed little is not split, because its new part would need a snapshot in place of a short replay.
-func Limit(members *placementpb.NodeList, limit int64, missed float64) int64 {
-	if missed > maxMissed && members.GetHeader().GetSettings().GetRangeMaxBytes() == 0 {
+// bytes of its writes. A range that has missed less is not split, because its new part would need a snapshot in place of a cheaper replay.
+func Limit(members *placementpb.NodeList, limit, size int64, missed float64) int64 {
+	if missedShare*missed > float64(size) && members.GetHeader().GetSettings().GetRangeMaxBytes() == 0 {
 		return min(limit, missedBytes)
 	}
 	return limit
