@@ -19,9 +19,9 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/schedule"
-	"github.com/hawser-kv/hawser/cmd/node/internal/linkqueue"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/capacity/machine"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -71,6 +71,9 @@ type CoreConfig struct {
 	machine machine.Machine
 	// cpuQuota is that of the process, in cores. It is zero in a simulation.
 	cpuQuota float64
+	// monitor measures the node's load. cpuTime is its source of that name, and nil in a simulation.
+	monitor *monitor.Monitor
+	cpuTime func() time.Duration
 	// pacer gives the workers and senders their turns.
 	pacer *pacer
 
@@ -124,8 +127,6 @@ type CoreConfig struct {
 	IdleInterval time.Duration
 	// MinOverloadWrites is that of stats.Config.
 	MinOverloadWrites int64
-	// link is nil if the node has no sockets.
-	link *linkqueue.Meter
 	// BucketBytes is that of stats.Config.
 	BucketBytes int64
 	// Founding says who the nodes of a new cluster are, the same on each; nil: this one
@@ -268,6 +269,7 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 	var m *measures
 	if cfg.Registry != nil {
 		m = newMeasures(cfg.Registry)
+		m.synced = cfg.monitor.Synced
 		cfg.Engine.Stalled = m.stalls.set
 	}
 	e, err := engine.Open(cfg.Engine)

@@ -84,6 +84,7 @@ func (n *process) frontendConfig() CoreConfig {
 		responses.SetHeadroom(headroom{c.Memory, *memory}.has)
 	}
 	return CoreConfig{
+		monitor: &n.monitor, cpuTime: cpuTimePerCore, machine: n.machine, cpuQuota: cgroup.Cores(os.DirFS("/")),
 		Logger:        n.log,
 		MemberPolicy:  MemberPolicy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
 		Store:         store.Config{TickInterval: c.HeartbeatInterval},
@@ -93,7 +94,7 @@ func (n *process) frontendConfig() CoreConfig {
 		}},
 		Follow:   follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config), MoveBytes: memory.Total / 8},
 		Ceiling:  reclaim.Ceiling{Process: c.Memory, Limit: memory.Total, Heap: memory.Heap},
-		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2, Congested: n.link.Lately},
+		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2, Congested: n.monitor.LinkFull},
 		Router: router.Config{
 			RequestTimeout: requestTimeout,
 			MaxHeldBytes:   memory.Requests,
@@ -111,15 +112,17 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	atLeast := func(d time.Duration) int { return ticks(d) + 1 }
 	front := n.frontendConfig()
 	return CoreConfig{
-		slack: &n.slack, link: &n.link, allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, machine: n.machine, hasMemory: n.hasMemoryForFiles,
+		slack: &n.slack, allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, machine: n.machine, hasMemory: n.hasMemoryForFiles,
+		monitor: front.monitor, cpuTime: front.cpuTime, cpuQuota: front.cpuQuota,
 		Logger: front.Logger, MemberPolicy: front.MemberPolicy, ElectionTicks: front.ElectionTicks, Watch: front.Watch, Router: front.Router,
 		Requests: front.Requests, Ceiling: front.Ceiling, Follow: front.Follow, LogCacheBytes: n.memory.RaftLog,
 		Engine: engine.Config{
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.machine.OpenFiles(), NoSync: c.UnsafeNoFsync,
-			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, IdleCores: (&idleCores{machine: n.machine}).exist, Abort: c.Abort,
-			SpareCPU: newSpareCPU(n.machine).exists, DiskReadBytes: diskReadBytes, CPUQuota: cgroup.Cores(os.DirFS("/")),
+			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, Abort: c.Abort, DiskReadBytes: diskReadBytes, CPUQuota: front.cpuQuota,
+			IdleCores: func() bool { return n.machine.HasIdleCores(float64(n.machine.Cores) - n.monitor.IdleCores()) },
+			SpareCPU:  func() bool { return n.machine.HasSpareCPU(n.monitor.IdleCores()) },
 		},
 		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions, Counts: counts.Options{MemoryBytes: n.memory.Counts}},
 		Founding: foundingOf(cluster, c.Replicas),
@@ -146,7 +149,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		},
 		QuotaBytes: c.QuotaBackendBytes, CorruptCheckTime: c.CorruptCheckTime, AutoCompaction: compactionPolicy(c.Config),
 		AutoCompactionWindow: compactionWindow(c.Config),
-		ScrubInterval:        c.ScrubInterval, threadClock: threadTime, cpuQuota: cgroup.Cores(os.DirFS("/")),
+		ScrubInterval:        c.ScrubInterval, threadClock: threadTime,
 		Sequencer: sequencer.Config{
 			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute),
 			TickMillis: c.HeartbeatInterval.Milliseconds(), SeparateLeaseTicks: true,

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
@@ -104,8 +105,11 @@ func (c *CoreConfig) ensureDefaults() {
 	c.Store.TickInterval = cmp.Or(c.Store.TickInterval, config.DefaultHeartbeatInterval)
 	c.MaxVersion = cmp.Or(c.MaxVersion, placementpb.MaxVersion)
 	c.Router.ElectionTimeout = cmp.Or(c.Router.ElectionTimeout, c.electionTimeout())
+	if c.monitor == nil {
+		c.monitor, c.cpuTime = new(monitor.Monitor), func() time.Duration { return 0 }
+	}
 	if c.pacer == nil {
-		c.pacer = newPacer(c.electionTimeout())
+		c.pacer = newPacer(c.monitor, c.electionTimeout())
 	}
 	if c.Router.QueryWindow == nil {
 		c.Router.QueryWindow = c.pacer.queryWindow

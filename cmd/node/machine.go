@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"os"
 	"runtime"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -31,21 +30,4 @@ func logDefaults(log *zap.Logger, m machine.Machine) {
 		fields = append(fields, zap.Int64(l.Name, l.Value))
 	}
 	log.Info("derived default limits from the machine", fields...)
-}
-
-// idleCores implements engine.Config.IdleCores.
-type idleCores struct {
-	machine machine.Machine
-	// used was the CPU time of the process at the last call.
-	at   time.Time
-	used time.Duration
-}
-
-// exist reports whether the process has left cores idle since the last call.
-func (c *idleCores) exist() bool {
-	now, used := time.Now(), cpuTime()
-	known := c.used > 0
-	busy := float64(used-c.used) / float64(now.Sub(c.at))
-	c.at, c.used = now, used
-	return known && c.machine.HasIdleCores(busy)
 }

@@ -23,7 +23,8 @@ type measures struct {
 	lastCompaction   prometheus.Gauge
 	loads            loads
 	stalls           stalls
-	syncs            load.SyncQueue
+	// synced takes the time of each commit. It is set before the store starts.
+	synced func(time.Duration)
 	// sampleRead is set before the ranges serve.
 	sampleRead func(rangeID uint64, key []byte, work float64)
 }
@@ -76,7 +77,7 @@ func (m *measures) timings() store.Timings {
 		Write: func(d time.Duration) { m.write.Observe(d.Seconds()) },
 		Commit: func(d time.Duration) {
 			m.commit.Observe(d.Seconds())
-			m.syncs.Synced(time.Since(processStart), d)
+			m.synced(d)
 		},
 		Round: func(d time.Duration) {
 			if d > slowRound {

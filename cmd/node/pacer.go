@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/internal/capacity/batching"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/proxy/router"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 )
@@ -27,9 +28,9 @@ type pacer struct {
 	alone atomic.Bool
 }
 
-func newPacer(electionTimeout time.Duration) *pacer {
+func newPacer(m *monitor.Monitor, electionTimeout time.Duration) *pacer {
 	p := &pacer{}
-	p.Pacer = batching.NewPacer(electionTimeout/cyclesPerElection, p.pending)
+	p.Pacer = batching.NewPacer(m, electionTimeout/cyclesPerElection, p.pending)
 	return p
 }
 

@@ -78,7 +78,7 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 		Network:        network,
 		ControlMethods: controlMethods,
 		ControlGroup:   func(group uint64) bool { return group == keys.MetaGroupID },
-		Congested:      n.link.Lately,
+		Congested:      n.monitor.LinkFull,
 		DialOptions: []grpc.DialOption{
 			grpc.WithChainStreamInterceptor(p.greet),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)),
@@ -88,7 +88,7 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 	return &Peers{
 		Transport: p.transport, SendSnapshot: p.sendSnapshot, Background: p.snapshots.Go, Conn: p.conn, Sequencer: p.sequencer, CanListen: p.canListen,
 		Followed: func() (uint64, uint64) { return p.link.Followed() }, Forget: p.transport.Addresses.Forget, Linked: p.others.has,
-		Congested: n.link.Lately,
+		Congested: n.monitor.LinkFull,
 		SendDelay: func(node uint64) time.Duration {
 			stats, _ := p.transport.Stats(node)
 			return stats.Delay

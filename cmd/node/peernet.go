@@ -23,7 +23,8 @@ func (n *process) peerNetwork() peernet.Config {
 		Grid:            n.grid,
 		Slack:           n.slack.left,
 		SocketPath:      n.socketPath,
-		Dialled:         n.link.Watch,
+		Dialled:         n.sockets.Watch,
+		Meter:           &n.monitor,
 		ClientTLS: func() (*tls.Config, error) {
 			config, err := n.peerTLS.ClientConfig()
 			if err != nil {

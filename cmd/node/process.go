@@ -15,8 +15,9 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/cmd/node/internal/linkqueue"
 	"github.com/hawser-kv/hawser/internal/capacity/machine"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/sendlimit"
 	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
@@ -50,8 +51,9 @@ type process struct {
 	peerTLS transport.TLSInfo
 	expiry  certificateExpiry
 	slack   writeSlack
-	// link watches the sockets of clients and peers.
-	link linkqueue.Meter
+	monitor monitor.Monitor
+	// sockets are those of clients and peers.
+	sockets sendlimit.Limiter
 	// tasks is the background work, and running the goroutines that serve the network.
 	tasks   *background.Group
 	running sync.WaitGroup
@@ -86,6 +88,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
 	}
 	n.grid = beat.NewGrid(n.tasks.Now()) // The group has begun its own just now.
+	n.monitor.Ticked = n.sockets.Tick
 	if cfg.Embedded {
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}

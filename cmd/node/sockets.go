@@ -12,13 +12,13 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 )
 
-// bind opens a listener without TLS, whose connections count for the load of the link.
+// bind opens a listener without TLS, whose connections send less at once while the link is full.
 func (n *process) bind(u url.URL) (net.Listener, error) {
 	l, err := n.bindSocket(u)
 	if err != nil {
 		return nil, err
 	}
-	return n.link.Listen(l), nil
+	return n.sockets.Listen(l), nil
 }
 
 // bindSocket opens a listener with the configured socket options.

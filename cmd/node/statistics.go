@@ -1,12 +1,12 @@
 package node
 
 import (
-	"os"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -97,7 +97,6 @@ type monitoredNode struct {
 	c *Core
 	// removed is the number of versions that had been removed when the compactor was last idle.
 	removed uint64
-	queues  queues
 }
 
 func (n *monitoredNode) Replicas(dst []*rangepb.RangeDescriptor) []*rangepb.RangeDescriptor {
@@ -117,10 +116,6 @@ func (n *monitoredNode) WorkerOf(rangeID uint64) int { return n.c.Store.WorkerOf
 
 func (n *monitoredNode) Members() int { return len(n.c.Members.Known()) }
 
-var processStart = time.Now()
-
-var processCPU = stats.NewCPUShare(os.DirFS("/"), cpuTime)
-
 func (n *monitoredNode) Usage() stats.Usage {
 	if n.c.cfg.Usage != nil {
 		return n.c.cfg.Usage()
@@ -128,11 +123,8 @@ func (n *monitoredNode) Usage() stats.Usage {
 	if n.c.measures == nil {
 		return stats.Usage{}
 	}
-	now := time.Since(processStart)
-	n.queues.advance(now, n.c.Store.Stats().BatchBytes, &n.c.measures.syncs, n.c.engine.Pressure() > 0, n.c.cfg.link)
-	return stats.Usage{
-		Elapsed: now, CPU: processCPU.PerCore(time.Now()), Workers: n.c.Store.Busy(), Disk: n.queues.disk, Link: n.queues.link,
-	}
+	saturated := n.c.cfg.monitor.Totals()
+	return stats.Usage{Elapsed: background.Uptime(), CPU: saturated.CPU, Workers: n.c.Store.Busy(), Disk: saturated.Disk, Link: saturated.Link}
 }
 
 // Compaction also counts removed versions, because a snapshot repeats a compaction at the same

@@ -1,35 +1,24 @@
 package node
 
 import (
+	"os"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/hawser-kv/hawser/cmd/node/internal/linkqueue"
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/range/stats"
 )
 
-// queues sums the times in which work waited for the disk and for the link. It belongs to the monitor's tick.
-type queues struct {
-	disk, link time.Duration
-	// at and written are the time and the bytes of all batches at the last call of advance.
-	at      time.Duration
-	written uint64
-}
+var processCPU = stats.NewCPUShare(os.DirFS("/"), cpuTime)
 
-// advance accounts for the time up to now. An engine under write pressure is behind with its flushes
-// or LSM compactions, which is a queue for the disk too. link may be nil.
-func (q *queues) advance(now time.Duration, written uint64, syncs *load.SyncQueue, pressed bool, link *linkqueue.Meter) {
-	elapsed, disk := now-q.at, syncs.Take(written-q.written)
-	if pressed {
-		disk = elapsed
-	}
-	q.disk += disk
-	if link != nil && link.Sample() {
-		q.link += elapsed
-	}
-	q.at, q.written = now, written
+func cpuTimePerCore() time.Duration { return processCPU.PerCore(time.Now()) }
+
+// startMonitor starts to measure a server's load. disk is that of monitor.Sources.
+func startMonitor(g *background.Group, cfg *CoreConfig, disk func() (written uint64, behind bool)) {
+	cfg.monitor.Start(g, monitor.Sources{Cores: min(float64(cfg.machine.Cores), cfg.cpuQuota), CPUTime: cfg.cpuTime, Disk: disk})
 }
 
 var descUtilization = prometheus.NewDesc("hawser_node_utilization_ratio",

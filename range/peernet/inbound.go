@@ -17,7 +17,7 @@ type inbound struct {
 
 // acceptSession answers the hello of a new session and returns its stream.
 func (n *Network) acceptSession(conn net.Conn, h hello) (net.Conn, error) {
-	in := &inbound{session: n.newWatchedSession(conn, false), from: h.From}
+	in := &inbound{session: n.newWatchedSession(conn, h.From, false), from: h.From}
 	n.mu.Lock()
 	taken := n.sessions[h.Session] != nil
 	if !taken {

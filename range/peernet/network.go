@@ -38,6 +38,8 @@ type Config struct {
 	// Slack returns what is left of the time allowed for a large write, whose copies can pause a
 	// whole process. Meanwhile silence changes no route. It must not block. Default: none.
 	Slack func() time.Duration
+	// Meter takes how long the bytes for other members wait. Default: nothing is measured, and no mark is answered.
+	Meter meter
 	// Quiet reports whether all members answer what a probe asks about. Until then, every peer is
 	// probed on each tick. It must not block. Default: never.
 	Quiet func() bool

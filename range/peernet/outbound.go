@@ -63,7 +63,7 @@ func (n *Network) openSession(ctx context.Context, p *peer, path *path) (net.Con
 	if err := n.greet(ctx, conn, hello{Purpose: purposeOpen, Cluster: p.cluster, To: p.id, Session: id}); err != nil {
 		return nil, err
 	}
-	s := n.newWatchedSession(conn, true)
+	s := n.newWatchedSession(conn, p.id, true)
 	n.mu.Lock()
 	n.dialled[id] = s
 	n.mu.Unlock()

@@ -54,6 +54,7 @@ type session struct {
 	dialler  bool
 	acks     delayedAck
 	watchdog watchdog
+	marks    marks
 
 	mu struct {
 		sync.Mutex
@@ -127,6 +128,7 @@ func (s *session) move(conn net.Conn, number uint64, handshake func() error) err
 
 	go unused.Close() // closing TLS writes, and may wait for a dead link
 	if err == nil {
+		s.marks.moved()
 		go s.acknowledge() // repeats what the old carrier may have lost
 	}
 	return err
@@ -176,8 +178,12 @@ func (s *session) Write(b []byte) (int, error) {
 		position := s.end.Load()
 		s.awaited.Store(s.end.Add(uint64(segmentHeader + len(payload))))
 		s.out.segments = append(s.appendHeader(s.out.segments, position, len(payload)), payload...)
-		if err := s.flush(); err != nil {
+		mark, prompt := s.marks.next(time.Since(clockStart), s.end.Load())
+		if err := s.flush(mark); err != nil {
 			return written, err
+		}
+		if prompt {
+			s.watchdog.promptPeer()
 		}
 		written += len(payload)
 	}
@@ -214,19 +220,24 @@ func (s *session) trim(shrink bool) {
 	out.base += uint64(done)
 }
 
-// flush sends the segments that the current carrier has not carried. The caller holds s.out.
-func (s *session) flush() error {
+// flush sends the segments that the current carrier has not carried, and then a mark unless that is 0.
+// The caller holds s.out.
+func (s *session) flush(mark uint64) error {
 	for s.ctx.Err() == nil {
 		c := s.current()
 		pending := s.out.segments[max(c.sent, s.acked.Load())-s.out.base:]
 		if len(pending) == 0 {
 			return nil
 		}
+		if mark != 0 { // It uses the spare capacity of the buffer, and is not kept.
+			pending = s.appendHeader(pending, s.notice()|mark, 0)
+		}
 		_, err := c.Write(pending)
 		if err == nil {
 			c.sent = s.end.Load()
 			return nil
 		}
+		mark = 0 // Its time would be wrong on the next carrier.
 		if err := s.failed(c, err); err != nil {
 			return err
 		}
@@ -234,17 +245,19 @@ func (s *session) flush() error {
 	return context.Cause(s.ctx)
 }
 
-// acknowledge sends pending segments and an acknowledgement with this end's notice.
+func (s *session) notice() uint64 { return noticeFlag | uint64(s.watchdog.ackDelay.Microseconds()) }
+
+// acknowledge sends pending segments and an acknowledgement with this end's notice, which answers a mark if one has arrived.
 func (s *session) acknowledge() {
 	s.out.Lock()
 	defer s.out.Unlock()
 	s.acking.Store(false)
 	// On a later carrier, the acknowledgement could overtake segments. Each move sends its own.
 	c := s.current()
-	if s.flush() != nil {
+	if s.flush(0) != nil {
 		return
 	}
-	notice := noticeFlag | uint64(s.watchdog.ackDelay.Microseconds())
+	notice := s.notice() | s.marks.takeAnswer()
 	if !s.dialler && c.recalled.Swap(false) {
 		notice |= recallFlag
 	}
@@ -314,6 +327,10 @@ func (s *session) readSegment(c *carrier) error {
 		if s.dialler {
 			s.acks.settle() // see appendHeader
 		}
+		s.marks.acknowledged(ack, s.watchdog.prompt.Load() != nil)
+	}
+	if length == 0 && position&noticeFlag != 0 && s.marks.noticed(position) {
+		s.acknowledgeSoon()
 	}
 	return nil
 }

@@ -33,11 +33,12 @@ type watchdog struct {
 	doublings int
 }
 
-// newWatchedSession returns one end of a session. The caller has it ticked, and calls acknowledge
-// after the handshake, so that the notice precedes all data.
-func (n *Network) newWatchedSession(conn net.Conn, dialler bool) *session {
+// newWatchedSession returns one end of a session with a node, which is 0 for a standalone proxy. The caller has it
+// ticked, and calls acknowledge after the handshake, so that the notice precedes all data.
+func (n *Network) newWatchedSession(conn net.Conn, node uint64, dialler bool) *session {
 	s := newSession(conn)
 	s.dialler = dialler
+	s.marks.meter, s.marks.peer = n.cfg.Meter, node
 	s.acks.grid = n.cfg.Grid
 	s.watchdog.ackDelay, s.watchdog.alarm = ackTicks*n.tick, make(chan struct{}, 1)
 	return s
@@ -69,9 +70,14 @@ func (w *watchdog) tick(s *session) {
 		w.suspect, w.backlog = c, s.end.Load()
 		signal(w.alarm)
 	case silent == ackTicks+1 && !s.acks.agreed():
-		if prompt := w.prompt.Load(); prompt != nil {
-			go (*prompt)()
-		}
+		w.promptPeer()
+	}
+}
+
+// promptPeer makes the other end write something, if there is a way to.
+func (w *watchdog) promptPeer() {
+	if prompt := w.prompt.Load(); prompt != nil {
+		go (*prompt)()
 	}
 }
 

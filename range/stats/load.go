@@ -92,7 +92,7 @@ func estimateTrends(replicas []*replica, ranges []*rangepb.RangeDescriptor) []fl
 
 // Usage is how busy the node has been since it started.
 type Usage struct {
-	// Elapsed is the wall time, and CPU the process's CPU time per core.
+	// Elapsed is the wall time, and CPU the part of it in which the process used all its cores or waited for one.
 	Elapsed, CPU time.Duration
 	// Workers has the time that each worker has spent in rounds.
 	Workers []time.Duration

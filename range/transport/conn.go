@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -43,6 +44,14 @@ func (c *memberConn) prompt() {
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
 	_ = c.Invoke(ctx, "/"+serviceName+"/Prompt", &emptypb.Empty{}, &emptypb.Empty{}) // the refusal is the answer
+}
+
+// overdue returns for how long the bytes of the socket in use have waited for their acknowledgement.
+func (c *memberConn) overdue() time.Duration {
+	if socket := c.socket.Load(); socket != nil {
+		return peernet.Overdue(*socket)
+	}
+	return 0
 }
 
 // redial ends gRPC's pause after a failed dial. In any other state, gRPC may be adding to the

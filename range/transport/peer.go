@@ -486,6 +486,10 @@ func (p *peer) down(why error) {
 	}
 }
 
+// bufferedTime is how long bytes may wait beyond this process before that counts as a delay. A busy link
+// needs some in its buffers, and the acknowledgement may wait for the peer's link too.
+const bufferedTime = 200 * time.Millisecond
+
 // delayLocked returns Stats.Delay.
 func (p *peer) delayLocked() time.Duration {
 	if !p.up.Load() {
@@ -498,7 +502,7 @@ func (p *peer) delayLocked() time.Duration {
 			oldest = min(oldest, queue[0].queuedAt)
 		}
 	}
-	return now - oldest
+	return max(now-oldest, p.conn.overdue()-bufferedTime)
 }
 
 func (p *peer) stats() Stats {

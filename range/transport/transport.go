@@ -224,7 +224,8 @@ type Stats struct {
 	Frames, Bytes, Messages, Dropped uint64
 	// SnapshotBytes were sent besides the Bytes of frames. ReceivedBytes counts both kinds.
 	SnapshotBytes, ReceivedBytes uint64
-	// Delay is for how long the oldest queued message has waited. It is 0 while the node is not up.
+	// Delay is for how long the oldest message has waited in the queue, or beyond what buffers on its way
+	// should hold. It is 0 while the node is not up.
 	Delay time.Duration
 }
 

@@ -19,6 +19,7 @@ var components = []string{
 	"internal/tenancy/history", "follow/internal/tenantcopy", "placement/leaders", "placement/retention", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
 	"proxy/internal/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats", "range/internal/scrub",
 	"internal/tenancy/bulkload", "proxy/internal/movein", "proxy/standby", "internal/timing/turn", "internal/survey",
+	"internal/capacity/monitor",
 }
 
 // bypasses lists the functions that start a goroutine or a timer, or read the system clock.

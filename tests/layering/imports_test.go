@@ -73,7 +73,9 @@ internal/access/permit                                                     !time
 internal/capacity/batching                                                 !net !os
 internal/capacity/load proto/placementpb                                   !net !os
 internal/capacity/machine                                                  !time !net !os
+internal/capacity/monitor                                                  !net !os
 internal/capacity/rangesize proto/placementpb                              !time !net !os
+internal/capacity/sendlimit                                                !os
 internal/capacity/voters proto/placementpb                                 !time !net !os
 internal/codec/fields                                                      !time !net !os
 internal/codec/kvcodec internal/process/invariants                         !time !net !os
@@ -226,9 +228,8 @@ follow/grpcsource      internal/extension proto/placementpb follow follow/ingest
 # cmd knows everybody; its flags and commands know no data
 cmd/version
 cmd/config             logfile                                             !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node/internal/linkqueue                                                !os
 cmd/node/internal/flow proto/rangepb
-cmd/node               cmd/node/internal/flow cmd/node/internal/linkqueue availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/node               cmd/node/internal/flow availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser/internal/authors                                                !net !os
 cmd/hawser/internal/past backup backup/archive backup/online backup/scratch mvcc proto/adminpb proto/placementpb  !net !os
 cmd/hawser             cmd/hawser/internal/... internal/eventlog internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2

@@ -6,8 +6,9 @@ package batching
 import (
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 )
 
 const (
@@ -15,18 +16,19 @@ const (
 	minPending = 16
 	// A loop that is woken within activeFor of its last turn is likely to get more work at once.
 	activeFor = time.Millisecond
-	// timerSlack is how late a timer of an idle process may fire. Only lateness beyond it is a wait for the CPU.
-	timerSlack = 1500 * time.Microsecond
+	// A cycle lasts waitsPerCycle usual waits for the CPU. A request has more than that on its way in any case.
+	waitsPerCycle = 16
+	// shortestCycle is the least that is worth a timer.
+	shortestCycle = 500 * time.Microsecond
 )
 
 // Pacer has the cycles of one server. It is safe for concurrent use. A nil Pacer holds nothing back.
 type Pacer struct {
 	pending func() int64
-	// current is a copy of length.get.
-	current atomic.Int64
+	monitor *monitor.Monitor
+	longest time.Duration
 
-	mu     sync.Mutex
-	length cycleLength
+	mu sync.Mutex
 	// cycle is the number of the current cycle, which lasts at least until end.
 	cycle uint64
 	end   time.Time
@@ -36,8 +38,8 @@ type Pacer struct {
 
 // NewPacer returns a pacer whose cycles last at most longest. pending counts the requests in progress
 // at this server, and must not block.
-func NewPacer(longest time.Duration, pending func() int64) *Pacer {
-	return &Pacer{pending: pending, length: newCycleLength(longest)}
+func NewPacer(m *monitor.Monitor, longest time.Duration, pending func() int64) *Pacer {
+	return &Pacer{pending: pending, monitor: m, longest: longest}
 }
 
 // CycleLength returns the length of a cycle, or 0 while nothing is held back.
@@ -45,7 +47,16 @@ func (p *Pacer) CycleLength() time.Duration {
 	if p == nil || p.pending() < minPending {
 		return 0
 	}
-	return time.Duration(p.current.Load())
+	return p.length()
+}
+
+// length returns 0 while the server has CPU to spare.
+func (p *Pacer) length() time.Duration {
+	length := min(waitsPerCycle*p.monitor.CPUWait(), p.longest)
+	if length < shortestCycle {
+		return 0
+	}
+	return length
 }
 
 // Loop is a goroutine that takes its work in batches. It is not safe for concurrent use.
@@ -99,13 +110,13 @@ func (p *Pacer) awaitCycleAfter(last uint64, now time.Time) uint64 {
 
 func (p *Pacer) beginLocked(now time.Time) {
 	p.cycle++
-	p.end = now.Add(p.length.get())
+	p.end = now.Add(p.length())
 }
 
 // release begins the cycle that loops wait for, which was due at a given time.
 func (p *Pacer) release(due time.Time) {
 	since := time.Now()
-	if late := due.Add(timerSlack); late.Before(since) {
+	if late := due.Add(monitor.TimerSlack); late.Before(since) {
 		since = late
 	}
 	p.observe(since)
@@ -120,9 +131,5 @@ func (p *Pacer) release(due time.Time) {
 // It runs before the work of a cycle, so it measures what the last one has left over.
 func (p *Pacer) observe(since time.Time) {
 	runtime.Gosched()
-	wait := time.Since(since)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.length.observe(wait)
-	p.current.Store(int64(p.length.get()))
+	p.monitor.WaitedForCPU(time.Since(since))
 }

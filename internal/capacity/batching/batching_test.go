@@ -5,15 +5,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 const longest = 20 * time.Millisecond
 
 func saturated(pending int64) *Pacer {
-	p := NewPacer(longest, func() int64 { return pending })
+	p := NewPacer(new(monitor.Monitor), longest, func() int64 { return pending })
 	for range 100 {
-		p.length.observe(10 * time.Millisecond)
+		p.monitor.WaitedForCPU(10 * time.Millisecond)
 	}
 	return p
 }
@@ -34,7 +35,7 @@ func TestTurnsWaitOnlyForManyRequestsOnASaturatedServer(t *testing.T) {
 			want  time.Duration
 		}{
 			"no pacer":      {nil, 0},
-			"spare CPU":     {NewPacer(longest, func() int64 { return 1000 }), 0},
+			"spare CPU":     {NewPacer(new(monitor.Monitor), longest, func() int64 { return 1000 }), 0},
 			"few requests":  {saturated(minPending - 1), 0},
 			"many requests": {saturated(minPending), 2 * longest},
 		} {
@@ -70,7 +71,7 @@ func TestLoopsShareCycles(t *testing.T) {
 func TestCyclesEndWhenCPUIsSpareAgain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := saturated(100)
-		if took := timeOf(p, 100); took < longest || took > 20*longest {
+		if took := timeOf(p, 100); took < longest || took > 30*longest {
 			t.Errorf("the cycles took %v to end", took)
 		}
 		if took := timeOf(p, 100); took != 0 || p.CycleLength() != 0 {
@@ -89,10 +90,10 @@ func TestCycleLengthFollowsTheUsualWait(t *testing.T) {
 		"a standing queue": {[]time.Duration{200 * time.Microsecond}, 2500 * time.Microsecond, 4 * time.Millisecond},
 		"a stalled host":   {[]time.Duration{time.Second}, longest, longest},
 	} {
-		length := newCycleLength(longest)
+		p := NewPacer(new(monitor.Monitor), longest, func() int64 { return minPending })
 		for i := range 1000 {
-			length.observe(c.waits[i%len(c.waits)])
-			if got := length.get(); i > 100 && (got < c.from || got > c.to) {
+			p.monitor.WaitedForCPU(c.waits[i%len(c.waits)])
+			if got := p.CycleLength(); i > 100 && (got < c.from || got > c.to) {
 				t.Fatalf("%s: a cycle of %v", name, got)
 			}
 		}

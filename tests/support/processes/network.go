@@ -119,7 +119,20 @@ func ruleOf(from, to int) string {
 
 // Cap limits what a member sends, to members and clients alike. Its link queues up to 100 ms.
 func (n *Network) Cap(place, bitsPerSecond int) error {
-	return iproute(n.places[place], "tc", fmt.Sprintf("qdisc replace dev eth0 root tbf rate %dbit burst 64kb latency 100ms", bitsPerSecond))
+	return capDevice(n.places[place], "eth0", bitsPerSecond)
+}
+
+// SlowLine returns the option with which a client dials from a place that receives so many bits per second.
+func (n *Network) SlowLine(place, bitsPerSecond int) (grpc.DialOption, error) {
+	dial := func(ctx context.Context, address string) (conn net.Conn, err error) {
+		err = n.at(place, func() error { conn, err = new(net.Dialer).DialContext(ctx, "tcp", address); return err })
+		return conn, err
+	}
+	return grpc.WithContextDialer(dial), capDevice(n.router, linkOf(place), bitsPerSecond)
+}
+
+func capDevice(namespace *os.File, device string, bitsPerSecond int) error {
+	return iproute(namespace, "tc", fmt.Sprintf("qdisc replace dev %s root tbf rate %dbit burst 64kb latency 100ms", device, bitsPerSecond))
 }
 
 // Sent returns the bytes that have left a member over its link.

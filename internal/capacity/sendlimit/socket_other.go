@@ -1,13 +1,13 @@
 //go:build !linux
 
-package linkqueue
+package sendlimit
 
 import (
 	"errors"
 	"syscall"
 )
 
-func read(syscall.RawConn) (_ state, ok bool) { return state{}, false }
+func read(syscall.RawConn) state { return state{} }
 
 func limitBuffer(syscall.RawConn, int) bool { return false }
 

@@ -1,4 +1,4 @@
-package linkqueue
+package sendlimit
 
 import (
 	"bytes"
@@ -27,7 +27,7 @@ func TestASocketThatCannotSendKeepsItsLimit(t *testing.T) {
 	receiver, err := l.Accept()
 	must(err)
 	defer receiver.Close()
-	conn := new(Meter).Watch(dialled).(limitedConn)
+	conn := new(Limiter).Watch(dialled).(limitedConn)
 	if conn.socket.limit(1); conn.socket.buffer.Load() == 0 {
 		t.Skip("the limit needs Linux 5.14")
 	}
@@ -39,7 +39,7 @@ func TestASocketThatCannotSendKeepsItsLimit(t *testing.T) {
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("a write that nobody reads: %v", err)
 	}
-	if s, _ := read(conn.socket.conn); s.unsent > 2*minBuffer {
+	if s := read(conn.socket.conn); s.unsent > 2*minBuffer {
 		t.Errorf("%d bytes wait in a socket of %d", s.unsent, minBuffer)
 	}
 	must(conn.Close())

@@ -1,4 +1,4 @@
-package linkqueue
+package sendlimit
 
 import (
 	"net"
@@ -10,8 +10,8 @@ import (
 // after a link was found full, each socket's send buffer is limited to a few milliseconds of it. The
 // backlog stays in the process, and the connections share the link evenly.
 const (
-	// limitSamples is for how long the limit outlasts the queue.
-	limitSamples = 60
+	// limitTicks is for how long the limit outlasts the queue.
+	limitTicks = 60
 	// A socket may hold queueTime of the link, beyond two round trips.
 	queueTime = 8 * time.Millisecond
 	// With fewer than minSegments, a sender would wait for delayed acknowledgements.

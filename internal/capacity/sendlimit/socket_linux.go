@@ -1,4 +1,4 @@
-package linkqueue
+package sendlimit
 
 import (
 	"cmp"
@@ -8,20 +8,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// read fails for a socket that is closed.
-func read(conn syscall.RawConn) (_ state, ok bool) {
+// read returns zeros for a socket that is closed.
+func read(conn syscall.RawConn) state {
 	var info *unix.TCPInfo
 	var failure error
 	err := conn.Control(func(fd uintptr) { info, failure = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
 	if err != nil || failure != nil {
-		return state{}, false
+		return state{}
 	}
-	return state{
-		acked: info.Bytes_acked, busy: time.Duration(info.Busy_time) * time.Microsecond,
-		receiverLimited: time.Duration(info.Rwnd_limited) * time.Microsecond,
-		unsent:          info.Notsent_bytes, unacked: info.Unacked, segmentBytes: info.Snd_mss,
-		rtt: time.Duration(info.Rtt) * time.Microsecond, minRTT: time.Duration(info.Min_rtt) * time.Microsecond,
-	}, true
+	return state{acked: info.Bytes_acked, unsent: info.Notsent_bytes, segmentBytes: info.Snd_mss, minRTT: time.Duration(info.Min_rtt) * time.Microsecond}
 }
 
 // limitBuffer sets the size of the send buffer, or with 0 leaves it to the kernel again. It fails before

@@ -1,0 +1,77 @@
+package monitor
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// Bytes have waited if they arrive a round trip plus linkSlack later than they could have.
+	linkSlack = 10 * time.Millisecond
+	// Samples are sparse, so one that has waited stands for at least sampleSpan.
+	sampleSpan = 100 * time.Millisecond
+	// The link has a queue in a tick if so much of its bytes and its time have waited, for two peers
+	// at least. With one peer, that one could be slow.
+	waitingBytes, waitingTime = 0.55, 0.5
+	// The queue stands once it has lasted for more than a tick and the round trips of TCP's slow start.
+	slowStartTrips = 12
+	// fullTicks is for how long the link then counts as full.
+	fullTicks = 10
+)
+
+// link measures how long the bytes for other members wait on their way.
+type link struct {
+	// fullFor counts the ticks down from fullTicks. The monitor's mutex guards the rest.
+	fullFor atomic.Int32
+	// lasted is the length of the latest ticks, all of which had a queue.
+	lasted time.Duration
+
+	// These are of the current tick. slow has the peers whose bytes have waited, and roundTrip their longest.
+	queue         queue
+	bytes, waited int
+	slow          []uint64
+	roundTrip     time.Duration
+}
+
+// Delivered takes some bytes that have reached a peer, wait later than the fastest did, over a path with a
+// round trip. It reports whether they have waited.
+func (m *Monitor) Delivered(peer uint64, bytes int, wait, roundTrip time.Duration) (waited bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.now != nil && m.link.delivered(m.now(), peer, bytes, wait, roundTrip)
+}
+
+func (l *link) delivered(now time.Time, peer uint64, bytes int, wait, roundTrip time.Duration) (waited bool) {
+	l.bytes += bytes
+	if wait <= roundTrip+linkSlack {
+		return false
+	}
+	l.waited += bytes
+	l.queue.add(now, max(wait, sampleSpan))
+	l.roundTrip = max(l.roundTrip, roundTrip)
+	if !slices.Contains(l.slow, peer) {
+		l.slow = append(l.slow, peer)
+	}
+	return true
+}
+
+// tick returns 1 if the link had a standing queue in the elapsed time, and otherwise 0.
+func (l *link) tick(elapsed time.Duration) (share float64) {
+	queued := l.queue.take(elapsed) >= waitingTime && float64(l.waited) > waitingBytes*float64(l.bytes) && len(l.slow) > 1
+	fullFor := max(l.fullFor.Load()-1, 0)
+	switch {
+	case !queued:
+		l.lasted = 0
+	case fullFor > 0 || l.lasted > slowStartTrips*l.roundTrip:
+		fullFor, share = fullTicks, 1
+	default:
+		l.lasted += elapsed
+	}
+	l.fullFor.Store(fullFor)
+	l.bytes, l.waited, l.slow, l.roundTrip = 0, 0, l.slow[:0], 0
+	return share
+}
+
+// LinkFull reports whether this node's link has had a standing queue in the last ten seconds. It takes no lock.
+func (m *Monitor) LinkFull() bool { return m.link.fullFor.Load() > 0 }

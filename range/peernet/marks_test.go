@@ -1,0 +1,127 @@
+package peernet
+
+import (
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hawser-kv/hawser/tests/support/bubble"
+)
+
+// lastWait is a meter that keeps the newest sample.
+type lastWait struct {
+	cpuWait time.Duration
+	wait    atomic.Int64
+}
+
+func (m *lastWait) Delivered(_ uint64, _ int, wait, _ time.Duration) bool {
+	m.wait.Store(int64(wait))
+	return false
+}
+
+func (m *lastWait) CPUWait() time.Duration { return m.cpuWait }
+
+// carryLate copies one direction of a connection as a relay does: it reads at once, and holds the bytes for a time.
+func carryLate(to, from net.Conn, delay *atomic.Int64) {
+	type chunk struct {
+		data []byte
+		due  time.Time
+	}
+	chunks := make(chan chunk, 64)
+	go func() {
+		defer close(chunks)
+		for {
+			b := make([]byte, 64<<10)
+			n, err := from.Read(b)
+			if err != nil {
+				return
+			}
+			chunks <- chunk{b[:n], time.Now().Add(time.Duration(delay.Load()))}
+		}
+	}()
+	for c := range chunks {
+		<-time.After(time.Until(c.due))
+		_, _ = to.Write(c.data)
+	}
+}
+
+func TestMarksMeasureOnlyTheQueueOnTheWayOut(t *testing.T) {
+	const distance, queue = 75 * time.Millisecond, 300 * time.Millisecond
+	for name, c := range map[string]struct {
+		out, back, peerCPUWait time.Duration
+		olderPeer              bool
+		want                   time.Duration
+	}{
+		"distance":                {},
+		"a queue on the way out":  {out: queue, want: queue},
+		"a queue on the way back": {back: queue},
+		"a peer short of CPU":     {out: queue, peerCPUWait: queue / 2},
+		"an older, distant peer":  {olderPeer: true},
+		"an older peer's queue":   {olderPeer: true, out: queue, want: queue},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			here, nearEnd := net.Pipe()
+			farEnd, there := net.Pipe()
+			sender, receiver, meter := newSession(here), newSession(there), &lastWait{}
+			sender.marks.meter, sender.marks.peer = meter, 2
+			if c.olderPeer { // It answers what follows the mark, such as the prompt.
+				SetPrompt(sender, func() { _, _ = sender.Write([]byte{1}) })
+			} else {
+				receiver.marks.meter = &lastWait{cpuWait: c.peerCPUWait}
+			}
+			var out, back atomic.Int64
+			var running sync.WaitGroup
+			defer running.Wait()
+			defer sender.Close()
+			defer receiver.Close()
+			running.Go(func() { carryLate(farEnd, nearEnd, &out) })
+			running.Go(func() { carryLate(nearEnd, farEnd, &back) })
+			running.Go(func() { _, _ = io.Copy(io.Discard, sender) })
+			running.Go(func() {
+				for b := make([]byte, markBytes); ; {
+					n, err := receiver.Read(b)
+					if err != nil {
+						return
+					}
+					if n == 1 {
+						_, _ = receiver.Write(b[:1])
+					}
+				}
+			})
+			send := func(size int, outDelay, backDelay time.Duration) {
+				out.Store(int64(outDelay))
+				back.Store(int64(backDelay))
+				if _, err := sender.Write(make([]byte, size)); err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			send(1, distance, distance)
+			<-time.After(time.Second)
+			meter.wait.Store(-1)
+			send(markBytes, distance+c.out, distance+c.back)
+			<-time.After(2*distance + queue/2)
+			if got, want := Overdue(sender), min(c.out+c.back, queue/2); got != want {
+				t.Errorf("%s: overdue by %v, want %v", name, got, want)
+			}
+			<-time.After(time.Second)
+			if got := time.Duration(meter.wait.Load()); got < 0 || (got-c.want).Abs() > time.Millisecond || Overdue(sender) != 0 {
+				t.Errorf("%s: the bytes waited for %v, want %v; overdue by %v", name, got, c.want, Overdue(sender))
+			}
+		})
+	}
+}
+
+func TestTransitTimeSurvivesTheOverflowOfTheClock(t *testing.T) {
+	var m marks
+	const offset, overflow = 1000 * time.Hour, 1 << millisBits * time.Millisecond
+	for _, sent := range []time.Duration{overflow - time.Second, overflow + time.Second} {
+		now := sent + offset
+		if wait := m.transit.excess(now, m.unwrap(now-millisOf(millisField(sent)))); wait != 0 {
+			t.Errorf("a mark sent at %v has waited for %v", sent, wait)
+		}
+	}
+}
