@@ -208,7 +208,6 @@ type Core struct {
 	// Admission says whether this node may take part yet.
 	Admission *membership.Admission
 	Compactor *compactor.Compactor
-	flow      flowControl
 	// collections counts the compactor's passes that found events.
 	collections atomic.Int64
 	// floorWaits counts the physical compactions of tenants that are waiting.

@@ -26,7 +26,9 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	startMonitor(g, &c.cfg, func() (uint64, bool) { return c.Store.Stats().BatchBytes, c.engine.Pressure() > 0 })
 	c.engine.StartTending(g)
 	c.Ranges.StartPrefetch(g)
-	c.flow.Start(g)
+	if c.peers != nil && c.peers.Congested != nil {
+		c.Ranges.StartFlowControl(g, c.peers.Congested, c.peers.SendDelay, c.cfg.electionTimeout())
+	}
 	heartbeat := c.cfg.Store.TickInterval
 	awaitTicks := ticksOf(awaitFor, heartbeat)
 	g.Every(heartbeat, func(*background.Task) { c.Tick(awaitTicks) })

@@ -45,7 +45,6 @@ func (c *Core) wire() error {
 		return err
 	}
 	wireSpace(c)
-	c.flow = newFlowControl(c)
 	c.Ranges = host.New(c.hostConfig())
 	c.local = localData{
 		failed: c.engine.Fault.Failed(), err: c.Err, load: c.NodeLoad, lowSpace: c.LowSpace,
@@ -55,9 +54,7 @@ func (c *Core) wire() error {
 	if err := c.Ranges.Snapshots.Recover(ids); err != nil {
 		return c.explain("replicas of this node", err)
 	}
-	c.Deposits = &depositrpc.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, r *deposit.Request) {
-		c.flow.admitDeposit(rangeID, r, func() { c.Store.Post(rangeID, r) })
-	}}
+	c.Deposits = &depositrpc.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, r *deposit.Request) { c.Store.Post(rangeID, r) }}
 	c.Remote = rangeremote.NewServer(rangeremote.Config{
 		ClusterID: c.ClusterID, Ranges: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposits: c.Deposits, Clock: c.cfg.Clock, Pacer: c.cfg.pacer.Pacer,
 	})
@@ -168,7 +165,8 @@ func (c *Core) hostConfig() host.Config {
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
 	hc.Meta, hc.Pressure, hc.LogCacheBytes = c.metaMember, c.WritePressure, c.cfg.LogCacheBytes
-	hc.AdmitWrite = c.flow.admitWrite
+	hc.Limits.TickMillis = int(c.cfg.Store.TickInterval.Milliseconds())
+	hc.Limits.HoldTicks = ticksOf(c.cfg.Router.RequestTimeout/5*4, c.cfg.Store.TickInterval)
 	hc.Prefetchers = c.cfg.machine.Prefetchers()
 	hc.Imports = func() bool { return feature.Imports.In(c.Version.Current()) }
 	hc.Compresses = func() bool { return feature.CompressedValues.In(c.Version.Current()) }

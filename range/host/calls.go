@@ -28,7 +28,7 @@ func (h *Host) Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.R
 		done(res, a)
 	}}
 	if admit := h.cfg.AdmitWrite; admit != nil {
-		admit(rangeID, w, h.post)
+		admit(rangeID, w, h.postWrite)
 		return
 	}
 	h.postWrite(rangeID, w)

@@ -14,7 +14,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/range/internal/flow"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -117,10 +119,9 @@ type Host struct {
 	splits      splitLog
 	roster      *roster
 	prefetch    prefetchQueue
+	flow        flow.Controller
 	merges      *merges
 	overtaking  *overtaking
-	// post is postWrite, bound once.
-	post func(uint64, *replica.Write)
 	// leaving: Leaders.Leave was called.
 	leaving atomic.Bool
 	// fencePolls counts those that any replica was sent.
@@ -146,7 +147,6 @@ func New(cfg Config) *Host {
 	if cfg.NodeLogLimit != nil {
 		h.logBudget.RowLimit = &cfg.NodeLogLimit
 	}
-	h.post = h.postWrite
 	h.Waves = &replica.Waves{}
 	h.History = History{h}
 	h.Leaders = Leaders{h}
@@ -191,6 +191,12 @@ func (h *Host) Open(cfg store.Config) (err error) {
 	cfg.DB, cfg.Loader, cfg.Logger = h.cfg.DB, h.load, h.log
 	h.Store, err = store.Open(cfg)
 	return err
+}
+
+// StartFlowControl has the leaders hold writes back while linkFull reports true, until the group stops. delay
+// returns for how long the oldest Raft message to a node has waited. Neither may block.
+func (h *Host) StartFlowControl(g *background.Group, linkFull func() bool, delay func(node uint64) time.Duration, electionTimeout time.Duration) {
+	h.flow.Start(g, flow.Config{NodeID: h.cfg.NodeID, LinkFull: linkFull, Delay: delay, MaxDelay: electionTimeout, Wake: h.Store.Load})
 }
 
 // HashAwaited returns the newest revision up to which a hash or a snapshot has waited for pending

@@ -122,7 +122,7 @@ func (h *Host) replicaConfig(id uint64) replica.Config {
 		Imports:        h.cfg.Imports,
 		SpaceElsewhere: h.cfg.SpaceElsewhere, SlackTicks: h.Store.SlackTicks, Worker: h.Store,
 		Carrier: h.Snapshots.Carrier(), KeepEntries: h.cfg.KeepEntries, MaxLogBytes: h.cfg.MaxLogBytes, LogLimit: h.cfg.LogLimit, Home: h.cfg.Home,
-		FencePolls: h.fencePolls.Load,
+		FencePolls: h.fencePolls.Load, LinkAllows: h.flow.Allows,
 	}
 }
 

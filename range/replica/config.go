@@ -36,6 +36,9 @@ type Config struct {
 	SpaceElsewhere func(rangeID uint64) bool
 	// Pressure says how far the engine is behind, from 0 to MaxPressure. It must not block. May be nil.
 	Pressure func() int
+	// LinkAllows reports whether the node's link can carry the copies of a write now. If not, it has the
+	// replica flushed again soon. waited says that it has refused this write before. It must not block. May be nil.
+	LinkAllows func(desc *rangepb.RangeDescriptor, bytes int, waited bool) bool
 	// Compresses reports whether the cluster version allows compressed values. It must not block. May be nil.
 	Compresses func() bool
 	// Imports is the same for mvcc.Env.Imports.
@@ -143,6 +146,9 @@ type Limits struct {
 	// WaitTicks is how long a request waits for evaluation before it is given up
 	// with ErrDropped. Default 100.
 	WaitTicks int
+	// HoldTicks is the age at which a write is refused with ErrTooManyRequests if overload still holds it
+	// back. Its earlier attempts count too, by TickMillis. Defaults 56 and 100.
+	HoldTicks, TickMillis int
 	// MaxEvaluationRows and MaxEvaluationBytes bound what the evaluation of one
 	// write may look at on the worker, which all ranges of a shard wait for
 	// (mvcc.Budget): wider ones are refused with ErrTooWide. Default 2,000 rows,
@@ -169,6 +175,8 @@ func (l *Limits) EnsureDefaults() {
 		{&l.RetryTicks, 5},
 		{&l.AbdicateTicks, 10},
 		{&l.WaitTicks, 100},
+		{&l.HoldTicks, 56},
+		{&l.TickMillis, 100},
 		{&l.MaxEvaluationRows, 2000},
 		{&l.MaxEvaluationBytes, 1 << 20},
 		{&l.MaxDeletedKeys, 4096},

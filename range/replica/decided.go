@@ -57,7 +57,7 @@ func (l *leader) takeDecided(d *placementpb.Decided) {
 			l.fail(fmt.Errorf("%w: decided transaction at %d with %d effects: %v", ErrCorrupt, s.Revision, len(effects), err))
 			return
 		}
-		l.throttle.charge(mvcc.EffectsWeight(effects), len(effects))
+		l.hold.throttle.charge(mvcc.EffectsWeight(effects), len(effects))
 		what := &decided{effects: effects, ingested: t.Owner == nil}
 		if s.Revision == d.Revision { // the last one: then all are in the log
 			what.metaIndex = d.MetaIndex
@@ -136,7 +136,7 @@ func (l *leader) takeDescriptor(desc *rangepb.RangeDescriptor) {
 // reportIngests reports the ingested entries that are applied, unless writers are being slowed. The
 // sequencer accepts only a few more meanwhile, which is how the throttle reaches a follower (R14).
 func (l *leader) reportIngests() {
-	if len(l.ingests) == 0 || !l.throttle.admits() {
+	if len(l.ingests) == 0 || !l.hold.throttle.admits() {
 		return
 	}
 	for _, metaIndex := range l.ingests {

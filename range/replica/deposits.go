@@ -33,7 +33,7 @@ func (c *depositChange) applyTo(s *deposit.Set) {
 
 var errLatchEnded = fmt.Errorf("%w: the latch of a deposit has ended", ErrDropped)
 
-// handleDeposit proposes a deposit. It is answered when it is visible, or when its latch ends.
+// handleDeposit proposes a deposit once the link allows it. It is answered when it is visible, or when its latch ends.
 func (l *leader) handleDeposit(r *deposit.Request) {
 	q := l.requests.givenLatch(r.Owner)
 	if err := l.checkDeposit(q, r); err != nil {
@@ -41,6 +41,10 @@ func (l *leader) handleDeposit(r *deposit.Request) {
 		return
 	}
 	q.deposit = r
+	q.heldSince = l.tick
+	if !l.passesLink(q) {
+		return
+	}
 	d := deposit.Deposit{Owner: r.Owner, Epoch: q.e, Effects: r.Effects}
 	l.proposals.stage(command{kind: commandDeposit, revision: l.proposals.revision, deposit: d}, proposed{deposit: &depositChange{d, q}})
 }

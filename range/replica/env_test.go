@@ -61,6 +61,8 @@ type node struct {
 	silent         bool   // nothing that it sends leaves
 	unheard        uint64 // a node that does not answer its pings
 	stalled        bool   // no sync ends
+	linkFull       bool   // the link carries no write
+	pressure       int    // of the engine
 }
 
 // open opens everything on n.fs, as a process does when it starts.
@@ -114,7 +116,8 @@ func (n *node) load(id uint64) (store.Member, error) {
 	r, err := replica.New(replica.Config{
 		RangeID: id, NodeID: n.id, DB: n.db, MVCC: n.mvcc, Readers: n.readers, Link: n.link,
 		Events: n.events, Began: n.began, Logger: n.logger, Limits: n.limits, Worker: n.worker,
-		Silent: func(node uint64) bool { return node == n.unheard },
+		Silent:     func(node uint64) bool { return node == n.unheard },
+		LinkAllows: func(*rangepb.RangeDescriptor, int, bool) bool { return !n.linkFull }, Pressure: func() int { return n.pressure },
 	})
 	if err != nil {
 		return nil, err

@@ -23,12 +23,12 @@ func (l *leader) evaluate(round Round) {
 		l.inflightBytes() >= l.limits.MaxInflightBytes || l.widening() || !l.disk.canPropose(round) {
 		return
 	}
-	if !l.throttle.admits() {
-		l.disk.heldBack = l.throttle.stuckAlone()
+	if !l.hold.throttle.admits() {
+		l.disk.heldBack = l.hold.throttle.stuckAlone()
 		return
 	}
 	view := l.proposals.overlay.Over(l.latest)
-	for began := l.work.done; l.requests.free.len() > 0 && l.inflightBytes() < l.limits.MaxInflightBytes && l.fault == nil && l.throttle.admits(); {
+	for began := l.work.done; l.requests.free.len() > 0 && l.fault == nil && !l.holdsAll(); {
 		if l.work.done-began >= maxTurnBytes {
 			round.Again() // ticks and other ranges come first
 			break
@@ -45,6 +45,7 @@ func (l *leader) evaluate(round Round) {
 			l.settle(q)
 		case q.write.Req.Abandoned != nil && q.write.Req.Abandoned.Load():
 			l.requests.refuse(q, fmt.Errorf("%w: its client has left", ErrDropped))
+		case !l.passesLink(q):
 		case q.blocker != nil:
 			l.requestGrant(q, int64(q.bytes), 1)
 		case l.evaluateWrite(view, q):
@@ -59,7 +60,7 @@ func (l *leader) evaluate(round Round) {
 
 // requestGrant queues a write for its revision. Its effects, so many, weigh so much.
 func (l *leader) requestGrant(q *request, weight int64, effects int) {
-	l.throttle.charge(weight, effects)
+	l.hold.throttle.charge(weight, effects)
 	l.grants.push(q, int(weight))
 	l.requests.freeFollowers(q)
 }

@@ -23,14 +23,14 @@ func TestIngestsAreReportedAtTheThrottlesPace(t *testing.T) {
 		t.Fatalf("reported at once: %v", a.reports)
 	}
 	link := &reportLink{}
-	l := &leader{throttle: throttle{pressure: func() int { return 4 }}}
+	l := &leader{hold: hold{throttle: throttle{pressure: func() int { return 4 }}}}
 	l.reg.link, l.ingests, l.lag.nextLook = link, a.ingests, 1
-	l.throttle.charge(3*unpressedTickBytes>>4, 0)
+	l.hold.throttle.charge(3*unpressedTickBytes>>4, 0)
 	for tick := range 4 {
 		if l.reportIngests(); tick < 3 && len(link.reported) > 0 {
 			t.Fatalf("three ticks' worth of writes were reported after %d", tick)
 		}
-		l.throttle.tick()
+		l.hold.throttle.tick()
 	}
 	if l.reportIngests(); !slices.Equal(link.reported, []uint64{4}) {
 		t.Fatalf("reported %v", link.reported)

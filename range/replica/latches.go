@@ -17,15 +17,11 @@ const systemReserve = 256
 // handleLatch takes a latch in (R7). Its spans count as touched from its
 // arrival on: writes that come later stay behind it.
 func (l *leader) handleLatch(latch *Latch) {
-	reserve := 0
-	if latch.Owner.GetSystem() {
-		reserve = l.releaseReserve() + systemReserve
-	}
-	if err := l.admit(latch.Epoch, reserve); err != nil {
+	q := newLatchRequest(latch)
+	if err := l.admit(q); err != nil {
 		latch.Refuse(err)
 		return
 	}
-	q := newLatchRequest(latch)
 	if l.requests.latches[q.owner] != nil {
 		latch.Refuse(fmt.Errorf("%w: range %d: a second latch of owner %v", ErrDropped, l.rangeID, q.owner))
 		return

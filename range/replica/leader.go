@@ -34,7 +34,7 @@ type leader struct {
 	election *election
 	sleep    sleep
 	transfer transfer
-	throttle throttle
+	hold     hold
 	leadership
 
 	tick uint64
@@ -111,7 +111,8 @@ func newLeader(cfg *Config, log *zap.Logger, group *raftgroup.Group, state range
 	l := &leader{
 		rangeID: cfg.RangeID, limits: cfg.Limits, log: log, group: group,
 		link: cfg.Link, state: state, latest: cfg.MVCC.Latest(), requests: newRequests(cfg.RangeID),
-		election: e, transfer: transfer{election: e}, throttle: throttle{pressure: cfg.Pressure},
+		election: e, transfer: transfer{election: e},
+		hold:           hold{throttle: throttle{pressure: cfg.Pressure}, linkAllows: cfg.LinkAllows, slackTicks: cfg.SlackTicks},
 		spaceElsewhere: cfg.SpaceElsewhere, compresses: cfg.Compresses, imports: cfg.Imports,
 	}
 	l.work = work{worker: cfg.Worker, rangeID: cfg.RangeID}
@@ -133,6 +134,7 @@ func (l *leader) beforeRaft(round Round) {
 	// This node stores a put whoever leads, so rejecting one that the next leader takes saves nothing.
 	l.disk = diskState{lowSpace: round.LowSpace() && (l.spaceElsewhere == nil || !l.spaceElsewhere(l.rangeID))}
 	l.lookAtLeadership()
+	l.releaseHeld()
 	l.discardDeposits()
 	l.propose(round)
 	l.lookAtSession()
@@ -154,7 +156,8 @@ func (l *leader) timePassed() {
 	if l.leaderless++; l.group.Leader() != 0 || l.sleep.asleep {
 		l.leaderless = 0
 	}
-	l.throttle.tick()
+	l.rejectLate() // before the throttle has a new allowance
+	l.hold.throttle.tick()
 	l.reportIngests()
 	l.requests.expire(l.tick, uint64(l.limits.WaitTicks))
 	l.askAboutSilent()
@@ -234,27 +237,10 @@ func (l *leader) lose() {
 	l.wake() // another leads, or is about to
 }
 
-// releaseReserve is how many releases of locks a full queue takes.
-func (l *leader) releaseReserve() int { return l.limits.MaxQueued / 8 }
-
-// maxQueuedBytes returns the bytes up to which the queue takes a write. Large writes of other nodes
-// can fill it, so small ones have an eighth more.
-func (l *leader) maxQueuedBytes(q *request) int {
-	limit := l.limits.MaxQueuedBytes
-	if q.bytes <= limit/1024 {
-		return limit + limit/8
-	}
-	return limit
-}
-
 // handleWrite queues a write, or refuses it if the queue or the disk is full.
 func (l *leader) handleWrite(w *Write) {
-	release := w.Req.Class().Priority == mvcc.Urgent
-	reserve := 0
-	if release {
-		reserve = l.releaseReserve()
-	}
-	if err := l.admit(w.Epoch, reserve); err != nil {
+	q := newWriteRequest(w)
+	if err := l.admit(q); err != nil {
 		w.Refuse(err)
 		return
 	}
@@ -262,20 +248,19 @@ func (l *leader) handleWrite(w *Write) {
 		w.Refuse(ErrNoSpace)
 		return
 	}
-	q := newWriteRequest(w)
-	if !release && l.requests.live.bytes+q.bytes > l.maxQueuedBytes(q) && l.requests.live.count > 0 {
-		w.Refuse(ErrTooManyRequests)
-		return
+	q.heldSince = l.tick
+	if w.Req.Stopwatch != nil {
+		q.earlierTicks = int(w.Req.Stopwatch.Milliseconds()) / l.limits.TickMillis
 	}
 	l.enter(q)
 }
 
-// admit says why a request cannot be taken in. It may exceed the queue's limit by reserve.
-func (l *leader) admit(epoch uint64, reserve int) error {
-	if l.requests.live.count >= l.limits.MaxQueued+reserve {
+// admit says why a request cannot be taken in.
+func (l *leader) admit(q *request) error {
+	if !l.queueTakes(q) {
 		return ErrTooManyRequests
 	}
-	if desc := l.logDescriptor(); epoch < desc.Epoch {
+	if desc := l.logDescriptor(); q.epoch() < desc.Epoch {
 		return staleEpoch(l.rangeID, desc)
 	}
 	if !l.group.IsLeader() {

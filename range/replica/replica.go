@@ -167,7 +167,7 @@ func (r *Replica) Handle(ev any) {
 		if m, ok := ev.(*raftpb.Message); !ok || raftgroup.Wakes(m) {
 			r.leader.wake() // another replica has woken the group
 		}
-		if m, ok := ev.(*raftpb.Message); ok && !r.leader.throttle.receive(m) {
+		if m, ok := ev.(*raftpb.Message); ok && !r.leader.hold.throttle.receive(m) {
 			break
 		}
 		if err := r.raft.Handle(ev); err != nil {
@@ -206,7 +206,7 @@ func (r *Replica) Flush(b *pebble.Batch, round Round) {
 		round.Reload()
 		return
 	}
-	round = r.leader.throttle.reporting(round)
+	round = r.leader.hold.throttle.reporting(round)
 	if err := r.raft.Begin(round); err != nil {
 		r.fail(err)
 	}
@@ -401,6 +401,6 @@ func (r *Replica) Status() Status {
 	return Status{
 		Descriptor: visible.desc, Resolved: visible.resolved, Raft: r.group.Status(),
 		Queued: q.live.count, Latches: q.givenLatches(), Registered: r.leader.reg.phase == regOpen,
-		Throttled: q.free.len() > 0 && !r.leader.throttle.admits(),
+		Throttled: q.free.len() > 0 && !r.leader.hold.throttle.admits(),
 	}
 }

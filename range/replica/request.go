@@ -24,6 +24,11 @@ type request struct {
 	// question about its owner.
 	arrived uint64
 
+	// A write, or a latch's deposit, came at the tick heldSince, and had waited elsewhere for earlierTicks.
+	heldSince    uint64
+	earlierTicks int
+	link         linkState
+
 	// A write.
 	result *mvcc.Result
 	seq    uint64 // of its grant

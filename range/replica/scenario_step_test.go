@@ -3,6 +3,7 @@ package replica_test
 import (
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -64,6 +65,7 @@ func (c *step) asClient() bool {
 	case "put":
 		req := put(c.arg("key", ""), c.arg("value", ""))
 		req.Put.Lease = int64(c.num("lease", 0))
+		req.Stopwatch = time.Duration(c.num("age-ms", 0)) * time.Millisecond
 		c.write(c.arg("name", "w"), req)
 	case "puts":
 		for _, kv := range strings.Fields(c.Input) {
@@ -220,6 +222,9 @@ func (c *step) asWorld() bool {
 		c.tellAll(replica.NodeGone{NodeID: c.num("is", 0), Back: c.Cmd == "back"})
 	case "silent":
 		c.n.unheard = c.num("is", 0)
+	case "overload":
+		c.n.linkFull, c.n.pressure = c.HasArg("link"), int(c.num("pressure", 0))
+		c.n.store.Load(c.rng)
 	case "stall":
 		c.n.stall()
 	case "unstall":

@@ -48,7 +48,7 @@ type scenario struct {
 //	cluster nodes=N [idle=ticks] [silent=..] [wait=..] [max-queued=..] [max-bytes=..]  one range over all keys
 //	                                 [whole]: registrations of active ranges only are shown as such
 //	session e= session= [node=]      a session begins (end: session end)
-//	put name= key= value= [epoch=] [range=] [node=] [lease=]
+//	put name= key= value= [epoch=] [range=] [node=] [lease=] [age-ms=]
 //	del name= key= [end=]   cas name= key= old= new=
 //	latch name= owner= spans=a-c:w,d:r [of=] [no-wait]    unlatch owner=    of: the owner's node
 //	deposit owner= key= value= [term=] [session=]    deposits: settle, and list the stored ones
@@ -63,6 +63,7 @@ type scenario struct {
 //	gone node= is=   back node= is=  the node hears that another is gone, or there again
 //	silent node= is=                 another node answers no pings of the node
 //	stall [node=]   unstall [node=]  the disk stands still during syncs of another group
+//	overload [link] [pressure=]      the link is full, or the engine is behind; without either, neither is
 //	deliver | pass from= to=         all Raft messages that are under way | those of one link
 //	elect node= [alone]              it campaigns; alone: and that is all for now
 //	transfer [name=] [to=] [node=]   the leader on a node is to hand over to another

@@ -77,6 +77,7 @@ internal/capacity/monitor                                                  !net 
 internal/capacity/rangesize proto/placementpb                              !time !net !os
 internal/capacity/sendlimit                                                !os
 internal/capacity/voters proto/placementpb                                 !time !net !os
+internal/capacity/workbudget                                               !net !os
 internal/codec/fields                                                      !time !net !os
 internal/codec/kvcodec internal/process/invariants                         !time !net !os
 internal/codec/pbregistry
@@ -125,10 +126,11 @@ range/cgroup                                                               !time
 range/raftlog          durable range/keys range/shortage                   !time !net !google.golang.org/grpc
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
 range/internal/clip    durable mvcc proto/rangepb range/keys               !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-range/replica          stages range/internal/clip durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
+range/internal/flow    proto/rangepb                                       !net !os
+range/replica          stages range/internal/flow range/internal/clip durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
 range/engine           loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc mvcc/keys space  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/host             internal/feature durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
+range/host             range/internal/flow internal/feature durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/metagroup        range/raftgroup range/replica range/shortage range/store  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/remote           mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -228,8 +230,7 @@ follow/grpcsource      internal/extension proto/placementpb follow follow/ingest
 # cmd knows everybody; its flags and commands know no data
 cmd/version
 cmd/config             logfile                                             !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node/internal/flow proto/rangepb
-cmd/node               cmd/node/internal/flow availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/node               availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser/internal/authors                                                !net !os
 cmd/hawser/internal/past backup backup/archive backup/online backup/scratch mvcc proto/adminpb proto/placementpb  !net !os
 cmd/hawser             cmd/hawser/internal/... internal/eventlog internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2

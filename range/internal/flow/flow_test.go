@@ -18,33 +18,61 @@ const (
 )
 
 var replicas = map[uint64][]*rangepb.Replica{
-	1: {{NodeId: 2}, {NodeId: 3}, {NodeId: 6, Learner: true}},
-	2: {{NodeId: 4}, {NodeId: 5}},
+	1: {{NodeId: 1}, {NodeId: 2}, {NodeId: 3}, {NodeId: 6, Learner: true}},
+	2: {{NodeId: 1}, {NodeId: 4}, {NodeId: 5}},
+	3: {{NodeId: 1}},
 }
 
-// leader leads the ranges in replicas.
+// leader leads the ranges in replicas, and holds their writes as a replica does.
 type leader struct {
-	*Controller
-	t                   *testing.T
-	group               *background.Group
-	uncongested         atomic.Bool
-	delays              [7]atomic.Int64
-	epoch               atomic.Uint64
-	proceeded, rejected atomic.Int64
+	Controller
+	t           *testing.T
+	group       *background.Group
+	uncongested atomic.Bool
+	delays      [7]atomic.Int64
+	proceeded   atomic.Int64
+
+	heldMu sync.Mutex
+	held   [4][Lanes][]write
+}
+
+type write struct {
+	bytes   int
+	proceed func()
+}
+
+func (l *leader) allows(rangeID uint64, w write, waited bool) bool {
+	return l.Allows(&rangepb.RangeDescriptor{RangeId: rangeID, Replicas: replicas[rangeID]}, w.bytes, waited)
+}
+
+func (l *leader) submit(rangeID uint64, w write) {
+	l.heldMu.Lock()
+	defer l.heldMu.Unlock()
+	if lane := &l.held[rangeID][LaneOf(w.bytes)]; len(*lane) > 0 || !l.allows(rangeID, w, false) {
+		*lane = append(*lane, w)
+		return
+	}
+	w.proceed()
+}
+
+func (l *leader) release(rangeID uint64) {
+	l.heldMu.Lock()
+	defer l.heldMu.Unlock()
+	for i := range Lanes {
+		for lane := &l.held[rangeID][i]; len(*lane) > 0 && l.allows(rangeID, (*lane)[0], true); *lane = (*lane)[1:] {
+			(*lane)[0].proceed()
+		}
+	}
 }
 
 func withLeader(t *testing.T, test func(*leader)) {
 	bubble.Test(t, func(t *testing.T) {
 		l := &leader{t: t, group: background.NewGroup(background.System{})}
-		l.Controller = New(Config{
-			Congested: func() bool { return !l.uncongested.Load() },
-			Delay:     func(node uint64) time.Duration { return time.Duration(l.delays[node].Load()) },
-			Followers: func(id uint64) ([]*rangepb.Replica, uint64) {
-				return replicas[id], l.epoch.Load()
-			},
-			MaxDelay: turnPeriod, MaxWait: 2 * time.Second, MaxBytes: 1000 * value,
+		l.Start(l.group, Config{
+			NodeID: 1, MaxDelay: turnPeriod, Wake: l.release,
+			LinkFull: func() bool { return !l.uncongested.Load() },
+			Delay:    func(node uint64) time.Duration { return time.Duration(l.delays[node].Load()) },
 		})
-		l.Start(l.group)
 		defer l.group.Wait()
 		defer l.group.Stop()
 		synctest.Wait()
@@ -55,16 +83,16 @@ func withLeader(t *testing.T, test func(*leader)) {
 func (l *leader) delay(node int, d time.Duration) { l.delays[node].Store(int64(d)) }
 
 func (l *leader) write(rangeID uint64, bytes int) {
-	l.Admit(Write{RangeID: rangeID, Epoch: 1, Bytes: bytes, Proceed: func() { l.proceeded.Add(1) }, Reject: func() { l.rejected.Add(1) }})
+	l.submit(rangeID, write{bytes, func() { l.proceeded.Add(1) }})
 }
 
-// after advances the fake clock, and checks what was decided since its last call.
-func (l *leader) after(d time.Duration, proceeded, rejected int64) {
+// after advances the fake clock, and checks how many writes have proceeded since its last call.
+func (l *leader) after(d time.Duration, proceeded int64) {
 	l.t.Helper()
 	<-time.After(d)
 	synctest.Wait()
-	if p, r := l.proceeded.Swap(0), l.rejected.Swap(0); p != proceeded || r != rejected {
-		l.t.Fatalf("%d writes proceeded and %d were rejected, want %d and %d", p, r, proceeded, rejected)
+	if p := l.proceeded.Swap(0); p != proceeded {
+		l.t.Fatalf("%d writes proceeded, want %d", p, proceeded)
 	}
 }
 
@@ -72,19 +100,18 @@ func TestAWriteWaitsOnlyForItsOwnVoters(t *testing.T) {
 	withLeader(t, func(l *leader) {
 		l.delay(2, 2*targetDelay)
 		l.write(1, value)
-		l.after(time.Second, 0, 0)
+		l.after(time.Second, 0)
 		l.write(2, value)
-		l.write(3, value) // led elsewhere
-		l.after(0, 2, 0)
+		l.write(3, value) // It has no copies.
+		l.after(0, 2)
 		l.delay(2, 0)
-		l.after(interval, 1, 0)
+		l.after(interval, 1)
 	})
 }
 
 func TestEveryWaitEnds(t *testing.T) {
 	for name, end := range map[string]func(*leader){
 		"the follower hangs": func(l *leader) { l.delay(2, time.Second) },
-		"the range splits":   func(l *leader) { l.epoch.Store(2) },
 		"the link has room":  func(l *leader) { l.uncongested.Store(true) },
 		"the node stops":     func(l *leader) { l.group.Stop() },
 	} {
@@ -92,38 +119,38 @@ func TestEveryWaitEnds(t *testing.T) {
 			withLeader(t, func(l *leader) {
 				l.delay(2, 2*targetDelay)
 				l.write(1, value)
-				l.after(turnPeriod/2, 0, 0)
+				l.after(turnPeriod/2, 0)
 				end(l)
-				l.after(interval, 1, 0)
+				l.after(interval, 1)
 			})
 		})
 	}
 }
 
-func TestWritesAreRejectedWhileTheQuorumIsBehind(t *testing.T) {
+func TestWritesWaitWhileTheQuorumIsBehind(t *testing.T) {
 	withLeader(t, func(l *leader) {
 		l.delay(2, time.Minute)
 		l.delay(3, time.Minute)
-		for range 1010 {
-			l.write(1, value-overheadBytes)
-		}
+		l.write(1, value)
 		l.write(1, 10)
-		l.after(time.Second, 0, 10)
-		l.after(time.Second, 0, 1001)
+		l.after(2*catchUpTime, 0)
 	})
 }
 
-func TestEarlierWaitsCountTowardsTheLimit(t *testing.T) {
+func TestBusyRangesTakeTurns(t *testing.T) {
 	withLeader(t, func(l *leader) {
-		l.delay(2, time.Minute)
-		l.delay(3, time.Minute)
-		for _, age := range []time.Duration{0, time.Second, time.Hour} {
-			l.Admit(Write{RangeID: 1, Bytes: value, Age: age, Proceed: func() { l.proceeded.Add(1) }, Reject: func() { l.rejected.Add(1) }})
+		var served [3]atomic.Int64
+		l.delay(2, 2*targetDelay)
+		l.delay(4, 2*targetDelay)
+		for i := range uint64(2000) {
+			l.submit(1+i%2, write{value, func() { served[1+i%2].Add(1) }})
 		}
-		l.after(200*time.Millisecond, 0, 0)
-		l.after(200*time.Millisecond, 0, 1)
-		l.after(time.Second, 0, 1)
-		l.after(time.Second, 0, 1)
+		l.delay(2, 0)
+		l.delay(4, 0)
+		l.after(2*time.Second, 0)
+		if a, b := served[1].Load(), served[2].Load(); min(a, b)*2 < max(a, b) || a == 0 || a+b == 2000 {
+			t.Errorf("the ranges have served %d and %d writes", a, b)
+		}
 	})
 }
 
@@ -132,13 +159,13 @@ func TestASlowFollowerIsExcused(t *testing.T) {
 		l.delay(2, 2*targetDelay)
 		for _, excused := range []time.Duration{minExcuse, 2 * minExcuse, 4 * minExcuse} {
 			l.write(1, value)
-			l.after(time.Second, 0, 0)
+			l.after(time.Second, 0)
 			l.uncongested.Store(true)
-			l.after(interval, 1, 0)
+			l.after(interval, 1)
 			l.uncongested.Store(false)
-			l.after(excused-time.Second, 0, 0)
+			l.after(excused-time.Second, 0)
 			l.write(1, value)
-			l.after(time.Second, 1, 0)
+			l.after(time.Second, 1)
 		}
 	})
 }
@@ -152,15 +179,15 @@ func TestAReplicaWithABacklogHasHalfOfTheTimeForAMinute(t *testing.T) {
 			for range catchUpTime / turnPeriod {
 				l.write(1, 10)
 				l.write(2, 10)
-				l.after(turnPeriod/2-interval, 1, 0)
-				l.after(turnPeriod/2+interval, 1, 0)
+				l.after(turnPeriod/2-interval, 1)
+				l.after(turnPeriod/2+interval, 1)
 			}
-			l.after(turnPeriod, 0, 0)
+			l.after(turnPeriod, 0)
 			l.write(1, 10)
-			l.after(0, 1, 0)
-			l.after(maxExcuse, 0, 0)
+			l.after(0, 1)
+			l.after(maxExcuse, 0)
 			l.write(1, 10)
-			l.after(0, 0, 0)
+			l.after(0, 0)
 		})
 	}
 }
@@ -173,7 +200,7 @@ func TestALinkStaysFullWithAShortQueue(t *testing.T) {
 			var mu sync.Mutex
 			var used, longest time.Duration
 			freeAt, from := time.Now(), time.Now().Add(warmUp)
-			var write func()
+			var next func()
 			send := func() {
 				mu.Lock()
 				defer mu.Unlock()
@@ -182,11 +209,9 @@ func TestALinkStaysFullWithAShortQueue(t *testing.T) {
 				if time.Now().After(from) {
 					used, longest = used+perWrite, max(longest, queue)
 				}
-				l.group.After(queue+perWrite, write)
+				l.group.After(queue+perWrite, next)
 			}
-			write = func() {
-				l.Admit(Write{RangeID: 1, Bytes: value, Proceed: func() { l.group.After(grant, send) }, Reject: func() { l.group.After(grant, write) }})
-			}
+			next = func() { l.submit(1, write{value, func() { l.group.After(grant, send) }}) }
 			l.group.Every(5*time.Millisecond, func(*background.Task) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -194,12 +219,12 @@ func TestALinkStaysFullWithAShortQueue(t *testing.T) {
 				l.delay(3, time.Until(freeAt))
 			})
 			for range 1000 {
-				write()
+				next()
 			}
 			<-time.After(warmUp)
 			for range length / (250 * time.Millisecond) {
 				l.write(1, 10)
-				l.after(250*time.Millisecond, 1, 0)
+				l.after(250*time.Millisecond, 1)
 			}
 			mu.Lock()
 			defer mu.Unlock()

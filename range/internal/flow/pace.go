@@ -20,6 +20,8 @@ type pace struct {
 	at     time.Time
 	// credit is what may proceed in this interval. One write may overdraw it.
 	credit float64
+	// Until limitedUntil some writes wait only for the pace, so new ones may not overtake them.
+	limitedUntil time.Time
 }
 
 // charge counts bytes that proceed.
@@ -36,12 +38,16 @@ func (p *pace) refill(now time.Time) {
 	p.credit = min(max(p.credit, -p.recent), 0) + rate*interval.Seconds()
 }
 
-// take reports whether a waiting write may proceed, and if so counts it.
-func (p *pace) take(now time.Time, bytes int) bool {
-	if p.credit <= 0 {
-		return false
+// take reports whether a write may proceed, and if so counts it. One that has not waited needs no credit
+// unless others wait for that.
+func (p *pace) take(now time.Time, bytes int, waited bool) bool {
+	if waited || now.Before(p.limitedUntil) {
+		if p.credit <= 0 {
+			p.limitedUntil = now.Add(2 * interval)
+			return false
+		}
+		p.credit -= float64(bytes)
 	}
-	p.credit -= float64(bytes)
 	p.charge(now, bytes)
 	return true
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 const (
@@ -49,28 +50,16 @@ func newFollowers(cfg Config) followers {
 	return followers{cfg: cfg, behindAt: map[uint64]time.Time{}, excuses: map[uint64]excuse{}, catchUps: map[uint64]catchUp{}}
 }
 
-// rangeState is what decides about the writes of one range.
-type rangeState struct {
-	// replicates is set if this node leads the range, and it has other replicas.
-	replicates bool
-	epoch      uint64
-	behind     bool
-}
-
-// sendsBack reports whether a write will cause no copy, mostly because it must go to another leader.
-func (r rangeState) sendsBack(w *Write) bool {
-	return !r.replicates || w.Epoch != 0 && w.Epoch < r.epoch
-}
-
-// ofRange finds a range behind if its quorum is, or any voter that can keep up, or if it is the turn of
+// behind reports whether writes must wait for the replicas of a range: if its quorum is behind, or any voter that can keep up, or if it is the turn of
 // a replica that catches up. A voter that is left behind cannot take the leadership, and needs a
 // snapshot after each split. A learner's move would not end.
-func (f *followers) ofRange(rangeID uint64, now time.Time) rangeState {
-	replicas, epoch := f.cfg.Followers(rangeID)
-	r := rangeState{replicates: len(replicas) > 0, epoch: epoch}
+func (f *followers) behind(replicas []*rangepb.Replica, now time.Time) (behind bool) {
 	voters, prompt := 1, 1
 	for _, replica := range replicas {
 		node, votes := replica.NodeId, 1
+		if node == f.cfg.NodeID {
+			continue
+		}
 		if replica.Learner {
 			votes = 0
 		}
@@ -81,13 +70,12 @@ func (f *followers) ofRange(rangeID uint64, now time.Time) rangeState {
 		case now.Before(f.excuses[node].until):
 		case delay < f.cfg.MaxDelay && !replica.Learner:
 			f.behindAt[node] = now
-			r.behind = true
+			behind = true
 		case delay > f.cfg.MaxDelay/4 && f.hasTurn(node, now):
-			r.behind = true
+			behind = true
 		}
 	}
-	r.behind = r.behind || 2*prompt <= voters
-	return r
+	return behind || 2*prompt <= voters
 }
 
 // hasTurn reports whether writes now leave the link to a node that catches up. Its connection gets no

@@ -1,0 +1,144 @@
+package replica
+
+import (
+	"fmt"
+
+	"github.com/hawser-kv/hawser/internal/deposit"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/internal/flow"
+)
+
+// The leader's hold is where a write waits under overload. It waits before its evaluation, because reads
+// wait for a write that has its revision, and nothing could reject that.
+
+var (
+	errLinkFull = fmt.Errorf("%w: the leader's network link is full", ErrTooManyRequests)
+	errHeld     = fmt.Errorf("%w: the range's replicas do not keep up", ErrTooManyRequests)
+)
+
+// reserveDivisor gives the part of a limit that is added for those who must not be crowded out.
+const reserveDivisor = 8
+
+// hold has the state of the reasons to wait.
+type hold struct {
+	throttle throttle
+	// linkAllows and slackTicks are those of Config.
+	linkAllows func(desc *rangepb.RangeDescriptor, bytes int, waited bool) bool
+	slackTicks func() int
+	// lanes have the writes, and the latches with deposits, that wait for the link. Some may wait no longer.
+	lanes [flow.Lanes]fifo[*request]
+}
+
+// linkState says where a request stands with the link.
+type linkState uint8
+
+const (
+	linkUnasked linkState = iota
+	linkAwaited
+	linkPassed
+)
+
+// queueTakes reports whether the queue has room for a request. Urgent writes and the system's latches have
+// reserves. So have small writes, because large ones of other nodes can fill it.
+func (l *leader) queueTakes(q *request) bool {
+	maxCount, maxBytes, live := l.limits.MaxQueued, l.limits.MaxQueuedBytes, &l.requests.live
+	switch {
+	case q.latch != nil && q.latch.Owner.GetSystem():
+		return live.count < maxCount+maxCount/reserveDivisor+systemReserve
+	case q.latch != nil:
+		return live.count < maxCount
+	case q.urgent():
+		return live.count < maxCount+maxCount/reserveDivisor
+	case q.bytes <= maxBytes/1024:
+		maxBytes += maxBytes / reserveDivisor
+	}
+	return live.count == 0 || live.count < maxCount && live.bytes+q.bytes <= maxBytes
+}
+
+func (q *request) urgent() bool { return q.write.Req.Class().Priority == mvcc.Urgent }
+
+// holdsAll reports whether nothing may be evaluated, because too much is not applied yet or an engine is behind.
+func (l *leader) holdsAll() bool {
+	return l.inflightBytes() >= l.limits.MaxInflightBytes || !l.hold.throttle.admits()
+}
+
+// linkBytes returns the size of a write, or of a latch's deposit.
+func (q *request) linkBytes() int {
+	if q.latch != nil {
+		return len(q.deposit.Effects)
+	}
+	return q.bytes
+}
+
+func (q *request) awaitsLink() bool { return q.link == linkAwaited && q.stage != stageGone }
+
+// passesLink reports whether a write or a deposit may go on. Otherwise it waits for releaseHeld.
+func (l *leader) passesLink(q *request) bool {
+	if q.link != linkUnasked {
+		return q.link == linkPassed
+	}
+	if l.hold.linkAllows == nil || q.write != nil && q.urgent() {
+		return true
+	}
+	lane := &l.hold.lanes[flow.LaneOf(q.linkBytes())]
+	if lane.len() == 0 && l.hold.linkAllows(l.proposals.desc, q.linkBytes(), false) {
+		return true
+	}
+	q.link = linkAwaited
+	lane.push(q)
+	return false
+}
+
+// releaseHeld lets the writes and deposits go on that the link can carry now, the oldest first.
+func (l *leader) releaseHeld() {
+	for i := range l.hold.lanes {
+		for lane := &l.hold.lanes[i]; lane.len() > 0; lane.pop() {
+			q := *lane.front()
+			if !q.awaitsLink() {
+				continue
+			}
+			if l.serving && !l.hold.linkAllows(l.proposals.desc, q.linkBytes(), true) {
+				break
+			}
+			if q.latch != nil {
+				r := q.withdrawDeposit()
+				q.link = linkPassed
+				l.handleDeposit(r)
+			} else {
+				q.link = linkPassed
+				l.requests.free.push(q)
+			}
+		}
+	}
+}
+
+// withdrawDeposit takes back the deposit of a latch that has waited for the link.
+func (q *request) withdrawDeposit() (r *deposit.Request) {
+	r, q.deposit, q.link = q.deposit, nil, linkUnasked
+	return r
+}
+
+// rejectLate rejects what is held and would otherwise time out unanswered. While the link is full, a write
+// leaves most of its time for its copies and its answer. A coordinator waits three election timeouts for a deposit.
+func (l *leader) rejectLate() {
+	limit, why := l.limits.HoldTicks, errHeld
+	switch {
+	case l.hold.lanes[flow.Small].len()+l.hold.lanes[flow.Large].len() > 0:
+		limit, why = min(limit/2, 2*l.limits.AbdicateTicks), errLinkFull
+	case !l.holdsAll(), l.hold.slackTicks != nil && l.hold.slackTicks() > 0: // A large write extends all timeouts.
+		return
+	}
+	for q := l.requests.live.first; q != nil; {
+		next := q.next
+		// A write of any age may wait briefly, so that a short queue rejects nothing.
+		late := int(l.tick-q.heldSince) > max(limit-q.earlierTicks, limit/reserveDivisor)
+		switch {
+		case late && q.latch != nil && q.awaitsLink():
+			q.withdrawDeposit().Refuse(deposit.ErrLinkFull)
+		case late && q.write != nil && q.stage == stageWaiting && !q.urgent():
+			l.requests.refuse(q, why)
+		}
+		q = next
+	}
+}
