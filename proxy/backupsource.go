@@ -98,4 +98,4 @@ func (b backups) Auth(ctx context.Context) (*placementpb.AuthSnapshot, error) {
 	return b.storage.BackupSource().Auth(ctx)
 }
 
-func (b backups) Pacer() func() { return newBulkPacer(b.admission).pause }
+func (b backups) Pacer() func() { return newBulkPacer(b.admission).Rest }

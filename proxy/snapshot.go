@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/timing/pacing"
 )
 
 // SnapshotFile is a complete etcd database. Close frees it.
@@ -34,9 +35,9 @@ type Snapshotter interface {
 }
 
 // serveSnapshot builds a snapshot and sends it, followed by its SHA-256 (etcd/MA5).
-func serveSnapshot(storage Snapshotter, stream pb.Maintenance_SnapshotServer, pace *bulkPacer, logger *zap.Logger) error {
+func serveSnapshot(storage Snapshotter, stream pb.Maintenance_SnapshotServer, pace *pacing.Pacer, logger *zap.Logger) error {
 	start := time.Now()
-	file, err := storage.SaveSnapshot(stream.Context(), pace.pause)
+	file, err := storage.SaveSnapshot(stream.Context(), pace.Rest)
 	if err == nil {
 		defer file.Close()
 		logger.Info("sending database snapshot to client", zap.Int64("total-bytes", file.Size()))
@@ -50,7 +51,7 @@ func serveSnapshot(storage Snapshotter, stream pb.Maintenance_SnapshotServer, pa
 	return nil
 }
 
-func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer, pace *bulkPacer) error {
+func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer, pace *pacing.Pacer) error {
 	// Send has encoded a message when it returns, so all blobs share one buffer.
 	sum, buffer := sha256.New(), make([]byte, snapshotChunkBytes)
 	for sent, size := int64(0), file.Size(); sent < size; {
@@ -67,7 +68,7 @@ func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer, pace 
 		if err := stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(size - sent), Blob: blob, Version: StorageVersion}); err != nil {
 			return err
 		}
-		pace.pause()
+		pace.Rest()
 	}
 	return stream.Send(&pb.SnapshotResponse{Blob: sum.Sum(nil), Version: StorageVersion})
 }

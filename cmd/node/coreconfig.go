@@ -3,7 +3,6 @@ package node
 import (
 	"crypto/rand"
 	"encoding/binary"
-	"os"
 	"strconv"
 	"time"
 
@@ -19,7 +18,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
-	"github.com/hawser-kv/hawser/range/cgroup"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -84,7 +82,7 @@ func (n *process) frontendConfig() CoreConfig {
 		responses.SetHeadroom(headroom{c.Memory, *memory}.has)
 	}
 	return CoreConfig{
-		monitor: &n.monitor, cpuTime: cpuTimePerCore, machine: n.machine, cpuQuota: cgroup.Cores(os.DirFS("/")),
+		monitor: &n.monitor, cpuTime: cpuTimePerCore, machine: n.machine, cpuQuota: n.cpuQuota,
 		Logger:        n.log,
 		MemberPolicy:  MemberPolicy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
 		Store:         store.Config{TickInterval: c.HeartbeatInterval},
@@ -94,7 +92,7 @@ func (n *process) frontendConfig() CoreConfig {
 		}},
 		Follow:   follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config), MoveBytes: memory.Total / 8},
 		Ceiling:  reclaim.Ceiling{Process: c.Memory, Limit: memory.Total, Heap: memory.Heap},
-		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2, Congested: n.monitor.LinkFull},
+		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2, Congested: n.monitor.LinkFull, Background: n.budget},
 		Router: router.Config{
 			RequestTimeout: requestTimeout,
 			MaxHeldBytes:   memory.Requests,
@@ -120,9 +118,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.machine.OpenFiles(), NoSync: c.UnsafeNoFsync,
-			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, Abort: c.Abort, DiskReadBytes: diskReadBytes, CPUQuota: front.cpuQuota,
-			IdleCores: func() bool { return n.machine.HasIdleCores(float64(n.machine.Cores) - n.monitor.IdleCores()) },
-			SpareCPU:  func() bool { return n.machine.HasSpareCPU(n.monitor.IdleCores()) },
+			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, Abort: c.Abort, DiskReadBytes: diskReadBytes, Background: n.budget,
 		},
 		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions, Counts: counts.Options{MemoryBytes: n.memory.Counts}},
 		Founding: foundingOf(cluster, c.Replicas),
@@ -162,7 +158,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		},
 		Compactor: compactor.Config{
 			BatchLimit: c.CompactionBatchLimit, Pause: c.CompactionSleepInterval, GraceTicks: atLeast(10 * time.Second),
-			DelayTicks: atLeast(front.Router.RequestTimeout), GatherTicks: ticks(time.Minute),
+			DelayTicks: atLeast(front.Router.RequestTimeout), GatherTicks: ticks(time.Minute), SpareCPU: n.budget.SpareCPU,
 		},
 	}
 }

@@ -74,6 +74,7 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 		Link:           p.linked,
 		OtherCluster:   p.successor.suspect,
 		SnapshotRate:   n.cfg.SnapshotRateBytes,
+		Background:     n.budget,
 		MaxQueuedBytes: int(n.memory.PeerQueue),
 		Network:        network,
 		ControlMethods: controlMethods,
@@ -118,8 +119,8 @@ func (p *peering) sendSnapshot(o *host.OutgoingSnapshot) {
 		case <-ctx.Done():
 		}
 		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Paused: &o.Paused, Announce: feature.UrgentSnapshots.In(p.core.Version.Current())}
-		urgency.Repair = !isMove(p.core, o)
-		err := p.transport.SendSnapshotWith(ctx, node, urgency, yielding(ctx, p.core, o))
+		urgency.Repair = !o.IsMove(int(p.core.Members.List().GetHeader().GetReplicas()))
+		err := p.transport.SendSnapshotWith(ctx, node, urgency, o.Next)
 		if p.repeats.ended(to, time.Now()) {
 			p.n.log.Warn("replica made no progress after repeated snapshots; backing off",
 				zap.Uint64("group", o.Group), zap.Stringer("node", placementpb.NodeID(node)), zap.NamedError("last", err))

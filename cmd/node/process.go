@@ -18,10 +18,12 @@ import (
 	"github.com/hawser-kv/hawser/internal/capacity/machine"
 	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/capacity/sendlimit"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/range/cgroup"
 	"github.com/hawser-kv/hawser/space/budget"
 )
 
@@ -54,6 +56,9 @@ type process struct {
 	monitor monitor.Monitor
 	// sockets are those of clients and peers.
 	sockets sendlimit.Limiter
+	// budget is that of the background work, and cpuQuota that of the process, in cores.
+	budget   *workbudget.Budget
+	cpuQuota float64
 	// tasks is the background work, and running the goroutines that serve the network.
 	tasks   *background.Group
 	running sync.WaitGroup
@@ -87,6 +92,8 @@ func newProcess(cfg Config) (_ *process, err error) {
 		cfg: cfg, machine: machineOf(&cfg), log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
 		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
 	}
+	n.cpuQuota = cgroup.Cores(os.DirFS("/"))
+	n.budget = workbudget.New(background.Uptime, &n.monitor, min(float64(n.machine.Cores), n.cpuQuota))
 	n.grid = beat.NewGrid(n.tasks.Now()) // The group has begun its own just now.
 	n.monitor.Ticked = n.sockets.Tick
 	if cfg.Embedded {

@@ -234,7 +234,9 @@ func (c *Core) wireCompaction() {
 	cc.Store, cc.Logger = compacting{c}, c.log
 	cc.CompleteByKey, cc.Floors = c.Integrity.Compactions.CompleteByKey, compacting{c}.removable
 	cc.Yield = c.Keyspace.Admission.Yield
-	cc.SpareCPU = c.cfg.Engine.SpareCPU
+	if c.cfg.Engine.SpareCPU != nil {
+		cc.SpareCPU = c.cfg.Engine.SpareCPU
+	}
 	cc.Hurry, cc.SkipDelay, cc.Hold = c.reclaimer.Urgent, compacting{c}.nearQuota, c.Integrity.Compactions.Hold
 	if c.measures != nil {
 		cc.Stepped, cc.Finished = c.measures.stepped, c.measures.compacted

@@ -61,8 +61,8 @@ type Config struct {
 	DiskReadBytes func() (bytes int64, known bool)
 	// Cores is how many the process may use, which bounds the concurrent LSM compactions. 0 means two.
 	Cores int
-	// CPUQuota is that of the process, in cores. 0 means none.
-	CPUQuota float64
+	// Background says how long flushes, LSM compactions and scans rest. Default: a budget of its own for Cores.
+	Background workBudget
 	// IdleCores reports whether CPU is so plentiful that flushes and LSM compactions need no rests. It
 	// is called a few times a second, never concurrently. May be nil.
 	IdleCores func() bool

@@ -21,9 +21,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	}
 	e.spare = newSpareFS(fs, e.dir.path, c.Logger)
 	e.pace = newPacer()
-	if c.Cores == 1 {
-		e.pace.lone = min(cmp.Or(c.CPUQuota, 1), 1)
-	}
+	e.pace.budget = cmp.Or(c.Background, ownBudget(cmp.Or(c.Cores, 2)))
 	e.pace.idleCores = c.IdleCores
 	e.pace.spareCPU = c.SpareCPU
 	if c.Simulated {

@@ -9,6 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/storage/tablefile"
 	"github.com/hawser-kv/hawser/internal/timing/pacing"
 )
@@ -17,13 +19,6 @@ const (
 	// paceWork is how long a flush or a merge works before it rests: others wait for a
 	// core, or for the disk, no longer than that.
 	paceWork = 200 * time.Microsecond
-	// restShare is how much longer it rests than it has worked: others have two thirds
-	// of its core.
-	restShare = 2
-	// A process with at most one core would have too little left. It gives this part of its CPU to such work.
-	loneShare = 1.0 / 8
-	// maxRest bounds a rest: what took long may have waited for a core itself.
-	maxRest = 20 * time.Millisecond
 	// lookInterval is the time between two looks at how far the engine is behind.
 	lookInterval = 100 * time.Millisecond
 	// maxCalmSublevels is how many tables may lie above each other in the first level
@@ -44,6 +39,17 @@ const (
 	mergeCategory vfs.DiskWriteCategory = "pebble-compaction"
 )
 
+// workBudget is the node's budget for background work. Its methods return how long a task must rest after
+// it has worked for a time, and must not block.
+type workBudget = interface {
+	ChargeEngine(worked time.Duration) (rest time.Duration)
+	ChargeAwaited(worked time.Duration) (rest time.Duration)
+}
+
+func ownBudget(cores int) workBudget {
+	return workbudget.New(background.Uptime, workbudget.Unmeasured{}, float64(cores))
+}
+
 // pacer has flushes and merges rest after every few blocks that they write. Without, each
 // takes a core and the disk for some tenths of a second, which everybody feels who writes or reads
 // meanwhile. They work without a rest when the engine falls behind, when cores are idle, and when somebody waits for them.
@@ -61,8 +67,7 @@ type pacer struct {
 	now      func() time.Time
 	sleep    func(time.Duration)
 	wal      walPriority
-	// lone is the part of a core that the process may use, or 0 if it has several cores.
-	lone float64
+	budget   workBudget
 	// untimed leaves the WAL without priority, for a disk whose time is not real.
 	untimed bool
 	mu      struct {
@@ -134,22 +139,12 @@ func (p *pacer) look(c vfs.DiskWriteCategory) (calm, idleCores bool) {
 	return !p.mu.merges, p.mu.idleCores
 }
 
-// rest sleeps in proportion to the work done.
-func (p *pacer) rest(worked time.Duration) {
-	share := float64(restShare)
-	if p.lone > 0 {
-		share = 1/(loneShare*p.lone) - 1
-	}
-	p.sleep(min(time.Duration(share*float64(worked)), maxRest))
-}
-
-// restIfShort rests unless there is spare CPU. Then it only lets other goroutines pass.
+// restIfShort rests as the budget says. With spare CPU it only lets other goroutines pass.
 func (p *pacer) restIfShort(worked time.Duration) {
-	if p.spareCPU != nil && p.spareCPU() {
-		runtime.Gosched()
-		return
+	if p.spareCPU == nil || !p.spareCPU() {
+		p.sleep(p.budget.ChargeAwaited(worked))
 	}
-	p.rest(worked)
+	runtime.Gosched()
 }
 
 // pacedFS is a file system with a pace for the tables of flushes and merges.
@@ -166,7 +161,7 @@ func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 	}
 	return &pacedFile{File: tablefile.Buffer(f), pace: p.pacer, category: c, work: pacing.New(paceWork, p.now, func(worked time.Duration) {
 		if p.mayRest(c) {
-			p.rest(worked)
+			p.sleep(p.budget.ChargeEngine(worked))
 		}
 	})}, nil
 }

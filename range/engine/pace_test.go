@@ -8,7 +8,12 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 )
+
+// The budget of two cores without idle ones.
+const restShare, maxRest = 2, 20 * time.Millisecond
 
 // slowPacer returns a pacer with a clock that goes on by a millisecond whenever it is
 // looked at, and how long it has rested.
@@ -16,6 +21,7 @@ func slowPacer() (p *pacer, rested *atomic.Int64) {
 	var clock atomic.Int64
 	rested = new(atomic.Int64)
 	p = newPacer()
+	p.budget = workbudget.New(func() time.Duration { return time.Duration(p.now().UnixNano()) }, workbudget.Unmeasured{}, 2)
 	p.now = func() time.Time { return time.Unix(0, clock.Add(int64(time.Millisecond))) }
 	p.sleep = func(d time.Duration) { rested.Add(int64(d)); clock.Add(int64(d)) }
 	return p, rested
@@ -87,7 +93,7 @@ func TestARestIsBounded(t *testing.T) {
 	p, _ := slowPacer()
 	behind := func() (bool, bool) { return false, false }
 	p.behind.Store(&behind)
-	var clock time.Time
+	clock := time.Unix(1, 0)
 	var rests []time.Duration
 	p.now = func() time.Time { return clock }
 	p.sleep = func(d time.Duration) { rests = append(rests, d) }
@@ -200,7 +206,7 @@ func TestMergesDoNotRestWhenTablesPileUp(t *testing.T) {
 
 func TestBreaksFollowTheWork(t *testing.T) {
 	p, _ := slowPacer()
-	var clock time.Time
+	clock := time.Unix(1, 0)
 	var rests []time.Duration
 	p.now = func() time.Time { return clock }
 	p.sleep = func(d time.Duration) { rests = append(rests, d); clock = clock.Add(d) }
@@ -227,17 +233,6 @@ func TestScansRestOnlyWhileCPUIsShort(t *testing.T) {
 		(&Engine{pace: p}).Breaks().Rest()
 		if got := rested.Load() > 0; got == spare {
 			t.Errorf("with spare CPU %t, a scan rests: %t", spare, got)
-		}
-	}
-}
-
-// A member with a small quota is idle between its batches, so a share of a whole core could use all of the quota.
-func TestRestsLeaveMostOfALoneCoreOrOfItsQuota(t *testing.T) {
-	for quota, want := range map[float64]time.Duration{1: 700 * time.Microsecond, 0.125: 6300 * time.Microsecond} {
-		p, rested := slowPacer()
-		p.lone = quota
-		if p.rest(100 * time.Microsecond); time.Duration(rested.Load()) != want {
-			t.Errorf("with %g of a core, it rested for %v", quota, time.Duration(rested.Load()))
 		}
 	}
 }

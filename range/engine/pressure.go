@@ -16,6 +16,8 @@ const (
 	// failingPeriod follows a failed flush or LSM compaction. Level 0 causes no pressure then:
 	// a corrupt SSTable would otherwise stop the writes to all ranges.
 	failingPeriod = time.Minute
+	// pressurePause is that of YieldToPressure.
+	pressurePause = 20 * time.Millisecond
 )
 
 // Pressure says how far flushes and LSM compactions are behind, from 0 to MaxPressure. Writers
@@ -26,7 +28,7 @@ func (e *Engine) Pressure() int { return int(e.pressure.Load()) }
 // between steps, or clients would be throttled in its place.
 func (e *Engine) YieldToPressure() {
 	if e.Pressure() > 0 {
-		e.pace.sleep(maxRest)
+		e.pace.sleep(pressurePause)
 	}
 }
 

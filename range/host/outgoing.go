@@ -93,6 +93,22 @@ func (o *OutgoingSnapshot) Urgent() <-chan struct{} { return o.urgent }
 // IsUrgent reports whether Urgent is closed.
 func (o *OutgoingSnapshot) IsUrgent() bool { return isClosed(o.urgent) }
 
+// IsMove reports whether the snapshot adds a replica to a range that has so many working voters already.
+func (o *OutgoingSnapshot) IsMove(wantedVoters int) bool {
+	h, voters := o.s.h, 0
+	d := h.Readers.Descriptor(o.Group)
+	for _, r := range d.GetReplicas() {
+		if !d.HasVoterOn(r.NodeId) {
+			continue
+		}
+		if r.ReplicaId == o.Replica || r.NodeId != h.cfg.NodeID && h.cfg.Silent != nil && h.cfg.Silent(r.NodeId) {
+			return false
+		}
+		voters++
+	}
+	return d != nil && voters >= wantedVoters
+}
+
 func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:

@@ -86,6 +86,8 @@ type Config struct {
 	ThreadClock scrub.ThreadClock
 	// CPUQuota is the cores that the process may use, or 0 if there is no quota.
 	CPUQuota float64
+	// Yield returns the least rest of the scrub after it has worked for a time. It may be nil.
+	Yield func(worked time.Duration) time.Duration
 }
 
 // Monitor knows what is corrupt on a node. It is safe for concurrent use once it is connected.
@@ -144,7 +146,7 @@ func (m *Monitor) Connect(cfg Config) {
 	m.Hasher.cfg, m.Hasher.engine, m.Hasher.scrub = m.cfg, m.engine, &m.Scrub
 	m.Scrub.cfg, m.Scrub.derived = m.cfg, derived{m.cfg, m.engine, &m.Index}
 	m.Scrub.Journal, m.Scrub.Budget.Clock = scrub.OpenJournal(m.engine.DB, m.engine.Fault.Write), cfg.ThreadClock
-	m.Scrub.Budget.Quota = cfg.CPUQuota
+	m.Scrub.Budget.Quota, m.Scrub.Budget.Yield = cfg.CPUQuota, cfg.Yield
 	m.Compactions.cfg = m.cfg
 }
 

@@ -124,12 +124,12 @@ func (t *Transport) SendSnapshotWith(ctx context.Context, node uint64, u Urgency
 	paused := cmp.Or(u.Paused, new(atomic.Bool))
 	for sent, last := 0, false; !last; {
 		paused.Store(true)
-		room := chunkBuffers.Get(0)
+		room, began := chunkBuffers.Get(0), time.Now()
 		if *room, last, err = next(*room); err != nil {
 			return err
 		}
 		chunk := *room
-		if err := t.awaitTurn(ctx, p, u, len(chunk), sent); err != nil {
+		if err := t.awaitTurn(ctx, p, u, len(chunk), sent, t.pace.rest(time.Since(began), u)); err != nil {
 			return err
 		}
 		paused.Store(false)
@@ -152,8 +152,9 @@ func (t *Transport) SendSnapshotWith(ctx context.Context, node uint64, u Urgency
 	return answer(s, nil)
 }
 
-// awaitTurn waits until a chunk of n bytes may follow those that were sent to a peer.
-func (t *Transport) awaitTurn(ctx context.Context, p *peer, u Urgency, n, sent int) error {
+// awaitTurn waits until a chunk of n bytes may follow those that were sent to a peer. Unless it is
+// urgent, that takes at least rest.
+func (t *Transport) awaitTurn(ctx context.Context, p *peer, u Urgency, n, sent int, rest time.Duration) error {
 	if u.now() {
 		t.precedence.flowing()
 		if !isClosed(u.Demanded) {
@@ -168,7 +169,7 @@ func (t *Transport) awaitTurn(ctx context.Context, p *peer, u Urgency, n, sent i
 	if err := t.precedence.giveWay(ctx, u.Begun); err != nil {
 		return err
 	}
-	return t.pace.waitUnless(ctx, n, u)
+	return t.pace.waitUnless(ctx, n, rest, u)
 }
 
 // answer waits for what the receiver says, which tells more than that sending failed.

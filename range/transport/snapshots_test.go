@@ -364,7 +364,7 @@ func TestUrgentSnapshotsGiveWayToAnAcceptedDemandedOne(t *testing.T) {
 		to := &peer{}
 		waits := func(u Urgency, sent int) bool {
 			began := time.Now()
-			if err := tr.awaitTurn(t.Context(), to, u, 1, sent); err != nil {
+			if err := tr.awaitTurn(t.Context(), to, u, 1, sent, 0); err != nil {
 				t.Fatal(err)
 			}
 			return time.Since(began) > 0

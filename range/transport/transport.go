@@ -50,6 +50,8 @@ type Config struct {
 	// SnapshotRate bounds the bytes a second of all snapshots that this node sends.
 	// Default DefaultSnapshotRate.
 	SnapshotRate int64
+	// Background makes the snapshots of moves yield. May be nil.
+	Background workBudget
 	// Network configures how peers are dialled. The Transport sets its IDs and Logger.
 	Network peernet.Config
 	// DialOptions are added to those of the connections.
@@ -149,7 +151,7 @@ func New(cfg Config) *Transport {
 	cfg.Network.ClusterID, cfg.Network.NodeID, cfg.Network.Logger = cfg.ClusterID, cfg.NodeID, cfg.Logger
 	cfg.Network.Misdirected = func(from net.Addr, why peernet.WrongNodeError) { t.refused(from.String(), why) }
 	t.network = peernet.New(cfg.Network)
-	t.pace.perSecond = cfg.SnapshotRate
+	t.pace.perSecond, t.pace.budget = cfg.SnapshotRate, cfg.Background
 	t.mu.peers = make(map[uint64]*peer)
 	return t
 }

@@ -16,7 +16,7 @@ type Urgency struct {
 	// Demanded is closed, after Begun, when writes wait for it. The sender's other urgent snapshots
 	// for the same node then give way too.
 	Demanded <-chan struct{}
-	// Repair says that the range lacks a replica. The snapshot then keeps its rate on a busy machine.
+	// Repair says that the range lacks a replica. The snapshot then keeps its rate on a busy machine, and moves yield to it.
 	Repair bool
 	// Announce allows the empty chunk that tells the receiver. It needs cluster version 4.
 	Announce bool

@@ -57,19 +57,6 @@ func (m Machine) MemTableBytes() int64 {
 // LSMCompactions is the most that run at once. The engine runs one unless it has a backlog.
 func (m Machine) LSMCompactions() int { return min(max(m.Cores/2, 2), 16) }
 
-// HasIdleCores reports whether background work can do without rests while the process keeps so many
-// cores busy: a quarter of the cores are idle, and more than two.
-func (m Machine) HasIdleCores(busy float64) bool {
-	cores := float64(m.Cores)
-	return cores-busy > max(cores/4, smallCores)
-}
-
-// HasSpareCPU reports whether so many idle cores let work that somebody waits for do without rests:
-// a quarter of the cores, and half a core at least. The work itself counts as busy.
-func (m Machine) HasSpareCPU(idle float64) bool {
-	return idle >= float64(max(m.Cores, smallCores))/4
-}
-
 // OpenFiles is how many SSTables and blob files stay open. Each takes a few KiB, and the most cover
 // 4 TiB. Pebble's minimum is 74.
 func (m Machine) OpenFiles() int {

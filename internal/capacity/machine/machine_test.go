@@ -39,15 +39,3 @@ func TestLimitsFollowTheMachine(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyIdleCoresEndTheRests(t *testing.T) {
-	for _, c := range []struct {
-		cores int
-		busy  float64
-		want  bool
-	}{{0, 0, false}, {2, 0, false}, {4, 1.5, true}, {4, 2.5, false}, {64, 47, true}, {64, 49, false}} {
-		if got := (Machine{Cores: c.cores}).HasIdleCores(c.busy); got != c.want {
-			t.Errorf("%+v: %t", c, got)
-		}
-	}
-}

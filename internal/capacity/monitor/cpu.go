@@ -19,7 +19,7 @@ const (
 	leastWork = 400 * time.Microsecond
 	// A process that waits for a core half of the time is saturated. In the other half its work mostly waits for other nodes.
 	starvedWeight = 2
-	// No core counts as idle for lateMemory after a late probe.
+	// The CPU counts as contended for lateMemory after a late probe.
 	lateMemory = time.Second
 	// The idle cores are a mean over about idleMemory.
 	idleMemory = 300 * time.Millisecond
@@ -36,6 +36,7 @@ type cpu struct {
 	usualWait atomic.Int64
 	// idleCores has the bits of a float64.
 	idleCores atomic.Uint64
+	contended atomic.Bool
 
 	// The rest belongs to the monitor's task. used is Sources.CPUTime at the last probe.
 	used time.Duration
@@ -74,11 +75,8 @@ func (c *cpu) sample(now time.Time, elapsed, wait time.Duration, from Sources) {
 			c.late += elapsed
 		}
 	}
-	idle := from.Cores * max(1-c.recentShare, 0)
-	if now.Sub(c.lateAt) < lateMemory {
-		idle = 0
-	}
-	c.idleCores.Store(math.Float64bits(idle))
+	c.contended.Store(now.Sub(c.lateAt) < lateMemory)
+	c.idleCores.Store(math.Float64bits(from.Cores * max(1-c.recentShare, 0)))
 }
 
 // tick returns the share of the elapsed time in which the process has used all that it may, or has waited for
@@ -111,5 +109,8 @@ func (m *Monitor) WaitedForCPU(wait time.Duration) { m.cpu.observe(wait) }
 // CPUWait returns how late runnable work usually starts. Unlike a mean, it ignores a single long pause.
 func (m *Monitor) CPUWait() time.Duration { return time.Duration(m.cpu.usualWait.Load()) }
 
-// IdleCores returns how many cores the process has lately left unused, or 0 if its work has waited for one.
+// IdleCores returns how many cores the process has lately left unused. Other programs may have taken them.
 func (m *Monitor) IdleCores() float64 { return math.Float64frombits(m.cpu.idleCores.Load()) }
+
+// CPUContended reports whether work has waited for a core in the last second.
+func (m *Monitor) CPUContended() bool { return m.cpu.contended.Load() }

@@ -120,7 +120,7 @@ func TestCPUShareCountsUseAndWaits(t *testing.T) {
 			}
 			m.cpu.sample(at(time.Duration(i)*100*ms), 100*ms, wait, from)
 		}
-		if share := m.cpu.tick(time.Second, false); share != c.share || m.IdleCores() >= 0.5 != c.idle {
+		if share := m.cpu.tick(time.Second, false); share != c.share || (m.IdleCores() >= 0.5 && !m.CPUContended()) != c.idle {
 			t.Errorf("%s: a share of %.2f, and %.2f idle cores", c.name, share, m.IdleCores())
 		}
 	}

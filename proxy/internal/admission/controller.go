@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 )
 
 // ErrOverloaded rejects a request before any of it has run.
@@ -40,6 +42,8 @@ type Config struct {
 	Window int64
 	// Congested reports whether the node's link has had a queue lately. It must not block. May be nil.
 	Congested func() bool
+	// Background is the budget of the node. Default: one of its own, which sees only the waits of clients.
+	Background workBudget
 }
 
 const (
@@ -71,8 +75,6 @@ type Controller struct {
 	// lastTenant sent the latest request of any tenant. Until sharedUntil, several tenants use the server.
 	lastTenant  string
 	sharedUntil time.Duration
-	// contendedUntil and repairingUntil are when background work stops yielding for these reasons.
-	contendedUntil, repairingUntil time.Duration
 	// overloadedUntil is when Scanner.Overloaded stops reporting true.
 	overloadedUntil time.Duration
 }
@@ -94,6 +96,9 @@ type lane struct {
 // New returns a controller. held returns the memory of the writes that ranges have not answered, and its limit.
 // That includes the writes whose clients have left, and whose tickets have therefore ended.
 func New(cfg Config, held func() (bytes, limit int64)) *Controller {
+	if cfg.Background == nil {
+		cfg.Background = workbudget.New(cfg.Now, workbudget.Unmeasured{}, float64(max(cfg.Cores, 2)))
+	}
 	cfg.MaxBytes, cfg.MaxWait = cmp.Or(cfg.MaxBytes, 512<<20), cmp.Or(cfg.MaxWait, 3500*time.Millisecond)
 	if cfg.Congested == nil {
 		cfg.Congested = func() bool { return false }
@@ -164,7 +169,7 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 		if errors.Is(err, ErrMemoryFull) || c.tooLate(l, t, 0, now) {
 			c.overloadedUntil = now + overloadPeriod
 		}
-		c.contendedUntil = now + yieldMemory
+		c.cfg.Background.ClientWaited()
 		c.dispatch(l, now, &decided)
 		return nil, err
 	}
@@ -232,7 +237,8 @@ func (c *Controller) start(l *lane, t *Ticket, now time.Duration) {
 func (c *Controller) dispatch(l *lane, now time.Duration, decided *decisions) {
 	for t := c.next(l); t != nil; t = c.next(l) {
 		if !c.fits(l, t) {
-			l.window.limited, c.contendedUntil = true, now+yieldMemory
+			l.window.limited = true
+			c.cfg.Background.ClientWaited()
 			return
 		}
 		l.queue.take(t)

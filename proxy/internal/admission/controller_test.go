@@ -368,7 +368,7 @@ func TestBackgroundWorkYieldsButNeverStops(t *testing.T) {
 	want("during a repair too", 7)
 	first.Done(true)
 	second.Done(true)
-	m.run(yieldMemory)
+	m.run(time.Second)
 	want("afterwards", 0)
 }
 

@@ -32,6 +32,8 @@ type Budget struct {
 	Clock ThreadClock
 	// Quota is the CPU quota in cores. Below one, all shares are of that instead of a core. 0 means none.
 	Quota float64
+	// Yield charges work to the budget of the node, and returns the least rest after it. May be nil.
+	Yield func(worked time.Duration) time.Duration
 
 	mu struct {
 		sync.Mutex
@@ -115,6 +117,10 @@ func (p *Pace) pay(worked, extra time.Duration) {
 			cost = min(cost, max(used-p.used, cost/waitDiscount))
 		}
 	}
-	p.task.Sleep(p.budget.charge(now.Add(-worked), min(cost, maxCost)+extra).Sub(now))
+	rest := p.budget.charge(now.Add(-worked), min(cost, maxCost)+extra).Sub(now)
+	if p.budget.Yield != nil {
+		rest = max(rest, p.budget.Yield(cost))
+	}
+	p.task.Sleep(rest)
 	p.Begin()
 }
