@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -21,31 +22,56 @@ var undoKeys = flag.Int("undo-keys", 1_000_000, "keys that BenchmarkUndo deletes
 // undoBench is one node whose keys have the prefix /app/.
 type undoBench struct {
 	*testing.B
-	hawser string
-	member *processes.Member
-	client *clientv3.Client
+	hawser, backups string
+	member          *processes.Member
+	client          *clientv3.Client
+	// mistake is the revision that has deleted the keys.
+	mistake int64
 }
 
-// BenchmarkUndo brings back one large delete in each way, and compares the undos with a prefix restore.
+// BenchmarkUndo brings back one large delete in three ways, and compares the undos with the prefix restore.
+// Each way has its own node. They run at once, because the machine's speed drifts.
 func BenchmarkUndo(b *testing.B) {
-	u, backups := &undoBench{B: b, hawser: compat.HawserBinary(b)}, b.TempDir()
+	fromCluster, fromBackup, restore := newUndoBench(b), newUndoBench(b), newUndoBench(b)
+	var setup sync.WaitGroup
+	for _, u := range []*undoBench{fromCluster, fromBackup, restore} {
+		setup.Go(func() {
+			u.fill()
+			bad := must(u.client.Put(b.Context(), "/app/000000007", "bad"))(b).Header.Revision
+			u.measure("undo of one put", fmt.Sprint("undo --prefix /app/ --yes --revision ", bad))
+			if u != fromCluster {
+				run(b, u.hawser, "backup", "create", u.backups, "--endpoints", u.member.Client)
+			}
+			u.deleteAll()
+		})
+	}
+	setup.Wait()
+	if b.Failed() {
+		return
+	}
+	for _, u := range []*undoBench{fromBackup, restore} {
+		must(u.client.Compact(b.Context(), u.mistake))(b)
+	}
+	undo := func(u *undoBench) string {
+		return fmt.Sprintf("undo --prefix /app/ --yes --to %d --backups %s", u.mistake-1, u.backups)
+	}
+	var ways sync.WaitGroup
+	var clusterUndo, backupUndo, restored time.Duration
+	ways.Go(func() { clusterUndo = fromCluster.bringBack("undo from the cluster", undo(fromCluster)) })
+	ways.Go(func() { backupUndo = fromBackup.bringBack("undo from the backup", undo(fromBackup)) })
+	ways.Go(func() {
+		restored = restore.bringBack("prefix restore", "backup restore --prefix /app/ "+restore.backups)
+	})
+	ways.Wait()
+	b.ReportMetric(clusterUndo.Seconds()/restored.Seconds(), "cluster-undo/restore")
+	b.ReportMetric(backupUndo.Seconds()/restored.Seconds(), "backup-undo/restore")
+}
+
+func newUndoBench(b *testing.B) *undoBench {
+	u := &undoBench{B: b, hawser: compat.HawserBinary(b), backups: b.TempDir()}
 	u.member = processes.Run(b, processes.Options{Binary: u.hawser, Dir: testcluster.Dir(b), Members: 1}).Members[0]
 	u.client = dial(b, u.member.Client, "")
-	u.fill()
-	small := must(u.client.Put(b.Context(), "/app/000000007", "bad"))(b).Header.Revision
-	u.measure("undo of one put", fmt.Sprint("undo --prefix /app/ --yes --revision ", small))
-	run(b, u.hawser, "backup", "create", backups, "--endpoints", u.member.Client)
-	undo := fmt.Sprintf("undo --prefix /app/ --yes --to %d --backups %s", small+1, backups)
-
-	mistake := u.deleteAll()
-	u.measure("changes", fmt.Sprintf("changes /app/ --since %d --until %d", mistake-1, mistake))
-	fromCluster := u.bringBack("undo from the cluster", undo)
-	u.compact(u.deleteAll())
-	restore := u.bringBack("prefix restore", "backup restore --prefix /app/ "+backups)
-	u.compact(u.deleteAll())
-	fromBackup := u.bringBack("undo from the backup", undo)
-	b.ReportMetric(fromCluster.Seconds()/restore.Seconds(), "cluster-undo/restore")
-	b.ReportMetric(fromBackup.Seconds()/restore.Seconds(), "backup-undo/restore")
+	return u
 }
 
 // fill puts the keys, with values of 100 bytes.
@@ -62,14 +88,9 @@ func (u *undoBench) fill() {
 }
 
 // deleteAll returns once the delete is written out, which `history` waits for.
-func (u *undoBench) deleteAll() (revision int64) {
-	deleted := must(u.client.Delete(u.Context(), "/app/", clientv3.WithPrefix()))(u.B)
-	run(u.B, u.hawser, "history", fmt.Sprintf("/app/%09d", *undoKeys-1), "--limit", "1", "--command-timeout", "10m", "--endpoints", u.member.Client)
-	return deleted.Header.Revision
-}
-
-func (u *undoBench) compact(revision int64) {
-	must(u.client.Compact(u.Context(), revision, clientv3.WithCompactPhysical()))(u.B)
+func (u *undoBench) deleteAll() {
+	u.mistake = must(u.client.Delete(u.Context(), "/app/", clientv3.WithPrefix()))(u.B).Header.Revision
+	run(u.B, u.hawser, "history", fmt.Sprintf("/app/%09d", *undoKeys-1), "--limit", "1", "--endpoints", u.member.Client)
 }
 
 // bringBack measures a command after which all keys must exist.
