@@ -126,11 +126,20 @@ func (r *Ranges) awaitNext(s *replicaSearch, m *rangepb.AwaitRequest, done func(
 }
 
 // Nudge says that a reader waits too long for the range: all replicas hear of it, for the
-// one that leads may be cut off from this node.
+// one that leads may be cut off from this node. A replica gets one nudge at a time, because in an overload every reader sends them.
 func (r *Ranges) Nudge(rangeID uint64) {
 	r.suspect(rangeID)
-	r.prodAll(&rangepb.ProdRequest{ClusterId: r.cfg.ClusterID, RangeId: rangeID, Nudge: true})
+	m := &rangepb.ProdRequest{ClusterId: r.cfg.ClusterID, RangeId: rangeID, Nudge: true}
+	for _, node := range r.prodded(rangeID) {
+		id := nudgeID{rangeID, node}
+		if _, underWay := r.nudging.LoadOrStore(id, nil); !underWay {
+			r.endpoint(node).prod(m, r.cfg.ReadTimeout, func(error) { r.nudging.Delete(id) })
+		}
+	}
 }
+
+// nudgeID names a nudge that is under way.
+type nudgeID struct{ rangeID, node uint64 }
 
 // Wake says that the range is about to be written to. One replica hears of it, the first
 // that can be told: all of a group that sleeps would stand for election at once. One that
@@ -158,13 +167,17 @@ func (r *Ranges) PrepareSplit(key []byte) {
 
 // prodAll tells every replica. If a message is lost, whoever still waits sends another.
 func (r *Ranges) prodAll(m *rangepb.ProdRequest) {
-	nodes := []uint64{r.cfg.NodeID}
-	if !r.only(m.RangeId) {
-		nodes = r.nodes(m.RangeId, true)
-	}
-	for _, node := range nodes {
+	for _, node := range r.prodded(m.RangeId) {
 		r.endpoint(node).prod(m, r.cfg.ReadTimeout, func(error) {})
 	}
+}
+
+// prodded returns the nodes with a replica of a range.
+func (r *Ranges) prodded(rangeID uint64) []uint64 {
+	if r.only(rangeID) {
+		return []uint64{r.cfg.NodeID}
+	}
+	return r.nodes(rangeID, true)
 }
 
 // prodFirst tells the first of the nodes that answers.

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 var onePut = &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k"), Value: []byte("v")}}
@@ -282,4 +284,32 @@ func TestCloseTellsWhoWaits(t *testing.T) {
 	if _, a := writeOf(r); !errors.As(a.Err, &re) || re.Kind != rangepb.Dropped {
 		t.Errorf("%v", a.Err)
 	}
+}
+
+// countingConn counts the calls, and answers none.
+type countingConn struct {
+	silentConn
+	calls *atomic.Int64
+}
+
+func (c countingConn) Invoke(ctx context.Context, method string, in, out any, _ ...grpc.CallOption) error {
+	c.calls.Add(1)
+	return c.silentConn.Invoke(ctx, method, in, out)
+}
+
+func TestAReplicaGetsOneNudgeAtATime(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var calls atomic.Int64
+		cfg := newLayout([]string{""}, []uint64{2, 3}).config(nil)
+		cfg.Conn = func(uint64) (grpc.ClientConnInterface, error) { return countingConn{calls: &calls}, nil }
+		r := newRanges(t, cfg)
+		for _, want := range []int64{2, 4} {
+			for range 1000 {
+				r.Nudge(1)
+			}
+			if <-time.After(time.Minute); calls.Load() != want {
+				t.Fatalf("%d nudges were sent, want %d", calls.Load(), want)
+			}
+		}
+	})
 }

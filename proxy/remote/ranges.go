@@ -110,6 +110,8 @@ type Ranges struct {
 	cfg Config
 	places
 	contacts contacts
+	// nudging has a nudgeID for each nudge that has no answer yet.
+	nudging sync.Map
 	suspects suspects
 	// watch has what the feeds have brought; nil without feeds.
 	watch Watch

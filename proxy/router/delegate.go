@@ -130,7 +130,9 @@ func (r *Router) readerOf(req *mvcc.Request) (node, rangeID uint64) {
 func (r *Router) delegateGet(node, id uint64, req *mvcc.Request, done func(*mvcc.Result, error), fallback func() (cancel func())) (cancel func()) {
 	g := &delegatedGet{}
 	began, limit := r.now(), r.patience.limit(r.cfg.RequestTimeout)
-	stop := r.cfg.After(limit, func() { g.fallBack(fallback) })
+	stop := r.cfg.After(limit, func() {
+		r.patience.expire(r.cfg.After, r.cfg.RequestTimeout/2-limit, g.unsettled, func() { g.fallBack(fallback) })
+	})
 	withdraw := r.cfg.Peers.Delegate(node, id, req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		stop()
 		if res == nil {
@@ -148,6 +150,12 @@ func (r *Router) delegateGet(node, id uint64, req *mvcc.Request, done func(*mvcc
 		stop()
 		withdraw()
 	}
+}
+
+func (g *delegatedGet) unsettled() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.settled
 }
 
 // settle reports whether the caller is the first to settle the read.

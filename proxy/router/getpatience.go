@@ -9,12 +9,14 @@ const (
 	// A delegated get may take patienceFactor times the mean, in which each answer counts for one part in latencyMemory.
 	patienceFactor = 4
 	latencyMemory  = 16
+	// At most maxImpatient gets fall back for slowness within nudgeAfter. In a sudden overload all are slow, before the mean shows it.
+	maxImpatient = 16
 )
 
 // getPatience says how long a delegated get waits before it falls back. That follows the latency of all
 // such gets, because falling back from nodes that are merely busy adds dearer reads to their queues.
 // It is safe for concurrent use.
-type getPatience struct{ meanLatency atomic.Int64 }
+type getPatience struct{ meanLatency, impatient atomic.Int64 }
 
 // limit returns the wait, which leaves the fallback half of the request's time.
 func (p *getPatience) limit(requestTimeout time.Duration) time.Duration {
@@ -24,6 +26,23 @@ func (p *getPatience) limit(requestTimeout time.Duration) time.Duration {
 // observe takes the latency of a get that had a limit. A late one counts as that, so one stuck node hardly moves the mean.
 func (p *getPatience) observe(latency, limit time.Duration) {
 	p.meanLatency.Add((int64(min(latency, limit)) - p.meanLatency.Load()) / latencyMemory)
+}
+
+// afterFunc is Config.After.
+type afterFunc = func(time.Duration, func()) (stop func())
+
+// expire calls fallBack for a get whose limit has passed, unless too many have just done that. It then tries again,
+// for at most the time that is left, while the get is unsettled.
+func (p *getPatience) expire(after afterFunc, left time.Duration, unsettled func() bool, fallBack func()) {
+	switch {
+	case !unsettled():
+	case p.impatient.Load() < maxImpatient || left <= 0:
+		p.impatient.Add(1)
+		after(nudgeAfter, func() { p.impatient.Add(-1) })
+		fallBack()
+	default:
+		after(nudgeAfter, func() { p.expire(after, left-nudgeAfter, unsettled, fallBack) })
+	}
 }
 
 // now returns Config.Now, or always the same time without it.

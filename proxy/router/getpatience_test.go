@@ -27,3 +27,24 @@ func TestDelegatedGetsWaitLongerOnlyWhileMostAreSlow(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAFewSlowGetsFallBackAtATime(t *testing.T) {
+	var p getPatience
+	var timers []func()
+	after := func(_ time.Duration, f func()) func() { timers = append(timers, f); return func() {} }
+	const gets = 100
+	fallen := 0
+	for range gets {
+		p.expire(after, 2*nudgeAfter, func() bool { return true }, func() { fallen++ })
+	}
+	for _, want := range []int{maxImpatient, 2 * maxImpatient, gets} {
+		if fallen != want {
+			t.Fatalf("%d gets have fallen back, want %d", fallen, want)
+		}
+		due := timers
+		timers = nil
+		for _, f := range due {
+			f()
+		}
+	}
+}
