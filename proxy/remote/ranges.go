@@ -111,7 +111,7 @@ type Ranges struct {
 	places
 	contacts contacts
 	// nudging has a nudgeID for each nudge that has no answer yet.
-	nudging sync.Map
+	nudging  sync.Map
 	suspects suspects
 	// watch has what the feeds have brought; nil without feeds.
 	watch Watch
