@@ -26,7 +26,7 @@ var sampleWorlds = map[string]string{
 	"import-renumbers-keys":          "-with tenant-moves",
 	"import-beside-move":             "-with live-move",
 	"fence-without-consent":          "-with tenant-moves",
-	"fence-never-lifts":              "-with outage,no-spares",
+	"fence-never-lifts":              "",
 	"absent-follower-is-near":        "-with outage,no-spares",
 	"old-snapshot-keeps-span":        "-with outage,short-logs,splits",
 	"lost-range-holds-latches":       "-only -with lost-ranges",
