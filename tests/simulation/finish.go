@@ -38,10 +38,10 @@ func (w *world) finish() error {
 		return err
 	}
 	// A failover of the sequencer, of a range's leader or of a session may leave a gap. A hand-over
-	// counts as one for a node that a slow disk or stream keeps from answering in time (R2).
+	// counts as one if a slow disk, a silent stream or a late message keeps a node from acting in time (R2).
 	w.run.Dense = w.stats.Crashes+w.stats.CommitCrashes+w.stats.CompactionCrashes+w.stats.InstallCrashes+
 		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0 && w.following == nil && w.guest == nil &&
-		(w.sightings.elections == 0 || w.stats.SlowDisks+w.stats.Sightings[silentStream]+w.stats.Sightings[slowMinority] == 0)
+		(w.sightings.elections == 0 || w.stats.SlowDisks+w.net.stats.late+w.stats.Sightings[silentStream]+w.stats.Sightings[slowMinority] == 0)
 	idle := func() bool {
 		for _, c := range w.clients {
 			c.timeOutIfTooWide()
