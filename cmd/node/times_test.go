@@ -99,6 +99,7 @@ func TestExistingClusterNeedsData(t *testing.T) {
 // TestElectionTimeoutsFollowFromTheNodesSeed: of the meta group, and of the ranges.
 func TestElectionTimeoutsFollowFromTheNodesSeed(t *testing.T) {
 	c := &Core{Frontend: &Frontend{cfg: CoreConfig{Seed: 29, ElectionTicks: 17}}, founding: membership.Alone(1)}
+	c.cfg.Store.TickInterval = time.Second
 	if m, h := c.metaConfig(nil), c.hostConfig(); m.Seed != 29 || h.Seed != 29 || m.ElectionTicks != 17 || h.ElectionTicks != 17 {
 		t.Errorf("the meta group has seed %d and %d ticks, the ranges %d and %d", m.Seed, m.ElectionTicks, h.Seed, h.ElectionTicks)
 	}
