@@ -234,3 +234,17 @@ func TestALinkStaysFullWithAShortQueue(t *testing.T) {
 		})
 	}
 }
+
+func TestThePaceRisesAlthoughLeadersAskLate(t *testing.T) {
+	var p pace
+	now, proceeded := time.Unix(1e9, 0), 0
+	for range 50 {
+		now, proceeded = now.Add(5*interval), 0
+		for p.refill(now); p.take(now, value, true); {
+			proceeded++
+		}
+	}
+	if proceeded < 100 {
+		t.Errorf("after five seconds, %d writes proceed in an interval", proceeded)
+	}
+}

@@ -10,6 +10,8 @@ const (
 	gain       = 2
 	rateMemory = 500 * time.Millisecond
 	minRate    = 64 << 10
+	// longestInterval bounds the credit after a pause.
+	longestInterval = 200 * time.Millisecond
 )
 
 // pace keeps a whole queue from proceeding at once, before its copies show in the delays. It needs no
@@ -19,7 +21,8 @@ type pace struct {
 	recent float64
 	at     time.Time
 	// credit is what may proceed in this interval. One write may overdraw it.
-	credit float64
+	credit   float64
+	refilled time.Time
 	// Until limitedUntil some writes wait only for the pace, so new ones may not overtake them.
 	limitedUntil time.Time
 }
@@ -31,11 +34,12 @@ func (p *pace) charge(now time.Time, bytes int) {
 	p.at = now
 }
 
-// refill begins an interval. Unused credit is lost.
+// refill begins an interval, which is as long as the last one was. On a busy node, leaders ask again late. Unused credit is lost.
 func (p *pace) refill(now time.Time) {
 	p.charge(now, 0)
 	rate := gain*p.recent/rateMemory.Seconds() + minRate
-	p.credit = min(max(p.credit, -p.recent), 0) + rate*interval.Seconds()
+	p.credit = min(max(p.credit, -p.recent), 0) + rate*min(now.Sub(p.refilled), longestInterval).Seconds()
+	p.refilled = now
 }
 
 // take reports whether a write may proceed, and if so counts it. One that has not waited needs no credit
