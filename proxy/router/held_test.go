@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
@@ -76,6 +78,38 @@ func TestHeldWritesRejectADelegatedTransaction(t *testing.T) {
 	w.router.Delegated().Run(putBoth("a", "z"), func(_ *mvcc.Result, a rangepb.WriteAnswer) { err = clientError(a.Err) })
 	if !errors.Is(err, ErrTooManyRequests) {
 		t.Errorf("the transaction ends with %v", err)
+	}
+}
+
+func TestHeldWritesLeaveAReserveForADelegatedRelease(t *testing.T) {
+	release := &mvcc.Request{Txn: &pb.TxnRequest{
+		Compare: []*pb.Compare{{Key: []byte("a"), Target: pb.Compare_CREATE, TargetUnion: &pb.Compare_CreateRevision{}}},
+		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("z")}}}},
+	}}
+	for _, c := range []struct {
+		heldQuarters int64
+		want         error
+	}{{4, nil}, {5, ErrTooManyRequests}} {
+		w := newWorld(t, 1, "m")
+		w.sendCut()
+		w.must(put("z", "1"))
+		w.router.cfg.Peers = leadsAll{}
+		var spawned []func()
+		w.router.cfg.Go = func(f func()) { spawned = append(spawned, f) }
+		w.router.held.Store(w.router.cfg.MaxHeldBytes / 4 * c.heldQuarters)
+		unanswered := errors.New("no answer")
+		err := unanswered
+		w.router.Delegated().Run(release, func(_ *mvcc.Result, a rangepb.WriteAnswer) { err = clientError(a.Err) })
+		for errors.Is(err, unanswered) && (len(spawned) > 0 || w.step()) {
+			due := spawned
+			spawned = nil
+			for _, f := range due {
+				f()
+			}
+		}
+		if !errors.Is(err, c.want) {
+			t.Errorf("with %d quarters of the limit held, the release ends with %v, want %v", c.heldQuarters, err, c.want)
+		}
 	}
 }
 
