@@ -239,6 +239,7 @@ func TestWhichMembersMakeASplitForCPUPay(t *testing.T) {
 		"idle others":             {25, load.CPU, 3},
 		"half busy others":        {44, load.CPU, 0},
 		"one disk among the CPUs": {25, load.Disk, 3},
+		"a full link among them":  {25, load.Link, 0},
 	} {
 		m := newModel(t, 1, 9, 3, 1)
 		m.Ranges[0].Load = 1000

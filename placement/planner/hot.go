@@ -27,7 +27,7 @@ type heat struct {
 	linkFull bool
 	// strained are the saturated members that smaller ranges would relieve.
 	strained []uint64
-	// cpuBound is set if most of them lack CPU. part is then the load that a range should have (cpu.go).
+	// cpuBound is set if most of them lack CPU, and no link is full. part is then the load that a range should have (cpu.go).
 	cpuBound bool
 	part     float64
 	// limit is the load above which a range on one of them is hot. Above coarse, it is split before it is
@@ -60,7 +60,7 @@ func (s *step) measureHeat() (h heat) {
 			h.strained = append(h.strained, m.NodeID)
 		}
 	}
-	h.cpuBound = 2*lackCPU > len(h.strained)
+	h.cpuBound = 2*lackCPU > len(h.strained) && !h.linkFull
 	for i := range s.Ranges {
 		h.total += s.Ranges[i].Load
 		h.meanWeight += float64(s.Ranges[i].weight()) / float64(len(s.Ranges))
