@@ -3575,12 +3575,13 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x17REFUSAL_FUTURE_REVISION\x10\x04\x12\x15\n" +
 	"\x11REFUSAL_TOO_LARGE\x10\x05\x12\x13\n" +
 	"\x0fREFUSAL_PENDING\x10\x06\x12\x11\n" +
-	"\rREFUSAL_OTHER\x10\a2\xb2\t\n" +
+	"\rREFUSAL_OTHER\x10\a2Z\n" +
+	"\bLatching\x12N\n" +
+	"\aLatches\x12\x1e.hawser.rangepb.LatchesRequest\x1a\x1f.hawser.rangepb.LatchesResponse(\x010\x012\xe2\b\n" +
 	"\x06Ranges\x12D\n" +
 	"\x05Write\x12\x1c.hawser.rangepb.WriteRequest\x1a\x1d.hawser.rangepb.WriteResponse\x12K\n" +
 	"\x06Writes\x12\x1d.hawser.rangepb.WritesRequest\x1a\x1e.hawser.rangepb.WritesResponse(\x010\x01\x12D\n" +
-	"\x05Latch\x12\x1c.hawser.rangepb.LatchRequest\x1a\x1d.hawser.rangepb.LatchResponse\x12N\n" +
-	"\aLatches\x12\x1e.hawser.rangepb.LatchesRequest\x1a\x1f.hawser.rangepb.LatchesResponse(\x010\x01\x12J\n" +
+	"\x05Latch\x12\x1c.hawser.rangepb.LatchRequest\x1a\x1d.hawser.rangepb.LatchResponse\x12J\n" +
 	"\aUnlatch\x12\x1e.hawser.rangepb.UnlatchRequest\x1a\x1f.hawser.rangepb.UnlatchResponse\x12D\n" +
 	"\x05Await\x12\x1c.hawser.rangepb.AwaitRequest\x1a\x1d.hawser.rangepb.AwaitResponse\x12A\n" +
 	"\x04Read\x12\x1b.hawser.rangepb.ReadRequest\x1a\x1c.hawser.rangepb.ReadResponse\x12A\n" +
@@ -3702,10 +3703,10 @@ var file_proto_rangepb_ranges_proto_depIdxs = []int32{
 	1,  // 39: hawser.rangepb.PendingSpan.span:type_name -> hawser.rangepb.KeySpan
 	5,  // 40: hawser.rangepb.VersionsRequest.pieces:type_name -> hawser.rangepb.PieceRef
 	3,  // 41: hawser.rangepb.VersionsResponse.failure:type_name -> hawser.rangepb.Failure
-	6,  // 42: hawser.rangepb.Ranges.Write:input_type -> hawser.rangepb.WriteRequest
-	8,  // 43: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
-	13, // 44: hawser.rangepb.Ranges.Latch:input_type -> hawser.rangepb.LatchRequest
-	15, // 45: hawser.rangepb.Ranges.Latches:input_type -> hawser.rangepb.LatchesRequest
+	15, // 42: hawser.rangepb.Latching.Latches:input_type -> hawser.rangepb.LatchesRequest
+	6,  // 43: hawser.rangepb.Ranges.Write:input_type -> hawser.rangepb.WriteRequest
+	8,  // 44: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
+	13, // 45: hawser.rangepb.Ranges.Latch:input_type -> hawser.rangepb.LatchRequest
 	19, // 46: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
 	21, // 47: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
 	24, // 48: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
@@ -3718,10 +3719,10 @@ var file_proto_rangepb_ranges_proto_depIdxs = []int32{
 	39, // 55: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
 	44, // 56: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
 	46, // 57: hawser.rangepb.Ranges.Versions:input_type -> hawser.rangepb.VersionsRequest
-	7,  // 58: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
-	10, // 59: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
-	14, // 60: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
-	17, // 61: hawser.rangepb.Ranges.Latches:output_type -> hawser.rangepb.LatchesResponse
+	17, // 58: hawser.rangepb.Latching.Latches:output_type -> hawser.rangepb.LatchesResponse
+	7,  // 59: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
+	10, // 60: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
+	14, // 61: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
 	20, // 62: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
 	22, // 63: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
 	25, // 64: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
@@ -3767,7 +3768,7 @@ func file_proto_rangepb_ranges_proto_init() {
 			NumEnums:      1,
 			NumMessages:   47,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_proto_rangepb_ranges_proto_goTypes,
 		DependencyIndexes: file_proto_rangepb_ranges_proto_depIdxs,

@@ -23,10 +23,111 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
+	Latching_Latches_FullMethodName = "/hawser.rangepb.Latching/Latches"
+)
+
+// LatchingClient is the client API for Latching service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Latching is served beside Ranges, from cluster version 7.
+type LatchingClient interface {
+	// Latches is Ranges.Latch for all transactions of a server.
+	Latches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LatchesRequest, LatchesResponse], error)
+}
+
+type latchingClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewLatchingClient(cc grpc.ClientConnInterface) LatchingClient {
+	return &latchingClient{cc}
+}
+
+func (c *latchingClient) Latches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LatchesRequest, LatchesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Latching_ServiceDesc.Streams[0], Latching_Latches_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[LatchesRequest, LatchesResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Latching_LatchesClient = grpc.BidiStreamingClient[LatchesRequest, LatchesResponse]
+
+// LatchingServer is the server API for Latching service.
+// All implementations must embed UnimplementedLatchingServer
+// for forward compatibility.
+//
+// Latching is served beside Ranges, from cluster version 7.
+type LatchingServer interface {
+	// Latches is Ranges.Latch for all transactions of a server.
+	Latches(grpc.BidiStreamingServer[LatchesRequest, LatchesResponse]) error
+	mustEmbedUnimplementedLatchingServer()
+}
+
+// UnimplementedLatchingServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedLatchingServer struct{}
+
+func (UnimplementedLatchingServer) Latches(grpc.BidiStreamingServer[LatchesRequest, LatchesResponse]) error {
+	return status.Error(codes.Unimplemented, "method Latches not implemented")
+}
+func (UnimplementedLatchingServer) mustEmbedUnimplementedLatchingServer() {}
+func (UnimplementedLatchingServer) testEmbeddedByValue()                  {}
+
+// UnsafeLatchingServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to LatchingServer will
+// result in compilation errors.
+type UnsafeLatchingServer interface {
+	mustEmbedUnimplementedLatchingServer()
+}
+
+func RegisterLatchingServer(s grpc.ServiceRegistrar, srv LatchingServer) {
+	// If the following call panics, it indicates UnimplementedLatchingServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Latching_ServiceDesc, srv)
+}
+
+func _Latching_Latches_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(LatchingServer).Latches(&grpc.GenericServerStream[LatchesRequest, LatchesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Latching_LatchesServer = grpc.BidiStreamingServer[LatchesRequest, LatchesResponse]
+
+// Latching_ServiceDesc is the grpc.ServiceDesc for Latching service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Latching_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "hawser.rangepb.Latching",
+	HandlerType: (*LatchingServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Latches",
+			Handler:       _Latching_Latches_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+	},
+	Metadata: "proto/rangepb/ranges.proto",
+}
+
+const (
 	Ranges_Write_FullMethodName          = "/hawser.rangepb.Ranges/Write"
 	Ranges_Writes_FullMethodName         = "/hawser.rangepb.Ranges/Writes"
 	Ranges_Latch_FullMethodName          = "/hawser.rangepb.Ranges/Latch"
-	Ranges_Latches_FullMethodName        = "/hawser.rangepb.Ranges/Latches"
 	Ranges_Unlatch_FullMethodName        = "/hawser.rangepb.Ranges/Unlatch"
 	Ranges_Await_FullMethodName          = "/hawser.rangepb.Ranges/Await"
 	Ranges_Read_FullMethodName           = "/hawser.rangepb.Ranges/Read"
@@ -57,8 +158,6 @@ type RangesClient interface {
 	Writes(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WritesRequest, WritesResponse], error)
 	// Latch takes latches on spans of a range for an owner (R7).
 	Latch(ctx context.Context, in *LatchRequest, opts ...grpc.CallOption) (*LatchResponse, error)
-	// Latches is Latch for all transactions of a server, from cluster version 7.
-	Latches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LatchesRequest, LatchesResponse], error)
 	// Unlatch gives the owner's latch back.
 	Unlatch(ctx context.Context, in *UnlatchRequest, opts ...grpc.CallOption) (*UnlatchResponse, error)
 	// Await answers when the replica has resolved a revision.
@@ -127,19 +226,6 @@ func (c *rangesClient) Latch(ctx context.Context, in *LatchRequest, opts ...grpc
 	}
 	return out, nil
 }
-
-func (c *rangesClient) Latches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[LatchesRequest, LatchesResponse], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[1], Ranges_Latches_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[LatchesRequest, LatchesResponse]{ClientStream: stream}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Ranges_LatchesClient = grpc.BidiStreamingClient[LatchesRequest, LatchesResponse]
 
 func (c *rangesClient) Unlatch(ctx context.Context, in *UnlatchRequest, opts ...grpc.CallOption) (*UnlatchResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -233,7 +319,7 @@ func (c *rangesClient) Events(ctx context.Context, in *EventsRequest, opts ...gr
 
 func (c *rangesClient) Feeds(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FeedsRequest, FeedsResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[2], Ranges_Feeds_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[1], Ranges_Feeds_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -256,7 +342,7 @@ func (c *rangesClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc.C
 
 func (c *rangesClient) Versions(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VersionsResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[3], Ranges_Versions_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[2], Ranges_Versions_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -289,8 +375,6 @@ type RangesServer interface {
 	Writes(grpc.BidiStreamingServer[WritesRequest, WritesResponse]) error
 	// Latch takes latches on spans of a range for an owner (R7).
 	Latch(context.Context, *LatchRequest) (*LatchResponse, error)
-	// Latches is Latch for all transactions of a server, from cluster version 7.
-	Latches(grpc.BidiStreamingServer[LatchesRequest, LatchesResponse]) error
 	// Unlatch gives the owner's latch back.
 	Unlatch(context.Context, *UnlatchRequest) (*UnlatchResponse, error)
 	// Await answers when the replica has resolved a revision.
@@ -335,9 +419,6 @@ func (UnimplementedRangesServer) Writes(grpc.BidiStreamingServer[WritesRequest, 
 }
 func (UnimplementedRangesServer) Latch(context.Context, *LatchRequest) (*LatchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Latch not implemented")
-}
-func (UnimplementedRangesServer) Latches(grpc.BidiStreamingServer[LatchesRequest, LatchesResponse]) error {
-	return status.Error(codes.Unimplemented, "method Latches not implemented")
 }
 func (UnimplementedRangesServer) Unlatch(context.Context, *UnlatchRequest) (*UnlatchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Unlatch not implemented")
@@ -438,13 +519,6 @@ func _Ranges_Latch_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	return interceptor(ctx, in, info, handler)
 }
-
-func _Ranges_Latches_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(RangesServer).Latches(&grpc.GenericServerStream[LatchesRequest, LatchesResponse]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Ranges_LatchesServer = grpc.BidiStreamingServer[LatchesRequest, LatchesResponse]
 
 func _Ranges_Unlatch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UnlatchRequest)
@@ -704,12 +778,6 @@ var Ranges_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Writes",
 			Handler:       _Ranges_Writes_Handler,
-			ServerStreams: true,
-			ClientStreams: true,
-		},
-		{
-			StreamName:    "Latches",
-			Handler:       _Ranges_Latches_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

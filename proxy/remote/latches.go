@@ -27,10 +27,12 @@ func (p *grpcPeer) streamLatch(m *rangepb.LatchRequest, done func(*rangepb.Latch
 }
 
 // latchConn is the batchConn of latches.
-type latchConn struct{ stream rangepb.Ranges_LatchesClient }
+type latchConn struct {
+	stream rangepb.Latching_LatchesClient
+}
 
 func dialLatches(ctx context.Context, conn grpc.ClientConnInterface) (batchConn[rangepb.NumberedLatch, rangepb.LatchResponse], error) {
-	stream, err := rangepb.NewRangesClient(conn).Latches(ctx)
+	stream, err := rangepb.NewLatchingClient(conn).Latches(ctx)
 	return latchConn{stream}, err
 }
 

@@ -219,12 +219,21 @@ func (l loopback) Invoke(ctx context.Context, method string, args, reply any, _ 
 }
 
 func (l loopback) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
-	for _, s := range rangepb.Ranges_ServiceDesc.Streams {
-		if "/"+rangepb.Ranges_ServiceDesc.ServiceName+"/"+s.StreamName == method && method != rangepb.Ranges_Feeds_FullMethodName {
-			return newWritesPipe(ctx, l.server, s.Handler), nil
-		}
+	if method == rangepb.Ranges_Writes_FullMethodName || method == rangepb.Latching_Latches_FullMethodName {
+		handlers := streamHandlers{}
+		l.server.Register(handlers)
+		return newWritesPipe(ctx, handlers[method]), nil
 	}
 	return &call{l: l, ctx: ctx, method: method}, nil
+}
+
+// streamHandlers has the streams of registered services, by method.
+type streamHandlers map[string]func(grpc.ServerStream) error
+
+func (h streamHandlers) RegisterService(d *grpc.ServiceDesc, server any) {
+	for _, s := range d.Streams {
+		h["/"+d.ServiceName+"/"+s.StreamName] = func(stream grpc.ServerStream) error { return s.Handler(server, stream) }
+	}
 }
 
 // writesPipe is a stream of writes or latches, both ends of it.
@@ -236,9 +245,9 @@ type writesPipe struct {
 	ended chan error
 }
 
-func newWritesPipe(ctx context.Context, s *rangeremote.Server, serve grpc.StreamHandler) *writesPipe {
+func newWritesPipe(ctx context.Context, serve func(grpc.ServerStream) error) *writesPipe {
 	p := &writesPipe{ctx: ctx, there: make(chan proto.Message), back: make(chan proto.Message), ended: make(chan error, 1)}
-	go func() { p.ended <- serve(s, writesEnd{p: p}) }()
+	go func() { p.ended <- serve(writesEnd{p: p}) }()
 	return p
 }
 

@@ -86,9 +86,16 @@ type latchStream struct {
 	ready  []*rangepb.NumberedLatchAnswer
 }
 
+// latching is the gRPC service of the streams.
+type latching struct {
+	rangepb.UnimplementedLatchingServer
+	server *Server
+}
+
 // Latches takes and releases latches for another server. When the stream ends, it releases those whose
 // answers have not left. A commit may name any other (R7).
-func (s *Server) Latches(g rangepb.Ranges_LatchesServer) error {
+func (service latching) Latches(g rangepb.Latching_LatchesServer) error {
+	s := service.server
 	l := &latchStream{server: s, wake: make(chan struct{}, 1), unsent: map[uint64]*rangepb.LatchRequest{}}
 	ctx, cancel := context.WithCancel(g.Context())
 	var sending sync.WaitGroup
@@ -102,7 +109,7 @@ func (s *Server) Latches(g rangepb.Ranges_LatchesServer) error {
 	return err
 }
 
-func (l *latchStream) receive(g rangepb.Ranges_LatchesServer) error {
+func (l *latchStream) receive(g rangepb.Latching_LatchesServer) error {
 	for {
 		in, err := g.Recv()
 		if err != nil {
@@ -170,7 +177,7 @@ func (l *latchStream) takeReady() []*rangepb.NumberedLatchAnswer {
 }
 
 // send sends a batch of answers in each turn, until ctx ends or the stream takes no more.
-func (l *latchStream) send(ctx context.Context, g rangepb.Ranges_LatchesServer) {
+func (l *latchStream) send(ctx context.Context, g rangepb.Latching_LatchesServer) {
 	loop := l.server.cfg.Pacer.NewLoop()
 	for {
 		select {

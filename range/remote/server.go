@@ -103,6 +103,7 @@ func NewServer(cfg Config) *Server {
 // Register registers the services of ranges and deposits.
 func (s *Server) Register(r grpc.ServiceRegistrar) {
 	rangepb.RegisterRangesServer(r, s)
+	rangepb.RegisterLatchingServer(r, latching{server: s})
 	if s.cfg.Deposits != nil {
 		depositpb.RegisterDepositsServer(r, s.cfg.Deposits)
 	}
