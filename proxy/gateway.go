@@ -47,11 +47,11 @@ func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOpt
 
 // reserveBody counts a part of a request's JSON in admission's memory. The sender's token is not checked yet, so its
 // certificate or its host names it.
-func (s *Server) reserveBody(r *http.Request, bytes int64) (release func(), _ error) {
+func (s *Server) reserveBody(r *http.Request, before, more int64) (release func(), _ error) {
 	sender := gateway.ClientOf(r)
 	host, _, _ := net.SplitHostPort(sender.Address) // A Unix socket has none.
 	client := admission.Client{Principal: cmp.Or(sender.CommonName, host, sender.Address)}
-	release, err := s.cfg.Admission.Reserve(admission.ForBody(client, bytes))
+	release, err := s.cfg.Admission.Reserve(admission.ForBody(client, before, more))
 	if err = toGRPC(err); err != nil {
 		s.refusals.failed(r.Context(), r.URL.Path, nil, err)
 	}

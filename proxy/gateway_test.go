@@ -102,6 +102,18 @@ func TestUnfinishedGatewayRequestsShareAdmissionsMemory(t *testing.T) {
 	}
 }
 
+// A request does not compete with its own body, even if that exceeds the whole budget.
+func TestIdleGatewayAdmitsALargePut(t *testing.T) {
+	put := `{"key":"YQ==","value":"` + strings.Repeat("AAAA", 1<<20/3) + `"}`
+	for _, budget := range []int64{3 << 20, 3 << 19, 1 << 19} {
+		gate := newAdmission(admission.Config{MaxBytes: budget}, nothingHeld)
+		_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) { c.Admission = gate })
+		if code, body := httpPost(t, "http://"+addr+"/v3/kv/put", put); code != 200 {
+			t.Errorf("with a budget of %d bytes: %d %s", budget, code, body)
+		}
+	}
+}
+
 // TestGatewayTakesNobodyForHisCertificate: etcd/A5. That of a client says nothing over the
 // gateway, so who shows one that would be his name elsewhere is refused.
 func TestGatewayTakesNobodyForHisCertificate(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -98,7 +99,7 @@ type requestBody struct {
 	read, limit int64
 	cancel      func()
 	// reserve is Config.Reserve for the request of. covered is how large a message may be without more memory.
-	reserve func(*http.Request, int64) (release func(), err error)
+	reserve func(r *http.Request, before, more int64) (release func(), err error)
 	of      *http.Request
 	covered int64
 	// refused is set once, when the body is too large or finds no memory.
@@ -127,10 +128,30 @@ func (b *requestBody) end() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.control = nil
+	b.releaseLocked()
+}
+
+// handOver gives back the reserved memory of a body that is decoded.
+func (b *requestBody) handOver() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.releaseLocked()
+}
+
+func (b *requestBody) releaseLocked() {
 	for _, release := range b.mu.releases {
 		release()
 	}
 	b.mu.releases = nil
+}
+
+// handoverConn ends a body's reservation when its unary call begins. The services count the
+// message themselves, so the request would otherwise compete with its own body.
+type handoverConn struct{ grpc.ClientConnInterface }
+
+func (c handoverConn) Invoke(ctx context.Context, method string, request, answer any, options ...grpc.CallOption) error {
+	exchangeOf(ctx).request.handOver()
+	return c.ClientConnInterface.Invoke(ctx, method, request, answer, options...)
 }
 
 // cover reserves memory for what has been read of a message, in steps of at least a quarter.
@@ -144,7 +165,7 @@ func (b *requestBody) cover() error {
 		return nil
 	}
 	more := max(b.read-b.covered, b.covered/4)
-	release, err := b.reserve(b.of, more)
+	release, err := b.reserve(b.of, b.covered-freeBodyBytes, more)
 	if err == nil {
 		b.covered += more
 		b.mu.releases = append(b.mu.releases, release)

@@ -33,9 +33,9 @@ type Config struct {
 	// Hold, unless nil, is called with the memory that an answer takes until it has been written; it may
 	// wait for it, or refuse with an error of gRPC. release gives it back.
 	Hold func(ctx context.Context, bytes int64) (release func(), err error)
-	// Reserve, unless nil, is called with more memory that a request's body takes until its call ends. It must
-	// not wait, and may refuse with an error of gRPC.
-	Reserve func(r *http.Request, bytes int64) (release func(), err error)
+	// Reserve, unless nil, is called with more memory that a request's body takes, beside what it has reserved
+	// before. That lasts until a unary call begins or a stream ends. It must not wait, and may refuse with an error of gRPC.
+	Reserve func(r *http.Request, before, more int64) (release func(), err error)
 }
 
 // Gateway serves the paths below Prefix.
@@ -55,6 +55,7 @@ func New(conn grpc.ClientConnInterface, cfg Config) (*Gateway, error) {
 		runtime.WithErrorHandler(writeError),
 		runtime.WithStreamErrorHandler(streamError),
 	)
+	conn = handoverConn{conn}
 	ctx := context.Background() // is not used
 	for _, err := range []error{
 		etcdgw.RegisterKVHandlerClient(ctx, g.mux, pb.NewKVClient(conn)),

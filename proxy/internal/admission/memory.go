@@ -17,6 +17,10 @@ const keptPart = 16
 // smallPart divides the limit into the bytes that bulk writes and lists leave to small requests.
 const smallPart = 7
 
+// bodyPart divides the limit into the most that one body counts. So a lone body of any size finds room and
+// leaves some to others, and no second one can grow as large.
+const bodyPart = 2
+
 // memory divides the bytes of waiting and running requests by dynamic thresholds: the more a lane,
 // a principal and a connection hold, the more must be free for their next request. So some room
 // always remains for whoever holds less. The parts that are kept for others do not count as free. A
@@ -104,6 +108,9 @@ func (c *Controller) mayUseReserve(r *Request) bool {
 func (c *Controller) Reserve(r Request) (release func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if excess := r.body - c.memory.limit/bodyPart; excess > 0 {
+		r.bytes = max(r.bytes-excess, 0)
+	}
 	budget, err := c.budgetFor(&r)
 	if err != nil {
 		c.lanes[r.lane].stats.Rejected++

@@ -99,6 +99,8 @@ type Request struct {
 	patient, resumed bool
 	// written is the size of a write of keys, and 0 for other requests.
 	written int64
+	// body is the size of a body up to the end of this part, and 0 for other requests.
+	body int64
 }
 
 // Lane returns the lane in which the request waits.
@@ -185,9 +187,10 @@ func ForBurst(client Client) Request {
 	return Request{Client: client, Tenant: true, Heavy: true, lane: Read, cost: requestCost, patient: true}
 }
 
-// ForBody describes, for Reserve, a part of a request that has arrived and is not decoded yet.
-func ForBody(client Client, bytes int64) Request {
-	r := Request{Client: client, lane: Write, cost: bytes, bytes: bytes}
+// ForBody describes, for Reserve, a part of a request that has arrived and is not decoded yet. It follows
+// parts of so many earlier bytes.
+func ForBody(client Client, earlier, bytes int64) Request {
+	r := Request{Client: client, lane: Write, cost: bytes, bytes: bytes, body: earlier + bytes}
 	if bytes >= bulkCost {
 		r.lane = BulkWrite
 	}
