@@ -13,7 +13,7 @@ import (
 
 // conflicts orders the requests of a range that touch the same keys.
 //
-// A request enters when it arrives, with every span it may touch, and leaves
+// A request enters when it arrives or has waited for the link, with every span it may touch, and leaves
 // when what it does is known: a write when its revision is granted (or when it
 // turns out to change nothing), a latch when it is released, either of them when it
 // is given up. A request is *unblocked* once every earlier one that conflicts with it
@@ -100,9 +100,9 @@ func (c *conflicts) enter(t *ticket) bool {
 }
 
 // leave removes a request, free or not, and unblocks those that waited for it and
-// have nobody else to wait for. A second time it does nothing.
+// have nobody else to wait for. It does nothing if the request has left, or has never entered.
 func (c *conflicts) leave(t *ticket) {
-	if t.left {
+	if t.left || t.place == 0 {
 		return
 	}
 	t.left = true

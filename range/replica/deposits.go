@@ -42,7 +42,7 @@ func (l *leader) handleDeposit(r *deposit.Request) {
 	}
 	q.deposit = r
 	q.heldSince = l.tick
-	if !l.passesLink(q) {
+	if l.askLink(q); q.awaitsLink() {
 		return
 	}
 	d := deposit.Deposit{Owner: r.Owner, Epoch: q.e, Effects: r.Effects}

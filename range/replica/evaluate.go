@@ -45,7 +45,6 @@ func (l *leader) evaluate(round Round) {
 			l.settle(q)
 		case q.write.Req.Abandoned != nil && q.write.Req.Abandoned.Load():
 			l.requests.refuse(q, fmt.Errorf("%w: its client has left", ErrDropped))
-		case !l.passesLink(q):
 		case q.blocker != nil:
 			l.requestGrant(q, int64(q.bytes), 1)
 		case l.evaluateWrite(view, q):

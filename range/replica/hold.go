@@ -73,21 +73,17 @@ func (q *request) linkBytes() int {
 
 func (q *request) awaitsLink() bool { return q.link == linkAwaited && q.stage != stageGone }
 
-// passesLink reports whether a write or a deposit may go on. Otherwise it waits for releaseHeld.
-func (l *leader) passesLink(q *request) bool {
-	if q.link != linkUnasked {
-		return q.link == linkPassed
-	}
-	if l.hold.linkAllows == nil || q.write != nil && q.urgent() {
-		return true
+// askLink makes a write or a deposit wait for releaseHeld, unless the link can carry it now.
+func (l *leader) askLink(q *request) {
+	if q.link != linkUnasked || l.hold.linkAllows == nil {
+		return
 	}
 	lane := &l.hold.lanes[flow.LaneOf(q.linkBytes())]
 	if lane.len() == 0 && l.hold.linkAllows(l.proposals.desc, q.linkBytes(), false) {
-		return true
+		return
 	}
 	q.link = linkAwaited
 	lane.push(q)
-	return false
 }
 
 // releaseHeld lets the writes and deposits go on that the link can carry now, the oldest first.
@@ -107,7 +103,7 @@ func (l *leader) releaseHeld() {
 				l.handleDeposit(r)
 			} else {
 				q.link = linkPassed
-				l.requests.free.push(q)
+				l.requests.order(q)
 			}
 		}
 	}

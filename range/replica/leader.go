@@ -237,7 +237,8 @@ func (l *leader) lose() {
 	l.wake() // another leads, or is about to
 }
 
-// handleWrite queues a write, or refuses it if the queue or the disk is full.
+// handleWrite queues a write, or refuses it if the queue or the disk is full. A write waits for the link
+// before it enters the conflict table, so that it delays no urgent write.
 func (l *leader) handleWrite(w *Write) {
 	q := newWriteRequest(w)
 	if err := l.admit(q); err != nil {
@@ -251,6 +252,9 @@ func (l *leader) handleWrite(w *Write) {
 	q.heldSince = l.tick
 	if w.Req.Stopwatch != nil {
 		q.earlierTicks = int(w.Req.Stopwatch.Milliseconds()) / l.limits.TickMillis
+	}
+	if l.serving && !q.urgent() {
+		l.askLink(q)
 	}
 	l.enter(q)
 }

@@ -50,7 +50,7 @@ type request struct {
 type stage uint8
 
 const (
-	// stageWaiting: behind others in the conflict table, or early, or free and
+	// stageWaiting: behind others in the conflict table, or held for the link, or early, or free and
 	// not yet evaluated.
 	stageWaiting stage = iota
 	// stageSettling: a latch that waits until what touches its spans is applied.

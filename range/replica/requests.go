@@ -33,7 +33,7 @@ func newRequests(rangeID uint64) *requests {
 	return r
 }
 
-// enter takes a request in: it gets its place behind what conflicts with it.
+// enter takes a request in. A write that waits for the link is ordered later.
 func (r *requests) enter(q *request, tick uint64) {
 	q.arrived = tick
 	r.live.push(q)
@@ -41,6 +41,13 @@ func (r *requests) enter(q *request, tick uint64) {
 		r.latches[q.owner] = q
 		r.ages.add(q)
 	}
+	if !q.awaitsLink() {
+		r.order(q)
+	}
+}
+
+// order gives a request its place behind what conflicts with it.
+func (r *requests) order(q *request) {
 	if r.conflicts.enter(&q.ticket) || q.pipelines() {
 		r.free.push(q)
 	}
