@@ -31,8 +31,8 @@ const (
 // meter takes how long the bytes for other members wait. Its methods must not block.
 type meter = interface {
 	// Delivered takes some bytes that have reached a peer, wait later than the fastest did, over a
-	// path with a round trip. It reports whether that is a queue.
-	Delivered(peer uint64, bytes int, wait, roundTrip time.Duration) (waited bool)
+	// path with a round trip. It reports whether that is a queue, or else whether the path has become longer.
+	Delivered(peer uint64, bytes int, wait, roundTrip time.Duration) (waited, distance bool)
 	// CPUWait returns how late this process usually reads what has arrived.
 	CPUWait() time.Duration
 }
@@ -127,9 +127,20 @@ func (m *marks) acknowledged(position uint64, prompted bool) {
 		if m.answers {
 			m.unanswered += oldest.bytes
 		} else if prompted {
-			m.meter.Delivered(m.peer, oldest.bytes, m.lateBy-cpuWaits*m.meter.CPUWait(), m.roundTrip.get())
+			m.reportLocked(oldest.bytes, m.lateBy-cpuWaits*m.meter.CPUWait())
 		}
 	}
+}
+
+// reportLocked tells the meter of delivered bytes, and returns whether they met a queue. If their delay
+// is distance, the newest round trip becomes the base.
+func (m *marks) reportLocked(bytes int, wait time.Duration) (waited bool) {
+	waited, distance := m.meter.Delivered(m.peer, bytes, wait, m.roundTrip.get())
+	if distance {
+		base := m.roundTrip.get() + m.lateBy
+		m.roundTrip.current, m.roundTrip.previous, m.lateBy = base, base, 0
+	}
+	return waited
 }
 
 // noticed takes a notice, and reports whether it needs an answer.
@@ -149,7 +160,7 @@ func (m *marks) noticed(notice uint64) (answer bool) {
 		m.answers = true
 		if m.unanswered > 0 {
 			// The round trip bounds what drifting clocks can add.
-			m.waited = m.meter.Delivered(m.peer, m.unanswered, min(millisOf(notice), m.lateBy), m.roundTrip.get())
+			m.waited = m.reportLocked(m.unanswered, min(millisOf(notice), m.lateBy))
 			m.unanswered = 0
 		}
 	}

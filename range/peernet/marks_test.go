@@ -13,13 +13,14 @@ import (
 
 // lastWait is a meter that keeps the newest sample.
 type lastWait struct {
-	cpuWait time.Duration
-	wait    atomic.Int64
+	cpuWait  time.Duration
+	distance bool
+	wait     atomic.Int64
 }
 
-func (m *lastWait) Delivered(_ uint64, _ int, wait, _ time.Duration) bool {
+func (m *lastWait) Delivered(_ uint64, _ int, wait, _ time.Duration) (waited, distance bool) {
 	m.wait.Store(int64(wait))
-	return false
+	return false, m.distance
 }
 
 func (m *lastWait) CPUWait() time.Duration { return m.cpuWait }
@@ -110,6 +111,27 @@ func TestMarksMeasureOnlyTheQueueOnTheWayOut(t *testing.T) {
 			<-time.After(time.Second)
 			if got := time.Duration(meter.wait.Load()); got < 0 || (got-c.want).Abs() > time.Millisecond || Overdue(sender) != 0 {
 				t.Errorf("%s: the bytes waited for %v, want %v; overdue by %v", name, got, c.want, Overdue(sender))
+			}
+		})
+	}
+}
+
+func TestDistanceBecomesTheNewBase(t *testing.T) {
+	const rise = 38 * time.Millisecond
+	for distance, want := range map[bool]time.Duration{false: rise, true: 0} {
+		bubble.Test(t, func(t *testing.T) {
+			meter := &lastWait{distance: distance}
+			m := marks{meter: meter, peer: 2, answers: true}
+			for i, late := range []time.Duration{0, rise, rise} {
+				position := uint64(i+1) * markBytes
+				m.next(time.Since(clockStart), position)
+				<-time.After(2*time.Millisecond + late)
+				m.acknowledged(position, false)
+				m.noticed(answerFlag | millisField(late))
+				<-time.After(minMarkGap)
+			}
+			if got := time.Duration(meter.wait.Load()); got != want {
+				t.Errorf("distance %t: the last bytes waited for %v, want %v", distance, got, want)
 			}
 		})
 	}

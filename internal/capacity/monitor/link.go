@@ -14,6 +14,8 @@ const (
 	// The link has a queue in a tick if so much of its bytes and its time have waited, for two peers
 	// at least. With one peer, that one could be slow.
 	waitingBytes, waitingTime = 0.55, 0.5
+	// A queue of our own holds at least minBacklog bytes on average, which is two packets. A delay of fewer is distance.
+	minBacklog = 3000
 	// The queue stands once it has lasted for more than a tick and the round trips of TCP's slow start.
 	slowStartTrips = 12
 	// fullTicks is for how long the link then counts as full.
@@ -26,39 +28,55 @@ type link struct {
 	fullFor atomic.Int32
 	// lasted is the length of the latest ticks, all of which had a queue.
 	lasted time.Duration
+	// distant is set if the last tick had a lasting delay without a backlog.
+	distant bool
 
 	// These are of the current tick. slow has the peers whose bytes have waited, and roundTrip their longest.
 	queue         queue
 	bytes, waited int
 	slow          []uint64
 	roundTrip     time.Duration
+	// byteSeconds sums the waits of all bytes. Divided by the time, it is the mean backlog.
+	byteSeconds float64
 }
 
 // Delivered takes some bytes that have reached a peer, wait later than the fastest did, over a path with a
-// round trip. It reports whether they have waited.
-func (m *Monitor) Delivered(peer uint64, bytes int, wait, roundTrip time.Duration) (waited bool) {
+// round trip. It reports whether they have waited, or else whether the path has become longer by that time.
+func (m *Monitor) Delivered(peer uint64, bytes int, wait, roundTrip time.Duration) (waited, distance bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.now != nil && m.link.delivered(m.now(), peer, bytes, wait, roundTrip)
+	if m.now == nil {
+		return false, false
+	}
+	return m.link.delivered(m.now(), peer, bytes, wait, roundTrip)
 }
 
-func (l *link) delivered(now time.Time, peer uint64, bytes int, wait, roundTrip time.Duration) (waited bool) {
+func (l *link) delivered(now time.Time, peer uint64, bytes int, wait, roundTrip time.Duration) (waited, distance bool) {
 	l.bytes += bytes
 	if wait <= roundTrip+linkSlack {
-		return false
+		return false, false
+	}
+	l.byteSeconds += float64(bytes) * wait.Seconds()
+	l.queue.add(now, max(wait, sampleSpan))
+	if l.distant && !l.hasBacklog(tickLength) {
+		return false, true
 	}
 	l.waited += bytes
-	l.queue.add(now, max(wait, sampleSpan))
 	l.roundTrip = max(l.roundTrip, roundTrip)
 	if !slices.Contains(l.slow, peer) {
 		l.slow = append(l.slow, peer)
 	}
-	return true
+	return true, false
 }
+
+// hasBacklog reports whether the waits of this tick amount to a queue of our own over a time.
+func (l *link) hasBacklog(over time.Duration) bool { return l.byteSeconds >= minBacklog*over.Seconds() }
 
 // tick returns 1 if the link had a standing queue in the elapsed time, and otherwise 0.
 func (l *link) tick(elapsed time.Duration) (share float64) {
-	queued := l.queue.take(elapsed) >= waitingTime && float64(l.waited) > waitingBytes*float64(l.bytes) && len(l.slow) > 1
+	delayed, backlog := l.queue.take(elapsed) >= waitingTime, l.hasBacklog(elapsed)
+	l.distant = delayed && !backlog
+	queued := delayed && backlog && float64(l.waited) > waitingBytes*float64(l.bytes) && len(l.slow) > 1
 	fullFor := max(l.fullFor.Load()-1, 0)
 	switch {
 	case !queued:
@@ -69,7 +87,7 @@ func (l *link) tick(elapsed time.Duration) (share float64) {
 		l.lasted += elapsed
 	}
 	l.fullFor.Store(fullFor)
-	l.bytes, l.waited, l.slow, l.roundTrip = 0, 0, l.slow[:0], 0
+	l.bytes, l.waited, l.slow, l.roundTrip, l.byteSeconds = 0, 0, l.slow[:0], 0, 0
 	return share
 }
 

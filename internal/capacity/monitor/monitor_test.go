@@ -85,6 +85,24 @@ func TestLinkIsFullOnlyWithAStandingQueueToSeveralPeers(t *testing.T) {
 	}
 }
 
+func TestDelayOfFewBytesIsDistance(t *testing.T) {
+	var m Monitor
+	for now := 50 * ms; now <= 10*time.Second; now += 50 * ms {
+		for peer := range uint64(2) {
+			m.link.delivered(at(now), peer, 100, 19*ms, 2*ms)
+		}
+		if now%time.Second == 0 && m.link.tick(time.Second) > 0 {
+			t.Fatalf("2 KB/s fill the link after %v", now)
+		}
+	}
+	if waited, distance := m.link.delivered(at(11*time.Second), 0, 100, 19*ms, 2*ms); waited || !distance {
+		t.Errorf("few late bytes: waited %t, distance %t", waited, distance)
+	}
+	if waited, distance := m.link.delivered(at(11*time.Second), 0, 64<<10, 100*ms, 2*ms); !waited || distance {
+		t.Errorf("a queue that follows: waited %t, distance %t", waited, distance)
+	}
+}
+
 // until returns the wait in a queue that grows up to a time, and is empty from then on.
 func until(now, end time.Duration) time.Duration {
 	if now > end {
