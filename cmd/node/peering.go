@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
@@ -89,12 +90,22 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 	return &Peers{
 		Transport: p.transport, SendSnapshot: p.sendSnapshot, Background: p.snapshots.Go, Conn: p.conn, Sequencer: p.sequencer, CanListen: p.canListen,
 		Followed: func() (uint64, uint64) { return p.link.Followed() }, Forget: p.transport.Addresses.Forget, Linked: p.others.has,
-		Congested: n.monitor.LinkFull,
+		Congested: n.monitor.LinkFull, reachable: p.reachable,
 		SendDelay: func(node uint64) time.Duration {
 			stats, _ := p.transport.Stats(node)
 			return stats.Delay
 		},
 	}, nil
+}
+
+// reachable returns the other members to which there is a route.
+func (p *peering) reachable() (members []uint64) {
+	for id, r := range p.transport.Routes() {
+		if r.Kind != route.Unreachable {
+			members = append(members, id)
+		}
+	}
+	return members
 }
 
 // receive takes a Raft message of another node.

@@ -39,6 +39,8 @@ type Peers struct {
 	// the oldest Raft message to a node has waited. Both may be nil together.
 	Congested func() bool
 	SendDelay func(nodeID uint64) time.Duration
+	// reachable returns the other members to which there is a route. May be nil.
+	reachable func() []uint64
 	// Forget is told of a range whose local replica was erased. May be nil.
 	Forget func(rangeID uint64)
 	// TuneKeyspace may change how the proxy reaches the other nodes, as the simulation does in

@@ -49,7 +49,7 @@ func OpenProxyFrontend(cfg CoreConfig, id ProxyIdentity, peers *Peers) (*Fronten
 // both call it. fail is told of a fault that must end the proxy.
 func StartProxyTasks(g *background.Group, f *Frontend, cluster *discovery.Cluster, fail func(error)) {
 	g.Every(f.cfg.Store.TickInterval, func(*background.Task) { f.Keyspace.Tick(f.cfg.ElectionTicks) })
-	startMonitor(g, &f.cfg, func() (uint64, bool) { return 0, false })
+	startMonitor(g, &f.cfg, func() (uint64, bool) { return 0, false }, nil)
 	f.Watch.StartTasks(g)
 	cluster.Start(g, f.Members.View, f.Meta.Leader, fail)
 	f.Members.Start(g, fail)

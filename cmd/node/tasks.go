@@ -23,7 +23,11 @@ const leaseTick = 100 * time.Millisecond
 // server and the simulation both call it, before Begin, and stop the group before Close. fail is
 // told of a fault that must end the node.
 func (c *Core) StartTasks(g *background.Group, fail func(error)) {
-	startMonitor(g, &c.cfg, func() (uint64, bool) { return c.Store.Stats().BatchBytes, c.engine.Pressure() > 0 })
+	var reachable func() []uint64
+	if c.peers != nil {
+		reachable = c.peers.reachable
+	}
+	startMonitor(g, &c.cfg, func() (uint64, bool) { return c.Store.Stats().BatchBytes, c.engine.Pressure() > 0 }, reachable)
 	c.engine.StartTending(g)
 	c.Ranges.StartPrefetch(g)
 	if c.peers != nil && c.peers.Congested != nil {

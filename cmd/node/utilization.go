@@ -16,9 +16,9 @@ var processCPU = stats.NewCPUShare(os.DirFS("/"), cpuTime)
 
 func cpuTimePerCore() time.Duration { return processCPU.PerCore(time.Now()) }
 
-// startMonitor starts to measure a server's load. disk is that of monitor.Sources.
-func startMonitor(g *background.Group, cfg *CoreConfig, disk func() (written uint64, behind bool)) {
-	cfg.monitor.Start(g, monitor.Sources{Cores: min(float64(cfg.machine.Cores), cfg.cpuQuota), CPUTime: cfg.cpuTime, Disk: disk})
+// startMonitor starts to measure a server's load. disk and peers are those of monitor.Sources.
+func startMonitor(g *background.Group, cfg *CoreConfig, disk func() (written uint64, behind bool), peers func() []uint64) {
+	cfg.monitor.Start(g, monitor.Sources{Cores: min(float64(cfg.machine.Cores), cfg.cpuQuota), CPUTime: cfg.cpuTime, Disk: disk, Peers: peers})
 }
 
 var descUtilization = prometheus.NewDesc("hawser_node_utilization_ratio",

@@ -12,7 +12,7 @@ const (
 	// Samples are sparse, so one that has waited stands for at least sampleSpan.
 	sampleSpan = 100 * time.Millisecond
 	// The link has a queue in a tick if so much of its bytes and its time have waited, for two peers
-	// at least. With one peer, that one could be slow.
+	// at least. A single one could be slow, so it counts only if no other is reachable.
 	waitingBytes, waitingTime = 0.55, 0.5
 	// A queue of our own holds at least minBacklog bytes on average, which is two packets. A delay of fewer is distance.
 	minBacklog = 3000
@@ -73,10 +73,10 @@ func (l *link) delivered(now time.Time, peer uint64, bytes int, wait, roundTrip 
 func (l *link) hasBacklog(over time.Duration) bool { return l.byteSeconds >= minBacklog*over.Seconds() }
 
 // tick returns 1 if the link had a standing queue in the elapsed time, and otherwise 0.
-func (l *link) tick(elapsed time.Duration) (share float64) {
+func (l *link) tick(elapsed time.Duration, reachable []uint64) (share float64) {
 	delayed, backlog := l.queue.take(elapsed) >= waitingTime, l.hasBacklog(elapsed)
 	l.distant = delayed && !backlog
-	queued := delayed && backlog && float64(l.waited) > waitingBytes*float64(l.bytes) && len(l.slow) > 1
+	queued := delayed && backlog && float64(l.waited) > waitingBytes*float64(l.bytes) && (len(l.slow) > 1 || slices.Equal(l.slow, reachable))
 	fullFor := max(l.fullFor.Load()-1, 0)
 	switch {
 	case !queued:

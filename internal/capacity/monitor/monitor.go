@@ -26,6 +26,8 @@ type Sources struct {
 	CPUTime func() time.Duration
 	// Disk returns the bytes written so far, and whether flushes or LSM compactions are behind.
 	Disk func() (written uint64, behind bool)
+	// Peers returns the other members that are reachable. It is nil on a server that has no link to measure.
+	Peers func() []uint64
 }
 
 // Totals are the times for which each resource has been saturated.
@@ -83,11 +85,15 @@ func (m *Monitor) begin(now func() time.Time, from Sources) {
 // tick turns the samples since the last one into shares.
 func (m *Monitor) tick(elapsed time.Duration, from Sources) shares {
 	written, behind := from.Disk()
+	var reachable []uint64
+	if from.Peers != nil {
+		reachable = from.Peers()
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.countLocked()
 	m.shares.disk = m.disk.tick(elapsed, written, behind)
-	m.shares.link = m.link.tick(elapsed)
+	m.shares.link = m.link.tick(elapsed, reachable)
 	m.shares.cpu = m.cpu.tick(elapsed, m.LinkFull())
 	return m.shares
 }

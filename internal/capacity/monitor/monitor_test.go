@@ -69,7 +69,7 @@ func TestLinkIsFullOnlyWithAStandingQueueToSeveralPeers(t *testing.T) {
 				m.link.delivered(at(now), peer, 16<<10, c.wait(peer, now), c.roundTrip)
 			}
 			if now%time.Second == 0 {
-				m.link.tick(time.Second)
+				m.link.tick(time.Second, nil)
 				found = found || m.LinkFull()
 			}
 		}
@@ -77,10 +77,34 @@ func TestLinkIsFullOnlyWithAStandingQueueToSeveralPeers(t *testing.T) {
 			t.Errorf("%s: full at some time: %t, and at the end: %t", c.name, found, m.LinkFull())
 		}
 		for range fullTicks {
-			m.link.tick(time.Second)
+			m.link.tick(time.Second, nil)
 		}
 		if m.LinkFull() {
 			t.Errorf("%s: an idle link stays full", c.name)
+		}
+	}
+}
+
+func TestQueueToTheOnlyReachablePeerFillsTheLink(t *testing.T) {
+	for _, c := range []struct {
+		reachable []uint64
+		full      bool
+	}{{[]uint64{2}, true}, {[]uint64{2, 3}, false}, {[]uint64{3}, false}, {nil, false}} {
+		var m Monitor
+		var now time.Duration
+		from := Sources{
+			Cores: 1, CPUTime: func() time.Duration { return 0 }, Disk: func() (uint64, bool) { return 0, false },
+			Peers: func() []uint64 { return c.reachable },
+		}
+		m.begin(func() time.Time { return at(now) }, from)
+		for now = 50 * ms; now <= 3*time.Second; now += 50 * ms {
+			m.Delivered(2, 16<<10, 100*ms, ms)
+			if now%time.Second == 0 {
+				m.tick(time.Second, from)
+			}
+		}
+		if m.LinkFull() != c.full {
+			t.Errorf("a queue to peer 2, with %v reachable: full is %t", c.reachable, m.LinkFull())
 		}
 	}
 }
@@ -91,7 +115,7 @@ func TestDelayOfFewBytesIsDistance(t *testing.T) {
 		for peer := range uint64(2) {
 			m.link.delivered(at(now), peer, 100, 19*ms, 2*ms)
 		}
-		if now%time.Second == 0 && m.link.tick(time.Second) > 0 {
+		if now%time.Second == 0 && m.link.tick(time.Second, nil) > 0 {
 			t.Fatalf("2 KB/s fill the link after %v", now)
 		}
 	}
