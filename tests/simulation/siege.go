@@ -50,12 +50,17 @@ func (o *outage) besiege() error {
 		o: o, server: servers[w.rng.IntN(len(servers))], silent: w.rng.IntN(4) > 0, firstLost: map[uint64]time.Duration{},
 		kept: fmt.Appendf(nil, "%s/siege", kept[0]), lost: fmt.Appendf(nil, "%s/siege", lost[len(lost)-1]),
 	}
-	o.siege = s
 	for _, d := range o.directory() { // The queue for the healthy key lasts only if its leader does.
-		if live, _ := o.liveVoters(d); d.Span().Contains(s.kept) {
-			w.gatherLeader(d.RangeId, live[w.rng.IntN(len(live))])
+		if !d.Span().Contains(s.kept) {
+			continue
 		}
+		live, quorum := o.liveVoters(d)
+		if len(live) < quorum { // A boundary lies between the kept key and its suffix.
+			return nil
+		}
+		w.gatherLeader(d.RangeId, live[w.rng.IntN(len(live))])
 	}
+	o.siege = s
 	w.stats.Sightings[besiegedKey]++
 	for range siegeClients {
 		c := w.addClient()
