@@ -1,0 +1,54 @@
+package main
+
+var blindMutants = []mutant{
+	{
+		name: "commit-ignores-latch-term", rule: "R7",
+		change: "The sequencer accepts a commit whose latch was given in another term of the range, if the session number matches.",
+		edits:  []edit{{"placement/sequencer/txn.go", "case !x.open || x.reg.term != p.Term || x.reg.session != p.Session:", "case !x.open || x.reg.session != p.Session:"}},
+	},
+	{
+		name: "split-forgets-former-end", rule: "R8",
+		change: "The meta state does not record a range's end before a split, so after a failover a revoke misses the lease's keys in the right half.",
+		edits:  []edit{{"placement/meta/directory.go", "\td.keepEnd(e, r)\n", ""}},
+	},
+	{
+		name: "report-of-uncommitted-tail", rule: "R7",
+		change: "A leader that registers reports a decided transaction that is only in the uncommitted tail of its log.",
+		edits:  []edit{{"range/replica/decided.go", "visible := d.Revision <= l.state.visibleState().resolved", "visible := d.Revision <= l.proposals.revision"}},
+	},
+	{
+		name: "vote-leaves-unsynced", rule: "durability",
+		change: "A new term or vote without entries is not synced before the answers that promise it leave.",
+		edits:  []edit{{"range/raftgroup/ready.go", "needsSync = needsSync || staged", "_ = staged"}},
+	},
+	{
+		name: "snapshot-without-restored-mark", rule: "durability",
+		change: "An installed snapshot leaves no mark, so its events, heads and lease index are not derived again after a crash has lost them.",
+		edits:  []edit{{"range/snapshot/install.go", "\t\tif in.descriptor { // a removal leaves no replica to complete\n\t\t\trows = append(rows, markRow(in.header.Group, floor))\n\t\t}\n", ""}},
+	},
+	{
+		name: "pending-deletion-one-late", rule: "R5",
+		change: "A read at exactly the revision of a pending span deletion still sees the deleted keys.",
+		edits:  []edit{{"mvcc/pending.go", "if p.rev > readRev {", "if p.rev >= readRev {"}},
+	},
+	{
+		name: "read-awaits-first-mark", rule: "R5",
+		change: "A read over several ranges waits in each for the m of the first range instead of its own.",
+		edits:  []edit{{"proxy/router/read.go", "min(o.point.At, a.Marks[i])", "min(o.point.At, a.Marks[0])"}},
+	},
+	{
+		name: "unknown-commit-retried", rule: "R7",
+		change: "The coordinator repeats a transaction whose commit was sent and never answered, so it can be applied twice.",
+		edits:  []edit{{"proxy/txn/coordinator.go", "Outcome{Verdict: Unknown, Err: err}", "Outcome{Verdict: Again, Err: err}"}},
+	},
+	{
+		name: "frontier-jumps-to-newest-cut", rule: "R6",
+		change: "A range that satisfies its oldest unsatisfied cut counts as complete up to the newest cut's revision.",
+		edits:  []edit{{"proxy/watch/frontier.go", "x.complete = max(x.complete, x.oldestR)", "x.complete = max(x.complete, f.mu.horizon.of(x.start, x.end))"}},
+	},
+	{
+		name: "remote-serializable-unresolved", rule: "R5",
+		change: "A serializable read of a remote range does not require the replica to have resolved what the feeds brought, so a lagging one answers with an older state than the header names.",
+		edits:  []edit{{"proxy/remote/view.go", "\t\t} else if p.Resolve == 0 && rev != newest && r.watch != nil {\n\t\t\tv.parts[i].piece.Resolve = min(rev, r.watch.Taken(p.Span()))\n", ""}},
+	},
+}
