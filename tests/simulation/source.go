@@ -114,7 +114,7 @@ func (s *source) startImported() {
 	s.revision, s.compacted = 100, 100
 	for i := range keyCount / 2 {
 		v := mvcc.Version{
-			Place: mvcc.Place{Revision: 99, Sub: uint32(i)}, Key: keyAt(2 * i), Value: []byte("imported"),
+			Place: mvcc.Place{Revision: 99, Sub: uint32(i)}, Key: keyAt(2 * i), Value: fmt.Appendf(nil, "imported %d", i),
 			CreateRevision: 2 + s.w.rng.Int64N(90), Number: 1 + s.w.rng.Int64N(3), Origin: importmark.Added,
 		}
 		s.history, s.live[string(v.Key)] = append(s.history, v), &v
