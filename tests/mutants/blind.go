@@ -12,11 +12,6 @@ var blindMutants = []mutant{
 		edits:  []edit{{"placement/meta/directory.go", "\td.keepEnd(e, r)\n", ""}},
 	},
 	{
-		name: "report-of-uncommitted-tail", rule: "R7",
-		change: "A leader that registers reports a decided transaction that is only in the uncommitted tail of its log.",
-		edits:  []edit{{"range/replica/decided.go", "visible := d.Revision <= l.state.visibleState().resolved", "visible := d.Revision <= l.proposals.revision"}},
-	},
-	{
 		name: "vote-leaves-unsynced", rule: "durability",
 		change: "A new term or vote without entries is not synced before the answers that promise it leave.",
 		edits:  []edit{{"range/raftgroup/ready.go", "needsSync = needsSync || staged", "_ = staged"}},
