@@ -12,12 +12,12 @@ var blindMutants = []mutant{
 		edits:  []edit{{"placement/meta/directory.go", "\td.keepEnd(e, r)\n", ""}},
 	},
 	{
-		name: "vote-leaves-unsynced", rule: "durability",
+		name: "vote-leaves-unsynced", rule: "R4",
 		change: "A new term or vote without entries is not synced before the answers that promise it leave.",
 		edits:  []edit{{"range/raftgroup/ready.go", "needsSync = needsSync || staged", "_ = staged"}},
 	},
 	{
-		name: "snapshot-without-restored-mark", rule: "durability",
+		name: "snapshot-without-restored-mark", rule: "R4",
 		change: "An installed snapshot leaves no mark, so its events, heads and lease index are not derived again after a crash has lost them.",
 		edits:  []edit{{"range/snapshot/install.go", "\t\tif in.descriptor { // a removal leaves no replica to complete\n\t\t\trows = append(rows, markRow(in.header.Group, floor))\n\t\t}\n", ""}},
 	},
