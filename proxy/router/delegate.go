@@ -131,7 +131,11 @@ func (r *Router) delegateGet(node, id uint64, req *mvcc.Request, done func(*mvcc
 	g := &delegatedGet{}
 	began, limit := r.now(), r.patience.limit(r.cfg.RequestTimeout)
 	stop := r.cfg.After(limit, func() {
-		r.patience.expire(r.cfg.After, r.cfg.RequestTimeout/2-limit, g.unsettled, func() { g.fallBack(fallback) })
+		r.patience.expire(r.cfg.After, r.cfg.RequestTimeout/2-limit, slowGet{
+			unsettled:   g.unsettled,
+			unavailable: func() bool { return r.outages.affects(id) },
+			fallBack:    func() { g.fallBack(fallback) },
+		})
 	})
 	withdraw := r.cfg.Peers.Delegate(node, id, req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		stop()

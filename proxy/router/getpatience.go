@@ -31,17 +31,26 @@ func (p *getPatience) observe(latency, limit time.Duration) {
 // afterFunc is Config.After.
 type afterFunc = func(time.Duration, func()) (stop func())
 
-// expire calls fallBack for a get whose limit has passed, unless too many have just done that. It then tries again,
-// for at most the time that is left, while the get is unsettled.
-func (p *getPatience) expire(after afterFunc, left time.Duration, unsettled func() bool, fallBack func()) {
+// slowGet is a delegated get whose limit has passed.
+type slowGet struct {
+	// unsettled reports whether it still waits for the other node, and unavailable whether its range is known to be that.
+	unsettled, unavailable func() bool
+	fallBack               func()
+}
+
+// expire lets a slow get fall back, unless too many have just done that. It then tries again, for at most the time that is
+// left. The get of an unavailable range always falls back, because it then waits without holding anything.
+func (p *getPatience) expire(after afterFunc, left time.Duration, g slowGet) {
 	switch {
-	case !unsettled():
-	case p.impatient.Load() < maxImpatient || left <= 0:
+	case !g.unsettled():
+	case left <= 0 || g.unavailable():
+		g.fallBack()
+	case p.impatient.Load() < maxImpatient:
 		p.impatient.Add(1)
 		after(nudgeAfter, func() { p.impatient.Add(-1) })
-		fallBack()
+		g.fallBack()
 	default:
-		after(nudgeAfter, func() { p.expire(after, left-nudgeAfter, unsettled, fallBack) })
+		after(nudgeAfter, func() { p.expire(after, left-nudgeAfter, g) })
 	}
 }
 

@@ -35,7 +35,7 @@ func TestOnlyAFewSlowGetsFallBackAtATime(t *testing.T) {
 	const gets = 100
 	fallen := 0
 	for range gets {
-		p.expire(after, 2*nudgeAfter, func() bool { return true }, func() { fallen++ })
+		p.expire(after, 2*nudgeAfter, slowGet{unsettled: func() bool { return true }, unavailable: func() bool { return false }, fallBack: func() { fallen++ }})
 	}
 	for _, want := range []int{maxImpatient, 2 * maxImpatient, gets} {
 		if fallen != want {

@@ -122,6 +122,12 @@ func (t *outages) begin(rangeID uint64, bytes int64, abort func()) leaderCall {
 	return c
 }
 
+// affects reports whether a range's reads or writes have an outage.
+func (t *outages) affects(rangeID uint64) bool {
+	newest := []rangepb.Piece{{RangeID: rangeID, Resolve: Newest}}
+	return t.count.Load() > 0 && (t.find(newest, true, 0) != nil || t.find(newest, false, 0) != nil)
+}
+
 // refusesLatches reports whether the range's leader has an outage.
 func (t *outages) refusesLatches(rangeID uint64) bool {
 	return t.count.Load() > 0 && t.find([]rangepb.Piece{{RangeID: rangeID}}, false, 0) != nil

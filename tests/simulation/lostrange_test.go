@@ -166,7 +166,8 @@ func TestLostRangeCostsNoMessagesPerRequest(t *testing.T) {
 	for range 200 {
 		all = append(all, m.node.request(putOf("b", 0)), m.node.request(getOf("b")))
 	}
-	w.pass(t, fewTimeouts)
+	// Most of the gets stay delegated until the outage is found, and then ask each replica once.
+	w.pass(t, fewTimeouts+electionTicks*tickInterval)
 	before := w.stats.Spoken
 	w.pass(t, 2*time.Second)
 	if n := w.stats.Spoken - before; n > len(all) {
