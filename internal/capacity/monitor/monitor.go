@@ -39,9 +39,6 @@ type shares struct{ cpu, disk, link float64 }
 // Monitor is the measure of one node's load. The zero value finds no load until it is started. It
 // is safe for concurrent use.
 type Monitor struct {
-	// Ticked, if set before Start, is told after each tick whether the link had a standing queue in it.
-	Ticked func(elapsed time.Duration, linkQueued bool)
-
 	cpu  cpu
 	link link
 
@@ -63,12 +60,8 @@ func (m *Monitor) Start(g *background.Group, from Sources) {
 		for m.cpu.probe(t, interval, from) {
 			if elapsed := t.Now().Sub(began); elapsed >= tickLength {
 				began, interval = t.Now(), probeInterval
-				s := m.tick(elapsed, from)
-				if s.cpu < quietShare {
+				if m.tick(elapsed, from).cpu < quietShare {
 					interval += tickLength
-				}
-				if m.Ticked != nil {
-					m.Ticked(elapsed, s.link > 0)
 				}
 			}
 		}
