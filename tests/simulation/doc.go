@@ -4,6 +4,6 @@
 // exactly. What clients saw is checked by tests/support/history.
 //
 // A world has nodes, each with a disk and a clock of its own, and a network between
-// them: one node, or several with a replica of everything on each. DESIGN.md says what
-// a crash, a disk, a clock and the network may do, and what is checked.
+// them. DESIGN.md says what a crash, a disk, a clock and the network may do, and what
+// is checked.
 package simulation
