@@ -1,0 +1,191 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+
+	"github.com/hawser-kv/hawser/internal/timing/doubling"
+)
+
+// This file keeps a peer's stream open: it greets the node, notices a break, and retries with a back-off.
+
+// run sends until the peer is stopped.
+func (p *peer) run() {
+	defer func() {
+		_ = p.conn.Close() // nothing is on them any more
+		_ = p.snapshots.Close()
+		_ = p.control.conn.Close()
+		p.dropQueued()
+	}()
+	pause := p.t.cfg.MinBackoff
+	for p.ctx.Err() == nil {
+		began, closeSocket := time.Now(), p.conn.closer()
+		err := p.stream()
+		if p.ctx.Err() != nil {
+			return
+		}
+		if !p.up.Load() { // whoever is there has not proved to be the node
+			closeSocket()
+		}
+		p.down(err)
+		p.dropQueued()
+		if time.Since(began) > p.t.cfg.MaxBackoff {
+			pause = p.t.cfg.MinBackoff // it was there for a while
+		}
+		p.backOff(pause)
+		// What came meanwhile would be old when the node is there again.
+		p.dropQueued()
+		pause = doubling.Next(pause, p.t.cfg.MinBackoff, p.t.cfg.MaxBackoff)
+	}
+}
+
+// backOff waits before the next stream. If the node calls meanwhile, it only waits for a new connection,
+// because a node that has restarted is not ready before it hears from here. That happens once in
+// MaxBackoff at most, or two nodes whose streams break at once would drive each other.
+func (p *peer) backOff(pause time.Duration) {
+	ctx, cancel := context.WithTimeout(p.ctx, pause)
+	defer cancel()
+	called := p.called
+	if time.Since(p.hurried) < p.t.cfg.MaxBackoff {
+		called = nil
+	}
+	select {
+	case <-ctx.Done():
+	case <-called:
+		p.hurried = time.Now()
+		p.conn.redial()
+		p.conn.WaitForStateChange(ctx, connectivity.TransientFailure)
+	}
+}
+
+// heardFrom takes the news that the node has opened a stream to this one.
+func (p *peer) heardFrom() {
+	if !p.up.Load() {
+		signal(p.called)
+	}
+}
+
+// stream opens a stream and sends on it until it breaks.
+func (p *peer) stream() error {
+	ctx, cancel := context.WithCancel(p.ctx)
+	defer cancel()
+	s, err := p.handshake(ctx, cancel, p.conn)
+	if err != nil {
+		return err
+	}
+	p.arrived()
+	var others sync.WaitGroup
+	others.Go(func() { p.sendBulk(ctx) })
+	others.Go(func() { p.sendControl(ctx) })
+	defer func() {
+		cancel()
+		others.Wait()
+	}()
+	broken := make(chan error, 1)
+	p.t.running.Add(1)
+	go func() {
+		defer p.t.running.Done()
+		var m message
+		err := s.RecvMsg(&m)
+		if err == nil {
+			m.free()
+			err = fmt.Errorf("node %x answers a frame", p.node)
+		}
+		broken <- err
+		cancel()
+	}()
+	for {
+		select {
+		case err := <-broken:
+			return err
+		case <-p.wake:
+		}
+		if err := p.sendAll(s); err != nil {
+			select {
+			case why := <-broken: // says more than that the stream is over
+				return why
+			case <-time.After(time.Second):
+				return err
+			}
+		}
+	}
+}
+
+// handshake opens a stream of frames, which the node has accepted. cancel ends ctx.
+func (p *peer) handshake(ctx context.Context, cancel context.CancelFunc, conn *memberConn) (grpc.ClientStream, error) {
+	// An interceptor may call the other end first, and a stranger need not answer.
+	limit, end := p.greetings.LimitGreeting(ctx, max(handshakeTimeout, 2*p.t.network.DialTimeout()))
+	disarm := context.AfterFunc(limit, cancel)
+	s, err := open(ctx, conn)
+	disarm()
+	end()
+	if err != nil {
+		return nil, err
+	}
+	// The receiver says that it takes frames from here, and then nothing but why it
+	// ends the stream.
+	hello, err := p.t.frameOf(p.node, nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := send(s, hello); err != nil {
+		return nil, err
+	}
+	var ready message
+	if err := s.RecvMsg(&ready); err != nil {
+		return nil, err
+	}
+	err = p.isNode(&ready)
+	ready.free()
+	return s, err
+}
+
+// isNode checks that the process at the address is the node.
+func (p *peer) isNode(ready *message) error {
+	e, msgs, err := openFrame(ready.buf.ReadOnlyData())
+	if err != nil {
+		return err
+	}
+	if want := (envelope{p.t.cfg.ClusterID, p.node, p.t.cfg.NodeID}); e != want || len(msgs) > 0 {
+		return fmt.Errorf("node %x of cluster %x is at the address of node %x of cluster %x", e.from, e.cluster, p.node, p.t.cfg.ClusterID)
+	}
+	return nil
+}
+
+// address is the log field with the node's peer URLs.
+func (p *peer) address() zap.Field {
+	return zap.String("address", strings.Join(p.t.urlsOf(p.node), ","))
+}
+
+// arrived notes that the node takes frames.
+func (p *peer) arrived() {
+	p.up.Store(true)
+	p.away.Store(false)
+	select {
+	case <-p.called: // It says nothing about the next outage.
+	default:
+	}
+	p.log.Info("connected to peer", p.address())
+	// Start scripts for etcd, such as Bitnami's, wait for these words.
+	p.log.Info("established TCP streaming connection with remote peer", p.address())
+	if p.t.cfg.Link != nil {
+		p.t.cfg.Link(p.node, true, nil)
+	}
+}
+
+// down notes that the node takes no frames, and why.
+func (p *peer) down(why error) {
+	if !p.away.Swap(true) {
+		p.log.Warn("peer is unreachable", p.address(), zap.Error(why))
+	}
+	if was := p.up.Swap(false); was && p.t.cfg.Link != nil {
+		p.t.cfg.Link(p.node, false, why)
+	}
+}
