@@ -175,7 +175,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	}
 	kc.Router.Fenced, kc.Router.Now = f.Standby.fenced, f.cfg.Now
 	if f.peers != nil {
-		kc.Ranges.Congested, kc.Router.Congested = f.peers.Congested, f.peers.Congested
+		kc.Ranges.Congested = f.peers.Congested
 	}
 	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }
 	if f.peers != nil && f.peers.TuneKeyspace != nil {

@@ -21,13 +21,6 @@ func (o *write) timeUsed() time.Duration {
 	return time.Duration(o.req.Stopwatch.Milliseconds()) * time.Millisecond
 }
 
-// tooLateToResend reports whether a large write has used half of its time, and would have to cross this
-// node's full link again.
-func (o *write) tooLateToResend() bool {
-	cfg := &o.r.cfg
-	return cfg.Congested != nil && cfg.Congested() && o.size >= int64(cfg.DepositBytes) && o.timeUsed() > cfg.RequestTimeout/2
-}
-
 // depositDeadline fails a transaction as overloaded that still waits for deposits or latches shortly before
 // its request times out. Its attempts, and the holders of those latches, may each have waited for a full link.
 // watch, hasExpired and stop accept nil.

@@ -144,35 +144,6 @@ func TestALargeTransactionIsRejectedBeforeItsWaitForALatchTimesOut(t *testing.T)
 	}
 }
 
-func TestWhichWritesAreNotSentAgainAfterASplit(t *testing.T) {
-	for _, c := range []struct {
-		name      string
-		congested bool
-		bytes     int
-		age       time.Duration
-		want      error
-	}{
-		{"an old value behind a full link", true, 16 << 10, 4 * time.Second, ErrTooManyRequests},
-		{"a link with room", false, 16 << 10, 4 * time.Second, nil},
-		{"a small write", true, 100, 4 * time.Second, nil},
-		{"time enough", true, 16 << 10, 3 * time.Second, nil},
-	} {
-		w := newWorld(t, 1)
-		w.sendCut()
-		cfg, now := &w.router.cfg, time.Unix(1e9, 0)
-		cfg.RequestTimeout = 7 * time.Second
-		cfg.Congested = func() bool { return c.congested }
-		cfg.Now = func() time.Time { return now }
-		o := w.start(put("z", string(make([]byte, c.bytes))))
-		now = now.Add(c.age)
-		w.splitNow("m")
-		w.run(o)
-		if applied := len(w.log) > 0; !errors.Is(o.err, c.want) || applied != (c.want == nil) {
-			t.Errorf("%s: applied: %t, error: %v", c.name, applied, o.err)
-		}
-	}
-}
-
 // depositWorld has two ranges, and a deadline for every transaction. Its deposits fail, so commits carry their effects.
 func depositWorld(t *testing.T) *world {
 	w := newWorld(t, 1, "m")

@@ -245,7 +245,7 @@ func (o *write) again(err error) {
 		o.finish(nil, &rangepb.Error{Kind: rangepb.Dropped})
 		return
 	}
-	if o.depositDeadline.Load().hasExpired() || isSentBack(err) && o.tooLateToResend() {
+	if o.depositDeadline.Load().hasExpired() {
 		o.finish(nil, errNoTimeLeft)
 		return
 	}
