@@ -84,15 +84,11 @@ func (r *Router) depositors(commit *placementpb.TxnCommit) (indexes []int) {
 	return indexes
 }
 
-// start sends the deposits of some participants. pieces are the latched keys of all of them. deadline may be nil.
-func (d *depositing) start(indexes []int, pieces []rangepb.Piece, deadline *depositDeadline) {
+// start sends the deposits of some participants. pieces are the latched keys of all of them.
+func (d *depositing) start(indexes []int, pieces []rangepb.Piece) {
 	d.sent, d.open = len(indexes), len(indexes)
 	counts := &d.r.counters.deposits
 	counts.sent.Add(uint64(d.sent))
-	d.atEnd(func() { deadline.watch(nil) })
-	if passed := deadline.watch(d); passed {
-		d.hurry()
-	}
 	d.atEnd(d.r.cfg.After(depositTimeouts*d.r.cfg.ElectionTimeout, func() { d.endAs(&counts.timeout) }))
 	owner := deposit.OwnerOf(d.commit.Owner)
 	for _, i := range indexes {
@@ -132,9 +128,6 @@ func (d *depositing) answered(p *placementpb.Participant, reference deposit.Refe
 		d.endAs(&d.r.counters.deposits.failed)
 	}
 }
-
-// hurry leaves the deposits just the time that they need if no link is full.
-func (d *depositing) hurry() { d.atEnd(d.r.cfg.After(d.r.cfg.ElectionTimeout/4, d.giveUp)) }
 
 // giveUp ends the wait, and fails the transaction as overloaded.
 func (d *depositing) giveUp() {

@@ -94,7 +94,7 @@ func TestFallbacksOfUnansweredDepositsAreCounted(t *testing.T) {
 		}
 		commit := &placementpb.TxnCommit{Participants: []*placementpb.Participant{{RangeId: 1}, {RangeId: 2}}}
 		d := &depositing{r: w.router, commit: commit, then: func(bool) {}}
-		d.start([]int{0, 1}, make([]rangepb.Piece, 2), nil)
+		d.start([]int{0, 1}, make([]rangepb.Piece, 2))
 		end(w, d)
 		if got := depositCounts(w.router); got != want {
 			t.Errorf("counted %s, want %s", got, want)

@@ -37,7 +37,7 @@ type multi struct {
 	overloaded atomic.Bool
 }
 
-// coordinate begins an attempt.
+// coordinate begins an attempt, unless the write has ended or its deadline has passed.
 func (o *write) coordinate() {
 	o.req.Stages.Enter(stages.Queue)
 	parts, pieces := o.dir.participants(o.spans)
@@ -48,16 +48,19 @@ func (o *write) coordinate() {
 		latching: map[uint64]struct{}{},
 	}
 	o.mu.Lock()
-	if o.mu.ended {
+	if o.mu.ended || o.mu.late {
 		o.mu.Unlock()
+		o.finish(nil, errNoTimeLeft)
 		return
 	}
 	o.mu.multi, o.mu.read = m, nil
+	if o.coordinated == 0 {
+		o.startDeadline()
+	}
 	o.mu.Unlock()
 	o.r.counters.transactions.Add(1)
 	if o.coordinated++; o.coordinated == 1 {
 		o.age = o.r.answered.Load() + 1
-		o.depositDeadline.Store(newDepositDeadline(o))
 	}
 	if peers := o.r.peers(); peers != nil && !o.ordered && len(parts) > 1 {
 		// On this node key order costs no round trip, and a conflict no second attempt.
@@ -179,7 +182,10 @@ func (m *multi) commit(c *placementpb.TxnCommit) {
 		send()
 	}}
 	try := o.call.begin()
-	d.start(depositors, m.pieces, o.depositDeadline.Load())
+	o.mu.Lock()
+	o.mu.depositing = d
+	o.mu.Unlock()
+	d.start(depositors, m.pieces)
 	o.call.made(try, d.end)
 }
 

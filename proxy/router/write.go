@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -63,8 +62,6 @@ type write struct {
 	// node had answered at the first, plus one.
 	coordinated int
 	age         int64
-	// depositDeadline runs from that first attempt. It may hold nil.
-	depositDeadline atomic.Pointer[depositDeadline]
 	// call is the write to one range, the commit or the closing of leases that is under way.
 	call sequencerCall
 
@@ -80,6 +77,11 @@ type write struct {
 		// reshaped: a split or merge has made it start over. deferral is the id of its deferral, or 0.
 		reshaped bool
 		deferral uint64
+		// stopDeadline is nil unless the write has a deadline, and late is set once that has passed.
+		stopDeadline func()
+		late         bool
+		// depositing is the latest wait for deposits, or nil.
+		depositing *depositing
 	}
 	dir *Directory
 }
@@ -121,10 +123,13 @@ func (o *write) isExpiry() bool { return o.revoke != nil && o.revoke.expired }
 
 var errHeld = errors.New("router: the ranges hold too many writes")
 
-func (o *write) hasEnded() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.mu.ended
+// endLocked marks the write as ended, and reports whether it was under way.
+func (o *write) endLocked() (underWay bool) {
+	underWay, o.mu.ended = !o.mu.ended, true
+	if underWay && o.mu.stopDeadline != nil {
+		o.mu.stopDeadline()
+	}
+	return underWay
 }
 
 func (o *write) cancel() { o.leave() }
@@ -133,12 +138,10 @@ func (o *write) cancel() { o.leave() }
 // whether the write was under way: then done is not called any more.
 func (o *write) leave() (underWay bool) {
 	o.mu.Lock()
-	underWay = !o.mu.ended
-	o.mu.ended = true
+	underWay = o.endLocked()
 	m, rd, turn, deferral := o.mu.multi, o.mu.read, o.mu.turn, o.mu.deferral
 	o.mu.deferral = 0
 	o.mu.Unlock()
-	o.depositDeadline.Load().stop()
 	o.openLeases() // S ignores it if the commit came before
 	o.endTurn(turn, deferral)
 	if rd != nil {
@@ -153,15 +156,13 @@ func (o *write) leave() (underWay bool) {
 
 func (o *write) finish(res *mvcc.Result, err error) {
 	o.mu.Lock()
-	if o.mu.ended {
+	if !o.endLocked() {
 		o.mu.Unlock()
 		return
 	}
-	o.mu.ended = true
 	turn, deferral := o.mu.turn, o.mu.deferral
 	o.mu.deferral = 0
 	o.mu.Unlock()
-	o.depositDeadline.Load().stop()
 	o.endTurn(turn, deferral)
 	o.done(res, err)
 }
@@ -233,7 +234,7 @@ func (o *write) env() mvcc.Env {
 	return env
 }
 
-// again starts over, with the newer directory or after a backoff, unless a large write has no time left for that.
+// again starts over, with the newer directory or after a backoff.
 func (o *write) again(err error) {
 	o.req.Stages.Enter(stages.Queue)
 	var re *rangepb.Error
@@ -243,10 +244,6 @@ func (o *write) again(err error) {
 	if o.delegated {
 		// The sender retries. A request that lingered here would share this node's fate.
 		o.finish(nil, &rangepb.Error{Kind: rangepb.Dropped})
-		return
-	}
-	if o.depositDeadline.Load().hasExpired() {
-		o.finish(nil, errNoTimeLeft)
 		return
 	}
 	if isSentBack(err) {

@@ -46,7 +46,7 @@ var depositMutants = []mutant{
 	{
 		name: "sent-commit-rejected", rule: "R7",
 		change: "A transaction is rejected at its deadline although its commit has been sent.",
-		edits:  []edit{{"proxy/router/deadline.go", "if !o.cancelBeforeCommit() {", "if o.cancelBeforeCommit(); false {"}},
+		edits:  []edit{{"proxy/router/deadline.go", "if o.cancelBeforeCommit() && o.leave() {", "if o.cancelBeforeCommit(); o.leave() {"}},
 		test:   &unitTest{"./proxy/router", "TestASentCommitIsNotRejectedAtTheDeadline"},
 	},
 	{
