@@ -143,22 +143,22 @@ type pass struct {
 	probes  *atomic.Int32
 }
 
-// bypass lets a request in that must not wait for admission.
-func (g gate) bypass(ctx context.Context, req *mvcc.Request) (_ pass, ok bool) {
-	if req.Range != nil && isHealthProbe(req.Range) {
-		if g.probes.Add(1) <= maxProbes {
-			return pass{probes: g.probes}, true
-		}
-		g.probes.Add(-1)
+// bypass lets a health check in, which must not wait for admission.
+func (g gate) bypass(req *mvcc.Request) (_ pass, ok bool) {
+	if req.Range == nil || !isHealthProbe(req.Range) {
+		return pass{}, false
 	}
-	// The key of a lock whose release was rejected would block all its waiters.
-	return pass{}, req.DeleteRange != nil && connectionOf(ctx) == nil && clientAddress(ctx) == "internal"
+	if g.probes.Add(1) > maxProbes {
+		g.probes.Add(-1)
+		return pass{}, false
+	}
+	return pass{probes: g.probes}, true
 }
 
 // reserveKeys counts the memory of a request of the KV service that a follower holds or forwards.
 // It takes no place in a window, because it waits for another cluster.
 func (g gate) reserveKeys(ctx context.Context, user string, req *mvcc.Request) (release func(), err error) {
-	if p, ok := g.bypass(ctx, req); ok {
+	if p, ok := g.bypass(req); ok {
 		return func() { p.leave(ctx, nil) }, nil
 	}
 	return g.reserve(ctx, admission.ForKeys(clientOf(ctx, user), req))
@@ -176,7 +176,7 @@ func (g gate) reserveCall(ctx context.Context, guard *Guard, lane admission.Lane
 func (g gate) enterKeys(ctx context.Context, c *caller, req *mvcc.Request) (context.Context, pass, error) {
 	client := clientOf(ctx, c.principal())
 	req.Classify(client.Hash())
-	if p, ok := g.bypass(ctx, req); ok {
+	if p, ok := g.bypass(req); ok {
 		return ctx, p, nil
 	}
 	r := admission.ForKeys(client, req)
