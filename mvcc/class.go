@@ -9,13 +9,21 @@ import (
 // Class is all that the limits on load know about a request. The server that receives the request classifies it, and
 // admission, the router and the range's leader read the result.
 type Class struct {
-	// Client is a hash of the caller's name. It is 0 for the server's own requests, and for those from releases up to 0.7.0.
-	Client   uint32
+	// Client is zero unless this server has admitted the request.
+	Client   Client
 	Priority Priority
 	// Cost is the work, in bytes: a fixed amount of work counts like the data that takes as long to write.
 	Cost int64
 	// Bytes is the size of the request.
 	Bytes int64
+}
+
+// Client says whose request it is. Principals share a server equally, and so do the connections of
+// one principal.
+type Client struct {
+	// Principal is the user or certificate name, or else the host.
+	Principal  string
+	Connection uint64
 }
 
 // Priority says what a rejection would break. etcd's lock recipes do not retry, and a key that they leave blocks all waiters.
@@ -44,12 +52,12 @@ const (
 )
 
 // Classify gives the request its class. Copies of the request keep it.
-func (r *Request) Classify(client uint32) {
+func (r *Request) Classify(client Client) {
 	r.class = r.classOfContent()
 	r.class.Client = client
 }
 
-// Class returns the request's class. A request that was never classified counts as the server's own.
+// Class returns the request's class. A request that was never classified has no client.
 func (r *Request) Class() Class {
 	if r.class.Cost == 0 {
 		return r.classOfContent()

@@ -30,8 +30,8 @@ func TestClassFollowsFromTheContent(t *testing.T) {
 		if got := tt.req.Class(); got != tt.want {
 			t.Errorf("%s: %+v, want %+v", name, got, tt.want)
 		}
-		tt.req.Classify(7)
-		tt.want.Client = 7
+		tt.req.Classify(Client{Principal: "a"})
+		tt.want.Client.Principal = "a"
 		if got := tt.req.Class(); got != tt.want {
 			t.Errorf("%s, classified: %+v, want %+v", name, got, tt.want)
 		}

@@ -155,13 +155,15 @@ func (g gate) bypass(req *mvcc.Request) (_ pass, ok bool) {
 	return pass{probes: g.probes}, true
 }
 
-// reserveKeys counts the memory of a request of the KV service that a follower holds or forwards.
-// It takes no place in a window, because it waits for another cluster.
+// reserveKeys counts the memory of a request of the KV service that waits for another cluster or for the
+// measurement of a quota. It takes no place in a window.
 func (g gate) reserveKeys(ctx context.Context, user string, req *mvcc.Request) (release func(), err error) {
 	if p, ok := g.bypass(req); ok {
 		return func() { p.leave(ctx, nil) }, nil
 	}
-	return g.reserve(ctx, admission.ForKeys(clientOf(ctx, user), req))
+	classified := *req // An earlier attempt may still read req.
+	classified.Classify(clientOf(ctx, user))
+	return g.reserve(ctx, admission.ForKeys(&classified))
 }
 
 // reserveCall returns the same for a call without keys.
@@ -174,12 +176,11 @@ func (g gate) reserveCall(ctx context.Context, guard *Guard, lane admission.Lane
 
 // enterKeys classifies and admits a request of the KV service, and returns the context in which it runs.
 func (g gate) enterKeys(ctx context.Context, c *caller, req *mvcc.Request) (context.Context, pass, error) {
-	client := clientOf(ctx, c.principal())
-	req.Classify(client.Hash())
+	req.Classify(clientOf(ctx, c.principal()))
 	if p, ok := g.bypass(req); ok {
 		return ctx, p, nil
 	}
-	r := admission.ForKeys(client, req)
+	r := admission.ForKeys(req)
 	r.Tenant = c.space.ID() != 0
 	t, err := g.enter(ctx, r)
 	if err != nil || !r.MayScan() {

@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admin"
-	"github.com/hawser-kv/hawser/proxy/internal/admission"
 )
 
 // QuotaCharge reports whether a request is subject to the quota and to NOSPACE, and how many bytes
@@ -48,7 +47,7 @@ func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request
 			}
 			user := c.principal()
 			return s.policy.Admit(ctx, req, func() (func(), error) {
-				return s.gate.reserve(ctx, admission.ForKeys(clientOf(ctx, user), req))
+				return s.gate.reserveKeys(ctx, user, req)
 			})
 		}
 		if !s.outdated(ctx, c) {

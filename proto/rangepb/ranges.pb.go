@@ -476,10 +476,7 @@ type WriteRequest struct {
 	Delegated bool `protobuf:"varint,9,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	// age_ms is how much of the request's timeout had passed when it was sent. A node with a full link
 	// holds it that much less. Releases up to 0.6.0 omit and ignore it.
-	AgeMs uint32 `protobuf:"varint,12,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
-	// client is that of the request's class, whose other parts follow from its content. Releases up
-	// to 0.7.0 omit and ignore it.
-	Client        uint32 `protobuf:"fixed32,13,opt,name=client,proto3" json:"client,omitempty"`
+	AgeMs         uint32 `protobuf:"varint,12,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -611,13 +608,6 @@ func (x *WriteRequest) GetDelegated() bool {
 func (x *WriteRequest) GetAgeMs() uint32 {
 	if x != nil {
 		return x.AgeMs
-	}
-	return 0
-}
-
-func (x *WriteRequest) GetClient() uint32 {
-	if x != nil {
-		return x.Client
 	}
 	return 0
 }
@@ -3352,7 +3342,7 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12+\n" +
 	"\x04span\x18\x03 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x18\n" +
 	"\aresolve\x18\x04 \x01(\x03R\aresolve\x12\x14\n" +
-	"\x05floor\x182 \x01(\x03R\x05floor\"\x82\x03\n" +
+	"\x05floor\x182 \x01(\x03R\x05floor\"\xea\x02\n" +
 	"\fWriteRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
@@ -3367,8 +3357,7 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x06permit\x18\a \x01(\x04R\x06permit\x12(\n" +
 	"\x10answer_no_effect\x18\b \x01(\bR\x0eanswerNoEffect\x12\x1c\n" +
 	"\tdelegated\x18\t \x01(\bR\tdelegated\x12\x15\n" +
-	"\x06age_ms\x18\f \x01(\rR\x05ageMs\x12\x16\n" +
-	"\x06client\x18\r \x01(\aR\x06clientB\t\n" +
+	"\x06age_ms\x18\f \x01(\rR\x05ageMsB\t\n" +
 	"\arequest\"\xab\x01\n" +
 	"\rWriteResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x1b\n" +

@@ -24,22 +24,18 @@ func TestAWriteKeepsItsAgeOnAnotherNode(t *testing.T) {
 	}
 }
 
-func TestAWriteKeepsItsClassOnAnotherNode(t *testing.T) {
+func TestAWriteKeepsItsCostAndPriorityOnAnotherNode(t *testing.T) {
 	sent := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("lock/1")}}
-	sent.Classify(7)
 	var m rangepb.WriteRequest
 	if err := AppendWrite(&m, sent); err != nil {
 		t.Fatal(err)
 	}
-	want := mvcc.Class{Client: 7, Priority: mvcc.Urgent, Cost: mvcc.RequestCost + 6, Bytes: 6}
-	for _, sender := range []string{"this release", "0.7.0"} {
-		received, err := WriteOf(&m)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := received.Class(); got != want {
-			t.Errorf("from %s, the class is %+v, want %+v", sender, got, want)
-		}
-		m.Client, want.Client = 0, 0
+	received, err := WriteOf(&m)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := mvcc.Class{Priority: mvcc.Urgent, Cost: mvcc.RequestCost + 6, Bytes: 6}
+	if got := received.Class(); got != want {
+		t.Errorf("the class is %+v, want %+v", got, want)
 	}
 }

@@ -30,7 +30,6 @@ const (
 // AppendWrite puts a request of a client into m.
 func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 	m.Permit = r.Permit
-	m.Client = r.Class().Client
 	if r.Stopwatch != nil {
 		m.AgeMs = uint32(r.Stopwatch.Milliseconds())
 	}
@@ -90,7 +89,7 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	if r.IsReadOnly() {
 		return nil, fmt.Errorf("%w: write that only reads", ErrMalformed)
 	}
-	r.Classify(m.GetClient())
+	r.Classify(mvcc.Client{})
 	return r, nil
 }
 
@@ -104,7 +103,7 @@ func GetOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: get: %w", ErrMalformed, err)
 	}
-	r.Classify(m.GetClient())
+	r.Classify(mvcc.Client{})
 	return r, nil
 }
 

@@ -13,7 +13,7 @@ import (
 type (
 	Controller = admission.Controller
 	Config     = admission.Config
-	Client     = admission.Client
+	Client     = mvcc.Client
 	Request    = admission.Request
 	Origin     = admission.Origin
 	Lane       = admission.Lane
@@ -48,7 +48,11 @@ func New(cfg Config) *Controller {
 }
 
 // ForKeys describes a request of the KV service.
-func ForKeys(client Client, req *mvcc.Request) Request { return admission.ForKeys(client, req) }
+func ForKeys(client Client, req *mvcc.Request) Request {
+	classified := *req
+	classified.Classify(client)
+	return admission.ForKeys(&classified)
+}
 
 // ForLease describes a call that reads or writes a lease.
 func ForLease(client Client, lane Lane) Request { return admission.ForLease(client, lane) }

@@ -93,11 +93,11 @@ func (m *model) loop(c *Controller, r Request, n int, l *load) {
 }
 
 func put(principal string, connection uint64, size int) Request {
-	return ForKeys(Client{principal, connection}, &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k"), Value: make([]byte, size)}})
+	return forKeys(Client{Principal: principal, Connection: connection}, &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k"), Value: make([]byte, size)}})
 }
 
 func listOf(principal string) Request {
-	return ForKeys(Client{Principal: principal}, &mvcc.Request{Range: &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b")}})
+	return forKeys(Client{Principal: principal}, &mvcc.Request{Range: &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b")}})
 }
 
 func submit(t *testing.T, c *Controller, r Request) *Ticket {
@@ -377,7 +377,12 @@ func BenchmarkUncontended(b *testing.B) {
 	c := New(Config{Now: func() time.Duration { return time.Since(start) }}, func() (bytes, limit int64) { return 0, heldLimit })
 	req := &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}}
 	for b.Loop() {
-		t, _ := c.Submit(ForKeys(Client{"127.0.0.1", 1}, req))
+		t, _ := c.Submit(forKeys(Client{Principal: "127.0.0.1", Connection: 1}, req))
 		t.Done(true)
 	}
+}
+
+func forKeys(client Client, req *mvcc.Request) Request {
+	req.Classify(client)
+	return ForKeys(req)
 }

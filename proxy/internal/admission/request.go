@@ -7,23 +7,8 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// Client says whose request it is. Principals share a lane equally, and so do the connections of
-// one principal.
-type Client struct {
-	// Principal is the user or certificate name, or else the host.
-	Principal  string
-	Connection uint64
-}
-
-// Hash returns the client as a request's class names it, which is never 0.
-func (c Client) Hash() uint32 {
-	const offset, prime = 2166136261, 16777619 // FNV-1a, so that all servers agree
-	hash := uint32(offset)
-	for i := range len(c.Principal) {
-		hash = (hash ^ uint32(c.Principal[i])) * prime
-	}
-	return max(hash, 1)
-}
+// Client says whose request it is.
+type Client = mvcc.Client
 
 // Origin says where a request to an embedded server comes from. The program that embeds the server,
 // its host, expects bursts to wait as they do in etcd.
@@ -142,9 +127,9 @@ func classOf(k kind, cost int64) class {
 }
 
 // ForKeys describes a request of the KV service, from its class.
-func ForKeys(client Client, req *mvcc.Request) Request {
+func ForKeys(req *mvcc.Request) Request {
 	class := req.Class()
-	r := Request{Client: client, lane: Write, cost: class.Cost, bytes: requestBytes + class.Bytes}
+	r := Request{Client: class.Client, lane: Write, cost: class.Cost, bytes: requestBytes + class.Bytes}
 	r.Spared = class.Priority == mvcc.Urgent
 	r.patient = class.Priority == mvcc.Patient
 	if req.IsReadOnly() {

@@ -31,9 +31,9 @@ func lockCalls(client Client) map[string]Request {
 		SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_DESCEND,
 	}
 	return map[string]Request{
-		"unlock":      ForKeys(client, &mvcc.Request{DeleteRange: unlock}),
-		"resign":      ForKeys(client, &mvcc.Request{Txn: resign}),
-		"predecessor": ForKeys(client, &mvcc.Request{Range: predecessor}),
+		"unlock":      forKeys(client, &mvcc.Request{DeleteRange: unlock}),
+		"resign":      forKeys(client, &mvcc.Request{Txn: resign}),
+		"predecessor": forKeys(client, &mvcc.Request{Range: predecessor}),
 	}
 }
 
@@ -137,7 +137,7 @@ func TestWritesOfTheHostWaitOutAStall(t *testing.T) {
 
 func TestWaitersOfALockEnterFewAtATime(t *testing.T) {
 	holder := &pb.RangeRequest{Key: []byte("lock/"), RangeEnd: []byte("lock0"), Limit: 1, SortTarget: pb.RangeRequest_CREATE}
-	join := ForKeys(Client{Principal: "host"}, &mvcc.Request{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{
+	join := forKeys(Client{Principal: "host"}, &mvcc.Request{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{
 		{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("lock/1")}}},
 		{Request: &pb.RequestOp_RequestRange{RequestRange: holder}},
 	}}})
