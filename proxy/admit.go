@@ -21,14 +21,14 @@ import (
 	"github.com/hawser-kv/hawser/stages"
 )
 
-// newAdmission returns a controller, by default on the system's clock and processors. held is Router.Held.
-func newAdmission(cfg admission.Config, held func() (bytes, limit int64)) *admission.Controller {
+// newAdmission returns a controller, by default on the system's clock and processors. hasRoom is Router.HasRoomFor.
+func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) bool) *admission.Controller {
 	if cfg.Now == nil {
 		start := time.Now()
 		cfg.Now, cfg.After = func() time.Duration { return time.Since(start) }, background.System{}.After
 	}
 	cfg.Cores = cmp.Or(cfg.Cores, runtime.GOMAXPROCS(0))
-	return admission.New(cfg, held)
+	return admission.New(cfg, hasRoom)
 }
 
 // gate passes the calls of gRPC handlers through admission.

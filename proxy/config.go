@@ -300,7 +300,7 @@ func (c *Config) EnsureDefaults() {
 		c.Logger = zap.NewNop()
 	}
 	if c.Admission == nil {
-		c.Admission = newAdmission(admission.Config{MaxWait: c.RequestTimeout / 2}, c.Router.Held)
+		c.Admission = newAdmission(admission.Config{MaxWait: c.RequestTimeout / 2}, c.Router.HasRoomFor)
 	}
 	if c.Guard == nil {
 		c.Guard = NewGuard(off{}, nil, false)

@@ -135,7 +135,7 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 		k.Ranges.Close()
 		return nil, err
 	}
-	k.Admission = newAdmission(cfg.Admission, k.Router.Held)
+	k.Admission = newAdmission(cfg.Admission, k.Router.HasRoomFor)
 	return k, nil
 }
 

@@ -57,7 +57,7 @@ func TestRequestsForALostRangeLeaveAdmission(t *testing.T) {
 	}
 	t.Cleanup(r.Stop)
 	b.cut(r)
-	gate := newAdmission(admission.Config{MaxWait: time.Hour}, r.Held)
+	gate := newAdmission(admission.Config{MaxWait: time.Hour}, r.HasRoomFor)
 	_, addr := startServer(t, b.backend, func(c *Config) { c.Router, c.Admission = r, gate })
 	kv, value := pb.NewKVClient(dial(t, addr)), make([]byte, 256<<10)
 	put := func(ctx context.Context, key []byte) error {

@@ -15,7 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
-func nothingHeld() (bytes, limit int64) { return 0, 1 << 30 }
+func nothingHeld(int64, bool) bool { return true }
 
 func TestBurstsOfEventsTakeTurns(t *testing.T) {
 	for _, c := range []struct {

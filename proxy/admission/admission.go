@@ -3,8 +3,6 @@
 package admission
 
 import (
-	"math"
-
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/internal/admission"
 )
@@ -44,7 +42,7 @@ var (
 
 // New returns a controller that knows no router. That of a proxy.Keyspace also bounds what its router holds.
 func New(cfg Config) *Controller {
-	return admission.New(cfg, func() (bytes, limit int64) { return 0, math.MaxInt64 / 2 })
+	return admission.New(cfg, func(int64, bool) bool { return true })
 }
 
 // ForKeys describes a request of the KV service.

@@ -39,7 +39,7 @@ func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.Write
 		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.NotLeader}})
 		return
 	}
-	if req.Range == nil && !d.hasRoomFor(req.Class()) {
+	if req.Range == nil && !r.hasRoomForClass(req.Class()) {
 		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Busy, Err: errHeld}})
 		return
 	}
@@ -52,16 +52,6 @@ func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.Write
 		x.checkLeadership()
 		return x.write.cancel
 	})
-}
-
-// hasRoomFor reports whether a write fits beside those that this node holds, which the sender's admission does
-// not know. As in admission, an urgent write has a quarter more.
-func (d *Delegated) hasRoomFor(class mvcc.Class) bool {
-	held, limit := d.r.Held()
-	if class.Priority == mvcc.Urgent {
-		limit += limit / 4
-	}
-	return held+class.Bytes <= limit
 }
 
 func (d *Delegated) fits(dir *Directory, req *mvcc.Request) bool {

@@ -34,7 +34,7 @@ func TestWritesThatRangesHoldAreCounted(t *testing.T) {
 			for range 10 {
 				c.start(w).cancel()
 			}
-			if held, _ := w.router.Held(); held < 100_000 || held > 220_000 {
+			if held := w.router.held.Load(); held < 100_000 || held > 220_000 {
 				t.Errorf("ten abandoned writes count as %d bytes", held)
 			}
 			for w.step() {
@@ -127,4 +127,25 @@ func TestReadsOfAnUnavailableRangeLeaveRoomForSmallWrites(t *testing.T) {
 	if writes := fill(serviceID{}); writes < 300 || writes > 512 {
 		t.Errorf("%d small writes wait beside the reads", writes)
 	}
+}
+
+// A program may use a router without admission.
+func TestHeldWritesRejectAWriteThatWasNotAdmitted(t *testing.T) {
+	w := newWorld(t, 1, "m")
+	w.sendCut()
+	w.router.cfg.MaxHeldBytes = 50_000
+	rejected := 0
+	for range 10 {
+		o := w.start(put("a", strings.Repeat("x", 10_000)))
+		if errors.Is(o.err, ErrTooManyRequests) && OverloadOf(o.err) == WritesHeld {
+			rejected++
+		}
+		o.cancel()
+	}
+	if held := w.router.held.Load(); rejected != 6 || held > 50_000 {
+		t.Errorf("%d of ten writes are rejected, and %d bytes are held", rejected, held)
+	}
+	admitted := put("a", strings.Repeat("x", 10_000))
+	admitted.Classify(mvcc.Client{Principal: "a"})
+	w.must(admitted)
 }

@@ -81,8 +81,8 @@ type Config struct {
 	MaxPending int64
 	// MaxHeldBytes bounds the writes that ranges and S hold, in bytes of
 	// requests: what they were sent and have not answered, though its client
-	// may have left. Above it, a keyspace's admission rejects writes (see Held), and
-	// the router rejects those that other nodes delegate. The requests that wait for
+	// may have left. Above it, a keyspace's admission rejects writes (see HasRoomFor), and
+	// the router those that it has not seen, such as delegated ones. The requests that wait for
 	// unavailable ranges have half as much. Lease expiries do not count as held. 0: 512 MiB.
 	MaxHeldBytes int64
 	// Responses bounds the memory of large responses. nil: 1 GiB.

@@ -86,7 +86,12 @@ type write struct {
 	dir *Directory
 }
 
+// start begins a write of keys. It bounds the held bytes in place of admission, if the write has not passed that.
 func (o *write) start() {
+	if class := o.req.Class(); class.Client == (mvcc.Client{}) && !o.r.hasRoomForClass(class) {
+		o.finish(nil, fmt.Errorf("%w (%w)", ErrTooManyRequests, errHeld))
+		return
+	}
 	o.spans = o.req.Spans()
 	o.size = requestBytes(o.req)
 	o.begin()
@@ -98,11 +103,19 @@ func requestBytes(req *mvcc.Request) int64 {
 	return overhead + req.Class().Bytes
 }
 
-// Held returns the memory of the writes that ranges and the sequencer have not answered, and Config.MaxHeldBytes.
-// What unavailable ranges hold does not count, up to half of the limit.
-func (r *Router) Held() (bytes, limit int64) {
-	limit = r.cfg.MaxHeldBytes
-	return r.held.Load() - min(r.outages.heldBytes(), limit/2), limit
+// HasRoomFor reports whether Config.MaxHeldBytes allows a write beside those that ranges and the sequencer have not
+// answered. An urgent one has a quarter more. What unavailable ranges hold does not count, up to half of the limit.
+func (r *Router) HasRoomFor(bytes int64, urgent bool) bool {
+	limit := r.cfg.MaxHeldBytes
+	held := r.held.Load() - min(r.outages.heldBytes(), limit/2)
+	if urgent {
+		limit += limit / 4
+	}
+	return held+bytes <= limit
+}
+
+func (r *Router) hasRoomForClass(c mvcc.Class) bool {
+	return r.HasRoomFor(c.Bytes, c.Priority == mvcc.Urgent)
 }
 
 // hold counts the write as held until letGo. An expiry does not count, because the sequencer paces those.

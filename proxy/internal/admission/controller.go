@@ -59,8 +59,8 @@ const (
 // Controller admits the requests of one node. It is safe for concurrent use.
 type Controller struct {
 	cfg Config
-	// held is the argument of New.
-	held func() (bytes, limit int64)
+	// hasRoom is the argument of New.
+	hasRoom func(bytes int64, urgent bool) bool
 	// active counts the admitted requests that have not ended.
 	active atomic.Int64
 
@@ -93,9 +93,9 @@ type lane struct {
 	heavy map[string]*Ticket
 }
 
-// New returns a controller. held returns the memory of the writes that ranges have not answered, and its limit.
+// New returns a controller. hasRoom reports whether a write fits beside those that ranges have not answered.
 // That includes the writes whose clients have left, and whose tickets have therefore ended.
-func New(cfg Config, held func() (bytes, limit int64)) *Controller {
+func New(cfg Config, hasRoom func(bytes int64, urgent bool) bool) *Controller {
 	if cfg.Background == nil {
 		cfg.Background = workbudget.New(cfg.Now, workbudget.Unmeasured{}, float64(max(cfg.Cores, 2)))
 	}
@@ -103,7 +103,7 @@ func New(cfg Config, held func() (bytes, limit int64)) *Controller {
 	if cfg.Congested == nil {
 		cfg.Congested = func() bool { return false }
 	}
-	c := &Controller{cfg: cfg, held: held}
+	c := &Controller{cfg: cfg, hasRoom: hasRoom}
 	c.memory.limit = cfg.MaxBytes
 	c.reserve.limit = cfg.MaxBytes / 2
 	c.local.limit = localFactor * cfg.MaxBytes
@@ -145,7 +145,7 @@ func (c *Controller) GiveWay(on bool) {
 func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	t, l := &Ticket{Request: r, of: c}, &c.lanes[r.lane]
 	var err error
-	if c.exceedsHeld(&r) {
+	if r.written > 0 && !c.hasRoom(r.written, r.Spared) {
 		err = ErrWritesHeld
 	}
 	var decided decisions

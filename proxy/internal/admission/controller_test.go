@@ -53,7 +53,7 @@ func (m *model) run(d time.Duration) {
 
 func (m *model) node(cfg Config) *Controller {
 	cfg.Now, cfg.After = func() time.Duration { return m.now }, m.after
-	return New(cfg, func() (bytes, limit int64) { return m.held, heldLimit })
+	return New(cfg, func(_ int64, urgent bool) bool { return m.held < heldLimit || urgent && m.held == heldLimit })
 }
 
 // load is what a closed loop of requests has seen since the last reset.
@@ -374,7 +374,7 @@ func TestBackgroundWorkYieldsButNeverStops(t *testing.T) {
 
 func BenchmarkUncontended(b *testing.B) {
 	start := time.Now()
-	c := New(Config{Now: func() time.Duration { return time.Since(start) }}, func() (bytes, limit int64) { return 0, heldLimit })
+	c := New(Config{Now: func() time.Duration { return time.Since(start) }}, func(int64, bool) bool { return true })
 	req := &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}}
 	for b.Loop() {
 		t, _ := c.Submit(forKeys(Client{Principal: "127.0.0.1", Connection: 1}, req))

@@ -83,19 +83,6 @@ func (c *Controller) budgetFor(r *Request) (*memory, error) {
 	return nil, ErrMemoryFull
 }
 
-// exceedsHeld reports whether a write finds no room beside those that ranges have not answered. That bounds memory
-// while a disk stalls and clients retry. A spared write has a quarter more. The caller must not hold the lock.
-func (c *Controller) exceedsHeld(r *Request) bool {
-	if r.written == 0 {
-		return false
-	}
-	held, limit := c.held()
-	if r.Spared {
-		limit += limit / 4
-	}
-	return held+r.written > limit
-}
-
 // mayUseReserve reports whether a request is spared, or a small write that other lanes have crowded
 // out. Those writes leave half of the reserve.
 func (c *Controller) mayUseReserve(r *Request) bool {
