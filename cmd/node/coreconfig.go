@@ -73,13 +73,17 @@ func (c *CoreConfig) electionTimeout() time.Duration {
 	return time.Duration(c.ElectionTicks) * c.Store.TickInterval
 }
 
+func (n *process) ceiling() reclaim.Ceiling {
+	return reclaim.Ceiling{Process: n.cfg.Memory, Limit: n.memory.Total, Heap: n.memory.Heap}
+}
+
 // frontendConfig returns the settings that a standalone proxy needs, too.
 func (n *process) frontendConfig() CoreConfig {
 	c, memory := &n.cfg, &n.memory
 	requestTimeout := 5*time.Second + 2*c.ElectionTimeout
 	responses := router.NewResponsesWithReserve(memory.Responses)
 	if c.Memory != nil && c.MaxResponseBytes == 0 { // a size that the operator sets is a bound
-		responses.SetHeadroom(headroom{c.Memory, *memory}.has)
+		responses.SetHeadroom(n.ceiling().HasRoomFor)
 	}
 	return CoreConfig{
 		monitor: &n.monitor, cpuTime: cpuTimePerCore, machine: n.machine, cpuQuota: n.cpuQuota,
@@ -91,7 +95,7 @@ func (n *process) frontendConfig() CoreConfig {
 			BufferBytes: int(memory.WatchBuffer), StreamBytes: int(memory.WatchStream), QueuedBytes: int(memory.WatchQueues),
 		}},
 		Follow:   follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config), MoveBytes: memory.Total / 8},
-		Ceiling:  reclaim.Ceiling{Process: c.Memory, Limit: memory.Total, Heap: memory.Heap},
+		Ceiling:  n.ceiling(),
 		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2, Congested: n.monitor.LinkFull, Background: n.budget},
 		Router: router.Config{
 			RequestTimeout: requestTimeout,

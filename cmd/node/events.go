@@ -3,7 +3,6 @@ package node
 import (
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -39,7 +38,7 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Members.Learn(c.Placement.Members())
 	c.Holds.Tick(c.cfg.Store.TickInterval, c.reclaimer.Urgent)
 	c.backupHold.Tick()
-	c.Cluster.Admission.GiveWay(sequencerNeedsCPU(c))
+	c.Cluster.Admission.GiveWay(c.Placement.NeedsCPU(c.Statistics.Gauge.Utilization()))
 	c.Compactor.Tick()
 	for _, id := range c.catchUp.Tick() {
 		c.Cluster.Ranges.Nudge(id)
@@ -66,11 +65,4 @@ func (c *Core) Applied(chunk rangepb.FeedChunk, events []mvcc.Event) {
 	c.Watch.Applied(chunk, events)
 	c.Remote.Applied(chunk, events)
 	c.Materialiser.Kick()
-}
-
-// sequencerNeedsCPU reports whether this node's clients should give way to its sequencer. A load that is
-// heavy only because some member lacks CPU counts while this node is busy too.
-func sequencerNeedsCPU(c *Core) bool {
-	busy := c.cfg.Sequencer.HeavyRate > 0 || c.Statistics.Gauge.Utilization().Cpu >= load.Busy
-	return busy && c.Placement.UnderHeavyLoad()
 }

@@ -12,12 +12,6 @@ import (
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 )
 
-// cyclesPerElection bounds a cycle to a fifth of the usual heartbeat interval, since ticks and votes wait for one too.
-const cyclesPerElection = 50
-
-// windowsPerCycle keeps the wait for a shared query short beside that for the cycle in which it leaves.
-const windowsPerCycle = 4
-
 // pacer is a server's batching.Pacer, with the parts that count its requests. Those need the pacer, so they are set later.
 type pacer struct {
 	*batching.Pacer
@@ -30,7 +24,7 @@ type pacer struct {
 
 func newPacer(m *monitor.Monitor, electionTimeout time.Duration) *pacer {
 	p := &pacer{}
-	p.Pacer = batching.NewPacer(m, electionTimeout/cyclesPerElection, p.pending)
+	p.Pacer = batching.NewPacer(m, electionTimeout, p.pending)
 	return p
 }
 
@@ -49,7 +43,7 @@ func (p *pacer) queryWindow() time.Duration {
 	if p.alone.Load() {
 		return 0
 	}
-	return p.CycleLength() / windowsPerCycle
+	return p.QueryWindow()
 }
 
 // collector returns the metric of the cycles.

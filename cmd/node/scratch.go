@@ -122,5 +122,5 @@ func (n *process) hasMemoryForFiles(bytes int64) bool {
 	if n.cfg.Memory == nil {
 		return bytes <= n.memory.Total/4
 	}
-	return headroom{n.cfg.Memory, n.memory}.has(bytes)
+	return n.ceiling().HasRoomFor(bytes)
 }

@@ -1,6 +1,8 @@
 package reclaim
 
 import (
+	"runtime/debug"
+	"runtime/metrics"
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
@@ -56,4 +58,27 @@ func (c Ceiling) Start(g *background.Group) {
 // the collector would run all the time and free nothing more.
 func (c Ceiling) heapTarget() int64 {
 	return min(max(c.Limit-c.Limit/10-c.Process.Native(), c.Heap/2), c.Heap)
+}
+
+// HasRoomFor reports whether the process can take so many more bytes. It collects garbage before it says no.
+// Process must not be nil.
+func (c Ceiling) HasRoomFor(bytes int64) bool {
+	if bytes <= c.free() {
+		return true
+	}
+	debug.FreeOSMemory()
+	c.Process.TrimNative()
+	return bytes <= c.free()
+}
+
+// free leaves an eighth of the limit for what other requests allocate meanwhile.
+func (c Ceiling) free() int64 {
+	samples := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(samples)
+	heap := int64(samples[0].Value.Uint64() - samples[1].Value.Uint64())
+	native := c.Process.Native()
+	if native == 0 { // unknown, so it counts with all of its part
+		return c.Heap - heap
+	}
+	return c.Limit - c.Limit/8 - heap - native
 }

@@ -20,7 +20,7 @@ func TestLibrariesLeaveTheProcessAlone(t *testing.T) {
 		"internal/process/fatal/fatal.go": "Exit",
 		"range/transport/service.go":      "RegisterCodecV2", // under a name of its own
 		// An embedded node runs neither of these.
-		"cmd/node/headroom.go": "FreeOSMemory", "space/reclaim/memory.go": "FreeOSMemory",
+		"space/reclaim/ceiling.go": "FreeOSMemory", "space/reclaim/memory.go": "FreeOSMemory",
 	}
 	for _, f := range goFiles(t) {
 		if f.isTest || f.syntax.Name.Name == "main" || strings.HasPrefix(f.name, "tests/") {

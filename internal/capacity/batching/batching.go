@@ -20,6 +20,10 @@ const (
 	waitsPerCycle = 16
 	// shortestCycle is the least that is worth a timer.
 	shortestCycle = 500 * time.Microsecond
+	// cyclesPerElection bounds a cycle to a fifth of the usual heartbeat interval, since ticks and votes wait for one too.
+	cyclesPerElection = 50
+	// windowsPerCycle keeps the wait for a shared query short beside that for the cycle in which it leaves.
+	windowsPerCycle = 4
 )
 
 // Pacer has the cycles of one server. It is safe for concurrent use. A nil Pacer holds nothing back.
@@ -36,10 +40,10 @@ type Pacer struct {
 	next chan struct{}
 }
 
-// NewPacer returns a pacer whose cycles last at most longest. pending counts the requests in progress
+// NewPacer returns the pacer of a server. pending counts the requests in progress
 // at this server, and must not block.
-func NewPacer(m *monitor.Monitor, longest time.Duration, pending func() int64) *Pacer {
-	return &Pacer{pending: pending, monitor: m, longest: longest}
+func NewPacer(m *monitor.Monitor, electionTimeout time.Duration, pending func() int64) *Pacer {
+	return &Pacer{pending: pending, monitor: m, longest: electionTimeout / cyclesPerElection}
 }
 
 // CycleLength returns the length of a cycle, or 0 while nothing is held back.
@@ -49,6 +53,9 @@ func (p *Pacer) CycleLength() time.Duration {
 	}
 	return p.length()
 }
+
+// QueryWindow returns how long a read may wait for others that can share its query.
+func (p *Pacer) QueryWindow() time.Duration { return p.CycleLength() / windowsPerCycle }
 
 // length returns 0 while the server has CPU to spare.
 func (p *Pacer) length() time.Duration {

@@ -12,7 +12,7 @@ import (
 const longest = 20 * time.Millisecond
 
 func saturated(pending int64) *Pacer {
-	p := NewPacer(new(monitor.Monitor), longest, func() int64 { return pending })
+	p := NewPacer(new(monitor.Monitor), cyclesPerElection*longest, func() int64 { return pending })
 	for range 100 {
 		p.monitor.WaitedForCPU(10 * time.Millisecond)
 	}
@@ -35,7 +35,7 @@ func TestTurnsWaitOnlyForManyRequestsOnASaturatedServer(t *testing.T) {
 			want  time.Duration
 		}{
 			"no pacer":      {nil, 0},
-			"spare CPU":     {NewPacer(new(monitor.Monitor), longest, func() int64 { return 1000 }), 0},
+			"spare CPU":     {NewPacer(new(monitor.Monitor), cyclesPerElection*longest, func() int64 { return 1000 }), 0},
 			"few requests":  {saturated(minPending - 1), 0},
 			"many requests": {saturated(minPending), 2 * longest},
 		} {
@@ -90,7 +90,7 @@ func TestCycleLengthFollowsTheUsualWait(t *testing.T) {
 		"a standing queue": {[]time.Duration{200 * time.Microsecond}, 2500 * time.Microsecond, 4 * time.Millisecond},
 		"a stalled host":   {[]time.Duration{time.Second}, longest, longest},
 	} {
-		p := NewPacer(new(monitor.Monitor), longest, func() int64 { return minPending })
+		p := NewPacer(new(monitor.Monitor), cyclesPerElection*longest, func() int64 { return minPending })
 		for i := range 1000 {
 			p.monitor.WaitedForCPU(c.waits[i%len(c.waits)])
 			if got := p.CycleLength(); i > 100 && (got < c.from || got > c.to) {
