@@ -61,8 +61,6 @@ import (
 type CoreConfig struct {
 	// slack is shared with the process's peer network. OpenCore makes one if it is nil.
 	slack *writeSlack
-	// threadClock is nil in a simulation.
-	threadClock func() (thread int, used time.Duration)
 	// allowExposedKeys is the operator's consent for snapshots (R16).
 	allowExposedKeys bool
 	// embedded is Config.Embedded.

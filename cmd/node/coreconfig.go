@@ -149,7 +149,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		},
 		QuotaBytes: c.QuotaBackendBytes, CorruptCheckTime: c.CorruptCheckTime, AutoCompaction: compactionPolicy(c.Config),
 		AutoCompactionWindow: compactionWindow(c.Config),
-		ScrubInterval:        c.ScrubInterval, threadClock: threadTime,
+		ScrubInterval:        c.ScrubInterval,
 		Sequencer: sequencer.Config{
 			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute),
 			TickMillis: c.HeartbeatInterval.Milliseconds(), SeparateLeaseTicks: true,

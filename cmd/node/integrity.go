@@ -23,7 +23,7 @@ func wireIntegrity(c *Core) {
 		Store: c.MVCC, Ranges: c.Ranges, Compactor: c.Compactor, Routes: c.Cluster.Ranges, Frontier: c.Frontier,
 		CompleteFor: c.Frontier.CompleteFor, AwaitRemoval: c.Compactor.Await,
 		FeedLost: c.Cluster.Feeds.Lost, EndWatchers: c.Watch.Damaged, Alarms: c.Alarms,
-		Query: checkClientOf(c.Frontend).Query, ThreadClock: c.cfg.threadClock, CPUQuota: c.cfg.cpuQuota, UseIndex: c.Cluster.useIndex,
+		Query: checkClientOf(c.Frontend).Query, CPUQuota: c.cfg.cpuQuota, UseIndex: c.Cluster.useIndex,
 		Yield: c.Keyspace.Admission.Yield,
 		Directory: func() integrity.Directory {
 			if dir := c.Router.Directory(); dir != nil {

@@ -82,7 +82,7 @@ type Config struct {
 	UseIndex func(usable bool)
 	// Query asks the sequencer for R and a range's m. It may be nil.
 	Query func(*background.Task, *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error)
-	// ThreadClock measures the work of the scrub. It may be nil.
+	// ThreadClock is ignored.
 	ThreadClock scrub.ThreadClock
 	// CPUQuota is the cores that the process may use, or 0 if there is no quota.
 	CPUQuota float64
@@ -145,7 +145,7 @@ func (m *Monitor) Connect(cfg Config) {
 	}
 	m.Hasher.cfg, m.Hasher.engine, m.Hasher.scrub = m.cfg, m.engine, &m.Scrub
 	m.Scrub.cfg, m.Scrub.derived = m.cfg, derived{m.cfg, m.engine, &m.Index}
-	m.Scrub.Journal, m.Scrub.Budget.Clock = scrub.OpenJournal(m.engine.DB, m.engine.Fault.Write), cfg.ThreadClock
+	m.Scrub.Journal = scrub.OpenJournal(m.engine.DB, m.engine.Fault.Write)
 	m.Scrub.Budget.Quota, m.Scrub.Budget.Yield = cfg.CPUQuota, cfg.Yield
 	m.Compactions.cfg = m.cfg
 }

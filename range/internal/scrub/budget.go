@@ -13,22 +13,22 @@ const (
 	slice = 500 * time.Microsecond
 	// minShare of a core leaves the rest of 2% to wake-ups and garbage collection.
 	minShare = 1.0 / 62
-	// waitDiscount is how much less a wait for the disk, or for a core, costs than work does.
-	waitDiscount = 8
+	// A slice that takes more than longSlice has mostly waited for the disk or for a core, which costs
+	// waitDiscount times less than work does.
+	longSlice, waitDiscount = 4 * slice, 8
 	// maxCost keeps a disk stall or a suspended process from stopping the scrub for long.
 	maxCost = 250 * time.Millisecond
 	// messageCost stands for the calls around a scan, which other threads handle.
 	messageCost = 300 * time.Microsecond
 )
 
-// ThreadClock returns the id of the calling thread and the CPU time that it has used. The id is 0
-// if they are unknown.
+// ThreadClock is the type of an ignored field.
 type ThreadClock func() (thread int, used time.Duration)
 
 // Budget holds all of a node's background scans together to a share of one core. It is safe for
 // concurrent use.
 type Budget struct {
-	// Clock tells work from waiting. Without it, all elapsed time is work.
+	// Clock is ignored.
 	Clock ThreadClock
 	// Quota is the CPU quota in cores. Below one, all shares are of that instead of a core. 0 means none.
 	Quota float64
@@ -83,25 +83,17 @@ type Pace struct {
 	budget *Budget
 	task   *background.Task
 	work   *pacing.Pacer
-	// The current slice began on this thread, at this CPU time.
-	thread int
-	used   time.Duration
 }
 
 // Pace returns the pace of a scan that begins now.
 func (b *Budget) Pace(t *background.Task) *Pace {
 	p := &Pace{budget: b, task: t}
 	p.work = pacing.New(slice, t.Now, func(worked time.Duration) { p.pay(worked, 0) })
-	p.Begin()
 	return p
 }
 
 // Begin says that work goes on after a wait.
-func (p *Pace) Begin() {
-	if p.work.Begin(); p.budget.Clock != nil {
-		p.thread, p.used = p.budget.Clock()
-	}
-}
+func (p *Pace) Begin() { p.work.Begin() }
 
 // Rest is called between two steps. It rests if a slice has ended.
 func (p *Pace) Rest() { p.work.Rest() }
@@ -111,16 +103,10 @@ func (p *Pace) End() { p.pay(p.work.Worked(), messageCost) }
 
 // pay charges the budget for a slice that has just ended, and sleeps until it allows the next.
 func (p *Pace) pay(worked, extra time.Duration) {
-	now, cost := p.task.Now(), worked
-	if p.thread != 0 {
-		if thread, used := p.budget.Clock(); thread == p.thread {
-			cost = min(cost, max(used-p.used, cost/waitDiscount))
-		}
-	}
+	now, cost := p.task.Now(), min(worked, longSlice+worked/waitDiscount)
 	rest := p.budget.charge(now.Add(-worked), min(cost, maxCost)+extra).Sub(now)
 	if p.budget.Yield != nil {
 		rest = max(rest, p.budget.Yield(cost))
 	}
 	p.task.Sleep(rest)
-	p.Begin()
 }

@@ -137,6 +137,22 @@ func TestScansShareOneBudget(t *testing.T) {
 	}
 }
 
+func TestALongWaitCostsLessThanWork(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var b Budget
+		runFor(time.Minute, func(g *background.Group) {
+			g.Go(func(t *background.Task) {
+				pace := b.Pace(t)
+				t.Sleep(80 * time.Millisecond)
+				pace.Rest()
+			})
+		})
+		if spent := b.Spent(); spent != 12*time.Millisecond {
+			t.Errorf("a slice of 80 ms costs %v", spent)
+		}
+	})
+}
+
 func TestAGrowingRangeHoldsUpNoOther(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		j := &Journal{rows: rows{guard: func(func() error) error { return nil }}}
