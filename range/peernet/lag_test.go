@@ -11,15 +11,16 @@ func TestOnlyStarvedNodesOfLargeClustersTickSlowly(t *testing.T) {
 		peers      int
 		late, want time.Duration
 	}{{4, time.Second, 0}, {99, 2 * time.Millisecond, 0}, {29, tick / 2, 3 * tick}, {99, time.Hour, 10 * tick}} {
-		var l lag
-		if l.observe(tc.late, tick, tc.peers); l.extra() != tc.want {
-			t.Errorf("%+v: got %v", tc, l.extra())
-		}
-		for range 150 {
-			l.observe(0, tick, tc.peers)
-		}
-		if l.extra() != 0 {
-			t.Errorf("%+v: %v are left after timely ticks", tc, l.extra())
+		n := &Network{cfg: Config{Meter: starved{wait: tc.late}}, tick: tick}
+		if n.peerCount.Store(int64(tc.peers)); n.lag() != tc.want {
+			t.Errorf("%+v: got %v", tc, n.lag())
 		}
 	}
 }
+
+type starved struct {
+	meter
+	wait time.Duration
+}
+
+func (s starved) LongestCPUWait() time.Duration { return s.wait }

@@ -28,13 +28,15 @@ const (
 	cpuWaits = 3
 )
 
-// meter takes how long the bytes for other members wait. Its methods must not block.
+// meter is the node's monitor of its load. Its methods must not block.
 type meter = interface {
 	// Delivered takes some bytes that have reached a peer, wait later than the fastest did, over a
 	// path with a round trip. It reports whether that is a queue, or else whether the path has become longer.
 	Delivered(peer uint64, bytes int, wait, roundTrip time.Duration) (waited, distance bool)
 	// CPUWait returns how late this process usually reads what has arrived.
 	CPUWait() time.Duration
+	// LongestCPUWait returns how late it has lately been at worst.
+	LongestCPUWait() time.Duration
 }
 
 // least is the lowest of some recent times.
@@ -68,7 +70,7 @@ type mark struct {
 // marks is one end's part in the marks of both directions. All times are since clockStart. It is safe
 // for concurrent use.
 type marks struct {
-	// meter is nil if nothing is measured. peer is 0 unless the other end is a member. Both are immutable.
+	// peer is 0 unless the other end is a member. It and meter are immutable.
 	meter meter
 	peer  uint64
 
@@ -99,7 +101,7 @@ func millisOf(notice uint64) time.Duration {
 // next returns the mark that must follow the segments up to a position, or 0. prompt says that the
 // other end may not know marks.
 func (m *marks) next(now time.Duration, position uint64) (notice uint64, prompt bool) {
-	if m.meter == nil || m.peer == 0 {
+	if m.peer == 0 {
 		return 0, false
 	}
 	m.mu.Lock()
@@ -145,9 +147,6 @@ func (m *marks) reportLocked(bytes int, wait time.Duration) (waited bool) {
 
 // noticed takes a notice, and reports whether it needs an answer.
 func (m *marks) noticed(notice uint64) (answer bool) {
-	if m.meter == nil {
-		return false
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
@@ -199,7 +198,7 @@ func (m *marks) overdue() time.Duration {
 }
 
 // Overdue returns for how long the bytes of a stream from Dial have now waited for their acknowledgement,
-// beyond the best round trip. It is 0 without Config.Meter.
+// beyond the best round trip.
 func Overdue(stream net.Conn) time.Duration {
 	if s, ok := stream.(*session); ok {
 		return s.marks.overdue()

@@ -66,7 +66,7 @@ func TestMarksMeasureOnlyTheQueueOnTheWayOut(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			here, nearEnd := net.Pipe()
 			farEnd, there := net.Pipe()
-			sender, receiver, meter := newSession(here), newSession(there), &lastWait{}
+			sender, receiver, meter := newSession(here, &lastWait{}), newSession(there, &lastWait{}), &lastWait{}
 			sender.marks.meter, sender.marks.peer = meter, 2
 			if c.olderPeer { // It answers what follows the mark, such as the prompt.
 				SetPrompt(sender, func() { _, _ = sender.Write([]byte{1}) })
@@ -147,3 +147,5 @@ func TestTransitTimeSurvivesTheOverflowOfTheClock(t *testing.T) {
 		}
 	}
 }
+
+func (*lastWait) LongestCPUWait() time.Duration { return 0 }

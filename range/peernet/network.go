@@ -17,10 +17,12 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/loglimit"
@@ -38,7 +40,7 @@ type Config struct {
 	// Slack returns what is left of the time allowed for a large write, whose copies can pause a
 	// whole process. Meanwhile silence changes no route. It must not block. Default: none.
 	Slack func() time.Duration
-	// Meter takes how long the bytes for other members wait. Default: nothing is measured, and no mark is answered.
+	// Meter is the node's monitor of its load. Default: one that finds none.
 	Meter meter
 	// Quiet reports whether all members answer what a probe asks about. Until then, every peer is
 	// probed on each tick. It must not block. Default: never.
@@ -76,6 +78,9 @@ type Config struct {
 func (c *Config) ensureDefaults() {
 	if c.Slack == nil {
 		c.Slack = func() time.Duration { return 0 }
+	}
+	if c.Meter == nil {
+		c.Meter = new(monitor.Monitor)
 	}
 	if c.Quiet == nil {
 		c.Quiet = func() bool { return false }
@@ -118,12 +123,13 @@ const maxTick = 500 * time.Millisecond
 
 // Network is one node's view of its peers. It is safe for concurrent use.
 type Network struct {
-	lag                  lag
 	cfg                  Config
 	tick                 time.Duration
 	clientTLS, serverTLS func() (*tls.Config, error)
 	warnings             loglimit.Limiter
 	turns                turns
+	// peerCount is that of the last tick.
+	peerCount atomic.Int64
 
 	ctx     context.Context
 	cancel  context.CancelFunc

@@ -31,16 +31,15 @@ func (n *Network) keepRoutes() {
 	relayed := make(map[uint64]bool) // since the last direct route
 	var excused time.Duration        // for how long the table has had no tick
 	for {
-		var due time.Time
 		select {
 		case <-n.ctx.Done():
 			return
-		case due = <-timer.C:
+		case <-timer.C:
 		}
 		beat.Advance(time.Now())
 		timer.Reset(time.Until(beat.Next()))
 		n.mu.Lock()
-		n.lag.observe(time.Since(due), n.tick, len(n.peers))
+		n.peerCount.Store(int64(len(n.peers)))
 		if excused += n.tick; excused <= n.tickDelay() {
 			n.mu.Unlock()
 			continue
@@ -150,7 +149,7 @@ func (n *Network) probe(ctx context.Context, p *peer, conn net.Conn) {
 	sending.Go(func() {
 		for ctx.Err() == nil {
 			if !waiting.Swap(true) {
-				tick := n.tick<<p.patience.Doublings() + n.lag.extra()
+				tick := n.tick<<p.patience.Doublings() + n.lag()
 				_ = conn.SetReadDeadline(time.Now().Add(route.TicksPerElection*tick + n.cfg.Slack())) // fails only if reading does
 			}
 			n.mu.Lock()

@@ -191,5 +191,5 @@ func TestAbandonedMoveDoesNotDisplaceALaterOne(t *testing.T) {
 	if _, err := greet(purposeResume, 1); !errors.Is(err, refusedSession) {
 		t.Errorf("the abandoned move: %v", err)
 	}
-	mustEcho(t, newSession(later))
+	mustEcho(t, newSession(later, &lastWait{}))
 }

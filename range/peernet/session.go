@@ -90,8 +90,8 @@ func newCarrier(conn net.Conn, number uint64) *carrier {
 	return &carrier{Conn: conn, number: number, reader: bufio.NewReaderSize(conn, maxPayload)}
 }
 
-func newSession(conn net.Conn) *session {
-	s := &session{local: conn.LocalAddr(), remote: conn.RemoteAddr()}
+func newSession(conn net.Conn, m meter) *session {
+	s := &session{local: conn.LocalAddr(), remote: conn.RemoteAddr(), marks: marks{meter: m}}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.mu.carrier = newCarrier(conn, 0)
 	s.acks.send = s.acknowledgeSoon

@@ -10,7 +10,7 @@ import (
 
 func TestAcknowledgedDataIsReleased(t *testing.T) {
 	here, there := net.Pipe()
-	sender, receiver := newSession(here), newSession(there)
+	sender, receiver := newSession(here, &lastWait{}), newSession(there, &lastWait{})
 	defer sender.Close()
 	go io.Copy(io.Discard, receiver)
 	go io.Copy(io.Discard, sender)
@@ -40,7 +40,7 @@ func TestInvalidSegmentEndsTheSession(t *testing.T) {
 	} {
 		here, there := net.Pipe()
 		go binary.Write(there, binary.BigEndian, h)
-		s := newSession(here)
+		s := newSession(here, &lastWait{})
 		if _, err := s.Read(make([]byte, 1)); !errors.Is(err, errSegment) {
 			t.Errorf("%s: Read returned %v", name, err)
 		}

@@ -36,9 +36,9 @@ type watchdog struct {
 // newWatchedSession returns one end of a session with a node, which is 0 for a standalone proxy. The caller has it
 // ticked, and calls acknowledge after the handshake, so that the notice precedes all data.
 func (n *Network) newWatchedSession(conn net.Conn, node uint64, dialler bool) *session {
-	s := newSession(conn)
+	s := newSession(conn, n.cfg.Meter)
 	s.dialler = dialler
-	s.marks.meter, s.marks.peer = n.cfg.Meter, node
+	s.marks.peer = node
 	s.acks.grid = n.cfg.Grid
 	s.watchdog.ackDelay, s.watchdog.alarm = ackTicks*n.tick, make(chan struct{}, 1)
 	return s

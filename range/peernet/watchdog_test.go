@@ -85,6 +85,8 @@ func TestLostAnswerIsRepeated(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := new(wired).start(t, 2)
 		dialler, acceptor, legs := w.open(0)
+		w.carry(dialler, acceptor, 100, promise) // The first request has a mark, so it is acknowledged before its answer.
+		w.carry(acceptor, dialler, 100, promise)
 		w.carry(dialler, acceptor, 100, promise)
 		legs[0].Drop(silence.ToDialler)
 		w.carry(acceptor, dialler, 100, promise)
@@ -125,18 +127,18 @@ func TestIdleStreamCostsOnlyItsKeepalives(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := new(wired).start(t, 3)
 		dialler, acceptor, _ := w.open(1)
-		const ping = 17
+		const ping, markAndAnswer = 17, 2 * segmentHeader
 		before := w.bytes()
 		w.carry(dialler, acceptor, ping, promise)
 		w.carry(acceptor, dialler, ping, promise)
 		<-time.After(30 * testElection)
-		if got := w.bytes() - before; got != 2*(segmentHeader+ping) {
+		if got := w.bytes() - before; got != 2*(segmentHeader+ping+markAndAnswer) {
 			t.Errorf("a ping and its answer cost %d bytes", got)
 		}
 		before = w.bytes()
 		w.carry(acceptor, dialler, ping, promise)
 		<-time.After(30 * testElection)
-		if got := w.bytes() - before; got != 2*segmentHeader+ping {
+		if got := w.bytes() - before; got != segmentHeader+ping+markAndAnswer {
 			t.Errorf("a message and its acknowledgement cost %d bytes", got)
 		}
 	})

@@ -21,6 +21,8 @@ const (
 	starvedWeight = 2
 	// The CPU counts as contended for lateMemory after a late probe.
 	lateMemory = time.Second
+	// The longest wait fades over about longestMemory.
+	longestMemory = 3 * time.Second
 	// The idle cores are a mean over about idleMemory.
 	idleMemory = 300 * time.Millisecond
 	// The usual wait rises by one part in riseShare after a longer one, and else falls by one part in
@@ -33,7 +35,7 @@ const (
 // cpu measures how late runnable work starts. A probe comes at an arbitrary moment, so the share of
 // late probes is the share of the time in which the process has work and no core for it.
 type cpu struct {
-	usualWait atomic.Int64
+	usualWait, longestWait atomic.Int64
 	// idleCores has the bits of a float64.
 	idleCores atomic.Uint64
 	contended atomic.Bool
@@ -64,6 +66,8 @@ func (c *cpu) probe(t *background.Task, interval time.Duration, from Sources) bo
 // sample takes the wait of a probe, which stands for the time since the last one.
 func (c *cpu) sample(now time.Time, elapsed, wait time.Duration, from Sources) {
 	c.observe(wait)
+	faded := float64(c.longestWait.Load()) * math.Exp(-float64(elapsed)/float64(longestMemory))
+	c.longestWait.Store(max(int64(min(wait, longestMemory)), int64(faded)))
 	used := from.CPUTime() - c.used
 	c.used += used
 	c.busy += used
@@ -108,6 +112,9 @@ func (m *Monitor) WaitedForCPU(wait time.Duration) { m.cpu.observe(wait) }
 
 // CPUWait returns how late runnable work usually starts. Unlike a mean, it ignores a single long pause.
 func (m *Monitor) CPUWait() time.Duration { return time.Duration(m.cpu.usualWait.Load()) }
+
+// LongestCPUWait returns the longest such wait of the last seconds.
+func (m *Monitor) LongestCPUWait() time.Duration { return time.Duration(m.cpu.longestWait.Load()) }
 
 // IdleCores returns how many cores the process has lately left unused. Other programs may have taken them.
 func (m *Monitor) IdleCores() float64 { return math.Float64frombits(m.cpu.idleCores.Load()) }

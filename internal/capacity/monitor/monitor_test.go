@@ -191,3 +191,16 @@ func TestTotalsGrowLikeTheTimeWhileSaturated(t *testing.T) {
 		}
 	})
 }
+
+func TestTheLongestWaitCountsAtOnceAndFades(t *testing.T) {
+	var m Monitor
+	from := Sources{Cores: 1, CPUTime: func() time.Duration { return 0 }}
+	m.cpu.sample(time.Time{}, probeInterval, time.Second, from)
+	first := m.LongestCPUWait()
+	for range 150 {
+		m.cpu.sample(time.Time{}, probeInterval, 0, from)
+	}
+	if later := m.LongestCPUWait(); first != time.Second || later > 10*time.Millisecond {
+		t.Errorf("it is %v, and %v after timely probes", first, later)
+	}
+}
