@@ -1,18 +1,15 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
-	"runtime"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/process/inprocess"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/internal/admission"
@@ -20,16 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/stages"
 )
-
-// newAdmission returns a controller, by default on the system's clock and processors. hasRoom is Router.HasRoomFor.
-func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) bool) *admission.Controller {
-	if cfg.Now == nil {
-		start := time.Now()
-		cfg.Now, cfg.After = func() time.Duration { return time.Since(start) }, background.System{}.After
-	}
-	cfg.Cores = cmp.Or(cfg.Cores, runtime.GOMAXPROCS(0))
-	return admission.New(cfg, hasRoom)
-}
 
 // gate passes the calls of gRPC handlers through admission.
 type gate struct {

@@ -1,11 +1,14 @@
 package proxy
 
 import (
+	"cmp"
+	"runtime"
 	"slices"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
 	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -137,6 +140,16 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 	}
 	k.Admission = newAdmission(cfg.Admission, k.Router.HasRoomFor)
 	return k, nil
+}
+
+// newAdmission returns a controller, by default on the system's clock and processors. hasRoom is Router.HasRoomFor.
+func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) bool) *admission.Controller {
+	if cfg.Now == nil {
+		start := time.Now()
+		cfg.Now, cfg.After = func() time.Duration { return time.Since(start) }, background.System{}.After
+	}
+	cfg.Cores, cfg.HasRoom = cmp.Or(cfg.Cores, runtime.GOMAXPROCS(0)), hasRoom
+	return admission.New(cfg)
 }
 
 // Descriptor returns the newest known descriptor of a range, or nil.

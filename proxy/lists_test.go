@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/proxy/internal/admission"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -163,7 +163,7 @@ func wantListShedUnderOverload(t *testing.T, space scratch.Space, rejection code
 		MaxBytes: 1 << 20,
 		Now:      func() time.Duration { return time.Duration(now.Load()) },
 		After:    func(time.Duration, func()) func() { return nil },
-	}, nothingHeld)
+	})
 	core, logs := observer.New(zap.WarnLevel)
 	_, addr := startServer(t, b, func(c *Config) {
 		c.Admission, c.Logger = gate, zap.New(core)

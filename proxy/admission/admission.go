@@ -3,6 +3,9 @@
 package admission
 
 import (
+	"time"
+
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/internal/admission"
 )
@@ -10,7 +13,6 @@ import (
 // The controller, and what it takes and returns.
 type (
 	Controller = admission.Controller
-	Config     = admission.Config
 	Client     = mvcc.Client
 	Request    = admission.Request
 	Origin     = admission.Origin
@@ -40,9 +42,44 @@ var (
 	Lanes         = admission.Lanes
 )
 
-// New returns a controller that knows no router. That of a proxy.Keyspace also bounds what its router holds.
+// Config says what a Controller is made of. Its functions must not block.
+type Config struct {
+	// Now returns the time since a fixed moment. After calls f once, d from now, never inline.
+	Now   func() time.Duration
+	After func(d time.Duration, f func()) (stop func())
+	// MaxBytes bounds the memory of waiting and running requests. Spared ones have half as much
+	// again. 0: 512 MiB.
+	MaxBytes int64
+	// MaxWait is the longest time that a request waits. 0: 3.5 s.
+	MaxWait time.Duration
+	// Cores is the number of processors, of which scans leave a quarter, or one, to other work.
+	Cores int
+	// Window, if set, is the lowest limit of every lane. The simulation sets it to a few requests.
+	Window int64
+	// Congested reports whether the node's link has had a queue lately. Default: never.
+	Congested func() bool
+	// HasRoom is router.Router.HasRoomFor, which a proxy.Keyspace fills in. Default: always.
+	HasRoom func(bytes int64, urgent bool) bool
+	// Background is the budget of the node. Default: one of its own, which sees only the waits of clients.
+	Background *Budget
+}
+
+// Budget is a node's budget for background work.
+type Budget = workbudget.Budget
+
+// New returns a controller.
 func New(cfg Config) *Controller {
-	return admission.New(cfg, func(int64, bool) bool { return true })
+	if cfg.Congested == nil {
+		cfg.Congested = func() bool { return false }
+	}
+	if cfg.HasRoom == nil {
+		cfg.HasRoom = func(int64, bool) bool { return true }
+	}
+	if cfg.Background == nil {
+		cfg.Background = workbudget.New(cfg.Now, workbudget.Unmeasured{}, float64(max(cfg.Cores, 2)))
+	}
+	limits := admission.Config{Now: cfg.Now, After: cfg.After, MaxBytes: cfg.MaxBytes, Window: cfg.Window, MaxWait: cfg.MaxWait, Cores: cfg.Cores}
+	return admission.New(limits, cfg.Background, cfg.Congested, cfg.HasRoom)
 }
 
 // ForKeys describes a request of the KV service.

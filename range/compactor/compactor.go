@@ -83,10 +83,10 @@ type Config struct {
 	// Hurry says that room is short: nothing is spread or put off. May be nil.
 	Hurry func() bool
 	// Yield returns the least pause after a step that took so long, unless the work is urgent.
-	// May be nil.
+	// Default: none.
 	Yield func(took time.Duration) time.Duration
 	// SpareCPU reports that work that somebody waits for needs no pauses, if Pause is the default.
-	// May be nil.
+	// Default: never.
 	SpareCPU func() bool
 	// Stepped is told how long a step took, and Finished how long a compaction did,
 	// rests included. Under Run only. Both or none.
@@ -134,6 +134,12 @@ func New(cfg Config) *Compactor {
 	}
 	if cfg.Spread == 0 {
 		cfg.Spread = time.Minute
+	}
+	if cfg.Yield == nil {
+		cfg.Yield = func(time.Duration) time.Duration { return 0 }
+	}
+	if cfg.SpareCPU == nil {
+		cfg.SpareCPU = func() bool { return false }
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()

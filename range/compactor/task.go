@@ -40,14 +40,12 @@ func (c *Compactor) pause(took, left time.Duration) time.Duration {
 		pause = max(pause, c.cfg.Pause)
 	}
 	if c.urgent() {
-		if c.cfg.Pause == defaultPause && c.cfg.SpareCPU != nil && c.cfg.SpareCPU() {
+		if c.cfg.Pause == defaultPause && c.cfg.SpareCPU() {
 			return 0
 		}
 		return pause
 	}
-	if c.cfg.Yield != nil {
-		pause = max(pause, c.cfg.Yield(took)/max(elapsed/overduePass, 1))
-	}
+	pause = max(pause, c.cfg.Yield(took)/max(elapsed/overduePass, 1))
 	if c.hasWaiter((*waiter).partial) {
 		return pause
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -20,8 +22,10 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 		fs = noSync{fs}
 	}
 	e.spare = newSpareFS(fs, e.dir.path, c.Logger)
-	e.pace = newPacer()
-	e.pace.budget = cmp.Or(c.Background, ownBudget(cmp.Or(c.Cores, 2)))
+	if c.Background == nil {
+		c.Background = workbudget.New(background.Uptime, workbudget.Unmeasured{}, float64(cmp.Or(c.Cores, 2)))
+	}
+	e.pace = newPacer(c.Background)
 	e.pace.idleCores = c.IdleCores
 	e.pace.spareCPU = c.SpareCPU
 	if c.Simulated {

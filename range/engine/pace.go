@@ -9,8 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/storage/tablefile"
 	"github.com/hawser-kv/hawser/internal/timing/pacing"
 )
@@ -46,10 +44,6 @@ type workBudget = interface {
 	ChargeAwaited(worked time.Duration) (rest time.Duration)
 }
 
-func ownBudget(cores int) workBudget {
-	return workbudget.New(background.Uptime, workbudget.Unmeasured{}, float64(cores))
-}
-
 // pacer has flushes and merges rest after every few blocks that they write. Without, each
 // takes a core and the disk for some tenths of a second, which everybody feels who writes or reads
 // meanwhile. They work without a rest when the engine falls behind, when cores are idle, and when somebody waits for them.
@@ -78,7 +72,9 @@ type pacer struct {
 	}
 }
 
-func newPacer() *pacer { return &pacer{now: time.Now, sleep: time.Sleep} }
+func newPacer(budget workBudget) *pacer {
+	return &pacer{now: time.Now, sleep: time.Sleep, budget: budget}
+}
 
 // opened starts pacing the flushes and LSM compactions of db, except while they are behind. Memtables count
 // by their size, because the first ones after a start are small.

@@ -20,8 +20,7 @@ const restShare, maxRest = 2, 20 * time.Millisecond
 func slowPacer() (p *pacer, rested *atomic.Int64) {
 	var clock atomic.Int64
 	rested = new(atomic.Int64)
-	p = newPacer()
-	p.budget = workbudget.New(func() time.Duration { return time.Duration(p.now().UnixNano()) }, workbudget.Unmeasured{}, 2)
+	p = newPacer(workbudget.New(func() time.Duration { return time.Duration(p.now().UnixNano()) }, workbudget.Unmeasured{}, 2))
 	p.now = func() time.Time { return time.Unix(0, clock.Add(int64(time.Millisecond))) }
 	p.sleep = func(d time.Duration) { rested.Add(int64(d)); clock.Add(int64(d)) }
 	return p, rested
@@ -250,7 +249,7 @@ func TestTheFirstFlushIsNotBehind(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p := newPacer()
+	p, _ := slowPacer()
 	if p.opened(db, memTableBytes); !p.mayRest(flushCategory) {
 		t.Error("a flush may not rest")
 	}

@@ -31,7 +31,7 @@ func TestTablesGiveWayToAWALThatLacksBandwidth(t *testing.T) {
 		"the WAL's writers stop": {category: flushCategory, syncBytes: 256 << 10, syncTime: slow, logsFor: 3 * time.Second, want: 3 * time.Second},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			p := newPacer()
+			p := newPacer(nil) // With idle cores, nothing is charged.
 			p.idleCores = func() bool { return true }
 			p.behind.Store(new(func() (flushes, merges bool) { return c.behind, c.behind }))
 			if c.hurried {

@@ -86,7 +86,7 @@ type Config struct {
 	ThreadClock scrub.ThreadClock
 	// CPUQuota is the cores that the process may use, or 0 if there is no quota.
 	CPUQuota float64
-	// Yield returns the least rest of the scrub after it has worked for a time. It may be nil.
+	// Yield returns the least rest of the scrub after it has worked for a time. Default: none.
 	Yield func(worked time.Duration) time.Duration
 }
 
@@ -123,6 +123,9 @@ func NewMonitor(e *engine.Engine, log *zap.Logger) *Monitor {
 // Connect completes the monitor. It must be called before any replica runs.
 func (m *Monitor) Connect(cfg Config) {
 	m.cfg = &cfg
+	if cfg.Yield == nil {
+		cfg.Yield = func(time.Duration) time.Duration { return 0 }
+	}
 	if cfg.UseIndex == nil {
 		cfg.UseIndex = func(bool) {}
 	}

@@ -37,7 +37,7 @@ type Config struct {
 	// Pressure says how far the engine is behind, from 0 to MaxPressure. It must not block. May be nil.
 	Pressure func() int
 	// LinkAllows reports whether the node's link can carry the copies of a write now. If not, it has the
-	// replica flushed again soon. waited says that it has refused this write before. It must not block. May be nil.
+	// replica flushed again soon. waited says that it has refused this write before. It must not block. Default: always.
 	LinkAllows func(desc *rangepb.RangeDescriptor, bytes int, waited bool) bool
 	// Compresses reports whether the cluster version allows compressed values. It must not block. May be nil.
 	Compresses func() bool

@@ -75,7 +75,7 @@ func (q *request) awaitsLink() bool { return q.link == linkAwaited && q.stage !=
 
 // askLink makes a write or a deposit wait for releaseHeld, unless the link can carry it now.
 func (l *leader) askLink(q *request) {
-	if q.link != linkUnasked || l.hold.linkAllows == nil {
+	if q.link != linkUnasked {
 		return
 	}
 	lane := &l.hold.lanes[flow.LaneOf(q.linkBytes())]

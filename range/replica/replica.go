@@ -44,6 +44,9 @@ type Replica struct {
 // New starts the replica of a range from its rows. Errors: ErrNoReplica;
 // ErrCorrupt or raftlog.ErrCorrupt if it cannot be served.
 func New(cfg Config) (*Replica, error) {
+	if cfg.LinkAllows == nil {
+		cfg.LinkAllows = func(*rangepb.RangeDescriptor, int, bool) bool { return true }
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}

@@ -17,8 +17,7 @@ type workBudget = interface {
 // pace spreads the bytes of snapshots over time. Safe for concurrent use.
 type pace struct {
 	perSecond int64
-	// budget may be nil.
-	budget workBudget
+	budget    workBudget
 
 	mu   sync.Mutex
 	free time.Time // when what was let through so far has had its time
@@ -26,9 +25,6 @@ type pace struct {
 
 // rest charges the time in which a chunk was read, and returns how long its snapshot must rest.
 func (p *pace) rest(worked time.Duration, u Urgency) time.Duration {
-	if p.budget == nil {
-		return 0
-	}
 	if u.Repair || u.now() {
 		p.budget.Repairing()
 		return 0

@@ -18,6 +18,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
@@ -50,7 +52,7 @@ type Config struct {
 	// SnapshotRate bounds the bytes a second of all snapshots that this node sends.
 	// Default DefaultSnapshotRate.
 	SnapshotRate int64
-	// Background makes the snapshots of moves yield. May be nil.
+	// Background makes the snapshots of moves yield. Default: a budget of its own, which sees only repairs.
 	Background workBudget
 	// Network configures how peers are dialled. The Transport sets its IDs and Logger.
 	Network peernet.Config
@@ -89,6 +91,9 @@ func (c *Config) ensureDefaults() {
 	}
 	if c.ControlGroup == nil {
 		c.ControlGroup = func(uint64) bool { return false }
+	}
+	if c.Background == nil {
+		c.Background = workbudget.New(background.Uptime, workbudget.Unmeasured{}, 2)
 	}
 	if c.Congested == nil {
 		c.Congested = func() bool { return false }

@@ -7,10 +7,10 @@ import (
 
 func TestAFullLinkRejectsRequestsBeforeTheyWouldTimeOut(t *testing.T) {
 	for _, capacity := range []int64{500e3, 50e6} {
-		m := &model{bytesPerSecond: capacity, delay: 20 * time.Millisecond}
+		m := &model{bytesPerSecond: capacity, delay: 20 * time.Millisecond, linkFull: true}
 		var heavy, quiet load
 		for range 3 {
-			c := m.node(Config{Congested: func() bool { return true }})
+			c := m.node(Config{})
 			m.loop(c, put("heavy", 1, 16<<10), 200, &heavy)
 			m.loop(c, put("quiet", 2, 100), 1, &quiet)
 		}

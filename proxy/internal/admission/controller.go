@@ -26,24 +26,13 @@ var ErrMemoryFull = fmt.Errorf("%w: other requests hold the memory", ErrOverload
 // ErrWritesHeld is the ErrOverloaded of a write for which the router has no memory.
 var ErrWritesHeld = fmt.Errorf("%w: the ranges hold too many writes", ErrOverloaded)
 
-// Config says what a Controller is made of.
+// Config has the clock and the limits of a Controller. The Config of proxy/admission explains them.
 type Config struct {
-	// Now returns the time since a fixed moment. After calls f once, d from now, never inline.
-	Now   func() time.Duration
-	After func(d time.Duration, f func()) (stop func())
-	// MaxBytes bounds the memory of waiting and running requests. Spared ones have half as much
-	// again. 0: 512 MiB.
-	MaxBytes int64
-	// MaxWait is the longest time that a request waits. 0: 3.5 s.
-	MaxWait time.Duration
-	// Cores is the number of processors, of which scans leave a quarter, or one, to other work.
-	Cores int
-	// Window, if set, is the lowest limit of every lane. The simulation sets it to a few requests.
-	Window int64
-	// Congested reports whether the node's link has had a queue lately. It must not block. May be nil.
-	Congested func() bool
-	// Background is the budget of the node. Default: one of its own, which sees only the waits of clients.
-	Background workBudget
+	Now              func() time.Duration
+	After            func(d time.Duration, f func()) (stop func())
+	MaxBytes, Window int64
+	MaxWait          time.Duration
+	Cores            int
 }
 
 const (
@@ -59,8 +48,10 @@ const (
 // Controller admits the requests of one node. It is safe for concurrent use.
 type Controller struct {
 	cfg Config
-	// hasRoom is the argument of New.
-	hasRoom func(bytes int64, urgent bool) bool
+	// These are the arguments of New.
+	budget   *workbudget.Budget
+	linkFull func() bool
+	hasRoom  func(bytes int64, urgent bool) bool
 	// active counts the admitted requests that have not ended.
 	active atomic.Int64
 
@@ -94,16 +85,10 @@ type lane struct {
 }
 
 // New returns a controller. hasRoom reports whether a write fits beside those that ranges have not answered.
-// That includes the writes whose clients have left, and whose tickets have therefore ended.
-func New(cfg Config, hasRoom func(bytes int64, urgent bool) bool) *Controller {
-	if cfg.Background == nil {
-		cfg.Background = workbudget.New(cfg.Now, workbudget.Unmeasured{}, float64(max(cfg.Cores, 2)))
-	}
+// Those include the writes whose clients have left, and whose tickets have therefore ended. Neither function may block.
+func New(cfg Config, budget *workbudget.Budget, linkFull func() bool, hasRoom func(bytes int64, urgent bool) bool) *Controller {
 	cfg.MaxBytes, cfg.MaxWait = cmp.Or(cfg.MaxBytes, 512<<20), cmp.Or(cfg.MaxWait, 3500*time.Millisecond)
-	if cfg.Congested == nil {
-		cfg.Congested = func() bool { return false }
-	}
-	c := &Controller{cfg: cfg, hasRoom: hasRoom}
+	c := &Controller{cfg: cfg, budget: budget, linkFull: linkFull, hasRoom: hasRoom}
 	c.memory.limit = cfg.MaxBytes
 	c.reserve.limit = cfg.MaxBytes / 2
 	c.local.limit = localFactor * cfg.MaxBytes
@@ -169,7 +154,7 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 		if errors.Is(err, ErrMemoryFull) || c.tooLate(l, t, 0, now) {
 			c.overloadedUntil = now + overloadPeriod
 		}
-		c.cfg.Background.ClientWaited()
+		c.budget.ClientWaited()
 		c.dispatch(l, now, &decided)
 		return nil, err
 	}
@@ -216,7 +201,7 @@ func (c *Controller) fits(l *lane, t *Ticket) bool {
 		return false
 	}
 	isSlice := t.lane == Scan || t.lane == Fetch
-	return isSlice || t.Spared || l.unanswered.servesInTime(t) || !c.cfg.Congested()
+	return isSlice || t.Spared || l.unanswered.servesInTime(t) || !c.linkFull()
 }
 
 // start admits a request.
@@ -238,7 +223,7 @@ func (c *Controller) dispatch(l *lane, now time.Duration, decided *decisions) {
 	for t := c.next(l); t != nil; t = c.next(l) {
 		if !c.fits(l, t) {
 			l.window.limited = true
-			c.cfg.Background.ClientWaited()
+			c.budget.ClientWaited()
 			return
 		}
 		l.queue.take(t)
@@ -328,6 +313,14 @@ func (c *Controller) tick() {
 		c.cfg.After(tick, c.tick)
 	}
 }
+
+// Yield returns how long a move, a backup or a compaction must pause after it has worked for a time.
+func (c *Controller) Yield(worked time.Duration) time.Duration {
+	return c.budget.ChargeDeferrable(worked)
+}
+
+// Repairing records that the node is restoring a range's redundancy. A repair does not yield.
+func (c *Controller) Repairing() { c.budget.Repairing() }
 
 // Active reports whether any admitted request is under way.
 func (c *Controller) Active() bool { return c.active.Load() > 0 }

@@ -13,13 +13,15 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // model is a cluster on a virtual clock: one queue that serves in order, and a network delay.
 type model struct {
-	now    time.Duration
-	timers []timer
+	linkFull bool
+	now      time.Duration
+	timers   []timer
 	// bytesPerSecond is the capacity, and free the time at which the queue is empty.
 	bytesPerSecond int64
 	delay, free    time.Duration
@@ -53,7 +55,7 @@ func (m *model) run(d time.Duration) {
 
 func (m *model) node(cfg Config) *Controller {
 	cfg.Now, cfg.After = func() time.Duration { return m.now }, m.after
-	return New(cfg, func(_ int64, urgent bool) bool { return m.held < heldLimit || urgent && m.held == heldLimit })
+	return New(cfg, budgetOf(cfg), func() bool { return m.linkFull }, func(_ int64, urgent bool) bool { return m.held < heldLimit || urgent && m.held == heldLimit })
 }
 
 // load is what a closed loop of requests has seen since the last reset.
@@ -374,7 +376,8 @@ func TestBackgroundWorkYieldsButNeverStops(t *testing.T) {
 
 func BenchmarkUncontended(b *testing.B) {
 	start := time.Now()
-	c := New(Config{Now: func() time.Duration { return time.Since(start) }}, func(int64, bool) bool { return true })
+	cfg := Config{Now: func() time.Duration { return time.Since(start) }}
+	c := New(cfg, budgetOf(cfg), func() bool { return false }, func(int64, bool) bool { return true })
 	req := &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}}
 	for b.Loop() {
 		t, _ := c.Submit(forKeys(Client{Principal: "127.0.0.1", Connection: 1}, req))
@@ -385,4 +388,8 @@ func BenchmarkUncontended(b *testing.B) {
 func forKeys(client Client, req *mvcc.Request) Request {
 	req.Classify(client)
 	return ForKeys(req)
+}
+
+func budgetOf(cfg Config) *workbudget.Budget {
+	return workbudget.New(cfg.Now, workbudget.Unmeasured{}, 2)
 }

@@ -32,7 +32,7 @@ type Budget struct {
 	Clock ThreadClock
 	// Quota is the CPU quota in cores. Below one, all shares are of that instead of a core. 0 means none.
 	Quota float64
-	// Yield charges work to the budget of the node, and returns the least rest after it. May be nil.
+	// Yield charges work to the budget of the node, and returns the least rest after it. A Pace requires it.
 	Yield func(worked time.Duration) time.Duration
 
 	mu struct {
@@ -105,8 +105,5 @@ func (p *Pace) End() { p.pay(p.work.Worked(), messageCost) }
 func (p *Pace) pay(worked, extra time.Duration) {
 	now, cost := p.task.Now(), min(worked, longSlice+worked/waitDiscount)
 	rest := p.budget.charge(now.Add(-worked), min(cost, maxCost)+extra).Sub(now)
-	if p.budget.Yield != nil {
-		rest = max(rest, p.budget.Yield(cost))
-	}
-	p.task.Sleep(rest)
+	p.task.Sleep(max(rest, p.budget.Yield(cost)))
 }

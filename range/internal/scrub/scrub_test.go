@@ -120,7 +120,7 @@ func TestEveryPartIsCheckedAboutOncePerInterval(t *testing.T) {
 func TestScansShareOneBudget(t *testing.T) {
 	for _, scans := range []int{1, 5} {
 		bubble.Test(t, func(t *testing.T) {
-			var b Budget
+			b := Budget{Yield: noRest}
 			runFor(time.Minute, func(g *background.Group) {
 				for range scans {
 					g.Go(func(t *background.Task) {
@@ -139,7 +139,7 @@ func TestScansShareOneBudget(t *testing.T) {
 
 func TestALongWaitCostsLessThanWork(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var b Budget
+		b := Budget{Yield: noRest}
 		runFor(time.Minute, func(g *background.Group) {
 			g.Go(func(t *background.Task) {
 				pace := b.Pace(t)
@@ -174,3 +174,5 @@ func TestAGrowingRangeHoldsUpNoOther(t *testing.T) {
 		}
 	})
 }
+
+func noRest(time.Duration) time.Duration { return 0 }
