@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -156,5 +158,53 @@ func TestAClientThatStopsReadingLosesItsResponses(t *testing.T) {
 	})
 	if got, err := client.Get(t.Context(), "k", clientv3.WithPrefix()); err != nil || len(got.Kvs) != 12 {
 		t.Errorf("the other client's list: %v", err)
+	}
+}
+
+func TestHeavyWritesRestAtTheMemberThatReceivesThem(t *testing.T) {
+	t.Parallel()
+	// Admission's time stands still, so a rest lasts until the test ends it.
+	rested, endRests := context.WithCancel(t.Context())
+	defer endRests()
+	cluster := testcluster.StartCluster(t, 3, testcluster.Options{
+		Configure: func(c *config.Config) { c.BcryptCost = 4 },
+		Tune: func(c *node.CoreConfig) {
+			c.Requests.Now = func() time.Duration { return 0 }
+			c.Requests.After = func(_ time.Duration, f func()) func() {
+				stop := context.AfterFunc(rested, f)
+				return func() { stop() }
+			}
+		},
+	})
+	n := &authNode{Node: cluster.Nodes[(slices.Index(cluster.Nodes, cluster.Leader())+1)%3], t: t}
+	awaitVersion4(t, n.Node)
+	must(t)(n.Client().UserAdd(t.Context(), "root", "pw root"))
+	must(t)(n.Client().UserGrantRole(t.Context(), "root", "root"))
+	must(t)(n.Client().AuthEnable(t.Context()))
+	n.root = n.as("root")
+	heavy, quiet, value := n.addTenant("a", "/a/"), n.addTenant("b", "/b/"), strings.Repeat("v", 300<<10)
+	must(t)(quiet.Put(t.Context(), "k", "v"))
+	must(t)(heavy.Put(t.Context(), "first", value))
+
+	second := make(chan error, 1)
+	go func() {
+		_, err := heavy.Put(t.Context(), "second", value)
+		second <- err
+	}()
+	testcluster.Wait(t, func() string { return "the second heavy write to wait" }, func() bool {
+		lanes, _ := n.Inside().Core().Keyspace.Admission.Stats()
+		return lanes[admission.BulkWrite].Waiting == 1
+	})
+	must(t)(quiet.Put(t.Context(), "k", value))
+	endRests()
+	must(t)(nil, <-second)
+}
+
+func TestTheLockServiceReleasesThroughAdmission(t *testing.T) {
+	t.Parallel()
+	n := testcluster.Start(t, testcluster.Options{})
+	must(t)(lpb.NewLockClient(n.Client().ActiveConnection()).Unlock(t.Context(), &lpb.UnlockRequest{Key: []byte("mutex/1")}))
+	if lanes, _ := n.Inside().Core().Keyspace.Admission.Stats(); lanes[admission.Write].Admitted != 1 {
+		t.Errorf("the writes are %+v", lanes[admission.Write])
 	}
 }
