@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"encoding/binary"
 	"hash/fnv"
 	"hash/maphash"
@@ -25,7 +26,7 @@ import (
 //  3. What was in the engine when it was opened may be applied again. Such a
 //     version may not be the newest, so it only marks the key as unknown.
 //
-// Whoever changes versions other than by Apply and compaction calls clear; views
+// Whoever changes versions other than by Apply and compaction calls clear or clearSpan; views
 // made before that put in nothing after it.
 //
 // Memory is a ring of chunks for each shard, in a region outside of Go's heap. The
@@ -254,6 +255,29 @@ func (c *recent) clear() {
 	}
 }
 
+// clearSpan forgets the keys of [start, end), where a nil end is the end of the keyspace. The other
+// ranges of the node keep their entries.
+func (c *recent) clearSpan(start, end []byte) {
+	c.cleared.Add(1) // as in clear
+	for i := range c.shards {
+		c.shards[i].clearSpan(start, end)
+	}
+}
+
+func (s *recentShard) clearSpan(start, end []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.dropped = max(s.dropped, s.highest)
+	for chunk := range s.chunks {
+		s.eachInChunk(chunk, func(raw []byte, e recentEntry, live bool) {
+			if live && bytes.Compare(e.key, start) >= 0 && (end == nil || bytes.Compare(e.key, end) < 0) {
+				s.index.remove(binary.LittleEndian.Uint64(raw))
+				s.liveBytes -= len(raw)
+			}
+		})
+	}
+}
+
 // ReleaseMemory empties the cache of recent versions and returns its memory to the system.
 func (s *Store) ReleaseMemory() { s.recent.release() }
 
@@ -379,14 +403,14 @@ func (s *recentShard) worthGrowing() bool {
 func (s *recentShard) reuse(keep int) {
 	excess := -keep
 	if keep > 0 {
-		s.eachInChunk(func(raw []byte, _ int64, live bool) {
+		s.eachInChunk(s.at, func(raw []byte, _ recentEntry, live bool) {
 			if live {
 				excess += len(raw)
 			}
 		})
 	}
 	kept := s.chunks[s.at][:0]
-	s.eachInChunk(func(raw []byte, rev int64, live bool) {
+	s.eachInChunk(s.at, func(raw []byte, e recentEntry, live bool) {
 		h := binary.LittleEndian.Uint64(raw)
 		if live && keep > 0 && excess <= 0 {
 			s.index.set(h, uint32(s.at*s.chunkBytes+len(kept)))
@@ -398,18 +422,18 @@ func (s *recentShard) reuse(keep int) {
 			s.liveBytes -= len(raw)
 			excess -= len(raw)
 		}
-		s.dropped = max(s.dropped, rev)
+		s.dropped = max(s.dropped, e.rev)
 	})
 	s.chunks[s.at] = kept
 }
 
-// eachInChunk visits the entries of the current chunk, oldest first. A live one is in the index.
-func (s *recentShard) eachInChunk(visit func(raw []byte, rev int64, live bool)) {
-	for b, off := s.chunks[s.at], 0; off < len(b); {
-		place := uint32(s.at*s.chunkBytes + off)
+// eachInChunk visits the entries of a chunk, oldest first. A live one is in the index.
+func (s *recentShard) eachInChunk(chunk int, visit func(raw []byte, e recentEntry, live bool)) {
+	for b, off := s.chunks[chunk], 0; off < len(b); {
+		place := uint32(chunk*s.chunkBytes + off)
 		e := s.entry(place)
 		indexed, ok := s.index.get(binary.LittleEndian.Uint64(b[off:]))
-		visit(b[off:off+e.size()], e.rev, ok && indexed == place)
+		visit(b[off:off+e.size()], e, ok && indexed == place)
 		off += e.size()
 	}
 }

@@ -129,6 +129,30 @@ func TestClearedRecentVersionsStayAway(t *testing.T) {
 	}
 }
 
+func TestClearingASpanKeepsTheOtherKeys(t *testing.T) {
+	const keys = 5000
+	key := func(i int) []byte { return fmt.Appendf(nil, "%05d", i) }
+	for _, span := range []struct {
+		from, to int
+		end      []byte
+	}{{1000, 2000, key(2000)}, {1000, keys, nil}} {
+		c := newRecent(DefaultRecentBytes)
+		c.fixed = true
+		for i := range 2 * keys {
+			c.put(key(i%keys), int64(i+1), 0, []byte("row"))
+		}
+		before := c.cleared.Load()
+		c.clearSpan(key(span.from), span.end)
+		for i := range keys {
+			c.offer(key(i), 1, &cursor{row: []byte("old")}, 2*keys, before)
+			_, rev, ok := c.get(nil, key(i), 2*keys)
+			if want := i < span.from || i >= span.to; ok != want || ok && rev != int64(keys+i+1) {
+				t.Fatalf("after clearing %v, key %d is known: %t, at revision %d", span, i, ok, rev)
+			}
+		}
+	}
+}
+
 // What was in the engine at the start may be applied again, older than what the
 // engine has: it is not taken for the newest.
 func TestVersionsAppliedAgainAreNotTakenForTheNewest(t *testing.T) {

@@ -68,7 +68,7 @@ func (r *Replacement) Begin(b *pebble.Batch) error {
 	// A scrub that does not see the replacement begin must find the counts invalid.
 	err := s.counts.index.Invalidate(b, r.start, r.end)
 	s.replacements.Add(1)
-	s.recent.clear()
+	s.recent.clearSpan(r.start, r.end)
 	return err
 }
 
@@ -80,7 +80,7 @@ func (r *Replacement) Finish() error {
 	if err := r.deriveRows(); err != nil {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
 	}
-	r.s.recent.clear()
+	r.s.recent.clearSpan(r.start, r.end)
 	r.s.compaction.again(r.start, r.end)
 	err := r.s.counts.index.Reset(r.start, r.end, restingScanner{r.s.outlined(r.start, r.end, r.Outline), r.Rest})
 	if err != nil {
