@@ -70,7 +70,7 @@ type mark struct {
 // marks is one end's part in the marks of both directions. All times are since clockStart. It is safe
 // for concurrent use.
 type marks struct {
-	// peer is 0 unless the other end is a member. It and meter are immutable.
+	// peer is 0 unless both ends are members. It and meter are immutable.
 	meter meter
 	peer  uint64
 

@@ -38,7 +38,9 @@ type watchdog struct {
 func (n *Network) newWatchedSession(conn net.Conn, node uint64, dialler bool) *session {
 	s := newSession(conn, n.cfg.Meter)
 	s.dialler = dialler
-	s.marks.peer = node
+	if n.cfg.NodeID != 0 { // A standalone proxy has no link to measure.
+		s.marks.peer = node
+	}
 	s.acks.grid = n.cfg.Grid
 	s.watchdog.ackDelay, s.watchdog.alarm = ackTicks*n.tick, make(chan struct{}, 1)
 	return s

@@ -85,8 +85,6 @@ func TestLostAnswerIsRepeated(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		w := new(wired).start(t, 2)
 		dialler, acceptor, legs := w.open(0)
-		w.carry(dialler, acceptor, 100, promise) // The first request has a mark, so it is acknowledged before its answer.
-		w.carry(acceptor, dialler, 100, promise)
 		w.carry(dialler, acceptor, 100, promise)
 		legs[0].Drop(silence.ToDialler)
 		w.carry(acceptor, dialler, 100, promise)
