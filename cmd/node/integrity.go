@@ -69,6 +69,7 @@ func wireEraser(c *Core) {
 		Leaving: func() bool {
 			return c.Members.WasRemoved() || c.Members.List().Get(c.NodeID).GetRole().Leaving()
 		},
+		Busy: func() bool { return c.cfg.pacer.CycleLength() > 0 },
 	})
 }
 

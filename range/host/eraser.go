@@ -20,7 +20,7 @@ type Directory interface {
 	Lookup(key []byte) *rangepb.RangeDescriptor
 }
 
-// EraserConfig connects the Eraser to the rest of the node. All fields but Leaving are required,
+// EraserConfig connects the Eraser to the rest of the node. All fields but Leaving and Busy are required,
 // and none may block or call the Eraser.
 type EraserConfig struct {
 	// Directory returns nil before the first cut.
@@ -37,6 +37,8 @@ type EraserConfig struct {
 	Erased func(rangeID uint64, wasCorrupt bool)
 	// Leaving reports whether this node is being removed from the cluster.
 	Leaving func() bool
+	// Busy reports whether many requests are waiting for the CPU of this node.
+	Busy func() bool
 }
 
 const (
@@ -44,6 +46,8 @@ const (
 	eraseRetryTicks = 5
 	// eraseWarnAttempts failed attempts are worth a warning.
 	eraseWarnAttempts = 20
+	// maxPostponements is how often an erasure gives way to the requests of a busy node.
+	maxPostponements = 40
 	// leavingPauseTicks is how long a leaving node erases nothing after it has lost a replica. Its
 	// directory may be deleted as soon as the last one is gone, and an erasure creates files.
 	leavingPauseTicks = 100
@@ -85,6 +89,7 @@ type Eraser struct {
 type erasure struct {
 	// due is the tick of the next attempt.
 	due, attempts int
+	postponements int
 	retired       bool
 	heirs         heirs
 }
@@ -244,6 +249,7 @@ func (e *Eraser) eraseNext() {
 	}
 }
 
+// pick returns the first range whose replica can be erased now, or 0.
 func (e *Eraser) pick() (uint64, verdict) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -258,6 +264,10 @@ func (e *Eraser) pick() (uint64, verdict) {
 		}
 		x.due = e.mu.ticks + eraseRetryTicks
 		v := e.updateLocked(dir, id)
+		if x.postponements < maxPostponements && e.shouldWait(dir.ByID(id), v) {
+			x.postponements++
+			continue
+		}
 		if x.attempts++; v.awaits != 0 && x.attempts > 1 {
 			e.cfg.Nudge(v.awaits)
 		}
@@ -267,6 +277,16 @@ func (e *Eraser) pick() (uint64, verdict) {
 		}
 	}
 	return 0, verdict{}
+}
+
+// shouldWait reports whether the node is busy, and nothing needs the place or the space of a replica that has
+// moved away. Its erasure flushes a memtable, just when the node has not yet felt the relief of the move.
+func (e *Eraser) shouldWait(listed *rangepb.RangeDescriptor, v verdict) bool {
+	movedAway := v.erase && listed != nil && listed.ReplicaOn(e.h.cfg.NodeID) == nil && len(v.heirs) == 0
+	if !movedAway || e.h.Damaged.Has(listed.RangeId) || e.h.Store.LowSpace() {
+		return false
+	}
+	return e.cfg.Busy != nil && e.cfg.Busy()
 }
 
 // ended takes the result of a removal.

@@ -21,6 +21,7 @@ type cluster struct {
 	ranges    []*rangepb.RangeDescriptor
 	withData  []uint64
 	deposed   bool
+	busy      bool
 	withdrawn []uint64
 	nudged    []uint64
 }
@@ -48,6 +49,7 @@ func connect(r *receiver) *cluster {
 		Nudge:    func(id uint64) { c.nudged = append(c.nudged, id) },
 		Withdraw: func(d *rangepb.RangeDescriptor) { c.withdrawn = append(c.withdrawn, d.RangeId) },
 		Erased:   func(uint64, bool) {},
+		Busy:     func() bool { return c.busy },
 	})
 	return c
 }
@@ -141,6 +143,28 @@ func TestOnlyAProvenRemovalErases(t *testing.T) {
 			if got := c.value(d, "k"); got != "v" || !c.Eraser.Idle() {
 				t.Errorf("the next replica has %q", got)
 			}
+		})
+	}
+}
+
+func TestABusyNodeErasesLater(t *testing.T) {
+	d := descriptor(1, "", "")
+	for name, then := range map[string]func(*cluster){
+		"the load ends":        func(c *cluster) { c.busy = false },
+		"the load lasts":       func(c *cluster) { c.pass(maxPostponements * eraseRetryTicks) },
+		"the range comes back": func(c *cluster) { c.cut(listing(d, 6, 7)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := connect(newReceiver(t, listing(d, 5, 6)))
+			c.busy = true
+			c.cut(listing(d, 0, 6))
+			c.wantReplicas(1)
+			if !c.Readers.Retired(1) {
+				t.Error("the removed replica still serves reads")
+			}
+			then(c)
+			c.pass(eraseRetryTicks)
+			c.wantReplicas()
 		})
 	}
 }
