@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/snapshot"
@@ -32,8 +31,6 @@ type OutgoingSnapshot struct {
 	// endScan is set with source. Until it is called, what is read hardly grows the block cache.
 	// A pointer keeps the type comparable.
 	endScan *func()
-	// breaks keep the others of the node from waiting for it.
-	breaks *engine.Breaks
 	// stale: a snapshot of the group is being installed here, and the versions that it
 	// replaces go from every view of the engine.
 	stale atomic.Bool
@@ -121,7 +118,7 @@ func isClosed(c <-chan struct{}) bool {
 var errStale = errors.New("host: the range itself takes a snapshot")
 
 // Next appends the next chunk to dst. The first call takes the view of the engine that the
-// snapshot is of. Unless the snapshot is urgent, the call rests for the node's other work.
+// snapshot is of. The call does not rest, because the carrier paces the chunks.
 func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error) {
 	defer func() {
 		o.unreadable = err != nil
@@ -137,10 +134,7 @@ func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error)
 		o.source.ChunkBytes = o.ChunkBytes
 		o.source.SpanFloors = o.s.cfg.allows(feature.TenantHistory)
 		endScan := o.s.cfg.Engine.BeginScan()
-		o.breaks, o.endScan = o.s.cfg.Engine.Breaks(), &endScan
-	}
-	if o.breaks.Begin(); !o.IsUrgent() {
-		defer o.breaks.Rest()
+		o.endScan = &endScan
 	}
 	chunk, last, err = o.source.Next(dst)
 	if o.stale.Load() {

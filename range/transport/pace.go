@@ -10,6 +10,8 @@ import (
 type workBudget = interface {
 	// Repairing records that a range's redundancy is being restored.
 	Repairing()
+	// ChargeAwaited returns how long a repair must rest after it has worked for a time.
+	ChargeAwaited(worked time.Duration) (rest time.Duration)
 	// ChargeDeferrable returns how long a move must rest after it has worked for a time.
 	ChargeDeferrable(worked time.Duration) (rest time.Duration)
 }
@@ -25,11 +27,14 @@ type pace struct {
 
 // rest charges the time in which a chunk was read, and returns how long its snapshot must rest.
 func (p *pace) rest(worked time.Duration, u Urgency) time.Duration {
-	if u.Repair || u.now() {
-		p.budget.Repairing()
+	if !u.Repair && !u.now() {
+		return p.budget.ChargeDeferrable(worked)
+	}
+	p.budget.Repairing()
+	if u.now() {
 		return 0
 	}
-	return p.budget.ChargeDeferrable(worked)
+	return p.budget.ChargeAwaited(worked)
 }
 
 // waitUnless waits for at least rest and until n more bytes may go, or until their snapshot is urgent.

@@ -24,3 +24,18 @@ func TestMovesYieldToRepairsWhichKeepTheirRate(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAnUrgentSnapshotNeverRests(t *testing.T) {
+	const read = time.Millisecond
+	begun := make(chan struct{})
+	close(begun)
+	for name, c := range map[string]struct {
+		urgency Urgency
+		want    time.Duration
+	}{"a repair": {Urgency{Repair: true}, 2 * read}, "an urgent repair": {Urgency{Repair: true, Begun: begun}, 0}} {
+		p := &pace{budget: workbudget.New(func() time.Duration { return time.Hour }, workbudget.Unmeasured{}, 2)}
+		if got := p.rest(read, c.urgency); got != c.want {
+			t.Errorf("%s rests for %v, want %v", name, got, c.want)
+		}
+	}
+}

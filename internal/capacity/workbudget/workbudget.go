@@ -10,7 +10,7 @@ import (
 
 const (
 	// usualShare of the time leaves clients two thirds of a core. A process with at most one core would have
-	// too little left, so there the engine and awaited work get loneShare of what it may use.
+	// too little left, so there the engine and awaited work get loneShare of what it may use, or what is idle.
 	usualShare, loneShare = 1.0 / 3, 1.0 / 8
 	// Deferrable work gets yieldingShare while clients wait or a repair runs, and half of that during both.
 	yieldingShare = 1.0 / 4
@@ -101,9 +101,10 @@ func (b *Budget) idleCores() float64 {
 	return b.cpu.IdleCores()
 }
 
+// steadyShare returns the share of the engine and of awaited work. With at most one core, it grows with what is idle.
 func (b *Budget) steadyShare() float64 {
 	if b.cores <= 1 {
-		return loneShare * b.cores
+		return max(loneShare*b.cores, min(b.cpu.IdleCores(), usualShare))
 	}
 	return usualShare
 }

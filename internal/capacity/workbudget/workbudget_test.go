@@ -31,6 +31,7 @@ func TestSharesFollowThePriorityAndTheLoad(t *testing.T) {
 		"a flush on a large busy machine":  {charge: engine, cores: 16, cpu: fakeCPU{idle: 4}, tasks: 1, want: 1.0 / 3},
 		"a flush on a lone core":           {charge: engine, cores: 1, tasks: 1, want: 1.0 / 8},
 		"flushes within a small quota":     {charge: engine, cores: 0.25, tasks: 2, want: 0.25 / 8},
+		"a copy within an idle quota":      {charge: awaited, cores: 0.25, cpu: fakeCPU{idle: 0.2, contended: true}, tasks: 1, want: 0.2},
 		"a check with spare CPU":           {charge: awaited, cores: 2, cpu: fakeCPU{idle: 0.5}, clients: true, tasks: 1, want: 1},
 		"a check beside a neighbour":       {charge: awaited, cores: 2, cpu: fakeCPU{idle: 2, contended: true}, tasks: 1, want: 1.0 / 3},
 		"many checks":                      {charge: awaited, cores: 2, tasks: 8, want: 2.0 / 3},
