@@ -20,6 +20,9 @@ const (
 	// write after maxMarkGap gets one.
 	markBytes              = 16 << 10
 	minMarkGap, maxMarkGap = 50 * time.Millisecond, 5 * time.Second
+	// While bytes wait, a mark also follows every burstBytes. Buffers take a whole burst at once, and
+	// the seconds in which it leaves would otherwise have no sample.
+	burstBytes = 32 << 10
 	// maxMarks may be unacknowledged.
 	maxMarks = 256
 	// A least time is forgotten after one to two times leastAge, because paths change and clocks drift.
@@ -109,6 +112,7 @@ func (m *marks) next(now time.Duration, position uint64) (notice uint64, prompt 
 	bytes, gap := int(position-m.last.position), now-m.last.sent
 	first := m.last.position == 0
 	due := first || gap >= maxMarkGap || gap >= minMarkGap && (bytes >= markBytes || m.waited)
+	due = due || m.waited && bytes >= burstBytes
 	if !due || len(m.pending) >= maxMarks {
 		return 0, false
 	}

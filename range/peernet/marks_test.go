@@ -116,6 +116,19 @@ func TestMarksMeasureOnlyTheQueueOnTheWayOut(t *testing.T) {
 	}
 }
 
+func TestABurstHasManyMarksOnlyWhileBytesWait(t *testing.T) {
+	const burst = 32 * burstBytes
+	for waited, want := range map[bool]int{false: 1, true: 32} {
+		m := marks{peer: 2, waited: waited}
+		for position := uint64(markBytes); position <= burst; position += markBytes {
+			m.next(time.Second, position)
+		}
+		if len(m.pending) != want {
+			t.Errorf("bytes have waited: %t; the burst has %d marks, want %d", waited, len(m.pending), want)
+		}
+	}
+}
+
 func TestDistanceBecomesTheNewBase(t *testing.T) {
 	const rise = 38 * time.Millisecond
 	for distance, want := range map[bool]time.Duration{false: rise, true: 0} {
