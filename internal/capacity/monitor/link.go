@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,9 @@ const (
 	minBacklog = 3000
 	// The queue stands once it has lasted for more than a tick and the round trips of TCP's slow start.
 	slowStartTrips = 12
+	// It stands at once if the bytes for two peers have each waited for those round trips and longWait. By
+	// the next tick, a sudden overload would have queued more than the link carries within a request timeout.
+	longWait = 250 * time.Millisecond
 	// fullTicks is for how long the link then counts as full.
 	fullTicks = 10
 )
@@ -36,6 +40,8 @@ type link struct {
 	bytes, waited int
 	slow          []uint64
 	roundTrip     time.Duration
+	// slowest is the first peer with a long wait, or 0.
+	slowest uint64
 	// byteSeconds sums the waits of all bytes. Divided by the time, it is the mean backlog.
 	byteSeconds float64
 }
@@ -51,6 +57,7 @@ func (m *Monitor) Delivered(peer uint64, bytes int, wait, roundTrip time.Duratio
 	return m.link.delivered(m.now(), peer, bytes, wait, roundTrip)
 }
 
+// delivered is Monitor.Delivered at a given time.
 func (l *link) delivered(now time.Time, peer uint64, bytes int, wait, roundTrip time.Duration) (waited, distance bool) {
 	l.bytes += bytes
 	if wait <= roundTrip+linkSlack {
@@ -66,8 +73,17 @@ func (l *link) delivered(now time.Time, peer uint64, bytes int, wait, roundTrip 
 	if !slices.Contains(l.slow, peer) {
 		l.slow = append(l.slow, peer)
 	}
+	if wait > slowStartTrips*roundTrip+longWait {
+		l.slowest = cmp.Or(l.slowest, peer)
+		if peer != l.slowest && l.mostlyWaited() && l.hasBacklog(tickLength) {
+			l.fullFor.Store(fullTicks)
+		}
+	}
 	return true, false
 }
+
+// mostlyWaited reports whether most bytes of this tick have waited.
+func (l *link) mostlyWaited() bool { return float64(l.waited) > waitingBytes*float64(l.bytes) }
 
 // hasBacklog reports whether the waits of this tick amount to a queue of our own over a time.
 func (l *link) hasBacklog(over time.Duration) bool { return l.byteSeconds >= minBacklog*over.Seconds() }
@@ -76,7 +92,7 @@ func (l *link) hasBacklog(over time.Duration) bool { return l.byteSeconds >= min
 func (l *link) tick(elapsed time.Duration, reachable []uint64) (share float64) {
 	delayed, backlog := l.queue.take(elapsed) >= waitingTime, l.hasBacklog(elapsed)
 	l.distant = delayed && !backlog
-	queued := delayed && backlog && float64(l.waited) > waitingBytes*float64(l.bytes) && (len(l.slow) > 1 || slices.Equal(l.slow, reachable))
+	queued := delayed && backlog && l.mostlyWaited() && (len(l.slow) > 1 || slices.Equal(l.slow, reachable))
 	fullFor := max(l.fullFor.Load()-1, 0)
 	switch {
 	case !queued:
@@ -87,7 +103,7 @@ func (l *link) tick(elapsed time.Duration, reachable []uint64) (share float64) {
 		l.lasted += elapsed
 	}
 	l.fullFor.Store(fullFor)
-	l.bytes, l.waited, l.slow, l.roundTrip, l.byteSeconds = 0, 0, l.slow[:0], 0, 0
+	l.bytes, l.waited, l.slow, l.slowest, l.roundTrip, l.byteSeconds = 0, 0, l.slow[:0], 0, 0, 0
 	return share
 }
 
