@@ -41,7 +41,7 @@ const (
 	stuckAfter = 250 * time.Millisecond
 	// scanStuckAfter is the same for the slice of a scan, which then waits for the disk.
 	scanStuckAfter = 30 * time.Millisecond
-	// tick is the resolution of these limits and of MaxWait.
+	// tick is the resolution of these limits.
 	tick = 10 * time.Millisecond
 )
 
@@ -74,7 +74,6 @@ type lane struct {
 	window     window
 	unanswered unanswered
 	queue      queue
-	throughput throughput
 	stuckAfter time.Duration
 	// running has the tickets that count against the window, oldest first, and cost is their sum.
 	running list.List
@@ -145,13 +144,9 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	if err == nil {
 		t.memory, err = c.budgetFor(&r)
 	}
-	if err == nil && t.mayExpire() && c.tooLate(l, t, r.Patience, now) {
-		err = ErrOverloaded
-	}
 	if err != nil {
 		l.stats.Rejected++
-		// A client's short deadline is no sign of overload.
-		if errors.Is(err, ErrMemoryFull) || c.tooLate(l, t, 0, now) {
+		if errors.Is(err, ErrMemoryFull) {
 			c.overloadedUntil = now + overloadPeriod
 		}
 		c.budget.ClientWaited()
@@ -159,18 +154,17 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 		return nil, err
 	}
 	t.memory.add(&r, r.bytes)
-	isFirst := c.next(l) == nil
-	if isFirst && c.mayGo(l, t.sender()) && c.fits(l, t) {
+	if c.next(l) == nil && c.mayGo(l, t.sender()) && c.fits(l, t) {
 		c.start(l, t, now)
 		t.immediate = true
 		return t, nil
 	}
-	if isFirst {
-		l.throughput.restart(now)
-	}
 	t.since = now
 	l.queue.push(t)
 	l.stats.Delayed++
+	if t.mayExpire() {
+		c.expireLater(l, t)
+	}
 	c.dispatch(l, now, &decided)
 	if !c.ticking {
 		c.ticking = true
@@ -179,15 +173,25 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	return t, nil
 }
 
-// tooLate predicts that a request would wait too long. Only a queue that has lasted is evidence:
-// the window may still grow for a sudden burst.
-func (c *Controller) tooLate(l *lane, t *Ticket, patience, now time.Duration) bool {
-	limit := min(c.cfg.MaxWait, cmp.Or(patience, c.cfg.MaxWait))
-	oldest := l.queue.oldest()
-	if oldest == nil || now-oldest.since < limit/4 || l.throughput.perSecond == 0 {
-		return false
-	}
-	return float64(l.queue.ahead(t))/l.throughput.perSecond > limit.Seconds()
+// expireLater rejects a request that still waits after MaxWait, or after three quarters of its caller's patience.
+func (c *Controller) expireLater(l *lane, t *Ticket) {
+	limit := min(c.cfg.MaxWait, cmp.Or(t.Patience-t.Patience/4, c.cfg.MaxWait))
+	t.stopExpiry = c.cfg.After(limit, func() {
+		var decided decisions
+		c.update(l, func(l *lane, now time.Duration) {
+			if t.state != waiting {
+				return
+			}
+			c.end(t, now)
+			t.err = ErrOverloaded
+			l.stats.Rejected++
+			if limit == c.cfg.MaxWait { // A client's short deadline is no sign of overload.
+				c.overloadedUntil = now + overloadPeriod
+			}
+			decided.add(t)
+		})
+		decided.announce()
+	})
 }
 
 // next returns the waiting request whose turn it is, or nil.
@@ -228,7 +232,6 @@ func (c *Controller) dispatch(l *lane, now time.Duration, decided *decisions) {
 		}
 		l.queue.take(t)
 		l.stats.Waited += now - t.since
-		l.throughput.served(now, t.cost)
 		c.start(l, t, now)
 		decided.add(t)
 	}
@@ -282,7 +285,7 @@ func (l *lane) leaveWindow(t *Ticket) {
 	t.state = stuck
 }
 
-// tick applies the time limits while any request waits.
+// tick takes stuck requests out of their windows while any request waits.
 func (c *Controller) tick() {
 	var decided decisions
 	defer func() { decided.announce() }()
@@ -298,13 +301,6 @@ func (c *Controller) tick() {
 				break
 			}
 			l.leaveWindow(t)
-		}
-		for t := l.queue.oldest(); t != nil && now-t.since >= c.cfg.MaxWait; t = l.queue.oldest() {
-			c.end(t, now)
-			t.err = ErrOverloaded
-			l.stats.Rejected++
-			c.overloadedUntil = now + overloadPeriod
-			decided.add(t)
 		}
 		c.dispatch(l, now, &decided)
 		c.ticking = c.ticking || l.queue.length > 0

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/btree"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -21,7 +21,8 @@ import (
 type model struct {
 	linkFull bool
 	now      time.Duration
-	timers   []timer
+	timers   *btree.BTreeG[timer]
+	serial   int
 	// bytesPerSecond is the capacity, and free the time at which the queue is empty.
 	bytesPerSecond int64
 	delay, free    time.Duration
@@ -32,22 +33,30 @@ type model struct {
 const heldLimit = 32 << 20
 
 type timer struct {
-	at time.Duration
-	f  func()
+	at     time.Duration
+	serial int
+	f      func()
 }
 
-func (m *model) after(d time.Duration, f func()) func() {
-	at := m.now + d
-	i, _ := slices.BinarySearchFunc(m.timers, at+1, func(t timer, at time.Duration) int { return cmp.Compare(t.at, at) })
-	m.timers = slices.Insert(m.timers, i, timer{at, f})
-	return nil
+func (m *model) after(d time.Duration, f func()) (stop func()) {
+	if m.timers == nil {
+		m.timers = btree.NewG(8, func(a, b timer) bool { return a.at < b.at || a.at == b.at && a.serial < b.serial })
+	}
+	m.serial++
+	t := timer{m.now + d, m.serial, f}
+	m.timers.ReplaceOrInsert(t)
+	return func() { m.timers.Delete(t) }
 }
 
 func (m *model) run(d time.Duration) {
 	end := m.now + d
-	for len(m.timers) > 0 && m.timers[0].at <= end {
-		t := m.timers[0]
-		m.timers, m.now = m.timers[1:], t.at
+	for m.timers != nil {
+		t, ok := m.timers.Min()
+		if !ok || t.at > end {
+			break
+		}
+		m.timers.Delete(t)
+		m.now = t.at
 		t.f()
 	}
 	m.now = end
@@ -204,7 +213,7 @@ func TestShortDeadlinesDoNotRefillTheWindow(t *testing.T) {
 	}
 }
 
-func TestHopelessRequestsAreRejectedAtOnce(t *testing.T) {
+func TestRequestsAreRejectedBeforeTheirDeadlines(t *testing.T) {
 	m := &model{bytesPerSecond: 10e6}
 	c := m.node(Config{})
 	var heavy load
@@ -215,17 +224,30 @@ func TestHopelessRequestsAreRejectedAtOnce(t *testing.T) {
 	}
 	hurried := put("heavy", 1, 400e3)
 	hurried.Patience = time.Second
-	if _, err := c.Submit(hurried); !errors.Is(err, ErrOverloaded) {
+	if err := m.outcome(t, c, hurried); !errors.Is(err, ErrOverloaded) {
 		t.Errorf("behind its own backlog: %v", err)
 	}
 	hurried.Client.Principal = "light"
-	submit(t, c, hurried).Done(false)
+	if err := m.outcome(t, c, hurried); err != nil {
+		t.Errorf("beside another's backlog: %v", err)
+	}
 
 	m.loop(c, put("heavy", 1, 400e3), 500, &heavy)
 	m.run(10 * time.Second)
-	if stats, _ := c.Stats(); stats[BulkWrite].Waiting > 150 || heavy.slowest > 4*time.Second {
-		t.Errorf("%d requests wait, and one took %v", stats[BulkWrite].Waiting, heavy.slowest)
+	if heavy.rejected == 0 || heavy.slowest > 4*time.Second {
+		t.Errorf("%d requests were rejected, and one took %v", heavy.rejected, heavy.slowest)
 	}
+}
+
+// outcome returns what admission has decided just before a request's deadline.
+func (m *model) outcome(t *testing.T, c *Controller, r Request) error {
+	outcome, ticket := errors.New("still waiting"), submit(t, c, r)
+	ticket.WhenDecided(func(err error) {
+		outcome = err
+		ticket.Done(false)
+	})
+	m.run(r.Patience - 1)
+	return outcome
 }
 
 func TestAMillionRequestsLeaveMemoryForOthers(t *testing.T) {
@@ -286,8 +308,8 @@ func TestRandomUseLeavesNothingBehind(t *testing.T) {
 		l := &c.lanes[BulkWrite]
 		stats, held := c.Stats()
 		busy := slices.ContainsFunc(stats[:], func(s LaneStats) bool { return s.InFlight != 0 || s.Waiting != 0 })
-		if busy || l.unanswered.hostCost != 0 || l.unanswered.requests != 0 || len(l.heavy) > 0 || held != 0 || c.Active() || len(m.timers) > 0 || c.memory.lanes[BulkWrite].connections.Total() != 0 {
-			t.Fatalf("seed %d: %+v, %d bytes, %d timers", seed, stats, held, len(m.timers))
+		if busy || l.unanswered.hostCost != 0 || l.unanswered.requests != 0 || len(l.heavy) > 0 || held != 0 || c.Active() || m.timers.Len() > 0 || c.memory.lanes[BulkWrite].connections.Total() != 0 {
+			t.Fatalf("seed %d: %+v, %d bytes, %d timers", seed, stats, held, m.timers.Len())
 		}
 	}
 }

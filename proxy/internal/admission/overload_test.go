@@ -16,7 +16,7 @@ func TestAShortDeadlineIsNoOverload(t *testing.T) {
 
 	hurried := request
 	hurried.Patience = time.Millisecond
-	if _, err := c.Submit(hurried); !errors.Is(err, ErrOverloaded) || scanner.Overloaded() {
+	if err := m.outcome(t, c, hurried); !errors.Is(err, ErrOverloaded) || scanner.Overloaded() {
 		t.Errorf("a request with a short deadline: %v; overloaded: %t", err, scanner.Overloaded())
 	}
 	m.loop(c, request, 500, &load{})

@@ -12,9 +12,7 @@ type queue struct {
 	root    branch
 	senders map[sender]*branch
 	flows   map[flowKey]*branch
-	// arrivals has the tickets that may expire, oldest first.
-	arrivals list.List
-	length   int
+	length  int
 }
 
 // sender is a principal, for its requests of one pace.
@@ -42,8 +40,6 @@ type backlog struct {
 	sender sender
 	// tickets are those of a flow.
 	tickets list.List
-	// cost is the sum over all tickets below.
-	cost int64
 }
 
 // head returns the ticket that the branch would serve next.
@@ -72,6 +68,7 @@ func (q *queue) first(mayGo func(sender) bool) *Ticket {
 	return head(b)
 }
 
+// push adds a ticket to its flow.
 func (q *queue) push(t *Ticket) {
 	if q.flows == nil {
 		q.senders, q.flows = map[sender]*branch{}, map[flowKey]*branch{}
@@ -93,11 +90,8 @@ func (q *queue) push(t *Ticket) {
 	} else {
 		t.inFlow = flow.Value.tickets.PushBack(t)
 	}
-	if t.mayExpire() {
-		t.inOrder = q.arrivals.PushBack(t)
-	}
 	q.length++
-	q.settle(flow, t.cost)
+	q.reorder(flow)
 }
 
 // take removes the ticket that first has returned, and charges its cost to its flow and its sender.
@@ -108,19 +102,20 @@ func (q *queue) take(t *Ticket) {
 	q.remove(t)
 }
 
+// remove takes a ticket out of the queue, and ends its time limit.
 func (q *queue) remove(t *Ticket) {
 	flow := t.flow
 	flow.Value.tickets.Remove(t.inFlow)
-	if t.inOrder != nil {
-		q.arrivals.Remove(t.inOrder)
+	if t.stopExpiry != nil {
+		t.stopExpiry()
 	}
-	t.flow, t.inFlow, t.inOrder = nil, nil, nil
+	t.flow, t.inFlow = nil, nil
 	q.length--
-	q.settle(flow, -t.cost)
-	if flow.Value.cost == 0 {
+	q.reorder(flow)
+	if head(flow) == nil {
 		delete(q.flows, t.flowKey())
 	}
-	if flow.Parent().Value.cost == 0 {
+	if flow.Parent().Len() == 0 {
 		delete(q.senders, t.sender())
 	}
 	if q.length == 0 {
@@ -128,34 +123,13 @@ func (q *queue) remove(t *Ticket) {
 	}
 }
 
-// settle restores the order after the tickets of a flow have changed by a cost.
-func (q *queue) settle(b *branch, cost int64) {
-	for ; b.Parent() != nil; b = b.Parent() {
-		if b.Value.cost += cost; b.Value.cost == 0 {
+// reorder tells a flow and its sender what they would serve next, and removes those that are empty.
+func (q *queue) reorder(flow *branch) {
+	for b := flow; b.Parent() != nil; b = b.Parent() {
+		if next := head(b); next != nil {
+			b.SetNext(next.cost)
+		} else {
 			b.Remove()
-			continue
 		}
-		b.SetNext(head(b).cost)
 	}
-	b.Value.cost += cost
-}
-
-// oldest returns the ticket that may expire and has waited longest, or nil.
-func (q *queue) oldest() *Ticket {
-	if e := q.arrivals.Front(); e != nil {
-		return e.Value.(*Ticket)
-	}
-	return nil
-}
-
-// ahead returns at most how much cost is served before a new request, if all flows stay backlogged.
-func (q *queue) ahead(t *Ticket) int64 {
-	cost := t.cost
-	if flow := q.flows[t.flowKey()]; flow != nil {
-		cost += flow.Value.cost
-	}
-	if sender := q.senders[t.sender()]; sender != nil {
-		cost = min(cost*int64(sender.Len()), sender.Value.cost+t.cost)
-	}
-	return min(cost*int64(q.root.Len()), q.root.Value.cost)
 }

@@ -39,7 +39,9 @@ type Ticket struct {
 	err       error
 	decided   func(error)
 	flow      *branch
-	// inOrder is its place among the lane's arrivals or running tickets.
+	// stopExpiry is nil unless it has waited with a time limit.
+	stopExpiry func()
+	// inOrder is its place among the lane's running tickets.
 	inFlow, inOrder *list.Element
 }
 

@@ -121,24 +121,3 @@ func (w *window) observe(now, admitted time.Duration, c class, light, mayGrow bo
 func (w *window) beginRound(now time.Duration) {
 	w.began, w.samples, w.fast, w.limited = now, 0, false, false
 }
-
-// throughput estimates the cost per second that a lane serves while requests wait.
-type throughput struct {
-	perSecond float64
-	since     time.Duration
-	cost      int64
-}
-
-const throughputInterval = 100 * time.Millisecond
-
-// restart begins a measurement when the first request waits.
-func (t *throughput) restart(now time.Duration) { t.since, t.cost = now, 0 }
-
-// served takes a request that has left the queue. The estimate falls slowly, so that a pause
-// rejects nothing that the next moment could serve.
-func (t *throughput) served(now time.Duration, cost int64) {
-	if t.cost += cost; now-t.since >= throughputInterval {
-		t.perSecond = max(float64(t.cost)/(now-t.since).Seconds(), t.perSecond*7/8)
-		t.restart(now)
-	}
-}
