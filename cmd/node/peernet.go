@@ -23,6 +23,7 @@ func (n *process) peerNetwork() peernet.Config {
 		Grid:            n.grid,
 		Slack:           n.slack.left,
 		SocketPath:      n.socketPath,
+		Dialled:         n.sockets.Limit,
 		Meter:           &n.monitor,
 		ClientTLS: func() (*tls.Config, error) {
 			config, err := n.peerTLS.ClientConfig()

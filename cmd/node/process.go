@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/capacity/machine"
 	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/sendlimit"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/placement/membership"
@@ -53,6 +54,8 @@ type process struct {
 	expiry  certificateExpiry
 	slack   writeSlack
 	monitor monitor.Monitor
+	// sockets are those of clients and peers.
+	sockets sendlimit.Limiter
 	// budget is that of the background work, and cpuQuota that of the process, in cores.
 	budget   *workbudget.Budget
 	cpuQuota float64
@@ -92,6 +95,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 	n.cpuQuota = cgroup.Cores(os.DirFS("/"))
 	n.budget = workbudget.New(background.Uptime, &n.monitor, min(float64(n.machine.Cores), n.cpuQuota))
 	n.grid = beat.NewGrid(n.tasks.Now()) // The group has begun its own just now.
+	n.monitor.Ticked = n.sockets.Tick
 	if cfg.Embedded {
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}

@@ -12,8 +12,17 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 )
 
-// bind opens a listener without TLS, with the configured socket options.
+// bind opens a listener without TLS, whose connections send less at once while the link is full.
 func (n *process) bind(u url.URL) (net.Listener, error) {
+	l, err := n.bindSocket(u)
+	if err != nil {
+		return nil, err
+	}
+	return n.sockets.Listen(l), nil
+}
+
+// bindSocket opens a listener with the configured socket options.
+func (n *process) bindSocket(u url.URL) (net.Listener, error) {
 	network, address := config.ListenAddress(u)
 	if network == "unix" {
 		return n.bindSocketFile(n.socketPath(address))

@@ -75,6 +75,7 @@ internal/capacity/load proto/placementpb                                   !net 
 internal/capacity/machine                                                  !time !net !os
 internal/capacity/monitor                                                  !net !os
 internal/capacity/rangesize proto/placementpb                              !time !net !os
+internal/capacity/sendlimit                                                !os
 internal/capacity/voters proto/placementpb                                 !time !net !os
 internal/capacity/workbudget                                               !net !os
 internal/codec/fields                                                      !time !net !os

@@ -39,6 +39,9 @@ type shares struct{ cpu, disk, link float64 }
 // Monitor is the measure of one node's load. The zero value finds no load until it is started. It
 // is safe for concurrent use.
 type Monitor struct {
+	// Ticked, if set before Start, is told after each tick whether the link is full.
+	Ticked func(elapsed time.Duration, linkFull bool)
+
 	cpu  cpu
 	link link
 
@@ -62,6 +65,9 @@ func (m *Monitor) Start(g *background.Group, from Sources) {
 				began, interval = t.Now(), probeInterval
 				if m.tick(elapsed, from).cpu < quietShare {
 					interval += tickLength
+				}
+				if m.Ticked != nil {
+					m.Ticked(elapsed, m.LinkFull())
 				}
 			}
 		}
