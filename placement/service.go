@@ -17,7 +17,6 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/sequencer"
@@ -262,13 +261,6 @@ func (s *Service) UnderHeavyLoad() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.seq.UnderHeavyLoad()
-}
-
-// NeedsCPU reports whether the clients of a node with this utilization should give way to its sequencer. A load
-// that is heavy only because some member lacks CPU counts while this node is busy too.
-func (s *Service) NeedsCPU(u *placementpb.Utilization) bool {
-	busy := s.cfg.Sequencer.HeavyRate > 0 || u.Cpu >= load.Busy
-	return busy && s.UnderHeavyLoad()
 }
 
 // Leases says how the leases stand, as S has them; all 0 where S does not lead.

@@ -38,7 +38,6 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Members.Learn(c.Placement.Members())
 	c.Holds.Tick(c.cfg.Store.TickInterval, c.reclaimer.Urgent)
 	c.backupHold.Tick()
-	c.Cluster.Admission.GiveWay(c.Placement.NeedsCPU(c.Statistics.Gauge.Utilization()))
 	c.Compactor.Tick()
 	for _, id := range c.catchUp.Tick() {
 		c.Cluster.Ranges.Nudge(id)

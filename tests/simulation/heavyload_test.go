@@ -5,11 +5,10 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
-// TestHeavyLoadOnTheSequencer: in a large cluster, rounds replace the witnesses and the node's own
-// clients give way, for as long as the load lasts. Clusters of up to five members do not change.
+// TestHeavyLoadOnTheSequencer: in a large cluster, rounds replace the witnesses
+// for as long as the load lasts. Clusters of up to five members do not change.
 func TestHeavyLoadOnTheSequencer(t *testing.T) {
 	for nodes, large := range map[int]bool{5: false, 6: true} {
 		w := quiet(t, Options{Seed: 1, Nodes: nodes, Replicas: 3, Shards: 1, Registers: true, HeavyRate: 280})
@@ -22,18 +21,13 @@ func TestHeavyLoadOnTheSequencer(t *testing.T) {
 				w.until(t, tickInterval/4, "an answer", func() bool { return answered })
 			}
 		}
-		scanWindow := func() int64 {
-			lanes, _ := w.nodes[0].core.Cluster.Admission.Stats()
-			return lanes[admission.Scan].Window
-		}
-		usual := scanWindow()
 		for _, pause := range []time.Duration{2 * tickInterval, time.Microsecond, 2 * tickInterval} {
 			read(electionTimeout+4*tickInterval, pause)
 			before := w.stats.Witnessed
 			read(4*tickInterval, pause)
 			heavy, witnesses := large && pause < tickInterval, w.stats.Witnessed-before
-			if (witnesses == 0) != heavy || (scanWindow() < usual) != heavy {
-				t.Errorf("%d nodes, a read every %v: %d witnesses, and a window of %d after %d", nodes, pause, witnesses, scanWindow(), usual)
+			if (witnesses == 0) != heavy {
+				t.Errorf("%d nodes, a read every %v: %d witnesses", nodes, pause, witnesses)
 			}
 		}
 	}

@@ -114,15 +114,8 @@ func New(cfg Config, budget *workbudget.Budget, linkFull func() bool, hasRoom fu
 // in any case. The error is ErrOverloaded.
 func (c *Controller) Submit(r Request) (*Ticket, error) { return c.submit(r, nil) }
 
-// GiveWay says whether other servers' requests to this node's sequencer go before its own clients. These
-// then keep their throughput while they see almost no queue, and are the first to back off when they do.
-func (c *Controller) GiveWay(on bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for i := range c.lanes {
-		c.lanes[i].window.giveWay(on)
-	}
-}
+// GiveWay does nothing. Every window already shrinks when its answers wait, also for a busy sequencer.
+func (c *Controller) GiveWay(bool) {}
 
 // submit ends the previous ticket, if there is one, in the same step. So its place goes to the new
 // request if that is next in line.
@@ -210,7 +203,7 @@ func (c *Controller) fits(l *lane, t *Ticket) bool {
 
 // start admits a request.
 func (c *Controller) start(l *lane, t *Ticket, now time.Duration) {
-	t.light = l.cost == 0 || l.cost+t.cost <= l.window.floor()
+	t.light = l.cost == 0 || l.cost+t.cost <= l.window.lowest
 	t.state, t.since, t.inOrder = running, now, l.running.PushBack(t)
 	l.cost += t.cost
 	l.unanswered.add(t, 1)

@@ -21,9 +21,7 @@ const (
 type window struct {
 	limit, lowest, highest int64
 	// slack is the standing delay that the window may cause. It is 0 for a fixed window.
-	slack time.Duration
-	// shift divides lowest and slack by a power of two while the node gives way.
-	shift     uint8
+	slack     time.Duration
 	baselines [classCount]baseline
 	cautious  int
 
@@ -66,24 +64,10 @@ func (b *baseline) observe(now, latency time.Duration, light bool) {
 	}
 }
 
-// floor returns the lowest limit that applies now.
-func (w *window) floor() int64 { return w.lowest >> w.shift }
-
-// giveWay sets the lowest limit and the slack to an eighth, or restores them.
-func (w *window) giveWay(on bool) {
-	w.shift = 0
-	if on {
-		w.shift = 3
-	}
-	if w.slack == 0 || w.limit < w.floor() {
-		w.limit = w.floor()
-	}
-}
-
 // current returns the limit that applies now.
 func (w *window) current() int64 {
 	if w.probing {
-		return w.floor()
+		return w.lowest
 	}
 	return w.limit
 }
@@ -102,13 +86,13 @@ func (w *window) observe(now, admitted time.Duration, c class, light, mayGrow bo
 		return
 	}
 	w.samples++
-	w.fast = w.fast || b.known && latency <= b.latency+w.slack>>w.shift
+	w.fast = w.fast || b.known && latency <= b.latency+w.slack
 	if w.samples < roundSamples || now-w.began < max(minRound, 2*latency) {
 		return
 	}
 	switch {
 	case !w.fast:
-		w.limit, w.cautious = max(w.limit*2/3, w.floor()), cautiousRounds
+		w.limit, w.cautious = max(w.limit*2/3, w.lowest), cautiousRounds
 	case w.limited && mayGrow && w.cautious > 0:
 		w.limit, w.cautious = min(w.limit*9/8, w.highest), w.cautious-1
 	case w.limited && mayGrow:
