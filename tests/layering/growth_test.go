@@ -12,7 +12,7 @@ import (
 // These numbers only go down. Give a feature its own type, and export only what another package needs.
 const (
 	maxSequencerMethods = 95
-	maxExportedNames    = 3383
+	maxExportedNames    = 3382
 )
 
 func TestSequencerAndExportedNamesDoNotGrow(t *testing.T) {
