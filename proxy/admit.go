@@ -130,22 +130,22 @@ type pass struct {
 	probes  *atomic.Int32
 }
 
-// bypass lets a health check in, which must not wait for admission.
-func (g gate) bypass(req *mvcc.Request) (_ pass, ok bool) {
-	if req.Range == nil || !isHealthProbe(req.Range) {
-		return pass{}, false
-	}
-	if g.probes.Add(1) > maxProbes {
+// bypass lets in a health check, or a delete of the Lock and Election services. Nothing repeats the delete
+// for a waiter that has left, so a rejection would leave its key in the way of all others.
+func (g gate) bypass(ctx context.Context, req *mvcc.Request) (_ pass, ok bool) {
+	if req.Range != nil && isHealthProbe(req.Range) {
+		if g.probes.Add(1) <= maxProbes {
+			return pass{probes: g.probes}, true
+		}
 		g.probes.Add(-1)
-		return pass{}, false
 	}
-	return pass{probes: g.probes}, true
+	return pass{}, req.DeleteRange != nil && connectionOf(ctx) == nil && clientAddress(ctx) == "internal"
 }
 
 // reserveKeys counts the memory of a request of the KV service that waits for another cluster or for the
 // measurement of a quota. It takes no place in a window.
 func (g gate) reserveKeys(ctx context.Context, user string, req *mvcc.Request) (release func(), err error) {
-	if p, ok := g.bypass(req); ok {
+	if p, ok := g.bypass(ctx, req); ok {
 		return func() { p.leave(ctx, nil) }, nil
 	}
 	classified := *req // An earlier attempt may still read req.
@@ -164,7 +164,7 @@ func (g gate) reserveCall(ctx context.Context, guard *Guard, lane admission.Lane
 // enterKeys classifies and admits a request of the KV service, and returns the context in which it runs.
 func (g gate) enterKeys(ctx context.Context, c *caller, req *mvcc.Request) (context.Context, pass, error) {
 	req.Classify(clientOf(ctx, c.principal()))
-	if p, ok := g.bypass(req); ok {
+	if p, ok := g.bypass(ctx, req); ok {
 		return ctx, p, nil
 	}
 	r := admission.ForKeys(req)

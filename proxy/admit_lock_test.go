@@ -1,0 +1,23 @@
+package proxy
+
+import (
+	"net"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/peer"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admission"
+)
+
+func TestAnyNumberOfWaitersCanLeaveALock(t *testing.T) {
+	g := gate{Controller: newAdmission(admission.Config{MaxBytes: 1 << 20}, nil)}
+	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.UnixAddr{Net: inProcessNetwork}})
+	for i := range 10_000 {
+		leave := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("lock/waiter")}}
+		if _, _, err := g.enterKeys(ctx, &caller{}, leave); err != nil {
+			t.Fatalf("the delete of waiter %d: %v", i, err)
+		}
+	}
+}
