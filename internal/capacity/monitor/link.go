@@ -1,7 +1,6 @@
 package monitor
 
 import (
-	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -19,8 +18,8 @@ const (
 	minBacklog = 3000
 	// The queue stands once it has lasted for more than a tick and the round trips of TCP's slow start.
 	slowStartTrips = 12
-	// It stands at once if the bytes for two peers have each waited for those round trips and longWait. By
-	// the next tick, a sudden overload would have queued more than the link carries within a request timeout.
+	// It stands at once if the bytes for two peers wait for those round trips and longWait, and still do a sampleSpan
+	// later. After a pause they would all arrive together. By the next tick, a sudden overload would have queued too much.
 	longWait = 250 * time.Millisecond
 	// fullTicks is for how long the link then counts as full.
 	fullTicks = 10
@@ -40,8 +39,9 @@ type link struct {
 	bytes, waited int
 	slow          []uint64
 	roundTrip     time.Duration
-	// slowest is the first peer with a long wait, or 0.
-	slowest uint64
+	// longSince has the time of each peer's first long wait. slowest is the first peer whose long waits have lasted, or 0.
+	longSince map[uint64]time.Time
+	slowest   uint64
 	// byteSeconds sums the waits of all bytes. Divided by the time, it is the mean backlog.
 	byteSeconds float64
 }
@@ -74,12 +74,24 @@ func (l *link) delivered(now time.Time, peer uint64, bytes int, wait, roundTrip 
 		l.slow = append(l.slow, peer)
 	}
 	if wait > slowStartTrips*roundTrip+longWait {
-		l.slowest = cmp.Or(l.slowest, peer)
-		if peer != l.slowest && l.mostlyWaited() && l.hasBacklog(tickLength) {
-			l.fullFor.Store(fullTicks)
-		}
+		l.waitedLong(now, peer)
 	}
 	return true, false
+}
+
+// waitedLong takes a long wait, and finds the link full if those of two peers have lasted.
+func (l *link) waitedLong(now time.Time, peer uint64) {
+	switch since, ok := l.longSince[peer]; {
+	case l.longSince == nil:
+		l.longSince = map[uint64]time.Time{peer: now}
+	case !ok:
+		l.longSince[peer] = now
+	case now.Sub(since) < sampleSpan:
+	case l.slowest == 0:
+		l.slowest = peer
+	case l.slowest != peer && l.mostlyWaited() && l.hasBacklog(tickLength):
+		l.fullFor.Store(fullTicks)
+	}
 }
 
 // mostlyWaited reports whether most bytes of this tick have waited.
@@ -103,6 +115,7 @@ func (l *link) tick(elapsed time.Duration, reachable []uint64) (share float64) {
 		l.lasted += elapsed
 	}
 	l.fullFor.Store(fullFor)
+	clear(l.longSince)
 	l.bytes, l.waited, l.slow, l.slowest, l.roundTrip, l.byteSeconds = 0, 0, l.slow[:0], 0, 0, 0
 	return share
 }

@@ -89,17 +89,17 @@ func TestLongWaitsFillTheLinkBeforeTheTickEnds(t *testing.T) {
 	for name, c := range map[string]struct {
 		waits     [2]time.Duration
 		roundTrip time.Duration
-		bytes     int
+		gap       time.Duration
 		full      bool
 	}{
-		"two peers":     {[2]time.Duration{300 * ms, 300 * ms}, ms, 16 << 10, true},
-		"one slow peer": {[2]time.Duration{time.Second, 30 * ms}, ms, 16 << 10, false},
-		"slow start":    {[2]time.Duration{1500 * ms, 1500 * ms}, 150 * ms, 16 << 10, false},
-		"a short pause": {[2]time.Duration{300 * ms, 300 * ms}, ms, 100, false},
+		"two peers":     {[2]time.Duration{300 * ms, 300 * ms}, ms, sampleSpan, true},
+		"one slow peer": {[2]time.Duration{time.Second, 30 * ms}, ms, sampleSpan, false},
+		"slow start":    {[2]time.Duration{1500 * ms, 1500 * ms}, 150 * ms, sampleSpan, false},
+		"a short pause": {[2]time.Duration{300 * ms, 300 * ms}, ms, ms, false},
 	} {
 		var m Monitor
 		for i := range uint64(4) {
-			m.link.delivered(at(time.Second), 2+i%2, c.bytes, c.waits[i%2], c.roundTrip)
+			m.link.delivered(at(time.Duration(i)*c.gap), 2+i%2, 16<<10, c.waits[i%2], c.roundTrip)
 		}
 		if m.LinkFull() != c.full {
 			t.Errorf("%s: full is %t", name, m.LinkFull())
