@@ -32,6 +32,8 @@ type limitedConn struct {
 func (l *Limiter) Limit(conn net.Conn) net.Conn {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		if raw, err := tcp.SyscallConn(); err == nil {
+			// What is written next would otherwise wait behind megabytes, on a connection that is slow.
+			_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, maxBuffer) })
 			return &limitedConn{TCPConn: tcp, raw: raw, limiter: l}
 		}
 	}
