@@ -34,7 +34,7 @@ func (p *pace) rest(worked time.Duration, u Urgency) time.Duration {
 	if u.now() {
 		return 0
 	}
-	return p.budget.ChargeAwaited(worked)
+	return min(p.budget.ChargeAwaited(worked), 2*worked) // With a small quota, it would rest longer than a move.
 }
 
 // waitUnless waits for at least rest and until n more bytes may go, or until their snapshot is urgent.

@@ -33,7 +33,7 @@ func TestOnlyAnUrgentSnapshotNeverRests(t *testing.T) {
 		urgency Urgency
 		want    time.Duration
 	}{"a repair": {Urgency{Repair: true}, 2 * read}, "an urgent repair": {Urgency{Repair: true, Begun: begun}, 0}} {
-		p := &pace{budget: workbudget.New(func() time.Duration { return time.Hour }, workbudget.Unmeasured{}, 2)}
+		p := &pace{budget: workbudget.New(func() time.Duration { return time.Hour }, workbudget.Unmeasured{}, 0.5)}
 		if got := p.rest(read, c.urgency); got != c.want {
 			t.Errorf("%s rests for %v, want %v", name, got, c.want)
 		}
