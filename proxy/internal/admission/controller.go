@@ -178,7 +178,7 @@ func (c *Controller) expireLater(l *lane, t *Ticket) {
 			c.end(t, now)
 			t.err = ErrOverloaded
 			l.stats.Rejected++
-			if limit == c.cfg.MaxWait { // A client's short deadline is no sign of overload.
+			if limit >= c.cfg.MaxWait/2 { // A client's short deadline is no sign of overload.
 				c.overloadedUntil = now + overloadPeriod
 			}
 			decided.add(t)
