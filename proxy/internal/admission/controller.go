@@ -63,6 +63,8 @@ type Controller struct {
 	// local is used before memory by requests of that Origin.
 	local   memory
 	ticking bool
+	// decided has the tickets whose owners unlock will tell.
+	decided []*Ticket
 	// lastTenant sent the latest request of any tenant. Until sharedUntil, several tenants use the server.
 	lastTenant  string
 	sharedUntil time.Duration
@@ -125,10 +127,8 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	if r.written > 0 && !c.hasRoom(r.written, r.Spared) {
 		err = ErrWritesHeld
 	}
-	var decided decisions
-	defer func() { decided.announce() }()
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlock()
 	now := c.cfg.Now()
 	if previous != nil {
 		c.end(previous, now)
@@ -143,7 +143,7 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 			c.overloadedUntil = now + overloadPeriod
 		}
 		c.budget.ClientWaited()
-		c.dispatch(l, now, &decided)
+		c.dispatch(l, now)
 		return nil, err
 	}
 	t.memory.add(&r, r.bytes)
@@ -158,11 +158,7 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	if t.mayExpire() {
 		c.expireLater(l, t)
 	}
-	c.dispatch(l, now, &decided)
-	if !c.ticking {
-		c.ticking = true
-		c.cfg.After(tick, c.tick)
-	}
+	c.dispatch(l, now)
 	return t, nil
 }
 
@@ -170,7 +166,6 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 func (c *Controller) expireLater(l *lane, t *Ticket) {
 	limit := min(c.cfg.MaxWait, cmp.Or(t.Patience-t.Patience/4, c.cfg.MaxWait))
 	t.stopExpiry = c.cfg.After(limit, func() {
-		var decided decisions
 		c.update(l, func(l *lane, now time.Duration) {
 			if t.state != waiting {
 				return
@@ -181,9 +176,8 @@ func (c *Controller) expireLater(l *lane, t *Ticket) {
 			if limit >= c.cfg.MaxWait/2 { // A client's short deadline is no sign of overload.
 				c.overloadedUntil = now + overloadPeriod
 			}
-			decided.add(t)
+			c.decide(t)
 		})
-		decided.announce()
 	})
 }
 
@@ -215,30 +209,49 @@ func (c *Controller) start(l *lane, t *Ticket, now time.Duration) {
 	}
 }
 
-// dispatch admits what fits the window.
-func (c *Controller) dispatch(l *lane, now time.Duration, decided *decisions) {
+// dispatch admits what fits the window, and keeps the ticks going for what does not.
+func (c *Controller) dispatch(l *lane, now time.Duration) {
 	for t := c.next(l); t != nil; t = c.next(l) {
 		if !c.fits(l, t) {
 			l.window.limited = true
 			c.budget.ClientWaited()
-			return
+			break
 		}
 		l.queue.take(t)
 		l.stats.Waited += now - t.since
 		c.start(l, t, now)
-		decided.add(t)
+		c.decide(t)
+	}
+	if l.queue.length > 0 && !c.ticking {
+		c.ticking = true
+		c.cfg.After(tick, c.tick)
+	}
+}
+
+// decide notes that a ticket has stopped waiting.
+func (c *Controller) decide(t *Ticket) {
+	if t.decided != nil {
+		c.decided = append(c.decided, t)
+	}
+}
+
+// unlock releases the lock, and then tells the owners of the tickets that were decided under it.
+func (c *Controller) unlock() {
+	decided := c.decided
+	c.decided = nil
+	c.mu.Unlock()
+	for _, t := range decided {
+		t.decided(t.err)
 	}
 }
 
 // update changes a lane under the lock, and then admits what fits.
 func (c *Controller) update(l *lane, change func(l *lane, now time.Duration)) {
-	var decided decisions
 	c.mu.Lock()
+	defer c.unlock()
 	now := c.cfg.Now()
 	change(l, now)
-	c.dispatch(l, now, &decided)
-	c.mu.Unlock()
-	decided.announce()
+	c.dispatch(l, now)
 }
 
 // end removes a ticket from wherever it is.
@@ -280,10 +293,8 @@ func (l *lane) leaveWindow(t *Ticket) {
 
 // tick takes stuck requests out of their windows while any request waits.
 func (c *Controller) tick() {
-	var decided decisions
-	defer func() { decided.announce() }()
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlock()
 	now := c.cfg.Now()
 	c.ticking = false
 	for i := range c.lanes {
@@ -295,11 +306,7 @@ func (c *Controller) tick() {
 			}
 			l.leaveWindow(t)
 		}
-		c.dispatch(l, now, &decided)
-		c.ticking = c.ticking || l.queue.length > 0
-	}
-	if c.ticking {
-		c.cfg.After(tick, c.tick)
+		c.dispatch(l, now)
 	}
 }
 

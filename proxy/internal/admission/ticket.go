@@ -120,18 +120,3 @@ func (t *Ticket) Abandon() {
 func (t *Ticket) StepAside() {
 	t.of.update(&t.of.lanes[t.lane], func(l *lane, _ time.Duration) { l.stepAside(t) })
 }
-
-// decisions are the tickets whose owners are told once the lock is released.
-type decisions []*Ticket
-
-func (d *decisions) add(t *Ticket) {
-	if t.decided != nil {
-		*d = append(*d, t)
-	}
-}
-
-func (d decisions) announce() {
-	for _, t := range d {
-		t.decided(t.err)
-	}
-}
