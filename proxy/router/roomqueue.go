@@ -10,14 +10,12 @@ import (
 // given, through self-clocked fair queueing. The responses of one account keep the order in which
 // they first waited, so that the oldest is finished before the next one grows.
 type roomQueue struct {
-	root fairshare.Flow[roomFlow]
-	// flows are the accounts that wait.
-	flows    map[account]*fairshare.Flow[roomFlow]
+	// root has a flow for each account that waits.
+	root     fairshare.Flow[account, roomFlow]
 	arrivals uint64
 }
 
 type roomFlow struct {
-	account account
 	// modest has those of waits that are small enough for the reserve.
 	waits, modest list.List
 }
@@ -29,19 +27,19 @@ type roomWait struct {
 	f      func()
 	modest bool
 	// flow is nil unless it is in the queue.
-	flow               *fairshare.Flow[roomFlow]
+	flow               *fairshare.Flow[account, roomFlow]
 	place, amongModest *list.Element
 }
 
 func (f *roomFlow) front() *roomWait       { return f.waits.Front().Value.(*roomWait) }
 func (f *roomFlow) firstModest() *roomWait { return f.modest.Front().Value.(*roomWait) }
 
-func (q *roomQueue) empty() bool { return len(q.flows) == 0 }
+func (q *roomQueue) empty() bool { return q.root.Len() == 0 }
 
 // head returns whose turn is next, or nil. It leaves out the principals that may not have what they
 // need: they wait for their own responses to be read.
 func (q *roomQueue) head(may func(*Share, int64) bool) *roomWait {
-	next := q.root.FirstOf(func(f *roomFlow) bool {
+	next := q.root.FirstOf(func(_ account, f *roomFlow) bool {
 		w := f.front()
 		return w.share.released || may(w.share, w.need)
 	})
@@ -53,7 +51,7 @@ func (q *roomQueue) head(may func(*Share, int64) bool) *roomWait {
 
 // firstModest returns one that fits and is the oldest modest one of its account, or nil.
 func (q *roomQueue) firstModest(fits func(*Share, int64) bool) *roomWait {
-	next := q.root.FirstOf(func(f *roomFlow) bool {
+	next := q.root.FirstOf(func(_ account, f *roomFlow) bool {
 		return f.modest.Len() > 0 && fits(f.firstModest().share, f.firstModest().need)
 	})
 	if next == nil {
@@ -63,13 +61,7 @@ func (q *roomQueue) firstModest(fits func(*Share, int64) bool) *roomWait {
 }
 
 func (q *roomQueue) push(w *roomWait) {
-	if q.flows == nil {
-		q.flows = map[account]*fairshare.Flow[roomFlow]{}
-	}
-	if w.flow = q.flows[w.share.account()]; w.flow == nil {
-		w.flow = q.root.Add()
-		w.flow.Value.account, q.flows[w.share.account()] = w.share.account(), w.flow
-	}
+	w.flow = q.root.Child(w.share.account())
 	f := &w.flow.Value
 	if w.place = f.waits.PushBack(w); w.modest {
 		w.amongModest = f.modest.PushBack(w)
@@ -100,7 +92,6 @@ func (q *roomQueue) remove(w *roomWait) {
 		w.flow.SetNext(f.front().need)
 	} else {
 		w.flow.Remove()
-		delete(q.flows, f.account)
 	}
 	w.flow = nil
 }
