@@ -25,11 +25,13 @@ func (t *Ticket) sender() sender { return sender{t.Client.Principal, t.pace} }
 type flowKey struct {
 	sender
 	connection uint64
-	tier       tier
+	large      bool
 	spared     bool
 }
 
-func (t *Ticket) flowKey() flowKey { return flowKey{t.sender(), t.Client.Connection, t.tier, t.Spared} }
+func (t *Ticket) flowKey() flowKey {
+	return flowKey{t.sender(), t.Client.Connection, t.large, t.Spared}
+}
 
 // branch is the root, a sender or a flow. Only those with waiting tickets exist. The value of a flow has its tickets.
 type branch = fairshare.Flow[flowKey, list.List]

@@ -75,8 +75,8 @@ type Request struct {
 	lane Lane
 	// cost is its share of a window, and bytes the memory that it holds.
 	cost, bytes int64
-	// tier separates the requests of one connection within a lane. Tiers share like connections.
-	tier tier
+	// large divides the requests of one connection within a lane into two tiers, which share like connections.
+	large bool
 	// class names the requests that take equally long on an idle cluster.
 	class class
 	// patient: it waits without a time limit, as does work that has had a turn. resumed: that turn
@@ -93,13 +93,6 @@ func (r *Request) Lane() Lane { return r.lane }
 
 // MayScan reports whether the request is a read of more than one key, which needs a Scanner.
 func (r *Request) MayScan() bool { return r.lane == Read && r.cost > requestCost }
-
-type tier uint8
-
-const (
-	smallTier tier = iota
-	largeTier
-)
 
 type kind uint8
 
@@ -141,9 +134,7 @@ func ForKeys(req *mvcc.Request) Request {
 			r.lane = BulkWrite
 		}
 	}
-	if r.cost >= bulkCost {
-		r.tier = largeTier
-	}
+	r.large = r.cost >= bulkCost
 	r.class = classOf(kindOf(req), r.cost)
 	return r
 }

@@ -68,7 +68,7 @@ func (s *Scanner) slice(l Lane) Request {
 	case s.read >= hugeBytes && !s.KeepsLittle:
 		r.Client, r.resumed = hugeScans, s.huge
 	case s.read >= sliceBytes:
-		r.tier, r.resumed = largeTier, s.large && !s.KeepsLittle
+		r.large, r.resumed = true, s.large && !s.KeepsLittle
 	}
 	return r
 }
