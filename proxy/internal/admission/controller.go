@@ -43,6 +43,9 @@ const (
 	scanStuckAfter = 30 * time.Millisecond
 	// tick is the resolution of these limits.
 	tick = 10 * time.Millisecond
+	// overloadPeriod is how long a node counts as overloaded after a rejection. It spans the gaps
+	// between rejections, in which clients back off and queues fill again.
+	overloadPeriod = 10 * time.Second
 )
 
 // Controller admits the requests of one node. It is safe for concurrent use.

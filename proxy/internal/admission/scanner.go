@@ -130,3 +130,13 @@ func (s *Scanner) Fetch() func(ctx context.Context, read func() (bytes int)) err
 		return err
 	}
 }
+
+// Overloaded reports whether the node has recently rejected any client's request because of MaxBytes
+// or MaxWait. Rejections by Reserve do not count: those requests wait for something other than this
+// node's capacity.
+func (s *Scanner) Overloaded() bool {
+	c := s.first.of
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cfg.Now() < c.overloadedUntil
+}
