@@ -14,6 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 )
 
 const (
@@ -62,7 +64,7 @@ type Config struct {
 	// Cores is how many the process may use, which bounds the concurrent LSM compactions. 0 means two.
 	Cores int
 	// Background says how long flushes, LSM compactions and scans rest. Default: a budget of its own for Cores.
-	Background workBudget
+	Background *workbudget.Budget
 	// IdleCores reports whether CPU is so plentiful that flushes and LSM compactions need no rests. It
 	// is called a few times a second, never concurrently. May be nil.
 	IdleCores func() bool

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/storage/tablefile"
 	"github.com/hawser-kv/hawser/internal/timing/pacing"
 )
@@ -37,13 +38,6 @@ const (
 	mergeCategory vfs.DiskWriteCategory = "pebble-compaction"
 )
 
-// workBudget is the node's budget for background work. Its methods return how long a task must rest after
-// it has worked for a time, and must not block.
-type workBudget = interface {
-	ChargeEngine(worked time.Duration) (rest time.Duration)
-	ChargeAwaited(worked time.Duration) (rest time.Duration)
-}
-
 // pacer has flushes and merges rest after every few blocks that they write. Without, each
 // takes a core and the disk for some tenths of a second, which everybody feels who writes or reads
 // meanwhile. They work without a rest when the engine falls behind, when cores are idle, and when somebody waits for them.
@@ -61,7 +55,7 @@ type pacer struct {
 	now      func() time.Time
 	sleep    func(time.Duration)
 	wal      walPriority
-	budget   workBudget
+	budget   *workbudget.Budget
 	// untimed leaves the WAL without priority, for a disk whose time is not real.
 	untimed bool
 	mu      struct {
@@ -72,7 +66,7 @@ type pacer struct {
 	}
 }
 
-func newPacer(budget workBudget) *pacer {
+func newPacer(budget *workbudget.Budget) *pacer {
 	return &pacer{now: time.Now, sleep: time.Sleep, budget: budget}
 }
 

@@ -4,22 +4,14 @@ import (
 	"context"
 	"sync"
 	"time"
-)
 
-// workBudget is the node's budget for background work. Its methods must not block.
-type workBudget = interface {
-	// Repairing records that a range's redundancy is being restored.
-	Repairing()
-	// ChargeAwaited returns how long a repair must rest after it has worked for a time.
-	ChargeAwaited(worked time.Duration) (rest time.Duration)
-	// ChargeDeferrable returns how long a move must rest after it has worked for a time.
-	ChargeDeferrable(worked time.Duration) (rest time.Duration)
-}
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
+)
 
 // pace spreads the bytes of snapshots over time. Safe for concurrent use.
 type pace struct {
 	perSecond int64
-	budget    workBudget
+	budget    *workbudget.Budget
 
 	mu   sync.Mutex
 	free time.Time // when what was let through so far has had its time

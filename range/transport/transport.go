@@ -53,7 +53,7 @@ type Config struct {
 	// Default DefaultSnapshotRate.
 	SnapshotRate int64
 	// Background makes the snapshots of moves yield. Default: a budget of its own, which sees only repairs.
-	Background workBudget
+	Background *workbudget.Budget
 	// Network configures how peers are dialled. The Transport sets its IDs and Logger.
 	Network peernet.Config
 	// DialOptions are added to those of the connections.
