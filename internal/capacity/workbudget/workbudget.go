@@ -44,8 +44,11 @@ type Budget struct {
 	cores float64
 
 	// These are when deferrable work stops yielding.
-	clientsUntil, repairUntil   atomic.Int64
-	engine, awaited, deferrable account
+	clientsUntil, repairUntil atomic.Int64
+
+	mu sync.Mutex
+	// These are when all the work of each priority is paid for.
+	engine, awaited, deferrable time.Duration
 }
 
 // New returns the budget of a process that may use so many cores, or a fraction of one. now returns the time
@@ -109,18 +112,11 @@ func (b *Budget) steadyShare() float64 {
 	return usualShare
 }
 
-// account has the work of one priority.
-type account struct {
-	mu sync.Mutex
-	// paidAt is when all of it is paid for.
-	paidAt time.Duration
-}
-
-// charge gives one task a share of its time, and all tasks of the account together that share of all cores.
-func (b *Budget) charge(a *account, worked time.Duration, share float64, longest time.Duration) (rest time.Duration) {
+// charge gives one task a share of its time, and all tasks of its priority together that share of all cores.
+func (b *Budget) charge(paidAt *time.Duration, worked time.Duration, share float64, longest time.Duration) (rest time.Duration) {
 	now, cost := b.now(), float64(worked)/share
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.paidAt = min(max(a.paidAt, now-worked)+time.Duration(cost/max(b.cores, 1)), now+longest)
-	return min(max(time.Duration(cost)-worked, a.paidAt-now), longest)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	*paidAt = min(max(*paidAt, now-worked)+time.Duration(cost/max(b.cores, 1)), now+longest)
+	return min(max(time.Duration(cost)-worked, *paidAt-now), longest)
 }
