@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/capacity/machine"
 	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/feature"
@@ -73,7 +74,7 @@ type CoreConfig struct {
 	monitor *monitor.Monitor
 	cpuTime func() time.Duration
 	// pacer gives the workers and senders their turns.
-	pacer *pacer
+	pacer *batching.Pacer
 
 	Engine    engine.Config // Logger is filled in
 	MVCC      mvcc.Options

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/internal/feature"
@@ -109,10 +110,10 @@ func (c *CoreConfig) ensureDefaults() {
 		c.monitor, c.cpuTime = new(monitor.Monitor), func() time.Duration { return 0 }
 	}
 	if c.pacer == nil {
-		c.pacer = newPacer(c.monitor, c.electionTimeout())
+		c.pacer = batching.NewPacer(c.monitor, c.electionTimeout())
 	}
 	if c.Router.QueryWindow == nil {
-		c.Router.QueryWindow = c.pacer.queryWindow
+		c.Router.QueryWindow = c.pacer.QueryWindow
 	}
 	c.Router.EnsureDefaults()
 }
@@ -168,7 +169,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	kc.Router, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Router, f.cfg.Watch, f.paceCuts, f.log
 	kc.Router.Sequencer, kc.Router.Leases, kc.Router.Version = f.Client, f.Client, f.Version.Current
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
-	kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.Router.Slack, f.cfg.pacer.Pacer
+	kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.Router.Slack, f.cfg.pacer
 	kc.Router.Floors, kc.Watch.Floors = floorsOf(f), floorsOf(f)
 	kc.Router.Defer = func(d *placementpb.Deferral) {
 		f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deferral{Deferral: d}})
@@ -186,7 +187,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 		return err
 	}
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
-	f.cfg.pacer.router.Store(f.Router)
+	f.cfg.pacer.Count(f.Router.Pending)
 	f.Follow = ingest.New(ingest.Config{
 		Sequencer: f.Client, Router: f.Router, Version: f.Version.Current, BatchChanges: f.cfg.Follow.BatchChanges,
 		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
@@ -243,7 +244,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	f.Floors.Cut(cut)
 	f.Members.Set(cut.Nodes)
 	if cut.Nodes != nil {
-		f.cfg.pacer.alone.Store(len(cut.Nodes.Nodes) == 1 && cut.Nodes.Get(f.NodeID) != nil)
+		f.cfg.pacer.Alone.Store(len(cut.Nodes.Nodes) == 1 && cut.Nodes.Get(f.NodeID) != nil)
 	}
 	f.BackupProgress.Cut(cut)
 	f.Follow.Cut(cut)

@@ -197,7 +197,7 @@ func (p *peering) linked(node uint64, up bool, _ error) {
 // sequencer makes the way to the sequencer, whichever node has it.
 func (p *peering) sequencer(local *placement.Service) client.Link {
 	c := p.core
-	p.link = placementremote.NewLink(placementremote.LinkConfig{ClusterID: c.ClusterID, NodeID: c.NodeID, Local: local, Conn: p.conn, Pacer: c.cfg.pacer.Pacer, Logger: p.n.log})
+	p.link = placementremote.NewLink(placementremote.LinkConfig{ClusterID: c.ClusterID, NodeID: c.NodeID, Local: local, Conn: p.conn, Pacer: c.cfg.pacer, Logger: p.n.log})
 	return p.link
 }
 
@@ -228,7 +228,7 @@ func (p *peering) begin(ctx context.Context) error {
 	placementpb.RegisterJoinsServer(p.server, doorServer{door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins)})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c})
 	placementremote.NewServer(placementremote.ServerConfig{
-		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, ReceiveAll: c.Placement.ReceiveAll, Pacer: c.cfg.pacer.Pacer, Logger: p.n.log,
+		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, ReceiveAll: c.Placement.ReceiveAll, Pacer: c.cfg.pacer, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
 		Proxy:  func(id uint64) error { return c.Members.AdmitProxy(id, c.Version.Version) },
 	}).Register(p.server)

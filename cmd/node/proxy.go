@@ -118,7 +118,7 @@ func (p *Proxy) openFrontend(found *placementpb.MemberDescription) error {
 	}
 	cc.ensureDefaults()
 	p.link = placementremote.NewLink(placementremote.LinkConfig{
-		ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Pacer: cc.pacer.Pacer, Logger: p.log,
+		ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Pacer: cc.pacer, Logger: p.log,
 	})
 	f, err := OpenProxyFrontend(cc, ProxyIdentity{ClusterID: found.ClusterId, NodeID: id, Members: found.Members}, &Peers{
 		Sequencer: func(*placement.Service) client.Link { return p.link }, Followed: p.link.Followed, Conn: p.conns.Conn,

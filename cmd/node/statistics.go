@@ -47,7 +47,7 @@ func (c *Core) wireStatistics() {
 		c.measures.sampleRead = c.Statistics.Sampler.Observe
 	}
 	if c.cfg.Registry != nil {
-		c.cfg.Registry.MustRegister(utilizationCollector{c.Statistics.Monitor}, c.cfg.pacer.collector())
+		c.cfg.Registry.MustRegister(loadCollector{c.Statistics.Monitor, c.cfg.pacer})
 	}
 }
 

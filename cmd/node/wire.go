@@ -56,15 +56,16 @@ func (c *Core) wire() error {
 	}
 	c.Deposits = &depositrpc.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, r *deposit.Request) { c.Store.Post(rangeID, r) }}
 	c.Remote = rangeremote.NewServer(rangeremote.Config{
-		ClusterID: c.ClusterID, Ranges: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposits: c.Deposits, Clock: c.cfg.Clock, Pacer: c.cfg.pacer.Pacer,
+		ClusterID: c.ClusterID, Ranges: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposits: c.Deposits, Clock: c.cfg.Clock, Pacer: c.cfg.pacer,
 	})
-	c.cfg.pacer.forwarded.Store(c.Remote)
 	if err := c.Ranges.EnsureBoundaries(ids); err != nil {
 		return c.explain("boundaries of the counts", err)
 	}
 	if err := c.wireKeyspace(ids); err != nil {
 		return err
 	}
+	own, forwarded := c.Router.Pending, c.Remote.Pending
+	c.cfg.pacer.Count(func() int64 { return own() + forwarded() })
 	c.Follow.Cut(&placementpb.Cut{Follow: c.Placement.FollowState()}) // for what is served without a quorum
 	c.Follow.Cut(&placementpb.Cut{Follow: c.record.Stored().GetFollow()})
 	c.Standby.set(c.Follow.State())
@@ -259,7 +260,7 @@ func (c *Core) wireCompaction() {
 
 func (c *Core) wireStore() error {
 	st := c.cfg.Store
-	st.Fault, st.Pacer = c.engine.Fault, c.cfg.pacer.Pacer
+	st.Fault, st.Pacer = c.engine.Fault, c.cfg.pacer
 	if c.peers != nil {
 		st.Transport = c.peers.Transport
 	}

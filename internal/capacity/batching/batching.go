@@ -6,6 +6,7 @@ package batching
 import (
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/capacity/monitor"
@@ -28,7 +29,11 @@ const (
 
 // Pacer has the cycles of one server. It is safe for concurrent use. A nil Pacer holds nothing back.
 type Pacer struct {
-	pending func() int64
+	// Alone is set on the only member of a cluster, whose queries are function calls.
+	Alone atomic.Bool
+
+	// counter is the argument of Count, or nil.
+	counter atomic.Pointer[func() int64]
 	monitor *monitor.Monitor
 	longest time.Duration
 
@@ -40,10 +45,20 @@ type Pacer struct {
 	next chan struct{}
 }
 
-// NewPacer returns the pacer of a server. pending counts the requests in progress
-// at this server, and must not block.
-func NewPacer(m *monitor.Monitor, electionTimeout time.Duration, pending func() int64) *Pacer {
-	return &Pacer{pending: pending, monitor: m, longest: electionTimeout / cyclesPerElection}
+// NewPacer returns the pacer of a server. It holds nothing back before Count is called.
+func NewPacer(m *monitor.Monitor, electionTimeout time.Duration) *Pacer {
+	return &Pacer{monitor: m, longest: electionTimeout / cyclesPerElection}
+}
+
+// Count sets what counts the requests in progress at this server. The parts that know them need the pacer
+// first. pending must not block.
+func (p *Pacer) Count(pending func() int64) { p.counter.Store(&pending) }
+
+func (p *Pacer) pending() int64 {
+	if count := p.counter.Load(); count != nil {
+		return (*count)()
+	}
+	return 0
 }
 
 // CycleLength returns the length of a cycle, or 0 while nothing is held back.
@@ -55,7 +70,12 @@ func (p *Pacer) CycleLength() time.Duration {
 }
 
 // QueryWindow returns how long a read may wait for others that can share its query.
-func (p *Pacer) QueryWindow() time.Duration { return p.CycleLength() / windowsPerCycle }
+func (p *Pacer) QueryWindow() time.Duration {
+	if p == nil || p.Alone.Load() {
+		return 0
+	}
+	return p.CycleLength() / windowsPerCycle
+}
 
 // length returns 0 while the server has CPU to spare.
 func (p *Pacer) length() time.Duration {

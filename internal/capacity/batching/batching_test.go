@@ -11,8 +11,14 @@ import (
 
 const longest = 20 * time.Millisecond
 
+func withPending(pending int64) *Pacer {
+	p := NewPacer(new(monitor.Monitor), cyclesPerElection*longest)
+	p.Count(func() int64 { return pending })
+	return p
+}
+
 func saturated(pending int64) *Pacer {
-	p := NewPacer(new(monitor.Monitor), cyclesPerElection*longest, func() int64 { return pending })
+	p := withPending(pending)
 	for range 100 {
 		p.monitor.WaitedForCPU(10 * time.Millisecond)
 	}
@@ -35,7 +41,7 @@ func TestTurnsWaitOnlyForManyRequestsOnASaturatedServer(t *testing.T) {
 			want  time.Duration
 		}{
 			"no pacer":      {nil, 0},
-			"spare CPU":     {NewPacer(new(monitor.Monitor), cyclesPerElection*longest, func() int64 { return 1000 }), 0},
+			"spare CPU":     {withPending(1000), 0},
 			"few requests":  {saturated(minPending - 1), 0},
 			"many requests": {saturated(minPending), 2 * longest},
 		} {
@@ -90,12 +96,21 @@ func TestCycleLengthFollowsTheUsualWait(t *testing.T) {
 		"a standing queue": {[]time.Duration{200 * time.Microsecond}, 2500 * time.Microsecond, 4 * time.Millisecond},
 		"a stalled host":   {[]time.Duration{time.Second}, longest, longest},
 	} {
-		p := NewPacer(new(monitor.Monitor), cyclesPerElection*longest, func() int64 { return minPending })
+		p := withPending(minPending)
 		for i := range 1000 {
 			p.monitor.WaitedForCPU(c.waits[i%len(c.waits)])
 			if got := p.CycleLength(); i > 100 && (got < c.from || got > c.to) {
 				t.Fatalf("%s: a cycle of %v", name, got)
 			}
 		}
+	}
+}
+
+func TestTheOnlyMemberSharesNoQueries(t *testing.T) {
+	p := saturated(minPending)
+	shared := p.QueryWindow()
+	p.Alone.Store(true)
+	if alone := p.QueryWindow(); shared != longest/windowsPerCycle || alone != 0 {
+		t.Errorf("the window is %v, and %v on the only member", shared, alone)
 	}
 }
