@@ -34,7 +34,8 @@ func (c *depositChange) applyTo(s *deposit.Set) {
 var errLatchEnded = fmt.Errorf("%w: the latch of a deposit has ended", ErrDropped)
 
 // handleDeposit proposes a deposit once the link allows it. It is answered when it is visible, or when its latch ends.
-func (l *leader) handleDeposit(r *deposit.Request) {
+// released says that it has waited for the link already.
+func (l *leader) handleDeposit(r *deposit.Request, released bool) {
 	q := l.requests.givenLatch(r.Owner)
 	if err := l.checkDeposit(q, r); err != nil {
 		r.Refuse(err)
@@ -42,7 +43,10 @@ func (l *leader) handleDeposit(r *deposit.Request) {
 	}
 	q.deposit = r
 	q.heldSince = l.tick
-	if l.askLink(q); q.awaitsLink() {
+	if !released {
+		l.askLink(q)
+	}
+	if q.awaitsLink() {
 		return
 	}
 	d := deposit.Deposit{Owner: r.Owner, Epoch: q.e, Effects: r.Effects}

@@ -30,15 +30,6 @@ type hold struct {
 	lanes [flow.Lanes]fifo[*request]
 }
 
-// linkState says where a request stands with the link.
-type linkState uint8
-
-const (
-	linkUnasked linkState = iota
-	linkAwaited
-	linkPassed
-)
-
 // queueTakes reports whether the queue has room for a request. Urgent writes and the system's latches have
 // reserves. So have small writes, because large ones of other nodes can fill it.
 func (l *leader) queueTakes(q *request) bool {
@@ -71,19 +62,15 @@ func (q *request) linkBytes() int {
 	return q.bytes
 }
 
-func (q *request) awaitsLink() bool { return q.link == linkAwaited && q.stage != stageGone }
+func (q *request) awaitsLink() bool { return q.held && q.stage != stageGone }
 
 // askLink makes a write or a deposit wait for releaseHeld, unless the link can carry it now.
 func (l *leader) askLink(q *request) {
-	if q.link != linkUnasked {
-		return
-	}
 	lane := &l.hold.lanes[flow.LaneOf(q.linkBytes())]
-	if lane.len() == 0 && l.hold.linkAllows(l.proposals.desc, q.linkBytes(), false) {
-		return
+	if lane.len() > 0 || !l.hold.linkAllows(l.proposals.desc, q.linkBytes(), false) {
+		q.held = true
+		lane.push(q)
 	}
-	q.link = linkAwaited
-	lane.push(q)
 }
 
 // releaseHeld lets the writes and deposits go on that the link can carry now, the oldest first.
@@ -98,11 +85,9 @@ func (l *leader) releaseHeld() {
 				break
 			}
 			if q.latch != nil {
-				r := q.withdrawDeposit()
-				q.link = linkPassed
-				l.handleDeposit(r)
+				l.handleDeposit(q.withdrawDeposit(), true)
 			} else {
-				q.link = linkPassed
+				q.held = false
 				l.requests.order(q)
 			}
 		}
@@ -111,7 +96,7 @@ func (l *leader) releaseHeld() {
 
 // withdrawDeposit takes back the deposit of a latch that has waited for the link.
 func (q *request) withdrawDeposit() (r *deposit.Request) {
-	r, q.deposit, q.link = q.deposit, nil, linkUnasked
+	r, q.deposit, q.held = q.deposit, nil, false
 	return r
 }
 

@@ -125,7 +125,7 @@ func (r *Replica) Handle(ev any) {
 	case *Unlatch:
 		r.leader.handleUnlatch(ev)
 	case *deposit.Request:
-		r.leader.handleDeposit(ev)
+		r.leader.handleDeposit(ev, false)
 	case *Transfer:
 		r.leader.transfer.ask(ev, r.leader.tick)
 	case Nudge:

@@ -27,7 +27,8 @@ type request struct {
 	// A write, or a latch's deposit, came at the tick heldSince, and had waited elsewhere for earlierTicks.
 	heldSince    uint64
 	earlierTicks int
-	link         linkState
+	// held is set while it waits for the link, unless it has gone: see awaitsLink.
+	held bool
 
 	// A write.
 	result *mvcc.Result
