@@ -81,6 +81,7 @@ func (x *exchange) hold(ctx context.Context, m proto.Message, copies int64) erro
 func (x *exchange) end() {
 	x.slot.Close()
 	x.request.end()
+	x.request.release()
 	x.releaseAnswer()
 }
 
@@ -123,22 +124,17 @@ func (b *requestBody) isRead() {
 	}
 }
 
-// end is called before the exchange ends, and gives back the reserved memory.
+// end is called before the exchange ends. No memory is reserved after it.
 func (b *requestBody) end() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.mu.control = nil
-	b.releaseLocked()
 }
 
-// handOver gives back the reserved memory of a body that is decoded.
-func (b *requestBody) handOver() {
+// release gives back the reserved memory.
+func (b *requestBody) release() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.releaseLocked()
-}
-
-func (b *requestBody) releaseLocked() {
 	for _, release := range b.mu.releases {
 		release()
 	}
@@ -150,7 +146,7 @@ func (b *requestBody) releaseLocked() {
 type handoverConn struct{ grpc.ClientConnInterface }
 
 func (c handoverConn) Invoke(ctx context.Context, method string, request, answer any, options ...grpc.CallOption) error {
-	exchangeOf(ctx).request.handOver()
+	exchangeOf(ctx).request.release()
 	return c.ClientConnInterface.Invoke(ctx, method, request, answer, options...)
 }
 
