@@ -3,6 +3,7 @@ package peernet
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -90,7 +91,7 @@ type marks struct {
 
 	// transit is that of the other end's marks, plus the offset of the clocks. owed is the answer to send, or 0.
 	transit least
-	owed    uint64
+	owed    atomic.Uint64
 }
 
 func millisField(d time.Duration) uint64 {
@@ -157,7 +158,7 @@ func (m *marks) noticed(notice uint64) (answer bool) {
 	case notice&markFlag != 0:
 		now := time.Since(clockStart)
 		wait := m.transit.excess(now, m.unwrap(now-millisOf(notice))) - cpuWaits*m.meter.CPUWait()
-		m.owed = answerFlag | millisField(max(wait, 0))
+		m.owed.Store(answerFlag | millisField(max(wait, 0)))
 		return true
 	case notice&answerFlag != 0:
 		m.answers = true
@@ -177,12 +178,7 @@ func (m *marks) unwrap(transit time.Duration) time.Duration {
 }
 
 // takeAnswer returns the answer that is owed, or 0.
-func (m *marks) takeAnswer() (notice uint64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	notice, m.owed = m.owed, 0
-	return notice
-}
+func (m *marks) takeAnswer() (notice uint64) { return m.owed.Swap(0) }
 
 // moved forgets the times of the old carrier, since the new one may take a longer path.
 func (m *marks) moved() {
