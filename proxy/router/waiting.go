@@ -43,11 +43,7 @@ func (e *outage) Unwrap() error {
 
 // outageOf returns the outage that an error reports, or nil.
 func outageOf(err error) *outage {
-	if err == nil {
-		return nil
-	}
-	var e *outage
-	errors.As(err, &e)
+	e, _ := errors.AsType[*outage](err)
 	return e
 }
 
