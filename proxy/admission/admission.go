@@ -5,6 +5,7 @@ package admission
 import (
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/internal/admission"
@@ -76,7 +77,7 @@ func New(cfg Config) *Controller {
 		cfg.HasRoom = func(int64, bool) bool { return true }
 	}
 	if cfg.Background == nil {
-		cfg.Background = workbudget.New(cfg.Now, workbudget.Unmeasured{}, float64(max(cfg.Cores, 2)))
+		cfg.Background = workbudget.New(cfg.Now, new(monitor.Monitor), float64(max(cfg.Cores, 2)))
 	}
 	limits := admission.Config{Now: cfg.Now, After: cfg.After, MaxBytes: cfg.MaxBytes, Window: cfg.Window, MaxWait: cfg.MaxWait, Cores: cfg.Cores}
 	return admission.New(limits, cfg.Background, cfg.Congested, cfg.HasRoom)

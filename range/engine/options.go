@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 )
@@ -23,7 +24,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	}
 	e.spare = newSpareFS(fs, e.dir.path, c.Logger)
 	if c.Background == nil {
-		c.Background = workbudget.New(background.Uptime, workbudget.Unmeasured{}, float64(cmp.Or(c.Cores, 2)))
+		c.Background = workbudget.New(background.Uptime, new(monitor.Monitor), float64(cmp.Or(c.Cores, 2)))
 	}
 	e.pace = newPacer(c.Background)
 	e.pace.idleCores = c.IdleCores

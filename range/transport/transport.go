@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/range/peernet"
@@ -93,7 +94,7 @@ func (c *Config) ensureDefaults() {
 		c.ControlGroup = func(uint64) bool { return false }
 	}
 	if c.Background == nil {
-		c.Background = workbudget.New(background.Uptime, workbudget.Unmeasured{}, 2)
+		c.Background = workbudget.New(background.Uptime, new(monitor.Monitor), 2)
 	}
 	if c.Congested == nil {
 		c.Congested = func() bool { return false }

@@ -20,22 +20,14 @@ const (
 	maxRest, maxDeferral = 20 * time.Millisecond, 500 * time.Millisecond
 )
 
-// CPU is what a Budget needs of the node's monitor. Its methods must not block.
+// CPU is what a Budget needs of the node's monitor. Its methods must not block. A monitor that is never started
+// has neither idle cores nor waits.
 type CPU interface {
 	// IdleCores returns how many cores the process has lately left unused.
 	IdleCores() float64
 	// CPUContended reports whether its work has lately waited for one.
 	CPUContended() bool
 }
-
-// Unmeasured is a CPU that has neither idle cores nor waits.
-type Unmeasured struct{}
-
-// IdleCores implements CPU.
-func (Unmeasured) IdleCores() float64 { return 0 }
-
-// CPUContended implements CPU.
-func (Unmeasured) CPUContended() bool { return false }
 
 // Budget divides the time of a node's background tasks. It is safe for concurrent use.
 type Budget struct {

@@ -63,7 +63,7 @@ func TestSharesFollowThePriorityAndTheLoad(t *testing.T) {
 
 func TestAStallLeavesNoLastingDebt(t *testing.T) {
 	now := time.Hour
-	b := New(func() time.Duration { return now }, Unmeasured{}, 2)
+	b := New(func() time.Duration { return now }, fakeCPU{}, 2)
 	b.ClientWaited()
 	if rest := b.ChargeDeferrable(time.Hour); rest != maxDeferral {
 		t.Errorf("a rest of %v after a stall", rest)

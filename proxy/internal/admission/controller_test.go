@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/mvcc"
 )
@@ -413,5 +414,5 @@ func forKeys(client Client, req *mvcc.Request) Request {
 }
 
 func budgetOf(cfg Config) *workbudget.Budget {
-	return workbudget.New(cfg.Now, workbudget.Unmeasured{}, 2)
+	return workbudget.New(cfg.Now, new(monitor.Monitor), 2)
 }
