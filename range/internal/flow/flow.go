@@ -64,7 +64,7 @@ type Controller struct {
 
 // Start runs the controller until the group stops.
 func (c *Controller) Start(g *background.Group, cfg Config) {
-	c.now, c.followers = g.Now, newFollowers(cfg)
+	c.now, c.followers = g.Now, followers{cfg: cfg, byNode: map[uint64]*follower{}}
 	g.Go(func(t *background.Task) {
 		c.running.Store(&cfg)
 		for t.Wait(&c.wake, background.Forever) && t.Sleep(interval) {

@@ -22,32 +22,19 @@ const (
 
 // followers decides which ranges must wait for their replicas.
 type followers struct {
-	cfg Config
-	// These are by node.
-	behindAt map[uint64]time.Time
-	excuses  map[uint64]excuse
-	catchUps map[uint64]catchUp
+	cfg    Config
+	byNode map[uint64]*follower
 }
 
-// excuse is a time in which a node is not waited for.
-type excuse struct {
-	until  time.Time
-	length time.Duration
-}
-
-func (e excuse) next(now time.Time) excuse {
-	length := minExcuse
-	if now.Sub(e.until) < maxExcuse {
-		length = doubling.Next(e.length, minExcuse, maxExcuse)
-	}
-	return excuse{until: now.Add(length), length: length}
-}
-
-// catchUp has the first and the last time at which a node was found with one backlog.
-type catchUp struct{ began, seen time.Time }
-
-func newFollowers(cfg Config) followers {
-	return followers{cfg: cfg, behindAt: map[uint64]time.Time{}, excuses: map[uint64]excuse{}, catchUps: map[uint64]catchUp{}}
+// follower is what is remembered of another node.
+type follower struct {
+	// behindAt is when writes last waited for it as a voter that can keep up, or zero.
+	behindAt time.Time
+	// It is not waited for during its excuse, which ends at excusedUntil.
+	excuse       time.Duration
+	excusedUntil time.Time
+	// These are the first and the last time at which it was found with one backlog.
+	backlogBegan, backlogSeen time.Time
 }
 
 // behind reports whether writes must wait for the replicas of a range: if its quorum is behind, or any voter that can keep up, or if it is the turn of
@@ -64,14 +51,17 @@ func (f *followers) behind(replicas []*rangepb.Replica, now time.Time) (behind b
 			votes = 0
 		}
 		voters += votes
-		switch delay := f.cfg.Delay(node); {
+		if f.byNode[node] == nil {
+			f.byNode[node] = &follower{}
+		}
+		switch n, delay := f.byNode[node], f.cfg.Delay(node); {
 		case delay <= targetDelay:
 			prompt += votes
-		case now.Before(f.excuses[node].until):
+		case now.Before(n.excusedUntil):
 		case delay < f.cfg.MaxDelay && !replica.Learner:
-			f.behindAt[node] = now
+			n.behindAt = now
 			behind = true
-		case delay > f.cfg.MaxDelay/4 && f.hasTurn(node, now):
+		case delay > f.cfg.MaxDelay/4 && n.hasTurn(now, f.cfg.MaxDelay):
 			behind = true
 		}
 	}
@@ -81,22 +71,24 @@ func (f *followers) behind(replicas []*rangepb.Replica, now time.Time) (behind b
 // hasTurn reports whether writes now leave the link to a node that catches up. Its connection gets no
 // more than any other, so it would otherwise never gain on them. All nodes have the same turns, or they
 // could hold a range all the time.
-func (f *followers) hasTurn(node uint64, now time.Time) bool {
-	c, period := f.catchUps[node], f.cfg.MaxDelay
-	if now.Sub(c.seen) > calmPeriods*period || now.Sub(c.began) > catchUpTime+maxExcuse {
-		c.began = now
+func (n *follower) hasTurn(now time.Time, period time.Duration) bool {
+	if now.Sub(n.backlogSeen) > calmPeriods*period || now.Sub(n.backlogBegan) > catchUpTime+maxExcuse {
+		n.backlogBegan = now
 	}
-	c.seen = now
-	f.catchUps[node] = c
-	return now.Sub(c.began) <= catchUpTime && now.Sub(now.Truncate(period)) < period/2
+	n.backlogSeen = now
+	return now.Sub(n.backlogBegan) <= catchUpTime && now.Sub(now.Truncate(period)) < period/2
 }
 
 // excuseSlow is called when writes have waited although the link has room.
 func (f *followers) excuseSlow(now time.Time) {
-	for node, at := range f.behindAt { // in any order: each by itself
-		if now.Sub(at) <= recently {
-			f.excuses[node] = f.excuses[node].next(now)
+	for _, n := range f.byNode { // in any order: each by itself
+		if now.Sub(n.behindAt) > recently {
+			continue
 		}
+		if now.Sub(n.excusedUntil) >= maxExcuse {
+			n.excuse = 0
+		}
+		n.excuse = doubling.Next(n.excuse, minExcuse, maxExcuse)
+		n.behindAt, n.excusedUntil = time.Time{}, now.Add(n.excuse)
 	}
-	clear(f.behindAt)
 }
