@@ -20,6 +20,7 @@ func unfitOptions(seed uint64) Options {
 		if err := w.shedLeaders("full", func(n *simNode, is bool) { n.full = is }, false); err != nil {
 			return err
 		}
+		w.stats.SlowDisks++
 		return w.shedLeaders("stalled", func(n *simNode, is bool) {
 			if n.slowUntil = 0; is {
 				n.slowUntil = w.time.now + time.Second
