@@ -68,6 +68,8 @@ func (e *elastic) grow() *testcluster.Node {
 	e.t.Helper()
 	n := e.add(true)
 	e.retry("promote", rpctypes.ErrMemberLearnerNotReady, func() error { return second(e.via.MemberPromote(e.t.Context(), idOf(n))) })
+	// As in etcd, the member applies its own promotion a moment after the one that has answered.
+	testcluster.Wait(e.t, func() string { return "a promoted member to know it" }, func() bool { return !n.Inside().Core().Members.IsLearner() })
 	return n
 }
 
