@@ -1,12 +1,14 @@
 package engine
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"os"
+	"runtime/debug"
 	"strings"
 	"sync"
 
@@ -28,6 +30,12 @@ const (
 )
 
 func isBlob(name string) bool { return strings.HasSuffix(name, ".blob") }
+
+// isFinishingBlob reports whether the caller makes the last writes of a blob file for Pebble. If one of those
+// fails, Pebble closes the file twice and panics. Only the stack tells them from the writes of a file that it discards.
+func isFinishingBlob(name string) bool {
+	return isBlob(name) && bytes.Contains(debug.Stack(), []byte("(*fileBufferedWritable).Finish("))
+}
 
 // blobFS finds corruption in blob files before Pebble does, and cleans up after failed rewrites.
 type blobFS struct {

@@ -116,7 +116,7 @@ func (fs haltFS) open(name string, role fileRole, open func() (vfs.File, error))
 
 // classify halts the engine if the result of a write is fatal, and otherwise returns it.
 func (fs haltFS) classify(name string, role fileRole, err error) error {
-	if err == nil || !role.isFatal(err) {
+	if err == nil || !role.isFatal(err) && !isFinishingBlob(name) {
 		return err
 	}
 	message := err.Error()
