@@ -401,7 +401,7 @@ func TestFullFileSystem(t *testing.T) {
 	for i := range n {
 		put(t, p.address, fmt.Sprintf("full/%04d", i), "v")
 	}
-	filler := fillDisk(t, mount, 200<<20)
+	filler := fillDisk(t, mount, 160<<20) // The reserve is a quarter of the volume.
 	await(t, "the end of the room", func() bool { return isFull(t, p.address) })
 	checkFull(t, p.address)
 	if err := os.Remove(filler); err != nil {
