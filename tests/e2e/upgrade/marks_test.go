@@ -24,9 +24,15 @@ func TestEarlierMarksOutlastARollback(t *testing.T) {
 	old, current := releasedBinary(t, version6Release.commit), compat.HawserBinary(t)
 	dir := testcluster.Dir(t)
 	r := &rolling{t: t, link: filepath.Join(dir, "hawser")}
-	r.install(current)
+	r.install(old)
 	r.Cluster = processes.Run(t, processes.Options{Binary: r.link, Dir: dir, Members: 5, Flags: []string{"--replicas", "3"}})
 	victims, survivors := separateRanges(t, r.Cluster)
+	// The victims keep the old release, so the cluster version stays low enough for the rollback.
+	r.install(current)
+	for _, m := range survivors {
+		m.Kill()
+		check(t, m.Start())
+	}
 	c := r.Client(t, survivors[0])
 	// put returns once all survivors have had a cut with its revision.
 	put := func(keys ...string) (revision int64) {
