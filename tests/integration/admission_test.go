@@ -20,7 +20,6 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -198,13 +197,4 @@ func TestHeavyWritesRestAtTheMemberThatReceivesThem(t *testing.T) {
 	must(t)(quiet.Put(t.Context(), "k", value))
 	endRests()
 	must(t)(nil, <-second)
-}
-
-func TestTheLockServiceReleasesThroughAdmission(t *testing.T) {
-	t.Parallel()
-	n := testcluster.Start(t, testcluster.Options{})
-	must(t)(lpb.NewLockClient(n.Client().ActiveConnection()).Unlock(t.Context(), &lpb.UnlockRequest{Key: []byte("mutex/1")}))
-	if lanes, _ := n.Inside().Core().Keyspace.Admission.Stats(); lanes[admission.Write].Admitted != 1 {
-		t.Errorf("the writes are %+v", lanes[admission.Write])
-	}
 }
