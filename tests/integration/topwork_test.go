@@ -22,6 +22,18 @@ func (n *authNode) top(r *adminpb.TopRequest) *adminpb.TopResponse {
 	return resp
 }
 
+// awaitFreshSample waits until the earlier writes are in the sample of a past second. In a second
+// with thousands of writes, a few more may not be sampled at all.
+func (n *authNode) awaitFreshSample() {
+	n.t.Helper()
+	admin := adminpb.NewAdminClient(n.root.ActiveConnection())
+	testcluster.Wait(n.t, func() string { return "a second without writes" }, func() bool {
+		recent, err := admin.Top(n.t.Context(), &adminpb.TopRequest{WindowSeconds: 1})
+		must(n.t)(recent, err)
+		return recent.Total.Writes == 0
+	})
+}
+
 func TestTopRanksScansThatReturnLittleFirst(t *testing.T) {
 	t.Parallel()
 	n, ctx := startForTenants(t, testcluster.Options{FS: vfs.NewMem(), Splits: []string{"/s/5"}}), t.Context()
@@ -58,6 +70,7 @@ func TestTopCountsTheKeysThatAWriteCompares(t *testing.T) {
 	n, ctx := startForTenants(t, testcluster.Options{FS: vfs.NewMem()}), t.Context()
 	comparer, putter := n.addTenant("comparer", "/c/"), n.addTenant("putter", "/p/")
 	statisticsClient{tb: t, Client: n.root}.load(10_000, 10, func(i int) string { return fmt.Sprint("/c/k", i) })
+	n.awaitFreshSample()
 	unchanged := clientv3.Compare(clientv3.ModRevision("k"), "<", 1<<40).WithPrefix()
 	for range 20 {
 		must(t)(comparer.Txn(ctx).Then(clientv3.OpTxn([]clientv3.Cmp{unchanged}, []clientv3.Op{clientv3.OpPut("x", "")}, nil)).Commit())
