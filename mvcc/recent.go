@@ -61,6 +61,8 @@ const (
 	entriesPerMiss  = 8
 	// minRingChunks keeps dropped behind the views in use, which could otherwise offer nothing.
 	minRingChunks = 4
+	// One in spansPerClear calls of clearSpan empties the cache. The others visit all entries, so each is visited at most that often.
+	spansPerClear = 64
 	// DefaultRecentBytes holds some 180,000 versions of 256 bytes.
 	DefaultRecentBytes = 64 << 20
 )
@@ -256,9 +258,12 @@ func (c *recent) clear() {
 }
 
 // clearSpan forgets the keys of [start, end), where a nil end is the end of the keyspace. The other
-// ranges of the node keep their entries.
+// ranges of the node usually keep their entries: see spansPerClear.
 func (c *recent) clearSpan(start, end []byte) {
-	c.cleared.Add(1) // as in clear
+	if c.cleared.Add(1)%spansPerClear == 0 { // It is counted first, as in clear.
+		c.clear()
+		return
+	}
 	for i := range c.shards {
 		c.shards[i].clearSpan(start, end)
 	}

@@ -153,6 +153,27 @@ func TestClearingASpanKeepsTheOtherKeys(t *testing.T) {
 	}
 }
 
+// A node may receive or erase any number of small ranges while its cache is full.
+func TestClearingManySpansVisitsAnEntryABoundedNumberOfTimes(t *testing.T) {
+	const keys, spans, maxVisits = 1000, 500, 64
+	c := newRecent(DefaultRecentBytes)
+	for i := range keys {
+		c.put(fmt.Appendf(nil, "kept/%d", i), int64(i+1), 0, []byte("row"))
+	}
+	visits := 0
+	for i := range spans {
+		for j := range c.shards {
+			for chunk := range c.shards[j].chunks {
+				c.shards[j].eachInChunk(chunk, func([]byte, recentEntry, bool) { visits++ })
+			}
+		}
+		c.clearSpan(fmt.Appendf(nil, "moved/%d/", i), fmt.Appendf(nil, "moved/%d0", i))
+	}
+	if visits > maxVisits*keys {
+		t.Errorf("clearing %d spans met each entry %d times", spans, visits/keys)
+	}
+}
+
 // What was in the engine at the start may be applied again, older than what the
 // engine has: it is not taken for the newest.
 func TestVersionsAppliedAgainAreNotTakenForTheNewest(t *testing.T) {
