@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/codec/fields"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/gateway"
 	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -111,6 +112,9 @@ func clientAddress(ctx context.Context) string {
 	case "unix":
 		return "unix"
 	case inProcessNetwork:
+		if gateway.ClientOfCall(ctx).Address == "unix" { // The gateway has no address to append for it.
+			return "unix"
+		}
 		from := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for")
 		if len(from) == 0 {
 			return "internal"

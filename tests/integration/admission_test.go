@@ -5,6 +5,9 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
+	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -197,4 +200,32 @@ func TestHeavyWritesRestAtTheMemberThatReceivesThem(t *testing.T) {
 	must(t)(quiet.Put(t.Context(), "k", value))
 	endRests()
 	must(t)(nil, <-second)
+}
+
+// The gateway has no host to forward for such a client, which must not make it one of the server's own services.
+func TestJSONDeletesOnAUnixSocketPassAdmission(t *testing.T) {
+	t.Parallel()
+	socket := filepath.Join(testcluster.Dir(t), "s")
+	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) {
+		c.ListenClientURLs = append(c.ListenClientURLs, url.URL{Scheme: "unix", Path: socket})
+	}})
+	web := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", socket)
+	}}}
+	defer web.CloseIdleConnections()
+	admitted := func() uint64 {
+		lanes, _ := n.Inside().Core().Keyspace.Admission.Stats()
+		return lanes[admission.Write].Admitted
+	}
+	for path, want := range map[string]uint64{"kv/deleterange": 1, "lock/unlock": 0} {
+		before := admitted()
+		resp, err := web.Post("http://local/v3/"+path, "application/json", strings.NewReader(`{"key":"aw=="}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = resp.Body.Close()
+		if got := admitted() - before; resp.StatusCode != http.StatusOK || got != want {
+			t.Errorf("%s: status %d and %d admitted writes, want %d", path, resp.StatusCode, got, want)
+		}
+	}
 }
