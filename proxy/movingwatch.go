@@ -9,12 +9,12 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/gateway"
 	"github.com/hawser-kv/hawser/proxy/internal/movein"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
@@ -209,6 +209,8 @@ func (w *relayedWatchers) lastChange(ctx context.Context, space tenant.Space, r 
 	return events, nil
 }
 
+// cancelled forgets a watcher that the watch service has cancelled, and ends the stream where a compaction requires it.
+// It reports whether it has dealt with the response.
 func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *movein.Switch) (taken bool, _ error) {
 	if at == nil && r.Revision != 0 {
 		r.Revision, _ = w.stream.Through(0)
@@ -219,8 +221,8 @@ func (w *relayedWatchers) cancelled(ctx context.Context, r *watch.Response, at *
 	case r.CompactRevision == 0:
 	case relayed: // The copy is compacted, which says nothing about the source.
 		return true, movein.ErrInterrupted
-	case twin && at != nil && len(metadata.ValueFromIncomingContext(ctx, "x-forwarded-for")) > 0:
-		// The JSON gateway sets that header. Patroni ignores a cancellation, and lists its keys again only when the stream ends.
+	case twin && at != nil && gateway.ClientOfCall(ctx).Address != "":
+		// Patroni, a client of the JSON gateway, ignores a cancellation, and lists its keys again only when the stream ends.
 		last := &pb.WatchResponse{Header: &pb.ResponseHeader{}, WatchId: r.WatchID, Canceled: true, CompactRevision: r.CompactRevision}
 		return true, cmp.Or(w.Send(ctx, last, false), movein.ErrInterrupted)
 	}

@@ -37,7 +37,8 @@ func describeClient(_ context.Context, r *http.Request) metadata.MD {
 	return metadata.MD{clientKey: {c.Address, c.CommonName}}
 }
 
-// ClientOfCall returns for whom a gateway makes a call. The call must be known to come from one.
+// ClientOfCall returns for whom a gateway makes a call. Other calls have none, unless their client has made one up,
+// so trust the result only if the call is known to come from a gateway.
 func ClientOfCall(ctx context.Context) Client {
 	values := metadata.ValueFromIncomingContext(ctx, clientKey)
 	if n := len(values); n >= 2 {
