@@ -42,8 +42,8 @@ func (h *Hub) answerProgress() {
 }
 
 // answerProgress sends one response for each request that all watchers have reached. Clients resume
-// every watcher of the stream after its revision. So if one has had a later event already, or begins
-// later, each watcher gets a response of its own instead, once for all those requests.
+// every watcher of the stream after its revision. So if one has had a later event or promise already,
+// or begins later, each watcher gets a response of its own instead, once for all those requests.
 func (s *Stream) answerProgress() {
 	if s.closed || len(s.wanted) == 0 {
 		return
@@ -59,6 +59,7 @@ func (s *Stream) answerProgress() {
 	for len(s.wanted) > 0 && s.wanted[0] <= revision {
 		if s.wanted = s.wanted[1:]; together {
 			s.push(&Response{WatchID: InvalidWatchID, Revision: revision}, true)
+			s.newest = revision
 		}
 	}
 	if !together {
@@ -97,7 +98,7 @@ func (s *Stream) reached(wanted int64) (int64, bool) {
 
 // promises returns the revision that a progress response may name for a watcher. One that reads
 // history may never reach the frontier of busy keys, so its position counts, unless the stream has
-// had a later event: clients resume all its watchers after that revision.
+// had a later event or promise: clients resume all its watchers after that revision.
 func (w *watcher) promises() int64 {
 	switch {
 	case w.synced:

@@ -52,7 +52,7 @@ type Stream struct {
 	wanted []int64
 	// listed: the stream is in hub.progress.
 	listed bool
-	// newest is the revision of the newest event, or answer to a progress request, that the stream was sent.
+	// newest is the revision of the newest event or progress response that the stream was sent.
 	newest int64
 	// slowest is a watcher that the first progress request waits for, if one is known.
 	slowest *watcher
@@ -237,7 +237,10 @@ func (s *Stream) ProgressTick() {
 			continue
 		}
 		if !w.sent && w.reached(max(w.asked, w.min-1)) {
-			s.push(&Response{WatchID: id, Revision: s.hub.emitted(w.group)}, false)
+			promise := &Response{WatchID: id, Revision: s.hub.emitted(w.group)}
+			if s.push(promise, false) {
+				s.newest = max(s.newest, promise.Revision)
+			}
 		}
 		w.sent = false
 	}
