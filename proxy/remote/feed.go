@@ -18,6 +18,10 @@ type feed struct {
 	// node that was asked, and how many were before without a chunk in between.
 	node    uint64
 	attempt int
+	// resting: a timer will ask the next node. Until then the feed expects nothing of node.
+	resting bool
+	// asks counts the calls of askLocked, so that a timer can tell that its rest is over.
+	asks int
 	// turn counts the moves to another node.
 	turn int
 	// stays counts the calls of Move that have left it on a busy stream since its last chunk.
@@ -30,6 +34,9 @@ type feed struct {
 
 // moveOn makes the next replica the one to ask.
 func (x *feed) moveOn() { x.attempt, x.turn = x.attempt+1, x.turn+1 }
+
+// awaits reports whether a node was asked for the feed, and has not failed since.
+func (x *feed) awaits(node uint64) bool { return x.node == node && !x.resting }
 
 // sources returns the nodes other than self that have a replica.
 func (x *feed) sources(self uint64) (nodes []uint64) {

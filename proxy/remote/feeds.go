@@ -159,8 +159,10 @@ func (f *Feeds) dropLocked(id uint64) {
 	f.cancelLocked(x.node, id)
 }
 
-// askLocked asks the next node for a feed.
+// askLocked asks the next node for a feed, and ends its rest.
 func (f *Feeds) askLocked(id uint64, x *feed) {
+	x.resting = false
+	x.asks++
 	old := x.node
 	x.node = 0
 	nodes := x.sources(f.r.cfg.NodeID)
@@ -219,32 +221,33 @@ func (f *Feeds) Move(rangeID uint64) {
 	}
 }
 
-// askLater asks the next node for a feed after a while, if it is still to come from this
-// one.
+// askLater asks the next node for a feed after a while, if it still awaits this one.
 func (f *Feeds) askLater(id, node uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	x := f.mu.feeds[id]
-	if x == nil || x.node != node {
+	if x == nil || !x.awaits(node) {
 		return
 	}
 	x.moveOn()
 	f.restLocked(id, x)
 }
 
-// restLocked asks the next node for a feed after a while.
+// restLocked asks the next node for a feed after a while, unless one is asked before then.
 func (f *Feeds) restLocked(id uint64, x *feed) {
-	node := x.node
+	x.resting = true
+	asks := x.asks
 	f.r.cfg.After(feedBackoff(x.attempt), func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if f.mu.feeds[id] == x && x.node == node && f.r.ctx.Err() == nil {
+		if f.mu.feeds[id] == x && x.asks == asks && f.r.ctx.Err() == nil {
 			f.askLocked(id, x)
 		}
 	})
 }
 
 // ended moves the feeds of a broken stream to other replicas: at once, unless all have failed.
+// A resting feed keeps its timer. If it got another, each failed retry would multiply the retries.
 func (f *Feeds) ended(node uint64, err error) {
 	if f.r.ctx.Err() != nil {
 		return
@@ -253,7 +256,7 @@ func (f *Feeds) ended(node uint64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.mu.streams, node)
-	for _, id := range f.feedsLocked(func(_ uint64, x *feed) bool { return x.node == node }) {
+	for _, id := range f.feedsLocked(func(_ uint64, x *feed) bool { return x.awaits(node) }) {
 		x := f.mu.feeds[id]
 		if x.moveOn(); x.attempt >= len(x.desc.Replicas) {
 			f.restLocked(id, x)

@@ -1,0 +1,96 @@
+package remote
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// restWorld has feeds from a single node. A test ends their streams and fires their timers.
+type restWorld struct {
+	Peer
+	feeds *Feeds
+	// stream is the open stream, or nil.
+	stream FeedHandler
+	timers []func()
+}
+
+func newRestWorld(t *testing.T, starts ...string) (*restWorld, []*rangepb.RangeDescriptor) {
+	w, l := &restWorld{}, newLayout(starts, []uint64{2})
+	cfg := l.config(nil)
+	cfg.Dial = func(uint64) Peer { return w }
+	cfg.After = func(_ time.Duration, f func()) func() {
+		w.timers = append(w.timers, f)
+		return nothing
+	}
+	w.feeds = NewFeeds(newRanges(t, cfg), taken(1), nil)
+	w.feeds.Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
+	return w, l.ranges
+}
+
+func (w *restWorld) Feeds(h FeedHandler) func() {
+	w.stream = h
+	return nothing
+}
+
+func (*restWorld) Close() {}
+
+// breakStream ends the open stream, and returns the number of requests that were waiting for it.
+func (w *restWorld) breakStream() (requests int) {
+	s := w.stream
+	if s == nil {
+		return 0
+	}
+	w.stream = nil
+	requests = len(s.Requests())
+	s.Ended(errors.New("the node is down"))
+	return requests
+}
+
+// retry fires the timers that are set, and returns the number of requests that they cause.
+// Each stream breaks before the next timer fires.
+func (w *restWorld) retry() (requests int) {
+	due := w.timers
+	w.timers = nil
+	for _, fire := range due {
+		fire()
+		requests += w.breakStream()
+	}
+	return requests
+}
+
+func TestRetriesOfFeedsDoNotMultiplyWhileTheirNodeIsDown(t *testing.T) {
+	w, ranges := newRestWorld(t, "", "b", "c")
+	w.breakStream()
+	for round := range 4 {
+		if got := w.retry(); got != len(ranges) {
+			t.Errorf("round %d: %d requests for %d feeds", round, got, len(ranges))
+		}
+	}
+}
+
+func TestAMoveReplacesTheRetryOfAFeed(t *testing.T) {
+	w, ranges := newRestWorld(t, "")
+	w.breakStream()
+	w.feeds.Move(ranges[0].RangeId)
+	if got := w.breakStream(); got != 1 {
+		t.Errorf("the move made %d requests, want 1", got)
+	}
+	if got := w.retry(); got != 1 {
+		t.Errorf("the timers made %d requests, want 1", got)
+	}
+}
+
+func TestAFeedIsRetriedOnceAfterSeveralBadMessages(t *testing.T) {
+	w, ranges := newRestWorld(t, "")
+	w.stream.Requests()
+	for range 3 {
+		w.stream.Receive(&rangepb.FeedsResponse{RangeId: ranges[0].RangeId})
+	}
+	if got := w.retry(); got != 1 {
+		t.Errorf("the timers made %d requests, want 1", got)
+	}
+}
