@@ -65,11 +65,7 @@ func TestEarlierMarksOutlastARollback(t *testing.T) {
 		m.Kill()
 	}
 	provable := put("/a/last") // It is an upper limit, because a victim may have had the sequencer.
-	stop := func() {
-		for _, m := range survivors {
-			m.Kill()
-		}
-	}
+	stop := func() { crashSequencer(t, r.Cluster, survivors) }
 	for _, binary := range []string{current, current, current, old, old, current} {
 		stop()
 		r.install(binary)
@@ -92,6 +88,26 @@ func TestEarlierMarksOutlastARollback(t *testing.T) {
 		}
 		if err := json.Unmarshal([]byte(out), &plan); err != nil || code != 0 || plan.Keys < least || plan.Proven > provable || len(plan.Warnings) > 0 {
 			t.Errorf("%s must keep %d keys, and prove at most revision %d: %v\n%s", binary, least, provable, err, out)
+		}
+	}
+}
+
+// crashSequencer kills the sequencer's member, and then stops the others cleanly. A kill within a tick of
+// a cut would lose their marks of that cut, which are stored later and without an fsync.
+func crashSequencer(t *testing.T, cluster *processes.Cluster, members []*processes.Member) {
+	t.Helper()
+	sequencer := slices.IndexFunc(members, func(m *processes.Member) bool {
+		status, err := cluster.Client(t, m).Status(t.Context(), m.ClientURL())
+		check(t, err)
+		return status.Leader == status.Header.MemberId
+	})
+	if sequencer < 0 {
+		t.Fatal("no member runs the sequencer")
+	}
+	members[sequencer].Kill()
+	for i, m := range members {
+		if i != sequencer {
+			check(t, m.Terminate(t.Context()))
 		}
 	}
 }
