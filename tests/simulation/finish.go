@@ -64,6 +64,8 @@ func (w *world) finish() error {
 	if err := w.quiesce(idle); err != nil {
 		return err
 	}
+	// A failed read crashes its node up to readErrorWindow later, which can be after the random phase.
+	w.run.Dense = w.run.Dense && w.stats.Sightings[failedRead] == 0
 	broken, elections := w.stats.Broken, w.sightings.elections
 	if err := w.playCodas(); err != nil {
 		return err
