@@ -422,7 +422,7 @@ GUEST_RELEASE := bin/releases/$(lastword $(RELEASES))/src
 
 .PHONY: guest guest-stages
 guest: PLATFORMS = linux/amd64
-guest: dist ## the package, the images and the pods in a Debian guest (needs qemu; its first build, root and debootstrap)
+guest: dist ## the package, the images and the pods in a Debian guest (needs qemu-system-x86 and qemu-utils; its first build, root and debootstrap)
 	$(MAKE) guest-stages
 
 guest-stages: bin/guest/disk.img $(GUEST_RELEASE)/dist/SHA256SUMS $(TOOLS)/umoci ## the same with ./dist as it is; TESTFLAGS='-run Kubeadm' selects a stage
