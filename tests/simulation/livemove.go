@@ -110,7 +110,7 @@ func (a *arrival) promote() error {
 			}
 			return a.opened != nil || p.GetAttempt() >= begun.Promotion.Attempt && p.Step == adminpb.FollowPromotion_STEP_FAILED
 		}
-		if err := a.await("the hold", func() bool { return ended() || a.promoting() }); err != nil {
+		if err := a.awaitHold(func() bool { return ended() || a.promoting() }); err != nil {
 			return err
 		}
 		w.opt.Faults = faulty
@@ -127,6 +127,18 @@ func (a *arrival) promote() error {
 			return err
 		}
 	}
+}
+
+// longestFollowerPause is how long a follower may wait between snapshots that it needs repeatedly.
+const longestFollowerPause = 30 * time.Second
+
+// awaitHold gives a promotion the time of one such pause, beyond that of a stage, to hold requests.
+func (a *arrival) awaitHold(held func() bool) error {
+	rested := a.w.time.now + longestFollowerPause
+	if err := a.await("the follower's pause", func() bool { return held() || a.w.time.now >= rested }); err != nil {
+		return err
+	}
+	return a.await("the hold", held)
 }
 
 func (a *arrival) promoting() bool {
