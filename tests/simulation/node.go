@@ -288,7 +288,11 @@ const (
 	soonBack = 100 * time.Millisecond
 )
 
+// close stops a node's tasks and closes its store. It counts the return of a replica that no other node has.
 func (n *simNode) close() error {
+	if n.lostOnlyReplica() {
+		n.w.onlyReplicaReturns++
+	}
 	n.tasks.stop()
 	n.endTransfers()
 	n.countWrites()

@@ -2,11 +2,14 @@ package simulation
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 var errRead = errors.New("simulation: input/output error")
@@ -66,6 +69,15 @@ func (n *simNode) lostOnlyReplica() bool {
 		}
 	}
 	return false
+}
+
+// endedByLostReplica reports whether a watch stream's error is due to lostOnlyReplica. Its client may read the
+// error only after the restart, so returnsBefore is onlyReplicaReturns from when the stream was opened.
+func (w *world) endedByLostReplica(err error, returnsBefore int) bool {
+	if !errors.Is(err, watch.ErrDamaged) {
+		return false
+	}
+	return w.onlyReplicaReturns > returnsBefore || slices.ContainsFunc(w.nodes, (*simNode).lostOnlyReplica)
 }
 
 // survive takes the error of a step. After a read error it restarts the node, and the run goes on.

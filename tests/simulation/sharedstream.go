@@ -26,6 +26,8 @@ type sharedStream struct {
 	watchers []*simWatch
 	// created is how many of them the server has confirmed.
 	created int
+	// returnsBefore is the world's onlyReplicaReturns when conn was opened.
+	returnsBefore int
 }
 
 // shareStream starts such a client for the random phase.
@@ -49,7 +51,7 @@ func (s *sharedStream) act() {
 		if n == nil || !n.up() || w.following.copying() || w.following != nil && !w.following.started {
 			return
 		}
-		*s = sharedStream{client: s.client, conn: n.front().Watch.Open(), node: n, life: n.life}
+		*s = sharedStream{client: s.client, conn: n.front().Watch.Open(), node: n, life: n.life, returnsBefore: w.onlyReplicaReturns}
 	}
 	if conn := s.conn; s.node.up() {
 		s.node.current(func(revision, compacted int64) {
@@ -82,6 +84,9 @@ func (s *sharedStream) create(revision, compacted int64) {
 func (s *sharedStream) take() bool {
 	w := s.client.w
 	out, err := s.conn.Next(noWait)
+	if w.endedByLostReplica(err, s.returnsBefore) {
+		return false
+	}
 	if err != nil && !errors.Is(err, context.Canceled) {
 		w.failed(fmt.Errorf("shared stream: %w", err))
 		return false

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -39,6 +38,8 @@ type simWatch struct {
 	served context.Context
 	// promised is the highest progress of the connection.
 	promised int64
+	// returnsBefore is the world's onlyReplicaReturns when conn was opened.
+	returnsBefore int
 	// asks: it waits for the revision up to which it asks for progress.
 	asks bool
 	over bool
@@ -117,6 +118,7 @@ func (wt *simWatch) open(rev, compacted int64) {
 		wt.From = wt.next
 	}
 	wt.conn, wt.promised = wt.node.front().Watch.Open(), 0
+	wt.returnsBefore = wt.c.w.onlyReplicaReturns
 	if wt.c.id%2 == 1 {
 		wt.conn.RequireLeader()
 	}
@@ -179,7 +181,7 @@ func (wt *simWatch) take() {
 		return
 	}
 	out, err := wt.conn.Next(noWait)
-	if errors.Is(err, watch.ErrStalled) && !w.checker.calm || isReadError(err) || errors.Is(err, watch.ErrDamaged) && slices.ContainsFunc(w.nodes, (*simNode).lostOnlyReplica) {
+	if errors.Is(err, watch.ErrStalled) && !w.checker.calm || isReadError(err) || w.endedByLostReplica(err, wt.returnsBefore) {
 		w.stats.Stalled++
 		wt.disconnect()
 		return

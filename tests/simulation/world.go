@@ -48,6 +48,8 @@ type world struct {
 	// lastAnswered is the highest revision that a client has been told.
 	lastAnswered int64
 	sightings    sightings
+	// onlyReplicaReturns counts the restarts of nodes that had lost a range's only replica.
+	onlyReplicaReturns int
 	// deposal, straggler and outage are the current ones, or nil.
 	deposal   *deposal
 	straggler *straggler
