@@ -8,10 +8,10 @@ import (
 // maxWanted bounds the progress requests that wait on one stream. A further one replaces the last.
 const maxWanted = 64
 
-// RequestProgress asks for a response that promises that everything at or
-// below current has been sent (etcd/W16). It is answered when all watchers of the
-// stream have got there, whatever later requests ask for. A stream without watchers, with one that
-// was asked to start in the future, or with one that a compaction ended and its client has
+// RequestProgress asks for a response that promises that everything up to current, or up to the
+// last notification if that is later, has been sent (etcd/W16). It is answered when all watchers of the
+// stream have got there, whatever later requests or notifications name. A stream without watchers, with one
+// that was asked to start in the future, or with one that a compaction ended and its client has
 // not cancelled, gets no answer, as from etcd.
 func (s *Stream) RequestProgress(current int64) {
 	if len(s.watchers) == 0 || len(s.compacted) > 0 {
@@ -22,6 +22,7 @@ func (s *Stream) RequestProgress(current int64) {
 			return
 		}
 	}
+	current = max(current, s.notified)
 	if !s.listed {
 		s.listed, s.hub.progress = true, append(s.hub.progress, s)
 	}
@@ -52,7 +53,7 @@ func (s *Stream) answerProgress() {
 	if !ok {
 		return
 	}
-	together := revision >= s.newest
+	together := revision >= max(s.newest, s.notified)
 	for _, w := range s.watchers { // in any order
 		together = together && revision >= w.min-1
 	}
@@ -98,7 +99,7 @@ func (s *Stream) reached(wanted int64) (int64, bool) {
 
 // promises returns the revision that a progress response may name for a watcher. One that reads
 // history may never reach the frontier of busy keys, so its position counts, unless the stream has
-// had a later event or promise: clients resume all its watchers after that revision.
+// had a later event or answer: clients resume all its watchers after that revision.
 func (w *watcher) promises() int64 {
 	switch {
 	case w.synced:

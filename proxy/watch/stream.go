@@ -52,8 +52,11 @@ type Stream struct {
 	wanted []int64
 	// listed: the stream is in hub.progress.
 	listed bool
-	// newest is the revision of the newest event or progress response that the stream was sent.
+	// newest is the revision of the newest event or answer to a progress request that the stream was sent.
 	newest int64
+	// notified is the revision of the newest periodic notification. Unlike newest, it does not delay
+	// the progress requests that already wait.
+	notified int64
 	// slowest is a watcher that the first progress request waits for, if one is known.
 	slowest *watcher
 	closed  bool
@@ -239,7 +242,7 @@ func (s *Stream) ProgressTick() {
 		if !w.sent && w.reached(max(w.asked, w.min-1)) {
 			promise := &Response{WatchID: id, Revision: s.hub.emitted(w.group)}
 			if s.push(promise, false) {
-				s.newest = max(s.newest, promise.Revision)
+				s.notified = max(s.notified, promise.Revision)
 			}
 		}
 		w.sent = false
