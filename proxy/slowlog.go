@@ -7,8 +7,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -19,14 +17,7 @@ import (
 
 // logSlow logs a slow request as etcd does (etcd/X11), keys but no values.
 func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, req, resp any, err error) {
-	remote := "unknown"
-	if p, ok := peer.FromContext(ctx); ok {
-		remote = p.Addr.String()
-		// Over the JSON gateway the peer is this process.
-		if from := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); p.Addr.Network() == inProcessNetwork && len(from) > 0 {
-			remote = audit.KeyText([]byte(from[0]))
-		}
-	}
+	remote := audit.KeyText([]byte(clientAddress(ctx)))
 	fields := []zap.Field{zap.Duration("time spent", took), zap.String("remote", remote), zap.String("response type", method)}
 	if user := c.user(ctx); user != "" {
 		fields = append(fields, zap.String("user", audit.KeyText([]byte(user))))
