@@ -144,7 +144,7 @@ func (w *world) finish() error {
 // looks whether it has. The steps of the materialiser and of the compactor are tiny here, so they have
 // more time while what is left to them shrinks.
 func (n *simNode) finish(last, compacted int64) error {
-	for before := []int64{math.MaxInt64, 0}; ; {
+	for before := []int64{math.MaxInt64}; ; {
 		err := n.w.quiesce(func() bool {
 			c := n.core // a planned stop may still restart the node
 			return !n.down && c.Frontier.Complete(nil, nil) >= last && c.MVCC.Pending() == 0 &&
@@ -156,7 +156,9 @@ func (n *simNode) finish(last, compacted int64) error {
 		left := before
 		if !n.down && n.w.fail == nil {
 			garbage, _ := n.core.MVCC.Garbage() // 0 after an error
-			left = []int64{n.core.MVCC.Pending(), int64(garbage)}
+			// Between two passes there is no garbage, because the next one has not raised the threshold yet.
+			notBegun := max(n.core.Compactor.Wanted()-n.core.MVCC.Forgotten(), 0)
+			left = []int64{n.core.MVCC.Pending(), notBegun, int64(garbage)}
 		}
 		if slices.Max(left) == 0 || slices.Compare(left, before) >= 0 {
 			return fmt.Errorf("the compaction does not end: %w", err)
