@@ -26,13 +26,18 @@ func (w *world) awaitReplicaSets() error {
 	return nil
 }
 
+// checkReplicaSets returns the first reason for awaitReplicaSets to wait longer.
 func (w *world) checkReplicaSets() error {
 	members := w.remaining()
 	if err := w.checkMetaGroup(); err != nil {
 		return err
 	}
 	for _, n := range members {
-		for _, d := range n.core.Router.Directory().All() {
+		directory := n.core.Router.Directory()
+		if directory == nil {
+			return fmt.Errorf("node %d has no directory", n.index)
+		}
+		for _, d := range directory.All() {
 			if len(d.Voters()) != min(len(members), cmp.Or(w.opt.Replicas, planner.MaxMetaVoters)) ||
 				slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool { return w.member(r.NodeId).gone }) {
 				return fmt.Errorf("%d members have %v", len(members), d)
