@@ -80,7 +80,7 @@ var protocolMutants = []mutant{
 	{
 		name: "progress-below-an-event", rule: "R6",
 		change: "A stream's progress response may be below an event that one of its watchers has had.",
-		edits:  []edit{{"proxy/watch/progress.go", "together := revision >= s.newest", "together := true"}},
+		edits:  []edit{{"proxy/watch/progress.go", "together := revision >= max(s.newest, s.notified)", "together := true"}},
 	},
 	{
 		name: "commit-ignores-term", rule: "R7",
