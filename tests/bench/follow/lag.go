@@ -15,9 +15,9 @@ const (
 	probeEvery = 50 * time.Millisecond
 )
 
-// lagDuring keeps putting a key into the source while load runs. It returns the times from the
-// source's acknowledgement of each put until a watcher had it, for all nodes of the follower.
-func lagDuring(ctx context.Context, o *options, s *source, f *follower, load func() error) (harness.Latencies, error) {
+// lagDuring keeps putting a key into the source through probe while load runs. It returns the times
+// from the source's acknowledgement of each put until a watcher had it, for all nodes of the follower.
+func lagDuring(ctx context.Context, o *options, s *source, f *follower, probe pb.KVClient, load func() error) (harness.Latencies, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*o.Duration+waitLimit)
 	defer cancel()
 	from, err := s.revision(ctx)
@@ -37,7 +37,7 @@ func lagDuring(ctx context.Context, o *options, s *source, f *follower, load fun
 				if harness.Pause(loading, probeEvery) != nil {
 					request.Value = []byte("last")
 				}
-				put, err := pb.NewKVClient(s.Conns[0]).Put(ctx, request)
+				put, err := probe.Put(ctx, request)
 				if err != nil {
 					return err
 				}

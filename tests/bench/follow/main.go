@@ -39,6 +39,8 @@ type result struct {
 	P50Millis float64 `json:"p50Millis,omitempty"`
 	P99Millis float64 `json:"p99Millis,omitempty"`
 	MaxMillis float64 `json:"maxMillis,omitempty"`
+	// Rejected counts the puts that the source rejected while it was followed.
+	Rejected int64 `json:"rejected,omitempty"`
 	// PeakMiB is the largest VmHWM of a member.
 	PeakMiB float64 `json:"peakMiB,omitempty"`
 }
@@ -56,6 +58,9 @@ func (r result) String() string {
 	text := fmt.Sprintf("%s, %s: %d in %.1f s, %.0f/s, %.1f us of CPU each", r.Work, r.Target, r.Operations, r.Seconds, r.rate(), r.ServerMicros)
 	if r.MaxMillis > 0 {
 		text += fmt.Sprintf("; lag p50 %.0f ms, p99 %.0f ms, max %.0f ms", r.P50Millis, r.P99Millis, r.MaxMillis)
+	}
+	if r.Rejected > 0 {
+		text += fmt.Sprintf("; the source rejected %d puts", r.Rejected)
 	}
 	if r.PeakMiB > 0 {
 		text += fmt.Sprintf("; peak %.0f MiB", r.PeakMiB)

@@ -133,9 +133,11 @@ func measureRate(ctx context.Context, o *options, record func(result)) error {
 		var revisions int
 		var took time.Duration
 		var lags harness.Latencies
+		var rejected atomic.Int64
+		probe := retryingClient{pb.NewKVClient(s.Conns[0]), &rejected}
 		cpu, err := cpuOf(f.Cluster, func() (err error) {
-			lags, err = lagDuring(ctx, o, s, f, func() (err error) {
-				revisions, took, err = w.put(ctx, clients, load.perSecond, 2*o.Duration)
+			lags, err = lagDuring(ctx, o, s, f, probe, func() (err error) {
+				revisions, took, err = w.retrying(&rejected).put(ctx, clients, load.perSecond, 2*o.Duration)
 				return err
 			})
 			return err
@@ -145,6 +147,7 @@ func measureRate(ctx context.Context, o *options, record func(result)) error {
 		}
 		r := newResult(load.work, "follower", revisions, took, cpu)
 		r.P50Millis, r.P99Millis, r.MaxMillis = lags.Millis(0.5), lags.Millis(0.99), lags.Millis(1)
+		r.Rejected = rejected.Load()
 		record(r)
 	}
 	if err := f.command(ctx, "promote"); err != nil {

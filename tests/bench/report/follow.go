@@ -35,8 +35,11 @@ var followSteps = [][2]string{
 	{"load-small", "follower"}, {"load-large", "follower"}, {"delete-small", "follower"}, {"delete-large", "follower"},
 }
 
+// extractFollow records the steps of a run, with a caveat for each way in which the source fell short.
 func extractFollow(out output, into *record) error {
+	var rejected int64
 	for _, m := range out.Results {
+		rejected += m.Rejected
 		into.Follow = append(into.Follow, followStep{
 			m.Work, m.Target, m.Operations, hundredths(m.Seconds), hundredths(m.ServerMicros),
 			hundredths(m.P50Millis), hundredths(m.P99Millis), hundredths(m.MaxMillis), hundredths(m.PeakMiB),
@@ -50,6 +53,9 @@ func extractFollow(out output, into *record) error {
 	}
 	if alone, half := into.Follow.of("put", "etcd"), into.Follow.of("half", "follower"); half.Operations > 0 && half.rate() < 0.475*alone.rate() {
 		into.Caveats = append(into.Caveats, "Beside the follower, the source did not sustain half of its highest rate.")
+	}
+	if rejected > 0 {
+		into.Caveats = append(into.Caveats, fmt.Sprintf("While it was followed, etcd rejected %s puts with `too many requests`, and the clients repeated them.", humanize.Comma(rejected)))
 	}
 	return errors.Join(errs...)
 }

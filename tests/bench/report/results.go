@@ -98,8 +98,9 @@ type measurement struct {
 	P50Millis  float64
 	LeasesLost int
 	Loads      []neighbour
-	// MaxMillis is from follow.
+	// These are from follow.
 	MaxMillis float64
+	Rejected  int64
 	// Value is from roundtrips, and the rest from kube.
 	Value                       float64
 	HighestRate, RestartSeconds float64
