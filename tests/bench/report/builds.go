@@ -42,7 +42,11 @@ func (p *page) OtherBuild(id string) string {
 	return ""
 }
 
-// Builds renders the table that says which build has measured what. It names each build once.
+// Version is that of the build that has measured the most sections.
+func (p *page) Version() string { return p.main().Version }
+
+// Builds renders the table that says which build has measured what. It names each build once,
+// and is empty if one build has measured everything.
 func (p *page) Builds() string {
 	var origins []string
 	titles := map[string][]string{}
@@ -59,6 +63,9 @@ func (p *page) Builds() string {
 			title = s.title
 		}
 		titles[origin] = append(titles[origin], title)
+	}
+	if len(origins) == 0 {
+		return ""
 	}
 	var text strings.Builder
 	text.WriteString("| Build | Figures |\n|---|---|\n")

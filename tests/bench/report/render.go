@@ -197,6 +197,7 @@ func (p *page) Comparison(id, base, subject string) string {
 }
 
 // Notes follows a section's command. It has the number of runs, and then a paragraph with whatever qualifies the figures.
+// It leaves a cold cache to ColdSections.
 func (p *page) Notes(id string) string {
 	r, text := p.results.of(id), ""
 	if r.Runs > 1 {
@@ -205,10 +206,22 @@ func (p *page) Notes(id string) string {
 	if r.Failed {
 		text += "\n\n**The run failed before its end.**"
 	}
-	if len(r.Caveats) > 0 {
-		text += "\n\n" + strings.Join(r.Caveats, " ")
+	caveats := slices.DeleteFunc(slices.Clone(r.Caveats), func(caveat string) bool { return caveat == coldCache })
+	if len(caveats) > 0 {
+		text += "\n\n" + strings.Join(caveats, " ")
 	}
 	return text
+}
+
+// ColdSections lists the titles of the sections whose servers missed the page cache, or is empty.
+func (p *page) ColdSections() string {
+	var titles []string
+	for _, s := range sections {
+		if slices.Contains(p.results.of(s.id).Caveats, coldCache) {
+			titles = append(titles, s.title)
+		}
+	}
+	return strings.Join(titles, "; ")
 }
 
 // main returns the first record of the build that has measured the most sections.

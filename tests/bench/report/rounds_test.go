@@ -88,3 +88,27 @@ func TestEachBuildIsNamedOnceWithItsFigures(t *testing.T) {
 	}}
 	expect(t, p.Builds(), "| `old` | Soak; Failover |\n| `new` | All others |")
 }
+
+func TestASingleBuildNeedsNoTable(t *testing.T) {
+	text := render(t, "kubernetes")
+	expect(t, text, "All figures are from build")
+	if strings.Contains(text, "#builds") || strings.Contains(text, "## Builds") {
+		t.Error("the page lists other builds, although it has only one")
+	}
+}
+
+func TestThePageWarnsOfAColdCacheOnce(t *testing.T) {
+	files, err := generate(docs, results{
+		{ID: "kubernetes", Caveats: []string{coldCache, "Another caveat."}},
+		{ID: "history"},
+		{ID: "six-members", Caveats: []string{coldCache}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := files[pageFile]
+	expect(t, text, "Another caveat.", "may be too high: "+sectionNamed("kubernetes").title+"; "+sectionNamed("six-members").title+".")
+	if n := strings.Count(text, "may be too high"); n != 1 {
+		t.Errorf("the page has the warning %d times, want once", n)
+	}
+}
