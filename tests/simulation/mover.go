@@ -3,6 +3,7 @@ package simulation
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -379,7 +380,11 @@ func (m *mover) observe(n *simNode) {
 	}
 	for _, d := range all {
 		m.saw(d)
-		if local := n.core.Ranges.Readers.Known(d.RangeId); local != nil {
+	}
+	// A new range can change its replicas before any directory lists it.
+	readers := n.core.Ranges.Readers
+	for _, id := range slices.Sorted(maps.Keys(readers.Spans())) {
+		if local := readers.Known(id); local != nil {
 			m.saw(local)
 		}
 	}
