@@ -346,6 +346,7 @@ func (e *evidence) countQuorums() {
 			}
 		}
 	}
+	parents := e.parentsOfHalves()
 	for _, r := range e.meta.state.Ranges() {
 		present := 0
 		for _, held := range replicas[r.Desc.RangeId] {
@@ -367,7 +368,7 @@ func (e *evidence) countQuorums() {
 			return d.RangeId == r.Desc.RangeId && d.Epoch == r.Desc.Epoch
 		}
 		pieces := e.pieces.of(r.Desc)
-		whole := slices.ContainsFunc(pieces, func(p *piece) bool { return !current(p) }) && e.keysHaveQuorum(r.Desc)
+		whole := slices.ContainsFunc(pieces, func(p *piece) bool { return !current(p) }) && e.keysHaveQuorum(r.Desc, parents[r.Desc.RangeId])
 		for _, p := range pieces {
 			if whole || current(p) {
 				p.proven = append(p.proven, quiet{0, math.MaxInt64})

@@ -9,12 +9,18 @@ import (
 // keysHaveQuorum reports whether a majority survives of every Raft group that can have committed a
 // change to the keys of d. The survivors need not have heard of the split or merge that made d: a
 // committed change is in the log of one of them, whichever range took it.
-func (e *evidence) keysHaveQuorum(d *rangepb.RangeDescriptor) bool {
+//
+// parent is nil unless d is one of its halves. A voter that awaits a snapshot of the whole parent has
+// acknowledged nothing in the parent's log or in that of a half, so it counts too.
+func (e *evidence) keysHaveQuorum(d, parent *rangepb.RangeDescriptor) bool {
 	voters := slices.DeleteFunc(slices.Clone(e.survivors), func(s *survivor) bool { return !d.HasVoterOn(s.NodeID) })
 	if 2*len(voters) <= len(d.Voters()) {
 		return false
 	}
-	voters = slices.DeleteFunc(voters, func(s *survivor) bool { return !s.holdsWithVoters(d, e.pieces) })
+	voters = slices.DeleteFunc(voters, func(s *survivor) bool {
+		awaitsParent := parent != nil && s.awaitsSnapshot(parent)
+		return !awaitsParent && !s.holdsWithVoters(d, e.pieces)
+	})
 	return 2*len(voters) > len(d.Voters())
 }
 
