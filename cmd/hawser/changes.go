@@ -3,6 +3,8 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -56,6 +58,7 @@ func (a *app) changesCommand() *cobra.Command {
 	return cmd
 }
 
+// run lists or summarizes the changes. If the oldest of them are not kept, its error says how to get the rest.
 func (c *prefixChanges) run(ctx context.Context, prefix []byte) error {
 	after, upTo, err := c.window(ctx, c.since, c.until)
 	if err != nil {
@@ -66,9 +69,14 @@ func (c *prefixChanges) run(ctx context.Context, prefix []byte) error {
 	}
 	opts := past.ChangesOptions{After: after, UpTo: upTo, Values: c.values}
 	if c.summary {
-		return c.summarize(ctx, prefix, opts)
+		err = c.summarize(ctx, prefix, opts)
+	} else {
+		err = c.finish(after, upTo, c.source.Changes(ctx, opts, func(change past.Change) error { return c.add(change, nil) }))
 	}
-	return c.finish(after, upTo, c.source.Changes(ctx, opts, func(change past.Change) error { return c.add(change, nil) }))
+	if oldest := c.source.Oldest(); errors.Is(err, past.ErrNotKept) && oldest < upTo {
+		return fmt.Errorf("%w\nTo list the changes that the cluster still has, give --since %d", err, oldest)
+	}
+	return err
 }
 
 // The JSON of `changes --summary`.

@@ -100,6 +100,7 @@ func (u *keyUndo) resolveRevisions(ctx context.Context) error {
 	return err
 }
 
+// run plans the undo, shows the plan, and writes it if the user agrees.
 func (u *keyUndo) run(ctx context.Context) error {
 	if err := u.resolveRevisions(ctx); err != nil {
 		return u.beforeWriting(ctx, err)
@@ -109,6 +110,9 @@ func (u *keyUndo) run(ctx context.Context) error {
 		return u.beforeWriting(ctx, err)
 	}
 	defer plan.Close()
+	if !u.target.IsPrefix && countsNoKey(&plan.Tally) {
+		u.note("There is nothing to undo for this one key. For all keys that begin with it, give --prefix.")
+	}
 	report := undoJSON{ToRevision: u.opts.To, UntilRevision: u.opts.Until, PreviewRevision: u.source.Revision(), Plan: tallyOf(&plan.Tally)}
 	if err := u.review(ctx, plan.Plan); errors.Is(err, errDryRun) && u.format == outputJSON {
 		return writeJSON(u.stdout, report)
@@ -126,6 +130,15 @@ func (u *keyUndo) run(ctx context.Context) error {
 		return u.explainPartial(ctx, &done, err)
 	}
 	return u.report(report, &done)
+}
+
+func countsNoKey(tally *rewrite.Tally) bool {
+	for _, action := range tally {
+		if action.Count > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // beforeWriting returns err, or after an interruption says that nothing was changed.

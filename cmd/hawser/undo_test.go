@@ -186,6 +186,17 @@ func TestUndoOfAKeyLeavesItsNeighbours(t *testing.T) {
 	r.wantValues("/", want)
 }
 
+func TestUndoOfAnUnchangedKeyNamesThePrefixFlag(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	r.put("/cfg/db", "good")
+	mistake := r.del("/cfg/db")
+	r.expect(0, "give --prefix", "undo", "/cfg/", "--revision", mistake, "--yes")
+	r.expect(0, "give --prefix", "undo", "/cfg/", "--revision", mistake, "--dry-run")
+	if output := r.expect(0, "Undone", "undo", "/cfg/db", "--revision", mistake, "--yes"); strings.Contains(output, "give --prefix") {
+		t.Errorf("an undo that changes its key prints:\n%s", output)
+	}
+}
+
 func TestUndoAsksFirst(t *testing.T) {
 	r := newUndoRig(t, testcluster.Options{})
 	r.put("a", "1")

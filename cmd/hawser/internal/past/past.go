@@ -118,6 +118,9 @@ func call[Req, Resp any](ctx context.Context, s *Source, rpc func(context.Contex
 // Revision returns the present one.
 func (s *Source) Revision() int64 { return s.cluster.Revision }
 
+// Oldest returns the first revision at which the cluster can read the keys.
+func (s *Source) Oldest() int64 { return s.cluster.OldestState }
+
 // isCompacted reports whether the cluster may have lost changes. A tenant has none from before its creation.
 func (s *Source) isCompacted() bool {
 	return s.cluster.OldestState > 1 && s.cluster.OldestChange == s.cluster.OldestState
