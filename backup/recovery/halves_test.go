@@ -30,12 +30,13 @@ func TestVoterThatAwaitsASnapshotCountsBesideASplit(t *testing.T) {
 		alterAwaiting func(*survivor, scene)
 		want          int64
 	}{
-		"one split":                    {want: written},
-		"a further split or merge":     {alterRanges: func(s scene) { s.right.Epoch++ }, want: idle},
-		"the left half is another":     {alterRanges: func(s scene) { s.parent.RangeId = 99 }, want: idle},
-		"the left half moved and back": {alterRanges: func(s scene) { s.left.Replicas[2].ReplicaId = 6 }, want: idle},
-		"the voter is damaged":         {alterAwaiting: func(s *survivor, _ scene) { s.lacksReplicas = true }, want: idle},
-		"the voter is empty":           {alterAwaiting: func(s *survivor, _ scene) { s.replicas = nil }, want: idle},
+		"one split":                     {want: written},
+		"a further split or merge":      {alterRanges: func(s scene) { s.right.Epoch++ }, want: idle},
+		"the left half is another":      {alterRanges: func(s scene) { s.parent.RangeId = 99 }, want: idle},
+		"the left half moved and back":  {alterRanges: func(s scene) { s.left.Replicas[2].ReplicaId = 6 }, want: idle},
+		"the right half moved and back": {alterRanges: func(s scene) { s.right.Replicas[2].ReplicaId = 6 }, want: idle},
+		"the voter is damaged":          {alterAwaiting: func(s *survivor, _ scene) { s.lacksReplicas = true }, want: idle},
+		"the voter is empty":            {alterAwaiting: func(s *survivor, _ scene) { s.replicas = nil }, want: idle},
 		// It may have acknowledged writes to the right half's keys, which its snapshot has dropped.
 		"the voter has the left half": {alterAwaiting: func(s *survivor, in scene) {
 			s.replicas = append(s.replicas, &heldReplica{on: s, applied: in.left, stages: []stage{{in.left, idle}}})
@@ -64,6 +65,26 @@ func TestVoterThatAwaitsASnapshotCountsBesideASplit(t *testing.T) {
 		check(t, err)
 		if _, proven, err := e.prefix(); proven != c.want || err != nil {
 			t.Errorf("%s: proven to %d, want %d (%v)", name, proven, c.want, err)
+		}
+	}
+}
+
+// A clipped or unreadable replica does not show what the range held before its split.
+func TestOnlyAWholeReplicaIsAParent(t *testing.T) {
+	for name, c := range map[string]struct {
+		end        string
+		unreadable bool
+		halves     int
+	}{"whole": {halves: 2}, "clipped": {end: "t"}, "unreadable": {unreadable: true}} {
+		d, survivors := threeVoters(t, 10)
+		parent := proto.CloneOf(d)
+		parent.Epoch, parent.End = d.Epoch-1, []byte(c.end)
+		s := survivors[0]
+		e, err := gather([]*survivor{s}, t.Errorf)
+		check(t, err)
+		s.replicas = []*heldReplica{{on: s, applied: parent, unreadable: c.unreadable}}
+		if got := len(e.parentsOfHalves()); got != c.halves {
+			t.Errorf("a %s replica is the parent of %d ranges, want %d", name, got, c.halves)
 		}
 	}
 }

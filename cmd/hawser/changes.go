@@ -73,8 +73,8 @@ func (c *prefixChanges) run(ctx context.Context, prefix []byte) error {
 	} else {
 		err = c.finish(after, upTo, c.source.Changes(ctx, opts, func(change past.Change) error { return c.add(change, nil) }))
 	}
-	if oldest := c.source.Oldest(); errors.Is(err, past.ErrNotKept) && oldest < upTo {
-		return fmt.Errorf("%w\nTo list the changes that the cluster still has, give --since %d", err, oldest)
+	if kept := c.source.KeptAfter(); errors.Is(err, past.ErrNotKept) && after < kept && kept < upTo {
+		return fmt.Errorf("%w\nTo list the changes that the cluster still has, give --since %d", err, kept)
 	}
 	return err
 }

@@ -57,9 +57,9 @@ func TestHistoryShowsDifferences(t *testing.T) {
 	r.check(r.client.Compact(t.Context(), 3))
 	r.expect(0, "before this one is not kept.*Versions may be missing: revision 2 is compacted.*To keep more", "history", "k", "--diff")
 	r.expect(exitNotFound, "goes back to revision 3", "history", "k", "--since", 1)
-	r.expect(exitNotFound, "^Error: revision 2 is compacted.*--backups.*backup-url.*give --since 3", "changes", "", "--since", 1)
-	r.expect(exitNotFound, "give --since 3", "changes", "", "--since", 1, "--summary")
-	r.expect(0, "4 .* delete", "changes", "", "--since", 3)
+	r.expect(exitNotFound, "^Error: revision 2 is compacted.*--backups.*backup-url.*give --since 2", "changes", "", "--since", 1)
+	r.expect(exitNotFound, "give --since 2", "changes", "", "--since", 1, "--summary")
+	r.expect(0, `\n3 .* put .*\n4 .* delete`, "changes", "", "--since", 2)
 }
 
 func TestChangesAreSummedByPrefix(t *testing.T) {

@@ -111,7 +111,7 @@ func (u *keyUndo) run(ctx context.Context) error {
 	}
 	defer plan.Close()
 	if !u.target.IsPrefix && countsNoKey(&plan.Tally) {
-		u.note("There is nothing to undo for this one key. For all keys that begin with it, give --prefix.")
+		u.note("There is nothing to undo for this one key. If you meant all keys that begin with it, write --prefix before it.")
 	}
 	report := undoJSON{ToRevision: u.opts.To, UntilRevision: u.opts.Until, PreviewRevision: u.source.Revision(), Plan: tallyOf(&plan.Tally)}
 	if err := u.review(ctx, plan.Plan); errors.Is(err, errDryRun) && u.format == outputJSON {

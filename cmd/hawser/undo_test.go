@@ -190,9 +190,9 @@ func TestUndoOfAnUnchangedKeyNamesThePrefixFlag(t *testing.T) {
 	r := newUndoRig(t, testcluster.Options{})
 	r.put("/cfg/db", "good")
 	mistake := r.del("/cfg/db")
-	r.expect(0, "give --prefix", "undo", "/cfg/", "--revision", mistake, "--yes")
-	r.expect(0, "give --prefix", "undo", "/cfg/", "--revision", mistake, "--dry-run")
-	if output := r.expect(0, "Undone", "undo", "/cfg/db", "--revision", mistake, "--yes"); strings.Contains(output, "give --prefix") {
+	r.expect(0, "write --prefix before it", "undo", "/cfg/", "--revision", mistake, "--yes")
+	r.expect(0, "write --prefix before it", "undo", "/cfg/", "--revision", mistake, "--dry-run")
+	if output := r.expect(0, "Undone", "undo", "/cfg/db", "--revision", mistake, "--yes"); strings.Contains(output, "write --prefix before it") {
 		t.Errorf("an undo that changes its key prints:\n%s", output)
 	}
 }

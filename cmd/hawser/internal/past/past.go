@@ -118,8 +118,8 @@ func call[Req, Resp any](ctx context.Context, s *Source, rpc func(context.Contex
 // Revision returns the present one.
 func (s *Source) Revision() int64 { return s.cluster.Revision }
 
-// Oldest returns the first revision at which the cluster can read the keys.
-func (s *Source) Oldest() int64 { return s.cluster.OldestState }
+// KeptAfter returns the revision after which the cluster has all changes of the keys.
+func (s *Source) KeptAfter() int64 { return s.cluster.OldestChange - 1 }
 
 // isCompacted reports whether the cluster may have lost changes. A tenant has none from before its creation.
 func (s *Source) isCompacted() bool {
