@@ -241,7 +241,8 @@ func (p *peering) begin(ctx context.Context) error {
 	return nil
 }
 
-// stop ends what goes to the others and comes from them, and waits for the handlers. The store has stopped.
+// stop ends the traffic with the other nodes, and waits for the handlers. The store has stopped.
+// It does not wait for p.snapshots, because a tick may still add to that group.
 func (p *peering) stop() {
 	p.listening.Lock()
 	p.cancel()
@@ -252,5 +253,4 @@ func (p *peering) stop() {
 		p.core.Integrity.Hasher.Close()
 	}
 	p.transport.Stop()
-	p.snapshots.Wait()
 }
