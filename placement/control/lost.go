@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // This file says what a range without a quorum prevents. Its replicas cannot change, so no member
@@ -20,11 +21,28 @@ func (x *rangeState) involves(nodeID uint64) bool {
 
 // staysLost reports whether a range has been without a quorum for long enough that a member which is
 // due to get its replica stops waiting. Until then, the end of a promotion shows that the range has
-// that vote.
+// that vote. A range without a leader cannot report whether it has applied its open intent, so the
+// voters before and after the intent both need a quorum.
 func (v *view) staysLost(x *rangeState) bool {
-	voters, hopeful := x.Desc.Voters(), 0
+	return v.lacksQuorum(x.Desc.Voters(), x.corrupt) || v.lacksQuorum(x.votersAfterIntent(), x.corrupt)
+}
+
+// votersAfterIntent returns the voters that a range has once it applies its open intent, if any.
+func (x *rangeState) votersAfterIntent() []*rangepb.Replica {
+	change := x.Intent.GetChange()
+	return slices.DeleteFunc(slices.Clone(x.Desc.Replicas), func(r *rangepb.Replica) bool {
+		if r.NodeId == change.GetNodeId() {
+			return change.Kind != rangepb.ReplicaChange_KIND_PROMOTE
+		}
+		return r.Learner
+	})
+}
+
+// lacksQuorum reports whether too many of the voters are corrupt or on stalled members.
+func (v *view) lacksQuorum(voters []*rangepb.Replica, corrupt []uint64) bool {
+	hopeful := 0
 	for _, r := range voters {
-		if !v.member(r.NodeId).Stalled && !slices.Contains(x.corrupt, r.ReplicaId) {
+		if !v.member(r.NodeId).Stalled && !slices.Contains(corrupt, r.ReplicaId) {
 			hopeful++
 		}
 	}

@@ -156,3 +156,22 @@ func TestUnansweredPollsWakeAllReplicas(t *testing.T) {
 		t.Errorf("nodes %v were woken, want %v", woken, want)
 	}
 }
+
+// The directory shows two live voters of three, but the range may have applied the open intent, and then has two of four.
+func TestPromotionEndsBesideARangeLostDuringAMove(t *testing.T) {
+	m := newElasticModel(t, 1, 5, 3, 1)
+	m.set(0, &placementpb.Settings{PlannerOff: new(true)})
+	m.copying = true
+	m.askPlacement(&placementpb.PlacementRequest{Action: actionMove, RangeId: 1, NodeId: 2, TargetNodeId: 4})
+	m.until("the learner", func() bool { return m.state.Range(1).Desc.ReplicaOn(4) != nil })
+	m.copying = false
+	m.amend = func(*placementpb.ReplicaPoll, []*rangepb.ReplicaProgress) { m.deaf = true }
+	m.until("the intent to promote it", func() bool {
+		return m.state.Range(1).Intent.GetChange().GetKind() == rangepb.ReplicaChange_KIND_PROMOTE
+	})
+	m.down[3], m.down[4] = true, true
+	m.tick()
+	m.set(5, nil)
+	m.addsAnyway = true
+	m.grow(6)
+}
