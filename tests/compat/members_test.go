@@ -310,7 +310,9 @@ func (s *memberScript) run() {
 	s.awaitStarted(n1, n3)
 	s.ask("list three voters", n1, callList, list)
 
-	// A duplicate URL is refused either way, so the wait for the failure to be noticed changes nothing.
+	// A duplicate URL is refused either way, so these additions change nothing. The first waits until
+	// n3 counts as healthy, and only then can the second show that its failure has been noticed.
+	s.ask("add while all members are up", n1, callAdd, &pb.MemberAddRequest{PeerURLs: urls(n2)}, unhealthy)
 	n3.Kill()
 	s.ask("add while a member is down", n1, callAdd, &pb.MemberAddRequest{PeerURLs: urls(n2)}, "already exists")
 	s.ask("remove a live member while another is down", n1, callRemove, &pb.MemberRemoveRequest{ID: id2})
