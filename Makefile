@@ -214,7 +214,7 @@ mutants-sample: ## the same for the required mutants and one of each rule
 	go run ./tests/mutants -sample -cpu $(MUTANT_CPU)
 
 # The commits that count as released. docs/upgrade.md gives their numbers.
-RELEASES := 904331f 23f513a 740263f 483ed28 e0529a7 05564a2 2975f40
+RELEASES := 904331f 23f513a 740263f 483ed28 e0529a7 05564a2 2975f40 0397d25
 
 .PHONY: upgrade
 upgrade: build $(RELEASES:%=bin/releases/%/hawser) ## rolling upgrade from earlier releases, and rollback, under load

@@ -38,7 +38,7 @@ func TestBackupsOfEarlierReleasesRestore(t *testing.T) {
 		t.Run(f.name(), func(t *testing.T) {
 			answers, err := os.ReadFile(f.file(".txt"))
 			check(t, err)
-			binary, backups, dir := compat.HawserBinary(t), filepath.Join(f.unpack(t), backupsDir), t.TempDir()
+			binary, backups, dir := compat.HawserBinary(t), filepath.Join(unpack(t, f.file(".zip")), backupsDir), t.TempDir()
 			for _, args := range [][]string{{"backup", "verify", backups}, {"backup", "restore", backups, "--data-dir", filepath.Join(dir, "n1")}} {
 				if f.version >= placementpb.Version3 {
 					args = append(args, "--identity-file", filepath.Join("testdata", "identity.txt"))

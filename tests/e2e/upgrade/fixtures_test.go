@@ -3,6 +3,7 @@ package upgrade
 import (
 	"archive/zip"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,17 +40,21 @@ type fixture struct {
 	// range, and the archive also has a backup of it. From 3 on, the large value is compressed, there
 	// are a quota and a user limit, and the backup is encrypted. From 4 on, there is a tenant with keys.
 	version placementpb.Version
+	// upgradedFrom, unless empty, is the release that wrote the first half. The upgrade is unfinished.
+	upgradedFrom string
 }
 
 var fixtures = []fixture{
-	{"904331f", 1, false, 1}, {"23f513a", 1, true, 1}, {"23f513a", 3, true, 1}, {"740263f", 1, true, 2}, {"740263f", 3, true, 2},
-	{"483ed28", 1, true, 3}, {"483ed28", 3, true, 3}, {"e0529a7", 1, true, 4}, {"e0529a7", 3, true, 4},
-	{"05564a2", 1, true, 5}, {"05564a2", 3, true, 5}, {"2975f40", 1, true, 6}, {"2975f40", 3, true, 6},
+	{"904331f", 1, false, 1, ""}, {"23f513a", 1, true, 1, ""}, {"23f513a", 3, true, 1, ""},
+	{"740263f", 1, true, 2, ""}, {"740263f", 3, true, 2, ""}, {"483ed28", 1, true, 3, ""}, {"483ed28", 3, true, 3, ""},
+	{"e0529a7", 1, true, 4, ""}, {"e0529a7", 3, true, 4, ""}, {"05564a2", 1, true, 5, ""}, {"05564a2", 3, true, 5, ""},
+	{"2975f40", 1, true, 6, ""}, {"2975f40", 3, true, 6, ""},
+	{"0397d25", 1, true, 7, ""}, {"0397d25", 3, true, 7, ""}, {"0397d25", 3, true, 6, "2975f40"},
 }
 
-// unpack returns a directory with the contents of the archive.
-func (f fixture) unpack(t *testing.T) string {
-	archive, err := zip.OpenReader(f.file(".zip"))
+// unpack returns a directory with the contents of an archive.
+func unpack(t *testing.T, path string) string {
+	archive, err := zip.OpenReader(path)
 	check(t, err)
 	defer archive.Close()
 	dir := testcluster.Dir(t)
@@ -57,7 +62,25 @@ func (f fixture) unpack(t *testing.T) string {
 	return dir
 }
 
-func (f fixture) name() string { return fmt.Sprintf("%s-%d", f.commit, f.nodes) }
+// pack archives the directory of stopped servers, without their sockets.
+func pack(t *testing.T, dir, path string) {
+	sockets, err := filepath.Glob(filepath.Join(dir, "peer*"))
+	check(t, err)
+	for _, socket := range sockets {
+		check(t, os.Remove(socket))
+	}
+	file, err := os.Create(path)
+	check(t, err)
+	archive := zip.NewWriter(file)
+	check(t, errors.Join(archive.AddFS(os.DirFS(dir)), archive.Close(), file.Close()))
+}
+
+func (f fixture) name() string {
+	if f.upgradedFrom != "" {
+		return fmt.Sprintf("%s-%d-unfinished", f.commit, f.nodes)
+	}
+	return fmt.Sprintf("%s-%d", f.commit, f.nodes)
+}
 
 func (f fixture) file(ext string) string { return filepath.Join("testdata", f.name()+ext) }
 
@@ -74,7 +97,7 @@ func TestDataOfEarlierReleasesOpens(t *testing.T) {
 		t.Run(f.name(), func(t *testing.T) {
 			want, err := os.ReadFile(f.file(".txt"))
 			check(t, err)
-			dir := f.unpack(t)
+			dir := unpack(t, f.file(".zip"))
 			verify := func(s *servers) {
 				t.Helper()
 				for _, endpoint := range s.endpoints {
@@ -122,13 +145,14 @@ func TestWriteFixtures(t *testing.T) {
 		if _, err := os.Stat(f.file(".zip")); err == nil {
 			continue
 		}
-		binary, dir := releasedBinary(t, f.commit), testcluster.Dir(t)
+		binary, dir := releasedBinary(t, cmp.Or(f.upgradedFrom, f.commit)), testcluster.Dir(t)
 		s := f.start(t, binary, dir)
 		f.writeVersion2(t, connect(t, "", "", s.endpoints[0]))
 		f.writeFirstHalf(t, connect(t, "", "", s.endpoints[0]))
 		f.backUp(t, binary, dir, s.endpoints[0])
 		s.stop(syscall.SIGTERM)
 		// The restart moves the first half into tables, and the kill leaves the second in logs.
+		binary = releasedBinary(t, f.commit)
 		s = f.start(t, binary, dir)
 		f.writeSecondHalf(t, connect(t, "", "", s.endpoints[0]))
 		f.writeVersion3(t, binary, s.endpoints[0])
@@ -136,16 +160,8 @@ func TestWriteFixtures(t *testing.T) {
 		answers := f.describe(t, s.endpoints[0])
 		f.backUp(t, binary, dir, s.endpoints[0])
 		s.stop(syscall.SIGKILL)
-
-		sockets, err := filepath.Glob(filepath.Join(dir, "peer*"))
-		check(t, err)
-		for _, socket := range sockets {
-			check(t, os.Remove(socket))
-		}
-		file, err := os.Create(f.file(".zip"))
-		check(t, err)
-		archive := zip.NewWriter(file)
-		check(t, errors.Join(archive.AddFS(os.DirFS(dir)), archive.Close(), file.Close(), os.WriteFile(f.file(".txt"), []byte(answers), 0o644)))
+		pack(t, dir, f.file(".zip"))
+		check(t, os.WriteFile(f.file(".txt"), []byte(answers), 0o644))
 	}
 }
 
@@ -251,6 +267,10 @@ func (f fixture) root(t *testing.T, endpoint string) *clientv3.Client {
 	return connect(t, "", "", endpoint)
 }
 
+func kvText(kv *mvccpb.KeyValue) string {
+	return fmt.Sprintf("%q=%q create=%d mod=%d version=%d lease=%x", kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
+}
+
 // describe returns all that clients can learn of the data, as text.
 func (f fixture) describe(t *testing.T, endpoint string) string {
 	t.Helper()
@@ -258,9 +278,6 @@ func (f fixture) describe(t *testing.T, endpoint string) string {
 	defer cancel()
 	c := f.root(t, endpoint)
 	var b strings.Builder
-	kvText := func(kv *mvccpb.KeyValue) string {
-		return fmt.Sprintf("%q=%q create=%d mod=%d version=%d lease=%x", kv.Key, kv.Value, kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease)
-	}
 	var last int64
 	for _, revision := range []int64{compactedAt, 2 * compactedAt, 0} {
 		resp, err := c.Get(ctx, "/", clientv3.WithPrefix(), clientv3.WithRev(revision))
@@ -332,6 +349,11 @@ type servers struct {
 // start starts the nodes in dir and waits until they serve. Peer URLs are part of the data, so
 // they name sockets relative to dir.
 func (f fixture) start(t *testing.T, binary, dir string) *servers {
+	return f.startAt(t, binary, dir, func() string { return ports.Loopback(t) })
+}
+
+// startAt is start with the client addresses that a function returns.
+func (f fixture) startAt(t *testing.T, binary, dir string, address func() string) *servers {
 	var members []string
 	for i := range f.nodes {
 		members = append(members, fmt.Sprintf("n%d=unix://peer%d:0", i+1, i+1))
@@ -348,7 +370,7 @@ func (f fixture) start(t *testing.T, binary, dir string) *servers {
 	})
 	for _, member := range members {
 		name, peerURL, _ := strings.Cut(member, "=")
-		clientURL := "http://" + ports.Loopback(t)
+		clientURL := "http://" + address()
 		args := []string{"--data-dir", name, "--listen-client-urls", clientURL, "--advertise-client-urls", clientURL}
 		if f.leasesAndAuth {
 			args = append(args, "--bcrypt-cost", "4")

@@ -37,7 +37,8 @@ var (
 	version4Release = release{"e0529a7", placementpb.Version4}
 	version5Release = release{"05564a2", placementpb.Version5}
 	version6Release = release{"2975f40", placementpb.Version6}
-	releases        = []release{version1Release, version2Release, version3Release, version4Release, version5Release, version6Release}
+	version7Release = release{"0397d25", placementpb.Version7}
+	releases        = []release{version1Release, version2Release, version3Release, version4Release, version5Release, version6Release, version7Release}
 )
 
 // raisedFrom is what `hawser upgrade finish` prints.
