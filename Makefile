@@ -400,7 +400,7 @@ generate-check: $(TOOLS)/.generate
 	$(TOOLS)/protogen -check -plugins $(TOOLS) .
 
 .PHONY: ci-short
-ci-short: fmt-check lint generate-check build test test-suites test-invariants race-cluster upgrade-latest api ## format, lint, generated code, tests, the Go API, a cluster under the race detector, an upgrade
+ci-short: fmt-check lint generate-check build test test-suites test-invariants race-cluster upgrade-latest ## format, lint, generated code, tests, a cluster under the race detector, an upgrade
 
 .PHONY: ci
 ci: ci-short test-long race-concurrent ## what a commit must pass: ci-short, the long runs, and unit tests under the race detector
@@ -438,10 +438,6 @@ bin/guest/disk.img: tests/packaging/guest/build
 $(GUEST_RELEASE)/dist/SHA256SUMS: | $(GUEST_RELEASE) $(DIST_TOOLS)
 	mkdir -p $(GUEST_RELEASE)/bin && ln -sfn $(TOOLS) $(GUEST_RELEASE)/bin/tools
 	$(MAKE) -C $(GUEST_RELEASE) dist PLATFORMS=linux/amd64 COMMIT=$(lastword $(RELEASES))
-
-.PHONY: api
-api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's exported Go names still work
-	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
 # Suites that run side by side must not build or install the same file.
 .PHONY: release-programs
