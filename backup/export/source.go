@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/shortage"
@@ -98,7 +99,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 		_ = source.Versions.Close() // It only reads.
 		if pinned.Store(false); attempt == pinAttempts {
 			return nil, status.Errorf(codes.FailedPrecondition, "hawser: the users are newer than the keys, so after a restore %v: %v; "+
-				"try again, use 'hawser backup create', or restart this member with --%s", exposure.ErrNeedsConsent, later, exposure.Flag)
+				"try again, use 'hawser backup create', or restart this member with --%s", exposure.Danger, later, risk.AllowExposedKeys)
 		}
 		select {
 		case <-time.After(pinPause):
@@ -137,8 +138,8 @@ func (s *Saver) openLocal(ctx context.Context) (*backup.Source, error) {
 		if ctx.Err() != nil || shortage.Is(err) {
 			return nil, err
 		}
-		if errors.Is(err, exposure.ErrNeedsConsent) {
-			err = fmt.Errorf("%w; for a snapshot, restart this member with --%s", err, exposure.Flag)
+		if risk.Needs(err, risk.AllowExposedKeys) {
+			err = fmt.Errorf("%w; for a snapshot, restart this member with --%s", err, risk.AllowExposedKeys)
 		}
 		return nil, NeedsRecovery(fmt.Sprintf("there is no quorum, and this member's data is not enough for a snapshot (%v)", err))
 	}

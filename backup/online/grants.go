@@ -2,7 +2,6 @@ package online
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -19,7 +19,7 @@ import (
 func (c Cluster) grants(ctx context.Context) (all []exposure.Grant, err error) {
 	defer func() {
 		if status.Code(err) == codes.PermissionDenied {
-			err = fmt.Errorf("only root can list who reads the prefix, so %w; run the command as root, or give --%s", exposure.ErrNeedsConsent, exposure.Flag)
+			err = risk.Check(risk.New(risk.AllowExposedKeys, false, "only root can list who reads the prefix, so %s; run the command as root", exposure.Danger))
 		}
 	}()
 	client := pb.NewAuthClient(c.Conn)

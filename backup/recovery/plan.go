@@ -138,7 +138,7 @@ func NewPlan(ctx context.Context, from []Survivor, opts Options) (*Plan, error) 
 		failed, err := p.measure(ctx)
 		if err == nil {
 			if len(p.exposed) > 0 {
-				warn("%v: %v", exposure.ErrNeedsConsent, p.exposed)
+				warn("%v: %v", exposure.Danger, p.exposed)
 			}
 			if len(p.assumed) > 0 {
 				warn("the data of an earlier release cannot prove that keys and users are from one moment; if access changed shortly before the loss, check %v", p.assumed)

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -197,10 +198,10 @@ func call[Req, Resp any](ctx context.Context, a *admin, f func(context.Context, 
 	return resp, a.explain(err)
 }
 
-// explain turns an error of the admin service into words and an exit code.
+// explain turns an error of the admin service into words and an exit code. A refusal of risks stays as it is.
 func (a *admin) explain(err error) error {
-	if err == nil {
-		return nil
+	if err == nil || risk.Refused(err) != nil {
+		return err
 	}
 	s := status.Convert(err)
 	switch rpctypes.Error(err) {

@@ -13,7 +13,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/online"
-	"github.com/hawser-kv/hawser/internal/access/exposure"
 )
 
 // exitDamagedBackup means that a file of a backup is truncated, altered, missing or foreign.
@@ -50,8 +49,6 @@ func withBackupExitCode(err error) error {
 		return &exitError{exitDamagedBackup, err}
 	case errors.Is(err, archive.ErrNotCovered), errors.Is(err, archive.ErrNoBucket):
 		return &exitError{exitNotFound, err}
-	case errors.Is(err, exposure.ErrNeedsConsent):
-		return &exitError{exitNeedsConsent, err}
 	case errors.Is(err, archive.ErrUnavailable):
 		return &exitError{exitNoAnswer, err}
 	case errors.Is(err, archive.ErrDenied), errors.Is(err, archive.ErrKey):

@@ -119,7 +119,7 @@ func (r *backupRestore) review(ctx context.Context, point *archive.Point, plan *
 	case r.preview.dryRun:
 		return false, errDryRun
 	case asks:
-		return true, r.confirm(ctx, "Write these changes?")
+		return true, r.consent(ctx, r.preview.check(plan))
 	}
 	return false, nil
 }

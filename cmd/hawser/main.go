@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/process/fatal"
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 // Exit codes, for scripts. They are part of the interface: see docs/reference/cli.md.
@@ -104,8 +105,17 @@ func (a *app) run(args []string) int {
 	} else {
 		err = a.interruptibly(root.ExecuteContext)
 	}
+	return a.report(err)
+}
+
+// report prints the error of a command, if it has one, and returns the exit code.
+func (a *app) report(err error) int {
 	if err == nil {
 		return 0
+	}
+	if risks := risk.Refused(err); risks != nil {
+		fmt.Fprintf(a.stderr, "Error: nothing was changed, because of these risks:%s\n", listRisks(risks))
+		return exitNeedsConsent
 	}
 	a.printError(err)
 	var exit *exitError
@@ -152,6 +162,7 @@ here has no effect and logs a warning.`,
 	}
 	for _, cmd := range []*cobra.Command{a.versionCommand(), a.rangeCommand(), a.nodeCommand(), a.jobCommand(), a.clusterCommand(), a.rebalanceCommand(), a.usageCommand(), a.topCommand(), a.quotaCommand(), a.limitCommand(), a.tenantCommand(), a.debugCommand(), a.snapshotCommand(), a.recoverCommand(), a.backupCommand(), a.historyCommand(), a.changesCommand(), a.undoCommand(), a.followCommand(), a.upgradeCommand(), a.statefulSetCommand()} {
 		refuseSecondValues(cmd)
+		a.askAboutRisks(cmd)
 		root.AddCommand(cmd)
 	}
 	root.AddCommand(a.proxyCommand()) // a server: the last value of a flag counts

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
 	"github.com/hawser-kv/hawser/internal/rewrite"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -76,6 +76,13 @@ func (p *preview) show(w io.Writer, plan *rewrite.Plan) error {
 	return out.Flush()
 }
 
+// check refuses to write a plan unless --yes accepts it.
+func (p *preview) check(plan *rewrite.Plan) error {
+	t := &plan.Tally
+	return risk.Check(risk.New(risk.Yes, p.yes, "live keys are written (created: %d, changed: %d, deleted: %d)",
+		t[rewrite.Create].Count, t[rewrite.Change].Count, t[rewrite.Delete].Count))
+}
+
 func writeStep(w io.Writer, action rewrite.Action, key []byte) error {
 	_, err := fmt.Fprintf(w, "  %s  %s\n", actionNames[action].label, adminpb.KeyText(key))
 	return err
@@ -90,27 +97,6 @@ func listKeys(w io.Writer, t *rewrite.Tally, from rewrite.Action) {
 		if more := t[action].Count - int64(len(t[action].First)); more > 0 {
 			fmt.Fprintf(w, "  %s  and %d more\n", actionNames[action].label, more)
 		}
-	}
-}
-
-// confirm returns an error unless the user answers yes.
-func (a *app) confirm(ctx context.Context, question string) error {
-	fmt.Fprintf(a.stderr, "%s [y/N] ", question)
-	answered := make(chan string, 1)
-	// A read of the terminal cannot be canceled, so this may last until the program ends.
-	go func() {
-		line, _ := bufio.NewReader(a.stdin).ReadString('\n') // The end of the input is a no.
-		answered <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case answer := <-answered:
-		if answer == "y" || answer == "yes" {
-			return nil
-		}
-		return failf(exitNeedsConsent, "not confirmed; nothing was changed")
-	case <-ctx.Done():
-		fmt.Fprintln(a.stderr)
-		return ctx.Err()
 	}
 }
 

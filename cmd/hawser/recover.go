@@ -11,11 +11,8 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/risk"
 )
-
-// exitNeedsConsent means that a recovery or a restore would lose or expose more than its flags accept.
-const exitNeedsConsent = 11
 
 func (a *app) recoverCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -46,7 +43,7 @@ func (f *recoverFlags) add(cmd *cobra.Command) {
 }
 
 func addExposureFlag(cmd *cobra.Command, allow *bool) {
-	cmd.Flags().BoolVar(allow, exposure.Flag, false, "accept that users might read keys that they never had access to")
+	cmd.Flags().BoolVar(allow, string(risk.AllowExposedKeys), false, "accept that users might read keys that they never had access to")
 }
 
 func (a *app) recoverPlanCommand() *cobra.Command {

@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/internal/access/exposure"
 	"github.com/hawser-kv/hawser/internal/rewrite"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -170,10 +170,8 @@ func (u *keyUndo) review(ctx context.Context, plan *rewrite.Plan) error {
 		return errDryRun
 	case !asks:
 		return nil
-	case !u.interactive:
-		return failf(exitNeedsConsent, "nothing was changed, because there is no terminal to ask on; give --yes to write these changes")
 	}
-	return u.confirm(ctx, "Write these changes?")
+	return u.consent(ctx, u.preview.check(plan))
 }
 
 // resumeCommand names the revisions of this run, so it leaves alone whatever was written since the preview.
@@ -183,7 +181,7 @@ func (u *keyUndo) resumeCommand() string {
 		more = append(more, "--deleted-only")
 	}
 	if u.opts.AllowExposedKeys {
-		more = append(more, "--"+exposure.Flag)
+		more = append(more, "--"+string(risk.AllowExposedKeys))
 	}
 	return undoCommandLine(u.conn, u.target, u.opts.To, u.opts.Until, more...)
 }

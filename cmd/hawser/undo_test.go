@@ -206,7 +206,7 @@ func TestUndoAsksFirst(t *testing.T) {
 	r.put("c", "2")
 	mistake, undo := r.values(""), []any{"undo", "--prefix", "", "--to", good}
 	const preview = `create  "a"\n  change  "b"\n  delete  "c"\nTo create: 1, to change: 1, to delete: 1, left alone: 0\n`
-	r.expect(exitNeedsConsent, preview+".*give --yes", undo...)
+	r.expect(exitNeedsConsent, preview+".*--yes accepts this", undo...)
 	r.expect(0, preview+"$", append(undo, "--dry-run", "--yes")...)
 	if report := r.undo(append(undo[1:], "--dry-run")...); report.Result != nil || report.Plan["delete"].Count != 1 {
 		t.Errorf("a dry run reports %+v", report)

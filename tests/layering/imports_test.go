@@ -25,7 +25,7 @@ const module = "github.com/hawser-kv/hawser"
 // "must never". A "+" is an exception from that.
 //
 // A shared leaf needs no mention if the package could make all of the leaf's imports itself.
-// Any package may import internal/process/invariants.
+// Any package may import internal/process/invariants and internal/risk.
 //
 // proxy, range and placement never import each other: they share messages in
 // proto and interfaces that each declares for itself; cmd/node wires them.
@@ -91,6 +91,7 @@ internal/process/inprocess
 internal/process/invariants                                                !time !net
 internal/process/starts                                                    !time !net !os
 internal/rewrite                                                           !net !os
+internal/risk                                                              !time !net !os
 internal/storage/extsort                                                   !time !net !os
 internal/storage/gc    mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/storage/mismatch                                                  !time !net !os
@@ -325,7 +326,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 		}
 		return "", false
 	}
-	if matchesAny(r.allowed, ours) || ours == "internal/process/invariants" {
+	if matchesAny(r.allowed, ours) || ours == "internal/process/invariants" || ours == "internal/risk" {
 		return "", false
 	}
 	refused := func(imported string) bool {

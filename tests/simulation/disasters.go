@@ -21,7 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -230,7 +230,7 @@ func (n *simNode) copyDisk(to vfs.FS, dir string) (err error) {
 func (r *recovered) build(fs vfs.FS, dirs []string) error {
 	ctx := context.Background()
 	plan, err := datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{})
-	if err == nil && errors.Is(plan.Check(), exposure.ErrNeedsConsent) {
+	if err == nil && risk.Needs(plan.Check(), risk.AllowExposedKeys) {
 		r.exposed = plan.ExposedUsers
 		if err = plan.Close(); err == nil {
 			plan, err = datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{AllowExposedKeys: true})

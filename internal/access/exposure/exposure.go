@@ -3,18 +3,16 @@
 package exposure
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
-// Flag gives the operator's consent, in every command.
-const Flag = "allow-exposed-keys"
-
-// ErrNeedsConsent matches the errors of Report.Err.
-var ErrNeedsConsent = errors.New("users might read keys that they never had access to")
+// Danger is the clause with which every message names this risk.
+const Danger = "users might read keys that they never had access to"
 
 // Report has one grant of each affected user, by name. The empty name stands for all clients.
 type Report map[string]Grant
@@ -42,10 +40,10 @@ func (r Report) String() string {
 	return strings.Join(texts, ", ")
 }
 
-// Err returns nil if nobody is affected. remedy is what the operator can do instead of consenting.
+// Err refuses the risk, or returns nil if nobody is affected. remedy is what the operator can do instead of consenting.
 func (r Report) Err(cause, remedy string) error {
 	if len(r) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s, so %w: %v; %s, or give --%s and check these keys before the users connect", cause, ErrNeedsConsent, r, remedy, Flag)
+	return risk.Check(risk.New(risk.AllowExposedKeys, false, "%s, so %s: %v; %s, or check these keys before the users connect", cause, Danger, r, remedy))
 }

@@ -1,0 +1,31 @@
+package risk
+
+// Flag is the name of the command line flag that accepts a kind of risk.
+type Flag string
+
+// The flags, in alphabetical order. docs/reference/risks.md lists each.
+const (
+	// AllowAnonymous accepts that clients without a credential reach data that its source protects.
+	AllowAnonymous Flag = "allow-anonymous"
+
+	// AllowEmptySpans accepts the loss of the keys of which no surviving directory has a replica.
+	AllowEmptySpans Flag = "allow-empty-spans"
+
+	// AllowExposedKeys accepts that users might read keys that they never had access to.
+	AllowExposedKeys Flag = "allow-exposed-keys"
+
+	// AllowOldMeta accepts users, roles and leases from a member that had left the meta group.
+	AllowOldMeta Flag = "allow-old-meta"
+
+	// Discard accepts the deletion of a copy that may have data which its source has lost.
+	Discard Flag = "discard"
+
+	// KeepNewest accepts that a recovery keeps every write, even if transactions are torn.
+	KeepNewest Flag = "keep-newest"
+
+	// ReplaceAuth accepts that a source's users and roles replace those of this cluster.
+	ReplaceAuth Flag = "replace-auth"
+
+	// Yes accepts the changes to live keys that a preview has shown.
+	Yes Flag = "yes"
+)
