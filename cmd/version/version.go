@@ -15,7 +15,7 @@ const unknown = "unknown"
 // Version is the release's number, which the Makefile reads from here, and Commit the short commit id.
 // The linker may set both. Otherwise Get takes the commit from Go's build info.
 var (
-	Version = "0.8.0"
+	Version = "0.9.0-dev"
 	Commit  = unknown
 )
 
