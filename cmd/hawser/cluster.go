@@ -266,7 +266,7 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 	if wanted := st.FailuresWanted; wanted != nil && *wanted > st.FailuresSurvived {
 		survives += fmt.Sprintf(", but the settings ask for %d", *wanted)
 	}
-	replicas := known(st.Settings.Replicas, "unknown", replicasText)
+	replicas := st.Settings.replicasText()
 	summary := [][]string{
 		{"Nodes", st.nodesText() + ", " + sequencer},
 		{"Survives", survives},

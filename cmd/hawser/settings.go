@@ -33,9 +33,10 @@ var placementSettings = []setting{
 		"replicas",
 		func(text string, s *adminpb.ClusterSettings) (err error) {
 			s.Replicas, err = parseReplicas(text)
+			s.ReplicasAuto = new(text == "auto")
 			return err
 		},
-		func(s settingsJSON) string { return known(s.Replicas, "unknown", replicasText) },
+		settingsJSON.replicasText,
 	}, {
 		"range-max-bytes",
 		func(text string, s *adminpb.ClusterSettings) (err error) {
@@ -93,6 +94,7 @@ type (
 	settingsJSON struct {
 		// Replicas is null if it is unknown.
 		Replicas      *uint32 `json:"replicas"`
+		ReplicasAuto  bool    `json:"replicas_auto"`
 		RangeMaxBytes uint64  `json:"range_max_bytes"`
 		MergeAfterMs  uint64  `json:"merge_after_ms"`
 		RepairAfterMs uint64  `json:"repair_after_ms"`
@@ -114,6 +116,7 @@ func settingsOf(s *adminpb.ClusterSettings) settingsJSON {
 	j.tenantSettingsJSON = tenantSettingsOf(s.GetTenantDefaults())
 	if s.GetReplicas() != 0 {
 		j.Replicas = s.Replicas
+		j.ReplicasAuto = s.GetReplicasAuto()
 	}
 	return j
 }
@@ -263,11 +266,15 @@ func parseReplicas(text string) (*uint32, error) {
 	return new(uint32(n)), nil
 }
 
-func replicasText(n uint32) string {
-	if n == placementpb.AutoReplicas {
+// replicasText returns the setting replicas as `cluster set` takes it.
+func (s settingsJSON) replicasText() string {
+	switch {
+	case s.Replicas == nil:
+		return "unknown"
+	case s.ReplicasAuto:
 		return "auto"
 	}
-	return decimal(uint64(n))
+	return decimal(uint64(*s.Replicas))
 }
 
 func parseByteSize(text string) (*uint64, error) {

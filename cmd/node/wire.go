@@ -95,6 +95,7 @@ func (c *Core) wirePlacement() (err error) {
 	sc.KeepFirstRevision = true
 	sc.NewSecret = membership.SecretsFrom(c.cfg.Random)
 	sc.Replicas = c.founding.ReplicaTarget(c.cfg.Replicas)
+	sc.AskedReplicas = c.cfg.Replicas
 	if c.founding.Joined == nil {
 		sc.Bootstrap = c.founding.FirstRanges(c.ClusterID, c.cfg.Boundaries)
 	}

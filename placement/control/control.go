@@ -16,7 +16,7 @@ import (
 // Config has the fields of sequencer.Config with the same names. All are required.
 type Config struct {
 	Replicas, PromoteTicks, UpgradeTicks int
-	ElectionTicks                        int
+	AskedReplicas, ElectionTicks         int
 	MinRangeMaxBytes                     uint64
 	TickMillis                           int64
 }

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -32,6 +33,7 @@ func (s *snapshot) status(withRanges bool) *placementpb.PlacementStatus {
 	proposed := s.records().Proposed
 	status := &placementpb.PlacementStatus{Replicas: uint32(s.replicaTarget(proposed)), Settings: rangesize.Settings(proposed, s.replicaTarget(proposed)), Jobs: s.jobs()}
 	status.Bottleneck = s.bottleneck()
+	status.Settings.AskedReplicas = cmp.Or(status.Settings.AskedReplicas, new(uint32(s.cfg.AskedReplicas)))
 	stores := map[uint64]*placementpb.StoreStatus{}
 	for _, m := range s.members {
 		st := s.stores[m.NodeID]

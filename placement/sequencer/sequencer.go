@@ -123,7 +123,7 @@ func (s *Sequencer) reset() {
 	s.following.s = s
 	s.holds = newHolds(s, nil)
 	s.control = control.New(control.Config{
-		Replicas: s.cfg.Replicas, PromoteTicks: s.cfg.PromoteTicks, UpgradeTicks: s.cfg.UpgradeTicks,
+		Replicas: s.cfg.Replicas, AskedReplicas: s.cfg.AskedReplicas, PromoteTicks: s.cfg.PromoteTicks, UpgradeTicks: s.cfg.UpgradeTicks,
 		MinRangeMaxBytes: s.cfg.MinRangeMaxBytes, TickMillis: s.cfg.TickMillis, ElectionTicks: s.cfg.ElectionTicks,
 	}, clusterHost{s}, rangeHost{s})
 	s.control.Tasks.SetRunner(s.wakeTaskRunner)

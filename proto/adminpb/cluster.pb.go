@@ -78,9 +78,10 @@ func (JobProgress_State) EnumDescriptor() ([]byte, []int) {
 // ClusterSettings are the replicated settings. In SetSettings, an absent field is unchanged.
 type ClusterSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// replicas is the most voters that a range gets; 5 is also called auto. It is absent from a
-	// response if it is unknown.
-	Replicas      *uint32 `protobuf:"varint,1,opt,name=replicas,proto3,oneof" json:"replicas,omitempty"`
+	// replicas is the most voters that a range gets. It is absent from a response if it is unknown.
+	Replicas *uint32 `protobuf:"varint,1,opt,name=replicas,proto3,oneof" json:"replicas,omitempty"`
+	// replicas_auto is one replica for each member, up to five. replicas is then 5, or absent from a request.
+	ReplicasAuto  *bool   `protobuf:"varint,7,opt,name=replicas_auto,json=replicasAuto,proto3,oneof" json:"replicas_auto,omitempty"`
 	RangeMaxBytes *uint64 `protobuf:"varint,2,opt,name=range_max_bytes,json=rangeMaxBytes,proto3,oneof" json:"range_max_bytes,omitempty"`
 	// merge_after_ms and repair_after_ms are 0 for off.
 	MergeAfterMs  *uint64 `protobuf:"varint,3,opt,name=merge_after_ms,json=mergeAfterMs,proto3,oneof" json:"merge_after_ms,omitempty"`
@@ -138,6 +139,13 @@ func (x *ClusterSettings) GetReplicas() uint32 {
 		return *x.Replicas
 	}
 	return 0
+}
+
+func (x *ClusterSettings) GetReplicasAuto() bool {
+	if x != nil && x.ReplicasAuto != nil {
+		return *x.ReplicasAuto
+	}
+	return false
 }
 
 func (x *ClusterSettings) GetRangeMaxBytes() uint64 {
@@ -1924,26 +1932,28 @@ var File_proto_adminpb_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\"\xd1\x06\n" +
+	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\"\x8d\a\n" +
 	"\x0fClusterSettings\x12\x1f\n" +
-	"\breplicas\x18\x01 \x01(\rH\x00R\breplicas\x88\x01\x01\x12+\n" +
-	"\x0frange_max_bytes\x18\x02 \x01(\x04H\x01R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
-	"\x0emerge_after_ms\x18\x03 \x01(\x04H\x02R\fmergeAfterMs\x88\x01\x01\x12+\n" +
-	"\x0frepair_after_ms\x18\x04 \x01(\x04H\x03R\rrepairAfterMs\x88\x01\x01\x12\x1d\n" +
-	"\aplanner\x18\x05 \x01(\bH\x04R\aplanner\x88\x01\x01\x12$\n" +
-	"\vfast_ranges\x18\x06 \x01(\bH\x05R\n" +
+	"\breplicas\x18\x01 \x01(\rH\x00R\breplicas\x88\x01\x01\x12(\n" +
+	"\rreplicas_auto\x18\a \x01(\bH\x01R\freplicasAuto\x88\x01\x01\x12+\n" +
+	"\x0frange_max_bytes\x18\x02 \x01(\x04H\x02R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
+	"\x0emerge_after_ms\x18\x03 \x01(\x04H\x03R\fmergeAfterMs\x88\x01\x01\x12+\n" +
+	"\x0frepair_after_ms\x18\x04 \x01(\x04H\x04R\rrepairAfterMs\x88\x01\x01\x12\x1d\n" +
+	"\aplanner\x18\x05 \x01(\bH\x05R\aplanner\x88\x01\x01\x12$\n" +
+	"\vfast_ranges\x18\x06 \x01(\bH\x06R\n" +
 	"fastRanges\x88\x01\x01\x12\"\n" +
 	"\n" +
 	"backup_url\x18\n" +
-	" \x01(\tH\x06R\tbackupUrl\x88\x01\x01\x121\n" +
-	"\x12backup_interval_ms\x18\v \x01(\x04H\aR\x10backupIntervalMs\x88\x01\x01\x12:\n" +
-	"\x17backup_full_interval_ms\x18\f \x01(\x04H\bR\x14backupFullIntervalMs\x88\x01\x01\x123\n" +
-	"\x13backup_retention_ms\x18\r \x01(\x04H\tR\x11backupRetentionMs\x88\x01\x01\x12)\n" +
-	"\x0ebackup_hold_ms\x18\x0e \x01(\x04H\n" +
-	"R\fbackupHoldMs\x88\x01\x01\x120\n" +
-	"\x11backup_recipients\x18\x0f \x01(\tH\vR\x10backupRecipients\x88\x01\x01\x12G\n" +
+	" \x01(\tH\aR\tbackupUrl\x88\x01\x01\x121\n" +
+	"\x12backup_interval_ms\x18\v \x01(\x04H\bR\x10backupIntervalMs\x88\x01\x01\x12:\n" +
+	"\x17backup_full_interval_ms\x18\f \x01(\x04H\tR\x14backupFullIntervalMs\x88\x01\x01\x123\n" +
+	"\x13backup_retention_ms\x18\r \x01(\x04H\n" +
+	"R\x11backupRetentionMs\x88\x01\x01\x12)\n" +
+	"\x0ebackup_hold_ms\x18\x0e \x01(\x04H\vR\fbackupHoldMs\x88\x01\x01\x120\n" +
+	"\x11backup_recipients\x18\x0f \x01(\tH\fR\x10backupRecipients\x88\x01\x01\x12G\n" +
 	"\x0ftenant_defaults\x18P \x01(\v2\x1e.hawser.adminpb.TenantDefaultsR\x0etenantDefaultsB\v\n" +
-	"\t_replicasB\x12\n" +
+	"\t_replicasB\x10\n" +
+	"\x0e_replicas_autoB\x12\n" +
 	"\x10_range_max_bytesB\x11\n" +
 	"\x0f_merge_after_msB\x12\n" +
 	"\x10_repair_after_msB\n" +

@@ -259,6 +259,9 @@ type Settings struct {
 	// copysets limits the nodes with which a node shares ranges. While it is absent, the planner sets
 	// it during a rebalance, or when the limit is already kept. It needs cluster version 4.
 	Copysets *bool `protobuf:"varint,6,opt,name=copysets,proto3,oneof" json:"copysets,omitempty"`
+	// asked_replicas is the number that the operator has given for the header's replicas, or 0 for auto,
+	// which is stored there as 5. While it is absent, the sequencer's --replicas stands in.
+	AskedReplicas *uint32 `protobuf:"varint,7,opt,name=asked_replicas,json=askedReplicas,proto3,oneof" json:"asked_replicas,omitempty"`
 	// The settings of scheduled backups need cluster version 3. backup_url is empty for off.
 	BackupUrl            *string `protobuf:"bytes,10,opt,name=backup_url,json=backupUrl,proto3,oneof" json:"backup_url,omitempty"`
 	BackupIntervalMs     *uint64 `protobuf:"varint,11,opt,name=backup_interval_ms,json=backupIntervalMs,proto3,oneof" json:"backup_interval_ms,omitempty"`
@@ -344,6 +347,13 @@ func (x *Settings) GetCopysets() bool {
 		return *x.Copysets
 	}
 	return false
+}
+
+func (x *Settings) GetAskedReplicas() uint32 {
+	if x != nil && x.AskedReplicas != nil {
+		return *x.AskedReplicas
+	}
+	return 0
 }
 
 func (x *Settings) GetBackupUrl() string {
@@ -1446,7 +1456,7 @@ var File_proto_placementpb_planning_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\n" +
-	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1cproto/placementpb/load.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x19proto/rangepb/range.proto\"\xe4\x06\n" +
+	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1cproto/placementpb/load.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x19proto/rangepb/range.proto\"\xa3\a\n" +
 	"\bSettings\x12+\n" +
 	"\x0frange_max_bytes\x18\x01 \x01(\x04H\x00R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
 	"\x0emerge_after_ms\x18\x02 \x01(\x04H\x01R\fmergeAfterMs\x88\x01\x01\x12+\n" +
@@ -1454,23 +1464,25 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\vplanner_off\x18\x04 \x01(\bH\x03R\n" +
 	"plannerOff\x88\x01\x01\x12+\n" +
 	"\x0ffast_ranges_off\x18\x05 \x01(\bH\x04R\rfastRangesOff\x88\x01\x01\x12\x1f\n" +
-	"\bcopysets\x18\x06 \x01(\bH\x05R\bcopysets\x88\x01\x01\x12\"\n" +
+	"\bcopysets\x18\x06 \x01(\bH\x05R\bcopysets\x88\x01\x01\x12*\n" +
+	"\x0easked_replicas\x18\a \x01(\rH\x06R\raskedReplicas\x88\x01\x01\x12\"\n" +
 	"\n" +
 	"backup_url\x18\n" +
-	" \x01(\tH\x06R\tbackupUrl\x88\x01\x01\x121\n" +
-	"\x12backup_interval_ms\x18\v \x01(\x04H\aR\x10backupIntervalMs\x88\x01\x01\x12:\n" +
-	"\x17backup_full_interval_ms\x18\f \x01(\x04H\bR\x14backupFullIntervalMs\x88\x01\x01\x123\n" +
-	"\x13backup_retention_ms\x18\r \x01(\x04H\tR\x11backupRetentionMs\x88\x01\x01\x12)\n" +
-	"\x0ebackup_hold_ms\x18\x0e \x01(\x04H\n" +
-	"R\fbackupHoldMs\x88\x01\x01\x120\n" +
-	"\x11backup_recipients\x18\x0f \x01(\tH\vR\x10backupRecipients\x88\x01\x01\x12K\n" +
+	" \x01(\tH\aR\tbackupUrl\x88\x01\x01\x121\n" +
+	"\x12backup_interval_ms\x18\v \x01(\x04H\bR\x10backupIntervalMs\x88\x01\x01\x12:\n" +
+	"\x17backup_full_interval_ms\x18\f \x01(\x04H\tR\x14backupFullIntervalMs\x88\x01\x01\x123\n" +
+	"\x13backup_retention_ms\x18\r \x01(\x04H\n" +
+	"R\x11backupRetentionMs\x88\x01\x01\x12)\n" +
+	"\x0ebackup_hold_ms\x18\x0e \x01(\x04H\vR\fbackupHoldMs\x88\x01\x01\x120\n" +
+	"\x11backup_recipients\x18\x0f \x01(\tH\fR\x10backupRecipients\x88\x01\x01\x12K\n" +
 	"\x0ftenant_defaults\x18P \x01(\v2\".hawser.placementpb.TenantDefaultsR\x0etenantDefaultsB\x12\n" +
 	"\x10_range_max_bytesB\x11\n" +
 	"\x0f_merge_after_msB\x12\n" +
 	"\x10_repair_after_msB\x0e\n" +
 	"\f_planner_offB\x12\n" +
 	"\x10_fast_ranges_offB\v\n" +
-	"\t_copysetsB\r\n" +
+	"\t_copysetsB\x11\n" +
+	"\x0f_asked_replicasB\r\n" +
 	"\v_backup_urlB\x15\n" +
 	"\x13_backup_interval_msB\x1a\n" +
 	"\x18_backup_full_interval_msB\x16\n" +

@@ -117,17 +117,16 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	resp := &adminpb.ClusterStatusResponse{
 		Health: "healthy", ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
 		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup, Follow: v.follow, MetaVoters: v.metaVoters,
-		Settings: lastKnownSettings(v.nodes), Scrub: v.scrubStatus(), TenantMoves: v.moves,
+		Settings: v.settings(), Scrub: v.scrubStatus(), TenantMoves: v.moves,
 	}
 	if v.planner != nil {
-		resp.Settings = clusterSettings(v.planner.Replicas, v.planner.Settings)
 		resp.Bytes, resp.Imbalance = &v.planner.Bytes, new(imbalance(resp.Nodes))
 		resp.Bottleneck = bottleneckOf(v.planner.Bottleneck)
 	}
 	if v.quorum && v.memberJobs != nil && (v.planner != nil || v.version == placementpb.Version1) {
 		resp.Jobs = new(uint64(len(v.memberJobs.Jobs) + len(v.planner.GetJobs())))
 	}
-	r := v.replication(int(resp.Settings.GetReplicas()))
+	r := v.replication()
 	for _, n := range resp.Nodes {
 		n.CatchingUp = r.report.CatchingUp[n.NodeId]
 	}
@@ -165,6 +164,14 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 		resp.Unknown = []string{"The sequencer did not report sizes or jobs in time."}
 	}
 	return resp
+}
+
+// settings returns the sequencer's settings, or else the last that this server has seen.
+func (v *clusterView) settings() *adminpb.ClusterSettings {
+	if v.planner == nil {
+		return lastKnownSettings(v.nodes)
+	}
+	return clusterSettings(v.planner.Replicas, v.planner.Settings)
 }
 
 // scrubStatus sums up the nodes' reports. It returns nil if there is none.
@@ -274,9 +281,10 @@ func (v *clusterView) availability() availability.Survey {
 	return s
 }
 
-// replication counts the voters that answer and are neither corrupt nor behind. replicas is the
-// configured number, or 0 if it is unknown: each range's own voters are then its target.
-func (v *clusterView) replication(replicas int) replication {
+// replication counts the voters that answer and are neither corrupt nor behind. If the setting
+// replicas is unknown, each range's own voters are its target.
+func (v *clusterView) replication() replication {
+	settings := v.settings()
 	var voting []uint64
 	for _, n := range v.nodes.GetNodes() {
 		if !n.Role.IsLearner() {
@@ -284,8 +292,8 @@ func (v *clusterView) replication(replicas int) replication {
 		}
 	}
 	survey := v.availability()
-	r := replication{target: min(replicas, len(voting)), rangeMargin: len(voting), lostOn: map[uint64]uint64{}, report: survey.Diagnose()}
-	r.tolerance = toleranceOf(v.nodes, replicas)
+	r := replication{target: min(int(settings.GetReplicas()), len(voting)), rangeMargin: len(voting), lostOn: map[uint64]uint64{}, report: survey.Diagnose()}
+	r.tolerance = toleranceOf(v.nodes, settings)
 	var fenced []uint64
 	if r.report.Fence != nil {
 		fenced = r.report.Fence.Ranges

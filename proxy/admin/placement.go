@@ -183,10 +183,11 @@ func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettings
 		return nil, err
 	}
 	given := cmp.Or(r.Settings, &adminpb.ClusterSettings{})
-	if given.Replicas != nil && *given.Replicas == 0 {
-		return nil, status.Error(codes.InvalidArgument, "hawser: replicas must be at least 1")
-	}
 	settings := &placementpb.Settings{RangeMaxBytes: given.RangeMaxBytes, MergeAfterMs: given.MergeAfterMs, RepairAfterMs: given.RepairAfterMs}
+	replicas, err := takeReplicas(given, settings)
+	if err != nil {
+		return nil, err
+	}
 	if given.Planner != nil {
 		settings.PlannerOff = new(!*given.Planner)
 	}
@@ -200,12 +201,27 @@ func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettings
 		return nil, err
 	}
 	result, err := s.askPlanner(ctx, &placementpb.PlacementRequest{
-		Action: placementpb.PlacementRequest_ACTION_SET, Replicas: given.GetReplicas(), Settings: settings,
+		Action: placementpb.PlacementRequest_ACTION_SET, Replicas: replicas, Settings: settings,
 	})
 	if err != nil {
 		return nil, err
 	}
 	return &adminpb.SettingsResponse{Settings: clusterSettings(result.Status.GetReplicas(), result.Status.GetSettings())}, nil
+}
+
+// takeReplicas returns the new replica target, or 0 for no change, and notes in a request whether it is auto.
+func takeReplicas(given *adminpb.ClusterSettings, into *placementpb.Settings) (uint32, error) {
+	switch {
+	case given.GetReplicasAuto() && given.Replicas != nil && *given.Replicas != placementpb.AutoReplicas:
+		return 0, status.Errorf(codes.InvalidArgument, "hawser: replicas is both auto and %d", *given.Replicas)
+	case given.GetReplicasAuto():
+		into.AskedReplicas = new(uint32(0))
+		return placementpb.AutoReplicas, nil
+	case given.Replicas != nil && *given.Replicas == 0:
+		return 0, status.Error(codes.InvalidArgument, "hawser: replicas must be at least 1")
+	}
+	into.AskedReplicas = given.Replicas
+	return given.GetReplicas(), nil
 }
 
 // takeFastRanges copies the setting into a request. Below cluster version 4 it can only be on,
@@ -240,6 +256,7 @@ func clusterSettings(replicas uint32, stored *placementpb.Settings) *adminpb.Clu
 	showBackupSettings(stored.BackupPolicy(), settings)
 	if replicas != 0 {
 		settings.Replicas = &replicas
+		settings.ReplicasAuto = new(replicas == placementpb.AutoReplicas && all.GetAskedReplicas() != replicas)
 	}
 	return settings
 }

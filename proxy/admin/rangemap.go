@@ -83,7 +83,7 @@ func (v *clusterView) rangeMap(maxColumns int) *adminpb.RangeMapResponse {
 		}
 		resp.Columns = append(resp.Columns, c)
 	}
-	r := v.replication(int(cmp.Or(v.planner.GetReplicas(), v.nodes.GetHeader().GetReplicas())))
+	r := v.replication()
 	for _, id := range r.unavailable {
 		columnOf[id].Unavailable++
 	}

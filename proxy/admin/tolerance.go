@@ -16,27 +16,26 @@ type tolerance struct {
 	needed int
 }
 
-// toleranceOf takes the setting replicas, or 0 if it is unknown. A cluster that has never had a second
-// voter asks for none. With auto, a cluster asks for as many voters as it has had, and two ask for a third.
-func toleranceOf(members *placementpb.NodeList, replicas int) tolerance {
+// toleranceOf applies the setting replicas, which may be unknown. A number asks for that many voters. With auto, a
+// cluster asks for as many as it has had, except that two ask for a third, and one that has only moved asks for one.
+func toleranceOf(members *placementpb.NodeList, settings *adminpb.ClusterSettings) tolerance {
 	var t tolerance
 	for _, n := range members.GetNodes() {
 		if n.Role == placementpb.MemberRole_MEMBER_ROLE_VOTER {
 			t.voters++
 		}
 	}
+	replicas := int(settings.GetReplicas())
 	if replicas == 0 {
 		return t
 	}
 	asked := replicas
 	switch peak := voters.Peak(members); {
-	case peak <= 1:
-		asked = 1
-	case replicas != placementpb.AutoReplicas:
+	case !settings.GetReplicasAuto():
 	case peak == 2 && t.voters > 1:
 		asked = 3
 	default:
-		asked = min(peak, replicas)
+		asked = min(max(peak, 1), replicas)
 	}
 	t.needed = 2*failuresOf(asked) + 1
 	return t

@@ -51,13 +51,14 @@ func TestStatusComparesToleranceWithTheSettings(t *testing.T) {
 		return v
 	}
 	unrecorded := func(v *clusterView) { v.nodes.Header.FormerVoters = 0 }
+	askedForFive := func(v *clusterView) { v.planner.Settings = &placementpb.Settings{AskedReplicas: new(uint32(5))} }
 	for name, tc := range map[string]struct {
 		view *clusterView
 		want string
 	}{
 		"founded with one":               {settledView(1, auto, 0), "healthy 0/0 under=0"},
-		"founded with one, replicas=3":   {settledView(1, 3, 0), "healthy 0/0 under=0"},
-		"one that has had a learner":     {settledView(1, 3, 1), "healthy 0/0 under=0"},
+		"founded with one, replicas=3":   {settledView(1, 3, 0), "degraded 0/1" + add},
+		"one that has had a learner":     {settledView(1, auto, 1), "healthy 0/0 under=0"},
 		"one with a learner":             {withLearner(settledView(1, auto, 0), false), "healthy 0/0 under=0"},
 		"one that has moved":             {settledView(1, auto, 2), "healthy 0/0 under=0"},
 		"founded with two":               {settledView(2, auto, 0), "degraded 0/1" + add},
@@ -75,6 +76,7 @@ func TestStatusComparesToleranceWithTheSettings(t *testing.T) {
 		"five less two, replicas=3":      {settledView(3, 3, 5), "healthy 1/1 under=0"},
 		"seven less two":                 {settledView(5, auto, 7), "healthy 2/2 under=0"},
 		"three with replicas=4":          {settledView(3, 4, 0), "healthy 1/1 under=0"},
+		"three with replicas=5":          {changed(settledView(3, 5, 0), askedForFive), "degraded 1/2" + add},
 		"three with replicas=7":          {settledView(3, 7, 0), "degraded 1/2" + add},
 		"the meta group limits seven":    {settledView(7, 7, 0), "healthy 2/2 under=0"},
 		"a learner is no voter":          {withLearner(settledView(2, 3, 3), false), "degraded 0/1 under=1 too-few-voters (etcdctl member promote ab)"},
