@@ -84,7 +84,7 @@ var (
 	descRequests        = desc("hawser_requests_pending", "Requests in flight in this server's router.")
 	descRangeResolved   = desc("hawser_range_resolved_revision", "Revision up to which the replica has applied every write. Busiest ranges only.", "range")
 	descRangeKeys       = desc("hawser_range_live_keys", "Live keys in the range. Busiest ranges only.", "range")
-	descRangeBytes      = desc("hawser_range_bytes", "Approximate size of the range on disk, including old versions. Busiest ranges only.", "range")
+	descRangeBytes      = desc("hawser_range_bytes", "Uncompressed size of the range, including old versions. Busiest ranges only.", "range")
 	descRangeTerm       = desc("hawser_range_raft_term", "Raft term of the replica. Busiest ranges only.", "range")
 	descRangeAppliedIdx = desc("hawser_range_raft_applied_index", "Last Raft index that the replica has applied. Busiest ranges only.", "range")
 	descRangeQueued     = desc("hawser_range_queued_writes", "Writes queued for evaluation, a latch or a revision. Busiest ranges only.", "range")

@@ -6,9 +6,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/storage/mismatch"
-	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/check"
-	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/integrity"
 )
 
@@ -29,23 +27,6 @@ func startScrubGovernor(g *background.Group, c *Core) {
 	maxShare := float64(c.cfg.machine.ScrubPercent()) / 100
 	storedBytes := func() int64 { return c.engine.Uncompressed().InUse }
 	c.Integrity.Scrub.StartGovernor(g, c.cfg.ScrubInterval, maxShare, storedBytes, c.log)
-}
-
-// scrubbedReplicas adds to the figures of the local replicas when they last passed.
-type scrubbedReplicas struct {
-	*host.Host
-	scrub *integrity.Scrub
-}
-
-func replicasOf(c *Core) scrubbedReplicas {
-	return scrubbedReplicas{c.Ranges, &c.Integrity.Scrub}
-}
-
-// Info implements proxy.Replicas.
-func (r scrubbedReplicas) Info(id uint64, info *adminpb.RangeInfo) {
-	if r.Host.Info(id, info); info.Desc != nil {
-		info.ScrubbedUnixMs = r.scrub.Journal.PassedUnixMilli(info.Desc.Span())
-	}
 }
 
 func registerScrubMetrics(reg prometheus.Registerer, m *integrity.Monitor) {

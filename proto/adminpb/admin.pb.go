@@ -131,7 +131,7 @@ type RangeInfo struct {
 	Active bool `protobuf:"varint,2,opt,name=active,proto3" json:"active,omitempty"`
 	// live_keys at the newest revision.
 	LiveKeys int64 `protobuf:"varint,3,opt,name=live_keys,json=liveKeys,proto3" json:"live_keys,omitempty"`
-	// approximate_bytes on disk of the span, all versions.
+	// approximate_bytes is the uncompressed size of all versions, as in Usage.
 	ApproximateBytes uint64 `protobuf:"varint,4,opt,name=approximate_bytes,json=approximateBytes,proto3" json:"approximate_bytes,omitempty"`
 	// resolved revision of this node's replica.
 	Resolved int64 `protobuf:"varint,5,opt,name=resolved,proto3" json:"resolved,omitempty"`

@@ -5,13 +5,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
-// Info fills in what this node knows of a range.
+// Info fills in what this node knows of a range, except for its size.
 func (h *Host) Info(id uint64, info *adminpb.RangeInfo) {
 	info.Active = h.roster.has(id)
 	info.Damaged = h.Damaged.Has(id)
@@ -24,14 +23,11 @@ func (h *Host) Info(id uint64, info *adminpb.RangeInfo) {
 	}
 	span := d.Span()
 	live, err := h.cfg.MVCC.Latest().Count(span.Start, span.End)
-	if err == nil {
-		info.LiveKeys = live
-		lower, upper := mvcc.VersionSpan(span.Start, span.End)
-		info.ApproximateBytes, err = h.cfg.DB.EstimateDiskUsage(lower, upper)
-	}
 	if err != nil {
 		h.log.Warn("failed to read range statistics", zap.Uint64("range", id), zap.Error(err))
+		return
 	}
+	info.LiveKeys = live
 }
 
 // Raft asks a loaded replica for its Raft state; nil if it is not loaded, or if its worker

@@ -58,6 +58,13 @@ func (m *Monitor) Measure(ctx context.Context, view mvcc.View, spans []rangepb.S
 	return resp, nil
 }
 
+// RangeBytes returns the size of a local range with so many live keys, as Measure gives it. Ranges end where
+// buckets do, so it reads only a small range that has not been measured since its split.
+func (m *Monitor) RangeBytes(span rangepb.Span, keys int64) (int64, error) {
+	u := measurement{sizes: m.sizes, budget: 4 * m.sizes.target}
+	return u.bytes(span, keys)
+}
+
 // measurement is what is left of the limits of one request.
 type measurement struct {
 	sizes  *sizes
