@@ -184,6 +184,14 @@ func nodeState(role string, draining bool, replicas uint64) string {
 	return orDash(role)
 }
 
+// onlyZone returns the zone that has all nodes, or "" if there is none.
+func (st clusterStatusJSON) onlyZone() string {
+	if len(st.Nodes) == 0 || slices.ContainsFunc(st.Nodes, func(n nodeStatusJSON) bool { return n.Zone != st.Nodes[0].Zone }) {
+		return ""
+	}
+	return st.Nodes[0].Zone
+}
+
 // leadersText sums up the leaders. After a start or a restore all ranges are idle, and a bare 0 would
 // look like an outage.
 func (st clusterStatusJSON) leadersText() string {
@@ -265,6 +273,9 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 	}
 	if wanted := st.FailuresWanted; wanted != nil && *wanted > st.FailuresSurvived {
 		survives += fmt.Sprintf(", but the settings ask for %d", *wanted)
+	}
+	if zone := st.onlyZone(); zone != "" {
+		survives += fmt.Sprintf("; the loss of zone %q would stop the cluster", zone)
 	}
 	replicas := st.Settings.replicasText()
 	summary := [][]string{

@@ -26,3 +26,13 @@ func TestStatusCountsNoLearnerAsAVoter(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusNamesTheOnlyZone(t *testing.T) {
+	for second, named := range map[string]bool{"a": true, "b": false, "": false} {
+		var b strings.Builder
+		st := clusterStatusJSON{Quorum: true, Nodes: []nodeStatusJSON{{ID: 1, Zone: "a"}, {ID: 2, Zone: second}}}
+		if err := writeClusterStatus(&b, st, true); err != nil || strings.Contains(b.String(), `loss of zone "a"`) != named {
+			t.Errorf("with the zones a and %q: %v:\n%s", second, err, b.String())
+		}
+	}
+}

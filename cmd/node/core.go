@@ -62,6 +62,8 @@ import (
 type CoreConfig struct {
 	// slack is shared with the process's peer network. OpenCore makes one if it is nil.
 	slack *writeSlack
+	// secured are the ports of the process. OpenCore makes an empty set if it is nil.
+	secured *securedPorts
 	// allowExposedKeys is the operator's consent for snapshots (R16).
 	allowExposedKeys bool
 	// embedded is Config.Embedded.
@@ -256,6 +258,7 @@ type Core struct {
 // untouched then.
 func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 	cfg.ensureDefaults()
+	cfg.secured = cmp.Or(cfg.secured, new(securedPorts))
 	if cfg.slack == nil {
 		cfg.slack = new(writeSlack)
 	}

@@ -114,7 +114,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	atLeast := func(d time.Duration) int { return ticks(d) + 1 }
 	front := n.frontendConfig()
 	return CoreConfig{
-		slack: &n.slack, allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, machine: n.machine, hasMemory: n.hasMemoryForFiles,
+		slack: &n.slack, secured: &n.secured, allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, machine: n.machine, hasMemory: n.hasMemoryForFiles,
 		monitor: front.monitor, cpuTime: front.cpuTime, cpuQuota: front.cpuQuota,
 		Logger: front.Logger, MemberPolicy: front.MemberPolicy, ElectionTicks: front.ElectionTicks, Watch: front.Watch, Router: front.Router,
 		Requests: front.Requests, Ceiling: front.Ceiling, Follow: front.Follow, LogCacheBytes: n.memory.RaftLog,

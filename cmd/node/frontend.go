@@ -88,7 +88,7 @@ type localData struct {
 	// failed is closed when the engine has a fault, which err returns.
 	failed   <-chan struct{}
 	err      func() error
-	load     func() *placementpb.NodeLoad
+	load     func(*placementpb.LoadRequest) *placementpb.NodeLoad
 	lowSpace func() bool
 	hasher   check.Local
 	pin      func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -29,19 +30,32 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	}
 }
 
+// answerLoad returns the node's load, and the faults of its certificates if the request asks for them.
+func (c *Core) answerLoad(r *placementpb.LoadRequest) *placementpb.NodeLoad {
+	load := c.NodeLoad()
+	if r.CheckCertificates {
+		for _, fault := range c.cfg.secured.faults(time.Now()) {
+			load.CertificateFaults = append(load.CertificateFaults, validText(fault))
+		}
+	}
+	return load
+}
+
 // Load implements placementpb.NodesServer.
 func (s nodesServer) Load(_ context.Context, r *placementpb.LoadRequest) (*placementpb.NodeLoad, error) {
 	if r.ClusterId != s.core.ClusterID {
 		return nil, status.Errorf(codes.FailedPrecondition, "this node is of cluster %x, not of %x", s.core.ClusterID, r.ClusterId)
 	}
-	return s.core.NodeLoad(), nil
+	return s.core.answerLoad(r), nil
 }
 
-// NodeLoads asks all nodes how busy they are. It returns what those say that answer before ctx
-// ends, by their ids.
+// NodeLoads asks all nodes how busy they are, and whether their certificates work. It returns what
+// those say that answer before ctx ends, by their ids.
 func (c *Frontend) NodeLoads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
 	answered := make(chan leaders.Loads, 1)
-	cancel := surveyOf(c).Start(awaitFor, func(loads leaders.Loads) { answered <- loads })
+	survey := surveyOf(c)
+	survey.CheckCertificates = true
+	cancel := survey.Start(awaitFor, func(loads leaders.Loads) { answered <- loads })
 	defer context.AfterFunc(ctx, cancel)()
 	return <-answered
 }

@@ -52,6 +52,7 @@ type process struct {
 	// peerTLS protects the connections between them, if their URLs are https.
 	peerTLS transport.TLSInfo
 	expiry  certificateExpiry
+	secured securedPorts
 	slack   writeSlack
 	monitor monitor.Monitor
 	// sockets are those of clients and peers.

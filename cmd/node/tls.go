@@ -86,6 +86,7 @@ func (n *process) certificates(port string, info transport.TLSInfo, auto bool, l
 		return info, fmt.Errorf("--%s-crl-file=%s: %w", port, info.CRLFile, err)
 	}
 	n.expiry.add(prefix, info)
+	n.secured.add(port, prefix, info)
 	return n.cfg.WithSuites(info), nil
 }
 

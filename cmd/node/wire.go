@@ -47,7 +47,7 @@ func (c *Core) wire() error {
 	wireSpace(c)
 	c.Ranges = host.New(c.hostConfig())
 	c.local = localData{
-		failed: c.engine.Fault.Failed(), err: c.Err, load: c.NodeLoad, lowSpace: c.LowSpace,
+		failed: c.engine.Fault.Failed(), err: c.Err, load: c.answerLoad, lowSpace: c.LowSpace,
 		hasher: &c.Integrity.Hasher, pin: export.ForScan(c.engine, c.Ranges.PinVersions),
 	}
 	c.metaMember.UseCarrier(c.Ranges.Snapshots.Carrier())

@@ -24,7 +24,9 @@ type Survey struct {
 	// Call makes a unary call to another node. It calls done once, also after cancel.
 	Call func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
 	// Local returns the load of this node. It is nil on a standalone proxy.
-	Local func() *placementpb.NodeLoad
+	Local func(*placementpb.LoadRequest) *placementpb.NodeLoad
+	// CheckCertificates also has each node read its TLS files.
+	CheckCertificates bool
 }
 
 // Start calls done once, with the loads of the nodes that answer before the timeout or cancel.
@@ -44,16 +46,17 @@ func (s Survey) Start(timeout time.Duration, done func(Loads)) (cancel func()) {
 			done(loads)
 		}
 	}
+	request := &placementpb.LoadRequest{ClusterId: s.ClusterID, CheckCertificates: s.CheckCertificates}
 	cancels := make([]func(), len(others))
 	for i, n := range others {
 		load := &placementpb.NodeLoad{}
-		cancels[i] = s.Call(n.NodeId, placementpb.Nodes_Load_FullMethodName, &placementpb.LoadRequest{ClusterId: s.ClusterID},
+		cancels[i] = s.Call(n.NodeId, placementpb.Nodes_Load_FullMethodName, request,
 			load, timeout, func(err error) { answered(n.NodeId, load, err == nil) })
 	}
 	if s.Local == nil {
 		answered(s.NodeID, nil, false)
 	} else {
-		answered(s.NodeID, s.Local(), true)
+		answered(s.NodeID, s.Local(request), true)
 	}
 	return func() {
 		for _, cancel := range cancels {

@@ -319,10 +319,12 @@ func (x *DiscoverResponse) GetStoredVersion() uint32 {
 }
 
 type LoadRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// check_certificates has the node read its TLS files, for certificate_faults.
+	CheckCertificates bool `protobuf:"varint,2,opt,name=check_certificates,json=checkCertificates,proto3" json:"check_certificates,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *LoadRequest) Reset() {
@@ -362,6 +364,13 @@ func (x *LoadRequest) GetClusterId() uint64 {
 	return 0
 }
 
+func (x *LoadRequest) GetCheckCertificates() bool {
+	if x != nil {
+		return x.CheckCertificates
+	}
+	return false
+}
+
 type NodeLoad struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// leads are the ranges that the node leads.
@@ -396,10 +405,12 @@ type NodeLoad struct {
 	// disk_reserve is as in StoreReport.
 	DiskReserve uint64 `protobuf:"varint,60,opt,name=disk_reserve,json=diskReserve,proto3" json:"disk_reserve,omitempty"`
 	// clock_skew_ms is how far the wall clock is ahead of the cluster's date. Releases up to 0.6.0 omit it.
-	ClockSkewMs   *int64       `protobuf:"zigzag64,30,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
-	Utilization   *Utilization `protobuf:"bytes,40,opt,name=utilization,proto3" json:"utilization,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ClockSkewMs *int64       `protobuf:"zigzag64,30,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
+	Utilization *Utilization `protobuf:"bytes,40,opt,name=utilization,proto3" json:"utilization,omitempty"`
+	// certificate_faults say why new TLS connections fail. Each begins with the flag of its file.
+	CertificateFaults []string `protobuf:"bytes,41,rep,name=certificate_faults,json=certificateFaults,proto3" json:"certificate_faults,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NodeLoad) Reset() {
@@ -554,6 +565,13 @@ func (x *NodeLoad) GetClockSkewMs() int64 {
 func (x *NodeLoad) GetUtilization() *Utilization {
 	if x != nil {
 		return x.Utilization
+	}
+	return nil
+}
+
+func (x *NodeLoad) GetCertificateFaults() []string {
+	if x != nil {
+		return x.CertificateFaults
 	}
 	return nil
 }
@@ -766,10 +784,11 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x126\n" +
 	"\amembers\x18\x02 \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\x12%\n" +
-	"\x0estored_version\x18\x03 \x01(\rR\rstoredVersion\",\n" +
+	"\x0estored_version\x18\x03 \x01(\rR\rstoredVersion\"[\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xdb\x06\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12-\n" +
+	"\x12check_certificates\x18\x02 \x01(\bR\x11checkCertificates\"\x8a\a\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
@@ -793,7 +812,8 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\fdisk_stalled\x18\x17 \x01(\bR\vdiskStalled\x12!\n" +
 	"\fdisk_reserve\x18< \x01(\x04R\vdiskReserve\x12'\n" +
 	"\rclock_skew_ms\x18\x1e \x01(\x12H\x00R\vclockSkewMs\x88\x01\x01\x12A\n" +
-	"\vutilization\x18( \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilizationB\x10\n" +
+	"\vutilization\x18( \x01(\v2\x1f.hawser.placementpb.UtilizationR\vutilization\x12-\n" +
+	"\x12certificate_faults\x18) \x03(\tR\x11certificateFaultsB\x10\n" +
 	"\x0e_clock_skew_ms\"X\n" +
 	"\bLedRange\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +

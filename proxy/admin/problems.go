@@ -34,6 +34,7 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 		found = append(found, v.nodeProblems(n, st.Settings, r.lostOn[n.NodeId])...)
 	}
 	found = append(found, v.toleranceProblems(r.tolerance)...)
+	found = append(found, v.zoneProblems()...)
 	if len(r.repairable) > 0 {
 		p := &adminpb.Problem{
 			Kind: "ranges-under-replicated", RangeIds: firstRanges(r.repairable), Command: "hawser job list",
@@ -195,6 +196,9 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 			direction = "behind"
 		}
 		add("clock-skew", "hawser cluster status", "has a clock that is %v %s the cluster's. Check its time synchronization.", skew.Abs().Round(time.Second), direction)
+	}
+	for _, fault := range v.loads[n.NodeId].GetCertificateFaults() {
+		add("certificate-unusable", "hawser cluster status", "fails new TLS connections because of %s. Replace the file before you restart any node.", fault)
 	}
 	corrupt := store.GetCorrupt()
 	if store == nil {

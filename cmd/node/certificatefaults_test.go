@@ -1,0 +1,43 @@
+package node
+
+import (
+	"crypto/x509"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+
+	"github.com/hawser-kv/hawser/tests/support/certificates"
+)
+
+func TestFaultsOfCertificatesNameTheirFlags(t *testing.T) {
+	ca, now := certificates.NewAuthority(t), time.Now()
+	good, foreign := ca.Issue(t, "node", nil), certificates.NewAuthority(t).Issue(t, "node", nil)
+	lasting := ca.Issue(t, "node", func(c *x509.Certificate) { c.NotAfter = now.AddDate(1, 0, 0) })
+	files := func(p certificates.Pair) transport.TLSInfo {
+		return transport.TLSInfo{CertFile: p.Cert, KeyFile: p.Key, TrustedCAFile: ca.File}
+	}
+	for name, c := range map[string]struct {
+		port  string
+		info  transport.TLSInfo
+		after time.Duration
+		want  string
+	}{
+		"good":                      {"peer", files(good), 0, ""},
+		"for clients of another CA": {"client", files(foreign), 0, ""},
+		"from another CA":           {"peer", files(foreign), 0, "--peer-cert-file: the authorities"},
+		"not yet valid":             {"client", files(good), -2 * time.Hour, "--cert-file: the certificate is not valid before"},
+		"an expired CA":             {"client", files(lasting), 48 * time.Hour, "--trusted-ca-file: the authority has expired"},
+		"a missing key":             {"client", files(certificates.Pair{Cert: good.Cert, Key: good.Key + ".gone"}), 0, "--cert-file: open"},
+		"another key":               {"peer", transport.TLSInfo{ClientCertFile: good.Cert, ClientKeyFile: lasting.Key}, 0, "--peer-client-cert-file: tls: private key does not match"},
+		"no revocation list":        {"client", transport.TLSInfo{CRLFile: good.Cert}, 0, "--client-crl-file: must be"},
+	} {
+		var ports securedPorts
+		ports.add(c.port, map[string]string{"peer": "peer-"}[c.port], c.info)
+		got := ports.faults(now.Add(c.after))
+		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.HasPrefix(got[0], c.want)) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
