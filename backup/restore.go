@@ -40,13 +40,16 @@ const (
 	Loading   Stage = "loading"
 )
 
-// RestoreOptions configure a restore. All members must use the same BumpRevision and RangeBytes.
+// RestoreOptions configure a restore. All members must use the same bump and RangeBytes.
 type RestoreOptions struct {
 	SkipHashCheck bool
 	// SkipVersionCheck is that of etcdfile.ReadOptions, for whoever opens the snapshot.
 	SkipVersionCheck bool
 	// BumpRevision, unless 0, is added to the revision, and the result is marked as compacted.
 	BumpRevision uint64
+	// BumpAtStart has the new cluster bump its revision by the clock when it first starts, so that no
+	// two restores repeat a revision. It implies a BumpRevision of at least 1.
+	BumpAtStart bool
 	// RangeBytes defaults to DefaultRangeBytes.
 	RangeBytes int64
 	// UnknownLeaseTTL, in seconds, is for a lease that has keys in a backup and a TTL in no file. It
@@ -95,6 +98,9 @@ func NewRestore(ctx context.Context, file *etcdfile.Reader, space scratch.Space,
 
 func newRestore(space scratch.Space, opts RestoreOptions) *Restore {
 	opts.RangeBytes = cmp.Or(opts.RangeBytes, DefaultRangeBytes)
+	if opts.BumpAtStart {
+		opts.BumpRevision = max(opts.BumpRevision, 1)
+	}
 	return &Restore{opts: opts, space: space, versions: scratch.NewSorter(space, scratch.DefaultSortBytes)}
 }
 
@@ -167,6 +173,7 @@ func (r *Restore) adopt(revision, compacted int64, leases []etcdfile.Lease) erro
 	if r.opts.BumpRevision > 0 {
 		r.Meta.Compacted = r.Meta.Revision
 	}
+	r.Meta.BumpPending = r.opts.BumpAtStart
 	for _, l := range leases {
 		ttl := min(max(l.TTL, 1), maxLeaseTTL)
 		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: l.ID, TTL: ttl, Remaining: min(max(l.Remaining, 0), ttl), Tenant: l.Tenant})
@@ -201,6 +208,9 @@ func (r *Restore) fingerprint(versionsSum uint32) error {
 	}
 	for _, f := range r.Meta.Floors.List() {
 		add(int64(f.Tenant), f.Revision)
+	}
+	if r.Meta.BumpPending {
+		state = append(state, "bump pending"...)
 	}
 	r.Fingerprint = sha256.Sum256(state)
 	return nil

@@ -5,9 +5,6 @@ import (
 	"strconv"
 )
 
-// DefaultRestoreBump is far above the revisions that a cluster assigns between two backups.
-const DefaultRestoreBump = 1_000_000_000
-
 // BackupConfig says where a member may write scheduled backups, and where a new cluster finds its data.
 type BackupConfig struct {
 	// AllowedURLs are the locations at or below which backup-url may lie. Without any, it may be any
@@ -24,16 +21,8 @@ type BackupConfig struct {
 	RestoreRevision int64
 	// RestoreIgnoreNewest names the newest backup file, if RestoreRevision is meant to discard it.
 	RestoreIgnoreNewest string
-	// RestoreBump is nil for DefaultRestoreBump.
+	// RestoreBump is what a restore adds to the revision. If it is nil, the cluster bumps by the clock.
 	RestoreBump *uint64
-}
-
-// Bump returns what a restore adds to the revision.
-func (b BackupConfig) Bump() uint64 {
-	if b.RestoreBump == nil {
-		return DefaultRestoreBump
-	}
-	return *b.RestoreBump
 }
 
 // The node checks the URLs at every start. An error from here would quote a password in one.
@@ -53,17 +42,24 @@ var backupOptions = []option{
 	optional(textOption("restore-ignore-newest", "name of the newest backup file, to confirm that --restore-revision discards a later cluster's data",
 		func(c *Config) *string { return &c.Backups.RestoreIgnoreNewest }, checkNotBlank)),
 	{
-		name: "restore-bump-revision", usage: "added to the restored revision, so that watchers list again; 0 keeps the history",
-		kind: number, highest: maxRestoreRevision,
-		get: func(c *Config) string { return strconv.FormatUint(c.Backups.Bump(), 10) },
+		name: "restore-bump-revision", usage: "added to the restored revision, so that watchers list again; auto never repeats a revision, and 0 keeps the history",
+		kind: numberOrText, highest: maxRestoreRevision,
+		get: func(c *Config) string {
+			if c.Backups.RestoreBump == nil {
+				return "auto"
+			}
+			return strconv.FormatUint(*c.Backups.RestoreBump, 10)
+		},
 		set: func(c *Config, text string) error {
+			if text == "auto" {
+				c.Backups.RestoreBump = nil
+				return nil
+			}
 			n, ok := parseInteger(text)
 			if !ok || n < 0 || n > maxRestoreRevision {
-				return fmt.Errorf("must be a whole number from 0 to %d", int64(maxRestoreRevision))
+				return fmt.Errorf("must be auto, or a whole number from 0 to %d", int64(maxRestoreRevision))
 			}
-			if c.Backups.RestoreBump = nil; n != DefaultRestoreBump {
-				c.Backups.RestoreBump = new(uint64(n))
-			}
+			c.Backups.RestoreBump = new(uint64(n))
 			return nil
 		},
 	},

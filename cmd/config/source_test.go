@@ -94,14 +94,15 @@ var accepted = []struct {
 	{"max-learners", "3", func(c Config) bool { return c.LearnerLimit() == 3 }},
 	{"backup-allowed-urls", "s3://b/p,/mnt", func(c Config) bool { return slices.Equal(c.Backups.AllowedURLs, []string{"s3://b/p", "/mnt"}) }},
 	{"restore-from", "s3://b/p", func(c Config) bool {
-		return c.Backups.RestoreFrom == "s3://b/p" && c.Backups.Bump() == DefaultRestoreBump
+		return c.Backups.RestoreFrom == "s3://b/p" && c.Backups.RestoreBump == nil
 	}},
 	{"allow-exposed-keys", "true", func(c Config) bool { return c.Backups.AllowExposedKeys }},
 	{"restore-allow-empty", "true", func(c Config) bool { return c.Backups.RestoreAllowEmpty }},
 	{"restore-identity-file", "key", func(c Config) bool { return c.Backups.RestoreIdentityFile == "key" }},
 	{"restore-revision", "7", func(c Config) bool { return c.Backups.RestoreRevision == 7 }},
 	{"restore-ignore-newest", "a.hbk", func(c Config) bool { return c.Backups.RestoreIgnoreNewest == "a.hbk" }},
-	{"restore-bump-revision", "0", func(c Config) bool { return c.Backups.Bump() == 0 }},
+	{"restore-bump-revision", "0", func(c Config) bool { return *c.Backups.RestoreBump == 0 }},
+	{"restore-bump-revision", "auto", func(c Config) bool { return c.Backups.RestoreBump == nil }},
 	{"force-new-cluster", "true", func(c Config) bool { return c.ForceNewCluster }},
 	{"socket-reuse-port", "true", func(c Config) bool { return c.SocketOpts.ReusePort }},
 	{"socket-reuse-address", "true", func(c Config) bool { return c.SocketOpts.ReuseAddress }},

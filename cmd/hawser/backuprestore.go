@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -48,7 +49,8 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		Use:   "restore LOCATION",
 		Short: "Create a member's data directory from a backup, or restore a prefix into a running cluster",
 		Long: `Without --prefix, run this on every member of the new cluster, with the same files and
-the same flags except --name, --data-dir and --initial-advertise-peer-urls.
+the same flags except --name, --data-dir and --initial-advertise-peer-urls. The new cluster bumps
+its revision when it first starts, so that watchers list their keys again.
 
 With --prefix, the keys are written to the cluster at --endpoints as new writes. To take back a
 recent mistake in that cluster, use 'hawser undo' instead.`,
@@ -65,6 +67,8 @@ recent mistake in that cluster, use 'hawser undo' instead.`,
 	addIdentityFlag(cmd, &r.identityFiles)
 	r.format.addFlag(cmd)
 	r.member.addMemberFlags(r.memberFlags)
+	r.memberFlags.Lookup("bump-revision").Usage = "add exactly this to the revision; 0 keeps the revisions and the history (default: a bump that never repeats a revision)"
+	r.memberFlags.Lookup("mark-compacted").Hidden = true // Every bump does that.
 	flags.AddFlagSet(r.memberFlags)
 	flags.StringVar(&r.prefix, "prefix", "", `write the keys with this prefix into a running cluster; "" means all keys`)
 	flags.Func("to-prefix", "replace --prefix in the restored keys with this `string`", func(text string) error {
@@ -134,6 +138,10 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 			return errors.New("--time must be an RFC 3339 time with a zone, such as 2026-01-31T08:30:00Z, or with --prefix an age such as 10m")
 		}
 	}
+	r.member.BumpAtStart = !flags.Changed("bump-revision")
+	if r.member.BumpAtStart || !flags.Changed("mark-compacted") {
+		r.member.markCompacted = r.member.BumpRevision > 0
+	}
 	r.selector.Backup = archive.IDOf(withoutQuotes(r.selector.Backup))
 	return errors.Join(r.decodePrefixes(), r.member.parse())
 }
@@ -166,6 +174,7 @@ type (
 	}
 	restoredMemberJSON struct {
 		pointJSON
+		// Revision is a lower bound if the cluster bumps it at its first start.
 		Revision  int64  `json:"revision"`
 		DataDir   string `json:"data_dir"`
 		ClusterID uint64 `json:"cluster_id"`
@@ -236,7 +245,11 @@ func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point)
 			Keys: done.Keys, Leases: done.Leases, Ranges: done.Ranges, UnknownLeases: len(done.UnknownLeases),
 		})
 	}
-	_, err = fmt.Fprintf(r.stdout, "Restored %s into %s (revision: %d, keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)\n",
-		pointOf(point).text(), config.PlainText(cfg.DataDir), done.Revision, done.Keys, done.Leases, done.Ranges, done.ClusterID, done.NodeID)
+	revision := strconv.FormatInt(done.Revision, 10)
+	if cfg.BumpAtStart {
+		revision = "bumped at the first start"
+	}
+	_, err = fmt.Fprintf(r.stdout, "Restored %s into %s (revision: %s, keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)\n",
+		pointOf(point).text(), config.PlainText(cfg.DataDir), revision, done.Keys, done.Leases, done.Ranges, done.ClusterID, done.NodeID)
 	return err
 }

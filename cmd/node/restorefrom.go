@@ -24,7 +24,7 @@ func seedOf(n *process) datadir.Seed {
 	flags := n.cfg.Backups
 	return datadir.Seed{
 		Revision: flags.RestoreRevision, AllowEmpty: flags.RestoreAllowEmpty, Logger: n.log,
-		KeepsHistory: flags.Bump() == 0, IgnoreNewest: flags.RestoreIgnoreNewest,
+		KeepsHistory: flags.RestoreBump != nil && *flags.RestoreBump == 0, IgnoreNewest: flags.RestoreIgnoreNewest,
 		Open: func(ctx context.Context) (l archive.Location, err error) {
 			if l.Identities, err = readIdentities(flags.RestoreIdentityFile); err != nil {
 				return l, fmt.Errorf("--restore-identity-file: %w", err)
@@ -48,7 +48,12 @@ func readIdentities(path string) (none archive.Identities, _ error) {
 
 func seedTarget(n *process, founder datadir.Founder) datadir.Target {
 	target := datadir.Target{FS: n.cfg.FS, Dir: n.cfg.DataDir, Founder: founder}
-	target.BumpRevision, target.AllowExposedKeys = n.cfg.Backups.Bump(), n.cfg.Backups.AllowExposedKeys
+	target.AllowExposedKeys = n.cfg.Backups.AllowExposedKeys
+	if bump := n.cfg.Backups.RestoreBump; bump != nil {
+		target.BumpRevision = *bump
+	} else {
+		target.BumpAtStart = true
+	}
 	return target
 }
 

@@ -24,13 +24,16 @@ type Header struct {
 	Compacted int64
 	// NextRangeID is the smallest id that no range ever had.
 	NextRangeID uint64
+	// BumpPending means that a restore has left the bump of the revision to the first sequencer. The
+	// bump's compaction clears it.
+	BumpPending bool
 }
 
 // setHeader stages the header as it is now.
 func (e *entry) setHeader(h *Header) {
 	e.set(rowKey(headerRow), &placementpb.MetaHeader{
 		Format: formatVersion, ClusterId: h.ClusterID, Bound: h.Bound,
-		Compacted: h.Compacted, NextRangeId: h.NextRangeID,
+		Compacted: h.Compacted, NextRangeId: h.NextRangeID, BumpPending: h.BumpPending,
 	})
 }
 
@@ -60,6 +63,7 @@ func (c cluster) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err e
 			return true, e.invalid("compaction at %d: compacted %d, bound %d", m.Compact.Revision, h.Compacted, h.Bound)
 		}
 		h.Compacted = m.Compact.Revision
+		h.BumpPending = false
 
 	default:
 		return false, nil
@@ -77,7 +81,7 @@ func (c cluster) rows() []rowKind {
 		if m.Format > formatVersion {
 			return &durable.NewerFormatError{What: "meta header", Format: m.Format, Known: formatVersion}
 		}
-		*c.header = Header{ClusterID: m.ClusterId, Bound: m.Bound, Compacted: m.Compacted, NextRangeID: m.NextRangeId}
+		*c.header = Header{ClusterID: m.ClusterId, Bound: m.Bound, Compacted: m.Compacted, NextRangeID: m.NextRangeId, BumpPending: m.BumpPending}
 		return nil
 	}}}
 }

@@ -18,6 +18,8 @@ type Restored struct {
 	Configuration *placementpb.Configuration
 	// Floors are those above Compacted. They may be nil.
 	Floors placementpb.Floors
+	// BumpPending is as in Header.
+	BumpPending bool
 }
 
 // RestoredLease is a lease and the ranges that hold its keys.
@@ -39,6 +41,7 @@ func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restore
 	}
 	e := &entry{changes: changes}
 	s.Bound, s.Compacted = r.Revision, r.Compacted
+	s.BumpPending = r.BumpPending
 	e.setHeader(&s.Header)
 	ranges := s.Ranges()
 	for _, one := range ranges {

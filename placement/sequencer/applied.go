@@ -72,6 +72,10 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 		}
 
 	case *placementpb.MetaCommand_Compact, *placementpb.MetaCommand_RaiseFloors:
+		if s.bumpPending {
+			s.bumpApplied(p.command.GetCompact().Revision)
+			break
+		}
 		s.changes.elsewhere()
 		s.compactionApplied(p.command)
 		// All nodes hear of it before the client does (etcd/S8).

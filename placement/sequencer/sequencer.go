@@ -30,6 +30,8 @@ type Sequencer struct {
 	phase phase
 
 	clusterID uint64
+	// bumpPending is as in meta.Header.
+	bumpPending bool
 
 	bound          bound
 	compaction     compaction
@@ -163,8 +165,12 @@ func (s *Sequencer) Lead(term uint64, st *meta.State) {
 	s.start()
 }
 
-// start proposes the first raise of the bound, or does without it (R14).
+// start proposes the first raise of the bound, or does without it (R14). A pending bump comes first.
 func (s *Sequencer) start() {
+	if s.bumpPending {
+		s.proposeBump()
+		return
+	}
 	if s.following.defersRaise() {
 		s.maybeServe()
 		return
@@ -175,6 +181,7 @@ func (s *Sequencer) start() {
 func (s *Sequencer) load(st *meta.State) {
 	s.clusterID, s.speech.clusterID = st.ClusterID, st.ClusterID
 	s.bound.load(st.Bound)
+	s.bumpPending = st.BumpPending
 	s.compaction = compaction{proposed: st.Compacted, committed: st.Compacted}
 	s.authentication = newAuthentication(st.Auth())
 	s.version = clusterVersion{proposed: st.VersionRecord(), committed: st.VersionRecord()}
@@ -212,10 +219,10 @@ func (s *Sequencer) load(st *meta.State) {
 	s.fence, s.fast.inherited = fenceOf(st), st.FastRanges() != nil
 }
 
-// maybeServe begins to grant and answer once the first raise of the bound is applied (R2) and
-// the fence is lifted (R13).
+// maybeServe begins to grant and answer once the first raise of the bound is applied (R2), the
+// fence is lifted (R13) and no bump is pending.
 func (s *Sequencer) maybeServe() {
-	if s.phase != starting || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
+	if s.phase != starting || s.bumpPending || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
 		return
 	}
 	s.phase = serving
@@ -259,7 +266,7 @@ func (s *Sequencer) Confirmed(round uint64) {
 func (s *Sequencer) HandOver() {
 	switch s.phase {
 	case starting, serving:
-		if s.clusterID == 0 {
+		if s.clusterID == 0 || s.bumpPending { // Nothing was granted, and the bound must not fall below the bump.
 			s.phase = handedOver
 			return
 		}
@@ -289,7 +296,9 @@ func (s *Sequencer) HandedOver() bool { return s.phase == idle || s.phase == han
 func (s *Sequencer) Resume() {
 	if s.phase == handedOver {
 		s.phase = starting
-		s.start()
+		if !s.bumpPending { // Otherwise its entries are still on their way.
+			s.start()
+		}
 	}
 }
 

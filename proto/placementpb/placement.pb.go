@@ -10294,12 +10294,14 @@ func (x *MetaRange) GetStartPinned() bool {
 
 // MetaHeader is the durable row of what is one for the cluster.
 type MetaHeader struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
-	ClusterId     uint64                 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Bound         int64                  `protobuf:"varint,3,opt,name=bound,proto3" json:"bound,omitempty"`
-	Compacted     int64                  `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"`
-	NextRangeId   uint64                 `protobuf:"varint,5,opt,name=next_range_id,json=nextRangeId,proto3" json:"next_range_id,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Format      uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
+	ClusterId   uint64                 `protobuf:"varint,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Bound       int64                  `protobuf:"varint,3,opt,name=bound,proto3" json:"bound,omitempty"`
+	Compacted   int64                  `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"`
+	NextRangeId uint64                 `protobuf:"varint,5,opt,name=next_range_id,json=nextRangeId,proto3" json:"next_range_id,omitempty"`
+	// bump_pending: the cluster was restored, and must bump its revision before it serves.
+	BumpPending   bool `protobuf:"varint,6,opt,name=bump_pending,json=bumpPending,proto3" json:"bump_pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10367,6 +10369,13 @@ func (x *MetaHeader) GetNextRangeId() uint64 {
 		return x.NextRangeId
 	}
 	return 0
+}
+
+func (x *MetaHeader) GetBumpPending() bool {
+	if x != nil {
+		return x.BumpPending
+	}
+	return false
 }
 
 // Founding says who the nodes of a cluster were when it was made. Each node keeps it in
@@ -11296,7 +11305,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x12\n" +
 	"\x04mark\x18\x03 \x01(\x03R\x04mark\x129\n" +
 	"\x06intent\x18\x04 \x01(\v2!.hawser.placementpb.ReplicaIntentR\x06intent\x12!\n" +
-	"\fstart_pinned\x18\x05 \x01(\bR\vstartPinned\"\x9b\x01\n" +
+	"\fstart_pinned\x18\x05 \x01(\bR\vstartPinned\"\xbe\x01\n" +
 	"\n" +
 	"MetaHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1d\n" +
@@ -11304,7 +11313,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x14\n" +
 	"\x05bound\x18\x03 \x01(\x03R\x05bound\x12\x1c\n" +
 	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\x12\"\n" +
-	"\rnext_range_id\x18\x05 \x01(\x04R\vnextRangeId\"\xdf\x01\n" +
+	"\rnext_range_id\x18\x05 \x01(\x04R\vnextRangeId\x12!\n" +
+	"\fbump_pending\x18\x06 \x01(\bR\vbumpPending\"\xdf\x01\n" +
 	"\bFounding\x12<\n" +
 	"\amembers\x18\x01 \x03(\v2\".hawser.placementpb.FoundingMemberR\amembers\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x124\n" +

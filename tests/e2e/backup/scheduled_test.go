@@ -158,7 +158,7 @@ func TestScheduledBackupsSurviveTheirWriterAndSeedANewCluster(t *testing.T) {
 
 	// The new cluster takes the location over, and its pruning spares its predecessor's backups.
 	setSchedule(t, c, &adminpb.ClusterSettings{BackupRetentionMs: new(uint64(1)), BackupFullIntervalMs: new(uint64(100))})
-	own := awaitCovered(t, next.Nodes[0], config.DefaultRestoreBump)
+	own := awaitCovered(t, next.Nodes[0], 1_000_000_000)
 	testcluster.Wait(t, func() string { return "the removal of " + own.File }, func() bool {
 		_, err := os.Stat(filepath.Join(dir, own.File))
 		return errors.Is(err, os.ErrNotExist)
@@ -244,7 +244,7 @@ func TestRestoredClusterLeavesALiveOnesLocationAlone(t *testing.T) {
 
 	elsewhere := filepath.Join(dir, "drill")
 	setSchedule(t, drill.Client(), &adminpb.ClusterSettings{BackupUrl: &elsewhere})
-	awaitCovered(t, drill, config.DefaultRestoreBump)
+	awaitCovered(t, drill, 1_000_000_000)
 }
 
 func TestRestoreFromRefusesWhatWouldLoseOrMixData(t *testing.T) {

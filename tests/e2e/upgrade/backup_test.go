@@ -39,7 +39,7 @@ func TestBackupsOfEarlierReleasesRestore(t *testing.T) {
 			answers, err := os.ReadFile(f.file(".txt"))
 			check(t, err)
 			binary, backups, dir := compat.HawserBinary(t), filepath.Join(unpack(t, f.file(".zip")), backupsDir), t.TempDir()
-			for _, args := range [][]string{{"backup", "verify", backups}, {"backup", "restore", backups, "--data-dir", filepath.Join(dir, "n1")}} {
+			for _, args := range [][]string{{"backup", "verify", backups}, {"backup", "restore", backups, "--bump-revision", "0", "--data-dir", filepath.Join(dir, "n1")}} {
 				if f.version >= placementpb.Version3 {
 					args = append(args, "--identity-file", filepath.Join("testdata", "identity.txt"))
 				}

@@ -124,7 +124,7 @@ func TestBackupByAnEarlierReleaseLacksSourceRevisions(t *testing.T) {
 	if out, code := command(t, old, append([]string{"backup", "create", backups}, asRoot(source)...)...); code != 0 {
 		t.Fatalf("backup create: exit code %d: %s", code, out)
 	}
-	wantLossReported(t, "backup", "restore", backups)
+	wantLossReported(t, "backup", "restore", backups, "--bump-revision", "0")
 
 	whole := filepath.Join(t.TempDir(), backupsDir)
 	succeed(t, source, "backup", "create", whole)

@@ -1,0 +1,64 @@
+package sequencer
+
+import (
+	"testing"
+
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+func TestLaterRestoresBeginAtHigherRevisions(t *testing.T) {
+	const now = bumpEpochUnixMs + 100_000_000_000
+	for _, restored := range []int64{2, bumpedRevision(2, now-1000), 1 << 60} {
+		first, second := bumpedRevision(restored, now), bumpedRevision(restored, now+1000)
+		if first <= restored || second-first != 1_000_000 {
+			t.Errorf("restores of revision %d, a second apart, begin at %d and %d", restored, first, second)
+		}
+		if got := bumpedRevision(restored, 0); got < max(restored, minBump) {
+			t.Errorf("with an unset clock, a restore of revision %d begins at %d", restored, got)
+		}
+	}
+}
+
+func TestPendingBumpSurvivesAFailoverAfterAnyEntry(t *testing.T) {
+	const now = bumpEpochUnixMs + 100_000_000_000
+	for _, handsOver := range []bool{false, true} {
+		for applied := range 4 {
+			state := bootstrapped(0, meta.NewBootstrap(1, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}}))
+			state.Bound, state.Compacted, state.BumpPending = 10, 10, true
+			s := New(Config{UnixMillis: func() int64 { return now }})
+			var index uint64
+			var log []*placementpb.MetaCommand
+			apply := func(term uint64, limit int) {
+				for range limit {
+					if log = s.proposals.send(log); len(log) == 0 {
+						return
+					}
+					if s.Serving() && state.BumpPending {
+						t.Fatal("the sequencer serves before the bump")
+					}
+					index++
+					if _, err := state.Apply(index, term, log[0]); err != nil {
+						t.Fatal(err)
+					}
+					s.Applied(index, log[0])
+					log = log[1:]
+				}
+			}
+			s.Lead(1, state)
+			apply(1, applied)
+			if handsOver {
+				s.HandOver()
+				apply(1, 10)
+			}
+			log = nil
+			s.Lead(2, state)
+			apply(2, 10)
+			want := bumpedRevision(10, now)
+			if !s.Serving() || state.BumpPending || state.Compacted < want || state.Compacted > want+1 || s.bound.revision() < state.Compacted {
+				t.Errorf("after %d entries: serving %v at revision %d, and the state is %+v", applied, s.Serving(), s.bound.revision(), state.Header)
+			}
+		}
+	}
+}
