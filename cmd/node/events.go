@@ -34,7 +34,6 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Ranges.Readers.Tick(awaitTicks)
 	c.Ranges.Eraser.Tick()
 	c.Quota.Poll()
-	c.Version.Tick(c.cfg.ElectionTicks)
 	c.Members.Learn(c.Placement.Members())
 	c.Holds.Tick(c.cfg.Store.TickInterval, c.reclaimer.Urgent)
 	c.backupHold.Tick()

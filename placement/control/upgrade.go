@@ -169,7 +169,8 @@ func (u *Upgrade) RaiseIfPrepared() {
 	}
 }
 
-// prepared reports whether every member's data directory is at the version.
+// prepared reports whether the data directories of a majority are at the version, and the other members
+// have never started. To wait for those would leave a new cluster without a token secret.
 func (u *Upgrade) prepared(version placementpb.Version) bool {
 	if len(u.view.records().Proposed.Nodes) == 0 {
 		// A node that began alone is not on record before it registers.
@@ -177,7 +178,13 @@ func (u *Upgrade) prepared(version placementpb.Version) bool {
 		return slices.ContainsFunc(sessions, func(n Session) bool { return !n.Proxy }) &&
 			!slices.ContainsFunc(sessions, func(n Session) bool { return n.Stored < version })
 	}
-	return len(u.unprepared(version, 0)) == 0
+	members, sessions := u.view.records().Proposed, u.cluster.Sessions()
+	unprepared := u.unprepared(version, 0)
+	hasStarted := func(b *placementpb.UpgradeBlocker) bool {
+		return members.Get(b.NodeId).Started() ||
+			slices.ContainsFunc(sessions, func(n Session) bool { return n.NodeID == b.NodeId && n.Max != 0 })
+	}
+	return len(members.Nodes)-len(unprepared) >= quorum(len(members.Nodes)) && !slices.ContainsFunc(unprepared, hasStarted)
 }
 
 // Ask raises the version on request. It succeeds once the version is committed.

@@ -34,15 +34,12 @@ type Version struct {
 	cfg VersionConfig
 	// record is nil before the first cut.
 	record atomic.Pointer[placementpb.ClusterVersion]
-	// warningDeferred says that Tick is to warn of weak tokens, and weakTicks for how long that has been so.
-	warningDeferred atomic.Bool
-	weakTicks       atomic.Int64
 
 	// The rest belongs to the goroutine that delivers cuts.
 
 	// useSecret is nil unless the node issues simple tokens.
 	useSecret func(secret []byte)
-	// localSecret signs tokens while no other node needs to verify them.
+	// localSecret signs tokens, for this node alone, until the cluster has a secret.
 	localSecret []byte
 	// hashOnly: tokens are signed with the password hash alone. weak: authentication is on, too.
 	hashOnly, weak bool
@@ -75,36 +72,14 @@ func (v *Version) SignTokens(useSecret func(secret []byte)) {
 	useSecret(v.localSecret)
 }
 
-// WarnOfWeakTokens logs once each time authentication is on while tokens lack a secret. A new or restored
-// cluster gets one when its last member starts, so with a raised directory the warning is left to Tick.
+// WarnOfWeakTokens logs once each time authentication is on while tokens lack a secret.
 func (v *Version) WarnOfWeakTokens(authEnabled bool) {
 	weak := v.hashOnly && authEnabled
-	if weak == v.weak {
-		return
+	if weak && !v.weak {
+		v.cfg.Logger.Warn("authentication is enabled at cluster version 1, where anyone who knows a user's password hash can forge " +
+			"that user's token; upgrade every member, then run 'hawser upgrade finish'")
 	}
 	v.weak = weak
-	deferred := weak && placementpb.VersionOf(v.Stored()) > placementpb.Version1
-	v.warningDeferred.Store(deferred)
-	if weak && !deferred {
-		v.logWeakTokens()
-	}
-}
-
-// startTimeouts is how many election timeouts the initial members get to start.
-const startTimeouts = 30
-
-// Tick passes one heartbeat interval, and logs a deferred warning whose cause has lasted.
-func (v *Version) Tick(electionTicks int) {
-	if !v.warningDeferred.Load() {
-		v.weakTicks.Store(0)
-	} else if v.weakTicks.Add(1) == int64(startTimeouts*electionTicks) {
-		v.logWeakTokens()
-	}
-}
-
-func (v *Version) logWeakTokens() {
-	v.cfg.Logger.Warn("authentication is enabled at cluster version 1, where anyone who knows a user's password hash can forge " +
-		"that user's token; upgrade every member, then run 'hawser upgrade finish' (a new cluster needs only all its members to start)")
 }
 
 // Cut takes the version of a cut, and answers a step of an upgrade.
@@ -130,7 +105,10 @@ func (v *Version) take(record *placementpb.ClusterVersion, cut *placementpb.Cut)
 	if v.useSecret != nil {
 		secret := record.TokenSecret
 		// Version 1 comes only with first cuts, which list the members, and these cannot change.
-		if record.Number() == placementpb.Version1 && len(cut.Nodes.GetNodes()) < 2 {
+		alone := len(cut.Nodes.GetNodes()) < 2
+		// A new or restored cluster begins with raised directories, and is about to get its secret.
+		starting := placementpb.VersionOf(v.Stored()) > placementpb.Version1
+		if record.Number() == placementpb.Version1 && (alone || starting) {
 			secret = v.localSecret
 		}
 		v.useSecret(secret)

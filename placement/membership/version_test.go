@@ -14,32 +14,17 @@ type directoryAt uint32
 func (d directoryAt) ClusterVersion() uint32         { return uint32(d) }
 func (directoryAt) RaiseClusterVersion(uint32) error { return nil }
 
-func TestWeakTokensAreReportedUnlessTheClusterIsStarting(t *testing.T) {
-	for name, c := range map[string]struct {
-		directory     directoryAt
-		rises         bool
-		atOnce, later int
-	}{
-		"an unfinished upgrade":      {1, false, 1, 1},
-		"a restore":                  {2, true, 0, 0},
-		"a member that never starts": {2, false, 0, 1},
-	} {
+func TestOnlyAnUnfinishedUpgradeSignsWithoutASecret(t *testing.T) {
+	for directory, wantWeak := range map[directoryAt]bool{1: true, 2: false} {
 		sink, warnings := observer.New(zap.WarnLevel)
-		v := NewVersion(VersionConfig{Supported: placementpb.MaxVersion, Directory: c.directory, Logger: zap.New(sink)})
-		v.SignTokens(func([]byte) {})
+		v := NewVersion(VersionConfig{Supported: placementpb.MaxVersion, Directory: directory, Logger: zap.New(sink)})
+		var secret []byte
+		v.SignTokens(func(s []byte) { secret = s })
 		v.Cut(&placementpb.Cut{First: true, Nodes: &placementpb.NodeList{Nodes: []*placementpb.Node{{NodeId: 1}, {NodeId: 2}}}})
 		v.WarnOfWeakTokens(true)
-		v.Tick(1)
-		atOnce := warnings.Len()
-		if c.rises {
-			v.Cut(&placementpb.Cut{ClusterVersion: &placementpb.ClusterVersion{Version: 2, TokenSecret: []byte("secret")}})
-		}
-		for range 3 * startTimeouts {
-			v.WarnOfWeakTokens(true)
-			v.Tick(1)
-		}
-		if atOnce != c.atOnce || warnings.Len() != c.later {
-			t.Errorf("%s: %d warnings at once and %d in all, want %d and %d", name, atOnce, warnings.Len(), c.atOnce, c.later)
+		v.WarnOfWeakTokens(true)
+		if (len(secret) == 0) != wantWeak || (warnings.Len() == 1) != wantWeak {
+			t.Errorf("a directory at version %d: a secret of %d bytes, and %d warnings", directory, len(secret), warnings.Len())
 		}
 	}
 }

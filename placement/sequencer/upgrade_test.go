@@ -40,6 +40,9 @@ func newUpgradeCluster(t *testing.T, nodes ...*upgradeNode) *upgradeCluster {
 	for i := range nodes {
 		if len(nodes) > 1 {
 			b.Nodes = append(b.Nodes, &placementpb.Node{NodeId: uint64(i + 1), Name: fmt.Sprint("n", i+1)})
+			if !nodes[i].down {
+				b.Nodes[i].Incarnation = bytes.Repeat([]byte{1}, meta.IncarnationBytes) // It has started.
+			}
 		}
 	}
 	var secrets byte
@@ -209,13 +212,15 @@ func TestAbandonedUpgradeChangesNothing(t *testing.T) {
 	c.want("1 [1 1 1]")
 }
 
-func TestNewClusterRisesWhenAllHaveStarted(t *testing.T) {
+func TestNewClusterRisesWhenAMajorityHasStarted(t *testing.T) {
 	newUpgradeCluster(t, &upgradeNode{max: 2, stored: 2}).want("2 [2]")
-	c := newUpgradeCluster(t, &upgradeNode{max: 2, stored: 2}, &upgradeNode{max: 2, stored: 2}, &upgradeNode{max: 2, stored: 2, down: true})
+	c := newUpgradeCluster(t, &upgradeNode{max: 2, stored: 2}, &upgradeNode{max: 2, stored: 2, down: true}, &upgradeNode{max: 2, stored: 2, down: true})
 	c.want("1 [2 2 2]")
-	c.nodes[2].down = false
-	c.subscribe(3)
+	c.nodes[1].down = false
+	c.subscribe(2)
 	c.want("2 [2 2 2]")
+	// A member that has started can still roll back.
+	newUpgradeCluster(t, upgraded(), &upgradeNode{max: 2, stored: 2}, &upgradeNode{max: 2, stored: 2}).want("1 [1 2 2]")
 }
 
 func TestUpgradeRequestEndsBehindTheCut(t *testing.T) {

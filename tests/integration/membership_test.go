@@ -331,7 +331,7 @@ func TestRefusedAddLeavesThePeerPortClosed(t *testing.T) {
 	}
 }
 
-// Founders that never started keep the cluster at version 1, and the first removal raises it.
+// Founders that never started can be removed one after the other.
 func TestTwoLostMembersDoNotBlockEachOthersRemoval(t *testing.T) {
 	t.Parallel()
 	e := &elastic{Cluster: testcluster.NewCluster(t, 5, testcluster.Options{}), t: t}

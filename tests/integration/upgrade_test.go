@@ -51,6 +51,13 @@ func startAtVersion1(t *testing.T, nodes int) *upgradeCluster {
 			cfg.MaxVersion, cfg.Logger = placementpb.Version(c.release.Load()), zap.New(sink)
 		},
 	})
+	c.addUsers()
+	return c
+}
+
+// addUsers adds root and u, and enables authentication.
+func (c *upgradeCluster) addUsers() {
+	t := c.t
 	var err error
 	if c.hash, err = bcrypt.GenerateFromPassword([]byte("pw u"), 4); err != nil {
 		t.Fatal(err)
@@ -62,7 +69,6 @@ func startAtVersion1(t *testing.T, nodes int) *upgradeCluster {
 	must(t)(pb.NewAuthClient(client.ActiveConnection()).UserChangePassword(ctx,
 		&pb.AuthUserChangePasswordRequest{Name: "u", HashedPassword: base64.StdEncoding.EncodeToString(c.hash)}))
 	must(t)(client.AuthEnable(ctx))
-	return c
 }
 
 func (c *upgradeCluster) restart(i int, release uint32) {
