@@ -160,8 +160,11 @@ type Config struct {
 	ForceNewCluster bool
 	// Backups has the flags of scheduled backups and of --restore-from.
 	Backups BackupConfig
-	// AcceptProxies opens the peer port of a single node. That of a larger cluster is always open.
+	// AcceptProxies admits standalone proxies that have no peer certificate, although clients need a
+	// credential. It also opens the peer port of a single node. That of a larger cluster is always open.
 	AcceptProxies bool
+	// AllowAnonymous lets a standalone proxy serve clients without the certificate that the members demand.
+	AllowAnonymous bool
 	// SnapshotRateBytes bounds the bytes a second of all snapshots that this node sends.
 	SnapshotRateBytes int64
 
@@ -246,6 +249,9 @@ type Config struct {
 	// AuthToken is the kind of the tokens that users get for their passwords: simple, or
 	// jwt and its options (etcd/A4). Nobody needs one before authentication is turned on.
 	AuthToken string
+	// InitialRootPassword, unless empty, makes a server that finds authentication off give root this
+	// password and turn it on, before it serves any client.
+	InitialRootPassword string
 	// AuthTokenTTLSeconds is after how many seconds without use a simple token ends.
 	AuthTokenTTLSeconds int64
 	// BcryptCost is the cost of the hash of a password, 4 to 31.

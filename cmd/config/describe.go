@@ -7,7 +7,10 @@ import (
 
 // secretOptions are the options whose values Describe withholds. Other options name the files of
 // keys but never hold one, and URLs with a password are rejected.
-var secretOptions = map[string]bool{"auth-token": true, "initial-cluster-token": true, "discovery-token": true, "discovery-user": true, "discovery-password": true}
+var secretOptions = map[string]bool{
+	"auth-token": true, "initial-cluster-token": true, "initial-root-password": true,
+	"discovery-token": true, "discovery-user": true, "discovery-password": true,
+}
 
 // Describe returns the effective value of every option, one a line, without secrets.
 func (c *Config) Describe() string {

@@ -44,7 +44,7 @@ var memberOptions = []option{
 		func(c *Config) *[]url.URL { return &c.ListenClientHTTPURLs }, canListen)),
 	urlsOption("listen-peer-urls", "URLs to listen on for other members",
 		func(c *Config) *[]url.URL { return &c.ListenPeerURLs }, canListen),
-	boolOption("accept-proxies", "open the peer port of a single node, so that proxies can join it", func(c *Config) *bool { return &c.AcceptProxies }),
+	boolOption("accept-proxies", "admit proxies that have no peer certificate, and open the peer port of a single node", func(c *Config) *bool { return &c.AcceptProxies }),
 	boolOption("socket-reuse-port", "set SO_REUSEPORT on listeners", func(c *Config) *bool { return &c.SocketOpts.ReusePort }),
 	boolOption("socket-reuse-address", "set SO_REUSEADDR on listeners", func(c *Config) *bool { return &c.SocketOpts.ReuseAddress }),
 }
@@ -120,6 +120,8 @@ var requestOptions = []option{
 var accessOptions = []option{
 	textOption("auth-token", "token type: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION",
 		func(c *Config) *string { return &c.AuthToken }, checkAuthToken),
+	protective(optional(textOption("initial-root-password", "if authentication is off at a start, give root this password and enable it before serving; prefer the variable",
+		func(c *Config) *string { return &c.InitialRootPassword }, func(string) error { return nil }))),
 	clamped(integerOption("auth-token-ttl", "seconds after which an unused simple token expires",
 		func(c *Config) *int64 { return &c.AuthTokenTTLSeconds }, 1, int64(maxInterval/time.Second))),
 	substituting(integerOption("bcrypt-cost", "bcrypt cost of password hashes; each step doubles the time",

@@ -5,12 +5,16 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
 )
 
 const joinUsage = "peer URLs of one or more members, such as http://10.0.0.1:2380; required"
+
+// allowAnonymous is the one flag that only a proxy has.
+const allowAnonymous = "allow-anonymous"
 
 // proxyOptions are the options that a standalone proxy shares with a member, beside those of the
 // groups in proxyGroups.
@@ -51,6 +55,7 @@ func NewProxySource(fs *pflag.FlagSet) *ProxySource {
 	})
 	join := fs.Lookup("join")
 	join.Hidden, join.Usage = false, joinUsage
+	fs.Bool(allowAnonymous, false, "serve clients without a certificate although the members demand one")
 	return &ProxySource{source: s}
 }
 
@@ -82,6 +87,9 @@ func (p *ProxySource) Load(environ []string) (Config, []string, error) {
 	if err := p.loadJoin(env); err != nil {
 		l.problems = append(l.problems, err)
 	}
+	if err := p.loadAllowAnonymous(&l.config, env); err != nil {
+		l.problems = append(l.problems, err)
+	}
 	if len(l.problems) > 0 {
 		return l.result()
 	}
@@ -93,6 +101,20 @@ func (p *ProxySource) Load(environ []string) (Config, []string, error) {
 	c.Name, c.DataDir = "proxy", ""
 	l.warnings = append(l.warnings, c.Warnings()...)
 	return l.result()
+}
+
+// loadAllowAnonymous takes --allow-anonymous, or else its variable out of env.
+func (p *ProxySource) loadAllowAnonymous(c *Config, env map[string]string) (err error) {
+	variable := variableOf(allowAnonymous)
+	text := env[variable]
+	delete(env, variable)
+	if flag := p.source.fs.Lookup(allowAnonymous); flag.Changed || text == "" {
+		text = flag.Value.String()
+	}
+	if c.AllowAnonymous, err = strconv.ParseBool(text); err != nil {
+		return fmt.Errorf("%s=%q: must be true or false", variable, text)
+	}
+	return nil
 }
 
 // loadJoin takes --join, or its variable out of env.

@@ -88,6 +88,7 @@ var accepted = []struct {
 	{"replicas", "5", func(c Config) bool { return c.Replicas == 5 }},
 	{"zone", "eu-west-1a", func(c Config) bool { return c.Zone == "eu-west-1a" }},
 	{"replicas", "auto", func(c Config) bool { return c.Replicas == ReplicasAuto }},
+	{"initial-root-password", "pw", func(c Config) bool { return c.InitialRootPassword == "pw" }},
 	{"accept-proxies", "true", func(c Config) bool { return c.AcceptProxies }},
 	{"strict-reconfig-check", "false", func(c Config) bool { return c.NoStrictReconfigCheck }},
 	{"max-learners", "0", func(c Config) bool { return c.LearnerLimit() == 0 }},

@@ -16,7 +16,10 @@ func (a *app) proxyCommand() *cobra.Command {
 		Short: "Serve a cluster's API from a process without a disk",
 		Long: `A proxy serves the whole client API and routes each request to the members that store its
 keys. It has no data and no vote, and it is not in the member list. It needs the members' peer
-URLs, and a peer certificate if they use TLS. Each flag is also a variable: ETCD_JOIN for --join.`,
+URLs, and a peer certificate if they use TLS. Members that demand logins or client certificates
+admit a proxy without one only if they run with --accept-proxies.
+
+Each flag is also a variable: ETCD_JOIN for --join.`,
 		Example: "  hawser proxy --join http://10.0.0.1:2380,http://10.0.0.2:2380 --listen-client-urls http://127.0.0.1:23790",
 		Args:    cobra.NoArgs,
 	}

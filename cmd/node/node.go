@@ -181,6 +181,9 @@ func (n *Node) begin(ctx context.Context) error {
 		return err
 	}
 	c.StartMemberTasks(n.tasks)
+	if err := n.requireLogins(ctx); err != nil {
+		return err
+	}
 	close(ready)
 	return nil
 }

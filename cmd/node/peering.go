@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -213,7 +214,7 @@ func (p *peering) conn(node uint64) (grpc.ClientConnInterface, error) {
 // part.
 func (p *peering) begin(ctx context.Context) error {
 	c := p.core
-	p.server = grpc.NewServer(append(append(transport.ServerOptions(), p.admissionOptions()...),
+	p.server = grpc.NewServer(append(slices.Concat(transport.ServerOptions(), p.admissionOptions(), p.proxyGateOptions()),
 		grpc.ChainStreamInterceptor(p.greeted),
 		grpc.WaitForHandlers(true), // They read the engine, which is closed after stop.
 		grpc.MaxRecvMsgSize(max(rangewire.MaxMessageBytes, transport.MaxFrameBytes)), grpc.MaxSendMsgSize(math.MaxInt32))...)
@@ -226,7 +227,7 @@ func (p *peering) begin(ctx context.Context) error {
 	placementpb.RegisterMeterServer(p.server, meterServer{core: c})
 	placementpb.RegisterHistoryMeterServer(p.server, historyServer{core: c})
 	placementpb.RegisterJoinsServer(p.server, doorServer{door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins)})
-	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c})
+	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c, demandsCertificates: demandsClientCertificates(&p.n.cfg.Config)})
 	placementremote.NewServer(placementremote.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, ReceiveAll: c.Placement.ReceiveAll, Pacer: c.cfg.pacer, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },

@@ -8,26 +8,85 @@ import (
 	"os"
 	"slices"
 
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // peerTrustWarning says why a client with a certificate could connect to the peer port, where
 // users and roles do not apply. It is empty if clients have no certificates or none would pass.
 func peerTrustWarning(cfg *config.Config) string {
-	const risk = "client certificates pass on the peer port, which gives access to all keys regardless of roles: "
-	client, peer := cfg.ClientTLS, cfg.PeerTLS
+	const danger = "client certificates pass on the peer port, which gives access to all keys regardless of roles: "
 	switch {
-	case !client.ClientCertAuth && client.TrustedCAFile == "":
+	case !verifiesCallers(cfg.ClientTLS):
 		return ""
-	case slices.ContainsFunc(cfg.ListenPeerURLs, func(u url.URL) bool { return !config.IsSecure(u) }),
-		!peer.ClientCertAuth && peer.TrustedCAFile == "":
-		return risk + "it asks for no certificate; use https peer URLs with --peer-client-cert-auth and a separate CA in --peer-trusted-ca-file"
-	case len(peer.AllowedCNs)+len(peer.AllowedHostnames) > 0:
-		return ""
-	case client.TrustedCAFile == peer.TrustedCAFile, trustsAny(readAuthorities(peer.TrustedCAFile), readAuthorities(client.TrustedCAFile)):
-		return risk + "--peer-trusted-ca-file trusts a CA of --trusted-ca-file; use a separate CA for peers, or set --peer-cert-allowed-cn"
+	case !allDemandCertificates(cfg.ListenPeerURLs, cfg.PeerTLS):
+		return danger + "it asks for no certificate; use https peer URLs with --peer-client-cert-auth and a separate CA in --peer-trusted-ca-file"
+	case clientsPassAsPeers(cfg):
+		return danger + "--peer-trusted-ca-file trusts a CA of --trusted-ca-file; use a separate CA for peers, or set --peer-cert-allowed-cn"
 	}
 	return ""
+}
+
+// proxyRisks returns what a member exposes by admitting standalone proxies, with authentication on or
+// off. A proxy checks its clients by its own flags, so whoever can start one has all keys.
+func proxyRisks(cfg *config.Config, logins bool) []risk.Risk {
+	// Without these, a client's certificate gives all keys on the client port too.
+	restrictsClients := logins || limitsNames(cfg.ClientTLS)
+	switch {
+	case !logins && !demandsClientCertificates(cfg):
+		return nil
+	case !allDemandCertificates(cfg.ListenPeerURLs, cfg.PeerTLS):
+		return []risk.Risk{risk.New(risk.AcceptProxies, cfg.AcceptProxies,
+			"this member's clients need a credential, but its peer port asks for none, so anybody could serve all keys through a proxy; "+
+				"give the members https peer URLs with --peer-client-cert-auth and the proxy a peer certificate. Only the members can consent")}
+	case restrictsClients && verifiesCallers(cfg.ClientTLS) && clientsPassAsPeers(cfg):
+		return []risk.Risk{risk.New(risk.AcceptProxies, cfg.AcceptProxies,
+			"this member's peer port accepts the certificates of clients, so any of them could serve all keys through a proxy; "+
+				"give the members --peer-cert-allowed-cn or a separate CA for peers. Only the members can consent")}
+	}
+	return nil
+}
+
+// checkProxyPorts refuses a standalone proxy that would serve clients without the certificate that a member demands.
+func checkProxyPorts(cfg *config.Config, member *placementpb.MemberDescription) error {
+	if !member.DemandsClientCertificates || allDemandCertificates(clientURLs(cfg), cfg.ClientTLS) {
+		return nil
+	}
+	return risk.Check(risk.New(risk.AllowAnonymous, cfg.AllowAnonymous,
+		"the members demand client certificates, and this proxy would serve their keys to clients without one; "+
+			"give it only https client URLs, with --client-cert-auth and --trusted-ca-file"))
+}
+
+func clientURLs(cfg *config.Config) []url.URL {
+	return slices.Concat(cfg.ListenClientURLs, cfg.ListenClientHTTPURLs)
+}
+
+// demandsClientCertificates reports whether some client port does. A plain one beside it is usually for the local machine.
+func demandsClientCertificates(cfg *config.Config) bool {
+	return verifiesCallers(cfg.ClientTLS) && slices.ContainsFunc(clientURLs(cfg), config.IsSecure)
+}
+
+// allDemandCertificates reports whether a caller needs a certificate at each of the URLs.
+func allDemandCertificates(listening []url.URL, info transport.TLSInfo) bool {
+	return verifiesCallers(info) && !slices.ContainsFunc(listening, func(u url.URL) bool { return !config.IsSecure(u) })
+}
+
+// verifiesCallers reports whether a TLS port demands certificates. As in etcd, a CA file implies that.
+func verifiesCallers(info transport.TLSInfo) bool {
+	return info.ClientCertAuth || info.TrustedCAFile != ""
+}
+
+func limitsNames(info transport.TLSInfo) bool {
+	return len(info.AllowedCNs)+len(info.AllowedHostnames) > 0
+}
+
+// clientsPassAsPeers reports whether the peer port accepts any certificate of a CA for clients.
+func clientsPassAsPeers(cfg *config.Config) bool {
+	clients, peers := cfg.ClientTLS.TrustedCAFile, cfg.PeerTLS.TrustedCAFile
+	return !limitsNames(cfg.PeerTLS) && (clients == peers || trustsAny(readAuthorities(peers), readAuthorities(clients)))
 }
 
 // trustsAny reports whether one of the others has the key of a root, or is signed by one.

@@ -16,11 +16,15 @@ import (
 type proxiesServer struct {
 	placementpb.UnimplementedProxiesServer
 	core *Core
+	// demandsCertificates says that this member's clients need one.
+	demandsCertificates bool
 }
 
 // Describe implements placementpb.ProxiesServer.
 func (s proxiesServer) Describe(context.Context, *placementpb.DescribeMemberRequest) (*placementpb.MemberDescription, error) {
-	return s.core.Describe(), nil
+	d := s.core.Describe()
+	d.DemandsClientCertificates = s.demandsCertificates
+	return d, nil
 }
 
 // Describe returns what a standalone proxy learns from this member.

@@ -71,6 +71,9 @@ func (p *Proxy) start(ctx context.Context, seeds []url.URL) error {
 		return err
 	}
 	found := p.cluster.Description()
+	if err := checkProxyPorts(&p.cfg.Config, found); err != nil {
+		return err
+	}
 	p.conns.SetCluster(found.ClusterId)
 	if err := p.openFrontend(found); err != nil {
 		return err
@@ -86,6 +89,9 @@ func (p *Proxy) start(ctx context.Context, seeds []url.URL) error {
 	p.link.Begin(f.Client)
 	StartProxyTasks(p.tasks, f, p.cluster, p.fail)
 	if err := runTask(ctx, f.AwaitSequencer); err != nil {
+		return err
+	}
+	if err := p.requireLogins(ctx); err != nil {
 		return err
 	}
 	close(ready)

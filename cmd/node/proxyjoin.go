@@ -98,11 +98,11 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 	}
 	// A member that is slow to describe itself keeps its connection; a wrong process loses it.
 	var slow error
+	var d *placementpb.MemberDescription
 	err = c.proxy.conns.Verify(c.node, func() error {
 		if err := c.introduce(ctx); err != nil {
 			return err
 		}
-		var d *placementpb.MemberDescription
 		if d, slow = c.proxy.describe(ctx, c.ClientConnInterface); slow == nil && !c.proxy.cluster.Owns(c.proxy.front.Members.List(), d) {
 			return errors.New("the node belongs to another cluster")
 		}
@@ -113,6 +113,11 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 		return nil, err
 	case slow != nil:
 		return nil, status.Error(codes.Unavailable, slow.Error())
+	}
+	// The member may have restarted with other flags.
+	if err := checkProxyPorts(&c.proxy.cfg.Config, d); err != nil {
+		c.proxy.fail(err)
+		return nil, err
 	}
 	return stream, nil
 }

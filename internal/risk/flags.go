@@ -5,6 +5,9 @@ type Flag string
 
 // The flags, in alphabetical order. docs/reference/risks.md lists each.
 const (
+	// AcceptProxies accepts that a standalone proxy without a credential joins a member that protects its data.
+	AcceptProxies Flag = "accept-proxies"
+
 	// AllowAnonymous accepts that clients without a credential reach data that its source protects.
 	AllowAnonymous Flag = "allow-anonymous"
 

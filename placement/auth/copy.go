@@ -15,6 +15,9 @@ import (
 // its own (R9).
 type Copy struct {
 	view atomic.Pointer[View]
+	// known is closed by markKnown.
+	known     chan struct{}
+	markKnown func()
 
 	mu struct {
 		sync.Mutex
@@ -31,7 +34,8 @@ type Copy struct {
 
 // NewCopy returns the state of a new cluster, until the first cut.
 func NewCopy() *Copy {
-	c := &Copy{}
+	c := &Copy{known: make(chan struct{})}
+	c.markKnown = sync.OnceFunc(func() { close(c.known) })
 	c.view.Store(NewView(New()))
 	c.mu.changed = make(chan struct{})
 	return c
@@ -39,6 +43,9 @@ func NewCopy() *Copy {
 
 // View returns the newest state.
 func (c *Copy) View() *View { return c.view.Load() }
+
+// WhenKnown returns a channel that is closed once View has the state of a cut.
+func (c *Copy) WhenKnown() <-chan struct{} { return c.known }
 
 // Changed returns a channel that is closed when the state is another than v.
 func (c *Copy) Changed(v *View) <-chan struct{} {
@@ -101,6 +108,9 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 		case *placementpb.AuthChange_SetPassword:
 			ended = append(ended, ch.SetPassword.Name)
 		}
+	}
+	if cut.First {
+		defer c.markKnown()
 	}
 	if s == old.State {
 		return nil

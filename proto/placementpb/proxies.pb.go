@@ -70,10 +70,12 @@ type MemberDescription struct {
 	DbSizeInUse    int64  `protobuf:"varint,5,opt,name=db_size_in_use,json=dbSizeInUse,proto3" json:"db_size_in_use,omitempty"`
 	QuotaBytes     int64  `protobuf:"varint,6,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
 	// Indexes of the meta group.
-	Committed     uint64 `protobuf:"varint,7,opt,name=committed,proto3" json:"committed,omitempty"`
-	Applied       uint64 `protobuf:"varint,8,opt,name=applied,proto3" json:"applied,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Committed uint64 `protobuf:"varint,7,opt,name=committed,proto3" json:"committed,omitempty"`
+	Applied   uint64 `protobuf:"varint,8,opt,name=applied,proto3" json:"applied,omitempty"`
+	// The member's clients need a certificate. Releases up to 0.8.0 do not say.
+	DemandsClientCertificates bool `protobuf:"varint,9,opt,name=demands_client_certificates,json=demandsClientCertificates,proto3" json:"demands_client_certificates,omitempty"`
+	unknownFields             protoimpl.UnknownFields
+	sizeCache                 protoimpl.SizeCache
 }
 
 func (x *MemberDescription) Reset() {
@@ -160,6 +162,13 @@ func (x *MemberDescription) GetApplied() uint64 {
 		return x.Applied
 	}
 	return 0
+}
+
+func (x *MemberDescription) GetDemandsClientCertificates() bool {
+	if x != nil {
+		return x.DemandsClientCertificates
+	}
+	return false
 }
 
 type ProxySnapshotRequest struct {
@@ -291,7 +300,7 @@ var File_proto_placementpb_proxies_proto protoreflect.FileDescriptor
 const file_proto_placementpb_proxies_proto_rawDesc = "" +
 	"\n" +
 	"\x1fproto/placementpb/proxies.proto\x12\x12hawser.placementpb\x1a!proto/placementpb/placement.proto\"\x17\n" +
-	"\x15DescribeMemberRequest\"\xaa\x02\n" +
+	"\x15DescribeMemberRequest\"\xea\x02\n" +
 	"\x11MemberDescription\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x126\n" +
@@ -302,7 +311,8 @@ const file_proto_placementpb_proxies_proto_rawDesc = "" +
 	"\vquota_bytes\x18\x06 \x01(\x03R\n" +
 	"quotaBytes\x12\x1c\n" +
 	"\tcommitted\x18\a \x01(\x04R\tcommitted\x12\x18\n" +
-	"\aapplied\x18\b \x01(\x04R\aapplied\"n\n" +
+	"\aapplied\x18\b \x01(\x04R\aapplied\x12>\n" +
+	"\x1bdemands_client_certificates\x18\t \x01(\bR\x19demandsClientCertificates\"n\n" +
 	"\x14ProxySnapshotRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +

@@ -18,6 +18,9 @@ type inbound struct {
 // acceptSession answers the hello of a new session and returns its stream.
 func (n *Network) acceptSession(conn net.Conn, h hello) (net.Conn, error) {
 	in := &inbound{session: n.newWatchedSession(conn, h.From, false), from: h.From}
+	if h.From == 0 {
+		in.remote = ProxyAddr{in.remote}
+	}
 	n.mu.Lock()
 	taken := n.sessions[h.Session] != nil
 	if !taken {

@@ -32,6 +32,14 @@ type listener struct {
 	cancel  context.CancelFunc
 }
 
+// ProxyAddr is the remote address of a stream that a standalone proxy has opened.
+type ProxyAddr struct{ net.Addr }
+
+// proxyConn is a standalone proxy's stream without a session.
+type proxyConn struct{ net.Conn }
+
+func (c proxyConn) RemoteAddr() net.Addr { return ProxyAddr{c.Conn.RemoteAddr()} }
+
 // Listen serves peers on inner, whose connections must be of type *tls.Conn if it uses TLS. The
 // returned listener yields their streams, and plain HTTP/2 connections. Errors of inner, such as a
 // lack of file descriptors, are logged and retried until it is closed.
@@ -116,7 +124,7 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 			return nil, err
 		}
 		if h.Purpose == purposeDirect {
-			return conn, reply(conn, accepted)
+			return proxyConn{conn}, reply(conn, accepted)
 		}
 		return n.acceptSession(n.observeInbound(conn, h, via), h)
 	case h.Purpose == purposeResume:

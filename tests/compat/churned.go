@@ -30,7 +30,7 @@ func (ChurnedProxy) Start(t testing.TB) Server {
 	shared := []string{cheapHash, "--heartbeat-interval", "50", "--election-timeout", "5000"}
 	c := processes.Run(t, processes.Options{
 		Binary: HawserBinary(t), Dir: testcluster.Dir(t), Members: churnedMembers,
-		Flags: append([]string{"--replicas", "3", "--quota-backend-bytes", "2147483648", "--unsafe-no-fsync"}, shared...),
+		Flags: append([]string{"--replicas", "3", "--quota-backend-bytes", "2147483648", "--unsafe-no-fsync", "--accept-proxies"}, shared...),
 	})
 	p, err := c.StartProxy(t.Context(), shared...)
 	if err != nil {

@@ -72,7 +72,7 @@ func change(t *testing.T, call func() error) {
 // TestConsole is one story, because each step needs the cluster that the previous one leaves.
 func TestConsole(t *testing.T) {
 	// The slowest snapshot rate keeps a move visible.
-	cluster := startCluster(t, "--bcrypt-cost=4", "--snapshot-rate-bytes=65536", "--election-timeout=2000", "--heartbeat-interval=200")
+	cluster := startCluster(t, "--bcrypt-cost=4", "--snapshot-rate-bytes=65536", "--election-timeout=2000", "--heartbeat-interval=200", "--accept-proxies")
 	p, ctx := newPage(t), t.Context()
 	c := cluster.Client(t, cluster.Members[0])
 	fill(t, c, adminOf(t, cluster))

@@ -86,7 +86,7 @@ func TestProxiesAndTokensOverTheRaiseToVersion3(t *testing.T) {
 	old, current := releasedBinary(t, version2Release.commit), compat.HawserBinary(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
-	r := startRolling(t, old, 3)
+	r := startRolling(t, old, 3, "--accept-proxies")
 	// startProxy returns once the proxy has served a write.
 	startProxy := func(binary string) *processes.Member {
 		r.install(binary)

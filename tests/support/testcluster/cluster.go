@@ -82,6 +82,7 @@ func (c *Cluster) addNode(members int, state string) *Node {
 		cfg.ListenPeerURLs = []url.URL{{Scheme: "unix", Path: strings.TrimPrefix(c.PeerURL(i), "unix://")}}
 		cfg.InitialAdvertisePeerURLs = cfg.ListenPeerURLs
 		cfg.ElectionTimeout = patience
+		cfg.AcceptProxies = members > 1 // It would open the peer port of a single node.
 		if c.opt.Configure != nil {
 			c.opt.Configure(cfg)
 		}
