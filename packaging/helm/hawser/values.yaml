@@ -55,7 +55,7 @@ tls:
     issuerRef: {}
 
 auth:
-  # Create the user root and enable authentication. Setting this to false does not disable it.
+  # Create the user root and enable authentication, before any client is served. Setting this to false does not disable it.
   enabled: false
   # A Secret with root's password in the key "password". By default the chart generates one.
   existingSecret: ""

@@ -227,3 +227,15 @@ func testObjectsAreAccepted(t *testing.T, c *cluster) {
 		}
 	}
 }
+
+func TestMembersAcceptProxiesWithoutCertificatesOnlyForTheirOwn(t *testing.T) {
+	requireTools(t)
+	for values, want := range map[string]bool{
+		"auth.enabled=true": false, "proxy.replicaCount=1,tls.enabled=true": false, "proxy.replicaCount=1,auth.enabled=true": true,
+	} {
+		args := find[struct {
+			Spec struct{ Template pod }
+		}](t, render(t, chart, "--set="+values), "StatefulSet", prefix).Spec.Template.Spec.Containers[0].Args
+		wantEqual(t, values, slices.Contains(args, "--accept-proxies"), want)
+	}
+}

@@ -23,6 +23,7 @@ func TestOnKubernetes(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *cluster){
 		"life with TLS": testLifeWithTLS, "one member with a password": testOneMemberWithPassword, "restore from a backup": testRestoreFromBackup,
 		"prepare before the installation": testPrepareBeforeTheInstallation, "nodes without zones": testNodesWithoutZones,
+		"authentication without the hook": testAuthenticationWithoutTheHook,
 	} {
 		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, c) })
 	}
@@ -193,6 +194,7 @@ func testLifeWithTLS(t *testing.T, c *cluster) {
 	w.stop()
 	r.createSecret("own", object{"password": "a:$(b) c"})
 	r.upgrade("auth.existingSecret=own", "tls.extraDNSNames={db.example}")
+	r.awaitPods(3)
 	cfg := r.config(prefix)
 	if err := withClient(t.Context(), cfg, get); !errors.Is(err, rpctypes.ErrAuthFailed) {
 		t.Fatalf("the old password: %v", err)
@@ -202,6 +204,43 @@ func testLifeWithTLS(t *testing.T, c *cluster) {
 	for i, now := range generated() {
 		wantEqual(t, "only the server certificate is new", maps.Equal(now, secrets[i]), i != 4)
 	}
+}
+
+// No hook runs after a loss of all volumes, and at an installation it runs after the pods are ready.
+func testAuthenticationWithoutTheHook(t *testing.T, c *cluster) {
+	r := newRelease(t, c, "unhooked", "auth.enabled=true", "proxy.replicaCount=1")
+	wantLogins := func() {
+		r.awaitPods(3)
+		for _, host := range []string{prefix, prefix + "-proxy"} {
+			anonymous := r.config(host)
+			anonymous.Username, anonymous.Password = "", ""
+			await(t, func() error {
+				err := withClient(t.Context(), anonymous, get)
+				if err == nil {
+					t.Fatalf("%s serves a client without a login", host)
+				}
+				if errors.Is(err, rpctypes.ErrUserEmpty) {
+					return nil
+				}
+				return err
+			})
+			r.do(host, get)
+		}
+	}
+
+	r.step("install")
+	check(t, r.helm("install", "--no-hooks", "--disable-openapi-validation", releaseName, chart, "--set", strings.Join(r.values, ",")))
+	wantLogins()
+	members := r.awaitMembers(3)
+
+	r.step("lose every volume")
+	for ordinal := range members {
+		r.deleteClaim(ordinal)
+	}
+	r.crash(r.pods()...)
+	wantLogins()
+	wantNoneOf(t, "members", r.awaitMembers(3), members)
+	r.uninstall()
 }
 
 func testOneMemberWithPassword(t *testing.T, c *cluster) {
@@ -214,6 +253,8 @@ func testOneMemberWithPassword(t *testing.T, c *cluster) {
 
 	r.step("enable authentication")
 	r.upgrade("auth.enabled=true")
+	r.awaitMembers(1)
+	processes = r.processes()
 	wantError(t, withClient(t.Context(), anonymous, get), "user name is empty")
 	w := startWriter(r, prefix)
 	w.verify()

@@ -93,6 +93,15 @@ lifecycle:
 {{- end }}
 {{- end }}
 
+{{/* The servers enable authentication themselves, because no hook runs when all volumes are lost. */}}
+{{- define "hawser.serverEnv" -}}
+{{- if .Values.auth.enabled -}}
+- name: ETCD_INITIAL_ROOT_PASSWORD
+  valueFrom:
+    secretKeyRef: {name: {{ include "hawser.passwordSecret" . | quote }}, key: password}
+{{- end }}
+{{- end }}
+
 {{- define "hawser.serverMounts" -}}
 - {name: tmp, mountPath: /tmp}
 {{- if .Values.tls.enabled }}

@@ -22,6 +22,7 @@ spec:
             - name: ETCD_JOIN
               valueFrom:
                 configMapKeyRef: {name: {{ include "hawser.name" . }}, key: PROXY_JOIN}
+            {{- include "hawser.serverEnv" . | nindent 12 }}
           ports:
             - {name: client, containerPort: 2379}
             - {name: metrics, containerPort: 2381}

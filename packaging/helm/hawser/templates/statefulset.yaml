@@ -35,7 +35,9 @@ spec:
             - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
             - --initial-advertise-peer-urls={{ $scheme }}://$(POD).{{ include "hawser.podDomain" . }}:2380
             - --accept-joins
+            {{- if and .Values.proxy.replicaCount (not .Values.tls.enabled) }}
             - --accept-proxies
+            {{- end }}
             {{- include "hawser.serverArgs" . | nindent 12 }}
             {{- if .Values.tls.enabled }}
             - --peer-client-cert-auth
@@ -72,6 +74,7 @@ spec:
             - name: ETCD_INITIAL_CLUSTER_TOKEN
               valueFrom:
                 secretKeyRef: {name: {{ .Values.clusterToken.existingSecret | default (print $name "-token") | quote }}, key: token}
+            {{- include "hawser.serverEnv" . | nindent 12 }}
             {{- with $backup.endpoint }}
             - {name: AWS_ENDPOINT_URL, value: {{ quote . }}}
             {{- end }}
