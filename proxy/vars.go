@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"expvar"
 	"net/http"
+	"os"
 	"strconv"
 )
 
@@ -21,6 +22,7 @@ type raftStatus struct {
 func (s *Server) serveVars(w http.ResponseWriter, _ *http.Request) {
 	vars := map[string]any{}
 	expvar.Do(func(kv expvar.KeyValue) { vars[kv.Key] = json.RawMessage(kv.Value.String()) })
+	vars["cmdline"] = os.Args[:1] // The arguments may hold secrets, and this path needs no login.
 	meta := s.cfg.Meta
 	committed, applied := meta.Indexes()
 	vars["raft.status"] = raftStatus{

@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -41,8 +42,8 @@ func (a *app) debugCommand() *cobra.Command {
 		Short: "Save the status, settings, metrics and profiles of all nodes in one archive",
 		Long: `Save the status, settings, events, usage and traffic of the cluster, and the metrics and profiles
 of all nodes, in a .tar.gz archive. FILE must not exist; the default is hawser-debug-TIME.tar.gz.
-The archive holds no values or secrets, but it does hold some keys, and the names and addresses of
-the busiest clients. What cannot be collected is listed in its errors.txt.`,
+The archive holds no values or secrets, and keys, users and tenants have pseudonyms. It does hold
+the addresses of servers and clients. What cannot be collected is listed in its errors.txt.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cpuSeconds > adminpb.MaxProfileSeconds {
@@ -73,7 +74,7 @@ func (a *app) debugBundle(ctx context.Context, conn *connection, name string, cp
 	if err != nil {
 		return err
 	}
-	b := &debugBundle{srv: srv, files: make(map[string][]byte)}
+	b := &debugBundle{srv: srv, files: make(map[string][]byte), names: make(pseudonyms)}
 	b.collect(ctx, nodes, cpuSeconds)
 	defer a.writingFiles()()
 	if ctx.Err() != nil {
@@ -101,21 +102,32 @@ type debugBundle struct {
 	mu      sync.Mutex
 	files   map[string][]byte
 	missing []string
+	names   pseudonyms
 }
 
 // add stores a file, or notes why it is missing.
 func (b *debugBundle) add(name string, content []byte, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err != nil {
-		b.missing = append(b.missing, config.PlainText(name+": "+status.Convert(err).Message()))
-	} else {
+	switch {
+	case err != nil:
+		b.missing = append(b.missing, config.PlainText(name+": "+b.names.text(status.Convert(err).Message())))
+	case path.Base(name) == "metrics.txt":
+		b.files[name] = []byte(b.names.metrics(string(content)))
+	default:
 		b.files[name] = content
 	}
 }
 
+// addJSON stores an answer with pseudonyms in place of its keys and names.
 func (b *debugBundle) addJSON(name string, m proto.Message, err error) {
 	var content []byte
+	if err == nil {
+		m = proto.Clone(m)
+		b.mu.Lock()
+		err = b.names.message(m.ProtoReflect())
+		b.mu.Unlock()
+	}
 	if err == nil {
 		content, err = protojson.MarshalOptions{Multiline: true, UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
 	}

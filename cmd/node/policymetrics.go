@@ -16,8 +16,8 @@ var (
 	descLimitRejected = prometheus.NewDesc("hawser_user_limit_rejected_total", "Requests that this server rejected for a user's limit.", []string{"limit"}, nil)
 )
 
-// policyCollector exports the use of quotas, and rejections. It names no users, because metrics
-// need no login.
+// policyCollector exports the use of quotas, and rejections. It names no users or prefixes, because
+// metrics need no login.
 type policyCollector struct{ policy *policy }
 
 // Describe sends nothing, because the series come and go with the quotas.
@@ -29,10 +29,19 @@ func (c policyCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(descLimitRejected, prometheus.CounterValue, float64(c.policy.Limiter.Rejected(kind)), kind.String())
 	}
 	reports := c.policy.reports()
+	tenantIDs := make(map[string]uint64)
+	for _, t := range c.policy.front.Auth.View().Tenants().All() {
+		tenantIDs[string(t.Prefix)] = t.Id
+	}
+	others := 0
 	for _, s := range c.policy.Gate.Known() {
-		// Go's escapes make any prefix printable ASCII, and keep different ones apart.
-		quoted := strconv.QuoteToASCII(string(s.Prefix))
-		prefix := quoted[1 : len(quoted)-1]
+		// A hash of the prefix would confirm a guess, so quotas other than a tenant's are numbered.
+		id, ofTenant := tenantIDs[string(s.Prefix)]
+		prefix := "tenant-" + strconv.FormatUint(id, 10)
+		if !ofTenant {
+			others++
+			prefix = "quota-" + strconv.Itoa(others)
+		}
 		if s.Rejected > 0 {
 			ch <- prometheus.MustNewConstMetric(descQuotaRejected, prometheus.CounterValue, float64(s.Rejected), prefix)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"os"
 	"runtime"
 	"runtime/pprof"
 	"runtime/trace"
@@ -29,6 +30,10 @@ func enableMutexProfile() {
 // otherwise only CPU profiles, traces and the runtime's named profiles. An import here would publish profiles
 // on the http.DefaultServeMux of every program that embeds a node.
 func serveProfile(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == profilesPath+"cmdline" {
+		_, _ = io.WriteString(w, os.Args[0]) // The arguments may hold secrets, and this path needs no login.
+		return
+	}
 	get := r.Clone(r.Context())
 	get.Method = http.MethodGet // The handlers are registered for GET, but go tool pprof also posts.
 	if h, pattern := http.DefaultServeMux.Handler(get); strings.HasPrefix(strings.TrimPrefix(pattern, "GET "), profilesPath) {

@@ -350,17 +350,17 @@ tests:
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/audit.md#a-full-or-stalled-disk
   - interval: 1m
     input_series:
-      - {series: 'hawser_prefix_quota_used{job="hawser", instance="n1", prefix="/a/", resource="keys"}', values: 50+0x10 90+0x60}
-      - {series: 'hawser_prefix_quota_limit{job="hawser", instance="n1", prefix="/a/", resource="keys"}', values: 100+0x71}
-      - {series: 'hawser_prefix_quota_used{job="hawser", instance="n1", prefix="/a/", resource="bytes"}', values: 9000+0x71}
-      - {series: 'hawser_prefix_quota_used{job="hawser", instance="n1", prefix="/b/", resource="keys"}', values: 80+0x71}
-      - {series: 'hawser_prefix_quota_limit{job="hawser", instance="n1", prefix="/b/", resource="keys"}', values: 100+0x71}
+      - {series: 'hawser_prefix_quota_used{job="hawser", instance="n1", prefix="quota-1", resource="keys"}', values: 50+0x10 90+0x60}
+      - {series: 'hawser_prefix_quota_limit{job="hawser", instance="n1", prefix="quota-1", resource="keys"}', values: 100+0x71}
+      - {series: 'hawser_prefix_quota_used{job="hawser", instance="n1", prefix="quota-1", resource="bytes"}', values: 9000+0x71}
+      - {series: 'hawser_prefix_quota_used{job="hawser", instance="n1", prefix="quota-2", resource="keys"}', values: 80+0x71}
+      - {series: 'hawser_prefix_quota_limit{job="hawser", instance="n1", prefix="quota-2", resource="keys"}', values: 100+0x71}
     alert_rule_test:
       - {alertname: HawserPrefixQuotaNearlyFull, eval_time: 11m, exp_alerts: []}
       - alertname: HawserPrefixQuotaNearlyFull
         eval_time: 60m
         exp_alerts:
-          - exp_labels: {job: hawser, prefix: /a/, resource: keys, severity: warning}
+          - exp_labels: {job: hawser, prefix: quota-1, resource: keys, severity: warning}
             exp_annotations:
               summary: A prefix uses more than 85% of its quota.
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/quotas.md#monitoring

@@ -55,7 +55,8 @@ func (w Watchdog) Start(g *background.Group) {
 		}
 		spans, err := w.Check()
 		if stall.Begins(err) {
-			w.Logger.Warn("ending stalled watch streams that require a leader: check the other members and the links to them", zap.Error(err))
+			w.Logger.Warn("ending stalled watch streams that require a leader: check the other members and the links to them",
+				zap.Error(err), zap.Stringer("first-span", spans[0]))
 		}
 		if err != nil {
 			w.End(spans)
@@ -63,7 +64,8 @@ func (w Watchdog) Start(g *background.Group) {
 	})
 }
 
-// Check returns the spans, in key order, whose watches this node cannot advance, and why.
+// Check returns the spans, in key order, whose watches this node cannot advance, and why. The error
+// names no key, because /readyz shows it without a login.
 func (w Watchdog) Check() ([]rangepb.Span, error) {
 	if w.Contact.QuietTicks() >= w.StallTicks {
 		return []rangepb.Span{{}}, errors.New("watches are stalled: the sequencer does not answer this node")
@@ -72,6 +74,5 @@ func (w Watchdog) Check() ([]rangepb.Span, error) {
 	if len(spans) == 0 {
 		return nil, nil
 	}
-	return spans, fmt.Errorf("watches are stalled: %d ranges do not deliver their writes to this node, the first starts at %.64q",
-		len(spans), spans[0].Start)
+	return spans, fmt.Errorf("watches are stalled: %d ranges do not deliver their writes to this node", len(spans))
 }

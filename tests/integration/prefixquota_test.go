@@ -119,9 +119,9 @@ func TestFullPrefixRejectsOnlyItsOwnPuts(t *testing.T) {
 		for _, n := range cluster.Nodes {
 			metrics += exchangeHTTP(t, "http://"+n.Inside().ClientAddr()+"/metrics", "")
 		}
-		return strings.Contains(metrics, `hawser_prefix_quota_used{prefix="/b\\xff\\n",resource="bytes"} 6005`) &&
-			strings.Contains(metrics, `hawser_prefix_quota_limit{prefix="/a/",resource="keys"} 10`) &&
-			strings.Count(metrics, `hawser_prefix_quota_rejected_total{prefix="/a/"} 1`) == 3
+		return strings.Contains(metrics, `hawser_prefix_quota_used{prefix="quota-2",resource="bytes"} 6005`) &&
+			strings.Contains(metrics, `hawser_prefix_quota_limit{prefix="quota-1",resource="keys"} 10`) &&
+			strings.Count(metrics, `hawser_prefix_quota_rejected_total{prefix="quota-1"} 1`) == 3
 	})
 	c = cluster.Nodes[1].Client()
 	o.of(quotasOf(c).SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte("/a/"), Keys: proto.Int64(0)})).is(nil)
