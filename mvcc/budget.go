@@ -90,10 +90,6 @@ func (b *Budget) single(kv *mvccpb.KeyValue) error {
 	return nil
 }
 
-// ErrPageFull is the error with which a Holder ends a page (IsPage) before a key. The response
-// has the keys so far, More, and the full count.
-var ErrPageFull = errors.New("mvcc: the page is full")
-
 // Holder is asked before an evaluation keeps a key-value for its response, and ends
 // it with its error: responses can be larger than what can be sent, or than there is
 // room for. It counts what is kept, and for a sort with a limit the most that is kept at once;

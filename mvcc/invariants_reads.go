@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/process/invariants"
@@ -86,28 +85,6 @@ func (p plainState) verifyScan(start, end []byte, opt ScanOptions, fn *func(*mvc
 		if more && *err == nil && r.err == nil {
 			expect(nil)
 		}
-	}
-}
-
-// verifyShortPage checks that a page which ended early has the first rows, and that more follow.
-func (p *RangePlan) verifyShortPage(v View, resp *pb.RangeResponse) {
-	same, follows := 0, false
-	err := v.Scan(p.Start, p.End, ScanOptions{KeysOnly: true}, func(kv *mvccpb.KeyValue) (bool, error) {
-		if !passes(kv, p.req) {
-			return true, nil
-		}
-		if follows = same == len(resp.Kvs); follows || !equalKeyValues(kv, resp.Kvs[same], true) {
-			return false, nil
-		}
-		same++
-		return true, nil
-	})
-	if err != nil {
-		return
-	}
-	if count, err := v.Count(p.Start, p.End); err == nil && (same == 0 || !follows || !resp.More || resp.Count != count) {
-		invariants.Failf("shortened page of [%q, %q) at %d has %d rows, more=%t and count %d; a scan has %d of those rows, more=%t and count %d",
-			p.Start, p.End, v.Revision(), len(resp.Kvs), resp.More, resp.Count, same, follows, count)
 	}
 }
 

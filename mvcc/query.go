@@ -74,14 +74,10 @@ func (p *RangePlan) readByKey(v View) (piece RangePiece, err error) {
 		piece.Kvs = append(piece.Kvs, kv)
 		return true, nil
 	})
-	switch {
-	case errors.Is(err, errAscends):
+	if errors.Is(err, errAscends) {
 		return p.Read(v, p.Start, p.End, 0)
-	case errors.Is(err, ErrPageFull):
-		piece.Short = true
-		err = nil
 	}
-	if err == nil && (omitted || piece.more || piece.Short) {
+	if err == nil && (omitted || piece.more) {
 		piece.Count, err = p.countAfterScan(v)
 	}
 	return piece, err
@@ -114,7 +110,7 @@ const maxVerifiedBytes = 16 << 20
 // verifySelected compares a piece with a filter and a sort of all rows. It leaves out the newest
 // state, which may change between two reads.
 func (p *RangePlan) verifySelected(v View, piece RangePiece) {
-	if v.Revision() == latestRevision || p.rowsFilteredLater || piece.Short {
+	if v.Revision() == latestRevision || p.rowsFilteredLater {
 		return
 	}
 	var all []*mvccpb.KeyValue

@@ -1,14 +1,11 @@
 package mvcc
 
 import (
-	"errors"
 	"math"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-
-	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
 // RangePlan is how a range request is answered from one or more pieces of its
@@ -46,17 +43,22 @@ type RangePlan struct {
 type RangePiece struct {
 	Kvs   []*mvccpb.KeyValue // in key order, filtered
 	Count int64              // live keys of the piece, whatever limit and filters
-	Short bool               // the Holder ended the page after Kvs
 
 	// sorted says that Kvs are in the order of the response instead, and more that rows beyond the
 	// limit were dropped. Only the piece of a whole interval has these.
 	sorted, more bool
 }
 
-// IsPage reports whether a request asks for a limited number of keys in key order. Its client can
-// continue after the last key of a response that has fewer.
-func IsPage(r *pb.RangeRequest) bool {
-	return r.GetLimit() > 0 && r.GetSortTarget() == pb.RangeRequest_KEY && r.GetSortOrder() != pb.RangeRequest_DESCEND
+// IsPage reports whether a request asks for a limited number of keys in key order.
+func IsPage(r *pb.RangeRequest) bool { return r.GetLimit() > 0 && ascendsByKey(r) }
+
+// IsPlainList reports whether the rows of a request are consecutive keys of an interval, in key order.
+func IsPlainList(r *pb.RangeRequest) bool {
+	return len(r.GetRangeEnd()) > 0 && ascendsByKey(r) && !hasFilters(r)
+}
+
+func ascendsByKey(r *pb.RangeRequest) bool {
+	return r.GetSortTarget() == pb.RangeRequest_KEY && r.GetSortOrder() != pb.RangeRequest_DESCEND
 }
 
 // CountOnlyLimit is the limit of a piece when the pieces before it have all the
@@ -129,9 +131,6 @@ func (p *RangePlan) Read(v View, start, end []byte, limit int64) (piece RangePie
 		all = limit == 0 || piece.Count < limit
 		return all, nil
 	})
-	if errors.Is(err, ErrPageFull) {
-		piece.Short, all, err = true, false, nil
-	}
 	if err == nil && !all && !p.SkipCount {
 		if pacer != nil {
 			pacer.Pause() // a count is quick, unless another node makes it
@@ -201,7 +200,6 @@ func (p *RangePlan) assemble(resp *pb.RangeResponse, pieces []RangePiece) {
 	var kvs []*mvccpb.KeyValue
 	for i := range pieces {
 		resp.Count += pieces[i].Count
-		resp.More = resp.More || pieces[i].Short
 		if kvs == nil {
 			kvs = pieces[i].Kvs
 		} else {
@@ -252,9 +250,6 @@ func EvaluateRange(v View, r *pb.RangeRequest, response Holder) (*pb.RangeRespon
 		return nil, err
 	}
 	resp := p.Assemble(piece)
-	if invariants.Enabled && piece.Short {
-		p.verifyShortPage(at, resp)
-	}
 	if rev := v.Revision(); rev != latestRevision {
 		resp.Header.Revision = rev
 	}

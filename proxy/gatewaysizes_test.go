@@ -40,7 +40,7 @@ func wantOverGateway(t *testing.T, addr, path string, request, want proto.Messag
 	}
 }
 
-// The server has no scratch space. The first list fits in the memory of responses, and the second in the headroom.
+// The server has no scratch space. The first list fits in the memory of responses, the second is replayed, and the third fits in the headroom.
 func TestAListThatGRPCServesIsServedAsJSON(t *testing.T) {
 	responses := router.NewResponses(router.MinResponseBytes)
 	responses.SetHeadroom(func(int64) bool { return true })
@@ -51,8 +51,11 @@ func TestAListThatGRPCServesIsServedAsJSON(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, end := range []string{"k05", "l"} {
-		request := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte(end)}
+	for _, request := range []*pb.RangeRequest{
+		{Key: []byte("k"), RangeEnd: []byte("k05")},
+		{Key: []byte("k"), RangeEnd: []byte("l")},
+		{Key: []byte("k"), RangeEnd: []byte("l"), MinModRevision: 1},
+	} {
 		want, err := kv.Range(t.Context(), request, grpc.MaxCallRecvMsgSize(1<<30))
 		if err != nil {
 			t.Fatal(err)

@@ -87,10 +87,6 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	if share.Shortened() {
-		s.metrics.shortenedPages.Inc()
-		s.refusals.shortened(ctx, r, len(res.Range.Kvs))
-	}
 	s.hdr.fill(res.Range.Header)
 	return res.Range, s.attach(ctx, res.Range, share)
 }

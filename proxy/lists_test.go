@@ -2,9 +2,9 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -38,56 +38,83 @@ func serveLargeList(t *testing.T, cfg router.Config) (*backend, pb.KVClient, *ob
 	return b, kv, logs
 }
 
-func TestAPageThatDoesNotFitEndsEarly(t *testing.T) {
-	b, kv, logs := serveLargeList(t, router.Config{Responses: router.NewResponses(router.MinResponseBytes), RequestTimeout: time.Minute})
-	for name, r := range map[string]*pb.RangeRequest{
-		"plain":        {},
-		"serializable": {Serializable: true},
-		"ascending":    {SortOrder: pb.RangeRequest_ASCEND},
-		"filtered":     {MinModRevision: 1},
-	} {
-		r.Key, r.RangeEnd, r.Limit = []byte("k"), []byte("l"), 10_000
-		seen, pages := 0, 0
-		for more := true; more; pages++ {
-			resp, err := kv.Range(t.Context(), r)
-			if err != nil {
-				t.Fatalf("%s: %v", name, err)
-			}
-			// Kubernetes reads the count in some places and the flag in others.
-			if more = resp.More; resp.Count != int64(listKeys-seen) || more != (int64(len(resp.Kvs)) < resp.Count) {
-				t.Fatalf("%s: after %d keys: %d keys, count %d, more %t", name, seen, len(resp.Kvs), resp.Count, more)
-			}
-			for _, row := range resp.Kvs {
-				if want := fmt.Sprintf("k%02d", seen); string(row.Key) != want || len(row.Value) != 1<<20 {
-					t.Fatalf("%s: got %s with %d bytes, want %s", name, row.Key, len(row.Value), want)
-				}
-				seen++
-				r.Key, r.Revision = append(slices.Clone(row.Key), 0), resp.Header.Revision
-			}
-		}
-		if seen != listKeys || pages != 2 {
-			t.Errorf("%s: %d keys in %d pages", name, seen, pages)
-		}
+// wantWhole fails unless a list of serveLargeList has all that its request asks for.
+func wantWhole(t *testing.T, kv pb.KVClient, r *pb.RangeRequest) {
+	t.Helper()
+	want := min(cmp.Or(r.Limit, listKeys), listKeys)
+	resp, err := kv.Range(t.Context(), r)
+	if err != nil || int64(len(resp.Kvs)) != want || resp.Count != listKeys || resp.More != (want < listKeys) {
+		t.Fatalf("%v: %d of %d keys, more %t, %v", r, len(resp.GetKvs()), resp.GetCount(), resp.GetMore(), err)
 	}
-	for name, r := range map[string]*pb.RangeRequest{
-		"no limit":   {},
-		"descending": {Limit: 10_000, SortOrder: pb.RangeRequest_DESCEND},
-		"by version": {Limit: 10_000, SortTarget: pb.RangeRequest_VERSION},
-	} {
-		r.Key, r.RangeEnd = []byte("k"), []byte("l")
-		if resp, err := kv.Range(t.Context(), r); status.Code(err) != codes.ResourceExhausted {
-			t.Errorf("%s: %d keys, %v", name, len(resp.GetKvs()), err)
-		}
-	}
-	wantNothingHeld(t, b)
-	for _, message := range []string{"shortened a page of a list", "refused a request"} {
-		if lines := logs.FilterMessage(message).All(); len(lines) != 1 || !strings.Contains(fmt.Sprint(lines[0].ContextMap()["setting"]), "--max-response-bytes") {
-			t.Errorf("%q was logged as %v", message, lines)
+	for i, row := range resp.Kvs {
+		if string(row.Key) != fmt.Sprintf("k%02d", i) || len(row.Value) != 1<<20 {
+			t.Errorf("%v: row %d is %s with %d bytes", r, i, row.Key, len(row.Value))
 		}
 	}
 }
 
-func TestAPageThatWaitsInVainTakesWhatIsFree(t *testing.T) {
+func TestAListWithoutMemoryOrScratchSpaceIsWholeOrRefused(t *testing.T) {
+	b, kv, logs := serveLargeList(t, router.Config{Responses: router.NewResponses(router.MinResponseBytes), RequestTimeout: time.Minute})
+	for _, r := range []*pb.RangeRequest{
+		{Limit: listKeys + 1},
+		{Limit: listKeys},
+		{Limit: listKeys - 1},
+		{},
+		{Limit: 10_000, Serializable: true},
+		{Limit: 10_000, SortOrder: pb.RangeRequest_ASCEND},
+		{Limit: 10_000, Revision: listKeys + 1},
+	} {
+		r.Key, r.RangeEnd = []byte("k"), []byte("l")
+		wantWhole(t, kv, r)
+	}
+	for _, r := range []*pb.RangeRequest{
+		{Limit: 10_000, MinModRevision: 1},
+		{Limit: 10_000, SortOrder: pb.RangeRequest_DESCEND},
+		{Limit: 10_000, SortTarget: pb.RangeRequest_VERSION},
+	} {
+		r.Key, r.RangeEnd = []byte("k"), []byte("l")
+		if resp, err := kv.Range(t.Context(), r); status.Code(err) != codes.ResourceExhausted {
+			t.Errorf("%v: %d keys, %v", r, len(resp.GetKvs()), err)
+		}
+	}
+	wantNothingHeld(t, b)
+	if lines := logs.FilterMessage("refused a request").All(); len(lines) != 1 || !strings.Contains(fmt.Sprint(lines[0].ContextMap()["setting"]), "--max-response-bytes") {
+		t.Errorf("the refusals were logged as %v", lines)
+	}
+}
+
+func TestAReplayedListKeepsItsRevisionOrFails(t *testing.T) {
+	for _, compacts := range []bool{false, true} {
+		b, kv, _ := serveLargeList(t, router.Config{Responses: router.NewResponses(router.MinResponseBytes), RequestTimeout: time.Minute})
+		_, addr := startServer(t, b, func(*Config) {})
+		// The server can send only a window ahead of this client.
+		stream, err := dial(t, addr, grpc.WithInitialWindowSize(64<<10)).NewStream(t.Context(), &grpc.StreamDesc{ServerStreams: true},
+			pb.KV_Range_FullMethodName, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := stream.SendMsg(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 10_000}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := stream.Header(); err != nil {
+			t.Fatal(err)
+		}
+		deleted, err := kv.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("k15")})
+		if err == nil && compacts {
+			_, err = kv.Compact(t.Context(), &pb.CompactionRequest{Revision: deleted.Header.Revision})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		var resp pb.RangeResponse
+		if err := stream.RecvMsg(&resp); (err != nil) != compacts || err == nil && len(resp.Kvs) != listKeys {
+			t.Errorf("with a compaction %t: %d keys, %v", compacts, len(resp.Kvs), err)
+		}
+		wantNothingHeld(t, b)
+	}
+}
+
+func TestAPageThatWaitsInVainIsWholeOrRefused(t *testing.T) {
 	responses := router.NewResponsesWithReserve(64 << 20)
 	// The wait for memory ends at once, and nothing else times out.
 	const timeout = time.Hour
@@ -103,12 +130,11 @@ func TestAPageThatWaitsInVainTakesWhatIsFree(t *testing.T) {
 	if err := other.HoldEncoded(responses.Limit()); err != nil {
 		t.Fatal(err)
 	}
-	resp, err := kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 10_000})
-	if n := len(resp.GetKvs()); err != nil || n == 0 || n > 4 || !resp.More || resp.Count != listKeys {
-		t.Errorf("a page: %d keys, count %d, more %t, %v", n, resp.GetCount(), resp.GetMore(), err)
-	}
-	if _, err = kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}); status.Convert(err).Message() != "etcdserver: too many requests" {
-		t.Errorf("a list without a limit: %v", err)
+	page := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 10_000}
+	wantWhole(t, kv, page)
+	page.MinModRevision = 1
+	if _, err := kv.Range(t.Context(), page); status.Convert(err).Message() != "etcdserver: too many requests" {
+		t.Errorf("a filtered page: %v", err)
 	}
 	if logs.FilterField(zap.String("reason", "other responses hold the memory")).Len() != 1 {
 		t.Errorf("logged: %v", logs.All())
@@ -117,12 +143,12 @@ func TestAPageThatWaitsInVainTakesWhatIsFree(t *testing.T) {
 	wantNothingHeld(t, b)
 }
 
-func TestAListWithoutALimitUsesTheHeadroom(t *testing.T) {
+func TestAListThatCannotLeaveMemoryUsesTheHeadroom(t *testing.T) {
 	responses := router.NewResponses(router.MinResponseBytes)
 	var free atomic.Bool
 	responses.SetHeadroom(func(int64) bool { return free.Load() })
 	b, kv, _ := serveLargeList(t, router.Config{Responses: responses, RequestTimeout: time.Minute})
-	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), MinModRevision: 1}
 	if _, err := kv.Range(t.Context(), all); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("without headroom: %v", err)
 	}
@@ -172,7 +198,8 @@ func wantListShedUnderOverload(t *testing.T, space scratch.Space, rejection code
 	kv := pb.NewKVClient(dial(t, addr, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))))
 	want := func(when, end string, code codes.Code) {
 		t.Helper()
-		if _, err := kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte(end)}); status.Code(err) != code {
+		// The filter keeps the list from being replayed.
+		if _, err := kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte(end), MinModRevision: 1}); status.Code(err) != code {
 			t.Errorf("%s: a list up to %q: %v, want %v", when, end, err, code)
 		}
 	}

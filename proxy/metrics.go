@@ -17,8 +17,6 @@ import (
 // Everything on the path of a request is bound beforehand: counting costs an
 // atomic addition and allocates nothing.
 type Metrics struct {
-	shortenedPages prometheus.Counter
-
 	registry *prometheus.Registry
 
 	sentBytes, receivedBytes prometheus.Counter
@@ -83,7 +81,6 @@ func NewMetrics() *Metrics {
 	m.requests.txn, m.requests.readonlyTxn = bind("Txn"), bind("ReadonlyTxn")
 	m.requests.rng, m.requests.compaction = bind("Range"), bind("Compaction")
 
-	m.shortenedPages = m.counter("hawser_responses_shortened_total", "Range responses with fewer keys than their limit, because neither memory nor disk could hold more.")
 	m.puts = m.counter("etcd_mvcc_put_total", "Total number of puts seen by this member.")
 	m.deletes = m.counter("etcd_mvcc_delete_total", "Total number of deletes seen by this member.")
 	m.txns = m.counter("etcd_mvcc_txn_total", "Total number of txns seen by this member.")

@@ -119,7 +119,7 @@ func newRefusalLog(logger *zap.Logger) *refusalLog {
 // failed logs the error of a call if a limit caused it. req may be nil.
 func (l *refusalLog) failed(ctx context.Context, method string, req any, err error) {
 	if r, ok := errors.AsType[*refusal](err); ok {
-		l.log(ctx, "refused a request", r.limit, method, req, zap.String("error", r.GRPCStatus().Message()))
+		l.log(ctx, r, method, req)
 	}
 }
 
@@ -130,23 +130,18 @@ func (l *refusalLog) received(ctx context.Context, method string, err error) {
 	}
 }
 
-// shortened logs a page that has fewer keys than its client asked for.
-func (l *refusalLog) shortened(ctx context.Context, req *pb.RangeRequest, keys int) {
-	l.log(ctx, "shortened a page of a list", limit{"the page fits neither in memory nor on disk", responseMemory},
-		pb.KV_Range_FullMethodName, req, zap.Int("keys", keys))
-}
-
-func (l *refusalLog) log(ctx context.Context, message string, cause limit, method string, req any, detail zap.Field) {
+// log writes the line of a refusal, unless there was one of its kind in the last minute.
+func (l *refusalLog) log(ctx context.Context, r *refusal, method string, req any) {
 	if l == nil {
 		return
 	}
-	suppressed, ok := l.lines.AllowCounted(cause.reason, time.Now())
+	suppressed, ok := l.lines.AllowCounted(r.limit.reason, time.Now())
 	if !ok {
 		return
 	}
 	fields := []zap.Field{
-		zap.String("reason", cause.reason), zap.String("setting", cause.setting), zap.String("method", method),
-		zap.String("remote", audit.KeyText([]byte(clientAddress(ctx)))), detail, zap.Int("suppressed", suppressed),
+		zap.String("reason", r.limit.reason), zap.String("setting", r.limit.setting), zap.String("method", method),
+		zap.String("remote", audit.KeyText([]byte(clientAddress(ctx)))), zap.String("error", r.GRPCStatus().Message()), zap.Int("suppressed", suppressed),
 	}
 	if r, ok := req.(interface{ GetKey() []byte }); ok {
 		fields = append(fields, zap.String("key", audit.KeyText(r.GetKey())))
@@ -154,5 +149,5 @@ func (l *refusalLog) log(ctx context.Context, message string, cause limit, metho
 	if r, ok := req.(*pb.RangeRequest); ok {
 		fields = append(fields, zap.Int64("limit", r.Limit))
 	}
-	l.logger.Warn(message, fields...)
+	l.logger.Warn("refused a request", fields...)
 }

@@ -66,8 +66,8 @@ func TestLargeResponsesShareTheMemory(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	_, err := kv.Range(t.Context(), all)
-	refuses("20 MiB", err)
+	_, err := kv.Range(t.Context(), &pb.RangeRequest{Key: all.Key, RangeEnd: all.RangeEnd, SortOrder: pb.RangeRequest_DESCEND})
+	refuses("20 MiB that cannot be replayed", err)
 	_, err = kv.Txn(t.Context(), txn)
 	refuses("a transaction of 10 MiB", err)
 	_, err = kv.DeleteRange(t.Context(), &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})

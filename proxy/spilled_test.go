@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
@@ -112,9 +113,9 @@ func TestSpilledResponsesEqualThoseFromMemory(t *testing.T) {
 	}
 }
 
-func TestAPageEndsEarlyOnlyWhileTheDiskIsFull(t *testing.T) {
+func TestWithoutAnyMemoryAPageIsRefusedWhileTheDiskIsFull(t *testing.T) {
 	var free atomic.Uint64
-	server, kv := serveWithoutMemory(t, scratch.Space{Dir: t.TempDir(), Free: func() (uint64, error) { return free.Load(), nil }})
+	_, kv := serveWithoutMemory(t, scratch.Space{Dir: t.TempDir(), Free: func() (uint64, error) { return free.Load(), nil }})
 	for i := range 50 {
 		if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: fmt.Appendf(nil, "k%02d", i), Value: make([]byte, 4000)}); err != nil {
 			t.Fatal(err)
@@ -125,12 +126,45 @@ func TestAPageEndsEarlyOnlyWhileTheDiskIsFull(t *testing.T) {
 	}
 	for _, full := range []bool{true, false} {
 		resp, err := kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 51})
-		if err != nil || resp.Count != 50 || resp.More != full || (len(resp.Kvs) < 50) != full {
+		if (err != nil) != full || err == nil && (len(resp.Kvs) != 50 || resp.More) {
 			t.Errorf("full %t: %d of %d keys, more %t, %v", full, len(resp.GetKvs()), resp.GetCount(), resp.GetMore(), err)
 		}
 		free.Store(1 << 30)
 	}
-	if n := counted(t, server, "hawser_responses_shortened_total"); n != 1 {
-		t.Errorf("%v pages are counted as shortened", n)
+}
+
+func TestAListIsReplayedWhenTheDiskFillsUp(t *testing.T) {
+	b, _, _ := serveLargeList(t, router.Config{Responses: router.NewResponses(router.MinResponseBytes), RequestTimeout: time.Minute})
+	var free atomic.Int64
+	free.Store(10 << 20)
+	space := scratch.Space{Dir: t.TempDir(), Free: func() (uint64, error) { return uint64(max(free.Add(-1<<20), 0)), nil }}
+	server, addr := startServer(t, b, func(c *Config) { c.Scratch = space })
+	kv := pb.NewKVClient(dial(t, addr, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30))))
+	wantWhole(t, kv, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: listKeys + 1})
+	if n := counted(t, server, "hawser_responses_spilled_total"); n != 1 || free.Load() > 0 {
+		t.Errorf("%v files were created, and %d bytes stayed free", n, free.Load())
+	}
+	wantNothingHeld(t, b)
+}
+
+func TestAReplayedListOfKeysHasNoValues(t *testing.T) {
+	b := newBackend(t, router.Config{Responses: router.NewResponses(router.MinResponseBytes), RequestTimeout: time.Minute}, "k30")
+	_, addr := startServer(t, b)
+	kv := pb.NewKVClient(dial(t, addr, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30))))
+	const keys = 90
+	key := func(i int) []byte { return fmt.Appendf(nil, "k%02d%0100000d", i, 0) }
+	for i := range keys {
+		if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: key(i), Value: []byte("v")}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	resp, err := kv.Range(t.Context(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, KeysOnly: true, Limit: keys + 1})
+	if err != nil || len(resp.Kvs) != keys {
+		t.Fatalf("%d keys, %v", len(resp.GetKvs()), err)
+	}
+	for i, row := range resp.Kvs {
+		if !bytes.Equal(row.Key, key(i)) || row.Value != nil {
+			t.Errorf("row %d is %.10q=%q", i, row.Key, row.Value)
+		}
 	}
 }

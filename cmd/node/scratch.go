@@ -88,7 +88,7 @@ func (p *scratchPlace) forWork() scratch.Space { return p.leaving(1.25) }
 // spills to save memory, which a file in memory does not do.
 func (p *scratchPlace) forResponses(log *zap.Logger) scratch.Space {
 	if p == nil || p.hasMemory != nil {
-		log.Info("large responses must fit in memory; set TMPDIR to a writable directory on a disk to lift that limit")
+		log.Info("large responses other than lists in key order must fit in memory; set TMPDIR to a writable directory on a disk to lift that limit")
 		return scratch.Space{}
 	}
 	return p.leaving(2)

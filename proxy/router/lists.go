@@ -4,40 +4,41 @@ import (
 	"context"
 	"errors"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 )
 
-// These are the last resorts for a list that outgrows the memory of responses and cannot spill, because
-// a client such as Kubernetes repeats the same request for ever. It may use the memory that the process has
-// free. Beyond that, a page ends early, although many clients take a short page for the last.
+// A list that outgrows the memory of responses and finds no scratch space has two last resorts, because a client
+// such as Kubernetes repeats the same request for ever. If it is in key order and has no filters, it is *replayed*:
+// measured first, and read again as it is sent. Any other may use the memory that the process has free.
+
+// sourceOf returns what reads the rows of a list again at a revision, or nil if it cannot be replayed.
+func (r *Router) sourceOf(req *pb.RangeRequest, revision int64) *spill.Source {
+	if !mvcc.IsPlainList(req) {
+		return nil
+	}
+	read := func(from []byte, rows int64) ([]*mvccpb.KeyValue, []byte, error) {
+		// The call's context may have ended, although its response is still being sent.
+		ctx, cancel := context.WithTimeout(context.Background(), r.cfg.RequestTimeout)
+		defer cancel()
+		rest := &pb.RangeRequest{Key: from, RangeEnd: req.RangeEnd, Revision: revision, KeysOnly: req.KeysOnly, Serializable: req.Serializable}
+		s := r.newStream(ctx, placementpb.Unchecked, rest, maxMessageBytes/2)
+		page, err := s.read(ctx, rows)
+		return page.kvs, s.next, err
+	}
+	return &spill.Source{First: req.Key, Read: read}
+}
 
 type listKey struct{}
 
-// WithLargeList returns a context under which DoShared serves a Range request in these ways. The
-// response must go to the network without another copy.
+// WithLargeList returns a context under which a Range request may exceed the limit. The response must go
+// to the network without another copy.
 func WithLargeList(ctx context.Context) context.Context {
 	return context.WithValue(ctx, listKey{}, true)
-}
-
-// overflow is what a share does when the memory of responses does not suffice.
-type overflow uint8
-
-const (
-	fail overflow = iota
-	shorten
-	// shortenAtOnce is for a page that has waited in vain. It makes do with what is free.
-	shortenAtOnce
-	useHeadroom
-)
-
-func overflowOf(ctx context.Context, req *mvcc.Request) overflow {
-	switch {
-	case req.Range == nil || len(req.Range.RangeEnd) == 0 || ctx.Value(listKey{}) == nil:
-		return fail
-	case mvcc.IsPage(req.Range):
-		return shorten
-	}
-	return useHeadroom
 }
 
 // SetHeadroom lets one list at a time exceed the limit, for as long as has reports that the process can take
@@ -53,7 +54,7 @@ var ErrHeadroomWithheld = errors.New("router: an overloaded node lets no list ex
 // free memory, and would otherwise run continuously and stall every client.
 func (s *Share) exceed() error {
 	ceiling := s.ceiling()
-	if s.overflow == fail && s.used > s.of.limit || s.of.headroom == nil {
+	if !s.mayExceed && s.used > s.of.limit || s.of.headroom == nil {
 		return &ResponseTooLargeError{Bytes: s.used, Max: s.of.limit}
 	}
 	if s.overloaded() {
@@ -77,32 +78,3 @@ func (s *Share) exceed() error {
 	s.held, s.room = s.held+room-s.room, room
 	return nil
 }
-
-// settle reports whether a share that has waited in vain gets a last try.
-func (s *Share) settle() bool {
-	switch {
-	case s.maySpill() && !s.isShed():
-		s.spills = true
-	case s.overflow == shorten:
-		s.overflow = shortenAtOnce
-	default:
-		return false
-	}
-	s.waited = true
-	s.room = max(s.room, smallResponseBytes)
-	return true
-}
-
-// canEndEarly reports whether the response is a page that has a row, and cannot spill.
-func (s *Share) canEndEarly() bool {
-	return s.rows > 0 && !s.maySpill() && (s.overflow == shorten || s.overflow == shortenAtOnce)
-}
-
-// endsPage reports whether the error of a row ends the page before that row.
-func (s *Share) endsPage(err error) bool {
-	s.shortened = s.canEndEarly() && (s.overflow == shortenAtOnce || !errors.Is(err, errNoRoom))
-	return s.shortened
-}
-
-// Shortened reports whether the response is a page that ended early.
-func (s *Share) Shortened() bool { return s.shortened }

@@ -72,7 +72,7 @@ func (r *Router) startQuery(req *mvcc.Request, share *Share, gated bool, exec Ex
 	res := new(mvcc.Result)
 	var plan readPlan
 	if req.Range != nil {
-		plan = planRange(req, share, res)
+		plan = r.planRange(req, share, res)
 	} else {
 		plan = r.planTxn(req, share, res)
 	}
@@ -101,7 +101,10 @@ func (r *Router) DoSpilling(ctx context.Context, req *mvcc.Request, t translator
 	share.translator = t
 	share.belongsTo(ctx)
 	if req.Put == nil {
-		share.pacer, share.list, share.overflow = pacerFrom(ctx), req.Range != nil, overflowOf(ctx, req)
+		share.pacer = pacerFrom(ctx)
+		share.list = req.Range != nil
+		share.mayExceed = len(req.Range.GetRangeEnd()) > 0 && ctx.Value(listKey{}) != nil
+		share.page = mvcc.IsPage(req.Range)
 	}
 	if timing := stages.From(ctx); timing != nil {
 		req.Stages = timing
@@ -137,7 +140,7 @@ func (r *Router) Range(ctx context.Context, permit uint64, req *pb.RangeRequest)
 }
 
 // planRange reads at the revision that the request names, or at R.
-func planRange(req *mvcc.Request, share *Share, res *mvcc.Result) readPlan {
+func (r *Router) planRange(req *mvcc.Request, share *Share, res *mvcc.Result) readPlan {
 	rng := req.Range
 	if rng.Revision != 0 { // the view is at the revision already
 		rng = proto.CloneOf(rng)
@@ -146,6 +149,7 @@ func planRange(req *mvcc.Request, share *Share, res *mvcc.Result) readPlan {
 	return readPlan{
 		spans: req.Spans(), rev: req.Range.Revision, permit: req.Permit, serializable: req.Range.Serializable, share: share,
 		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) error {
+			share.source = r.sourceOf(rng, p.At)
 			resp, err := evaluateRange(v, rng, share)
 			for share.takeRestart() {
 				resp, err = evaluateRange(v, rng, share)

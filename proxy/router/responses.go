@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
+	"github.com/hawser-kv/hawser/proxy/internal/spill"
 )
 
 // Bounds of responses.
@@ -62,7 +63,7 @@ type Responses struct {
 	// responses are the server's own.
 	Identify func(context.Context) fairshare.Client
 	// CreateFile returns a scratch file that counts for a principal. Set it before the first call.
-	// Without it, no response spills.
+	// Without it, no response spills to disk.
 	CreateFile func(principal string) (ScratchFile, error)
 
 	limit int64
@@ -312,9 +313,8 @@ type Share struct {
 	pacer mvcc.Pacer
 	// list: the response is that of a Range call.
 	list bool
-	// overflow says what happens if the response does not fit, and shortened that it ended early.
-	overflow  overflow
-	shortened bool
+	// mayExceed: it is a list under WithLargeList. page: see mvcc.IsPage.
+	mayExceed, page bool
 	// spills: evaluations write their rows to file. restarts: the next one needs no wait for memory.
 	// waited: the request has used up its time for such waits.
 	spills, restarts, waited bool
@@ -322,8 +322,10 @@ type Share struct {
 	translator translator
 	file       atomic.Pointer[sharedFile]
 	scratch    scratchState
-	// rows counts what Hold has accepted. encoding is the part of used that only the encoder allocates.
-	rows     int
+	// source is nil unless the response can be replayed. replays: a replay takes the place of its file.
+	source  *spill.Source
+	replays bool
+	// encoding is the part of used that only the encoder allocates.
 	encoding int64
 	// stop ends ReleaseAfter.
 	stop func() bool
@@ -334,7 +336,7 @@ func (r *Responses) NewShare() *Share { return &Share{of: r, room: smallResponse
 
 // Hold counts a row twice, for it is there as what was read and as what is sent,
 // except for a value that both share.
-// *ResponseTooLargeError, mvcc.ErrPageFull, or an error that has the request wait for room.
+// *ResponseTooLargeError, or an error that has the request wait for room.
 func (s *Share) Hold(kv *mvccpb.KeyValue) error {
 	if s == nil {
 		return nil
@@ -345,12 +347,7 @@ func (s *Share) Hold(kv *mvccpb.KeyValue) error {
 		encoding = int64(len(kv.Key)) + rowBytes
 	}
 	s.encoding += encoding
-	err := s.holdBytes(n, n+rowBytes+encoding)
-	if err != nil && s.endsPage(err) {
-		return mvcc.ErrPageFull
-	}
-	s.rows++
-	return err
+	return s.holdBytes(n, n+rowBytes+encoding)
 }
 
 // HoldEncoded counts n bytes that are there as they are sent. Errors are those of
@@ -373,7 +370,7 @@ func (s *Share) holdBytes(n, memory int64) error {
 	}
 	if s.used > s.ceiling() {
 		err := s.exceed()
-		if s.used > s.of.limit || s.canEndEarly() || !errors.As(err, new(*ResponseTooLargeError)) {
+		if s.used > s.of.limit || !errors.As(err, new(*ResponseTooLargeError)) {
 			return err
 		}
 		s.oversize = true
@@ -404,7 +401,7 @@ func (s *Share) grow(room int64) error {
 // again empties the share for another try and keeps its memory.
 func (s *Share) again() {
 	if s != nil {
-		s.used, s.wire, s.rows, s.encoding, s.shortened = 0, 0, 0, 0, false
+		s.used, s.wire, s.encoding = 0, 0, 0
 		s.closeFile()
 	}
 }
@@ -433,13 +430,13 @@ func (s *Share) Release() { s.of.giveUp(s, true, nil) }
 
 // whenRoom calls f when a share that found no room was given some for another try,
 // or with ErrTooManyRequests if that takes half the time of a request. A response that can
-// spill or end early then gets a last try instead.
+// spill then gets a last try instead.
 func (r *Router) whenRoom(s *Share, f func(error)) {
 	switch {
 	case s.scratch.busy:
 		r.whenScratch(s, f)
 		return
-	case s.takeRestart(), s.waited && s.settle():
+	case s.takeRestart():
 		f(nil)
 		return
 	case s.waited:

@@ -13,7 +13,7 @@ import (
 )
 
 // A response that outgrows its part of the memory, or waits for it in vain, is evaluated again into a
-// scratch file. If the disk cannot hold it either, it returns to memory under the rules of lists.go.
+// scratch file. If the disk cannot hold it either, the rules of lists.go apply.
 
 // ScratchFile holds the rows of one response.
 type ScratchFile interface {
@@ -33,13 +33,26 @@ func (storedRows) Row(kv *mvccpb.KeyValue) (*mvccpb.KeyValue, error) { return kv
 // sortEntryBytes is the memory of a row in the index of a sort.
 const sortEntryBytes = 16
 
-// maySpill reports whether the response is in memory and can move to a file.
-func (s *Share) maySpill() bool { return s.translator != nil && !s.spills && s.of.CreateFile != nil }
+// maySpill reports whether the response is in memory and can move to a file or a replay.
+func (s *Share) maySpill() bool {
+	return s.translator != nil && !s.spills && (s.of.CreateFile != nil || s.source != nil)
+}
 
 // isShed reports whether the response is rejected where it would spill. An overloaded node sheds a list
 // that is no page, because reading it twice and writing it would stall every client.
 func (s *Share) isShed() bool {
-	return s.overflow == useHeadroom && !s.client.Host && s.overloaded()
+	return s.mayExceed && !s.page && !s.client.Host && s.overloaded()
+}
+
+// settle reports whether a share that has waited in vain gets a last try, in which it spills.
+func (s *Share) settle() bool {
+	if !s.maySpill() || s.isShed() {
+		return false
+	}
+	s.spills = true
+	s.waited = true
+	s.room = max(s.room, smallResponseBytes)
+	return true
 }
 
 // outgrow spills or sheds a response that needs more memory than it can get.
@@ -141,25 +154,35 @@ type spilledRows struct {
 	writer spill.Writer
 }
 
-func (r *spilledRows) open() (err error) {
-	if r.file == nil {
-		r.file, err = r.share.createFile()
-		r.writer.File = r.file
+// open creates the file, or the replay, for rows that are the given field.
+func (r *spilledRows) open(field protowire.Number) (err error) {
+	switch s := r.share; {
+	case r.file != nil:
+	case s.replays:
+		r.file = spill.NewReplay(*s.source, s.translator.Row, field, func(bytes int64) error { return s.holdBytes(0, bytes) })
+		s.file.Store(&sharedFile{r.file, s})
+	default:
+		r.file, err = s.createFile()
 	}
+	r.writer.File = r.file
 	return r.fallBack(err)
 }
 
-// fallBack returns the response to memory, for good, if the error says that the disk cannot hold it.
+// fallBack has the response replayed, or else returns it to memory, if the error says that the disk cannot hold it.
 func (r *spilledRows) fallBack(err error) error {
 	if !errors.Is(err, spill.ErrUnavailable) {
 		return err
 	}
-	r.share.translator = nil
-	return r.share.restart(false)
+	s := r.share
+	s.replays = s.source != nil
+	if !s.replays {
+		s.translator = nil
+	}
+	return s.restart(s.replays)
 }
 
 func (r *spilledRows) Append(list []*mvccpb.KeyValue, field protowire.Number, stored *mvccpb.KeyValue) ([]*mvccpb.KeyValue, error) {
-	if err := r.open(); err != nil {
+	if err := r.open(field); err != nil {
 		return nil, err
 	}
 	kv, err := r.share.translator.Row(stored)
@@ -175,7 +198,7 @@ func (r *spilledRows) Append(list []*mvccpb.KeyValue, field protowire.Number, st
 }
 
 func (r *spilledRows) Stage(kv *mvccpb.KeyValue) (int64, error) {
-	if err := r.open(); err != nil {
+	if err := r.open(protowire.MinValidNumber); err != nil {
 		return 0, err
 	}
 	if err := r.share.holdBytes(0, sortEntryBytes); err != nil {

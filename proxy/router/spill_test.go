@@ -18,20 +18,20 @@ func (loadPacer) Pause()             {}
 // A response spills after it has outgrown its memory, or has waited for it in vain.
 func TestOverloadShedsTheSameListsOnBothWaysToDisk(t *testing.T) {
 	for name, c := range map[string]struct {
-		overflow                 overflow
-		overloaded, host, spills bool
+		page, overloaded, host, spills bool
 	}{
-		"list":                    {overflow: useHeadroom, spills: true},
-		"list in overload":        {overflow: useHeadroom, overloaded: true},
-		"page in overload":        {overflow: shorten, overloaded: true, spills: true},
-		"host's list in overload": {overflow: useHeadroom, overloaded: true, host: true, spills: true},
+		"list":                    {spills: true},
+		"list in overload":        {overloaded: true},
+		"page in overload":        {page: true, overloaded: true, spills: true},
+		"host's list in overload": {overloaded: true, host: true, spills: true},
 	} {
 		responses := NewResponses(0)
 		responses.CreateFile = new(onlyFile).create
 		newShare := func() *Share {
 			s := responses.NewShare()
 			s.translator = storedRows{}
-			s.overflow = c.overflow
+			s.mayExceed = true
+			s.page = c.page
 			s.pacer = loadPacer{overloaded: c.overloaded}
 			s.client.Host = c.host
 			return s

@@ -46,18 +46,7 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 		share.Sending(ctx)
 		return sendWhole(res.Range, file, chunkBytes, send)
 	}
-	span := whole.Spans()[0]
-	s := &stream{
-		r: r, req: req, permit: permit, next: span.Start, end: span.End,
-		rev: max(req.GetRevision(), 0), chunkBytes: chunkBytes,
-		left: req.GetLimit(), pacer: pacerFrom(ctx),
-	}
-	if empty(req) {
-		s.next, s.end = span.Start, span.Start
-	}
-	if s.left <= 0 {
-		s.left = math.MaxInt64
-	}
+	s := r.newStream(ctx, permit, req, chunkBytes)
 	keys := int64(firstChunkKeys)
 	newShare := func() *Share {
 		share := r.cfg.Responses.NewShare()
@@ -182,10 +171,27 @@ type stream struct {
 	left, count int64
 	// pacer may be nil.
 	pacer mvcc.Pacer
-	// reserved holds the memory of the next chunk.
+	// reserved holds the memory of the next chunk. A replay, which holds its own, leaves it nil.
 	reserved *Share
 	// plain is kept only in the invariants build.
 	plain plainStream
+}
+
+// newStream returns a stream that stands before the first key of a request.
+func (r *Router) newStream(ctx context.Context, permit uint64, req *pb.RangeRequest, chunkBytes int) *stream {
+	span := (&mvcc.Request{Range: req}).Spans()[0]
+	s := &stream{
+		r: r, req: req, permit: permit, next: span.Start, end: span.End,
+		rev: max(req.GetRevision(), 0), chunkBytes: chunkBytes,
+		left: req.GetLimit(), pacer: pacerFrom(ctx),
+	}
+	if empty(req) {
+		s.end = span.Start
+	}
+	if s.left <= 0 {
+		s.left = math.MaxInt64
+	}
+	return s
 }
 
 // readAt is Router.readAt for a part of the stream, which holds so many bytes of rows. A stream that

@@ -152,13 +152,13 @@ func TestAClientThatStopsReadingLosesItsResponses(t *testing.T) {
 	}
 	t.Cleanup(func() { frozen.Close() })
 	go func() {
-		_, _ = pb.NewKVClient(frozen).Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, grpc.MaxCallRecvMsgSize(64<<20))
+		_, _ = pb.NewKVClient(frozen).Range(t.Context(), listInMemory(0), grpc.MaxCallRecvMsgSize(64<<20))
 	}()
 	testcluster.Wait(t, func() string { return "the frozen client's response" }, func() bool {
 		held, _ := n.Inside().Core().Router.Responses().Held()
 		return held > 12<<20
 	})
-	if got, err := client.Get(t.Context(), "k", clientv3.WithPrefix()); err != nil || len(got.Kvs) != 12 {
+	if got, err := client.Get(t.Context(), "k", clientv3.WithPrefix(), clientv3.WithMinModRev(1)); err != nil || len(got.Kvs) != 12 {
 		t.Errorf("the other client's list: %v", err)
 	}
 }

@@ -62,6 +62,32 @@ func awaitNoScratchFiles(t *testing.T, n *testcluster.Node) {
 	})
 }
 
+func TestATenantGetsWholeListsWithoutScratchSpace(t *testing.T) {
+	const keys = 18
+	n := startForTenants(t, testcluster.Options{FS: vfs.NewMem(), TuneServer: withoutScratch, Configure: func(c *config.Config) {
+		c.BcryptCost = 4
+		c.MaxResponseBytes = 16 << 20
+	}})
+	c := n.addTenant("a", "/a/")
+	putMegabytes(t, c, "k", keys)
+	putMegabytes(t, n.addTenant("b", "/b/"), "k", 1)
+	wantAll := func(what string, page *pb.RangeResponse) {
+		t.Helper()
+		if len(page.Kvs) != keys || page.More || string(page.Kvs[keys-1].Key) != "k9" || len(page.Kvs[keys-1].Value) != 1<<20 {
+			t.Errorf("%s: %d keys, more %t, or the wrong last one", what, len(page.Kvs), page.More)
+		}
+	}
+	page, err := c.Get(t.Context(), "", clientv3.WithPrefix(), clientv3.WithLimit(keys+1))
+	must(t)(page, err)
+	wantAll("gRPC", (*pb.RangeResponse)(page))
+
+	login, err := c.Authenticate(t.Context(), c.Username, c.Password)
+	must(t)(login, err)
+	asJSON := new(pb.RangeResponse)
+	must(t)(nil, protojson.Unmarshal(overHTTP(t, n.Node, http.MethodPost, "/v3/kv/range", login.Token, `{"key": "aw==", "range_end": "bA==", "limit": 100}`), asJSON))
+	wantAll("the JSON gateway", asJSON)
+}
+
 func TestATenantGetsWholeResponsesBeyondTheBudget(t *testing.T) {
 	const keys = 18
 	n := startForTenants(t, testcluster.Options{FS: vfs.NewMem(), Configure: func(c *config.Config) {

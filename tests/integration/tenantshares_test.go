@@ -31,8 +31,13 @@ func withSmallResponseBudget() testcluster.Options {
 	}
 }
 
-// withoutScratch makes all responses compete for memory.
+// withoutScratch makes all responses compete for memory, except the lists that can be replayed.
 func withoutScratch(c *proxy.Config) { c.Scratch.Dir = "" }
+
+// listInMemory asks for the keys that begin with "k". Its filter drops none, and keeps it from being replayed.
+func listInMemory(limit int64) *pb.RangeRequest {
+	return &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: limit, MinModRevision: 1}
+}
 
 // narrowConn returns a connection whose streams take only 64 KiB that nobody reads.
 func narrowConn(t *testing.T, n *testcluster.Node) *grpc.ClientConn {
@@ -80,20 +85,20 @@ func wantServed(t *testing.T, c *clientv3.Client, megabytes int) {
 		t.Errorf("the quiet client's watcher: %v", r.Err())
 	}
 	putMegabytes(t, c, "quiet", megabytes)
-	if resp, err := c.Get(ctx, "quiet", clientv3.WithPrefix()); err != nil || len(resp.Kvs) != megabytes+1 {
+	if resp, err := c.Get(ctx, "quiet", clientv3.WithPrefix(), clientv3.WithMinModRev(1)); err != nil || len(resp.Kvs) != megabytes+1 {
 		t.Errorf("the quiet client's list: %v", err)
 	}
 }
 
 func TestUnreadResponsesLeaveMemoryToNeighbours(t *testing.T) {
 	t.Parallel()
-	unreadLists := func(megabytes int) func(context.Context, *testing.T, *authNode, *clientv3.Client) {
+	unreadLists := func(megabytes int, list *pb.RangeRequest) func(context.Context, *testing.T, *authNode, *clientv3.Client) {
 		return func(ctx context.Context, t *testing.T, n *authNode, c *clientv3.Client) {
 			putMegabytes(t, c, "k", megabytes)
 			for range 20 {
 				stream, err := narrowConn(t, n.Node).NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, pb.KV_Range_FullMethodName)
 				must(t)(stream, err)
-				must(t)(nil, stream.SendMsg(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 1000}))
+				must(t)(nil, stream.SendMsg(list))
 			}
 			awaitResponseWaits(t, n.Node, 4)
 		}
@@ -109,8 +114,8 @@ func TestUnreadResponsesLeaveMemoryToNeighbours(t *testing.T) {
 			putMegabytes(t, c, "k", 1)
 			awaitResponseWaits(t, n.Node, 20)
 		},
-		"lists":                    unreadLists(3),
-		"a list of all the memory": unreadLists(30),
+		"lists":                    unreadLists(3, listInMemory(1000)),
+		"a list of all the memory": unreadLists(30, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 1000}),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -139,11 +144,11 @@ func TestTenantKeepsTheWholeBudgetOnlyWhileItReads(t *testing.T) {
 	n := startForTenants(t, options)
 	heavy, quiet := n.addTenant("a", "/a/"), n.addTenant("b", "/b/")
 	putMegabytes(t, heavy, "k", 30)
-	must(t)(heavy.Get(t.Context(), "k", clientv3.WithPrefix()))
+	must(t)(heavy.Get(t.Context(), "k", clientv3.WithPrefix(), clientv3.WithMinModRev(1)))
 
 	stream, err := narrowConn(t, n.Node).NewStream(withToken(t, heavy), &grpc.StreamDesc{ServerStreams: true}, pb.KV_Range_FullMethodName)
 	must(t)(stream, err)
-	must(t)(nil, stream.SendMsg(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+	must(t)(nil, stream.SendMsg(listInMemory(0)))
 	must(t)(stream.Header())
 	wantServed(t, quiet, 4)
 }

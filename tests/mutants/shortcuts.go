@@ -214,10 +214,10 @@ var shortcutMutants = []mutant{
 		test:   &unitTest{"./placement/lease", "TestKeptOrderOfLeasesEqualsASort"},
 	},
 	{
-		name: "short-page-lacks-more", rule: shortcutRule,
-		change: "A page that ends early looks like the last one.",
-		edits:  []edit{{"mvcc/ranges.go", "resp.More = resp.More || pieces[i].Short", ""}},
-		test:   &unitTest{"./proxy", "TestAPageThatDoesNotFitEndsEarly"},
+		name: "replay-trusts-its-source", rule: shortcutRule,
+		change: "A replayed list sends rows that differ from those that were measured.",
+		edits:  []edit{{"proxy/internal/spill/replay.go", " || crc32.ChecksumIEEE(encoded.Bytes()) != page.checksum", ""}},
+		test:   &unitTest{"./proxy/internal/spill", "TestAReplayEqualsAFileOrFails"},
 	},
 	{
 		name: "large-list-loses-leases", rule: shortcutRule,

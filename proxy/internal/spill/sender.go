@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-var errLost = status.Error(codes.Unavailable, "hawser: the scratch file of the response was discarded or is unreadable; try again")
+var errLost = status.Error(codes.Unavailable, "hawser: the rest of the response is lost: its scratch file was discarded, or its keys cannot be read again; try again")
 
 // Sender writes a message to a call's HTTP/2 stream in pieces, and reads each piece on the caller's goroutine.
 //

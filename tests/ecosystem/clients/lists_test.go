@@ -47,23 +47,18 @@ func TestListsLargerThanTheMemoryLimit(t *testing.T) {
 
 	for name, server := range map[string]*processes.Member{"member": member, "proxy": proxy, "proxy without scratch space": diskless} {
 		client := cluster.Client(t, server)
-		seen, pages := 0, 0
-		for more := true; more; pages++ {
-			page, err := client.Get(ctx, key(seen), clientv3.WithRange("l"), clientv3.WithLimit(keys+1))
-			check(t, err)
-			for _, kv := range page.Kvs {
-				if string(kv.Key) != key(seen) || string(kv.Value) != value(seen) {
-					t.Fatalf("%s: row %d is %s=%.20s", name, seen, kv.Key, kv.Value)
-				}
-				seen++
+		page, err := client.Get(ctx, key(0), clientv3.WithRange("l"), clientv3.WithLimit(keys+1))
+		check(t, err)
+		for i, kv := range page.Kvs {
+			if string(kv.Key) != key(i) || string(kv.Value) != value(i) {
+				t.Fatalf("%s: row %d is %s=%.20s", name, i, kv.Key, kv.Value)
 			}
-			more = page.More
 		}
 		usage, err := server.Usage()
 		check(t, err)
-		t.Logf("%s: %d keys in %d pages, with a peak of %d MiB", name, seen, pages, usage.PeakBytes>>20)
-		if seen != keys || (pages > 1) != (server == diskless) || usage.PeakBytes > memoryLimit {
-			t.Errorf("%s: want all keys within the memory limit, and in one page if there is scratch space", name)
+		t.Logf("%s: %d keys, with a peak of %d MiB", name, len(page.Kvs), usage.PeakBytes>>20)
+		if len(page.Kvs) != keys || page.More || usage.PeakBytes > memoryLimit {
+			t.Errorf("%s: want all keys in one page, within the memory limit", name)
 		}
 	}
 }

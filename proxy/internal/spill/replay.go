@@ -1,0 +1,132 @@
+package spill
+
+import (
+	"bytes"
+	"errors"
+	"hash/crc32"
+	"io"
+	"sync"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// A page of a Replay ends when it has so many bytes or rows.
+const (
+	replayPageBytes = 256 << 10
+	replayPageRows  = 2048
+)
+
+var errChanged = errors.New("spill: the rows of a response have changed since they were measured")
+
+// Source is a list at a fixed revision.
+type Source struct {
+	// First is the key at which it begins.
+	First []byte
+	// Read returns so many rows from a key on, and the key at which the next rows begin.
+	Read func(from []byte, rows int64) (kvs []*mvccpb.KeyValue, next []byte, err error)
+}
+
+// Translate turns a row of a Source into the one that is sent.
+type Translate func(*mvccpb.KeyValue) (*mvccpb.KeyValue, error)
+
+// Replay takes the place of a scratch file for a list that can be read twice. It keeps only the sizes and checksums
+// of what is written, and reads the rows from their source again when they are sent, a page at a time.
+// Each Write must be one row, and all must come before the first ReadAt.
+type Replay struct {
+	source    Source
+	translate Translate
+	field     protowire.Number
+	hold      func(bytes int64) error
+	pages     []replayPage
+	// largest is the size of the largest page.
+	largest int
+	mu      struct {
+		sync.Mutex
+		cursor replayCursor
+	}
+}
+
+type replayPage struct {
+	rows     int64
+	bytes    int
+	checksum uint32
+}
+
+// replayCursor is the page that was read last.
+type replayCursor struct {
+	offset int64
+	data   []byte
+	// nextPage and nextKey say where to go on.
+	nextPage int
+	nextKey  []byte
+}
+
+// NewReplay returns an empty Replay of rows that are the given field of their message. Write calls hold
+// when sending will need more memory, and returns its error.
+func NewReplay(source Source, translate Translate, field protowire.Number, hold func(bytes int64) error) *Replay {
+	return &Replay{source: source, translate: translate, field: field, hold: hold}
+}
+
+// Write measures a row.
+func (r *Replay) Write(row []byte) (int, error) {
+	if n := len(r.pages); n == 0 || r.pages[n-1].bytes >= replayPageBytes || r.pages[n-1].rows == replayPageRows {
+		r.pages = append(r.pages, replayPage{})
+	}
+	page := &r.pages[len(r.pages)-1]
+	page.rows++
+	page.bytes += len(row)
+	page.checksum = crc32.Update(page.checksum, crc32.IEEETable, row)
+	growth := max(page.bytes-r.largest, 0)
+	r.largest += growth
+	return len(row), r.hold(2 * int64(growth)) // The rows of a page, and their encoding.
+}
+
+// ReadAt implements io.ReaderAt. It is meant for ascending offsets, and starts over for any other.
+func (r *Replay) ReadAt(p []byte, offset int64) (n int, _ error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	at := &r.mu.cursor
+	if at.nextPage == 0 || offset < at.offset {
+		*at = replayCursor{nextKey: r.source.First}
+	}
+	for n < len(p) {
+		if skip := offset + int64(n) - at.offset; skip < int64(len(at.data)) {
+			n += copy(p[n:], at.data[skip:])
+		} else if err := r.advance(at); err != nil {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+// advance moves a cursor to the next page, if that still has the rows that were written.
+func (r *Replay) advance(at *replayCursor) error {
+	if at.nextPage == len(r.pages) {
+		return io.EOF
+	}
+	page := r.pages[at.nextPage]
+	rows, nextKey, err := r.source.Read(at.nextKey, page.rows)
+	if err != nil {
+		return err
+	}
+	encoded := bytes.NewBuffer(make([]byte, 0, page.bytes))
+	writer := Writer{File: encoded}
+	for _, stored := range rows {
+		kv, err := r.translate(stored)
+		if err != nil {
+			return err
+		}
+		if err := writer.Write(r.field, kv); err != nil {
+			return err
+		}
+	}
+	if encoded.Len() != page.bytes || crc32.ChecksumIEEE(encoded.Bytes()) != page.checksum {
+		return errChanged
+	}
+	*at = replayCursor{offset: at.offset + int64(len(at.data)), data: encoded.Bytes(), nextPage: at.nextPage + 1, nextKey: nextKey}
+	return nil
+}
+
+// Close does nothing.
+func (*Replay) Close() error { return nil }
