@@ -211,15 +211,11 @@ func (c *cursor) event(key []byte, rev int64, sub uint32, prevKV bool) (ev Event
 }
 
 // PrevKV returns the key-value of a key just before a revision: what a watcher
-// with prev_kv gets for a live event. Nil if there was none or it is forgotten.
+// with prev_kv gets for a live event. Nil if there was none. ErrCompacted.
 func (s *Store) PrevKV(key []byte, rev int64) (kv *mvccpb.KeyValue, err error) {
 	if invariants.Enabled {
 		defer s.plainAt(rev-1).verifyGet(key, &kv, &err)
 	}
 	l := Latest{s, rev - 1}
-	kv, err = l.Get(key)
-	if errors.Is(err, ErrCompacted) {
-		return nil, nil
-	}
-	return kv, err
+	return l.Get(key)
 }

@@ -605,6 +605,9 @@ func (u *storeUnderTest) checkEvents() {
 		u.sameEvent("event", ev, want[n], prevKV)
 		if prevKV {
 			live, err := u.s.PrevKV(ev.Kv.Key, ev.Revision)
+			if errors.Is(err, ErrCompacted) && ev.PrevKv == nil {
+				err = nil
+			}
 			if create := !ev.Delete && ev.Kv.CreateRevision == ev.Revision; err != nil || !create && !proto.Equal(live, ev.PrevKv) {
 				u.t.Fatalf("PrevKV(%q, %d) = %v, %v, want %v", ev.Kv.Key, ev.Revision, live, err, ev.PrevKv)
 			}

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"runtime"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -146,7 +148,8 @@ func (s *watchServer) pieces(r *watch.Response, previous watch.PreviousReader, h
 	return events, nil
 }
 
-// sendPackedFragments cuts where sendFragments does.
+// sendPackedFragments cuts where sendFragments does. A compaction that overtakes it after the first fragment ends
+// the stream, because etcd's client would take a cancellation for the last fragment.
 func (s *watchServer) sendPackedFragments(ctx context.Context, r *watch.Response, previous watch.PreviousReader, wr *pb.WatchResponse, stream grpc.ServerStream) error {
 	wr.Fragment = true
 	more, err := proto.Marshal(wr)
@@ -160,7 +163,11 @@ func (s *watchServer) sendPackedFragments(ctx context.Context, r *watch.Response
 	}
 	piece := &packedResponse{frame: more}
 	n, size := 0, len(more)
+	begun := false
 	for b, err := range r.Encoded(previous, nil) {
+		if begun && errors.Is(err, mvcc.ErrCompacted) {
+			return mvcc.ErrCompacted
+		}
 		if err != nil {
 			return err
 		}
@@ -177,6 +184,7 @@ func (s *watchServer) sendPackedFragments(ctx context.Context, r *watch.Response
 				if err := s.sendEncoded(ctx, piece, stream); err != nil {
 					return err
 				}
+				begun = true
 				piece = &packedResponse{frame: more}
 				n, size, from = 0, len(more), at
 			}

@@ -78,7 +78,6 @@ type watchServer struct {
 
 // NewWatchServer returns etcd's Watch service.
 func NewWatchServer(cfg WatchConfig) pb.WatchServer {
-	cfg.Previous = watch.ReadPrevious(cfg.Previous)
 	if cfg.PreviousVersions == nil {
 		cfg.PreviousVersions = cfg.PreviousBatch.Versions()
 	}
@@ -307,21 +306,33 @@ func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead 
 	}
 	for i, r := range responses[:n] {
 		responses[i] = nil // what is sent is not held
-		if taken, err := stream.relayed.take(ctx, r); err != nil {
-			return nil, err
-		} else if taken {
+		if r.Void() {
 			continue
 		}
-		if r.NumEvents() > 0 {
-			if stream.rates, err = stream.rates.pace(ctx, s.cfg.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
-				return nil, err
-			}
+		previous := ahead.For(r, responses[i+1:])
+		err := s.deliver(ctx, r, previous, stream, owner)
+		if overtaken, ok := errors.AsType[*watch.OvertakenError](err); ok {
+			err = s.deliver(ctx, stream.relayed.client.CancelOvertaken(r, overtaken), previous, stream, owner)
 		}
-		if err := s.sendQueued(ctx, r, ahead.For(r, responses[i+1:]), stream); err != nil {
+		if err != nil {
 			return nil, err
 		}
 	}
 	return responses[n:], nil
+}
+
+// deliver sends a response within its owner's byte limit, unless the relay of a move deals with it.
+func (s *watchServer) deliver(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream *boundStream, owner *caller) error {
+	taken, err := stream.relayed.take(ctx, r)
+	if taken || err != nil {
+		return err
+	}
+	if r.NumEvents() > 0 {
+		if stream.rates, err = stream.rates.pace(ctx, s.cfg.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
+			return err
+		}
+	}
+	return s.sendQueued(ctx, r, previous, stream)
 }
 
 // sendQueued sends a response of the watch service, in several if it joins more revisions than the client can take.

@@ -1,13 +1,11 @@
 package remote
 
 import (
-	"errors"
 	"iter"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -49,7 +47,7 @@ func (h *History) localVersions(wanted iter.Seq2[[]byte, int64]) map[watch.KeyAt
 				break
 			}
 			kv, err := h.HerePrevious(reads[i].key, reads[i].revision)
-			if err != nil && !errors.Is(err, mvcc.ErrCompacted) {
+			if err != nil {
 				return err
 			}
 			reads[i].kv = kv

@@ -91,10 +91,7 @@ func (h *History) PreviousVersions(wanted iter.Seq2[[]byte, int64]) map[watch.Ke
 		return h.localVersions(wanted)
 	}
 	_ = r.parallel(len(batches), previousReads, func(i int) error {
-		b := batches[i]
-		if _, err := b.read(r.ctx, r); errors.Is(err, mvcc.ErrCompacted) {
-			b.versions = make([]*mvccpb.KeyValue, len(b.keys))
-		}
+		_, _ = batches[i].read(r.ctx, r) // Previous meets a failure again, and reports it.
 		return nil
 	})
 	versions := make(map[watch.KeyAt]*mvccpb.KeyValue)

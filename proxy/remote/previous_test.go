@@ -69,7 +69,7 @@ func replay(t *testing.T, store *mvcc.Store, from, last int64, link *slowLink, p
 	h := &History{Feeds: feeds}
 	stream := s.Open()
 	stream.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("y"), StartRevision: from, Current: last, PrevKV: prevKV})
-	ahead := watch.ReadAhead{One: watch.ReadPrevious(h.Previous), Many: h.PreviousVersions}
+	ahead := watch.ReadAhead{One: h.Previous, Many: h.PreviousVersions}
 	var want []mvcc.Event
 	must(t, store.Events([]byte("a"), []byte("y"), from-1, last, prevKV, func(e mvcc.Event) (bool, error) {
 		want = append(want, e)
@@ -146,7 +146,7 @@ func TestPreviousVersionsOfALargeDelete(t *testing.T) {
 func TestLocalPreviousVersionsAreReadInParallel(t *testing.T) {
 	for _, c := range []struct{ wanted, valueBytes, least, most, waits int }{
 		{7, 10, 0, 0, 0},
-		{256, 10, 256, 256, 256 / localReads},
+		{256, 10, 255, 255, 256/localReads + 1},
 		{256, 1 << 20, 4, 4 + localReads, 2},
 	} {
 		bubble.Test(t, func(t *testing.T) {
@@ -170,7 +170,7 @@ func TestLocalPreviousVersionsAreReadInParallel(t *testing.T) {
 				t.Errorf("%+v: %d versions after %d waits", c, len(versions), waits)
 			}
 			for at, kv := range versions {
-				if (kv == nil) != (at.Revision == 1) || kv != nil && (string(kv.Key) != at.Key || kv.ModRevision != at.Revision) {
+				if at.Revision == 1 || string(kv.GetKey()) != at.Key || kv.GetModRevision() != at.Revision {
 					t.Errorf("%v is %.50v", at, kv)
 				}
 			}

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"errors"
 	"fmt"
 	"math/rand"
 	"strings"
@@ -204,7 +205,12 @@ func TestPreviousVersionsAreReadInBatches(t *testing.T) {
 			feeds.r.cfg.ChunkBytes = tt.chunkBytes
 			h, got := &History{Feeds: feeds}, &pb.WatchResponse{}
 			for _, r := range responses {
-				for b, err := range r.Encoded(watch.ReadPrevious(h.Previous), h.PreviousBatch) {
+				for b, err := range r.Encoded(h.Previous, h.PreviousBatch) {
+					if _, overtaken := errors.AsType[*watch.OvertakenError](err); overtaken != tt.compacted {
+						t.Fatalf("after %d events: %v", len(got.Events), err)
+					} else if overtaken {
+						return
+					}
 					must(t, err)
 					must(t, proto.UnmarshalOptions{Merge: true}.Unmarshal(b, got))
 				}
@@ -215,9 +221,6 @@ func TestPreviousVersionsAreReadInBatches(t *testing.T) {
 			for _, e := range got.Events {
 				want, err := store.PrevKV(e.Kv.Key, e.Kv.ModRevision)
 				must(t, err)
-				if tt.compacted {
-					want = nil
-				}
 				if !proto.Equal(e.PrevKv, want) {
 					t.Fatalf("%v, want the previous version %v", e, want)
 				}

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"errors"
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -76,8 +77,8 @@ func eventType(isDelete bool) mvccpb.Event_EventType {
 	return mvccpb.Event_PUT
 }
 
-// previousKV returns the version before the event, nil if it has none any
-// more. A failed read is tried again by the next watcher.
+// previousKV returns the version before the event, nil if it has none. *OvertakenError.
+// A failed read is tried again by the next watcher.
 func (e *event) previousKV(read PreviousReader) (*mvccpb.KeyValue, error) {
 	if e.carried != nil {
 		return e.carried, nil
@@ -86,6 +87,9 @@ func (e *event) previousKV(read PreviousReader) (*mvccpb.KeyValue, error) {
 	defer e.previous.Unlock()
 	if !e.previous.read {
 		kv, err := read(e.kv.Key, e.revision-1)
+		if errors.Is(err, mvcc.ErrCompacted) {
+			return nil, &OvertakenError{Revision: e.revision}
+		}
 		if err != nil {
 			return nil, err
 		}

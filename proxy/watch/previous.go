@@ -17,8 +17,8 @@ type KeyAt struct {
 }
 
 // VersionsReader reads the first of some versions at once, where that is cheaper than one by one.
-// It chooses how many, and may read none. A key that has no version at its revision, or only a
-// compacted one, is in the map with nil.
+// It chooses how many, and may read none. A key that has no version at its revision is in the map
+// with nil. One whose revision is compacted is left out.
 type VersionsReader func(wanted iter.Seq2[[]byte, int64]) map[KeyAt]*mvccpb.KeyValue
 
 // BatchReader is a VersionsReader for the keys of one revision.

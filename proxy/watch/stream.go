@@ -2,14 +2,10 @@ package watch
 
 import (
 	"bytes"
-	"errors"
 	"maps"
 	"slices"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-
 	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // Texts of the reasons with which a watcher is refused, as clients match them.
@@ -271,6 +267,7 @@ func (s *Stream) push(r *Response, force bool) bool {
 	if invariants.Enabled {
 		s.verifyQueued(r)
 	}
+	r.watcher = s.watchers[r.WatchID]
 	r.bytes = responseOverhead + eventReference*len(r.events)
 	for _, e := range r.events {
 		if e.counted != s.hub.emissions {
@@ -336,17 +333,5 @@ func (s *Stream) Drained() {
 func (s *Stream) resume() {
 	for _, id := range slices.Sorted(maps.Keys(s.watchers)) {
 		s.hub.settle(s.watchers[id])
-	}
-}
-
-// ReadPrevious makes a PreviousReader of a read at a revision: a version that
-// has been compacted is absent, not an error (etcd/W12).
-func ReadPrevious(read PreviousReader) PreviousReader {
-	return func(key []byte, revision int64) (*mvccpb.KeyValue, error) {
-		kv, err := read(key, revision)
-		if errors.Is(err, mvcc.ErrCompacted) {
-			return nil, nil
-		}
-		return kv, err
 	}
 }

@@ -54,6 +54,8 @@ type watcher struct {
 	heldBack bool
 	// sent since the last progress interval.
 	sent bool
+	// overtaken: it has lost a previous version, so what is queued for it is not sent. Only the stream's sender uses this.
+	overtaken bool
 	// batch collects the events of the dispatch under way.
 	batch []*event
 	// queued is the revision of its last queued event. Only the invariants build keeps it.
@@ -85,6 +87,8 @@ type Response struct {
 	events          []*event
 	// packed are the events behind those.
 	packed packed
+	// watcher is nil unless the response was queued for one that existed.
+	watcher *watcher
 	// bytes that it counts for in its stream's queue.
 	bytes int
 }
@@ -98,11 +102,11 @@ func (r *Response) lastRevision() int64 {
 }
 
 // PreviousReader finds the version of a key just before a revision: nil if
-// there was none or it has been compacted.
+// there was none. mvcc.ErrCompacted.
 type PreviousReader func(key []byte, revision int64) (*mvccpb.KeyValue, error)
 
 // Events makes etcd's events of the response, with previous values where they
-// were asked for. Values are shared with other watchers: never modify them.
+// were asked for. Values are shared with other watchers: never modify them. *OvertakenError.
 func (r *Response) Events(previous PreviousReader) ([]*mvccpb.Event, error) {
 	if r.NumEvents() == 0 {
 		return nil, nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/support/history"
@@ -195,7 +196,10 @@ func (wt *simWatch) take() {
 	}
 	h := wt.node.front().Keyspace.History
 	ahead := watch.ReadAhead{Many: h.PreviousVersions, One: func(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-		kv, err := watch.ReadPrevious(h.Previous)(key, rev)
+		kv, err := h.Previous(key, rev)
+		if errors.Is(err, mvcc.ErrCompacted) {
+			return nil, nil // A server would cancel the watcher. This one goes on, so that its later events are checked.
+		}
 		if re := new(rangepb.Error); errors.As(err, &re) && (re.Kind == rangepb.Unresolved || re.Kind == rangepb.Stale) {
 			return nil, nil // a server would wait for a snapshot, a cut or another node
 		}
