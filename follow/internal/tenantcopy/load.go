@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/timing/pacing"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
 )
 
 const (
@@ -165,6 +167,9 @@ func (c *Copy) replacer(t *background.Task, revision int64) *bulkload.Loader {
 func (c *Copy) listing(t *background.Task, local int64) *bulkload.Listing {
 	return bulkload.NewListing([]byte{0}, func(from []byte, limit int64) (*pb.RangeResponse, error) {
 		page, err := c.read(t, &pb.RangeRequest{Key: from, RangeEnd: []byte{0}, Limit: limit}, local)
+		if _, large := errors.AsType[*router.ResponseTooLargeError](err); large {
+			return nil, fmt.Errorf("%w: %w", bulkload.ErrPageTooLarge, err)
+		}
 		if err == nil { // A load may write nothing, and its checkpoint must still follow all earlier writes.
 			c.written = max(c.written, page.Header.GetRevision())
 		}

@@ -2,6 +2,7 @@ package bulkload
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -10,6 +11,9 @@ import (
 
 // A page aims at pageBytes, judging by the page before it.
 const firstPageKeys, maxPageKeys, pageBytes = 8, 1024, 1 << 20
+
+// ErrPageTooLarge is the error with which the reader of a Listing asks for a lower limit. A server's own error for that does the same.
+var ErrPageTooLarge = errors.New("the page is too large")
 
 // Listing reads existing keys a page at a time, for a merge with other keys that ascend. nil has none.
 type Listing struct {
@@ -47,8 +51,13 @@ func (l *Listing) Seek(key []byte, visit func(*mvccpb.KeyValue) error) (*mvccpb.
 	return nil, nil
 }
 
+// readPage reads the next page. Its keys may be far larger than those before, so one that is refused is retried with fewer.
 func (l *Listing) readPage() error {
 	found, err := l.read(l.next, l.limit)
+	for l.limit > 1 && (errors.Is(err, ErrPageTooLarge) || ExceedsLimits(err)) {
+		l.limit = max(l.limit/4, 1)
+		found, err = l.read(l.next, l.limit)
+	}
 	if err != nil {
 		return err
 	}
