@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/internal/access/exposure"
 	"github.com/hawser-kv/hawser/internal/rewrite"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -61,9 +62,11 @@ type PrefixOptions struct {
 	GrantedUnknown func(id int64)
 	// Warn, unless nil, is told of users whose access to the keys could not be checked, and of a key that is left out.
 	Warn func(text string)
-	// Review, unless nil, sees the plan before anything is written, and its error ends the restore. If it
-	// returns true, the plan is binding: a key that is written after it was made is kept, whatever Existing says.
-	Review func(*rewrite.Plan) (binding bool, _ error)
+	// Yes accepts that live keys are changed or deleted.
+	Yes bool
+	// Review, unless nil, sees the plan before anything is written, with the refusal of its risks or nil. Its
+	// result replaces the refusal, so nil means that the user has accepted this very plan.
+	Review func(_ *rewrite.Plan, refusal error) error
 	// Wrote, unless nil, is told the prefix in the cluster and the revisions of the first and the last write. It is
 	// called at the end, also after an error, if there was a write.
 	Wrote func(prefix []byte, first, last int64)
@@ -77,8 +80,8 @@ type PrefixResult struct {
 }
 
 // RestorePrefix writes the keys of a prefix at a point into a running cluster, in key order and in
-// many transactions. It writes nothing unless all files of the point are intact, and the keys get
-// no new readers without consent.
+// many transactions. It writes nothing unless all files of the point are intact. Without consent, no live
+// key is changed or deleted, and the keys get no new readers.
 func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions) (PrefixResult, error) {
 	m, err := newMove(ctx, c, opts)
 	if err == nil && p.Files[0].OfTenant && !c.OfTenant && opts.ToTenant == "" {
@@ -100,16 +103,18 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	if err := r.plan(ctx, p, plan); err != nil {
 		return PrefixResult{}, err
 	}
-	w := rewrite.Writer{
-		KV: r.kv, Client: bulkload.Client{Timeout: c.Timeout}, Leases: &r.leases, Guarded: !r.overwrites(), ForceLarge: true,
-		Progress: func(fraction float64) { opts.Progress(backup.Loading, fraction) },
-	}
+	err = risk.Check(append(r.exposures, r.losses(&plan.Tally)...)...)
 	if opts.Review != nil {
-		binding, err := opts.Review(plan)
-		if err != nil {
-			return PrefixResult{}, err
-		}
-		w.Guarded = w.Guarded || binding
+		err = opts.Review(plan, err)
+	}
+	if err != nil {
+		return PrefixResult{}, err
+	}
+	// Only Yes covers a key that is written after the plan was made.
+	guarded := !r.overwrites() || !opts.Yes
+	w := rewrite.Writer{
+		KV: r.kv, Client: bulkload.Client{Timeout: c.Timeout}, Leases: &r.leases, Guarded: guarded, ForceLarge: true,
+		Progress: func(fraction float64) { opts.Progress(backup.Loading, fraction) },
 	}
 	done, err := w.Write(ctx, plan)
 	if err == nil {
@@ -132,6 +137,21 @@ type prefixRestore struct {
 	kv      pb.KVClient
 	move    move
 	leases  restoredLeases
+	// exposures are the risks that the keys get new readers.
+	exposures []risk.Risk
+}
+
+// losses returns the risk of a plan that changes or deletes live keys.
+func (r *prefixRestore) losses(t *rewrite.Tally) []risk.Risk {
+	changed, deleted := t[rewrite.Change].Count, t[rewrite.Delete].Count
+	if changed+deleted == 0 {
+		return nil
+	}
+	remedy := "--dry-run lists them, and --existing keep spares them"
+	if changed+t[rewrite.Create].Count == 0 {
+		remedy = "the backup has no key with this prefix, so check the prefix and the time"
+	}
+	return []risk.Risk{risk.New(risk.Yes, r.Yes, "live keys with prefix %.200q are lost (changed: %d, deleted: %d); %s", r.move.to, changed, deleted, remedy)}
 }
 
 func (r *prefixRestore) overwrites() bool { return r.Existing == Overwrite || r.Existing == Replace }
@@ -162,7 +182,8 @@ func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *rewrit
 	}
 	defer sorted.Close()
 	if !r.AllowExposedKeys {
-		if err := r.cluster.checkReaders(ctx, p, sorted, r.move, r.Warn); err != nil {
+		err := r.cluster.checkReaders(ctx, p, sorted, r.move, r.Warn)
+		if r.exposures = risk.Refused(err); err != nil && r.exposures == nil {
 			return err
 		}
 	}

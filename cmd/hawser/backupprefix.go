@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
 	"github.com/hawser-kv/hawser/internal/rewrite"
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 // restorePrefix writes a prefix of a point into the running cluster.
@@ -40,7 +41,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(fallbacks...), Progress: bar.update,
 		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), GrantedUnknown: func(id int64) { unknown = append(unknown, id) },
 		ToPrefix: r.toPrefix, ToTenant: toTenant,
-		AllowExposedKeys: r.member.AllowExposedKeys,
+		AllowExposedKeys: r.member.AllowExposedKeys, Yes: r.preview.yes,
 		Warn: func(text string) {
 			bar.keep()
 			warn(r.stderr, text)
@@ -50,11 +51,11 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 			report.UndoCommand = undoCommandLine(r.conn, keys, first-1, last)
 			goBack = undoCommandLine(r.conn, keys, first-1, 0) // A request that has failed may be applied later.
 		},
-		Review: func(plan *rewrite.Plan) (bool, error) {
+		Review: func(plan *rewrite.Plan, refusal error) error {
 			bar.end(true)
 			report.Plan = tallyOf(&plan.Tally)
 			replaces = plan.Tally[rewrite.Change].Count+plan.Tally[rewrite.Delete].Count > 0
-			return r.review(ctx, point, plan)
+			return r.review(ctx, point, plan, refusal)
 		},
 	})
 	if errors.Is(err, errDryRun) && r.format == outputJSON {
@@ -74,7 +75,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 			err = fmt.Errorf("%w; first make room (see `hawser quota list` and `etcdctl alarm list`)", err)
 		}
 		if done.Begun {
-			err = fmt.Errorf("%w; the prefix may be partly restored (%s); run the command again with --existing keep, overwrite or replace", err, counts)
+			err = fmt.Errorf("%w; the prefix may be partly restored (%s); run the command again with --existing keep, or with --yes and overwrite or replace", err, counts)
 		}
 		if goBack != "" && replaces {
 			err = fmt.Errorf("%w\nTo go back to before it: %s", err, goBack)
@@ -96,15 +97,15 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	return err
 }
 
-// review shows the plan of a prefix restore for a dry run, and on a terminal before it deletes. It reports
-// whether the user has agreed to it.
-func (r *backupRestore) review(ctx context.Context, point *archive.Point, plan *rewrite.Plan) (agreed bool, _ error) {
+// review shows the plan of a prefix restore for a dry run, and before it asks about the risks of
+// a refusal. It returns nil if the plan is to be written.
+func (r *backupRestore) review(ctx context.Context, point *archive.Point, plan *rewrite.Plan, refusal error) error {
 	t := &plan.Tally
 	if t[rewrite.Create].Count+t[rewrite.Change].Count+t[rewrite.Keep].Count == 0 {
 		warn(r.stderr, fmt.Sprintf("The backup has no key with prefix %q at revision %d. If the keys were deleted before that, "+
 			"choose an earlier --time or --revision, or use `hawser undo`.", r.prefix, point.Revision))
 	}
-	asks := t[rewrite.Delete].Count > 0 && !r.preview.yes && !r.preview.dryRun && r.interactive
+	asks := refusal != nil && !r.preview.dryRun && r.interactive
 	if asks || r.preview.dryRun && r.format == outputTable {
 		out := r.stdout
 		if asks {
@@ -112,14 +113,14 @@ func (r *backupRestore) review(ctx context.Context, point *archive.Point, plan *
 		}
 		fmt.Fprintf(out, "Restoring prefix %q from %s:\n", r.prefix, pointOf(point).text())
 		if err := r.preview.show(out, plan); err != nil {
-			return false, err
+			return err
 		}
 	}
 	switch {
-	case r.preview.dryRun:
-		return false, errDryRun
-	case asks:
-		return true, r.consent(ctx, r.preview.check(plan))
+	case !r.preview.dryRun:
+		return r.consent(ctx, refusal)
+	case risk.Needs(refusal, risk.AllowExposedKeys):
+		return refusal
 	}
-	return false, nil
+	return errDryRun
 }

@@ -56,7 +56,7 @@ type preview struct{ dryRun, yes, listAll bool }
 
 func (p *preview) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "only show what would be created, changed and deleted")
-	cmd.Flags().BoolVar(&p.yes, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&p.yes, "yes", false, "accept the changes to live keys without being asked")
 	cmd.Flags().BoolVar(&p.listAll, "list-all", false, "list every key in the preview's text, not only the first 20 of each kind")
 }
 
@@ -76,7 +76,7 @@ func (p *preview) show(w io.Writer, plan *rewrite.Plan) error {
 	return out.Flush()
 }
 
-// check refuses to write a plan unless --yes accepts it.
+// check refuses to write the plan of an undo unless --yes accepts it.
 func (p *preview) check(plan *rewrite.Plan) error {
 	t := &plan.Tally
 	return risk.Check(risk.New(risk.Yes, p.yes, "live keys are written (created: %d, changed: %d, deleted: %d)",

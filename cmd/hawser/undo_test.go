@@ -427,7 +427,9 @@ func TestPrefixRestoreSaysWhatItDeletes(t *testing.T) {
 	r.wantValues("/", byHand)
 
 	r.terminal = nil
-	out := r.expect(0, "deleted: 3.*backup lacks them: 3\nTo undo this: .*has no key with prefix", restore...)
+	r.expect(exitNeedsConsent, "deleted: 3.*--yes", restore...)
+	r.wantValues("/", byHand)
+	out := r.expect(0, "deleted: 3.*backup lacks them: 3\nTo undo this: .*has no key with prefix", append(restore, "--yes")...)
 	r.wantValues("/", map[string]string{})
 	r.undo(printed(regexp.MustCompile(`To undo this: (.*)`).FindStringSubmatch(out)[1])...)
 	r.wantValues("/", byHand)

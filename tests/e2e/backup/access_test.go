@@ -218,7 +218,7 @@ func TestRestoreFromBeforeAHandoverNeedsConsent(t *testing.T) {
 			wantExit(t, 0, `user "new"`, "", member...)
 		}
 
-		prefix := append([]string{"restore", dir, "--revision", "3", "--existing", "replace"}, asRoot...)
+		prefix := append([]string{"restore", dir, "--revision", "3", "--existing", "replace", "--yes"}, asRoot...)
 		wantExit(t, 0, "written: 1", "", append(prefix, "--prefix", "/q/")...)
 		wantExit(t, 11, `access to: user "new"`, "", append(prefix, "--prefix", "/")...)
 		if must(h.root.Get(t.Context(), "/p/secret"))(t).Count > 0 {
@@ -237,6 +237,6 @@ func TestPrefixRestoreWarnsOfAccessWithoutADate(t *testing.T) {
 	asRoot := []string{"--endpoints", endpoint, "--user", "root:root", "--dial-timeout", "1m", "--command-timeout", "1m"}
 	revision := commit(t, dial(t, endpoint, "root"), clientv3.OpPut("/p/later", "v")) - 1
 	wantExit(t, 0, "", "", append([]string{"create", dir}, asRoot...)...)
-	restore := append([]string{"restore", dir, "--revision", fmt.Sprint(revision), "--prefix", "/p/", "--existing", "replace"}, asRoot...)
+	restore := append([]string{"restore", dir, "--revision", fmt.Sprint(revision), "--prefix", "/p/", "--existing", "replace", "--yes"}, asRoot...)
 	wantExit(t, 0, fmt.Sprintf(`may have got that access after revision %d: user "old"`, revision), "", restore...)
 }

@@ -52,7 +52,7 @@ func TestRestorePrefix(t *testing.T) {
 		must(c.Delete(ctx, "/p/", clientv3.WithPrefix()))(t)
 		put("new", append(tc.has, "/p", "/p0")...)
 		result, err := online.RestorePrefix(ctx, connect(t, n), point, online.PrefixOptions{
-			Prefix: []byte("/p/"), Existing: tc.existing, Space: scratch.Space{Dir: t.TempDir()},
+			Prefix: []byte("/p/"), Existing: tc.existing, Yes: true, Space: scratch.Space{Dir: t.TempDir()},
 		})
 		if result != tc.result || (err == nil) != result.Begun || err != nil && !errors.Is(err, online.ErrPrefixNotEmpty) {
 			t.Errorf("%s: %+v, %v", tc.existing, result, err)
@@ -87,7 +87,7 @@ func TestReplaceManyKeys(t *testing.T) {
 	create(t, dir, n, online.First)
 	fill(3, "new")
 	result := must(online.RestorePrefix(t.Context(), connect(t, n), find(t, dir, archive.Selector{}), online.PrefixOptions{
-		Existing: online.Replace, Space: scratch.Space{Dir: t.TempDir()},
+		Existing: online.Replace, Yes: true, Space: scratch.Space{Dir: t.TempDir()},
 	}))(t)
 	if count := must(c.Get(t.Context(), "", clientv3.WithFromKey(), clientv3.WithCountOnly()))(t).Count; count != 1200 || result.Written != 1200 || result.Deleted != 800 {
 		t.Errorf("%d keys after %+v", count, result)
@@ -118,7 +118,7 @@ func TestRestorePrefixOfTheLargestPuts(t *testing.T) {
 	restore := func(existing online.Existing, want online.PrefixResult) []string {
 		t.Helper()
 		want.Begun = want.Written > 0
-		opts := online.PrefixOptions{Existing: existing, Space: scratch.Space{Dir: t.TempDir()}}
+		opts := online.PrefixOptions{Existing: existing, Yes: true, Space: scratch.Space{Dir: t.TempDir()}}
 		if got, err := online.RestorePrefix(ctx, connect(t, n), find(t, dir, archive.Selector{}), opts); got != want || err != nil {
 			t.Errorf("%s: %+v, %v, want %+v", existing, got, err, want)
 		}

@@ -55,16 +55,16 @@ func TestTenantTakesItsOwnBackups(t *testing.T) {
 	want := tenantView(t, w.b)
 	must(w.b.Revoke(ctx, -7))(t)
 	must(w.b.Compact(ctx, must(w.b.Put(ctx, "mistake", "v"))(t).Header.Revision))(t)
-	w.hawser("b", 0, "deleted: 1", "backup", "restore", dir, "--prefix=", "--existing=replace")
+	w.hawser("b", 0, "deleted: 1", "backup", "restore", dir, "--prefix=", "--existing=replace", "--yes")
 	wantSame(t, "the tenant after its own restore", tenantView(t, w.b), want)
 	wantLeases(t, "its own restore", w.b, wide)
 	c := w.add("c")
 	for _, prefix := range []string{"", "/", "/b/", "/b/w"} {
-		w.hawser("root", 7, "--to-tenant NAME", "backup", "restore", dir, "--prefix="+prefix, "--existing=replace")
+		w.hawser("root", 7, "--to-tenant NAME", "backup", "restore", dir, "--prefix="+prefix, "--existing=replace", "--yes")
 	}
 	wantSame(t, "the tenant after root's mistakes", tenantView(t, w.b), want)
 	w.hawser("root", 0, "Restored", "backup", "restore", dir, "--prefix=", "--to-tenant=c")
-	w.hawser("root", 0, "deleted: 0", "backup", "restore", dir, "--prefix=", "--to-prefix=/c/", "--existing=replace")
+	w.hawser("root", 0, "deleted: 0", "backup", "restore", dir, "--prefix=", "--to-prefix=/c/", "--existing=replace", "--yes")
 	wantLeases(t, "root's restore into another tenant", c, wide)
 	w.hawser("b", 0, "were compacted", "backup", "create", dir)
 	w.hawser("a", 0, "and this is cluster", "backup", "create", dir)
@@ -115,7 +115,7 @@ func TestPrefixIsRestoredElsewhere(t *testing.T) {
 	wantSame(t, "the original", tenantView(t, w.b), want)
 
 	must(w.b.Put(t.Context(), "old/stray", "v"))(t)
-	restore(0, "written: 3, kept: 0, deleted: 1, leases granted: 0", "--to-tenant=b", "--to-prefix=old/", "--existing=replace")
+	restore(0, "written: 3, kept: 0, deleted: 1, leases granted: 0", "--to-tenant=b", "--to-prefix=old/", "--existing=replace", "--yes")
 	if got := must(w.b.Get(t.Context(), "old/wide"))(t).Kvs; len(got) != 1 || got[0].Lease != 1<<50 {
 		t.Errorf("the copy within the tenant is %v", got)
 	}

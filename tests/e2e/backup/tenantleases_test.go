@@ -77,7 +77,7 @@ func TestWideLeasesReturnAfterEveryRestore(t *testing.T) {
 
 	other := startWithTenants(t)
 	must(online.RestorePrefix(ctx, other.cluster(), find(t, dir, earlier), online.PrefixOptions{
-		Prefix: []byte("/a/"), Existing: online.Replace, Space: scratch.Temporary(t.TempDir()),
+		Prefix: []byte("/a/"), Existing: online.Replace, Yes: true, Space: scratch.Temporary(t.TempDir()),
 	}))(t)
 	delete(want, "")
 	maps.Copy(want, brief)

@@ -143,7 +143,7 @@ func TestOneTenantIsRestoredBesideAnother(t *testing.T) {
 	must(w.b.Put(ctx, "after the backup", "v"))(t)
 	other := tenantView(t, w.b)
 	must(online.RestorePrefix(ctx, w.cluster(), find(t, dir, archive.Selector{Revision: point}), online.PrefixOptions{
-		Prefix: []byte("/a/"), Existing: online.Replace, Space: scratch.Temporary(t.TempDir()),
+		Prefix: []byte("/a/"), Existing: online.Replace, Yes: true, Space: scratch.Temporary(t.TempDir()),
 	}))(t)
 	wantSame(t, "the restored tenant", tenantView(t, w.a), want)
 	wantSame(t, "its neighbour", tenantView(t, w.b), other)
@@ -168,7 +168,7 @@ func TestTenantIsRestoredWhereANeighbourHasItsID(t *testing.T) {
 	from.backUp(dir)
 	restore := func() {
 		must(online.RestorePrefix(ctx, to.cluster(), find(t, dir, archive.Selector{}), online.PrefixOptions{
-			Prefix: []byte("/a/"), Existing: online.Replace, Space: scratch.Temporary(t.TempDir()),
+			Prefix: []byte("/a/"), Existing: online.Replace, Yes: true, Space: scratch.Temporary(t.TempDir()),
 		}))(t)
 		if leases := must(to.b.Leases(ctx))(t).Leases; len(leases) != 0 {
 			t.Errorf("the neighbour has got the leases %v", leases)

@@ -157,7 +157,7 @@ func TestEveryRouteKeepsTheSourcesNumbers(t *testing.T) {
 	point, err := files.Find(archive.Selector{})
 	r.must(point, err)
 	cluster.Conn = restored.ActiveConnection()
-	r.must(online.RestorePrefix(r.ctx, cluster, point, online.PrefixOptions{Existing: online.Replace, Space: scratch.Temporary(dir)}))
+	r.must(online.RestorePrefix(r.ctx, cluster, point, online.PrefixOptions{Existing: online.Replace, Yes: true, Space: scratch.Temporary(dir)}))
 	withoutNumbers := func(c *clientv3.Client) []string {
 		all, err := c.Get(r.ctx, "k/", clientv3.WithPrefix())
 		r.must(all, err)
