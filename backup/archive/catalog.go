@@ -89,8 +89,8 @@ func (l Location) List() (*Catalog, error) {
 	return c, nil
 }
 
-// Newest returns the newest backup, or a damaged one that may be the newest. Errors: ErrNotCovered
-// if the content leaves that ambiguous.
+// Newest returns the newest backup, or a damaged one that may be the newest. Errors: ErrAmbiguous
+// if the content leaves that open, or if several clusters have written to the location.
 func (c *Catalog) Newest() (*Backup, error) {
 	extents := make([]extent, len(c.Backups))
 	for i, b := range c.Backups {

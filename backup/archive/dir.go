@@ -62,32 +62,14 @@ func (d *Dir) Head() (*Head, error) {
 			return nil, err
 		}
 	}
-	return &Head{File: b.Last(), State: state, Started: b.Files[0].Time}, nil
+	return &Head{File: b.Last(), State: state, Started: b.Files[0].Time, Marks: b.Files[0].Marks}, nil
 }
 
-// Encrypted reports whether the newest backup with a readable file is encrypted, even if it is damaged.
-func (d *Dir) Encrypted() (bool, error) {
-	last, err := d.LastReadable()
-	return last != nil && last.Encrypted(), err
-}
+// Encrypts reports whether new files are encrypted.
+func (d *Dir) Encrypts() bool { return !d.location.Recipients.Empty() }
 
-// LastReadable returns the last summary that can be read of the newest backup that has one, or nil.
-func (d *Dir) LastReadable() (*Summary, error) {
-	chains, _, err := d.location.scan()
-	if err != nil {
-		return nil, err
-	}
-	extents, err := extentsOf(chains)
-	if err != nil {
-		return nil, err
-	}
-	for _, i := range slices.Backward(rank(extents).order) {
-		if last := extents[i].last; last != nil {
-			return last, nil
-		}
-	}
-	return nil, nil
-}
+// EncryptTo sets the recipients of new files. No Writer may be unfinished.
+func (d *Dir) EncryptTo(r Recipients) { d.location.Recipients = r }
 
 // Holds reports whether the first and the last file of a backup still exist. During an outage it
 // assumes so.

@@ -98,10 +98,15 @@ type lockedDirectory struct {
 	handle *os.File
 	// partialPrefix starts the names of this writer's unfinished files.
 	partialPrefix string
+	// created are the directories that Lock has made, from the innermost on.
+	created []string
+	// owner gets the new files, unless it is root.
+	owner owner
 }
 
 // Lock creates the directory if needed.
 func (d directory) Lock() (Session, error) {
+	created := missingDirectories(string(d))
 	if err := os.MkdirAll(string(d), 0o700); err != nil {
 		return nil, err
 	}
@@ -109,7 +114,7 @@ func (d directory) Lock() (Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &lockedDirectory{path: string(d), handle: handle}
+	l := &lockedDirectory{path: string(d), handle: handle, created: created}
 	locked, err := lockExclusive(handle)
 	if err == nil {
 		scope := rand.Text() // Without a lock, no other writer is known to have ended.
@@ -135,7 +140,12 @@ func (d *lockedDirectory) Create(name string) (Upload, error) {
 	if err != nil {
 		return nil, writeError(err)
 	}
-	return &partialFile{dir: d, file: file}, nil
+	partial := &partialFile{dir: d, file: file}
+	if err := d.owner.give(file); err != nil {
+		partial.Discard()
+		return nil, err
+	}
+	return partial, nil
 }
 
 func (d *lockedDirectory) Delete(name string) error {

@@ -82,7 +82,7 @@ func (p *Point) Successor(keepsHistory bool) *Summary {
 		case i < at:
 			inherited = inherited && (last.Lineage != own.Lineage || b.extent.first.Revision >= p.Revision)
 		default:
-			newest, otherCluster = last, otherCluster || last.ClusterID != own.ClusterID
+			newest, otherCluster = last, otherCluster || last.ClusterID != own.ClusterID || last.Forked && last.Lineage != own.Lineage
 		}
 	}
 	if otherCluster || inherited && newest != nil && newest.Revision > p.Revision {

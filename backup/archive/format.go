@@ -94,10 +94,18 @@ type Summary struct {
 	Marks []byte `json:"marks,omitempty"`
 	// OfTenant marks a full backup that a tenant's user took, whose keys lack the tenant's prefix.
 	OfTenant bool `json:"of_tenant,omitempty"`
+	// Forked marks a lineage that began beside the backups of another cluster or history.
+	Forked bool `json:"forked,omitempty"`
+	// TookOver is the ID of the backup with which an operator had this lineage take the location over. A restore
+	// passes over the other lineages' backups that have a lower number.
+	TookOver string `json:"took_over,omitempty"`
 }
 
 // Encrypted reports whether the file is encrypted.
 func (s *Summary) Encrypted() bool { return len(s.Recipients) > 0 }
+
+// Witnessed reports whether the file has anything by which a cluster can be recognized.
+func (s *Summary) Witnessed() bool { return len(s.Witnesses)+len(s.LastChange) > 0 }
 
 // MatchesChange reports whether a change at Revision may be the one of LastChange. A cluster that has
 // no such change has another history. A delete has version 0 and no value.

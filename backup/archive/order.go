@@ -174,14 +174,20 @@ func ownersOf(all []extent) map[int]string {
 	return owners
 }
 
-// newest returns the position of the newest extent, or of one without summaries that may be the
-// newest. Errors: ErrNotCovered if that is ambiguous.
+// newest returns the position of the extent that a restore takes, or of one without summaries that may be the
+// newest. Errors: ErrAmbiguous if their order is unclear, or if they are of several clusters.
 func newest(all []extent) (int, error) {
 	leading := rank(all).leading
 	last := leading[len(leading)-1]
-	if len(leading) == 1 || all[last].last == nil {
+	if all[last].last == nil {
 		return last, nil
 	}
-	return 0, fmt.Errorf("%w that is clearly the newest: %s and %s may be of different clusters or histories; choose one to restore with --backup",
-		ErrNotCovered, all[last], all[leading[len(leading)-2]])
+	rivals := rivalsOf(all[last], all)
+	if len(rivals) == 0 && len(leading) > 1 {
+		rivals = []extent{all[leading[len(leading)-2]]}
+	}
+	if len(rivals) > 0 {
+		return 0, ambiguous(all[last], rivals)
+	}
+	return last, nil
 }

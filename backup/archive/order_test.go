@@ -18,7 +18,9 @@ type saved struct {
 	cluster   uint64
 	// continues keeps the lineage of the directory's preceding backup.
 	continues bool
-	files     [][2]int64
+	// forked and takesOver are as a writer sets them.
+	forked, takesOver bool
+	files             [][2]int64
 	// truncated are sequence numbers. pruned backups do not reach the bucket.
 	truncated []int
 	pruned    bool
@@ -38,8 +40,10 @@ func fillBucket(t *testing.T, backups []saved) (bucket string, ids []string) {
 		var head *Head
 		for _, f := range b.files {
 			var err error
-			s := Summary{Lineage: lineages[b.directory], ClusterID: b.cluster, Revision: f[0], Time: timeOf(f[1])}
-			head, err = dirs[b.directory].NewWriter().Commit(head, s, State{})
+			s := Summary{Lineage: lineages[b.directory], ClusterID: b.cluster, Revision: f[0], Time: timeOf(f[1]), Forked: b.forked}
+			w := dirs[b.directory].NewWriter()
+			w.TakesOver = b.takesOver
+			head, err = w.Commit(head, s, State{})
 			if check(t, err); !b.pruned {
 				check(t, os.Link(pathOf(head.File), filepath.Join(bucket, head.File.Name())))
 			}
@@ -69,13 +73,18 @@ func TestNewestIsDecidedByContent(t *testing.T) {
 		"a lost directory and a new cluster": {backups: []saved{first, second, {directory: "new", cluster: 2, files: files{{9, 5}}}}, err: ErrNotCovered},
 		"a lost directory, then a new cluster": {backups: []saved{
 			first, second, {directory: "new", files: files{{9, 5}}}, {directory: "new", cluster: 2, files: files{{2, 6}}},
-		}},
-		"a rollback":                    {backups: []saved{first, second, {files: files{{3, 5}}}}},
-		"a new cluster":                 {backups: []saved{first, second, {cluster: 2, files: files{{2, 5}}}}},
-		"a late clock in one history":   {backups: []saved{first, second, {continues: true, files: files{{9, 1}}}}},
-		"two writers":                   {backups: []saved{{directory: "other", files: files{{2, 1}}}, {directory: "other", files: files{{6, 3}}}, {files: files{{4, 2}, {9, 5}}}}},
-		"two writers, by time":          {backups: []saved{{files: files{{2, 1}, {9, 9}}}, {directory: "other", files: files{{6, 3}}}}, at: 5},
-		"two clusters at the same time": {backups: []saved{{directory: "other", cluster: 2, files: files{{2, 1}, {3, 4}}}, first, second, {continues: true, files: files{{6, 4}}}}, err: ErrNotCovered},
+		}, err: ErrAmbiguous},
+		"a new cluster that took over":   {backups: []saved{first, second, {cluster: 2, takesOver: true, files: files{{2, 5}}}}},
+		"a later backup of that cluster": {backups: []saved{first, {cluster: 2, takesOver: true, files: files{{2, 5}}}, {cluster: 2, continues: true, files: files{{3, 6}}}}},
+		"a cluster after a take-over":    {backups: []saved{first, {cluster: 2, takesOver: true, files: files{{2, 5}}}, {cluster: 3, files: files{{9, 6}}}}, err: ErrAmbiguous},
+		"a copy with the same ID":        {backups: []saved{first, second, {forked: true, files: files{{9, 5}}}}, err: ErrAmbiguous},
+		"a new cluster, by time":         {backups: []saved{first, second, {cluster: 2, files: files{{2, 5}}}}, at: 6, err: ErrAmbiguous},
+		"a rollback":                     {backups: []saved{first, second, {files: files{{3, 5}}}}, err: ErrAmbiguous},
+		"a new cluster":                  {backups: []saved{first, second, {cluster: 2, files: files{{2, 5}}}}, err: ErrAmbiguous},
+		"a late clock in one history":    {backups: []saved{first, second, {continues: true, files: files{{9, 1}}}}},
+		"two writers":                    {backups: []saved{{directory: "other", files: files{{2, 1}}}, {directory: "other", files: files{{6, 3}}}, {files: files{{4, 2}, {9, 5}}}}},
+		"two writers, by time":           {backups: []saved{{files: files{{2, 1}, {9, 9}}}, {directory: "other", files: files{{6, 3}}}}, at: 5},
+		"two clusters at the same time":  {backups: []saved{{directory: "other", cluster: 2, files: files{{2, 1}, {3, 4}}}, first, second, {continues: true, files: files{{6, 4}}}}, err: ErrNotCovered},
 		"an old backup without its full file": {backups: []saved{
 			first, {files: second.files, truncated: []int{0}}, {directory: "new", files: files{{9, 5}}},
 		}},

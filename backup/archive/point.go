@@ -127,7 +127,7 @@ func atRevision(backups []*Backup, revision int64) (*Point, error) {
 			newer = append(newer, b)
 		case beyond || revision < b.FirstRevision():
 		case best != nil && best.Last().Lineage != b.Last().Lineage:
-			return nil, notCovered("for revision %d without doubt: %s and %s may be of different clusters, so choose one with --backup", revision, b.ID, best.ID)
+			return nil, fmt.Errorf("%w for revision %d without doubt: %s and %s may be of different clusters, so choose one with --backup", ErrAmbiguous, revision, b.ID, best.ID)
 		case best == nil || best.Files[0].Revision > revision:
 			best = b
 		}

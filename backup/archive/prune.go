@@ -10,14 +10,14 @@ import (
 // pruneSlack is how far in the future a date must be before Prune takes it for wrong, and not its own clock.
 const pruneSlack = time.Hour
 
-// Prune removes the backups of a cluster that no restore of a time from before on needs, and returns
-// their IDs. Cluster 0 means all. A backup goes only if a newer one of its lineage had begun by then
+// Prune removes the backups of a lineage that no restore of a time from before on needs, and returns
+// their IDs. An empty lineage means all. A backup goes only if a newer one of its lineage had begun by then
 // and is intact, which Prune checks by reading all of it. So a cluster that starts again empty never
 // removes what its predecessor left. A date that is behind that of an earlier file does not show when
 // a backup began. Prune decrypts nothing, and may run beside a Writer. Errors: ErrDamaged if a backup
 // stays because the newer ones are corrupt, or the error of a file that could not be read, whose
 // backup stays.
-func (d *Dir) Prune(before time.Time, clusterID uint64) (removed []string, _ error) {
+func (d *Dir) Prune(before time.Time, lineage string) (removed []string, _ error) {
 	chains, _, err := d.location.scan()
 	if errors.Is(err, ErrNotCovered) || err == nil && len(chains) == 1 {
 		return nil, nil
@@ -31,7 +31,7 @@ func (d *Dir) Prune(before time.Time, clusterID uint64) (removed []string, _ err
 	var problem error
 	order := slices.DeleteFunc(rank(extents).order, func(i int) bool {
 		e := extents[i]
-		foreign := e.last != nil && clusterID != 0 && e.last.ClusterID != clusterID
+		foreign := e.last != nil && lineage != "" && e.last.Lineage != lineage
 		if e.unread != nil && !foreign {
 			problem = fmt.Errorf("backup %s was not removed: %w", e.id, e.unread)
 		}

@@ -192,7 +192,7 @@ func TestOutageAtAnyReadIsReportedAsSuch(t *testing.T) {
 func TestPrune(t *testing.T) {
 	for name, c := range map[string]struct {
 		before  int64
-		cluster uint64
+		lineage string
 		// lineages has a letter for each backup. altered is the number of one, counted from 1.
 		lineages string
 		altered  int
@@ -202,8 +202,8 @@ func TestPrune(t *testing.T) {
 		"nothing has expired":          {before: 1, lineages: "aaa"},
 		"the time is in the first":     {before: 3, lineages: "aaa"},
 		"the time is in the second":    {before: 4, lineages: "aaa", removed: []int{0}},
-		"all have expired":             {before: 99, cluster: 1, lineages: "aaa", removed: []int{0, 1}},
-		"another cluster":              {before: 99, cluster: 2, lineages: "aaa"},
+		"all have expired":             {before: 99, lineage: "a", lineages: "aaa", removed: []int{0, 1}},
+		"another history":              {before: 99, lineage: "b", lineages: "aab"},
 		"the cluster started again":    {before: 99, lineages: "aab", removed: []int{0}},
 		"the newest is corrupt":        {before: 99, lineages: "aaa", altered: 3, removed: []int{0}, err: archive.ErrDamaged},
 		"an expired backup is corrupt": {before: 99, lineages: "aaa", altered: 2, removed: []int{0, 1}},
@@ -224,7 +224,7 @@ func TestPrune(t *testing.T) {
 			for _, i := range c.removed {
 				want = append(want, ids[i])
 			}
-			removed, err := must(l.Lock())(t).Prune(at(c.before), c.cluster)
+			removed, err := must(l.Lock())(t).Prune(at(c.before), c.lineage)
 			if !errors.Is(err, c.err) || !slices.Equal(removed, want) || len(bucket.Names()) != 2*(3-len(want)) {
 				t.Errorf("removed %q of %q, leaving %q: %v", removed, ids, bucket.Names(), err)
 			}
@@ -243,7 +243,7 @@ func TestPruningKeepsABackupWhoseEndItMayNotRead(t *testing.T) {
 		}
 		return nil
 	})
-	if removed, err := must(l.Lock())(t).Prune(at(6), 0); !errors.Is(err, archive.ErrDenied) || len(bucket.Names()) != 4 {
+	if removed, err := must(l.Lock())(t).Prune(at(6), ""); !errors.Is(err, archive.ErrDenied) || len(bucket.Names()) != 4 {
 		t.Errorf("removed %q: %v", removed, err)
 	}
 }
@@ -261,13 +261,13 @@ func TestInterruptedPruningLeavesValidBackups(t *testing.T) {
 	save(t, l, "a", 2, 3, 4)
 	save(t, l, "a", 5)
 	d := must(l.Lock())(t)
-	if _, err := d.Prune(at(9), 0); !errors.Is(err, fs.ErrPermission) {
+	if _, err := d.Prune(at(9), ""); !errors.Is(err, fs.ErrPermission) {
 		t.Fatal(err)
 	}
 	if backups := must(l.List())(t).Backups; len(backups) != 2 || backups[0].Problem != nil || len(backups[0].Files) != 2 {
 		t.Errorf("left %q", bucket.Names())
 	}
-	if removed := must(d.Prune(at(9), 0))(t); len(removed) != 1 || len(bucket.Names()) != 1 {
+	if removed := must(d.Prune(at(9), ""))(t); len(removed) != 1 || len(bucket.Names()) != 1 {
 		t.Errorf("left %q", bucket.Names())
 	}
 }

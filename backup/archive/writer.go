@@ -26,6 +26,8 @@ type Writer struct {
 	// SourceRevisions selects the format that has them. Set it before the first Add, which otherwise accepts
 	// the first of them only until a block is written.
 	SourceRevisions bool
+	// TakesOver makes a full backup its own Summary.TookOver.
+	TakesOver bool
 
 	dir *Dir
 	// backup is empty until the ID of a new backup is needed.
@@ -171,17 +173,18 @@ func (w *Writer) writeBlock(out io.Writer, payload []byte) error {
 type Head struct {
 	File  *File
 	State State
-	// Started is the time of the full backup.
+	// Started is the time of the full backup, and Marks are its marks.
 	Started time.Time
+	Marks   []byte
 }
 
 // Commit makes the file durable and gives it its name. The file follows parent, or starts a new
 // backup if parent is nil. The caller sets ClusterID, Revision, Compacted and Time of s. A new
-// backup may also name its Lineage and Interval.
+// backup may also name its Lineage, Forked, TookOver and Interval.
 func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err error) {
 	defer w.Discard()
 	var old State
-	started := s.Time
+	started, marks := s.Time, s.Marks
 	if parent == nil {
 		if err := w.chooseID(); err != nil {
 			return nil, err
@@ -189,12 +192,17 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 		if s.Backup = w.backup; s.Lineage == "" {
 			s.Lineage = s.Backup
 		}
+		if w.TakesOver {
+			s.TookOver = s.Backup
+		}
 	} else {
 		if !w.dir.SameRecipients(parent) {
 			return nil, errors.New("an increment must have the recipients of its full backup")
 		}
 		p := parent.File
-		started, s.Interval = parent.Started, p.Interval
+		started, marks = parent.Started, parent.Marks
+		s.Interval = p.Interval
+		s.Forked, s.TookOver = p.Forked, p.TookOver
 		s.Backup, s.Sequence, s.Parent, s.Lineage, s.After, old = p.Backup, p.Sequence+1, p.digest, p.Lineage, p.Revision, parent.State
 		s.DatesInOrder = p.datesInOrder() && !s.Time.Before(p.Time)
 		w.backup, w.sequence = s.Backup, s.Sequence
@@ -227,7 +235,7 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 	if err := w.file.upload.Commit(file.name); err != nil {
 		return nil, err
 	}
-	return &Head{File: file, State: state, Started: started}, nil
+	return &Head{File: file, State: state, Started: started, Marks: marks}, nil
 }
 
 // lastChange returns Summary.LastChange.

@@ -20,12 +20,14 @@ import (
 type Seed struct {
 	// Open opens the backups.
 	Open func(context.Context) (archive.Location, error)
+	// Backup, unless empty, is the ID of the only backup to consider.
+	Backup string
 	// Revision is 0 for the newest.
 	Revision   int64
 	AllowEmpty bool
 	// KeepsHistory is true if the revision is not bumped.
 	KeepsHistory bool
-	// IgnoreNewest names the newest file, if the operator accepts that Revision discards it.
+	// IgnoreNewest names the newest file, if the operator accepts that Backup or Revision discards it.
 	IgnoreNewest string
 	Logger       *zap.Logger
 }
@@ -44,30 +46,44 @@ func (s Seed) Choose(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	point, err := location.Find(archive.Selector{Revision: s.Revision})
+	point, err := location.Find(archive.Selector{Backup: archive.IDOf(s.Backup), Revision: s.Revision})
 	switch {
 	case errors.Is(err, archive.ErrEmpty):
 		return nil, s.checkEmptyStart(location.Store, err)
+	case errors.Is(err, archive.ErrAmbiguous) && s.Revision == 0:
+		return nil, fmt.Errorf("%w (a server takes it as --restore-backup)", err)
 	case errors.Is(err, archive.ErrNotCovered) && s.Revision != 0:
-		return nil, fmt.Errorf("--restore-revision: %w (remove the flag to restore the newest backup; for other choices, use 'hawser backup restore')", err)
+		return nil, fmt.Errorf("--restore-revision: %w (remove the flag to restore the newest backup; a server takes --backup as --restore-backup)", err)
 	case errors.Is(err, archive.ErrNotCovered), errors.Is(err, archive.ErrDamaged):
-		return nil, fmt.Errorf("%w (a server takes the revision as --restore-revision; for other choices, use 'hawser backup restore')", err)
+		return nil, fmt.Errorf("%w (a server takes these as --restore-revision and --restore-backup)", err)
 	case err != nil:
 		return nil, err
 	}
 	// The flag of an earlier restore is easily left in a unit file or a pod template.
-	if newest := point.Successor(s.KeepsHistory); s.Revision != 0 && newest != nil && newest.Name() != s.IgnoreNewest {
-		return nil, fmt.Errorf("--restore-revision %d would discard the data of cluster %x, which may have been restored from that revision and was backed up "+
-			"at revision %d on %s: remove --restore-revision to restore that data, or add --restore-ignore-newest=%s to discard it",
-			s.Revision, newest.ClusterID, newest.Revision, newest.Time.UTC().Format(time.RFC3339), newest.Name())
+	flag := s.choosingFlag()
+	if newest := point.Successor(s.KeepsHistory); flag != "" && newest != nil && newest.Name() != s.IgnoreNewest {
+		return nil, fmt.Errorf("%s would discard the data of cluster %x, which may have been restored from there and was backed up "+
+			"at revision %d on %s: remove %[1]s and give --restore-backup=%[5]s to restore that data, or add --restore-ignore-newest=%[6]s to discard it",
+			flag, newest.ClusterID, newest.Revision, newest.Time.UTC().Format(time.RFC3339), newest.Backup, newest.Name())
 	}
 	return json.Marshal(choice{point.File().Backup, len(point.Files), point.Revision})
 }
 
+// choosingFlag names the flag that selects something else than the newest point, or returns "".
+func (s Seed) choosingFlag() string {
+	switch {
+	case s.Revision != 0:
+		return "--restore-revision"
+	case s.Backup != "":
+		return "--restore-backup"
+	}
+	return ""
+}
+
 // checkEmptyStart returns nil if a location without a backup is to give an empty cluster.
 func (s Seed) checkEmptyStart(store archive.Store, empty error) error {
-	if s.Revision != 0 {
-		return fmt.Errorf("--restore-revision: %w", empty)
+	if flag := s.choosingFlag(); flag != "" {
+		return fmt.Errorf("%s: %w", flag, empty)
 	}
 	if name := store.String(); path.Ext(name) == ".hbk" || pasted.Trim(name) != name {
 		return fmt.Errorf("%w; --restore-from takes the location of backups, without a file's name or a final blank", empty)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -26,9 +27,6 @@ const (
 
 // ErrUnreachable marks an error of Dial after which dialling again may succeed.
 var ErrUnreachable = errors.New("no server is reachable")
-
-// ErrRecipientsNeeded keeps a forgotten option from adding readable files to encrypted ones.
-var ErrRecipientsNeeded = errors.New("the newest backup is encrypted; give its recipients, or --full to start one that is not")
 
 // Options configure Create.
 type Options struct {
@@ -45,8 +43,10 @@ type Options struct {
 	Observer Observer
 	// Open opens the location. The default is archive.OpenDirectory.
 	Open archive.Opener
-	// Recipients, unless empty, are those to whom the files are encrypted.
+	// Recipients, unless empty, are those to whom the files are encrypted. In the location of the cluster's
+	// scheduled backups, they default to its backup-recipients.
 	Recipients archive.Recipients
+	Consent
 	// Retention, unless 0, is how far back the cluster's backups must reach; see archive.Dir.Prune.
 	// Pruned, unless nil, is told the result of each pruning. Its failure does not end Create.
 	Retention time.Duration
@@ -92,12 +92,13 @@ func Create(ctx context.Context, path string, opts Options) error {
 	expiry.dir = dir
 	defer expiry.wait(storeCtx)
 	defer endCalls()
-	j := &job{Options: opts, dir: dir, cluster: cluster, holder: holderOf(path)}
+	j := &job{Options: opts, dir: dir, cluster: cluster, path: path}
 	for failures, succeeded := 0, false; ; {
 		pause := opts.Interval
 		switch err := j.update(ctx); {
 		case err == nil:
-			expiry.poll(ctx, j.head.File.ClusterID, j.date())
+			j.Consent = Consent{} // It is not for a cluster that later replaces this one.
+			expiry.poll(ctx, j.head.File.Lineage, j.date())
 			if succeeded = true; !opts.Follow {
 				expiry.wait(ctx)
 				return nil
@@ -135,7 +136,7 @@ func holderOf(path string) string {
 // reports a user who is no longer allowed.
 func isTransient(err error) bool {
 	s, fromServer := status.FromError(err)
-	return errors.Is(err, ErrUnreachable) || fromServer && s.Code() != codes.Unimplemented
+	return errors.Is(err, ErrUnreachable) || fromServer && s.Code() != codes.Unimplemented && risk.Refused(err) == nil
 }
 
 // job is one run of Create.
@@ -144,8 +145,8 @@ type job struct {
 	dir *archive.Dir
 	// cluster has no Conn after a failure.
 	cluster Cluster
-	// holder is the Holder of each connection that update uses.
-	holder string
+	// path is the path or URL of dir.
+	path string
 	// head is nil until it is read from the directory.
 	head *archive.Head
 	// serverDate is what the server's clock said at dateRead on this machine's.
@@ -173,7 +174,10 @@ func (j *job) update(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	j.cluster.Holder = j.holder
+	j.cluster.Holder = holderOf(j.path)
+	if err := j.joinSchedule(ctx); err != nil {
+		return err
+	}
 	if j.FullInterval > 0 || j.Retention > 0 {
 		if err := j.readDate(ctx); err != nil {
 			return err
@@ -181,10 +185,30 @@ func (j *job) update(ctx context.Context) (err error) {
 	}
 	err = j.addChanges(ctx)
 	if broken := new(breakError); errors.As(err, &broken) {
-		j.Observer.StartingFull(broken.text)
-		return j.addFull(ctx, broken.reason)
+		return j.startOver(ctx, broken)
 	}
 	return err
+}
+
+// startOver adds a full backup, unless that has risks.
+func (j *job) startOver(ctx context.Context, broken *breakError) error {
+	s, err := j.cluster.Succeed(ctx, j.dir, j.Consent)
+	if err != nil {
+		return err
+	}
+	if s.Other != nil && broken.reason == Compacted {
+		broken = errOtherPast
+	}
+	why := broken.text
+	if s.Other != nil && !j.TakeOver {
+		why += "; a restore will ask which cluster's backup to take, until you run this command with --take-over"
+	} else if s.Previous != nil {
+		if err := j.dir.KeepOwner(); err != nil {
+			return err
+		}
+	}
+	j.Observer.StartingFull(why)
+	return j.addFull(ctx, s, broken.reason)
 }
 
 // addChanges returns a *breakError if a full backup is needed.
@@ -193,11 +217,18 @@ func (j *job) addChanges(ctx context.Context) error {
 		return err
 	}
 	last := j.head.File
-	if last.Encrypted() && j.Recipients.Empty() && !j.Full {
-		return ErrRecipientsNeeded
-	}
 	if err := j.cluster.continues(ctx, last); err != nil {
 		return err
+	}
+	if err := j.cluster.CheckDates(ctx, j.head); err != nil {
+		return err
+	}
+	if j.TakeOver {
+		if ambiguous, err := j.dir.Ambiguous(); err != nil {
+			return err
+		} else if ambiguous {
+			return &breakError{Requested, "--take-over was given"}
+		}
 	}
 	switch {
 	case j.Full:
@@ -206,6 +237,9 @@ func (j *job) addChanges(ctx context.Context) error {
 		return &breakError{OtherRecipients, "the last one is not encrypted to the same recipients"}
 	case j.FullInterval > 0 && j.date().Sub(j.head.Started).Abs() >= j.FullInterval:
 		return &breakError{Aged, fmt.Sprintf("the last one is older than %v", j.FullInterval)}
+	}
+	if err := j.dir.KeepOwner(); err != nil {
+		return err
 	}
 	in, err := fetchIncrement(ctx, j.cluster, j.dir, j.head, j.progress)
 	if err != nil {
@@ -229,13 +263,6 @@ func (j *job) loadHead() (err error) {
 	case errors.Is(err, archive.ErrNotCovered):
 		return &breakError{First, "there is none yet"}
 	case errors.Is(err, archive.ErrDamaged):
-		if j.Recipients.Empty() && !j.Full {
-			if encrypted, err := j.dir.Encrypted(); err != nil {
-				return err
-			} else if encrypted {
-				return ErrRecipientsNeeded
-			}
-		}
 		return &breakError{Damaged, err.Error()}
 	}
 	return err
@@ -252,13 +279,14 @@ func (j *job) commit(ctx context.Context, in *increment) error {
 	return err
 }
 
-func (j *job) addFull(ctx context.Context, reason Reason) error {
-	return inOldestFormat(func(sourceRevisions bool) error { return j.writeFull(ctx, reason, sourceRevisions) })
+func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
+	return inOldestFormat(func(sourceRevisions bool) error { return j.writeFull(ctx, s, reason, sourceRevisions) })
 }
 
-func (j *job) writeFull(ctx context.Context, reason Reason, sourceRevisions bool) error {
+func (j *job) writeFull(ctx context.Context, s Succession, reason Reason, sourceRevisions bool) error {
 	full := draft{Writer: j.dir.NewWriter()}
 	defer full.Discard()
+	full.TakesOver = j.TakeOver
 	next, err := full.Next()
 	if err != nil {
 		return err
@@ -286,8 +314,11 @@ func (j *job) writeFull(ctx context.Context, reason Reason, sourceRevisions bool
 	summary := full.summary()
 	summary.OfTenant = j.cluster.OfTenant
 	summary.Marks = j.cluster.marks(ctx, 1, summary.Revision)
-	if j.head != nil && reason != OtherCluster {
-		summary.Lineage, summary.Interval = j.head.File.Lineage, j.head.File.Interval
+	if p := s.Previous; p != nil {
+		summary.Lineage, summary.Interval = p.Lineage, p.Interval
+		summary.Forked, summary.TookOver = p.Forked, p.TookOver
+	} else {
+		summary.Forked = s.Other != nil
 	}
 	if j.head, err = full.Commit(nil, summary, state); err != nil {
 		return err

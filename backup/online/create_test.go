@@ -1,7 +1,7 @@
 package online
 
 import (
-	"errors"
+	"context"
 	"testing"
 	"time"
 
@@ -9,6 +9,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/archive/memstore"
+	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 func TestDamageDoesNotTurnEncryptionOff(t *testing.T) {
@@ -32,14 +34,33 @@ func TestDamageDoesNotTurnEncryptionOff(t *testing.T) {
 	check(dir.Close())
 	bucket.Set(full.File.Name(), []byte("truncated"))
 
-	dir, err = archive.Location{Store: bucket.Store(nil)}.Lock()
-	check(err)
-	if err := (&job{dir: dir}).addChanges(t.Context()); !errors.Is(err, ErrRecipientsNeeded) {
-		t.Errorf("without recipients: %v", err)
+	create := func(opts Options) error {
+		server := &fixedServer{response: &adminpb.BackupResponse{Header: &adminpb.BackupHeader{Revision: 2}}}
+		opts.Dial = func(context.Context) (Cluster, error) { return Cluster{Conn: server, Timeout: time.Minute}, nil }
+		opts.Open = func(context.Context, string) (archive.Store, error) { return bucket.Store(nil), nil }
+		opts.Interval, opts.Observer = time.Hour, unobserved{}
+		return Create(t.Context(), "s3://bucket", opts)
 	}
-	for _, opts := range []Options{{Full: true}, {Recipients: recipients}} {
-		if err := (&job{Options: opts, dir: dir}).addChanges(t.Context()); BreakOf(err) != Damaged {
-			t.Errorf("with --full or recipients: %v", err)
+	for _, opts := range []Options{{}, {Full: true}} {
+		if err := create(opts); !risk.Needs(err, risk.AllowPlaintext) || len(bucket.Names()) != 2 {
+			t.Errorf("without recipients: %v, and the files are %q", err, bucket.Names())
+		}
+	}
+	check(create(Options{Recipients: recipients}))
+	check(create(Options{Consent: Consent{AllowPlaintext: true}}))
+}
+
+func TestSameLocation(t *testing.T) {
+	dir := t.TempDir()
+	for _, c := range []struct {
+		a, b string
+		same bool
+	}{
+		{"s3://bucket/a", "s3://bucket/a/", true}, {"s3://bucket/a", "s3://bucket/ab", false}, {"s3://bucket/a", "s3://other/a", false},
+		{dir, dir + "/.", true}, {dir, t.TempDir(), false}, {dir, "s3://bucket", false}, {dir + "/missing", dir, false},
+	} {
+		if sameLocation(c.a, c.b) != c.same {
+			t.Errorf("%s and %s: want %v", c.a, c.b, c.same)
 		}
 	}
 }

@@ -87,7 +87,7 @@ func TestOnlySourceRevisionsNeedFormat3(t *testing.T) {
 				must(err)
 				head, err = cluster.AddIncrement(t.Context(), dir, head)
 			} else {
-				head, err = cluster.AddFull(t.Context(), dir, nil, time.Hour)
+				head, err = cluster.AddFull(t.Context(), dir, Succession{}, time.Hour)
 			}
 			must(err)
 			file, err := os.ReadFile(filepath.Join(path, head.File.Name()))

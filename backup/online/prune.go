@@ -31,7 +31,7 @@ type pruned struct {
 }
 
 // poll reports a pruning that has ended, and starts one if that is due. date is the cluster's.
-func (p *pruner) poll(ctx context.Context, clusterID uint64, date time.Time) {
+func (p *pruner) poll(ctx context.Context, lineage string, date time.Time) {
 	if len(p.running) > 0 {
 		p.wait(ctx)
 	}
@@ -41,7 +41,7 @@ func (p *pruner) poll(ctx context.Context, clusterID uint64, date time.Time) {
 	p.started, p.running = time.Now(), make(chan pruned, 1)
 	p.date = date
 	go func(result chan<- pruned, before time.Time) {
-		removed, err := p.dir.Prune(before, clusterID)
+		removed, err := p.dir.Prune(before, lineage)
 		result <- pruned{removed, err}
 	}(p.running, p.expiry.Cutoff(date, p.started, p.retention))
 }

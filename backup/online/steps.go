@@ -62,11 +62,11 @@ func (c Cluster) AddIncrement(ctx context.Context, dir *archive.Dir, parent *arc
 	return head, err
 }
 
-// AddFull starts a new backup in the lineage of previous, which may be nil. While it copies, it
+// AddFull starts a new backup where Succeed has placed it. While it copies, it
 // collects the later changes once per interval.
-func (c Cluster) AddFull(ctx context.Context, dir *archive.Dir, previous *archive.Head, interval time.Duration) (*archive.Head, error) {
-	j := &job{Options: Options{Interval: interval, Observer: unobserved{}}, dir: dir, cluster: c, head: previous}
-	if err := j.addFull(ctx, Requested); err != nil {
+func (c Cluster) AddFull(ctx context.Context, dir *archive.Dir, s Succession, interval time.Duration) (*archive.Head, error) {
+	j := &job{Options: Options{Interval: interval, Observer: unobserved{}}, dir: dir, cluster: c}
+	if err := j.addFull(ctx, s, Requested); err != nil {
 		return nil, err
 	}
 	return j.head, nil

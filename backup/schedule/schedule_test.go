@@ -17,12 +17,17 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/archive/memstore"
 	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/internal/timing/revtime"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
-const interval = time.Minute
+const (
+	interval = time.Minute
+	// firstUnrelated is the lowest ID of a cluster that began empty. The others were restored.
+	firstUnrelated = 100
+)
 
 // emptyCluster has no keys, on a fake clock. Its one node is the sequencer's while it leads.
 type emptyCluster struct {
@@ -92,6 +97,13 @@ func startEmptyClusterEvery(t *testing.T, id uint64, bucket *memstore.Bucket, in
 func (c *emptyCluster) Invoke(_ context.Context, _ string, _, out any, _ ...grpc.CallOption) error {
 	if info, ok := out.(*adminpb.ServerInfoResponse); ok {
 		info.ClusterId = c.id
+	}
+	if past, ok := out.(*adminpb.DescribePastResponse); ok {
+		first := revtime.Mark{UnixMs: int64(c.id), Revision: 2}
+		if c.id >= firstUnrelated {
+			first.Revision = 1
+		}
+		past.Marks = revtime.Marks{first}.Encode()
 	}
 	return nil
 }
@@ -233,6 +245,25 @@ func TestOneOfTwoClustersWrites(t *testing.T) {
 	})
 }
 
+func TestClusterThatBeganEmptyWaitsUntilTheLocationIsCleared(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		bucket := memstore.New(time.Now)
+		gone := startEmptyCluster(t, 1, bucket)
+		pass(interval / 2)
+		gone.cutOff.Store(true)
+		empty, files := startEmptyCluster(t, firstUnrelated, bucket), bucket.Names()
+		pass(100 * interval)
+		if s := empty.progress.State(); !slices.Equal(bucket.Names(), files) || !strings.Contains(s.Error, "--take-over") {
+			t.Fatalf("the bucket has %v, and the state is %v", bucket.Names(), s)
+		}
+		bucket.Set(files[0], nil)
+		pass(2 * interval)
+		if s := empty.progress.State(); s.Error != "" || s.File == "" {
+			t.Errorf("in the empty bucket, the state is %v", s)
+		}
+	})
+}
+
 func TestCopyLeavesTheLocationToALiveCluster(t *testing.T) {
 	for name, c := range map[string]struct {
 		// The original has written files, of which the last ones are corrupt.
@@ -298,7 +329,7 @@ func TestCopyLeavesTheLocationToAClusterThatChangesItsRhythm(t *testing.T) {
 			return c.AddIncrement(context.Background(), dir, head)
 		}),
 		"full backup by hand": byHand(func(c online.Cluster, dir *archive.Dir, head *archive.Head) (*archive.Head, error) {
-			return c.AddFull(context.Background(), dir, head, time.Minute)
+			return c.AddFull(context.Background(), dir, online.Succession{Previous: &head.File.Summary}, time.Minute)
 		}),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -347,7 +378,7 @@ func TestFullBackupByHandEndsTheWaitForAnotherCluster(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := (online.Cluster{Conn: restored, Timeout: time.Minute}).AddFull(t.Context(), dir, nil, time.Minute); err != nil {
+		if _, err := (online.Cluster{Conn: restored, Timeout: time.Minute}).AddFull(t.Context(), dir, online.Succession{}, time.Minute); err != nil {
 			t.Fatal(err)
 		}
 		_ = dir.Close()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,14 +15,15 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
 	// maxIncrements bounds the files that a restore and a new writer read.
 	maxIncrements = 1000
-	// quietIntervals is how long another cluster must have added no file before this one takes its
-	// location over. A live cluster adds one in every interval, even if nothing has changed.
+	// quietIntervals is how long another cluster must have added no file before this one writes to its
+	// location. A live cluster adds one in every interval, even if nothing has changed.
 	quietIntervals = 3
 	// catchUpInterval is how often the changes are collected while a full backup is copied.
 	catchUpInterval = time.Minute
@@ -54,11 +56,16 @@ type otherCluster struct {
 	// last has been the location's last file since a time.
 	last  string
 	since time.Time
+	// refusal, unless nil, is why this cluster may not write even then.
+	refusal error
 }
 
 func (o *otherCluster) Error() string {
-	return fmt.Sprintf("the newest backup is of another cluster or history (cluster %x); this cluster takes the location over once that one "+
-		"has written nothing for %v. If it is gone, run `hawser backup create --full` with this location. "+
+	if o.refusal != nil {
+		return o.refusal.Error()
+	}
+	return fmt.Sprintf("the newest backup is of another cluster or history (cluster %x); this cluster adds its own once that one "+
+		"has written nothing for %v. If this cluster replaces it, run `hawser backup create --take-over` with this location. "+
 		"If both are to keep running, give one another backup-url", o.clusterID, o.quiet)
 }
 
@@ -113,7 +120,7 @@ func (w *writer) awaitOther(store archive.Store, now time.Time) error {
 	case o.last != seen.last:
 		o.last, o.since = seen.last, now
 	}
-	if now.Sub(o.since) < o.quiet {
+	if o.refusal != nil || now.Sub(o.since) < o.quiet {
 		return o
 	}
 	return nil
@@ -163,13 +170,6 @@ func (u update) run(ctx context.Context, seen tail, own string) error {
 	switch {
 	case err != nil:
 		return err
-	case reason == online.OtherCluster && (u.other == nil || u.other.last != seen.last || u.other.quiet < quietIntervals*parent.File.Interval):
-		u.other = &otherCluster{
-			clusterID: parent.File.ClusterID, quiet: quietIntervals * max(parent.File.Interval, u.policy.Interval), last: seen.last, since: u.now,
-		}
-		return u.other
-	case reason == online.OtherCluster:
-		parent = nil
 	case reason != "":
 	case u.wantsFull:
 		reason = online.Damaged
@@ -186,8 +186,42 @@ func (u update) run(ctx context.Context, seen tail, own string) error {
 			return err
 		}
 	}
+	return u.startOver(ctx, reason, seen, own)
+}
+
+// startOver adds a full backup, unless that has risks or another cluster may still be writing.
+func (u update) startOver(ctx context.Context, reason online.Reason, seen tail, own string) error {
+	written := []string{own}
+	if u.head != nil {
+		written = append(written, u.head.File.Name())
+	}
+	s, err := u.cluster.Succeed(ctx, u.dir, online.Consent{}, written...)
+	if risk.Refused(err) != nil {
+		err = fmt.Errorf("%w. To accept it, give that flag to `hawser backup create` with this location", err)
+	}
+	if risk.Needs(err, risk.TakeOver) {
+		u.other = &otherCluster{last: seen.last, refusal: err}
+		return u.other
+	} else if err != nil {
+		return err
+	}
+	other := s.Other
+	isOwn := func(name string) bool { return backupOf(name) == backupOf(seen.last) }
+	if other == nil && s.Previous == nil && seen.last != "" && !slices.ContainsFunc(written, isOwn) {
+		other = &archive.Summary{} // That no file can be read does not make them this cluster's.
+	}
+	if other != nil {
+		if u.other == nil || u.other.last != seen.last || u.other.quiet < quietIntervals*other.Interval {
+			quiet := quietIntervals * max(other.Interval, u.policy.Interval)
+			u.other = &otherCluster{clusterID: other.ClusterID, quiet: quiet, last: seen.last, since: u.now}
+			return u.other
+		}
+		reason = online.OtherCluster
+		u.log.Warn("the backup location has another cluster's backups, so a restore must name one; "+
+			"if this cluster replaces that one, run 'hawser backup create --take-over'", zap.String("url", u.url))
+	}
 	u.log.Info("starting a full backup", zap.String("url", u.url), zap.String("reason", string(reason)))
-	head, err := u.cluster.AddFull(ctx, u.dir, parent, catchUpInterval)
+	head, err := u.cluster.AddFull(ctx, u.dir, s, catchUpInterval)
 	if err == nil {
 		u.head = head
 		u.log.Info("finished a full backup", zap.String("backup", head.File.Backup), zap.Int64("revision", head.File.Revision))
@@ -195,8 +229,7 @@ func (u update) run(ctx context.Context, seen tail, own string) error {
 	return err
 }
 
-// findParent returns the end of the newest backup, and why it cannot be continued, if so. Without a
-// readable one it returns this writer's last file, for its lineage.
+// findParent returns the end of the newest backup, or why it cannot be continued.
 func (u update) findParent(ctx context.Context, seen tail, own string) (*archive.Head, online.Reason, error) {
 	if u.head != nil && seen == (tail{u.head.File.Name(), u.head.File.Sequence + 1}) {
 		return u.head, "", nil
@@ -204,42 +237,21 @@ func (u update) findParent(ctx context.Context, seen tail, own string) (*archive
 	head, err := u.dir.Head()
 	switch {
 	case errors.Is(err, archive.ErrNotCovered):
-		return u.head, online.First, nil
+		return nil, online.First, nil
 	case errors.Is(err, archive.ErrDamaged):
-		return u.findOwnerOfDamaged(ctx, seen, own)
+		return nil, online.Damaged, nil
 	case err != nil:
 		return nil, "", err
 	case head.File.Name() == own: // The replicated state vouches for it, even after a compaction.
 		return head, "", nil
 	}
-	err = u.cluster.Continues(ctx, head.File)
+	if err = u.cluster.Continues(ctx, head.File); err == nil {
+		err = u.cluster.CheckDates(ctx, head)
+	}
 	if reason := online.BreakOf(err); reason != "" {
-		return head, reason, nil
+		return nil, reason, nil
 	}
 	return head, "", err
-}
-
-// findOwnerOfDamaged is findParent if the newest backup is damaged, which does not make it this cluster's.
-func (u update) findOwnerOfDamaged(ctx context.Context, seen tail, own string) (*archive.Head, online.Reason, error) {
-	if id := backupOf(seen.last); id == backupOf(own) || u.head != nil && id == u.head.File.Backup {
-		return u.head, online.Damaged, nil
-	}
-	last, err := u.dir.LastReadable()
-	switch {
-	case err != nil:
-		return nil, "", err
-	case last == nil:
-		return &archive.Head{File: &archive.File{}}, online.OtherCluster, nil
-	}
-	file := &archive.File{Summary: *last}
-	err = u.cluster.Continues(ctx, file)
-	switch reason := online.BreakOf(err); {
-	case reason == online.OtherCluster:
-		return &archive.Head{File: file}, reason, nil
-	case reason == "" && err != nil:
-		return nil, "", err
-	}
-	return u.head, online.Damaged, nil
 }
 
 // backupOf returns the ID of the backup that a file belongs to, or "".
@@ -260,7 +272,7 @@ func (w *writer) prune(ctx context.Context, t *background.Task, before, date tim
 			return err
 		}
 		defer dir.Close()
-		removed, err := dir.Prune(before, w.head.File.ClusterID)
+		removed, err := dir.Prune(before, w.head.File.Lineage)
 		if len(removed) > 0 {
 			w.log.Info("removed expired backups", zap.String("url", w.url), zap.Strings("backups", removed))
 		}

@@ -17,9 +17,11 @@ type BackupConfig struct {
 	AllowExposedKeys bool
 	// RestoreIdentityFile has the age identities of encrypted backups.
 	RestoreIdentityFile string
+	// RestoreBackup, unless empty, is the ID of the backup to restore.
+	RestoreBackup string
 	// RestoreRevision is 0 for the newest.
 	RestoreRevision int64
-	// RestoreIgnoreNewest names the newest backup file, if RestoreRevision is meant to discard it.
+	// RestoreIgnoreNewest names the newest backup file, if RestoreBackup or RestoreRevision is meant to discard it.
 	RestoreIgnoreNewest string
 	// RestoreBump is what a restore adds to the revision. If it is nil, the cluster bumps by the clock.
 	RestoreBump *uint64
@@ -37,9 +39,11 @@ var backupOptions = []option{
 		func(c *Config) *bool { return &c.Backups.RestoreAllowEmpty }),
 	optional(pathOption("restore-identity-file", "age identity file that decrypts the backup",
 		func(c *Config) *string { return &c.Backups.RestoreIdentityFile })),
+	optional(textOption("restore-backup", "ID of the backup to restore, if several clusters have written to the location",
+		func(c *Config) *string { return &c.Backups.RestoreBackup }, checkNotBlank)),
 	integerOption("restore-revision", "revision to restore; 0 for the newest",
 		func(c *Config) *int64 { return &c.Backups.RestoreRevision }, 0, maxRestoreRevision),
-	optional(textOption("restore-ignore-newest", "name of the newest backup file, to confirm that --restore-revision discards a later cluster's data",
+	optional(textOption("restore-ignore-newest", "name of the newest backup file, to confirm that --restore-backup or --restore-revision discards a later cluster's data",
 		func(c *Config) *string { return &c.Backups.RestoreIgnoreNewest }, checkNotBlank)),
 	{
 		name: "restore-bump-revision", usage: "added to the restored revision, so that watchers list again; auto never repeats a revision, and 0 keeps the history",

@@ -100,6 +100,7 @@ var accepted = []struct {
 	{"allow-exposed-keys", "true", func(c Config) bool { return c.Backups.AllowExposedKeys }},
 	{"restore-allow-empty", "true", func(c Config) bool { return c.Backups.RestoreAllowEmpty }},
 	{"restore-identity-file", "key", func(c Config) bool { return c.Backups.RestoreIdentityFile == "key" }},
+	{"restore-backup", "000001-0a", func(c Config) bool { return c.Backups.RestoreBackup == "000001-0a" }},
 	{"restore-revision", "7", func(c Config) bool { return c.Backups.RestoreRevision == 7 }},
 	{"restore-ignore-newest", "a.hbk", func(c Config) bool { return c.Backups.RestoreIgnoreNewest == "a.hbk" }},
 	{"restore-bump-revision", "0", func(c Config) bool { return *c.Backups.RestoreBump == 0 }},

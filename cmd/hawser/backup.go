@@ -53,8 +53,7 @@ func withBackupExitCode(err error) error {
 		return &exitError{exitNoAnswer, err}
 	case errors.Is(err, archive.ErrDenied), errors.Is(err, archive.ErrKey):
 		return &exitError{exitDenied, err}
-	case errors.Is(err, archive.ErrBusy), errors.Is(err, online.ErrRecipientsNeeded),
-		errors.Is(err, online.ErrPrefixNotEmpty), errors.Is(err, datadir.ErrNotEmpty):
+	case errors.Is(err, archive.ErrBusy), errors.Is(err, online.ErrPrefixNotEmpty), errors.Is(err, datadir.ErrNotEmpty):
 		return &exitError{exitPrecondition, err}
 	}
 	return err

@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 func (a *app) backupCreateCommand() *cobra.Command {
@@ -35,8 +36,10 @@ func (a *app) backupCreateCommand() *cobra.Command {
 	flags.BoolVar(&opts.Full, "full", false, "start a new full backup")
 	durationVar(flags, &opts.FullInterval, "full-interval", 0, "start a new full backup when the last one is this old (default: never)")
 	durationVar(flags, &opts.Retention, "retention", 0, "remove the backups that a restore within this period does not need (default: keep all)")
-	recipients := flags.StringArray("recipient", nil, "encrypt to this age public key; may be repeated")
+	recipients := flags.StringArray("recipient", nil, "encrypt to this age public key; may be repeated (default at backup-url: backup-recipients)")
 	recipientFiles := flags.StringArray("recipients-file", nil, "encrypt to the age public keys in this file; may be repeated")
+	flags.BoolVar(&opts.TakeOver, string(risk.TakeOver), false, "make this cluster's backups the ones that a restore takes, although the location has another cluster's")
+	flags.BoolVar(&opts.AllowPlaintext, string(risk.AllowPlaintext), false, "accept a backup that is not encrypted, although the location's newest one is")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if opts.Interval <= 0 || opts.FullInterval < 0 {
 			return failf(exitUsage, "--interval must be above zero, and --full-interval must not be negative")

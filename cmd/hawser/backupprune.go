@@ -64,5 +64,5 @@ func (a *app) pruneBackups(ctx context.Context, url string, before time.Time) ([
 		return nil, err
 	}
 	defer dir.Close()
-	return dir.Prune(before, 0)
+	return dir.Prune(before, "")
 }

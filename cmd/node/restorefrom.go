@@ -23,7 +23,7 @@ const survivorAdvice = "keep the other members' data directories, which may have
 func seedOf(n *process) datadir.Seed {
 	flags := n.cfg.Backups
 	return datadir.Seed{
-		Revision: flags.RestoreRevision, AllowEmpty: flags.RestoreAllowEmpty, Logger: n.log,
+		Backup: flags.RestoreBackup, Revision: flags.RestoreRevision, AllowEmpty: flags.RestoreAllowEmpty, Logger: n.log,
 		KeepsHistory: flags.RestoreBump != nil && *flags.RestoreBump == 0, IgnoreNewest: flags.RestoreIgnoreNewest,
 		Open: func(ctx context.Context) (l archive.Location, err error) {
 			if l.Identities, err = readIdentities(flags.RestoreIdentityFile); err != nil {

@@ -20,6 +20,9 @@ const (
 	// AllowOldMeta accepts users, roles and leases from a member that had left the meta group.
 	AllowOldMeta Flag = "allow-old-meta"
 
+	// AllowPlaintext accepts a backup that is not encrypted, in a location whose newest one is.
+	AllowPlaintext Flag = "allow-plaintext"
+
 	// Discard accepts the deletion of a copy that may have data which its source has lost.
 	Discard Flag = "discard"
 
@@ -28,6 +31,9 @@ const (
 
 	// ReplaceAuth accepts that a source's users and roles replace those of this cluster.
 	ReplaceAuth Flag = "replace-auth"
+
+	// TakeOver accepts that this cluster's backups replace another's as the ones that a restore takes.
+	TakeOver Flag = "take-over"
 
 	// Yes accepts the changes to live keys that a preview has shown.
 	Yes Flag = "yes"

@@ -38,12 +38,13 @@ func (t *revisionTimes) tick() {
 	}
 }
 
-// flush proposes the marks that are not stored yet.
+// flush samples R, and proposes the marks that are not stored yet.
 func (t *revisionTimes) flush() {
+	now := t.observe()
 	if !feature.RevisionTimes.In(t.s.version.committed.Number()) {
 		return
 	}
-	marks := t.sampler.Take(t.observe().UnixMs)
+	marks := t.sampler.Take(now.UnixMs)
 	if len(marks) == 0 {
 		return
 	}

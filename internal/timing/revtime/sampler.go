@@ -7,7 +7,8 @@ type Sampler struct {
 	stored  Mark
 	takenMs int64
 	// idle is the last observation of stored.Revision, and changed the first one of the newest revision
-	// after that. Either may be zero.
+	// after that. Either may be zero. Without a stored mark, idle is the first observation, so that the oldest
+	// mark shows the revision at which a cluster began.
 	idle, changed Mark
 	// last is the newest observation.
 	last Mark
@@ -27,6 +28,9 @@ func (s *Sampler) Observe(m Mark) {
 		return
 	}
 	s.last = m
+	if s.stored == (Mark{}) && s.idle == (Mark{}) {
+		s.idle = m
+	}
 	switch {
 	case s.changed == Mark{} && m.Revision == s.stored.Revision:
 		s.idle = m

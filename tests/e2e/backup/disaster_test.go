@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
@@ -69,7 +68,7 @@ func TestLeftoverRestoreRevisionDoesNotUndoLaterWrites(t *testing.T) {
 					check(t, os.Remove(file))
 				}
 			}
-			newest := must(must(archive.List(dir))(t).Newest())(t)
+			newest := newestIn(t, dir)
 			wantRefusal(t, n, "remove --restore-revision", "--restore-ignore-newest="+newest.Last().Name())
 
 			// The confirmation holds for one state of the location.
@@ -82,7 +81,7 @@ func TestLeftoverRestoreRevisionDoesNotUndoLaterWrites(t *testing.T) {
 			wantValue(t, n, "first")
 			n.Kill()
 			n.Lose()
-			n.Reconfigure(func(c *config.Config) { c.Backups.RestoreRevision = 0 })
+			n.Reconfigure(func(c *config.Config) { c.Backups.RestoreRevision, c.Backups.RestoreBackup = 0, newest.ID })
 			n.Restart()
 			wantValue(t, n, "after the restore")
 		})
@@ -107,6 +106,7 @@ func TestSurvivorOfTwoLostDisksKeepsItsWrites(t *testing.T) {
 	survivor, lost := c.Nodes[0], c.Nodes[1:]
 	// The others will restore other data than they were founded with.
 	putAndBackUp(t, survivor, "in a backup")
+	createBesideSchedule(t, dir, survivor, "--take-over")
 	defer blockLocation(t, survivor, dir)()
 	must(survivor.Client().Put(t.Context(), "key", "in no backup"))(t)
 	wantValue(t, survivor, "in no backup")

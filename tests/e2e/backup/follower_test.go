@@ -193,7 +193,7 @@ func TestBackupsOfAFollower(t *testing.T) {
 		_, snapshotErr := stream.Recv()
 		locked := must(archive.Lock(t.TempDir()))(t)
 		defer locked.Close()
-		_, backupErr := connect(t, f.Node).AddFull(t.Context(), locked, nil, hangLimit)
+		_, backupErr := connect(t, f.Node).AddFull(t.Context(), locked, online.Succession{}, hangLimit)
 		for _, err := range []error{snapshotErr, backupErr} {
 			if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "loading") {
 				t.Errorf("got %v", err)

@@ -218,7 +218,8 @@ func TestReasonsForAFullBackup(t *testing.T) {
 	put := func(n *testcluster.Node, key, value string) int64 {
 		return must(n.Client().Put(t.Context(), key, value))(t).Header.Revision
 	}
-	create(t, dir, n, online.OtherCluster)
+	wantExit(t, 11, "began empty", "", through(n, "create", dir)...)
+	wantExit(t, 0, `"reason":"other-cluster"`, "", through(n, "create", dir, "--take-over", "-o", "json")...)
 	create(t, dir, n)
 	must(n.Client().Grant(t.Context(), leaseTTL))(t)
 	create(t, dir, n, "")
@@ -235,7 +236,7 @@ func TestReasonsForAFullBackup(t *testing.T) {
 	must(n.Client().Compact(t.Context(), put(n, "a", "4")))(t)
 	create(t, dir, n, online.Compacted)
 	create(t, dir, other, online.OtherCluster) // It is behind.
-	check(t, os.Truncate(dir+"/"+find(t, dir, archive.Selector{}).File().Name(), 100))
+	check(t, os.Truncate(dir+"/"+newestIn(t, dir).Last().Name(), 100))
 	create(t, dir, other, online.Damaged)
 	if _, err := must(archive.List(dir))(t).Find(archive.Selector{Revision: revision}); err == nil {
 		t.Error("a revision of two histories was not ambiguous")

@@ -218,11 +218,12 @@ func (r *reader) backUpAndRestore() {
 	r.run("then=$(date -u +%FT%T.%NZ); etcdctl del /app/store; hawser backup create backups\n"+restorePrefix+"etcdctl get /app/store", "/app/store\nhawser")
 
 	r.kill(founders...)
-	restore := r.take("backup", "--bump-revision")
+	restore := r.take("backup", "--initial-cluster-token")
 	for _, name := range founders {
 		r.run(forNode("rm -r /var/lib/hawser/*\n"+restore, name), "Restored")
 	}
-	r.startRebuilt(1)
+	r.startRebuilt()
+	r.await("hawser backup create s3://bucket/production --take-over", "Wrote full|up to date")
 }
 
 func (r *reader) recoverFromSurvivors() {
@@ -233,15 +234,16 @@ func (r *reader) recoverFromSurvivors() {
 		r.run(forNode(apply, name), "Created recovered-"+name)
 	}
 	r.run("for n in n1 n2 n3; do rm -r $n.hawser; mv recovered-$n $n.hawser; done", "")
-	r.startRebuilt(2)
+	r.startRebuilt()
 }
 
-// startRebuilt starts a cluster whose revision was bumped a number of times, and checks its data.
-func (r *reader) startRebuilt(bumps int) {
+// startRebuilt starts a cluster whose revision is a bump above that of the last call, and checks its data.
+func (r *reader) startRebuilt() {
 	r.t.Helper()
 	r.start(founders...)
 	r.awaitHealth()
-	r.run("etcdctl get /registry/pods/a -w fields", fmt.Sprintf(`"Revision" : %d\d{9}\n.*from-etcd`, bumps))
+	r.run(`before=$(cat revision || echo 0); etcdctl get /registry/pods/a -w fields | tee answer
+sed -n 's/"Revision" : //p' answer > revision; test $(cat revision) -ge $((before + 1000000000)) && echo bumped`, `from-etcd(?s:.*)bumped`)
 }
 
 func (r *reader) runStandby() {

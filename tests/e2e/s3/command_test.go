@@ -78,7 +78,7 @@ func encrypted(p place) {
 	must(client.Put(ctx, "/private/c", "private value"))(p)
 	p.wantExit(0, "Wrote incremental", create...)
 
-	p.wantExit(7, "give its recipients", connectTo(n, "create", p.url)...)
+	p.wantExit(11, "give its recipients", connectTo(n, "create", p.url)...)
 	p.wantExit(0, `"encrypted": true`, "list", p.url, "-o", "json")
 	p.wantExit(12, "give an identity file", "verify", p.url)
 	p.wantExit(0, "ok", "verify", p.url, "--identity-file", identity)

@@ -78,8 +78,11 @@ func (s *Source) adopt(ctx context.Context, b *backups, catalog *archive.Catalog
 		}); n >= 0 {
 			own.Files = own.Files[:n]
 		}
-		if len(own.Files) > 0 && own.Last().Revision >= cluster.OldestState && online.BreakOf(s.online().Continues(ctx, own.Last())) == online.OtherCluster {
-			own.Files = nil
+		if len(own.Files) > 0 && (!cluster.OfTenant || own.Last().Revision >= cluster.OldestState) {
+			// A user who may not read the witnesses has only the dates above.
+			if has, err := s.online().HasHistory(ctx, &own); err == nil && !has {
+				own.Files = nil
+			}
 		}
 		if len(own.Files) < len(listed.Files) {
 			foreign++

@@ -1,0 +1,80 @@
+package backup
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/support/child"
+	"github.com/hawser-kv/hawser/tests/support/ports"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
+)
+
+// serverOfOrdinaryUser starts a server that may write backups below home. If the test runs as root, the
+// server does not.
+func serverOfOrdinaryUser(t *testing.T) (endpoint, home string, uid int) {
+	home, uid = must(os.MkdirTemp("", "owner"))(t), os.Geteuid()
+	t.Cleanup(func() { _ = os.RemoveAll(home) })
+	binary := filepath.Join(home, "hawser")
+	run(t, "cp", compat.HawserBinary(t), binary)
+	endpoint, peer := ports.Loopback(t), "http://"+ports.Loopback(t)
+	server := exec.Command(binary, "--data-dir", filepath.Join(home, "data"), "--backup-allowed-urls", home,
+		"--listen-client-urls", "http://"+endpoint, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer)
+	server.Dir, server.Env = home, child.Environ()
+	if uid == 0 {
+		uid = 4711
+		check(t, os.Chown(home, uid, uid))
+		server.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(uid)}}
+	}
+	t.Cleanup(must(child.Supervise(server))(t).Kill)
+	return endpoint, home, uid
+}
+
+func TestScheduledBackupsGoOnAfterABackupByHand(t *testing.T) {
+	t.Parallel()
+	endpoint, home, uid := serverOfOrdinaryUser(t)
+	c := dial(t, endpoint, "")
+	awaitBackup := func() {
+		t.Helper()
+		revision := must(c.Put(t.Context(), "key", "value"))(t).Header.Revision
+		var s *adminpb.BackupStatus
+		testcluster.Wait(t, func() string { return fmt.Sprintf("a backup of revision %d: %v", revision, s) }, func() bool {
+			s = must(adminpb.NewAdminClient(c.ActiveConnection()).ClusterStatus(t.Context(), &adminpb.ClusterStatusRequest{}))(t).Backup
+			return s.GetRevision() >= revision && s.GetError() == ""
+		})
+	}
+	dir := filepath.Join(home, "scheduled", "backups")
+	createFull := func() {
+		t.Helper()
+		wantExit(t, 0, "Wrote full backup", retryWhileLocked, "create", dir, "--full", "--endpoints", endpoint)
+	}
+	setSchedule(t, c, often(dir))
+	awaitBackup()
+	createFull()
+	awaitBackup()
+
+	// The command also has to create the directories.
+	setSchedule(t, c, &adminpb.ClusterSettings{BackupIntervalMs: new(uint64(3_600_000))})
+	check(t, os.Rename(filepath.Dir(dir), filepath.Join(home, "lost")))
+	createFull()
+	setSchedule(t, c, often(dir))
+	awaitBackup()
+	for _, file := range filesIn(t, dir) {
+		info := must(os.Stat(file))(t)
+		if owner := int(info.Sys().(*syscall.Stat_t).Uid); owner != uid || info.Mode().Perm() != 0o600 {
+			t.Errorf("%s has the owner %d and the mode %v, and the server runs as %d", file, owner, info.Mode(), uid)
+		}
+	}
+
+	// The owner of some other directory gets no backup to read.
+	other := filepath.Join(home, "other")
+	wantExit(t, 0, "Wrote full backup", "", "create", other, "--endpoints", endpoint)
+	if owner := int(must(os.Stat(filesIn(t, other)[0]))(t).Sys().(*syscall.Stat_t).Uid); owner != os.Geteuid() {
+		t.Errorf("a backup outside the scheduled location belongs to user %d", owner)
+	}
+}
