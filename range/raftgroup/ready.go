@@ -129,7 +129,11 @@ func (g *Group) hear(b *pebble.Batch, w *Work) (again bool, err error) {
 		return g.applyHeld(b, w)
 	}
 	rd := g.rn.Ready()
+	before := g.raftState
 	g.follow(rd.SoftState, rd.HardState)
+	if err := g.noteAbandoned(b, before); err != nil {
+		return false, err
+	}
 	w.ReadStates = append(w.ReadStates, rd.ReadStates...)
 	if len(w.Send) == 0 {
 		// raft has given up the array. Send reuses the part before its storage messages, behind the loop.
@@ -187,6 +191,17 @@ func (g *Group) follow(soft *raft.SoftState, hard *raftpb.HardState) {
 		}
 	}
 	g.term, g.vote, g.committed = hard.GetTerm(), hard.GetVote(), hard.GetCommit()
+}
+
+// noteAbandoned records the uncommitted entries of a leader that has just stepped down for lack of a quorum.
+func (g *Group) noteAbandoned(b *pebble.Batch, before raftState) error {
+	if !before.IsLeader() || g.IsLeader() || g.term != before.term {
+		return nil
+	}
+	if last, _ := g.log.LastIndex(); last <= g.committed {
+		return nil
+	}
+	return g.log.StageAbandoned(b, raftlog.Abandoned{Term: g.term, After: g.committed})
 }
 
 // post puts a message to another replica where it belongs.
