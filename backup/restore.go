@@ -57,6 +57,8 @@ type RestoreOptions struct {
 	UnknownLeaseTTL int64
 	// AllowExposedKeys accepts that users might read keys that they never had access to.
 	AllowExposedKeys bool
+	// AllowCorruptData accepts a snapshot of an etcd that had a CORRUPT alarm.
+	AllowCorruptData bool
 	// Progress, unless nil, is called often with the finished fraction of a stage.
 	Progress func(stage Stage, fraction float64)
 }
@@ -131,13 +133,15 @@ func (r *Restore) readContent(ctx context.Context, file *etcdfile.Reader) error 
 	if err != nil {
 		return err
 	}
+	if err := checkAlarms(state.Corrupt, r.opts.AllowCorruptData); err != nil {
+		return err
+	}
 	if err := r.adopt(state.Revision, state.Compacted, state.Leases); err != nil {
 		return err
 	}
 	if r.Meta.Auth, r.Warnings, err = ImportAuth(&state.Auth); err != nil {
 		return err
 	}
-	r.Warnings = append(r.Warnings, corruptionWarning(state.Corrupt)...)
 	r.Warnings = append(r.Warnings, file.VersionWarnings()...)
 	step := r.stage(ctx, Reading, file.Size())
 	return r.sortVersions(func(visit func(*mvcc.Version) error) error {

@@ -3,6 +3,8 @@ package backup
 import (
 	"fmt"
 	"strings"
+
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 const maxExamples = 5
@@ -19,25 +21,34 @@ func (e *examples) add(format string, args ...any) {
 	}
 }
 
+// String lists the examples.
+func (e *examples) String() string {
+	list := strings.Join(e.first, ", ")
+	if e.count > maxExamples {
+		list += fmt.Sprintf(" and %d more", e.count-maxExamples)
+	}
+	return list
+}
+
 // warning returns one sentence, or none if nothing was found.
 func (e *examples) warning(finding string) []string {
 	if e.count == 0 {
 		return nil
 	}
-	list := strings.Join(e.first, ", ")
-	if e.count > maxExamples {
-		list += fmt.Sprintf(" and %d more", e.count-maxExamples)
-	}
-	return []string{finding + ": " + list + "."}
+	return []string{finding + ": " + e.String() + "."}
 }
 
-// corruptionWarning reports etcd's CORRUPT alarms. They name members of the old cluster, so they
-// are not restored.
-func corruptionWarning(members []uint64) []string {
+// checkAlarms refuses data for which etcd had CORRUPT alarms, unless that is accepted. A restored etcd
+// would reject requests, but the alarms name members of the old cluster, so Hawser does not restore them.
+func checkAlarms(members []uint64, accepted bool) error {
+	if len(members) == 0 {
+		return nil
+	}
 	var ids examples
 	for _, id := range members {
 		ids.add("%x", id)
 	}
-	return ids.warning("The data may be wrong, and the new cluster will accept writes to it. " +
-		"Verify it, or use a snapshot of a healthy member. etcd had an active CORRUPT alarm for these members")
+	return risk.Check(risk.New(risk.AllowCorruptData, accepted,
+		"etcd had a CORRUPT alarm for the members %v, so the data may be wrong, or a promotion has fenced it and it is outdated; "+
+			"use the promoted cluster or a snapshot from before the alarm", &ids))
 }

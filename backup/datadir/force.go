@@ -20,13 +20,8 @@ import (
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
-const (
-	// maxDroppedChanges is how many stored changes --force-new-cluster drops without asking. It
-	// allows for the writes that were in flight when the cluster failed.
-	maxDroppedChanges = 1000
-	// rearmAdvice ends the warning about an ignored --force-new-cluster.
-	rearmAdvice = "remove the flag; to use it again, delete the marker file or start once without the flag"
-)
+// rearmAdvice ends the warning about an ignored --force-new-cluster.
+const rearmAdvice = "remove the flag; to use it again, delete the marker file or start once without the flag"
 
 // Force carries out --force-new-cluster.
 //
@@ -36,8 +31,8 @@ type Force struct {
 	DataDir string
 	// Requested is the flag.
 	Requested bool
-	// AllowExposedKeys accepts that users might read keys that they never had access to.
-	AllowExposedKeys bool
+	// Consent is the risks that the other flags accept.
+	Consent recovery.Consent
 	// Resolve looks up the hosts of peer URLs, so that a slow nameserver does not use up the time of
 	// the search for running members. May be nil.
 	Resolve func(ctx context.Context, urls []string)
@@ -133,14 +128,11 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 	if alive || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{survivorOf(stopped)}, recovery.Options{AllowExposedKeys: f.AllowExposedKeys})
+	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{survivorOf(stopped)}, recovery.Options{Consent: f.Consent})
 	if err != nil {
 		return err
 	}
 	state, err := plan.State(ctx)
-	if err == nil {
-		err = plan.CheckDropped(maxDroppedChanges)
-	}
 	if err != nil {
 		return fmt.Errorf("%w; the data is unchanged", err)
 	}
@@ -148,7 +140,8 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 		zap.Int64("last-kept-revision", plan.Revision), zap.Int64("proven-revision", plan.Proven), zap.Int64("newest-revision", plan.Newest),
 		zap.Int64("dropped-changes", plan.Dropped), zap.Int64("keys", plan.Keys), zap.Strings("warnings", plan.Warnings))
 	job := restoreJob{state: &state}
-	job.Founder, job.BumpRevision = Founder{NodeID: stopped.Identity.NodeID}, recovery.DefaultBump
+	job.Founder = Founder{NodeID: stopped.Identity.NodeID}
+	job.BumpAtStart = true
 	var restored Restored
 	kept, err := stopped.Replace(func(dir string) (err error) {
 		restored, err = job.build(ctx, dir)
@@ -159,7 +152,7 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 	}
 	f.forced = true
 	f.Logger.Warn("forced a new cluster; remove --force-new-cluster, and delete the old data once you no longer need it",
-		zap.Stringer("cluster-id", placementpb.NodeID(restored.ClusterID)), zap.Int64("revision", restored.Revision), zap.String("old-data", kept))
+		zap.Stringer("cluster-id", placementpb.NodeID(restored.ClusterID)), zap.String("old-data", kept))
 	return nil
 }
 

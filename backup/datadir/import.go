@@ -37,7 +37,9 @@ type Import struct {
 	// Name, InitialCluster and PeerURLs are the server's flags, which an error repeats as advice.
 	Name, InitialCluster string
 	PeerURLs             []string
-	Logger               *zap.Logger
+	// AllowCorruptData is that of backup.RestoreOptions.
+	AllowCorruptData bool
+	Logger           *zap.Logger
 }
 
 // Run builds Hawser's files beside those of an etcd in the data directory, unless they exist
@@ -83,7 +85,7 @@ func (c *Import) build(ctx context.Context) error {
 	}
 	job := restoreJob{snapshot: dir.Reader}
 	job.Founder.NodeID = membership.Self
-	job.RestoreOptions = backup.RestoreOptions{SkipHashCheck: true, Progress: logProgress(c.Logger)}
+	job.RestoreOptions = backup.RestoreOptions{SkipHashCheck: true, AllowCorruptData: c.AllowCorruptData, Progress: logProgress(c.Logger)}
 	if job.Founder.Cluster, err = c.Cluster(membership.Members); err != nil {
 		return err
 	}

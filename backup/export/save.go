@@ -61,7 +61,8 @@ type Saver struct {
 func NewSaver(cfg Config) *Saver { return &Saver{cfg: cfg} }
 
 // Save builds a snapshot of the cluster's current state. If there is no quorum and allowLocal is
-// set, it saves what a recovery from this node alone would keep. It calls pause between steps.
+// set, it saves what a recovery from this node alone would keep. It refuses the risks that the caller
+// has not accepted (WithConsent), and calls pause between steps.
 func (s *Saver) Save(ctx context.Context, allowLocal bool, pause func()) (*etcdfile.Writer, error) {
 	return s.save(ctx, pause, func(ctx context.Context) (*backup.Source, error) {
 		source, err := s.openCurrent(ctx)

@@ -86,11 +86,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 				later[g.User] = g
 			}
 		}
-		if len(later) > 0 && attempt == pinAttempts && s.cfg.AllowExposedKeys {
-			s.cfg.Logger.Warn("saving a snapshot whose users are newer than its keys", zap.Stringer("users", later))
-			clear(later)
-		}
-		if len(later) == 0 {
+		if len(later) == 0 || attempt == pinAttempts && s.consent(ctx).AllowExposedKeys {
 			if source.Leases, source.LeaseTenants, err = s.cfg.Leases.all(ctx); err != nil {
 				return nil, errors.Join(err, source.Versions.Close())
 			}
@@ -98,8 +94,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 		}
 		_ = source.Versions.Close() // It only reads.
 		if pinned.Store(false); attempt == pinAttempts {
-			return nil, status.Errorf(codes.FailedPrecondition, "hawser: the users are newer than the keys, so after a restore %v: %v; "+
-				"try again, use 'hawser backup create', or restart this member with --%s", exposure.Danger, later, risk.AllowExposedKeys)
+			return nil, refuse(risk.Refused(later.Err("the users are newer than the keys", "try again, use 'hawser backup create'"))...)
 		}
 		select {
 		case <-time.After(pinPause):
@@ -120,33 +115,67 @@ func (s *Saver) lacksQuorum(d *rangepb.RangeDescriptor) bool {
 	return 2*down >= len(voters)
 }
 
-// openLocal reads the engine as a crash at this moment would leave it.
+// consent returns the risks that the caller or the member's flag accepts.
+func (s *Saver) consent(ctx context.Context) recovery.Consent {
+	consent := ConsentOf(ctx)
+	consent.AllowExposedKeys = consent.AllowExposedKeys || s.cfg.AllowExposedKeys
+	// Other members may be serving what this one lacks, and only a recovery reads them all.
+	consent.AllowEmptySpans, consent.AllowOldMeta = false, false
+	consent.AllowSecondPrimary = true // A snapshot starts no cluster, and never records that its source is read-only.
+	return consent
+}
+
+// openLocal returns what a recovery from this node would keep, unless that has risks.
+//
+// Ranges that still have a quorum go on, and their newest writes arrive in any order. So if it would drop
+// changes, it looks again once those have settled, and then needs only the writes that it saw first.
 func (s *Saver) openLocal(ctx context.Context) (*backup.Source, error) {
+	opts := recovery.Options{Consent: s.consent(ctx), CheckFirst: true}
+	source, newest, err := s.planLocal(ctx, opts)
+	if risk.Needs(err, risk.AllowLostWrites) {
+		select {
+		case <-time.After(s.cfg.ElectionTimeout):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		opts.Due = newest
+		source, _, err = s.planLocal(ctx, opts)
+	}
+	switch risks := risk.Refused(err); {
+	case risks != nil && !risk.Needs(err, risk.AllowEmptySpans) && !risk.Needs(err, risk.AllowOldMeta):
+		return nil, refuse(risks...)
+	case err == nil, ctx.Err() != nil, shortage.Is(err):
+		return source, err
+	}
+	return nil, NeedsRecovery(fmt.Sprintf("there is no quorum, and this member's data is not enough for a snapshot (%v)", err))
+}
+
+// planLocal reads the engine as a crash at this moment would leave it. With a refusal of the plan, it
+// returns the newest revision in the engine.
+func (s *Saver) planLocal(ctx context.Context, opts recovery.Options) (_ *backup.Source, newest int64, err error) {
 	e := s.cfg.Engine
 	view, err := engine.Freeze(e.DB)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
+	defer func() {
+		if err != nil {
+			_ = view.Close() // It only reads.
+		}
+	}()
 	self := recovery.Survivor{Dir: e.Dir(), ClusterID: e.Identity.ClusterID, NodeID: e.Identity.NodeID, DB: view, IsDamage: engine.IsDamage}
-	var state backup.State
-	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{self}, recovery.Options{CheckFirst: true, AllowExposedKeys: s.cfg.AllowExposedKeys})
-	if err == nil {
-		state, err = plan.State(ctx)
-	}
+	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{self}, opts)
 	if err != nil {
-		_ = view.Close() // It only reads.
-		if ctx.Err() != nil || shortage.Is(err) {
-			return nil, err
-		}
-		if risk.Needs(err, risk.AllowExposedKeys) {
-			err = fmt.Errorf("%w; for a snapshot, restart this member with --%s", err, risk.AllowExposedKeys)
-		}
-		return nil, NeedsRecovery(fmt.Sprintf("there is no quorum, and this member's data is not enough for a snapshot (%v)", err))
+		return nil, 0, err
+	}
+	state, err := plan.State(ctx)
+	if err != nil {
+		return nil, plan.Newest, err
 	}
 	s.cfg.Logger.Warn("saving a snapshot from this member's data without a quorum; it has no history, and lacks writes that only other members have",
 		zap.Int64("last-kept-revision", plan.Revision), zap.Int64("proven-revision", plan.Proven), zap.Int64("newest-revision", plan.Newest),
 		zap.Int64("dropped-changes", plan.Dropped), zap.Int64("snapshot-revision", state.Revision), zap.Strings("warnings", plan.Warnings))
-	return state.Source(view.Close), nil
+	return state.Source(view.Close), plan.Newest, nil
 }
 
 // NeedsRecovery returns the error of a snapshot that no member can give. It is not Unavailable,

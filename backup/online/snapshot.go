@@ -29,7 +29,7 @@ func (c Cluster) streamSnapshot(ctx context.Context, begin func(*adminpb.BackupH
 		return err
 	}
 	defer file.Close()
-	size, err := c.download(ctx, file)
+	size, err := c.DownloadSnapshot(ctx, file)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,8 @@ func (c Cluster) streamSnapshot(ctx context.Context, begin func(*adminpb.BackupH
 	})
 }
 
-func (c Cluster) download(ctx context.Context, to io.Writer) (size int64, _ error) {
+// DownloadSnapshot writes a snapshot with its checksum, and returns its size.
+func (c Cluster) DownloadSnapshot(ctx context.Context, to io.Writer) (size int64, _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	watchdog := time.AfterFunc(snapshotSilence, func() {

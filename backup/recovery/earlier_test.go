@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -277,7 +278,7 @@ func TestCompactionAtASkippedRevisionRemovesNoState(t *testing.T) {
 		check(t, err)
 		p := &Plan{evidence: e}
 		check(t, p.chooseRevision())
-		if err := p.Check(); p.Consistent != 5 || errors.Is(err, ErrNeedsConsent) != c.consent {
+		if err := p.Check(); p.Consistent != 5 || risk.Needs(err, risk.KeepNewest) != c.consent {
 			t.Errorf("%s: consistent up to %d, and the check says: %v", name, p.Consistent, err)
 		}
 	}

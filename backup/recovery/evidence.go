@@ -33,6 +33,8 @@ type evidence struct {
 	whole []int64
 	// partial are revisions of which a log or a pending deletion has some changes, ascending.
 	partial []int64
+	// unacknowledged are revisions that no client has seen succeed, ascending.
+	unacknowledged []int64
 	// unknownTxn is the lowest revision of a transaction that the meta group's replica may have missed.
 	unknownTxn int64
 	// newest is the highest revision that a survivor has resolved, decided or compacted.
@@ -78,6 +80,7 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 	e.stopBeforeLostDeposits()
 	e.readMarks()
 	e.countQuorums()
+	e.readAbandoned()
 	return e, nil
 }
 
@@ -328,6 +331,28 @@ func (e *evidence) readEarlierMarks(s *survivor) {
 			}
 		}
 	}
+}
+
+// readAbandoned collects the revisions that their leaders gave up. One that a later leader's log has may
+// have reached readers, so it does not count.
+func (e *evidence) readAbandoned() {
+	for _, s := range e.survivors {
+		for _, r := range s.replicas {
+			if p := e.pieces.at(r.applied.Start); p.source != nil && p.rangeID == r.applied.RangeId && p.source.lastTerm == r.lastTerm {
+				e.unacknowledged = append(e.unacknowledged, r.abandoned...)
+			}
+		}
+	}
+	for _, t := range e.meta.abandoned {
+		for _, participant := range t.Participants {
+			for _, step := range stepsOf(t.Decided(participant)) {
+				if _, logged := slices.BinarySearch(e.partial, step.Revision); !logged {
+					e.unacknowledged = append(e.unacknowledged, step.Revision)
+				}
+			}
+		}
+	}
+	slices.Sort(e.unacknowledged)
 }
 
 // countQuorums finds the ranges that have lost nothing: a majority of their replicas has every

@@ -3,6 +3,7 @@ package recovery
 import (
 	"errors"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -11,20 +12,35 @@ import (
 var ErrNotLoaded = errors.New("the cluster is a follower, and this data is from the middle of its load: " +
 	"follow the source from a new, empty cluster, or restore a backup")
 
-// checkFollower rejects an unfinished load, and warns that the new cluster accepts writes.
-func (p *Plan) checkFollower(warn func(string, ...any)) error {
-	g := p.evidence.meta
+// followState returns the newest follow state that a survivor knows.
+func (g *metaGroup) followState() *placementpb.FollowState {
 	state := g.state.Follow()
 	if g.former && g.recordedFollow.GetVersion() > state.GetVersion() {
-		state = g.recordedFollow
+		return g.recordedFollow
 	}
-	switch {
-	case state.GetIncompleteUntil() != 0, p.Revision < min(state.GetLoadedTo(), p.Newest):
+	return state
+}
+
+// checkLoaded rejects a state from an unfinished load.
+func (p *Plan) checkLoaded() error {
+	state := p.evidence.meta.followState()
+	if state.GetIncompleteUntil() != 0 || p.Revision < min(state.GetLoadedTo(), p.Newest) {
 		return ErrNotLoaded
+	}
+	return nil
+}
+
+// followerRisks are about a read-only cluster. The recovered one accepts writes, and so may another.
+func (p *Plan) followerRisks() []risk.Risk {
+	switch state := p.evidence.meta.followState(); {
 	case state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_FENCED:
-		warn("the cluster is fenced, and the recovered one accepts writes: make sure that no follower was promoted in its place")
+		return []risk.Risk{risk.New(risk.AllowSecondPrimary, p.options.AllowSecondPrimary,
+			"the cluster is fenced, and the recovered one accepts writes, so clients may write to two clusters; "+
+				"if a follower was promoted in its place, use that one")}
 	case state.ReadOnly():
-		warn("the cluster is a follower, and the recovered one accepts writes and does not follow: make sure that its source stays down")
+		return []risk.Risk{risk.New(risk.AllowSecondPrimary, p.options.AllowSecondPrimary,
+			"the cluster is a follower, and the recovered one accepts writes and does not follow, so clients may write to two clusters; "+
+				"if its source still runs, follow that from a new, empty cluster")}
 	}
 	return nil
 }

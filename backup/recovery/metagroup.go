@@ -33,6 +33,8 @@ type metaGroup struct {
 	lastIndex uint64
 	// txns are the transactions and the ingests in the retained log.
 	txns []*placementpb.Transaction
+	// abandoned are those of txns that this replica proposed, and gave up unanswered.
+	abandoned []*placementpb.Transaction
 	// authStates are the applied auth state and those that the tail makes of it.
 	authStates []*auth.State
 	// hasQuorum is true if the log has every committed entry.
@@ -85,6 +87,7 @@ func (g *metaGroup) replay(isVoid func(*placementpb.Transaction) (bool, error)) 
 	g.lastIndex, _ = g.log.Applied()
 	g.authStates = []*auth.State{g.state.Auth()}
 	errVoid := errors.New("void")
+	abandoned := g.log.ReadAbandoned(g.on.DB)
 	var confChanges []*raftpb.Entry
 	err := eachEntry(g.log, func(e *raftpb.Entry, applied bool) (err error) {
 		if e.GetType() != raftpb.EntryNormal {
@@ -103,6 +106,9 @@ func (g *metaGroup) replay(isVoid func(*placementpb.Transaction) (bool, error)) 
 					}
 				}
 				g.txns = append(g.txns, t)
+				if !applied && abandoned.Covers(e) {
+					g.abandoned = append(g.abandoned, t)
+				}
 			}
 			if !applied {
 				if _, err := g.state.Apply(e.GetIndex(), e.GetTerm(), cmd); err != nil {

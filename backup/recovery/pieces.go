@@ -98,6 +98,14 @@ func (p *piece) prefers(r *heldReplica, st stage) bool {
 	return cmp.Or(later, cmp.Compare(st.resolved, p.resolved)) > 0
 }
 
+// lagBehind reports whether a replica that is no source may have a change that a source lacks.
+func (all pieces) lagBehind(r *heldReplica) bool {
+	last := r.newest()
+	return slices.ContainsFunc(all.of(last.desc), func(p *piece) bool {
+		return p.source != nil && p.prefers(r, last) && p.reach(p.resolved, false) < last.resolved
+	})
+}
+
 // certain returns the revision up to which the source's own log shows the piece to be complete.
 func (p *piece) certain() int64 {
 	if from := p.source.doubtfulFrom; from > 0 {

@@ -10,11 +10,11 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -23,24 +23,16 @@ import (
 	"github.com/hawser-kv/hawser/range/shortage"
 )
 
-const (
-	// DefaultBump is added to the revision. It must exceed the writes that no survivor knows of.
-	DefaultBump = 1_000_000_000
-	// UnknownLeaseTTL is given to a lease that only its keys name, in seconds.
-	UnknownLeaseTTL = 60
-)
+// UnknownLeaseTTL is given to a lease that only its keys name, in seconds.
+const UnknownLeaseTTL = 60
 
-// Options are the losses that the operator accepts.
+// Options configure a plan.
 type Options struct {
-	// KeepNewest keeps all that the survivors hold, even if that is no prefix of history.
-	KeepNewest bool
-	// AllowEmptySpans accepts spans of which no survivor has a replica.
-	AllowEmptySpans bool
-	// AllowOldMeta accepts users, roles and leases from a member that had left the meta group.
-	AllowOldMeta bool
-	// AllowExposedKeys accepts that users might read keys that they never had access to.
-	AllowExposedKeys bool
-	// CheckFirst has NewPlan return the error of Plan.Check before it reads the keys, if it can tell by then.
+	Consent
+	// Due, unless 0, is the newest revision that running survivors held when the operation began. Later
+	// changes are concurrent with it, so dropping them loses nothing.
+	Due int64
+	// CheckFirst has NewPlan refuse a missing source at once, without reading the keys for further risks.
 	CheckFirst bool
 }
 
@@ -55,8 +47,11 @@ type Plan struct {
 	// Consistent is the end of the prefix, and Compacted the oldest revision that every source can
 	// still read. If that is higher, no prefix is left.
 	Consistent, Compacted int64
-	// Dropped counts the changes that survivors hold above Revision.
-	Dropped int64
+	// Dropped counts the changes that survivors hold above Revision, and LostChanges those of them that
+	// may have been acknowledged.
+	Dropped, LostChanges int64
+	// Unacknowledged are revisions that no client has seen succeed.
+	Unacknowledged []int64
 	// Keys and Bytes measure the recovered state.
 	Keys, Bytes int64
 	// Leases counts the leases, and UnknownLeases those of them that get UnknownLeaseTTL.
@@ -73,6 +68,8 @@ type Plan struct {
 
 	options  Options
 	evidence *evidence
+	// lastKept is the revision of the newest change in the recovered state.
+	lastKept int64
 	// exposed users need consent, and assumed ones get a warning.
 	exposed, assumed exposure.Report
 	// leases are by ID.
@@ -129,17 +126,14 @@ func NewPlan(ctx context.Context, from []Survivor, opts Options) (*Plan, error) 
 		if err := p.chooseRevision(); err != nil {
 			return nil, err
 		}
-		if err := p.checkFollower(warn); err != nil {
+		if err := p.checkLoaded(); err != nil {
 			return nil, err
 		}
-		if err := p.Check(); err != nil && opts.CheckFirst {
+		if err := risk.Check(p.sourceRisks()...); err != nil && opts.CheckFirst {
 			return nil, err
 		}
 		failed, err := p.measure(ctx)
 		if err == nil {
-			if len(p.exposed) > 0 {
-				warn("%v: %v", exposure.Danger, p.exposed)
-			}
 			if len(p.assumed) > 0 {
 				warn("the data of an earlier release cannot prove that keys and users are from one moment; if access changed shortly before the loss, check %v", p.assumed)
 			}
@@ -165,6 +159,7 @@ func (p *Plan) chooseRevision() (err error) {
 		return err
 	}
 	p.Revision, p.Newest, p.Compacted = p.Consistent, e.newest, e.floor
+	p.Unacknowledged = e.unacknowledged
 	if p.options.KeepNewest {
 		p.Revision = p.Newest
 	}
@@ -195,7 +190,7 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 	audit := newAccessAudit(p)
 	for _, piece := range p.evidence.pieces {
 		audit.beginPiece(piece)
-		dropped, err := p.scan(ctx, piece, func(v *mvcc.Version) error {
+		seen, err := p.scan(ctx, piece, func(v *mvcc.Version) error {
 			audit.visit(v)
 			p.Keys++
 			p.Bytes += int64(len(v.Key) + len(v.Value))
@@ -207,8 +202,10 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 		if err != nil {
 			return piece, err
 		}
-		audit.endPiece(dropped)
-		p.Dropped += dropped
+		audit.endPiece(seen.dropped)
+		p.Dropped += seen.dropped
+		p.LostChanges += seen.lost
+		p.lastKept = max(p.lastKept, seen.lastKept)
 	}
 	// In any order: they go into a map.
 	for id, prefix := range unknown {
@@ -220,9 +217,9 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 	return nil, nil
 }
 
-func (p *Plan) scan(ctx context.Context, piece *piece, visit func(*mvcc.Version) error) (dropped int64, err error) {
+func (p *Plan) scan(ctx context.Context, piece *piece, visit func(*mvcc.Version) error) (tally, error) {
 	if piece.source == nil {
-		return 0, nil
+		return tally{}, nil
 	}
 	revision := p.Revision
 	if p.options.KeepNewest {
@@ -234,49 +231,6 @@ func (p *Plan) scan(ctx context.Context, piece *piece, visit func(*mvcc.Version)
 // Lost returns the spans of which no survivor has a replica.
 func (p *Plan) Lost() []Span {
 	return slices.DeleteFunc(slices.Clone(p.Spans), func(s Span) bool { return s.Dir != "" })
-}
-
-// ErrNeedsConsent means that the recovery has a loss which the options do not accept.
-var ErrNeedsConsent = errors.New("the recovery needs more data or your consent")
-
-// Check returns ErrNeedsConsent, with what to do, unless the plan can be applied.
-func (p *Plan) Check() error {
-	if lost := p.Lost(); len(lost) > 0 && !p.options.AllowEmptySpans {
-		const listed = 5
-		var names []string
-		for _, s := range lost[:min(len(lost), listed)] {
-			names = append(names, s.String())
-		}
-		if len(lost) > listed {
-			names = append(names, fmt.Sprintf("and %d more spans", len(lost)-listed))
-		}
-		return fmt.Errorf("%w: no directory has the keys in %s; give 'hawser recover' the directories of more members, "+
-			"or --allow-empty-spans to lose these keys", ErrNeedsConsent, strings.Join(names, ", "))
-	}
-	if p.evidence.meta.former && !p.options.AllowOldMeta {
-		return fmt.Errorf("%w: the newest users, roles and leases are in %s, from the time when that member left the meta group; "+
-			"give 'hawser recover' the directory of a meta voter, or --allow-old-meta to use them", ErrNeedsConsent, p.MetaDir)
-	}
-	if p.Consistent < p.Compacted && !p.options.KeepNewest {
-		return fmt.Errorf("%w: some ranges are complete only up to revision %d, and others are compacted at %d; "+
-			"give 'hawser recover' the directories of more members, or --keep-newest to accept torn transactions",
-			ErrNeedsConsent, p.Consistent, p.Compacted)
-	}
-	err := p.exposed.Err("the keys and the users may be from different moments", "give 'hawser recover' the directories of more members")
-	if err != nil && !p.options.AllowExposedKeys {
-		return fmt.Errorf("%w: %w", ErrNeedsConsent, err)
-	}
-	return nil
-}
-
-// CheckDropped returns ErrNeedsConsent if the plan drops more than limit changes that survivors hold.
-func (p *Plan) CheckDropped(limit int64) error {
-	if p.Dropped <= limit {
-		return nil
-	}
-	return fmt.Errorf("%w: the ranges are consistent only up to revision %d, and %d later changes would be dropped; "+
-		"review them with 'hawser recover plan', then run 'hawser recover apply', with --keep-newest to keep them",
-		ErrNeedsConsent, p.Revision, p.Dropped)
 }
 
 // State returns the recovered state, at a revision that no survivor knows to have been exceeded.

@@ -63,6 +63,8 @@ type heldReplica struct {
 	writes   []loggedWrite
 	txns     []loggedTxn
 	lastTerm uint64
+	// abandoned are the revisions of the writes that this replica proposed, and gave up unanswered.
+	abandoned []int64
 	// loggedFrom is a revision above which writes and txns have every change of the applied span, or 0.
 	loggedFrom int64
 	// doubtfulFrom is the revision after those that precede an unapplied registration in the last term, or 0.
@@ -163,6 +165,7 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 		return nil, err
 	}
 	_, r.lastTerm = lastPosition(log)
+	abandoned := log.ReadAbandoned(s.DB)
 	var term uint64
 	err = eachEntry(log, func(e *raftpb.Entry, applied bool) error {
 		if e.GetTerm() != term { // a later leader has accepted the log so far
@@ -173,8 +176,14 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 			return nil
 		}
 		commands, err := replica.DecodeEntry(e.GetTerm(), e.GetData())
+		earlier := len(r.writes)
 		for i := 0; i < len(commands) && err == nil; i++ {
 			err = r.take(&commands[i], applied)
+		}
+		if !applied && abandoned.Covers(e) {
+			for _, w := range r.writes[earlier:] {
+				r.abandoned = append(r.abandoned, w.revision)
+			}
 		}
 		return err
 	})
@@ -260,6 +269,9 @@ func (r *heldReplica) unchangedSince(span rangepb.Span, revision int64) int64 {
 	}
 	return since
 }
+
+// newest returns the stage at the end of the log.
+func (r *heldReplica) newest() stage { return r.stages[len(r.stages)-1] }
 
 // isVoterOf reports whether this replica is one of the voters of d.
 func (r *heldReplica) isVoterOf(d *rangepb.RangeDescriptor) bool {

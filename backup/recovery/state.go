@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -16,9 +17,33 @@ type readError struct{ error }
 
 func (e readError) Unwrap() error { return e.error }
 
-// scan visits the keys of a piece that are live at a revision, in order. It returns the number of
-// changes above that revision. A span deletion counts as one.
-func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit func(*mvcc.Version) error) (dropped int64, err error) {
+// tally sums up the changes of a piece on either side of a revision. A span deletion counts as one.
+type tally struct {
+	revision int64
+	// unacknowledged is that of the evidence.
+	unacknowledged []int64
+	// dropped counts the changes above revision, and lost those of them that may have been acknowledged.
+	dropped, lost int64
+	// lastKept is the revision of the newest other change.
+	lastKept int64
+}
+
+// add takes the revision of a change, and reports whether that is kept.
+func (t *tally) add(revision int64) (kept bool) {
+	if revision <= t.revision {
+		t.lastKept = max(t.lastKept, revision)
+		return true
+	}
+	t.dropped++
+	if _, harmless := slices.BinarySearch(t.unacknowledged, revision); !harmless {
+		t.lost++
+	}
+	return false
+}
+
+// scan visits the keys of a piece that are live at a revision, in order.
+func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit func(*mvcc.Version) error) (seen tally, err error) {
+	seen = tally{revision: revision, unacknowledged: e.unacknowledged}
 	var logged changes
 	logged.include(&p.source.tail, p.Span, 0)
 	logged.include(&p.source.on.pending, p.Span, 0)
@@ -26,15 +51,12 @@ func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit fun
 	logged.sort()
 	logged.dropCopies()
 	for _, d := range logged.spans {
-		if d.Revision > revision {
-			dropped++
-		}
+		seen.add(d.Revision)
 	}
 	// done is the last key whose state at the revision was seen.
 	var done []byte
 	take := func(v *mvcc.Version) error {
-		if v.Revision > revision {
-			dropped++
+		if !seen.add(v.Revision) {
 			return nil
 		}
 		if bytes.Equal(v.Key, done) {
@@ -61,7 +83,7 @@ func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit fun
 	if err == nil {
 		err = takeLogged(nil)
 	}
-	return dropped, err
+	return seen, err
 }
 
 // eachStored visits the version rows of a piece.

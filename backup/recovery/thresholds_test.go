@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/placement/meta"
 )
@@ -25,7 +26,7 @@ func TestHistoryRemovedBesideAStoppedRangeNeedsConsent(t *testing.T) {
 		check(t, err)
 		p := &Plan{evidence: e}
 		check(t, p.chooseRevision())
-		if err := p.Check(); p.Consistent != 5 || p.Newest < 8 || errors.Is(err, ErrNeedsConsent) != consent {
+		if err := p.Check(); p.Consistent != 5 || p.Newest < 8 || risk.Needs(err, risk.KeepNewest) != consent {
 			t.Errorf("last change at %d: consistent up to %d of %d, and the check says: %v", lastChange, p.Consistent, p.Newest, err)
 		}
 	}

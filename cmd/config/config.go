@@ -158,6 +158,9 @@ type Config struct {
 	MaxLearners int
 	// ForceNewCluster makes a member whose cluster has no quorum the only member of a new cluster.
 	ForceNewCluster bool
+	Force           ForceConsent
+	// AllowCorruptData lets the member import the directory of an etcd that had a CORRUPT alarm.
+	AllowCorruptData bool
 	// Backups has the flags of scheduled backups and of --restore-from.
 	Backups BackupConfig
 	// AcceptProxies admits standalone proxies that have no peer certificate, although clients need a

@@ -23,6 +23,7 @@ var groups = []group{
 	{"Storage", storageOptions}, {"Client requests", requestOptions},
 	{"TLS", tlsOptions}, {"Authentication and HTTP access", accessOptions}, {"Logging and monitoring", monitoringOptions},
 	{"Backups", backupOptions}, {"Audit log", auditOptions}, {"Tracing", tracingOptions}, {"Unsafe", unsafeOptions},
+	{"Accepting risks", riskOptions},
 }
 
 // options is every flag that has an effect.

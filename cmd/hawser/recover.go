@@ -35,11 +35,19 @@ type recoverFlags struct {
 
 func (f *recoverFlags) add(cmd *cobra.Command) {
 	cmd.Flags().SortFlags = false
-	cmd.Flags().BoolVar(&f.AllowOldMeta, "allow-old-meta", false, "take users, roles and leases from a member that had left the meta group")
-	cmd.Flags().BoolVar(&f.AllowEmptySpans, "allow-empty-spans", false, "lose the keys of which no directory has a replica")
-	cmd.Flags().BoolVar(&f.KeepNewest, "keep-newest", false, "keep every write in the directories, even if transactions are torn")
-	addExposureFlag(cmd, &f.AllowExposedKeys)
+	addRecoveryFlags(cmd, &f.Consent)
+	cmd.Flags().BoolVar(&f.AllowEmptySpans, string(risk.AllowEmptySpans), false, "lose the keys of which no directory has a replica")
+	cmd.Flags().BoolVar(&f.AllowOldMeta, string(risk.AllowOldMeta), false, "take users, roles and leases from a member that had left the meta group")
+	cmd.Flags().BoolVar(&f.AllowSecondPrimary, string(risk.AllowSecondPrimary), false, "make a follower or a fenced cluster accept writes")
 	f.output.addFlag(cmd)
+}
+
+// addRecoveryFlags adds the flags that a recovery shares with a snapshot without a quorum.
+func addRecoveryFlags(cmd *cobra.Command, c *recovery.Consent) {
+	flags := cmd.Flags()
+	flags.BoolVar(&c.KeepNewest, string(risk.KeepNewest), false, "keep every surviving write, even if transactions are torn")
+	flags.BoolVar(&c.AllowLostWrites, string(risk.AllowLostWrites), false, "accept the loss of writes that clients may have seen succeed")
+	addExposureFlag(cmd, &c.AllowExposedKeys)
 }
 
 func addExposureFlag(cmd *cobra.Command, allow *bool) {
@@ -65,14 +73,14 @@ for each member, with the same flags except --name, --data-dir and --initial-adv
 	f, target, flags := &recoverFlags{}, &restoreFlags{}, cmd.Flags()
 	f.add(cmd)
 	target.addMemberFlags(flags)
-	target.BumpRevision, target.markCompacted = recovery.DefaultBump, true
-	bump := flags.Lookup("bump-revision")
-	bump.DefValue, bump.Usage = bump.Value.String(), "add this to the highest known revision"
+	flags.Lookup("bump-revision").Usage = "add exactly this to the highest known revision (default: a bump that never repeats a revision)"
 	flags.Lookup("mark-compacted").Hidden = true // A recovery always does that.
 	cmd.RunE = func(cmd *cobra.Command, dirs []string) error {
-		if target.BumpRevision == 0 {
+		target.BumpAtStart = !flags.Changed("bump-revision")
+		if target.BumpRevision == 0 && !target.BumpAtStart {
 			return failf(exitUsage, "--bump-revision must be above 0, or lost revisions would be used again")
 		}
+		target.markCompacted = target.BumpRevision > 0
 		if err := target.parse(); err != nil {
 			return failf(exitUsage, "%w", err)
 		}
@@ -94,17 +102,23 @@ func (a *app) recover(ctx context.Context, dirs []string, f *recoverFlags, targe
 			return err
 		}
 	}
-	if err = r.Check(); err != nil {
-		err = failf(exitNeedsConsent, "%w", err)
-	} else if target != nil {
+	switch err = r.Check(); {
+	case err != nil && target == nil:
+		// This is no refusal, since there is nothing to ask about.
+		err = failf(exitNeedsConsent, "'hawser recover apply' would refuse this plan because of its risks")
+	case err == nil && target != nil:
 		report.Created, err = a.applyRecovery(ctx, r, *target)
 	}
 	if f.output == outputJSON {
 		return errors.Join(err, writeJSON(a.stdout, report))
 	}
 	if c := report.Created; c != nil {
-		_, err = fmt.Fprintf(a.stdout, "\nCreated %s at revision %d (ranges: %d, cluster: %x, member: %x)\n",
-			config.PlainText(c.DataDir), c.Revision, c.Ranges, c.ClusterID, c.MemberID)
+		revision := fmt.Sprint("revision ", c.Revision)
+		if target.BumpAtStart {
+			revision = "a revision that is bumped at the first start"
+		}
+		_, err = fmt.Fprintf(a.stdout, "\nCreated %s at %s (ranges: %d, cluster: %x, member: %x)\n",
+			config.PlainText(c.DataDir), revision, c.Ranges, c.ClusterID, c.MemberID)
 	}
 	return err
 }

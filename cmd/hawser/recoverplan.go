@@ -29,8 +29,14 @@ type (
 		AbsentMembers      []absentMemberJSON `json:"absent_members"`
 		Spans              []recoverySpanJSON `json:"spans"`
 		ExposedUsers       []string           `json:"exposed_users"`
+		Risks              []riskJSON         `json:"risks"`
 		Warnings           []string           `json:"warnings"`
 		Created            *createdJSON       `json:"created,omitempty"`
+	}
+	riskJSON struct {
+		Flag     string `json:"flag"`
+		Message  string `json:"message"`
+		Accepted bool   `json:"accepted"`
 	}
 	absentMemberJSON struct {
 		ID   uint64 `json:"id"`
@@ -59,7 +65,10 @@ func recoveryOf(p *recovery.Plan) recoveryJSON {
 		ClusterID: p.ClusterID, Ready: p.Check() == nil, Revision: p.Revision, ProvenRevision: p.Proven,
 		ConsistentRevision: p.Consistent, NewestRevision: p.Newest, CompactedRevision: p.Compacted, DroppedChanges: p.Dropped,
 		Keys: p.Keys, Bytes: p.Bytes, Leases: p.Leases, UnknownLeases: p.UnknownLeases, MetaDir: p.MetaDir, MetaCurrent: p.MetaCurrent,
-		AbsentMembers: []absentMemberJSON{}, Warnings: append([]string{}, p.Warnings...), ExposedUsers: append([]string{}, p.ExposedUsers...),
+		Risks: []riskJSON{}, AbsentMembers: []absentMemberJSON{}, Warnings: append([]string{}, p.Warnings...), ExposedUsers: append([]string{}, p.ExposedUsers...),
+	}
+	for _, r := range p.Risks() {
+		out.Risks = append(out.Risks, riskJSON{string(r.Flag), r.Message, r.Accepted})
 	}
 	for _, m := range p.Absent {
 		out.AbsentMembers = append(out.AbsentMembers, absentMemberJSON{m.NodeId, m.Name})
@@ -70,7 +79,7 @@ func recoveryOf(p *recovery.Plan) recoveryJSON {
 	return out
 }
 
-// writeRecoveryPlan prints the spans, and then what is kept and lost.
+// writeRecoveryPlan prints the spans, and then what is kept, lost and at risk.
 func writeRecoveryPlan(w io.Writer, p *recovery.Plan) error {
 	var rows [][]string
 	for _, s := range p.Spans {
@@ -93,23 +102,21 @@ func writeRecoveryPlan(w io.Writer, p *recovery.Plan) error {
 		say("Kept: the state of cluster %x at revision %d (keys: %d, leases: %d).", p.ClusterID, p.Revision, p.Keys, p.Leases)
 	}
 	say("Lost: the history before that state.")
-	if lost := len(p.Lost()); lost > 0 {
-		say("Lost: all keys of the spans marked LOST (%d), and their part of every transaction.", lost)
-	}
-	if p.Dropped > 0 {
-		say("Lost: %d changes in revisions %d to %d, because other ranges may lack theirs. --keep-newest keeps them.", p.Dropped, p.Revision+1, p.Newest)
+	if unseen := p.Dropped - p.LostChanges; unseen > 0 {
+		say("Dropped: %d changes that no client saw succeed.", unseen)
 	}
 	for _, m := range p.Absent {
 		say("May be lost: writes that only absent members have, such as %q (%x).", m.Name, m.NodeId)
 	}
-	if p.Proven < p.Revision {
-		say("May be torn: transactions in revisions %d to %d.", p.Proven+1, p.Revision)
-	}
 	if !p.MetaCurrent {
 		say("May be outdated: users, roles and leases, which come from %s.", p.MetaDir)
 	}
-	if p.UnknownLeases > 0 {
-		say("Unknown leases that have keys (%d) get a TTL of %d seconds.", p.UnknownLeases, recovery.UnknownLeaseTTL)
+	for _, r := range p.Risks() {
+		if r.Accepted {
+			say("Accepted risk (--%s): %s.", r.Flag, r.Message)
+		} else {
+			say("Risk: %v.", r)
+		}
 	}
 	for _, warning := range p.Warnings {
 		say("Warning: %s", warning)

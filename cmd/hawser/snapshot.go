@@ -20,17 +20,18 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 func (a *app) snapshotCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot",
-		Short: "Inspect and restore snapshot files of Hawser or etcd",
-		Long:  "These commands take the flags of 'etcdutl snapshot'. To take a snapshot, use 'etcdctl snapshot save'.",
+		Short: "Save, inspect and restore snapshot files of Hawser or etcd",
+		Long:  "status and restore take the flags of 'etcdutl snapshot'.",
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.snapshotStatusCommand(), a.snapshotRestoreCommand())
+	cmd.AddCommand(a.snapshotSaveCommand(), a.snapshotStatusCommand(), a.snapshotRestoreCommand())
 	return cmd
 }
 
@@ -115,6 +116,7 @@ flags except --name, --data-dir and --initial-advertise-peer-urls.`,
 	f.addMemberFlags(flags)
 	flags.BoolVar(&f.SkipHashCheck, "skip-hash-check", false, "do not verify the checksum; needed for a file from an etcd data directory")
 	flags.BoolVar(&f.SkipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
+	addCorruptionFlag(cmd, &f.RestoreOptions.AllowCorruptData)
 	flags.String("wal-dir", "", "no effect: the WAL is kept in the data directory")
 	flags.Uint64("initial-memory-map-size", 0, "no effect")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -124,6 +126,10 @@ flags except --name, --data-dir and --initial-advertise-peer-urls.`,
 		return unchangedIfInterrupted(a.restoreSnapshot(cmd.Context(), args[0], f.RestoreConfig))
 	}
 	return cmd
+}
+
+func addCorruptionFlag(cmd *cobra.Command, allow *bool) {
+	cmd.Flags().BoolVar(allow, string(risk.AllowCorruptData), false, "accept a snapshot of an etcd that had a CORRUPT alarm")
 }
 
 // addMemberFlags adds the flags that describe the new member.

@@ -56,6 +56,7 @@ again, or with --abandon.`,
 	flags.Uint64Var(&i.opts.BumpRevision, "bump-revision", 0, "most revisions that the source may have written after the snapshot")
 	flags.BoolVar(&i.opts.SkipHashCheck, "skip-hash-check", false, "accept a copy of etcd's member/snap/db, which has no checksum")
 	flags.BoolVar(&i.opts.SkipVersionCheck, "skip-version-check", false, "accept a newer storage version of etcd 3")
+	addCorruptionFlag(cmd, &i.opts.AllowCorruptData)
 	return cmd
 }
 

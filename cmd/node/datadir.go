@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -43,6 +44,7 @@ func (c RestoreConfig) Target() (datadir.Target, error) {
 func importOf(c *Config) *datadir.Import {
 	return &datadir.Import{
 		DataDir: c.DataDir, Name: c.Name, InitialCluster: c.InitialCluster, PeerURLs: urlStrings(c.InitialAdvertisePeerURLs), Logger: c.Logger,
+		AllowCorruptData: c.AllowCorruptData,
 		Cluster: func(members []etcdfile.Member) (*placementpb.Founding, error) {
 			var cluster config.Cluster
 			for _, m := range members {
@@ -72,7 +74,11 @@ func forceOf(n *Node) *datadir.Force {
 	}
 	return &datadir.Force{
 		DataDir: c.DataDir, Requested: c.ForceNewCluster, HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout, Logger: n.log,
-		Resolve: peernet.DNS.Prefetch, AllowExposedKeys: c.Backups.AllowExposedKeys,
+		Resolve: peernet.DNS.Prefetch,
+		Consent: recovery.Consent{
+			KeepNewest: c.Force.KeepNewest, AllowLostWrites: c.Force.AllowLostWrites, AllowEmptySpans: c.Force.AllowEmptySpans,
+			AllowOldMeta: c.Force.AllowOldMeta, AllowSecondPrimary: c.Force.AllowSecondPrimary, AllowExposedKeys: c.Backups.AllowExposedKeys,
+		},
 		Connect: func() (_ datadir.Discover, err error) {
 			n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs)
 			return discover, err

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -101,7 +102,8 @@ func (s proxyStorage) SaveTenantSnapshot(ctx context.Context, tenant uint64, _ f
 			if failed == nil {
 				return file, nil
 			}
-			if status.Code(err) == codes.Unavailable { // Any other code says more.
+			// Any other code says more, and risks say that consent is enough.
+			if status.Code(err) == codes.Unavailable || risk.Refused(failed) != nil {
 				err = failed
 			}
 		}
@@ -120,7 +122,7 @@ func (s proxyStorage) snapshotOn(ctx context.Context, node, tenant uint64, allow
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(export.WithConsent(ctx, export.ConsentOf(ctx)))
 	var first *placementpb.ProxySnapshotChunk
 	stream, err := placementpb.NewProxiesClient(conn).Snapshot(ctx, &placementpb.ProxySnapshotRequest{ClusterId: s.p.front.ClusterID, AllowLocal: allowLocal, Tenant: tenant})
 	if err == nil {

@@ -11,17 +11,26 @@ const (
 	// AllowAnonymous accepts that clients without a credential reach data that its source protects.
 	AllowAnonymous Flag = "allow-anonymous"
 
+	// AllowCorruptData accepts the data of an etcd that had a CORRUPT alarm.
+	AllowCorruptData Flag = "allow-corrupt-data"
+
 	// AllowEmptySpans accepts the loss of the keys of which no surviving directory has a replica.
 	AllowEmptySpans Flag = "allow-empty-spans"
 
 	// AllowExposedKeys accepts that users might read keys that they never had access to.
 	AllowExposedKeys Flag = "allow-exposed-keys"
 
+	// AllowLostWrites accepts the loss of writes that the surviving data shows, and that clients may have seen succeed.
+	AllowLostWrites Flag = "allow-lost-writes"
+
 	// AllowOldMeta accepts users, roles and leases from a member that had left the meta group.
 	AllowOldMeta Flag = "allow-old-meta"
 
 	// AllowPlaintext accepts a backup that is not encrypted, in a location whose newest one is.
 	AllowPlaintext Flag = "allow-plaintext"
+
+	// AllowSecondPrimary accepts that a recovered follower or fenced cluster takes writes, as another cluster may.
+	AllowSecondPrimary Flag = "allow-second-primary"
 
 	// Discard accepts the deletion of a copy that may have data which its source has lost.
 	Discard Flag = "discard"

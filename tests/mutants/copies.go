@@ -34,6 +34,16 @@ var copyMutants = []mutant{
 		edits:  []edit{{"backup/floors.go", "if ok && floor <= p.Revision {", "if ok && id == 0 && floor <= p.Revision {"}},
 	},
 	{
+		name: "recovery-drops-writes-unasked", rule: "R17",
+		change: "A recovery drops up to 1,000 changes that its survivors hold, without consent.",
+		edits:  []edit{{"backup/recovery/risks.go", "return p.LostChanges > 0 &&", "return p.LostChanges > 1000 &&"}},
+	},
+	{
+		name: "recovery-abandons-any-tail", rule: "R17",
+		change: "A recovery takes every unapplied entry for one that no client saw succeed.",
+		edits:  []edit{{"backup/recovery/replicas.go", "!applied && abandoned.Covers(e)", "!applied || abandoned.Covers(e)"}},
+	},
+	{
 		name: "recovery-reads-removed-history", rule: "R17",
 		change: "A recovery restores a revision below the GC threshold of a healthy range.",
 		edits:  []edit{{"backup/recovery/evidence.go", "min(floor, p.resolved)", "0"}},

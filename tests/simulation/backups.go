@@ -113,16 +113,31 @@ func (b *backups) access(n *simNode) *schedule.Access {
 		Connect: func(t *background.Task, use func(online.Cluster, archive.Opener) error) error {
 			// The timeout is on the real clock, so it must not pass.
 			cluster := online.Cluster{Conn: &backupConn{n: n, core: n.core, t: t}, Timeout: time.Hour}
+			due, wrote := b.w.clients[0].lastRevision(), false
 			err := use(cluster, func(ctx context.Context, _ string) (archive.Store, error) {
-				return b.bucket.Store(func(op, _ string) error { return b.call(ctx, t, op) }), nil
+				return b.bucket.Store(func(op, _ string) error {
+					wrote = wrote || op == "commit"
+					return b.call(ctx, t, op)
+				}), nil
 			})
 			if err != nil {
 				b.w.stats.Backups.Failed++
 			}
 			b.w.failedIf(b.restoreNewest(n))
+			if err == nil && wrote {
+				b.w.failedIf(b.checkReaches(due))
+			}
 			return err
 		},
 	}
+}
+
+// checkReaches requires that a backup which has succeeded has the writes that clients saw before it began.
+func (b *backups) checkReaches(due int64) error {
+	if len(b.restored) == 0 || b.restored[len(b.restored)-1].revision < due {
+		return fmt.Errorf("a backup began after revision %d and succeeded, and no file has that revision", due)
+	}
+	return nil
 }
 
 // call delays or fails a call to the bucket. A crashed node makes none, so its lock stays.

@@ -71,6 +71,11 @@ type recovered struct {
 	// users are the new cluster's, and exposed those for whom the recovery asked for consent.
 	users   *auth.View
 	exposed []string
+	// holdings are what the survivors had applied. acceptedLoss is true if the recovery asked for consent to lose writes.
+	holdings     []holding
+	acceptedLoss bool
+	// unacknowledged is that of the plan.
+	unacknowledged []int64
 }
 
 func newDisasters(w *world) *disasters {
@@ -176,11 +181,12 @@ func (d *disasters) strikeOn(fs vfs.FS, survivors []*simNode, copied int) (*reco
 		}
 	}
 	r.majority = w.isMajority(survivors)
+	r.noteHoldings(survivors[copied:])
 	if w.operator != nil {
 		holders = len(survivors)
 	}
 	switch err := r.build(fs, dirs); {
-	case errors.Is(err, recovery.ErrNeedsConsent) && !r.majority:
+	case risk.Refused(err) != nil && !r.majority:
 		w.stats.Disasters.Refused++
 		return nil, nil
 	case lacksMetaReplica(err) &&
@@ -226,14 +232,13 @@ func (n *simNode) copyDisk(to vfs.FS, dir string) (err error) {
 }
 
 // build creates a cluster of one node from the directories, opens it and reads its keys and users. It
-// consents to exposed keys only when asked.
+// consents to a risk only when asked.
 func (r *recovered) build(fs vfs.FS, dirs []string) error {
 	ctx := context.Background()
 	plan, err := datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{})
-	if err == nil && risk.Needs(plan.Check(), risk.AllowExposedKeys) {
-		r.exposed = plan.ExposedUsers
+	for consent := new(recovery.Consent); err == nil && r.answer(plan.Plan, consent); {
 		if err = plan.Close(); err == nil {
-			plan, err = datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{AllowExposedKeys: true})
+			plan, err = datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{Consent: *consent})
 		}
 	}
 	if err != nil {
@@ -299,7 +304,7 @@ func (d *disasters) finish() error {
 	if truth := w.run.Truth; len(truth) > 0 {
 		changedAt = truth[len(truth)-1].Kv.ModRevision
 	}
-	if last == nil || last.proven < changedAt || len(last.exposed) > 0 {
+	if last == nil || last.proven < changedAt || len(last.exposed) > 0 || last.acceptedLoss {
 		return fmt.Errorf("%w: the nodes %v are at rest at revision %d, but cannot prove that: %+v", errBadRecovery, indexes(survivors), changedAt, last)
 	}
 	for _, r := range d.recovered {
@@ -320,6 +325,9 @@ func (r *recovered) wrong(err error) error {
 // another one as a whole, since the original cluster may have committed that after the disaster.
 func (r *recovered) check(w *world) error {
 	run := &w.run
+	if err := errors.Join(r.checkHoldings(run.Truth), r.checkUnacknowledged(run.Ops)); err != nil {
+		return err
+	}
 	known, present := map[int64]bool{}, map[int64]bool{}
 	for _, op := range run.Ops {
 		if op.Outcome != history.OK || op.Return > r.moment {

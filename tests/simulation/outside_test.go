@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -130,18 +131,18 @@ func TestRecoveryFromAFormerMetaVoterNeedsConsent(t *testing.T) {
 	fs := vfs.NewMem()
 	must(t, w.nodes[4].copyDisk(fs, "former"))
 	must(t, w.nodes[5].copyDisk(fs, "voter"))
-	check := func(opts recovery.Options, dirs ...string) error {
-		opts.AllowEmptySpans = true
-		plan, err := datadir.PlanRecoveryOn(context.Background(), fs, dirs, opts)
+	check := func(consent recovery.Consent, dirs ...string) error {
+		consent.AllowEmptySpans = true
+		plan, err := datadir.PlanRecoveryOn(context.Background(), fs, dirs, recovery.Options{Consent: consent})
 		must(t, err)
 		defer func() { must(t, plan.Close()) }()
 		return plan.Check()
 	}
-	if err := check(recovery.Options{}, "former"); !errors.Is(err, recovery.ErrNeedsConsent) {
+	if err := check(recovery.Consent{}, "former"); !risk.Needs(err, risk.AllowOldMeta) {
 		t.Errorf("without consent: %v", err)
 	}
-	must(t, check(recovery.Options{AllowOldMeta: true}, "former"))
-	must(t, check(recovery.Options{}, "former", "voter"))
+	must(t, check(recovery.Consent{AllowOldMeta: true}, "former"))
+	must(t, check(recovery.Consent{}, "former", "voter"))
 }
 
 func TestRecoveryFromAFormerMetaVoterSeesALaterLoad(t *testing.T) {
@@ -156,7 +157,7 @@ func TestRecoveryFromAFormerMetaVoterSeesALaterLoad(t *testing.T) {
 	must(t, meta.WriteRecord(former.core.DB, record))
 	fs := vfs.NewMem()
 	must(t, former.copyDisk(fs, "former"))
-	_, err = datadir.PlanRecoveryOn(context.Background(), fs, []string{"former"}, recovery.Options{AllowEmptySpans: true, AllowOldMeta: true})
+	_, err = datadir.PlanRecoveryOn(context.Background(), fs, []string{"former"}, recovery.Options{})
 	if !errors.Is(err, recovery.ErrNotLoaded) {
 		t.Errorf("a recovery in the middle of a load: %v", err)
 	}

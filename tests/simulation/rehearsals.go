@@ -2,7 +2,6 @@ package simulation
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -101,20 +101,25 @@ func (h *rehearsals) from(nodes []*simNode) {
 		h.planned = append(h.planned, r)
 		w.sightings.count(rehearsalDropsChanges, r.dropped > 0)
 		w.sightings.count(rehearsalLosesSpan, len(r.lost) > 0)
-	case r.majority || !errors.Is(err, recovery.ErrNeedsConsent) && !lacksMetaReplica(err):
+	case r.majority || risk.Refused(err) == nil && !lacksMetaReplica(err):
 		w.failed(fmt.Errorf("the plan of a recovery from nodes %v: %w", r.survivors, err))
 	}
 }
 
-// rehearse reads the keys that a recovery would keep. It consents to every loss but torn transactions, and
-// fails if the plan proves less than it could.
+// rehearse reads the keys that a recovery, or a snapshot without a quorum, would keep. It consents to lost
+// writes only when asked, and fails if the plan proves less than it could.
 func (r *recovered) rehearse(nodes []*simNode) error {
 	var survivors []recovery.Survivor
 	for _, n := range nodes {
 		survivors = append(survivors, recovery.Survivor{Dir: n.copyName(), NodeID: n.id(), DB: n.core.DB})
 	}
 	ctx := context.Background()
-	plan, err := recovery.NewPlan(ctx, survivors, recovery.Options{AllowEmptySpans: !r.majority, AllowOldMeta: true, AllowExposedKeys: true})
+	r.noteHoldings(nodes)
+	consent := recovery.Consent{AllowEmptySpans: !r.majority, AllowOldMeta: true, AllowExposedKeys: true}
+	plan, err := recovery.NewPlan(ctx, survivors, recovery.Options{Consent: consent})
+	for err == nil && r.answer(plan, &consent) {
+		plan, err = recovery.NewPlan(ctx, survivors, recovery.Options{Consent: consent})
+	}
 	if err != nil {
 		return err
 	}
@@ -128,6 +133,8 @@ func (r *recovered) rehearse(nodes []*simNode) error {
 		return err
 	}
 	r.kept, r.proven, r.dropped, r.revision = plan.Revision, min(plan.Proven, plan.Revision), plan.Dropped, state.Revision+1
+	nodes[0].w.sightings.count(rehearsalDropsBesideQuorum, plan.MetaCurrent && plan.Dropped > 0 && len(plan.Lost()) == 0)
+	nodes[0].w.sightings.count(rehearsalDropsUnacknowledged, plan.Dropped > plan.LostChanges)
 	r.lost, r.kvs = plan.Lost(), map[string]*mvccpb.KeyValue{}
 	return state.Each(func(v *mvcc.Version) error {
 		var kv mvccpb.KeyValue

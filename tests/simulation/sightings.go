@@ -97,6 +97,8 @@ const (
 	failedDeposit
 	discardedDeposit
 	rehearsalDropsChanges
+	rehearsalDropsBesideQuorum
+	rehearsalDropsUnacknowledged
 	rehearsalLosesSpan
 	deposedUnderHeavyLoad
 	sightingCount
@@ -129,7 +131,8 @@ var sightingNames = [sightingCount]string{
 	"witnesses after a heavy load", "serializable read outside the scope",
 	"recovery from a straggler",
 	"decided deposit", "reference to a deposit at a registration", "failed deposit", "discarded deposit",
-	"rehearsed recovery that drops changes", "rehearsed recovery that loses a span", "sequencer deposed under heavy load",
+	"rehearsed recovery that drops changes", "rehearsed recovery that drops changes although the meta group has a majority",
+	"rehearsed recovery that drops abandoned writes", "rehearsed recovery that loses a span", "sequencer deposed under heavy load",
 }
 
 // sightings watches the messages between nodes for rare states, and passes them to the aimer.

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -15,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -104,7 +104,7 @@ func wantExposed(t *testing.T, want []string, survivors ...*testcluster.Node) {
 	}
 	plan := must(datadir.PlanRecovery(t.Context(), dirs, recovery.Options{}))(t)
 	defer plan.Close()
-	if _, err := plan.State(t.Context()); !slices.Equal(plan.ExposedUsers, want) || errors.Is(err, recovery.ErrNeedsConsent) != (want != nil) {
+	if _, err := plan.State(t.Context()); !slices.Equal(plan.ExposedUsers, want) || risk.Needs(err, risk.AllowExposedKeys) != (want != nil) {
 		t.Errorf("the recovery exposes keys to %q, want %q: %v", plan.ExposedUsers, want, err)
 	}
 }
@@ -191,7 +191,7 @@ func TestSnapshotWithoutAQuorumNeedsConsent(t *testing.T) {
 				_, closer, missing := db.Get(mark)
 				return missing != nil || closer.Close() != nil
 			})
-			if text := fmt.Sprint(err); consent && err != nil || !consent && !(strings.Contains(text, `user "old"`) && strings.Contains(text, "restart this member with --allow-exposed-keys")) {
+			if text := fmt.Sprint(err); consent && err != nil || !consent && !(strings.Contains(text, `user "old"`) && strings.Contains(text, "--allow-exposed-keys")) {
 				t.Errorf("the snapshot ends with %v", err)
 			}
 		})

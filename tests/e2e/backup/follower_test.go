@@ -271,17 +271,20 @@ func TestRecoveryOfAFollower(t *testing.T) {
 	advance(t, source, 1)
 	f.load(source, false)
 	f.Kill()
-	if _, err := datadir.PlanRecovery(t.Context(), []string{f.Dir()}, recovery.Options{KeepNewest: true}); !errors.Is(err, recovery.ErrNotLoaded) {
+	if _, err := datadir.PlanRecovery(t.Context(), []string{f.Dir()}, recovery.Options{Consent: recovery.Consent{KeepNewest: true}}); !errors.Is(err, recovery.ErrNotLoaded) {
 		t.Fatalf("in the middle of a load: %v", err)
 	}
 	f.Restart()
 	revision := writeHistory(t, source, 2, 30)
 	f.load(source, true)
 	f.Kill()
-	r := must(datadir.PlanRecovery(t.Context(), []string{f.Dir()}, recovery.Options{}))(t)
+	if _, refusal := recoverText(t, 11, "apply", f.Dir(), "--data-dir", t.TempDir()); !strings.Contains(refusal, "--allow-second-primary") {
+		t.Errorf("without consent: %s", refusal)
+	}
+	r := must(datadir.PlanRecovery(t.Context(), []string{f.Dir()}, recovery.Options{Consent: recovery.Consent{AllowSecondPrimary: true}}))(t)
 	defer r.Close()
-	if r.Proven != revision || r.Dropped != 0 || !strings.Contains(fmt.Sprint(r.Warnings), "is a follower") {
-		t.Errorf("proven up to %d of %d, %d dropped, warnings %q", r.Proven, revision, r.Dropped, r.Warnings)
+	if r.Proven != revision || r.Dropped != 0 || !strings.Contains(fmt.Sprint(r.Risks()), "is a follower") {
+		t.Errorf("proven up to %d of %d, %d dropped, risks %q", r.Proven, revision, r.Dropped, r.Risks())
 	}
 	h := newHawser(t, 1, 0)
 	cfg := h.restoreConfig(0)
@@ -331,7 +334,7 @@ func TestRecoveryOfAFollowerWithALaggingRange(t *testing.T) {
 		copyRows(t, r.engines[phase], core.DB, nil, nil, nil)
 	}
 	lagging := r.assemble(map[uint64]progress{keys.MetaGroupID: {2, 2, false}, 1: {2, 2, true}, 2: {0, 0, true}}, noMarks)
-	r.wantPrefix(t, "a lagging range", must(recovery.NewPlan(t.Context(), []recovery.Survivor{lagging}, recovery.Options{}))(t), 2)
+	r.wantPrefix(t, "a lagging range", r.plan(recovery.Consent{AllowSecondPrimary: true}, lagging), 2)
 }
 
 // The deletion needs a placeholder for each key, and the reload a tombstone for each.

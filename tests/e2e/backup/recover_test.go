@@ -114,7 +114,7 @@ func (d *disaster) wantRecovered(m *processes.Member, acknowledged int64, member
 	t.Helper()
 	all := must(c.Get(t.Context(), "a", clientv3.WithFromKey()))(t)
 	amount, _ := strconv.ParseInt(string(all.Kvs[1].Value), 10, 64)
-	if all.Count != bulkKeys+3 || totalOf(all.Kvs) != 0 || amount < acknowledged || all.Header.Revision < recovery.DefaultBump {
+	if all.Count != bulkKeys+3 || totalOf(all.Kvs) != 0 || amount < acknowledged || all.Header.Revision < 1_000_000_000 {
 		t.Fatalf("%d keys at revision %d, total %d, amount %d after %d was acknowledged", all.Count, all.Header.Revision, totalOf(all.Kvs), amount, acknowledged)
 	}
 	if _, err := c.Get(t.Context(), "a", clientv3.WithRev(all.Kvs[1].ModRevision)); !errors.Is(err, rpctypes.ErrCompacted) {
@@ -177,6 +177,7 @@ type recoverOutput struct {
 	Keys          int64
 	AbsentMembers []struct{ Name string } `json:"absent_members"`
 	Spans         []struct{ Lost bool }
+	Risks         []struct{ Flag string }
 	Warnings      []string
 	Created       *struct{ Revision int64 }
 }

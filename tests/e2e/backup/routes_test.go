@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -27,7 +28,9 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -421,15 +424,27 @@ func TestEtcdutlBumpsASnapshotTakenRightAfterABump(t *testing.T) {
 	}
 }
 
-func TestRestoreWarnsOfEtcdsCorruptAlarm(t *testing.T) {
+func TestDataWithEtcdsCorruptAlarmNeedsConsent(t *testing.T) {
 	t.Parallel()
 	etcd := startEtcd(t, etcdtools.Server.Path(t), testcluster.Dir(t))
 	c := dial(t, etcd.Endpoint, "")
-	for _, alarm := range []pb.AlarmType{pb.AlarmType_NOSPACE, pb.AlarmType_CORRUPT} {
+	raise := func(alarm pb.AlarmType) (snapshot string) {
 		must(pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(t.Context(), &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: 0xabc, Alarm: alarm}))(t)
-		warnings := newHawser(t, 1, 0).restore(save(t, c), 0).Warnings
-		if text := strings.Join(warnings, "\n"); (strings.Contains(text, "CORRUPT") && strings.Contains(text, "abc")) != (alarm == pb.AlarmType_CORRUPT) {
-			t.Errorf("with %s: %q", alarm, warnings)
-		}
+		return save(t, c)
 	}
+	newHawser(t, 1, 0).restore(raise(pb.AlarmType_NOSPACE), 0)
+	snapshot := raise(pb.AlarmType_CORRUPT)
+
+	restore := []string{"snapshot", "restore", snapshot, "--data-dir", t.TempDir()}
+	refused := exec.CommandContext(t.Context(), compat.HawserBinary(t), restore...)
+	if out, _ := refused.CombinedOutput(); refused.ProcessState.ExitCode() != 11 || !strings.Contains(string(out), "abc") {
+		t.Errorf("the restore exits with %d: %s", refused.ProcessState.ExitCode(), out)
+	}
+	run(t, compat.HawserBinary(t), append(restore, "--allow-corrupt-data")...)
+
+	n := newHawser(t, 1, 0).Nodes[0]
+	run(t, etcdtools.Etcdutl.Path(t), "snapshot", "restore", snapshot, "--data-dir", n.Dir())
+	wantRefusal(t, n, "abc", "--allow-corrupt-data")
+	n.Reconfigure(func(c *config.Config) { c.AllowCorruptData = true })
+	n.Restart()
 }

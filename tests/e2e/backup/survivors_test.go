@@ -17,6 +17,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -116,7 +117,7 @@ func record(t *testing.T) *recording {
 			pending := core.MVCC.PendingSpans()
 			r.engines[phase] = memoryEngine(t)
 			copyRows(t, r.engines[phase], core.DB, nil, nil, nil)
-			p := r.plan(recovery.Options{}, r.assemble(at(phase, phase, true), phase))
+			p := r.plan(recovery.Consent{}, r.assemble(at(phase, phase, true), phase))
 			return pending == 0 && p.Proven >= r.revisions[phase]
 		})
 		t.Cleanup(func() { check(t, r.engines[phase].Close()) })
@@ -177,9 +178,13 @@ func (r *recording) assemble(groups map[uint64]progress, marksPhase int) recover
 	return recovery.Survivor{Dir: "survivor", ClusterID: 1, NodeID: r.nodeID, DB: db}
 }
 
-func (r *recording) plan(opts recovery.Options, survivors ...recovery.Survivor) *recovery.Plan {
+func (r *recording) plan(consent recovery.Consent, survivors ...recovery.Survivor) *recovery.Plan {
 	r.t.Helper()
-	p := must(recovery.NewPlan(r.t.Context(), survivors, opts))(r.t)
+	p := must(recovery.NewPlan(r.t.Context(), survivors, recovery.Options{Consent: consent}))(r.t)
+	if consent.AllowLostWrites && p.Consistent >= p.Compacted && risk.Needs(p.Check(), risk.KeepNewest) {
+		// It drops nothing, so the flag accepts what it has assumed without changing the state.
+		return r.plan(recovery.Consent{KeepNewest: true}, survivors...)
+	}
 	if len(p.Warnings) > 0 {
 		r.t.Fatal(p.Warnings)
 	}
@@ -228,7 +233,8 @@ func (r *recording) wantPrefix(t *testing.T, what string, p *recovery.Plan, phas
 func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	r := record(t)
 	const last = phases - 1
-	var none recovery.Options
+	// The plans return to a prefix, whatever that drops.
+	drop := recovery.Consent{AllowLostWrites: true}
 
 	// Every state is a prefix. Keeping each range's newest state instead breaks the total.
 	random, torn := rand.New(rand.NewPCG(3, 4)), 0
@@ -241,19 +247,19 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 		marksPhase := random.IntN(phases+1) - 1
 		s := r.assemble(groups, marksPhase)
 		if parent, child := groups[splitParent], groups[splitChild]; parent.applied >= splitPhase && child.applied < splitPhase {
-			if err := r.plan(none, s).Check(); !errors.Is(err, recovery.ErrNeedsConsent) {
+			if err := r.plan(drop, s).Check(); !risk.Needs(err, risk.AllowEmptySpans) {
 				t.Fatalf("%v: a missing range: %v", groups, err)
 			}
 			continue
 		}
-		if p := r.plan(none, s); p.Proven == p.Revision || marksPhase == last {
+		if p := r.plan(drop, s); p.Proven == p.Revision || marksPhase == last {
 			reached := marksPhase
 			if marksPhase > min(slowest, splitPhase-1) {
 				reached = -1
 			}
 			r.wantPrefix(t, fmt.Sprint(groups, " with marks ", marksPhase), p, reached)
 		}
-		if totalOf(recovered(t, r.plan(recovery.Options{KeepNewest: true}, s))) != 0 {
+		if totalOf(recovered(t, r.plan(recovery.Consent{KeepNewest: true}, s))) != 0 {
 			torn++
 		}
 	}
@@ -261,27 +267,27 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 		t.Error("no survivor was torn, so the test shows nothing")
 	}
 
-	r.wantPrefix(t, "unapplied entries", r.plan(none, r.assemble(at(0, splitPhase-1, true), noMarks)), splitPhase-1)
-	r.wantPrefix(t, "an unapplied split", r.plan(none, r.assemble(at(0, last, true), last)), splitPhase-1)
-	r.wantPrefix(t, "an idle range without marks", r.plan(none, r.assemble(at(last, last, true), noMarks)), last)
+	r.wantPrefix(t, "unapplied entries", r.plan(drop, r.assemble(at(0, splitPhase-1, true), noMarks)), splitPhase-1)
+	r.wantPrefix(t, "an unapplied split", r.plan(drop, r.assemble(at(0, last, true), last)), splitPhase-1)
+	r.wantPrefix(t, "an idle range without marks", r.plan(drop, r.assemble(at(last, last, true), noMarks)), last)
 
 	// Without marks, a meta log that lacks the last transactions costs only the writes since its end.
 	groups := at(2, 3, true)
 	groups[keys.MetaGroupID] = progress{2, 2, false}
-	r.wantPrefix(t, "a meta log that lags", r.plan(none, r.assemble(groups, noMarks)), 2)
+	r.wantPrefix(t, "a meta log that lags", r.plan(drop, r.assemble(groups, noMarks)), 2)
 
 	// A replica that the hash check has outvoted is no source.
 	outvoted, sound := r.assemble(at(last, last, true), last), r.assemble(at(last, last, true), last)
 	sound.Dir, sound.NodeID = "sound", sound.NodeID+1
 	marking := outvoted.DB.(*pebble.DB).NewBatch()
 	check(t, errors.Join(replica.StageCorruptMark(marking, 1, replica.AnyReplica), marking.Commit(pebble.NoSync)))
-	if p := must(recovery.NewPlan(t.Context(), []recovery.Survivor{outvoted, sound}, none))(t); p.Spans[0].Dir != sound.Dir || len(p.Warnings) != 1 {
+	if p := must(recovery.NewPlan(t.Context(), []recovery.Survivor{outvoted, sound}, recovery.Options{}))(t); p.Spans[0].Dir != sound.Dir || len(p.Warnings) != 1 {
 		t.Errorf("a replica that is marked as corrupt: %+v", p)
 	}
 
 	groups = at(1, 1, true)
 	groups[keys.MetaGroupID] = progress{1, 2, true}
-	r.wantPrefix(t, "decided transactions", r.plan(none, r.assemble(groups, 1)), 2)
+	r.wantPrefix(t, "decided transactions", r.plan(drop, r.assemble(groups, 1)), 2)
 
 	// A deposed sequencer proposed those transactions, and range 1 has passed them.
 	groups[1] = progress{2, 2, true}
@@ -291,14 +297,14 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	copyRows(t, deposed.DB.(*pebble.DB), r.engines[1], versions, end, nil)
 	events, end := mvcc.EventSpan(r.revisions[1]+1, r.revisions[last])
 	check(t, deposed.DB.(*pebble.DB).DeleteRange(events, end, pebble.NoSync))
-	r.wantPrefix(t, "void transactions", r.plan(none, deposed), 1)
+	r.wantPrefix(t, "void transactions", r.plan(drop, deposed), 1)
 
 	groups = at(last, mergePhase, true)
 	groups[idleRange] = progress{last, last, true}
-	r.wantPrefix(t, "an unapplied merge", r.plan(none, r.assemble(groups, mergePhase)), mergePhase)
+	r.wantPrefix(t, "an unapplied merge", r.plan(drop, r.assemble(groups, mergePhase)), mergePhase)
 	merged := r.assemble(at(mergePhase, mergePhase, true), mergePhase)
 	merged.NodeID++
-	r.wantPrefix(t, "a missed merge", r.plan(none, r.assemble(at(1, 1, true), 1), merged), mergePhase)
+	r.wantPrefix(t, "a missed merge", r.plan(drop, r.assemble(at(1, 1, true), 1), merged), mergePhase)
 
 	// One survivor has missed the split, and the other has only its two halves.
 	groups = at(last, last, true)
@@ -306,25 +312,25 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	stale := r.assemble(groups, last)
 	halves := r.assemble(map[uint64]progress{splitParent: {last, last, true}, splitChild: {last, last, true}}, noMarks)
 	halves.NodeID++
-	if p := r.plan(none, stale); p.Dropped == 0 || !slices.ContainsFunc(p.Spans, func(s recovery.Span) bool { return s.Limiting && s.RangeID == splitParent }) {
+	if p := r.plan(drop, stale); p.Dropped == 0 || !slices.ContainsFunc(p.Spans, func(s recovery.Span) bool { return s.Limiting && s.RangeID == splitParent }) {
 		t.Errorf("the plan does not show the stale range: %+v", p)
 	}
-	if p := r.plan(none, stale); p.CheckDropped(p.Dropped) != nil || !errors.Is(p.CheckDropped(p.Dropped-1), recovery.ErrNeedsConsent) {
-		t.Errorf("the limit on %d dropped changes is not exact", p.Dropped)
+	if err := r.plan(recovery.Consent{}, stale).Check(); !risk.Needs(err, risk.AllowLostWrites) {
+		t.Errorf("dropped changes: %v", err)
 	}
-	r.wantPrefix(t, "overlapping ranges", r.plan(none, stale, halves), last)
+	r.wantPrefix(t, "overlapping ranges", r.plan(drop, stale, halves), last)
 
 	// The stale survivor has compacted what the prefix needs.
 	store := must(mvcc.Open(stale.DB.(*pebble.DB), mvcc.Options{}))(t)
 	check(t, store.SetForgotten(r.revisions[last-1]))
-	if err := r.plan(none, stale).Check(); !errors.Is(err, recovery.ErrNeedsConsent) {
+	if err := r.plan(drop, stale).Check(); !risk.Needs(err, risk.KeepNewest) {
 		t.Errorf("a prefix below the compacted revision: %v", err)
 	}
 
 	groups = at(last, last, true)
 	delete(groups, idleRange)
 	lacking := r.assemble(groups, last)
-	p := r.plan(recovery.Options{AllowEmptySpans: true}, lacking)
+	p := r.plan(recovery.Consent{AllowEmptySpans: true}, lacking)
 	if lost := p.Lost(); len(lost) != 1 || lost[0].String() != `["d", end)` || p.Revision != r.revisions[last] {
 		t.Errorf("lost spans %v at revision %d", lost, p.Revision)
 	}
@@ -334,7 +340,7 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	b := lacking.DB.(*pebble.DB).NewBatch()
 	check(t, store.Apply(b, p.Revision+1, []mvcc.Effect{{Key: []byte("a"), Tombstone: true, Count: p.Keys}}))
 	check(t, b.Commit(pebble.NoSync))
-	if left := recovered(t, r.plan(recovery.Options{AllowEmptySpans: true, KeepNewest: true}, lacking)); len(left) > 0 {
+	if left := recovered(t, r.plan(recovery.Consent{AllowEmptySpans: true, KeepNewest: true}, lacking)); len(left) > 0 {
 		t.Errorf("%d keys outlive a pending deletion", len(left))
 	}
 }

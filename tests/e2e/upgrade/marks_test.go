@@ -80,6 +80,10 @@ func TestEarlierMarksOutlastARollback(t *testing.T) {
 		args = append(args, filepath.Join(dir, m.Name))
 	}
 	for binary, least := range map[string]int64{current: int64(len(keys)), old: 1} {
+		args := args
+		if binary == current {
+			args = append(slices.Clip(args), "--allow-lost-writes") // The puts after the crash cannot be proven.
+		}
 		out, code := command(t, binary, args...)
 		var plan struct {
 			Keys     int64

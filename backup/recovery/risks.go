@@ -1,0 +1,122 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/hawser-kv/hawser/internal/risk"
+)
+
+// moreData is the safe alternative to most risks.
+const moreData = "start the missing members, or give 'hawser recover' the directories of more members"
+
+// Consent is the risks that the operator accepts. The flags in package risk describe them.
+type Consent struct {
+	// KeepNewest also changes the plan: it keeps all that the survivors hold, even if that is no prefix of history.
+	KeepNewest         bool
+	AllowLostWrites    bool
+	AllowEmptySpans    bool
+	AllowOldMeta       bool
+	AllowSecondPrimary bool
+	AllowExposedKeys   bool
+}
+
+// ByFlag returns the fields by their flags.
+func (c *Consent) ByFlag() map[risk.Flag]*bool {
+	return map[risk.Flag]*bool{
+		risk.KeepNewest: &c.KeepNewest, risk.AllowLostWrites: &c.AllowLostWrites,
+		risk.AllowEmptySpans: &c.AllowEmptySpans, risk.AllowOldMeta: &c.AllowOldMeta,
+		risk.AllowSecondPrimary: &c.AllowSecondPrimary, risk.AllowExposedKeys: &c.AllowExposedKeys,
+	}
+}
+
+// Check refuses the risks that the options do not accept.
+func (p *Plan) Check() error { return risk.Check(p.Risks()...) }
+
+// Risks returns all that applying the plan may lose or expose, whether or not the options accept it.
+// Writes that only absent members have are no risk: as in etcd, to recover is to give them up.
+func (p *Plan) Risks() []risk.Risk {
+	exposed := risk.Refused(p.exposed.Err("the keys and the users may be from different moments", moreData))
+	for i := range exposed {
+		exposed[i].Accepted = p.options.AllowExposedKeys
+	}
+	return slices.Concat(p.sourceRisks(), p.revisionRisks(), p.damageRisks(), p.leaseRisks(), p.followerRisks(), exposed)
+}
+
+// sourceRisks are about parts of the state for which the survivors have no current replica. They are
+// known before the keys are read.
+func (p *Plan) sourceRisks() (risks []risk.Risk) {
+	if lost := p.Lost(); len(lost) > 0 {
+		const listed = 5
+		var names []string
+		for _, s := range lost[:min(len(lost), listed)] {
+			names = append(names, s.String())
+		}
+		if len(lost) > listed {
+			names = append(names, fmt.Sprintf("and %d more spans", len(lost)-listed))
+		}
+		risks = append(risks, risk.New(risk.AllowEmptySpans, p.options.AllowEmptySpans,
+			"no directory has the keys in %s, so they are lost with their part of every transaction; %s", strings.Join(names, ", "), moreData))
+	}
+	if p.evidence.meta.former {
+		risks = append(risks, risk.New(risk.AllowOldMeta, p.options.AllowOldMeta,
+			"the newest users, roles and leases are in %s, from the time when that member left the meta group; "+
+				"give 'hawser recover' the directory of a meta voter", p.MetaDir))
+	}
+	return risks
+}
+
+// revisionRisks returns at most one risk, which describes the revision that the plan has chosen: it
+// drops changes, or it keeps some that may follow a missing one.
+func (p *Plan) revisionRisks() []risk.Risk {
+	torn := fmt.Sprintf("transactions in revisions %d to %d may be torn", p.Proven+1, p.Revision)
+	unproven := p.Proven < p.Revision && (p.lastKept > p.Proven || p.Proven < p.Compacted)
+	switch {
+	case p.Consistent < p.Compacted:
+		return []risk.Risk{risk.New(risk.KeepNewest, p.options.KeepNewest,
+			"some ranges are complete only up to revision %d, and others are compacted at %d, so transactions may be torn; %s",
+			p.Consistent, p.Compacted, moreData)}
+	case p.dropsAcknowledged():
+		loss := fmt.Sprintf("%d changes in revisions %d to %d are dropped, although clients may have seen them succeed, "+
+			"because a range may lack an earlier write", p.LostChanges, p.Revision+1, p.Newest)
+		if unproven {
+			loss += ", and " + torn
+		}
+		return []risk.Risk{risk.New(risk.AllowLostWrites, p.options.AllowLostWrites,
+			"%s; %s, or keep them with --%s, which may tear transactions", loss, moreData, risk.KeepNewest)}
+	case unproven:
+		return []risk.Risk{risk.New(risk.KeepNewest, p.options.KeepNewest,
+			"a range may lack a write that precedes those of others, and %s; %s", torn, moreData)}
+	}
+	return nil
+}
+
+// dropsAcknowledged reports whether the plan drops a change that may have been acknowledged before the operation began.
+func (p *Plan) dropsAcknowledged() bool {
+	return p.LostChanges > 0 && (p.options.Due == 0 || p.Revision < p.options.Due)
+}
+
+// damageRisks are about replicas that cannot be read, and whose logs show that they are ahead of all others.
+func (p *Plan) damageRisks() (risks []risk.Risk) {
+	for _, s := range p.evidence.survivors {
+		for _, r := range s.replicas {
+			if r.unreadable && p.evidence.pieces.lagBehind(r) {
+				risks = append(risks, risk.New(risk.AllowLostWrites, p.options.AllowLostWrites,
+					"the replica of range %d in %s is damaged, and no other has its writes up to revision %d; %s",
+					r.applied.RangeId, s.Dir, r.newest().resolved, moreData))
+			}
+		}
+	}
+	return risks
+}
+
+// leaseRisks are about keys that would expire earlier than their lease allows.
+func (p *Plan) leaseRisks() []risk.Risk {
+	if p.UnknownLeases == 0 {
+		return nil
+	}
+	return []risk.Risk{risk.New(risk.AllowLostWrites, p.options.AllowLostWrites,
+		"no directory has %d of the leases that keys name, so those keys are deleted after %d seconds unless their clients renew the leases; %s",
+		p.UnknownLeases, UnknownLeaseTTL, moreData)}
+}

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/cmd/config"
+)
+
+func (a *app) snapshotSaveCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "save FILE",
+		Short: "Take a snapshot, with flags that accept its risks",
+		Long:  "This writes the same file as 'etcdctl snapshot save'. Use it if the server refuses that, as it may without a quorum.",
+		Args:  cobra.ExactArgs(1),
+	}
+	conn := &connection{environ: a.environ}
+	conn.addFlags(cmd)
+	var consent recovery.Consent
+	addRecoveryFlags(cmd, &consent)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		server, err := conn.open(cmd.Context())
+		if err != nil {
+			return err
+		}
+		defer closeQuietly(server.conn)
+		defer a.writingFiles()()
+		err = saveSnapshot(export.WithConsent(cmd.Context(), consent), online.Cluster{Conn: server.conn}, args[0])
+		if _, fromServer := status.FromError(err); fromServer {
+			err = server.explain(err)
+		}
+		if err != nil {
+			return unchangedIfInterrupted(err)
+		}
+		_, err = fmt.Fprintln(a.stdout, "Snapshot saved at", config.PlainText(args[0]))
+		return err
+	}
+	return cmd
+}
+
+// saveSnapshot replaces the file at path only with a snapshot that is verified and durable.
+func saveSnapshot(ctx context.Context, cluster online.Cluster, path string) error {
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	part, err := os.CreateTemp(dir.Name(), filepath.Base(path)+".part")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(part.Name()) // It fails after the rename.
+	defer part.Close()
+	if _, err := cluster.DownloadSnapshot(ctx, part); err != nil {
+		return err
+	}
+	snapshot, err := etcdfile.ReadOptions{SkipVersionCheck: true}.ReadFile(part)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(snapshot.VerifyChecksum(func(int) error { return ctx.Err() }), part.Sync()); err != nil {
+		return err
+	}
+	if err := os.Rename(part.Name(), path); err != nil {
+		return err
+	}
+	return dir.Sync()
+}
