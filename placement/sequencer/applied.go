@@ -72,8 +72,8 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 		}
 
 	case *placementpb.MetaCommand_Compact, *placementpb.MetaCommand_RaiseFloors:
-		if s.bumpPending {
-			s.bumpApplied(p.command.GetCompact().Revision)
+		if s.bump.pending {
+			s.bump.applied(p.command.GetCompact().Revision)
 			break
 		}
 		s.changes.elsewhere()

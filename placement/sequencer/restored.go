@@ -1,34 +1,39 @@
 package sequencer
 
-import (
-	"time"
-
-	"github.com/hawser-kv/hawser/proto/placementpb"
-)
+import "github.com/hawser-kv/hawser/proto/placementpb"
 
 const (
 	// bumpEpochUnixMs is 2024-01-01. A late one keeps revisions exact in JSON's numbers, and within
 	// what a tenant's import accepts.
 	bumpEpochUnixMs = 1_704_067_200_000
 	// minBump is for a clock that shows a date before the epoch.
-	minBump = 1_000_000_000
+	minBump     = 1_000_000_000
+	microsPerMs = 1000
 )
+
+// restoreBump is the bump that a restore has left to the first sequencer, because the members restore at
+// different times and must still agree.
+type restoreBump struct {
+	s *Sequencer
+	// pending is as meta.Header.BumpPending. Nothing is served meanwhile.
+	pending bool
+}
 
 // bumpedRevision returns the revision with which a cluster that was restored at a revision begins: the
 // microseconds since an epoch. No cluster assigns revisions as fast for long, so it is above those of
 // the lost cluster, and of every earlier restore. A history that is ahead of the clock stays ahead.
 func bumpedRevision(restored, nowUnixMs int64) int64 {
-	elapsed := max((nowUnixMs-bumpEpochUnixMs)*time.Millisecond.Microseconds(), minBump)
+	elapsed := max((nowUnixMs-bumpEpochUnixMs)*microsPerMs, minBump)
 	if elapsed > restored {
 		return elapsed
 	}
 	return restored + elapsed
 }
 
-// proposeBump proposes the bump that a restore has left to the first sequencer, because the members
-// restore at different times and must still agree. The compaction ends it. After a failover between the
-// two entries, the successor bumps again.
-func (s *Sequencer) proposeBump() {
+// propose raises the bound and compacts there, which ends the bump. After a failover between the two
+// entries, the successor bumps again.
+func (b *restoreBump) propose() {
+	s := b.s
 	var nowUnixMs int64
 	if s.cfg.UnixMillis != nil {
 		nowUnixMs = s.cfg.UnixMillis()
@@ -41,9 +46,10 @@ func (s *Sequencer) proposeBump() {
 	s.compaction.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: command}, proposal{})
 }
 
-// bumpApplied continues the start above the bumped revision.
-func (s *Sequencer) bumpApplied(revision int64) {
-	s.bumpPending = false
+// applied continues the start above the bumped revision.
+func (b *restoreBump) applied(revision int64) {
+	s := b.s
+	b.pending = false
 	s.compaction.committed = revision
 	s.bound.load(revision)
 	if s.phase == starting {

@@ -30,10 +30,9 @@ type Sequencer struct {
 	phase phase
 
 	clusterID uint64
-	// bumpPending is as in meta.Header.
-	bumpPending bool
 
 	bound          bound
+	bump           restoreBump
 	compaction     compaction
 	authentication authentication
 	version        clusterVersion
@@ -167,8 +166,8 @@ func (s *Sequencer) Lead(term uint64, st *meta.State) {
 
 // start proposes the first raise of the bound, or does without it (R14). A pending bump comes first.
 func (s *Sequencer) start() {
-	if s.bumpPending {
-		s.proposeBump()
+	if s.bump.pending {
+		s.bump.propose()
 		return
 	}
 	if s.following.defersRaise() {
@@ -181,7 +180,7 @@ func (s *Sequencer) start() {
 func (s *Sequencer) load(st *meta.State) {
 	s.clusterID, s.speech.clusterID = st.ClusterID, st.ClusterID
 	s.bound.load(st.Bound)
-	s.bumpPending = st.BumpPending
+	s.bump = restoreBump{s: s, pending: st.BumpPending}
 	s.compaction = compaction{proposed: st.Compacted, committed: st.Compacted}
 	s.authentication = newAuthentication(st.Auth())
 	s.version = clusterVersion{proposed: st.VersionRecord(), committed: st.VersionRecord()}
@@ -222,7 +221,7 @@ func (s *Sequencer) load(st *meta.State) {
 // maybeServe begins to grant and answer once the first raise of the bound is applied (R2), the
 // fence is lifted (R13) and no bump is pending.
 func (s *Sequencer) maybeServe() {
-	if s.phase != starting || s.bumpPending || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
+	if s.phase != starting || s.bump.pending || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
 		return
 	}
 	s.phase = serving
@@ -266,7 +265,7 @@ func (s *Sequencer) Confirmed(round uint64) {
 func (s *Sequencer) HandOver() {
 	switch s.phase {
 	case starting, serving:
-		if s.clusterID == 0 || s.bumpPending { // Nothing was granted, and the bound must not fall below the bump.
+		if s.clusterID == 0 || s.bump.pending { // Nothing was granted, and the bound must not fall below the bump.
 			s.phase = handedOver
 			return
 		}
@@ -296,7 +295,7 @@ func (s *Sequencer) HandedOver() bool { return s.phase == idle || s.phase == han
 func (s *Sequencer) Resume() {
 	if s.phase == handedOver {
 		s.phase = starting
-		if !s.bumpPending { // Otherwise its entries are still on their way.
+		if !s.bump.pending { // Otherwise its entries are still on their way.
 			s.start()
 		}
 	}
