@@ -32,7 +32,8 @@ func TestSequencerForgetsCrashedProxies(t *testing.T) {
 	}
 }
 
-// Members admit a proxy before their first cut has told them the version.
+// Members admit a proxy before their first cut has told them the version. It then waits for the raise,
+// which needs only a majority of the founders.
 func TestProxyDoesNotServeAtVersion1(t *testing.T) {
 	admitted := 0
 	for seed := range uint64(8) {
@@ -46,15 +47,16 @@ func TestProxyDoesNotServeAtVersion1(t *testing.T) {
 		n := c.addProxy()
 		c.failedIf(c.pass(10 * time.Second))
 		c.net.heal()
-		c.failedIf(c.pass(5 * time.Second))
-		if !n.down && n.front().Version.Current() == placementpb.Version1 {
-			admitted++
-		}
-		if n.proxy.ready {
-			t.Errorf("seed %d: the proxy serves", seed)
+		c.failedIf(c.until("a proxy that serves", time.Minute, func() bool {
+			if !n.down && n.front().Version.Current() == placementpb.Version1 {
+				admitted++
+			}
+			return n.proxy.ready
+		}))
+		if n.front().Version.Current() == placementpb.Version1 {
+			t.Errorf("seed %d: the proxy serves at version 1", seed)
 		}
 		c.failedIf(c.nodes[0].release())
-		c.failedIf(c.until("a proxy that serves", time.Minute, func() bool { return n.proxy.ready }))
 		if c.failedIf(c.close()); c.fail != nil {
 			t.Fatalf("seed %d: %v", seed, c.fail)
 		}
