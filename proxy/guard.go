@@ -89,6 +89,8 @@ type caller struct {
 	move *movein.Move
 	// shutOut: that tenant's fence rejects this call's reads too (R20).
 	shutOut bool
+	// unshared: the call must fail once there is a tenant (R19).
+	unshared bool
 }
 
 // Refusals that the guard makes itself.
@@ -99,7 +101,7 @@ var (
 )
 
 // who returns the caller; while authentication is off that is nobody, whatever token
-// comes. The error is that of a token that is not good.
+// comes. The error is that of a token that is not good, or that of requireUnshared.
 func (g *Guard) who(ctx context.Context) (caller, error) {
 	c := caller{view: g.auth.View()}
 	if !c.view.Enabled() {
@@ -111,7 +113,7 @@ func (g *Guard) who(ctx context.Context) (caller, error) {
 			c.User, c.Revision, c.space = name, c.view.Revision(), spaceOf(c.view, name)
 			c.shutOut = shutOut(ctx, c.space)
 		}
-		return c, nil
+		return requireUnshared(ctx, c)
 	}
 	id, ok := g.identify(ctx, token, c.view.Revision())
 	if !ok {
@@ -120,7 +122,7 @@ func (g *Guard) who(ctx context.Context) (caller, error) {
 	}
 	c.Identity, c.space = id, spaceOf(c.view, id.User)
 	c.shutOut = shutOut(ctx, c.space)
-	return c, nil
+	return requireUnshared(ctx, c)
 }
 
 // bearerToken returns a call's token, if it has one.
@@ -166,7 +168,8 @@ func commonName(ctx context.Context) (name string, ok bool) {
 // not asked about is checked again then: what it found may have come after a change.
 func (g *Guard) outdated(c *caller) bool {
 	v := g.auth.View()
-	return !sameAccess(v, c.view, c.User) && (v.Enabled() || c.view.Enabled())
+	changed := !sameAccess(v, c.view, c.User) || c.unshared && v != c.view
+	return changed && (v.Enabled() || c.view.Enabled())
 }
 
 // again says whether a request of the caller, which ended with err, is to be checked

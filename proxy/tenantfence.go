@@ -19,7 +19,8 @@ import (
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
-// This file has the guard's rules for a tenant that moves out (R20). AuthView.Allows rejects its writes.
+// This file has the guard's rules for a tenant that moves out (R20), and for a cluster that moves into a tenant (R19).
+// AuthView.Allows rejects the writes of a fenced tenant.
 
 // fencedWatchPause delays the rejection of a watcher, because its client reconnects at once.
 const fencedWatchPause = 250 * time.Millisecond
@@ -53,6 +54,16 @@ func (c *caller) checkLeaseFence(ctx context.Context, leases router.Leasing, id 
 		return departure.Conflict(t)
 	}
 	return err
+}
+
+// requireUnshared rejects a call with standby.UnsharedHeader if there are tenants. Otherwise it marks the caller, so that
+// any change of the users makes its permit stale.
+func requireUnshared(ctx context.Context, c caller) (caller, error) {
+	c.unshared = c.space.ID() == 0 && standby.WantsUnshared(ctx)
+	if c.unshared && tenantsOf(c.view).Len() > 0 {
+		return c, standby.ErrHasTenants
+	}
+	return c, nil
 }
 
 // sameTenant puts the check of departure.Header before an interceptor.

@@ -28,6 +28,8 @@ type boundStream struct {
 	guard *Guard
 	// sampler may be nil.
 	sampler *traffic.Sampler
+	// unshared is set if the stream has standby.UnsharedHeader.
+	unshared bool
 	// owner is nil until the first watcher. It has no user if authentication was off then.
 	owner atomic.Pointer[caller]
 	// rates are charged for the events. They belong to the goroutine that sends.
@@ -66,10 +68,14 @@ func (s *boundStream) bind(c caller) error {
 	return s.checkFence()
 }
 
-// checkFence ends the stream of a fenced tenant (R20).
+// checkFence ends the stream of a fenced tenant (R20), and that of a move once this cluster has tenants (R19).
 func (s *boundStream) checkFence() error {
-	if owner := s.owner.Load(); owner != nil && owner.space.ID() != 0 {
+	switch owner := s.owner.Load(); {
+	case owner == nil:
+	case owner.space.ID() != 0:
 		return s.guard.checkFence(s.Context(), owner)
+	case s.unshared && tenantsOf(s.guard.auth.View()).Len() > 0:
+		return standby.ErrHasTenants
 	}
 	return nil
 }

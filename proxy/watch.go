@@ -104,7 +104,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 		client.RequireLeader()
 	}
 
-	bound := &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard, sampler: s.cfg.Sampler}
+	bound := &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard, sampler: s.cfg.Sampler, unshared: standby.WantsUnshared(ctx)}
 	bound.relayed = relayedWatchers{server: s, bound: bound, client: client}
 	go s.receive(ctx, bound, client, cancel)
 	go func() {

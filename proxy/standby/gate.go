@@ -82,6 +82,18 @@ func FromFollower(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, FollowerHeader)) > 0
 }
 
+// UnsharedHeader is the metadata key by which a move into a tenant asks its source to answer only while it has no
+// tenants (R19). The move's login could reach all their keys. It does not concern a tenant's user.
+const UnsharedHeader = "hawser-unshared"
+
+// ErrHasTenants rejects a call with UnsharedHeader.
+var ErrHasTenants = status.Error(codes.FailedPrecondition, "hawser: the source of this move has tenants; see `hawser tenant status`")
+
+// WantsUnshared reports whether a call has UnsharedHeader.
+func WantsUnshared(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, UnsharedHeader)) > 0
+}
+
 // Cluster is the server's own cluster.
 type Cluster interface {
 	// LocalRevision returns the newest revision that the server knows of.
