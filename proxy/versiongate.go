@@ -16,6 +16,8 @@ type VersionGate interface {
 	Current() placementpb.Version
 	// Supported returns the highest version that this node supports.
 	Supported() placementpb.Version
+	// Incarnation is that of adminpb.ServerInfoResponse.
+	Incarnation() uint64
 	// Raise raises the cluster to Supported. Errors are *placementpb.UpgradeError and those
 	// of the router.
 	Raise(ctx context.Context) error

@@ -53,6 +53,9 @@ func (v *Version) Current() placementpb.Version {
 	return placementpb.Version(v.record.Load().GetVersion())
 }
 
+// Incarnation returns the number that tells this cluster from another restore with the same ID, or 0.
+func (v *Version) Incarnation() uint64 { return v.record.Load().GetIncarnation() }
+
 // Supported returns the highest cluster version that this node supports.
 func (v *Version) Supported() placementpb.Version { return v.cfg.Supported }
 

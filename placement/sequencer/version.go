@@ -1,6 +1,10 @@
 package sequencer
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
+
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -48,25 +52,28 @@ func (v *clusterVersion) announceStep(changes *changes) {
 	changes.now = true
 }
 
-// raise proposes a higher version. An existing token secret stays, and so do all logins.
+// raise proposes a higher version. An existing token secret stays, and so do all logins. The first secret
+// also gives the cluster its incarnation.
 func (v *clusterVersion) raise(version placementpb.Version, newSecret func() []byte, proposals *proposals) {
-	secret := v.proposed.GetTokenSecret()
+	secret, incarnation := v.proposed.GetTokenSecret(), v.proposed.GetIncarnation()
 	if secret == nil {
 		secret = newSecret()
+		sum := sha256.Sum256(slices.Concat([]byte("incarnation"), secret))
+		incarnation = binary.BigEndian.Uint64(sum[:])
 	}
-	v.propose(version, secret, proposals)
+	v.propose(&placementpb.ClusterVersion{Version: uint32(version), TokenSecret: secret, Incarnation: incarnation}, proposals)
 }
 
 // rotateSecret proposes a new token secret. Below version 2 there is none to replace.
 // Every node with a session or a meta replica learns the new one.
 func (v *clusterVersion) rotateSecret(newSecret func() []byte, proposals *proposals) {
 	if current := v.proposed.Number(); feature.TokenSecret.In(current) {
-		v.propose(current, newSecret(), proposals)
+		v.propose(&placementpb.ClusterVersion{Version: uint32(current), TokenSecret: newSecret(), Incarnation: v.proposed.Incarnation}, proposals)
 	}
 }
 
-func (v *clusterVersion) propose(version placementpb.Version, secret []byte, proposals *proposals) {
-	v.proposed = &placementpb.ClusterVersion{Version: uint32(version), TokenSecret: secret}
+func (v *clusterVersion) propose(record *placementpb.ClusterVersion, proposals *proposals) {
+	v.proposed = record
 	v.barrier = proposals.propose(
 		&placementpb.MetaCommand{Command: &placementpb.MetaCommand_ClusterVersion{ClusterVersion: v.proposed}}, proposal{})
 }

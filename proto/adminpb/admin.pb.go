@@ -1411,9 +1411,11 @@ type ServerInfoResponse struct {
 	NodeId         uint64 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Ranges         uint64 `protobuf:"varint,4,opt,name=ranges,proto3" json:"ranges,omitempty"`
 	LoadedReplicas uint64 `protobuf:"varint,5,opt,name=loaded_replicas,json=loadedReplicas,proto3" json:"loaded_replicas,omitempty"`
-	// of_tenant: the caller is a tenant's user. It is told only the cluster_id of its tenant's backups, and the time.
-	OfTenant      bool  `protobuf:"varint,90,opt,name=of_tenant,json=ofTenant,proto3" json:"of_tenant,omitempty"`
-	UnixNanos     int64 `protobuf:"varint,91,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`
+	// of_tenant: the caller is a tenant's user. It is told only the cluster_id of its tenant's backups, the time and the incarnation.
+	OfTenant  bool  `protobuf:"varint,90,opt,name=of_tenant,json=ofTenant,proto3" json:"of_tenant,omitempty"`
+	UnixNanos int64 `protobuf:"varint,91,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`
+	// incarnation changes with every restore of the cluster, even one that keeps its ID. 0 means none, or none yet.
+	Incarnation   *uint64 `protobuf:"varint,92,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1493,6 +1495,13 @@ func (x *ServerInfoResponse) GetOfTenant() bool {
 func (x *ServerInfoResponse) GetUnixNanos() int64 {
 	if x != nil {
 		return x.UnixNanos
+	}
+	return 0
+}
+
+func (x *ServerInfoResponse) GetIncarnation() uint64 {
+	if x != nil && x.Incarnation != nil {
+		return *x.Incarnation
 	}
 	return 0
 }
@@ -1602,7 +1611,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\vgroups_done\x18\x05 \x01(\x04R\n" +
 	"groupsDone\x12!\n" +
 	"\fgroups_total\x18\x06 \x01(\x04R\vgroupsTotal\"\x13\n" +
-	"\x11ServerInfoRequest\"\xe3\x01\n" +
+	"\x11ServerInfoRequest\"\x9a\x02\n" +
 	"\x12ServerInfoResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1d\n" +
 	"\n" +
@@ -1612,7 +1621,9 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas\x12\x1b\n" +
 	"\tof_tenant\x18Z \x01(\bR\bofTenant\x12\x1d\n" +
 	"\n" +
-	"unix_nanos\x18[ \x01(\x03R\tunixNanos2\xf9\x10\n" +
+	"unix_nanos\x18[ \x01(\x03R\tunixNanos\x12%\n" +
+	"\vincarnation\x18\\ \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
+	"\f_incarnation2\xf9\x10\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +
@@ -1803,6 +1814,7 @@ func file_proto_adminpb_admin_proto_init() {
 		(*SplitRangeRequest_Key)(nil),
 		(*SplitRangeRequest_RangeId)(nil),
 	}
+	file_proto_adminpb_admin_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

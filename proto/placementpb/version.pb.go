@@ -85,7 +85,10 @@ type ClusterVersion struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
 	// token_secret signs simple tokens, from version 2 on. Never log or export it.
-	TokenSecret   []byte `protobuf:"bytes,2,opt,name=token_secret,json=tokenSecret,proto3" json:"token_secret,omitempty"`
+	TokenSecret []byte `protobuf:"bytes,2,opt,name=token_secret,json=tokenSecret,proto3" json:"token_secret,omitempty"`
+	// incarnation is drawn with the first secret, and outlasts its rotation. No copy keeps it, so it differs between two
+	// restores that have the same cluster ID. It is 0 in a cluster that release 0.8.0 or earlier has founded.
+	Incarnation   uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -132,6 +135,13 @@ func (x *ClusterVersion) GetTokenSecret() []byte {
 		return x.TokenSecret
 	}
 	return nil
+}
+
+func (x *ClusterVersion) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
 }
 
 // UpgradeStep asks each node for a VersionReport while the version is being raised.
@@ -317,10 +327,11 @@ var File_proto_placementpb_version_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_version_proto_rawDesc = "" +
 	"\n" +
-	"\x1fproto/placementpb/version.proto\x12\x12hawser.placementpb\"M\n" +
+	"\x1fproto/placementpb/version.proto\x12\x12hawser.placementpb\"o\n" +
 	"\x0eClusterVersion\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12!\n" +
-	"\ftoken_secret\x18\x02 \x01(\fR\vtokenSecret\"A\n" +
+	"\ftoken_secret\x18\x02 \x01(\fR\vtokenSecret\x12 \n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\"A\n" +
 	"\vUpgradeStep\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x12\x18\n" +
 	"\aprepare\x18\x02 \x01(\rR\aprepare\"P\n" +

@@ -119,6 +119,8 @@ type ClusterVersion interface {
 	Current() placementpb.Version
 	// Supported returns the highest version that this node supports.
 	Supported() placementpb.Version
+	// Incarnation is that of adminpb.ServerInfoResponse.
+	Incarnation() uint64
 	// Raise raises the cluster to Supported.
 	Raise(ctx context.Context) error
 }

@@ -52,14 +52,18 @@ func (s *nodeService) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest
 
 // ServerInfo says what the server is. A tenant's user learns only what its backups record.
 func (s *nodeService) ServerInfo(ctx context.Context, _ *adminpb.ServerInfoRequest) (*adminpb.ServerInfoResponse, error) {
+	var incarnation *uint64
+	if s.clusterVersion != nil && s.clusterVersion.Current() != 0 {
+		incarnation = new(s.clusterVersion.Incarnation())
+	}
 	if own, id, err := s.backups.ofTenant(ctx); err != nil {
 		return nil, err
 	} else if own != nil {
-		return &adminpb.ServerInfoResponse{ClusterId: id, OfTenant: true, UnixNanos: s.now().UnixNano()}, nil
+		return &adminpb.ServerInfoResponse{ClusterId: id, OfTenant: true, UnixNanos: s.now().UnixNano(), Incarnation: incarnation}, nil
 	}
 	resp := &adminpb.ServerInfoResponse{
 		Version: s.version, ClusterId: s.clusterID, NodeId: s.memberID, UnixNanos: s.now().UnixNano(),
-		LoadedReplicas: uint64(len(s.replicas.Loaded())),
+		LoadedReplicas: uint64(len(s.replicas.Loaded())), Incarnation: incarnation,
 	}
 	if d := s.router.Directory(); d != nil {
 		resp.Ranges = uint64(d.Len())
