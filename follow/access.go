@@ -90,10 +90,14 @@ func (s *session) awaitUsers(t *background.Task, events []*mvccpb.Event) error {
 }
 
 // admitUsers dates the users of a snapshot. It rejects them if the copy has later keys, which they may
-// have lost by then. The caller stores them and then calls usersStored.
+// have lost by then, and if they would open the copy to anonymous clients. The caller stores them and then calls usersStored.
 func (s *session) admitUsers(t *background.Task, from *load.Auth) error {
 	if from.State == nil {
 		return nil
+	}
+	if url := s.anyOpenURL(); url != "" && s.record.Source.GetRefuseAnonymous() && !from.State.GetHeader().GetEnabled() {
+		return fmt.Errorf("the source has authentication off and demands certificates, and this cluster admits clients without one at %s; "+
+			"turn authentication on there, demand certificates here, or repeat `hawser follow start` with --allow-anonymous", url)
 	}
 	users, err := auth.FromSnapshot(from.State)
 	if err != nil || len(users.Grants()) == 0 {
@@ -141,8 +145,5 @@ func (a *Admin) checkExposure(t *background.Task, record *adminpb.FollowRecord, 
 		exposed[g.User] = g
 	}
 	cause := fmt.Sprintf("this copy has the keys of revision %d and the users of another moment", revision)
-	if err := exposed.Err(cause, "let it catch up if the source can return"); err != nil {
-		return refuse("%v", err)
-	}
-	return nil
+	return exposed.Err(cause, "let it catch up if the source can return")
 }

@@ -20,12 +20,7 @@ const (
 
 // Admin carries out operators' requests on any member or proxy. Each can be repeated. It does not
 // check the caller.
-type Admin struct {
-	// Discard gives up a tenant's copy, although it may be the only one. Stop then ends the move, and Start loads
-	// the source's keys whatever the copy has.
-	Discard bool
-	cfg     Config
-}
+type Admin struct{ cfg Config }
 
 // NewAdmin returns an Admin. It starts nothing.
 func NewAdmin(cfg Config) *Admin { return &Admin{cfg: cfg} }
@@ -68,8 +63,9 @@ var (
 	errPromoting   = refuse("a promotion is under way; see `hawser follow status`")
 )
 
-// Promote begins a promotion, which the follower task carries out, or completes a forced one.
-func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
+// Promote begins a promotion, which the follower task carries out, or completes a forced one. checkRisks may refuse an
+// attempt that is about to begin. It gets that attempt's state, and is called at most once.
+func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest, checkRisks func(*placementpb.FollowState) error) (*adminpb.FollowStatus, error) {
 	switch {
 	case r.BumpRevision < 0 || r.BumpRevision > maxBump:
 		return nil, invalid("the revision bump must be between 1 and %d", int64(maxBump))
@@ -78,6 +74,7 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest) (*adminpb
 	case r.BumpRevision != 0:
 		return nil, invalid("only a forced promotion bumps the revision")
 	}
+	checked := false // A check outlasts a report, so the edit is often repeated.
 	return a.update(t, func(d *draft) error {
 		if err := a.cfg.target().mayPromote(d); err != nil {
 			return err
@@ -94,6 +91,12 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest) (*adminpb
 			return refuse("this cluster is not following its source; run `hawser follow start`, or promote it with --force")
 		case mode == modeLoading || d.record.Report.Load != nil && load.Stage(d.record.Report.Load.Stage) != stageBacklog:
 			return refuse("this cluster is still loading; see `hawser follow status`")
+		}
+		if !checked {
+			if err := checkRisks(d.state); err != nil {
+				return err
+			}
+			checked = true
 		}
 		d.record.Promotion = &adminpb.FollowPromotion{
 			Attempt: last.GetAttempt() + 1, Step: stepComparing, SourceClusterId: d.record.SourceClusterId,
@@ -121,9 +124,10 @@ func (a *Admin) AuthOutdated(t *background.Task, revision uint64) error {
 	return err
 }
 
-// Stop ends following, and leaves a read-only copy or a closed tenant.
-func (a *Admin) Stop(t *background.Task) (*adminpb.FollowStatus, error) {
-	return a.cfg.target().stop(t, a)
+// Stop ends following, and leaves a read-only copy or a closed tenant. discard gives up a tenant's copy, although it
+// may be the only one.
+func (a *Admin) Stop(t *background.Task, discard bool) (*adminpb.FollowStatus, error) {
+	return a.cfg.target().stop(t, a, discard)
 }
 
 // releaseBeforeStop is the last chance to release a fence, also a late one, because a stop erases the credentials.

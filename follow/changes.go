@@ -24,13 +24,6 @@ const stallTimeout = time.Minute
 // does not apply with forwarding, where every write waits for its batch.
 const batchInterval = 25 * time.Millisecond
 
-// No etcd commits more revisions per second than maxEtcdRate. clockSlack allows for a date that was
-// set back between two sessions.
-const (
-	maxEtcdRate = 100_000
-	clockSlack  = time.Minute
-)
-
 // stageWaiting is the pause before a repeated load.
 const stageWaiting load.Stage = "waiting"
 
@@ -123,16 +116,16 @@ func (s *session) prepare(t *background.Task) (witnessed bool, err error) {
 	if err := s.writer.open(t); err != nil {
 		return false, err
 	}
-	if s.first.State.Mode == modeLoading {
+	if err := s.checkMarks(t); err != nil {
+		return false, err
+	}
+	if s.first.State.Mode == modeLoading || s.record.Diverged {
 		return true, s.load(t, nil)
 	}
 	applied := s.writer.Revision()
 	compacted, held, err := s.sourceCompacted(t, applied-1)
 	if err != nil {
 		return false, err
-	}
-	if s.wasBumped(compacted, t.Now()) {
-		return false, halt("the source has jumped from revision %d to %d, further than writes can have taken it, so it was restored or replaced", applied, compacted)
 	}
 	if compacted <= applied {
 		// Only a read can tell whether a floor above the copy has removed history.
@@ -149,16 +142,6 @@ func (s *session) prepare(t *background.Task) (witnessed bool, err error) {
 	s.Logger.Warn("the source has compacted past this follower; loading a snapshot again", zap.Int64("compacted", compacted), zap.Int64("revision", applied))
 	s.progress.setError(jobChanges, err)
 	return true, s.load(t, err)
-}
-
-// wasBumped recognizes a restore of etcd that has raised the revision and marked it compacted. A load would take
-// the keys that the restore lost for deleted ones.
-func (s *session) wasBumped(compacted int64, now time.Time) bool {
-	if s.identity.Hawser {
-		return false // Its restore changes the cluster ID. An import or a forced promotion jumps within one history.
-	}
-	elapsed := now.Sub(s.wasComplete) + clockSlack
-	return (compacted-s.writer.Revision())/maxEtcdRate > int64(elapsed/time.Second)
 }
 
 // load brings the copy to a snapshot of the source. A complete copy serves until that has arrived.
@@ -194,7 +177,13 @@ func (s *session) load(t *background.Task, reason error) error {
 		download = min(download, maxBackoff) // The source may have hung rather than worked.
 		return fmt.Errorf("fetch a snapshot: %w", err)
 	}
-	defer snapshot.Close() // Only scratch space is at stake.
+	defer snapshot.Close()                  // Only scratch space is at stake.
+	if err := s.checkMarks(t); err != nil { // The snapshot may be from after a restore.
+		return err
+	}
+	if snapshot.Lineage, err = s.lineageOf(snapshot); err != nil {
+		return fmt.Errorf("read the snapshot: %w", err)
+	}
 	if err := s.writer.takeSnapshot(snapshot); err != nil {
 		return err
 	}
@@ -221,7 +210,7 @@ func (s *session) load(t *background.Task, reason error) error {
 	s.progress.setError(jobChanges, nil)
 	if err := s.update(t, func(d *draft) error {
 		d.state.Mode, d.record.Loaded, d.record.EverLoaded, d.record.Suspect = modeFollowing, true, true, false
-		d.record.Diverged, d.record.Shared = false, false
+		d.record.Diverged, d.record.Shared, d.record.Discard, d.record.KeysAtRisk = false, false, false, 0
 		d.setAuth(snapshot.Auth)
 		s.fillReport(t, d)
 		return nil

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -23,18 +24,23 @@ type clusterTarget struct{}
 
 func (clusterTarget) configure(settings *adminpb.FollowSource) { settings.SmallBuffers = false }
 
+// checkStart refuses to make this cluster the copy of a tenant if it has tenants itself, because it keeps its own users.
 func (clusterTarget) checkStart(_ *background.Task, a *Admin, c *candidate) (release func(), _ error) {
-	return func() {}, a.checkAccess(c.Identity, c.request)
+	if c.Host != 0 && a.cfg.users().Tenants().Len() > 0 {
+		return nil, refuse("the source is a tenant, and this cluster has tenants of its own; move it into one with `hawser tenant follow`")
+	}
+	return func() {}, nil
 }
 
-func (clusterTarget) admit(t *background.Task, a *Admin, d *draft, c *candidate) error {
-	if err := a.admit(t, d, c.Identity, c.request); err != nil {
-		return err
+func (clusterTarget) admit(t *background.Task, a *Admin, d *draft, c *candidate) ([]risk.Risk, error) {
+	risks, err := a.admit(t, d, c)
+	if err != nil {
+		return nil, err
 	}
 	if c.revision < c.before.Revision {
-		return refuse("%v", restored(c.revision, c.before.Revision))
+		return nil, refuse("%v", restored(c.revision, c.before.Revision))
 	}
-	return nil
+	return append(risks, a.accessRisks(c)...), nil
 }
 
 func (clusterTarget) mayPromote(*draft) error { return nil }
@@ -43,7 +49,7 @@ func (clusterTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReque
 	return a.force(t, cmp.Or(r.BumpRevision, DefaultBump), r.AllowExposedKeys)
 }
 
-func (clusterTarget) stop(t *background.Task, a *Admin) (*adminpb.FollowStatus, error) {
+func (clusterTarget) stop(t *background.Task, a *Admin, _ bool) (*adminpb.FollowStatus, error) {
 	return a.stopCluster(t)
 }
 
@@ -89,7 +95,11 @@ func (c clusterCopy) checkShown(ours, theirs []*mvccpb.KeyValue) error {
 }
 
 func (c clusterCopy) load(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {
-	return load.Load(t, c.s.Cluster, c.Writer, snapshot, opts)
+	err := load.Load(t, c.s.Cluster, c.Writer, snapshot, opts)
+	if _, isLoss := errors.AsType[*load.LossError](err); snapshot.Lineage == load.Restored && errors.Is(err, ingest.ErrDiverged) && !isLoss {
+		return fmt.Errorf("%w, so the source was restored or replaced", err)
+	}
+	return err
 }
 
 func (c clusterCopy) storeAuth(t *background.Task, auth load.Auth) (changed bool, _ error) {
@@ -120,10 +130,17 @@ func (clusterCopy) report(*draft)             {}
 func (clusterCopy) reported(*background.Task) {}
 func (clusterCopy) promoted(*draft, int64)    {}
 
+// halt records the ways out. A cluster cannot take back a revision, so it can give up only the changes that a load
+// can undo with later ones.
 func (clusterCopy) halt(d *draft, cause error) {
-	d.record.Halted = storable(cause.Error())
-	if !errors.Is(cause, load.ErrLostWrites) && !errors.Is(cause, ingest.ErrTooLarge) { // They name their own way out.
-		d.record.Halted += "; this copy is kept: follow the source from an empty cluster, " +
-			"or accept the copy with `hawser follow stop` and promote it with --force"
+	d.record.Halted, d.record.KeysAtRisk = storable(cause.Error()), 0
+	if errors.Is(cause, load.ErrLostWrites) || errors.Is(cause, ingest.ErrTooLarge) { // They name their own way out.
+		return
 	}
+	d.record.Diverged = true
+	giveUp := "follow the source from an empty cluster"
+	if loss, ok := errors.AsType[*load.LossError](cause); ok {
+		d.record.KeysAtRisk, giveUp = loss.Keys, "repeat `hawser follow start` with --discard"
+	}
+	d.record.Halted += "; " + keepAdvice + "; to give it up, " + giveUp
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -39,13 +40,17 @@ type page struct {
 	next []byte
 	// unfit is the result of localCopy.checkShown. It stands in the way of a promotion, but not of following.
 	unfit error
+	// leased has a key for each lease on the page.
+	leased map[int64][]byte
 }
 
 // compareAll compares every key, each page at the revision that is applied by then. It thus needs no
-// revision to stay uncompacted for long. For a promotion, it also compares what tenants are shown.
+// revision to stay uncompacted for long. For a promotion, it also compares what tenants are shown, and checks that
+// the leases of a tenant come along.
 func (s *session) compareAll(t *background.Task, forPromotion bool) (keys int64, err error) {
 	maxKeys := cmp.Or(s.PageKeys, defaultPageKeys)
 	start, limit, attempts := firstKey, min(sampleKeys, maxKeys), 0
+	leased := map[int64][]byte{}
 	for rest := s.writer.pacer(t); start != nil; rest() {
 		s.progress.setCompared(keys)
 		p, err := s.comparePage(t, start, limit, s.writer.Revision())
@@ -59,10 +64,13 @@ func (s *session) compareAll(t *background.Task, forPromotion bool) (keys int64,
 		if forPromotion && p.unfit != nil {
 			return 0, p.unfit
 		}
+		if forPromotion && s.identity.Host != 0 {
+			maps.Copy(leased, p.leased)
+		}
 		start, keys, attempts = p.next, keys+p.keys, 0
 		limit = max(min(p.keys*pageBytes/max(p.bytes, 1), 4*limit, maxKeys), 1)
 	}
-	return keys, nil
+	return keys, s.checkOwnLeases(t, leased)
 }
 
 // comparePage asks the source only for the span of the local page, because etcd visits every key of
@@ -84,7 +92,11 @@ func (s *session) comparePage(t *background.Task, start []byte, limit, revision 
 	if theirs.More && int64(len(theirs.Kvs)) <= limit {
 		return p, errors.New("the source shortened a page of keys")
 	}
+	p.leased = map[int64][]byte{}
 	for _, kv := range ours.Kvs {
+		if kv.Lease != 0 {
+			p.leased[kv.Lease] = bytes.Clone(kv.Key)
+		}
 		p.keys, p.bytes = p.keys+1, p.bytes+int64(len(kv.Key)+len(kv.Value))
 	}
 	if key := firstUnmatched(ours.Kvs, theirs.Kvs); key != nil {

@@ -54,7 +54,10 @@ func (s *session) startPolls(t *background.Task) {
 
 	compacted := s.first.Compacted
 	s.poll(t, jobUpkeep, func(t *background.Task) (time.Duration, error) {
-		var err error
+		err := s.checkMarks(t)
+		if err != nil {
+			return 0, err
+		}
 		if compacted, err = s.writer.compact(t, compacted); err != nil {
 			return 0, err
 		}
@@ -70,7 +73,7 @@ func (s *session) poll(t *background.Task, j job, step func(*background.Task) (t
 		var pause time.Duration
 		for {
 			extra, err := step(t)
-			if halts(err) || errors.Is(err, ingest.ErrDeposed) || s.ended() || t.Stopped() {
+			if halts(err) || errors.Is(err, errRestored) || errors.Is(err, ingest.ErrDeposed) || s.ended() || t.Stopped() {
 				return err
 			}
 			if failing.Begins(err) {

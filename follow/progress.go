@@ -165,6 +165,7 @@ func (s *session) fillReport(t *background.Task, d *draft) {
 	now := t.Now()
 	report, comparedKeys := s.progress.report(clusterclock.Convert(s.Date, now), now, s.writer.Revision())
 	d.record.Report, report.NodeId = report, s.NodeID
+	d.record.Marks = s.marks.Load()
 	s.writer.report(d)
 	if p := d.record.Promotion; p.GetStep() == stepComparing {
 		p.ComparedKeys = comparedKeys

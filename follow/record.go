@@ -122,5 +122,5 @@ func failedAttempts(record *adminpb.FollowRecord) uint64 {
 // halt deposes the writer. Samples could miss a difference, so following can resume only with a load.
 func (d *draft) halt() {
 	d.state.Mode, d.state.Writer = modeStopped, 0
-	d.record.Loaded, d.record.Suspect = false, true
+	d.record.Loaded, d.record.Suspect, d.record.Discard = false, true, false
 }

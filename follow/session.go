@@ -23,12 +23,10 @@ type session struct {
 	*Config
 	writer localCopy
 	// first and record are as of the takeover.
-	first  ingest.Status
-	record *adminpb.FollowRecord
-	// wasComplete is when the copy last had all of the source's changes, as of the takeover.
-	wasComplete time.Time
-	source      Source
-	abilities   abilities
+	first     ingest.Status
+	record    *adminpb.FollowRecord
+	source    Source
+	abilities abilities
 	// identity is set before any task but the first starts, and stream before live.
 	identity Identity
 	stream   Stream
@@ -37,6 +35,8 @@ type session struct {
 	backoffs *backoffs
 	// resting is set while the first task backs off. live is set once changes are applied.
 	resting, live atomic.Bool
+	// marks are the source's, for the next report. They are immutable.
+	marks atomic.Pointer[adminpb.FollowMarks]
 	// lastKey is that of the last applied event.
 	lastKey atomic.Pointer[[]byte]
 	// watchedBacklog is the smallest backlog, in revisions, that the stream has had. It belongs to the
@@ -65,7 +65,7 @@ func newSession(t *background.Task, cfg *Config, writer *ingest.Writer, first in
 	s.order.blind.Store(s.record.AuthBlind)
 	now := t.Now()
 	date := clusterclock.Convert(s.Date, now)
-	s.wasComplete = clusterclock.Local(time.UnixMilli(s.record.Report.CompleteUnixMs), date, now)
+	s.marks.Store(s.record.Marks)
 	s.progress.resume(s.record.Report, date, now)
 	s.writer = cfg.target().newCopy(s, writer)
 	return s

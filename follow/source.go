@@ -33,6 +33,8 @@ type Source interface {
 	Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error)
 	// Compacted returns the greater of known and the compacted revision.
 	Compacted(t *background.Task, known int64) (int64, error)
+	// Marks returns what shows a restore of the source.
+	Marks(t *background.Task) (Marks, error)
 	// Watch streams the changes of all keys, from a revision on.
 	Watch(t *background.Task, from int64) (Stream, error)
 

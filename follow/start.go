@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -79,13 +80,17 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 		return nil, refuse("read the source's revision: %v", err)
 	}
 	c := &candidate{Identity: id, source: source, request: r, revision: revision, before: before}
+	if c.marks, err = sourceMarks(t, source, id); err != nil {
+		return nil, refuse("%v", err)
+	}
 	release, err := target.checkStart(t, a, c)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
 	return a.update(t, func(d *draft) error {
-		if err := target.admit(t, a, d, c); err != nil {
+		risks, err := target.admit(t, a, d, c)
+		if err != nil {
 			return err
 		}
 		d.state.Mode, d.state.Writer, d.state.Forward, d.state.FenceToken = modeLoading, 0, r.Forward, 0
@@ -93,6 +98,9 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 			d.state.Mode = modeFollowing
 		} else if err := (load.Options{SkipVersionCheck: settings.SkipVersionCheck}).CheckStorageVersion(id.StorageVersion); err != nil {
 			return refuse("%v", err)
+		}
+		if err := risk.Check(risks...); err != nil {
+			return err
 		}
 		d.record.Source, d.record.Halted = settings, ""
 		d.record.SourceClusterId, d.record.SourceIsHawser, d.record.SourceVersion = id.ClusterID, id.Hawser, storable(id.Version)
@@ -105,32 +113,37 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 	})
 }
 
-// admit checks that this cluster's history is a prefix of the source's, as far as their states tell.
-// It gives the draft a new record if the source is new.
-func (a *Admin) admit(t *background.Task, d *draft, id Identity, r *adminpb.StartFollowingRequest) error {
+// keepAdvice says how a cluster keeps a copy that its source does not continue.
+const keepAdvice = "to keep the copy, run `hawser follow stop` and promote it with --force"
+
+// admit checks that this cluster's history is a prefix of the source's, as far as their states tell, and returns
+// the risks to its keys and users. It gives the draft a new record if the source is new.
+func (a *Admin) admit(t *background.Task, d *draft, c *candidate) (risks []risk.Risk, _ error) {
 	mode, loaded, report := d.state.Mode, false, new(adminpb.FollowReport)
 	blank := d.revision == emptyRevision && d.state.IncompleteUntil == 0
-	switch promotion := promotedFrom(id, a.cfg.ClusterID); {
+	switch promotion := promotedFrom(c.Identity, a.cfg.ClusterID); {
 	case underWay(d.record.Promotion):
-		return errPromoting
+		return nil, errPromoting
 	case mode == modeFenced && promotion != nil:
 		if err := a.checkNoLostWrites(t, promotion.Revision, d.revision); err != nil {
-			return err
+			return nil, err
 		}
 		loaded, report.CompleteUnixMs = true, cmp.Or(promotion.CompleteUnixMs, promotion.HeldUnixMs)
 	case mode == modeFenced && !blank:
-		return refuse("this cluster is not empty, and the source was not promoted in its place")
+		return nil, refuse("this cluster is not empty, and the source was not promoted in its place")
 	case mode == modeNone && !blank:
-		return errNotEmpty
-	case mode != modeNone && mode != modeFenced && d.record.SourceClusterId == id.ClusterID:
-		return nil
+		return nil, errNotEmpty
+	case mode != modeNone && mode != modeFenced && d.record.SourceClusterId == c.ClusterID:
+		return c.resume(t, d, keepAdvice)
 	case !blank:
-		return refuse("this cluster is a copy of cluster %x, and the source is cluster %x; follow it from an empty cluster", d.record.SourceClusterId, id.ClusterID)
-	case a.cfg.HasAuth() && !r.ReplaceAuth && id.Host == 0:
-		return refuse("this cluster has users or roles, which the source's would replace; use --replace-auth to accept that")
+		return nil, refuse("this cluster is a copy of cluster %x, and the source is cluster %x; follow it from an empty cluster", d.record.SourceClusterId, c.ClusterID)
+	case a.cfg.HasAuth() && c.Host == 0:
+		users, roles := a.cfg.users().Len()
+		risks = append(risks, risk.New(risk.ReplaceAuth, c.request.ReplaceAuth,
+			"the source's users and roles would replace this cluster's (users: %d, roles: %d); add those that you need at the source first", users, roles))
 	}
 	d.record = &adminpb.FollowRecord{FenceBase: a.newFenceBase(t, d, 0), Loaded: loaded, EverLoaded: loaded, Report: report}
-	return nil
+	return risks, nil
 }
 
 // newFenceBase makes tokens differ between followers, and between one follower's periods of following. They stay
@@ -154,24 +167,34 @@ func (a *Admin) checkNoLostWrites(t *background.Task, copied, revision int64) er
 	return err
 }
 
-// checkAccess refuses a source that forwarding would expose.
-func (a *Admin) checkAccess(id Identity, r *adminpb.StartFollowingRequest) error {
-	if id.Host != 0 {
-		return a.checkOwnUsers(r)
+// accessRisks returns the risk that clients reach here what the source keeps from them.
+func (a *Admin) accessRisks(c *candidate) []risk.Risk {
+	effect := "read all of the source's keys"
+	if c.request.Forward {
+		effect += ", and write to the source"
 	}
-	if url := a.OpenURL(); url != "" && id.OnlyCertificates && r.Forward && !r.AllowAnonymous {
-		return refuse("only client certificates protect the source, and this cluster admits clients without one at %s, so with --forward "+
-			"anybody there could write to the source; use https URLs with --client-cert-auth here, or confirm with --allow-anonymous", url)
+	switch url := a.OpenURL(); {
+	case c.Host != 0 && !a.cfg.users().Enabled():
+		return []risk.Risk{risk.New(risk.AllowAnonymous, c.request.AllowAnonymous, "the source is a tenant, whose users are not copied, and this cluster "+
+			"has authentication off, so any of its clients could %s; add users and enable authentication here first", effect)}
+	case c.Host == 0 && c.OnlyCertificates && url != "":
+		return []risk.Risk{risk.New(risk.AllowAnonymous, c.request.AllowAnonymous, "only client certificates protect the source, and this cluster admits "+
+			"clients without one at %s, so anybody there could %s; give every server here only https URLs with --client-cert-auth", url, effect)}
+	case c.HidesAuthChanges:
+		return []risk.Risk{risk.New(risk.AllowExposedKeys, c.request.AllowExposedKeys, "etcd %.20s does not report changes of its users, so a user who "+
+			"loses a permission there could read newer keys here for a minute or more; upgrade etcd to 3.5.36 or later first", c.Version)}
 	}
 	return nil
 }
 
 // OpenURL returns an address at which this cluster is known to admit clients without a certificate, or "".
-func (a *Admin) OpenURL() string {
-	if a.cfg.OpenURL != "" || a.cfg.ClientURLs == nil {
-		return a.cfg.OpenURL
+func (a *Admin) OpenURL() string { return a.cfg.anyOpenURL() }
+
+func (c *Config) anyOpenURL() string {
+	if c.OpenURL != "" || c.ClientURLs == nil {
+		return c.OpenURL
 	}
-	for _, url := range a.cfg.ClientURLs() {
+	for _, url := range c.ClientURLs() {
 		if strings.HasPrefix(url, "http://") {
 			return url
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -20,12 +21,13 @@ type target interface {
 	configure(*adminpb.FollowSource)
 	// checkStart refuses a source that does not suit the target. Otherwise release must follow the start.
 	checkStart(*background.Task, *Admin, *candidate) (release func(), _ error)
-	// admit checks that the target's history is a prefix of the source's. It gives the draft a new record if the source is new.
-	admit(*background.Task, *Admin, *draft, *candidate) error
+	// admit checks that the target's history is a prefix of the source's. It gives the draft a new record if the source is new,
+	// and returns the risks of the start.
+	admit(*background.Task, *Admin, *draft, *candidate) ([]risk.Risk, error)
 	// mayPromote refuses a promotion before the rules that all targets share do.
 	mayPromote(*draft) error
 	force(*background.Task, *Admin, *adminpb.PromoteRequest) (*adminpb.FollowStatus, error)
-	stop(*background.Task, *Admin) (*adminpb.FollowStatus, error)
+	stop(t *background.Task, a *Admin, discard bool) (*adminpb.FollowStatus, error)
 	fence(*background.Task, *Admin, *adminpb.FenceRequest) (*adminpb.FollowStatus, error)
 	// describe completes the status of a state.
 	describe(*adminpb.FollowStatus, *placementpb.FollowState)
@@ -44,6 +46,7 @@ type candidate struct {
 	// revision is the source's, and before the target's state at the time of the request.
 	revision int64
 	before   ingest.Status
+	marks    Marks
 }
 
 // localCopy is a target as one session reads and writes it. Its revisions are the source's. The exported methods

@@ -52,8 +52,15 @@ func (c *tenantCopy) checkSource(t *background.Task) error {
 // checkShown has nothing to add, because Range returns the mod revisions that the tenant is shown.
 func (*tenantCopy) checkShown(_, _ []*mvccpb.KeyValue) error { return nil }
 
-// beforeLoad lets the load take any time, which it may need beside busy neighbours.
+// beforeLoad lets the load take any time, which it may need beside busy neighbours. A load sees only the newest version
+// of each key, so a source that has shown another history must first match the whole checkpoint.
 func (c *tenantCopy) beforeLoad(t *background.Task) (err error) {
+	if copied, _ := c.Checkpoint(); copied > 0 && c.s.record.Diverged {
+		// The load itself rejects a snapshot that is compacted past the checkpoint.
+		if _, err := c.s.compareAll(t, false); err != nil && !errors.Is(err, mvcc.ErrCompacted) {
+			return otherHistory(err)
+		}
+	}
 	c.spooledFrom, err = c.s.watchAhead(t)
 	return err
 }
@@ -64,7 +71,7 @@ func (c *tenantCopy) takeSnapshot(snapshot *load.Snapshot) error {
 		return fmt.Errorf("the source has sent a snapshot of revision %d after it had reached %d", snapshot.Revision, c.spooledFrom)
 	}
 	if len(snapshot.Auth.State.GetTenants()) > 0 {
-		return errShared
+		return ErrShared
 	}
 	snapshot.Auth = load.Auth{}
 	return nil
@@ -81,7 +88,7 @@ func (c *tenantCopy) load(t *background.Task, snapshot *load.Snapshot, opts load
 			return visit(v)
 		})
 	}
-	how := tenantcopy.Circumstances{Unattended: c.s.first.State.Mode != modeLoading, Diverged: c.s.record.Diverged}
+	how := tenantcopy.Circumstances{Unattended: c.s.first.State.Mode != modeLoading}
 	if err := c.Load(t, &noting, opts, how); err != nil {
 		return err
 	}
@@ -105,7 +112,7 @@ func (c *tenantCopy) compact(t *background.Task, compacted int64) (int64, error)
 	}
 	for tenant := range held.GetFloors() {
 		if tenant != 0 {
-			return compacted, errShared
+			return compacted, ErrShared
 		}
 	}
 	return max(min(revision, c.Revision()), compacted), nil
@@ -189,10 +196,10 @@ func (g *tenantTarget) explainHalt(d *draft, cause error) {
 	switch {
 	case g.tenant().GetImport() == nil:
 		advice = "a standby has opened the tenant meanwhile: run `hawser tenant abandon`, which then deletes no key"
-	case errors.Is(cause, errShared):
+	case errors.Is(cause, ErrShared):
 		d.record.Shared, advice = true, "nothing is forwarded: run `hawser tenant abandon`"
 	case !isUnfit(cause) || d.record.Diverged:
-		d.record.Diverged, advice = true, "nothing is forwarded, and "+adviceAfterLoss(d.state)
+		d.record.Diverged, advice = true, "nothing is forwarded, and "+adviceAfterLoss(d.state, "`follow` or `abandon`")
 	case d.state.Forward && !d.record.Shared:
 		advice = "requests are still forwarded, and " + advice
 	}

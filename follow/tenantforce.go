@@ -23,8 +23,8 @@ const defaultTenantBump = 10_000_000
 
 var errTenantSourceAnswers = refuse("the source still answers, so both would accept writes; promote without --force, or stop the source first")
 
-// probe returns an error unless the source answers, and has reached the checkpoint. replaced is set if it is another
-// cluster, or behind.
+// probe returns an error unless the source answers, has reached the checkpoint, and shows no restore. replaced is set if
+// it is another cluster, or behind.
 func (g *tenantTarget) probe(t *background.Task, a *Admin, state *placementpb.FollowState) (replaced bool, _ error) {
 	record := RecordOf(state)
 	source, id, err := a.cfg.connect(t, record.Source)
@@ -38,6 +38,13 @@ func (g *tenantTarget) probe(t *background.Task, a *Admin, state *placementpb.Fo
 	revision, err := source.Revision(t)
 	if err == nil && revision < state.Copied {
 		return true, restored(revision, state.Copied)
+	}
+	if err != nil {
+		return false, err
+	}
+	marks, err := sourceMarks(t, source, id)
+	if marks.restoredSince(record.Marks) {
+		return false, errRestored
 	}
 	return false, err
 }
@@ -60,7 +67,7 @@ func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReq
 	case current.State.Copied == 0:
 		return nil, refuse("the tenant has no complete copy, because its first load has not finished")
 	case record.Shared:
-		return nil, refuse("%v", errShared)
+		return nil, refuse("%v", ErrShared)
 	case max(record.Report.SourceRevision, current.State.Copied)+bump > importmark.MaxNumber:
 		return nil, invalid("a tenant's promotion cannot raise the cluster's revision above %d", int64(importmark.MaxNumber))
 	}
@@ -98,7 +105,7 @@ func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReq
 // the source silent, unless it is another cluster or behind the checkpoint.
 func (g *tenantTarget) haltIfSourceIsLost(t *background.Task, a *Admin, state *placementpb.FollowState) (ingest.Status, error) {
 	replaced, err := g.probe(t, a, state)
-	if err == nil || errors.Is(err, ErrDenied) {
+	if err == nil || errors.Is(err, ErrDenied) || errors.Is(err, errRestored) {
 		return ingest.Status{}, errTenantSourceAnswers
 	}
 	tooEarly := refuse("the follower task has not reported that the source is silent; try again in a few seconds")

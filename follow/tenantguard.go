@@ -26,7 +26,7 @@ func (f *tenantFollower) guard(t *background.Task, ended func() bool) {
 			pause = guardPoll
 			continue
 		}
-		if err := f.observe(t, duty); errors.Is(err, errShared) || errors.Is(err, errRevisionFell) {
+		if err := f.observe(t, duty); errors.Is(err, ErrShared) || errors.Is(err, errRevisionFell) {
 			f.endForwarding(t, duty, err)
 		}
 		pause = doubling.Next(pause, guardPoll, slowestGuardPoll)
@@ -62,7 +62,7 @@ func (g guardDuty) appliesTo(state *placementpb.FollowState) bool {
 	return now.tenants == g.tenants && now.revision == g.revision && proto.Equal(now.source, g.source)
 }
 
-// observe returns errShared or errRevisionFell when it finds that, and nil once the duty is no longer this node's.
+// observe returns ErrShared or errRevisionFell when it finds that, and nil once the duty is no longer this node's.
 func (f *tenantFollower) observe(t *background.Task, duty guardDuty) error {
 	source, err := f.Dial(duty.source)
 	if err != nil {

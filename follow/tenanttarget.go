@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/departure"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -23,18 +24,17 @@ type tenantTarget struct {
 var (
 	errNoMove          = refuse("the tenant follows no source; see `hawser tenant status`")
 	errTenantPromoting = refuse("a promotion is under way; see `hawser tenant status`")
-	// errShared halts a move, and refuses its start.
-	errShared = tenantcopy.UnfitError("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
+	// ErrShared halts a move, and refuses its start.
+	ErrShared = tenantcopy.UnfitError("the source has tenants, so this tenant would get all their keys, and its promotion would fence them all; " +
 		"log in there as a user of the one tenant to move")
 )
 
 // lostAdvice follows the news that the source may lack what the tenant has.
 const lostAdvice = "the tenant may have the only copy: bring the source's data back and repeat `hawser tenant follow`, " +
-	"or keep the copy with `hawser tenant promote --force`; to give the copy up, add --discard to `follow` or `abandon`"
+	"or keep the copy with `hawser tenant promote --force`"
 
 // sharedLostAdvice replaces lostAdvice for a copy that cannot be promoted.
-const sharedLostAdvice = "the tenant may have the only copy, mixed with keys of the source's tenants: " +
-	"as root, save the keys under its prefix, and then add --discard to `abandon`"
+const sharedLostAdvice = "the tenant may have the only copy, mixed with keys of the source's tenants: as root, save the keys under its prefix"
 
 func (g *tenantTarget) tenant() *placementpb.Tenant { return g.Users().Tenants().ByID(g.id) }
 
@@ -85,7 +85,7 @@ func (g *tenantTarget) checkSource(t *background.Task, a *Admin, c *candidate) e
 	return g.CheckRoom(tenant, tenantcopy.Size{Revision: all.Header.GetRevision(), Keys: all.Count, Leases: int64(len(leases))})
 }
 
-// checkUnshared returns errShared if the follower's login is that of root in a Hawser with tenants. Those in an etcd
+// checkUnshared returns ErrShared if the follower's login is that of root in a Hawser with tenants. Those in an etcd
 // show only in its snapshot.
 func checkUnshared(t *background.Task, cfg *Config, source Source, id Identity) error {
 	if !id.Hawser || id.Host != 0 {
@@ -96,7 +96,7 @@ func checkUnshared(t *background.Task, cfg *Config, source Source, id Identity) 
 		return fmt.Errorf("list the source's tenants: %w", err)
 	}
 	if len(users.State.GetTenants()) > 0 {
-		return errShared
+		return ErrShared
 	}
 	return nil
 }
@@ -115,35 +115,51 @@ func checkUnfenced(t *background.Task, source Source) error {
 
 // admit keeps an open move to its source. Clients may know that one's revisions, so it can be neither another
 // cluster nor a restored one.
-func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidate) error {
-	known := RecordOf(c.before.State).Report.SourceRevision
+func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidate) (risks []risk.Risk, err error) {
 	switch {
 	case c.Host == a.cfg.ClusterID: // Its revision would rise with the cluster's.
-		return refuse("the source is a tenant of this cluster; copy it with `hawser tenant import`")
+		return nil, refuse("the source is a tenant of this cluster; copy it with `hawser tenant import`")
 	case underWay(d.record.Promotion):
-		return errTenantPromoting
+		return nil, errTenantPromoting
 	case d.state.Mode == modeNone:
 		d.record = &adminpb.FollowRecord{FenceBase: a.newFenceBase(t, d, g.id), Report: new(adminpb.FollowReport)}
 		d.state.Copied, d.state.CopiedAt, d.revision = 0, 0, emptyRevision
 	case d.record.SourceClusterId != c.ClusterID:
-		return refuse("the tenant follows cluster %x, and the source is cluster %x, so it was restored or replaced; %s",
-			d.record.SourceClusterId, c.ClusterID, adviceAfterLoss(d.state))
+		return nil, refuse("the tenant follows cluster %x, and the source is cluster %x, so it was restored or replaced; %s",
+			d.record.SourceClusterId, c.ClusterID, adviceAfterLoss(d.state, "`abandon`"))
 	case c.revision < c.before.Revision:
-		return refuse("%v; %s", restored(c.revision, c.before.Revision), adviceAfterLoss(d.state))
-	case c.revision < known && c.before.State.GetForward() && !a.Discard:
-		return refuse("the source is at revision %d, and the tenant's clients may have seen %d, so it was restored or replaced; %s",
-			c.revision, known, adviceAfterLoss(d.state))
+		return nil, refuse("%v; %s", restored(c.revision, c.before.Revision), adviceAfterLoss(d.state, "`abandon`"))
+	default:
+		if risks, err = g.resume(t, d, c); err != nil {
+			return nil, err
+		}
 	}
-	if a.Discard { // Without a checkpoint, a load compares nothing.
-		d.state.Copied, d.state.CopiedAt, d.revision = 0, 0, emptyRevision
-		d.record.Loaded, d.record.Diverged = false, false
+	if jump := c.revision - g.Router.LocalRevision(); jump > tenantcopy.MaxJump {
+		risks = append(risks, risk.New(risk.AllowRevisionJump, c.request.AllowRevisionJump, "this cluster's revision would jump by about %d, so a "+
+			"recovery or forced promotion from before the jump would take the revisions of all tenants back, unless its --bump-revision adds that; "+
+			"take a backup after the load and let any standbys catch up, or give the source a cluster of its own", jump))
 	}
 	// A role's name is only a hint, so forwarding waits for the load to tell.
 	d.record.Shared = c.HasTenantRoles && !d.record.EverLoaded
-	return nil
+	return risks, nil
 }
 
-func adviceAfterLoss(state *placementpb.FollowState) string {
+// resume prepares the draft of a start during a move, and returns the risks of a source that has lost revisions.
+func (g *tenantTarget) resume(t *background.Task, d *draft, c *candidate) ([]risk.Risk, error) {
+	advice := adviceToKeep(d.state)
+	risks, err := c.resume(t, d, advice)
+	if known := RecordOf(c.before.State).Report.SourceRevision; c.revision < known && c.before.State.GetForward() {
+		risks = append(risks, risk.New(risk.Discard, c.request.Discard,
+			"the source is at revision %d, and the tenant's clients may have seen %d, so it was restored or replaced; %s", c.revision, known, advice))
+	}
+	if c.request.Discard { // Without a checkpoint, a load compares nothing.
+		d.state.Copied, d.state.CopiedAt, d.revision = 0, 0, emptyRevision
+	}
+	return risks, err
+}
+
+// adviceToKeep says how not to lose what only the tenant may have.
+func adviceToKeep(state *placementpb.FollowState) string {
 	switch {
 	case state.GetCopied() == 0:
 		return "the tenant has no complete copy: run `hawser tenant abandon`"
@@ -151,6 +167,14 @@ func adviceAfterLoss(state *placementpb.FollowState) string {
 		return sharedLostAdvice
 	}
 	return lostAdvice
+}
+
+// adviceAfterLoss is adviceToKeep, and names the commands that give the copy up.
+func adviceAfterLoss(state *placementpb.FollowState, commands string) string {
+	if state.GetCopied() == 0 {
+		return adviceToKeep(state)
+	}
+	return adviceToKeep(state) + "; to give the copy up, add --discard to " + commands
 }
 
 // mayPromote refuses what Promote does, in a tenant's words.
@@ -165,17 +189,18 @@ func (g *tenantTarget) mayPromote(d *draft) error {
 }
 
 // stop ends a move, and leaves the import open. The state still says whether clients may have come here.
-func (g *tenantTarget) stop(t *background.Task, a *Admin) (*adminpb.FollowStatus, error) {
+func (g *tenantTarget) stop(t *background.Task, a *Admin, discard bool) (*adminpb.FollowStatus, error) {
 	current, err := a.cfg.Cluster.Read(t)
 	if err != nil {
 		return nil, err
 	}
-	if state := current.State; !a.Discard && state.ReadOnly() && state.Mode != modePromoting && state.Copied > 0 && g.tenant().GetImport() != nil {
-		if RecordOf(state).Diverged {
-			return nil, refuse("the source has not matched the tenant since the move halted; %s", adviceAfterLoss(state))
+	if state := current.State; !discard && state.ReadOnly() && state.Mode != modePromoting && state.Copied > 0 && g.tenant().GetImport() != nil {
+		doubt := errors.New("the source has not matched the tenant since it showed another history")
+		if !RecordOf(state).Diverged {
+			_, doubt = g.probe(t, a, state)
 		}
-		if _, err := g.probe(t, a, state); err != nil {
-			return nil, refuse("%v; %s", err, adviceAfterLoss(state))
+		if doubt != nil {
+			return nil, risk.Check(risk.New(risk.Discard, false, "the copy of the source's revision %d would be deleted, but %v; %s", state.Copied, doubt, adviceToKeep(state)))
 		}
 	}
 	a.releaseBeforeStop(t, current.State)

@@ -277,6 +277,22 @@ func (r *Reader) Versions(visit func(*mvcc.Version) error) error {
 	})
 }
 
+// LastBump returns the revision to which 'etcdutl snapshot restore --bump-revision' has last raised the database, or 0.
+// Its row counts as a version of the empty key, so no compaction removes the last one.
+func (r *Reader) LastBump() (revision int64, _ error) {
+	err := r.each(keyBucket, func(key, value []byte) error {
+		if len(value) > 0 {
+			return nil
+		}
+		place, tombstone, err := decodePlace(key)
+		if !tombstone {
+			revision = place.Revision
+		}
+		return err
+	})
+	return revision, err
+}
+
 // decodeVersion decodes a row of the key bucket. v aliases value.
 func decodeVersion(v *mvcc.Version, key, value []byte) (err error) {
 	*v = mvcc.Version{}

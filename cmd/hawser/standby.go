@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -170,10 +171,10 @@ func changeStandby[Req any](ctx context.Context, c *standbyCommands,
 		retry, err := f.ask(ctx, func(ctx context.Context, srv *admin) (err error) {
 			s.status, err = method(adminpb.NewFollowClient(c.through(srv)), ctx, req)
 			// A refusal may quote the source.
-			if refusal := status.Convert(err); err != nil {
+			if refusal := status.Convert(err); err != nil && risk.Refused(err) == nil {
 				return status.Error(refusal.Code(), printable(refusal.Message()))
 			}
-			return nil
+			return err
 		})
 		mayHold := "the change may have been made; check with " + c.command("status")
 		switch {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -125,6 +126,7 @@ func TestFollowCommandsReportEachOutcome(t *testing.T) {
 		{start + "--wait", []any{loading, rpctypes.ErrGRPCUserEmpty}, exitFailed, "replaces the users"},
 		{start + "--wait --source-user root:SECRET", []any{loading, rpctypes.ErrGRPCUserEmpty, following}, 0, "Following etcd"},
 		{start, []any{status.Error(codes.FailedPrecondition, "not empty \x1b")}, exitPrecondition, "not empty"},
+		{start, []any{risk.Check(risk.New(risk.Discard, false, "5 keys \x1b"))}, exitNeedsConsent, "--discard accepts this"},
 		{start, []any{rpctypes.ErrGRPCTimeout}, exitNoAnswer, "the change may have been made"},
 		{"start", nil, exitUsage, "give --source"},
 		{start + "--source-user root", nil, exitUsage, "with its password"},
@@ -175,7 +177,9 @@ func TestFollowCommandsSendTheirFlags(t *testing.T) {
 		{start + "--source-user u:v --source-password p", "", `source {endpoints: "a:1" login: "u:v" password: "p"}`},
 		{start, "HAWSER_SOURCE_USER=v HAWSER_SOURCE_PASSWORD=r", `source {endpoints: "a:1" login: "v" password: "r"}`},
 		{start + "--allow-anonymous --skip-version-check", "", `source {endpoints: "a:1" skip_version_check: true} allow_anonymous: true`},
+		{start + "--discard", "", `source {endpoints: "a:1"} discard: true`},
 		{"promote", "", ""},
+		{"promote --allow-direct-clients --allow-auth-bypass", "", "allow_direct_clients: true allow_auth_bypass: true"},
 		{"promote --force", "", "force: true bump_revision: 1000000000"},
 		{"fence --release 255", "", "token: 255 release: true"},
 	} {

@@ -25,6 +25,8 @@ type findingJSON struct {
 	Severity string `json:"severity"`
 	Message  string `json:"message"`
 	Remedy   string `json:"remedy"`
+	// Flag accepts the finding as a risk. It is empty for other findings.
+	Flag string `json:"flag"`
 }
 
 func (f findingJSON) isError() bool { return f.Severity == "error" }
@@ -32,7 +34,7 @@ func (f findingJSON) isError() bool { return f.Severity == "error" }
 func findingsOf(resp *adminpb.CheckFollowingResponse) []findingJSON {
 	findings := []findingJSON{}
 	for _, f := range resp.GetFindings() {
-		findings = append(findings, findingJSON{f.Id, enumWord(f.Severity, "SEVERITY_"), f.Message, f.Remedy})
+		findings = append(findings, findingJSON{f.Id, enumWord(f.Severity, "SEVERITY_"), f.Message, f.Remedy, f.Flag})
 	}
 	return findings
 }
@@ -43,6 +45,9 @@ func writeFindings(w io.Writer, findings []findingJSON) error {
 		fmt.Fprintf(&b, "%s (%s): %s\n", strings.ToUpper(f.Severity[:1])+f.Severity[1:], printable(f.ID), printable(f.Message))
 		if f.Remedy != "" {
 			fmt.Fprintf(&b, "  %s\n", printable(f.Remedy))
+		}
+		if f.Flag != "" {
+			fmt.Fprintf(&b, "  This is refused as a risk, unless --%s accepts it.\n", printable(f.Flag))
 		}
 	}
 	_, err := io.WriteString(w, b.String())
@@ -56,6 +61,7 @@ func (c *standbyCommands) checkCommand() *cobra.Command {
 		Short: "Report what will break when clients move to this cluster",
 		Long: `Compare this cluster with its source: permissions, certificates and JWT keys, request limits, quotas
 and backups. It also reports whether the source's metrics show clients that still use it directly.
+A finding that is a risk names the flag that the start or the promotion needs for it.
 
 Before following, give the flags of "hawser follow start". The check changes nothing. The exit code is
 7 if it finds an error, and 0 if it finds only warnings. It sees the flags of the server that answers.`,
@@ -116,6 +122,8 @@ func (c *standbyCommands) preflight(ctx context.Context, srv *admin, r *adminpb.
 		return nil
 	}
 	findings := findingsOf(resp)
-	_ = writeFindings(c.app.stderr, slices.DeleteFunc(slices.Clone(findings), findingJSON.isError)) // as for any warning
+	// The server's answer has the errors, and the risks of a promotion.
+	inAnswer := func(f findingJSON) bool { return f.isError() || f.Flag != "" && r.Start == nil }
+	_ = writeFindings(c.app.stderr, slices.DeleteFunc(slices.Clone(findings), inAnswer)) // as for any warning
 	return findings
 }

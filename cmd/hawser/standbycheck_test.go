@@ -32,6 +32,7 @@ func TestFindingsArePrintedAndStopOnlyTheCheck(t *testing.T) {
 		warning = `findings {id: "quotas" severity: SEVERITY_WARNING message: "a\x1b" remedy: "Copy."} `
 		failure = `findings {id: "refused" severity: SEVERITY_ERROR message: "no"} `
 		fence   = `findings {id: "fence-suspends-auth" severity: SEVERITY_WARNING} `
+		clients = `findings {id: "direct-clients" severity: SEVERITY_WARNING flag: "allow-direct-clients"} `
 		printed = "Warning (quotas): \"a\\x1b\"\n  Copy.\n"
 	)
 	for _, tc := range []struct {
@@ -45,6 +46,8 @@ func TestFindingsArePrintedAndStopOnlyTheCheck(t *testing.T) {
 		{"check", failure + warning, exitPrecondition, "Error (refused): no\n" + printed, "found an error"},
 		{"check -o json", failure, exitPrecondition, `"severity": "error"`, "found an error"},
 		{"check -o json", "", 0, `"findings": []`, ""},
+		{"check", clients, 0, "unless --allow-direct-clients accepts it", ""},
+		{"check -o json", clients, 0, `"flag": "allow-direct-clients"`, ""},
 		{"check --forward", "", exitUsage, "", "give --source"},
 		{"start --source a:1", failure + warning, 0, "Following", printed},
 		{"start --source a:1", status.Error(codes.Unavailable, "busy"), 0, "Following", "got no answer: busy"},

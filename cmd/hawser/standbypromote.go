@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -26,7 +27,8 @@ func (c *standbyCommands) promoteCommand() *cobra.Command {
 		Short: "Fence the source, and accept writes in its place",
 		Long: `Print the warnings of "hawser follow check", and compare all keys with the source. Then hold
 requests, fence the source, receive its last writes, and serve. If a step fails, the source is released
-and stays the only writer, and the exit code is 7.
+and stays the only writer, and the exit code is 7. An etcd source is refused while other clients use it,
+because it would go on answering them with outdated data.
 
 --force is for a source that is gone. Writes that have not arrived are LOST, and nothing fences the
 source. "hawser follow status" shows how far behind the copy is.`,
@@ -58,6 +60,8 @@ source. "hawser follow status" shows how far behind the copy is.`,
 	} else {
 		addExposureFlag(cmd, &r.AllowExposedKeys)
 	}
+	cmd.Flags().BoolVar(&r.AllowDirectClients, string(risk.AllowDirectClients), false, "accept that clients which still use etcd get outdated answers from it")
+	cmd.Flags().BoolVar(&r.AllowAuthBypass, string(risk.AllowAuthBypass), false, "accept that any client can become root on a fenced etcd before 3.5.36")
 	cmd.Flags().BoolVar(&r.Force, "force", false, "promote without the source, and lose what has not arrived")
 	cmd.Flags().Int64Var(&r.BumpRevision, "bump-revision", bump, "with --force, add this to the revision; it must exceed the number of lost revisions")
 	return cmd

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -35,19 +36,23 @@ type sourceFlags struct {
 // startFlags make the request of `follow start`.
 type startFlags struct {
 	sourceFlags
-	forward, replaceAuth, allowAnonymous, skipVersionCheck bool
+	forward, skipVersionCheck                                                 bool
+	replaceAuth, allowAnonymous, allowExposedKeys, allowRevisionJump, discard bool
 }
 
 func (s *startFlags) add(f *pflag.FlagSet, of subject) {
 	s.sourceFlags.add(f)
 	f.BoolVar(&s.skipVersionCheck, "skip-version-check", false, skipVersionCheckUsage)
+	f.BoolVar(&s.discard, string(risk.Discard), false, "accept that a load deletes or overwrites keys which a restored source has lost")
 	if of.isTenant {
+		f.BoolVar(&s.allowRevisionJump, string(risk.AllowRevisionJump), false, "accept that this cluster's revision jumps by more than 100,000,000")
 		f.BoolVar(&s.forward, "forward", false, "serve the tenant's users from the source until the promotion")
 		return
 	}
 	f.BoolVar(&s.forward, "forward", false, "send clients' writes to the source, and serve linearizable reads")
-	f.BoolVar(&s.replaceAuth, "replace-auth", false, "accept that the source's users and roles replace existing ones")
-	f.BoolVar(&s.allowAnonymous, "allow-anonymous", false, "with --forward, accept that clients without a certificate or a login reach a tenant, or a source that demands certificates")
+	f.BoolVar(&s.allowExposedKeys, string(risk.AllowExposedKeys), false, "accept that this cluster learns late of a permission that etcd 3.4 revokes")
+	f.BoolVar(&s.replaceAuth, string(risk.ReplaceAuth), false, "accept that the source's users and roles replace existing ones")
+	f.BoolVar(&s.allowAnonymous, string(risk.AllowAnonymous), false, "accept that clients without a certificate or a login reach the data of a tenant, or of a source that demands certificates")
 }
 
 func (s *startFlags) request(environ []string) (*adminpb.StartFollowingRequest, error) {
@@ -56,7 +61,10 @@ func (s *startFlags) request(environ []string) (*adminpb.StartFollowingRequest, 
 		return nil, err
 	}
 	source.SkipVersionCheck = s.skipVersionCheck
-	return &adminpb.StartFollowingRequest{Source: source, Forward: s.forward, ReplaceAuth: s.replaceAuth, AllowAnonymous: s.allowAnonymous}, nil
+	return &adminpb.StartFollowingRequest{
+		Source: source, Forward: s.forward,
+		ReplaceAuth: s.replaceAuth, AllowAnonymous: s.allowAnonymous, AllowExposedKeys: s.allowExposedKeys, AllowRevisionJump: s.allowRevisionJump, Discard: s.discard,
+	}, nil
 }
 
 func (s *sourceFlags) add(f *pflag.FlagSet) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/tenantimport"
 	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -39,7 +40,6 @@ Otherwise the tenant is closed until the promotion.
 
 The cluster stores the login and the content of the TLS files until the move ends. Repeat the command,
 with all its flags, to change them or --forward, or to resume after a halt.`
-	start.Flags().BoolVar(&c.discard, "discard", false, "after a halt, replace the copy although it differs from the source")
 	start.Example = "  hawser tenant follow team-a --source etcd-a:2379 --forward --wait"
 
 	status.Use, status.Short = "status NAME", "Show the source, the lag and the last promotion of a tenant's move"
@@ -48,7 +48,8 @@ with all its flags, to change them or --forward, or to resume after a halt.`
 	promote.Use, promote.Short = "promote NAME", "Fence a tenant's source, and accept writes in its place"
 	promote.Long = `Print the warnings of "hawser tenant check", and compare all keys with the source. Then hold the tenant's
 requests, fence the source, receive its last writes, and serve. If a step fails, the source is released
-and stays the only writer, and the exit code is 7.
+and stays the only writer, and the exit code is 7. An etcd source is refused while other clients use it,
+because it would go on answering them with outdated data.
 
 --force is for a source that is gone, or has lost its data. Writes that have not arrived are LOST, and
 nothing fences the source. "hawser tenant status" shows how far behind the copy is.`
@@ -93,7 +94,7 @@ empty etcd. "hawser tenant follow" can fill it again, and --open opens it.`,
 		},
 	}
 	cmd.Flags().BoolVar(&open, "open", false, "open the empty tenant although it has forwarded")
-	cmd.Flags().BoolVar(&c.discard, "discard", false, "delete the copy although the source may have lost its keys")
+	cmd.Flags().BoolVar(&c.discard, string(risk.Discard), false, "delete the copy although the source may have lost its keys")
 	return cmd
 }
 
@@ -101,7 +102,7 @@ empty etcd. "hawser tenant follow" can fill it again, and --open opens it.`,
 type subject struct {
 	isTenant bool
 	tenant   string
-	// discard is that of adminpb.MoveRequest.
+	// discard is the consent of `tenant abandon`.
 	discard bool
 }
 
@@ -131,7 +132,7 @@ func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts
 	move := &adminpb.MoveRequest{Name: c.tenant}
 	switch r := req.(type) {
 	case *adminpb.StartFollowingRequest:
-		method, move.Start, move.Discard = adminpb.TenantMoves_StartMove_FullMethodName, r, c.discard
+		method, move.Start, move.Discard = adminpb.TenantMoves_StartMove_FullMethodName, r, r.Discard
 	case *adminpb.CheckFollowingRequest:
 		method, move.Start = adminpb.TenantMoves_CheckMove_FullMethodName, r.Start
 	case *adminpb.GetFollowStatusRequest:

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
@@ -84,14 +85,14 @@ func (f *Frontend) FollowStatus() *adminpb.FollowStatus {
 	return f.FollowAdmin.LocalStatus(f.clock.Now())
 }
 
-// followCalls implements admin.Follower.
+// followCalls has the calls of admin.Follower that need no survey of the source.
 type followCalls struct {
 	front *Frontend
 	// stopping ends the calls.
 	stopping <-chan struct{}
 	// tenant, unless nil, names the follower.
 	tenant *string
-	// discard is follow.Admin.Discard.
+	// discard is that of adminpb.MoveRequest.
 	discard bool
 }
 
@@ -111,7 +112,6 @@ func (c followCalls) run(ctx context.Context, call func(*follow.Admin, *backgrou
 			if admin, err = c.front.Moves.Admin(t, *c.tenant); err != nil {
 				return err
 			}
-			admin.Discard = c.discard
 		}
 		result, err = call(admin, t)
 		return err
@@ -134,11 +134,16 @@ func (c followCalls) run(ctx context.Context, call func(*follow.Admin, *backgrou
 }
 
 func (c followCalls) Start(ctx context.Context, r *adminpb.StartFollowingRequest) (*adminpb.FollowStatus, error) {
-	return c.run(ctx, func(a *follow.Admin, t *background.Task) (*adminpb.FollowStatus, error) { return a.Start(t, r) })
+	return c.run(ctx, func(a *follow.Admin, t *background.Task) (*adminpb.FollowStatus, error) {
+		return a.Start(t, c.withDiscard(r))
+	})
 }
 
-func (c followCalls) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
-	return c.run(ctx, func(a *follow.Admin, t *background.Task) (*adminpb.FollowStatus, error) { return a.Promote(t, r) })
+// withDiscard adds the consent of the move's request to that of its start.
+func (c followCalls) withDiscard(r *adminpb.StartFollowingRequest) *adminpb.StartFollowingRequest {
+	r = proto.CloneOf(r)
+	r.Discard = r.Discard || c.discard
+	return r
 }
 
 func (c followCalls) Fence(ctx context.Context, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
@@ -146,7 +151,7 @@ func (c followCalls) Fence(ctx context.Context, r *adminpb.FenceRequest) (*admin
 }
 
 func (c followCalls) Stop(ctx context.Context) (*adminpb.FollowStatus, error) {
-	return c.run(ctx, (*follow.Admin).Stop)
+	return c.run(ctx, func(a *follow.Admin, t *background.Task) (*adminpb.FollowStatus, error) { return a.Stop(t, c.discard) })
 }
 
 func (c followCalls) Status(ctx context.Context) (*adminpb.FollowStatus, error) {

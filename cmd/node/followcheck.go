@@ -14,7 +14,9 @@ import (
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/follow/preflight"
 	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/auth"
 )
@@ -61,9 +63,26 @@ func (c followChecker) Check(ctx context.Context, r *adminpb.CheckFollowingReque
 	return &adminpb.CheckFollowingResponse{Findings: preflight.Findings(facts)}, nil
 }
 
+// Promote surveys an etcd source first, because its fence stops only writes.
+func (c followChecker) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
+	return c.run(ctx, func(a *follow.Admin, t *background.Task) (*adminpb.FollowStatus, error) {
+		return a.Promote(t, r, func(state *placementpb.FollowState) (err error) {
+			record := follow.RecordOf(state)
+			if record.SourceIsHawser || r.AllowDirectClients && r.AllowAuthBypass {
+				return nil
+			}
+			facts := preflight.Facts{Cluster: c.cluster(), Settings: record.Source, Forward: state.Forward, Status: follow.StatusOf(state, 0, c.front.clock.Now())}
+			if facts.Source, err = grpcsource.Survey(t, facts.Settings, facts.Cluster, !r.AllowDirectClients); err != nil {
+				return status.Error(codes.FailedPrecondition, "hawser: "+err.Error())
+			}
+			return risk.Check(preflight.PromotionRisks(facts, r)...)
+		})
+	})
+}
+
 // readStart adds the facts of a start that has not been made.
 func (c followChecker) readStart(t *background.Task, a *follow.Admin, start *adminpb.StartFollowingRequest, facts *preflight.Facts) error {
-	if facts.Refusal = a.CheckStart(t, start); facts.Refusal != nil && !errors.Is(facts.Refusal, follow.ErrRefused) {
+	if facts.Refusal = a.CheckStart(t, c.withDiscard(start)); facts.Refusal != nil && !errors.Is(facts.Refusal, follow.ErrRefused) && risk.Refused(facts.Refusal) == nil {
 		return facts.Refusal
 	}
 	facts.Settings, facts.Forward = proto.CloneOf(start.Source), start.Forward

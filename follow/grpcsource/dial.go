@@ -93,21 +93,21 @@ func dial(s *adminpb.FollowSource, presented *atomic.Bool, opts ...grpc.DialOpti
 		// etcd closes a connection that pings more often than every 5 s, or without a stream.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 		grpc.WithInitialWindowSize(unread), grpc.WithInitialConnWindowSize(4 * unread),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), grpc.WithPerRPCCredentials(labelled{}),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)), grpc.WithPerRPCCredentials(header{rpctypes.MetadataClientAPIVersionKey, clientLabel}),
 	}, opts...)...)
 }
 
 // answeringCluster returns the ID in the headers of the source's responses.
 func answeringCluster(s *adminpb.FollowSource) uint64 { return cmp.Or(s.HostClusterId, s.ClusterId) }
 
-// labelled adds clientLabel to every call.
-type labelled struct{}
+// header is metadata for every call of a connection.
+type header struct{ key, value string }
 
-func (labelled) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	return map[string]string{rpctypes.MetadataClientAPIVersionKey: clientLabel}, nil
+func (h header) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{h.key: h.value}, nil
 }
 
-func (labelled) RequireTransportSecurity() bool { return false }
+func (header) RequireTransportSecurity() bool { return false }
 
 // DialAsFollower is Dial for calls under the follower's own user. It logs in when it has to.
 func DialAsFollower(s *adminpb.FollowSource, opts ...grpc.DialOption) (*grpc.ClientConn, error) {

@@ -140,6 +140,11 @@ func (m *member) identifyEtcd(ctx context.Context) (id follow.Identity, err erro
 	}
 	id = follow.Identity{ClusterID: st.Header.GetClusterId(), Version: st.Version, StorageVersion: st.StorageVersion}
 	id.HasTenantRoles = slices.ContainsFunc(roles.Roles, func(role string) bool { return strings.HasPrefix(role, "tenant:") })
+	if minor == 4 {
+		if id.HidesAuthChanges, err = m.authEnabled(ctx); err != nil {
+			return id, err
+		}
+	}
 	id.Proxy, err = m.isProxy(ctx)
 	return id, err
 }

@@ -14,6 +14,10 @@ func DialMembers(settings *adminpb.FollowSource) (members []standby.Member, clos
 	if _, _, err := parseEndpoints(settings); err != nil {
 		return nil, nil, err
 	}
+	var opts []grpc.DialOption
+	if settings.SmallBuffers { // The calls are a tenant's.
+		opts = append(opts, grpc.WithPerRPCCredentials(header{standby.UnsharedHeader, "1"}))
+	}
 	var conns []*grpc.ClientConn
 	closeAll = func() {
 		for _, conn := range conns {
@@ -24,7 +28,7 @@ func DialMembers(settings *adminpb.FollowSource) (members []standby.Member, clos
 		one := proto.CloneOf(settings)
 		one.Endpoints = []string{endpoint}
 		for _, dial := range []func(*adminpb.FollowSource, ...grpc.DialOption) (*grpc.ClientConn, error){Dial, DialAsFollower} {
-			conn, err := dial(one)
+			conn, err := dial(one, opts...)
 			if err != nil {
 				closeAll()
 				return nil, nil, err

@@ -60,6 +60,7 @@ func sampleMetrics(ctx context.Context, settings *adminpb.FollowSource, endpoint
 		return nil, fmt.Errorf("%s: %w", &page, err)
 	}
 	m.Calls, m.WatchStreams = max(second.clientCalls()-first.clientCalls(), 0), min(first.watchStreams(), second.watchStreams())
+	m.Relays = max(first.relays(), second.relays())
 	if second[requestsMetric] == nil || second[startedMetric] == nil {
 		return nil, fmt.Errorf("%s counts no calls", &page)
 	}
@@ -115,6 +116,7 @@ const (
 	watchStreamsMetric = "etcd_debugging_mvcc_watch_stream_total"
 	requestsMetric     = "etcd_server_client_requests_total"
 	startedMetric      = "grpc_server_started_total"
+	handledMetric      = "grpc_server_handled_total"
 )
 
 // sum adds the series of a counter or gauge that have a selected label, or all if selected is nil.
@@ -136,7 +138,7 @@ func (s sample) started(method string) int64 {
 }
 
 func (s sample) handled(method string) int64 {
-	return s.sum("grpc_server_handled_total", ofMethod(method))
+	return s.sum(handledMetric, ofMethod(method))
 }
 
 func (s sample) watchStreams() int64 { return s.sum(watchStreamsMetric, nil) }

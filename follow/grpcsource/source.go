@@ -142,6 +142,8 @@ func (m *member) explain(err error) error {
 	case needsLogin(err), message == rpctypes.ErrAuthFailed.Error(), message == rpctypes.ErrUserNotFound.Error(),
 		strings.HasSuffix(message, "permission denied") && s.Code() != codes.Unavailable:
 		return fmt.Errorf("%w (%s: %s)", follow.ErrDenied, m.endpoint, message)
+	case errors.Is(err, standby.ErrHasTenants):
+		return follow.ErrShared
 	case s.Code() == codes.DeadlineExceeded:
 		return fmt.Errorf("%s: no answer in time", m.endpoint)
 	default:
@@ -173,6 +175,30 @@ func (s *source) Revision(t *background.Task) (int64, error) {
 		return s.current(ctx)
 	})
 	return header.GetRevision(), err
+}
+
+// Marks reads etcd's Raft index between two linearizable reads of the revision.
+func (s *source) Marks(t *background.Task) (follow.Marks, error) {
+	return call(t, s.member, callTimeout, func(ctx context.Context) (none follow.Marks, _ error) {
+		if s.hawser {
+			info, err := adminpb.NewAdminClient(s.conn).ServerInfo(ctx, &adminpb.ServerInfoRequest{})
+			if err != nil {
+				return none, err
+			}
+			return follow.Marks{Incarnation: info.Incarnation}, nil
+		}
+		before, err := s.current(ctx)
+		if err != nil {
+			return none, err
+		}
+		st, err := pb.NewMaintenanceClient(s.conn).Status(ctx, &pb.StatusRequest{})
+		if err != nil || st.RaftIndex == 0 {
+			return none, err
+		}
+		after, err := s.current(ctx)
+		index := int64(st.RaftIndex)
+		return follow.Marks{HasLog: true, LeastSurplus: index - after.GetRevision(), MostSurplus: index - before.GetRevision()}, err
+	})
 }
 
 // Size implements follow.Sizer.

@@ -77,7 +77,7 @@ func (m *member) describe(t *background.Task) (id follow.Identity, e preflight.E
 		header, err := m.current(ctx)
 		return header.GetMemberId(), err
 	})
-	e.Proxy = id.Proxy && e.Err == nil
+	e.Proxy, e.Version = id.Proxy && e.Err == nil, id.Version
 	return id, e
 }
 
@@ -125,7 +125,9 @@ func (s *survey) askState(ctx context.Context) error {
 
 // askAuth tries what the clients would meet, because etcd has changed its rules in patch releases.
 func (s *survey) askAuth(ctx context.Context) (err error) {
-	if s.facts.AuthEnabled, err = s.authEnabled(ctx); err != nil || !s.facts.AuthEnabled || s.isTenant() {
+	s.facts.AuthEnabled, err = s.authEnabled(ctx)
+	s.facts.AuthUnknown = err != nil
+	if err != nil || !s.facts.AuthEnabled || s.isTenant() {
 		return err
 	}
 	if !s.facts.Hawser {

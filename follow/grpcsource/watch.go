@@ -9,9 +9,11 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // progressID is the watch ID of a response to a progress request.
@@ -81,6 +83,12 @@ func (s *source) watch(t *background.Task, request *pb.WatchCreateRequest, takes
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(asFollower(t.Context()))
+	if s.smallBuffers { // The events are for a tenant.
+		ctx = metadata.AppendToOutgoingContext(ctx, standby.UnsharedHeader, "1")
+	}
+	if s.previousValues && !s.hawser {
+		s.markRelay(ctx)
+	}
 	// etcd takes quadratic time to cut a large revision into fragments.
 	request.Fragment, request.PrevKv = s.hawser, s.previousValues
 	watch, err := s.openWatch(ctx, request, grpc.ForceCodecV2(rawCodec{}))

@@ -38,6 +38,11 @@ type comparison struct {
 	newerBytes int64
 	// spread counts the calls of anyRevision.
 	spread int64
+	// replaced has the follower's keys that the source has deleted or changed in its compacted revisions, or has lost.
+	replaced LossError
+	// outcounted is set if a key has gained more versions than the source has revisions above applied. A revision puts
+	// a key at most once, so the source has another history.
+	outcounted bool
 }
 
 func (c *comparison) run(t *background.Task, cluster Cluster, opts Options) error {
@@ -123,6 +128,12 @@ func (c *comparison) join(local *mvccpb.KeyValue, head *mvcc.Version) error {
 	if local != nil && !c.interrupted && c.snapshot.Skipped.contains(local.ModRevision) {
 		return c.diverged(local.Key, "was written here at revision %d, which the source skipped", local.ModRevision)
 	}
+	if local != nil && (head == nil || head.Revision > c.applied) {
+		if c.replaced.Keys == 0 {
+			c.replaced.First = local.Key
+		}
+		c.replaced.Keys++
+	}
 	switch {
 	case head == nil || head.Tombstone:
 		return c.joinDeleted(local, head)
@@ -135,6 +146,9 @@ func (c *comparison) join(local *mvccpb.KeyValue, head *mvcc.Version) error {
 	case local.CreateRevision != head.CreateRevision:
 		return c.diverged(head.Key, "was created here at revision %d, and at the source at %d", local.CreateRevision, head.CreateRevision)
 	case head.Revision > c.applied && local.Version < head.Number:
+		if !c.interrupted && head.Number-local.Version > head.Revision-c.applied {
+			c.outcounted = true
+		}
 		return nil
 	case local.ModRevision != head.Revision || local.Version != head.Number:
 		return c.diverged(head.Key, "has version %d of revision %d here, and version %d of revision %d at the source",

@@ -21,6 +21,26 @@ var (
 		"keep it to salvage them, and follow from an empty cluster")
 )
 
+// LossError means that a load would replace keys which a restored source may never have had. It matches ingest.ErrDiverged.
+type LossError struct {
+	Keys  int64
+	First []byte
+}
+
+func (e *LossError) Error() string {
+	return fmt.Sprintf("the source was restored, and a load would delete or overwrite %s of this copy, beginning with %.200q", CountKeys(e.Keys), e.First)
+}
+
+func (*LossError) Unwrap() error { return ingest.ErrDiverged }
+
+// CountKeys returns a number of keys in words.
+func CountKeys(n int64) string {
+	if n == 1 {
+		return "1 key"
+	}
+	return fmt.Sprintf("%d keys", n)
+}
+
 // Cluster is the part of ingest.Cluster that a load uses.
 type Cluster interface {
 	Read(t *background.Task) (ingest.Status, error)
@@ -41,8 +61,8 @@ type Writer interface {
 
 // Load brings a follower to the state of a snapshot, from any earlier state of the same source or
 // from an interrupted Load. It compares all of the follower's keys with the snapshot before it
-// changes anything. Errors: ErrOldSnapshot, ingest.ErrDiverged, ErrLostWrites, scratch.ErrNoSpace,
-// and those of cluster and w.
+// changes anything. Errors: ErrOldSnapshot, ingest.ErrDiverged, ErrLostWrites, *LossError,
+// scratch.ErrNoSpace, and those of cluster and w.
 func Load(t *background.Task, cluster Cluster, w Writer, s *Snapshot, opts Options) error {
 	status, err := cluster.Read(t)
 	if err != nil {
@@ -61,6 +81,9 @@ func Load(t *background.Task, cluster Cluster, w Writer, s *Snapshot, opts Optio
 	c := &comparison{snapshot: s, plan: p, applied: applied, interrupted: interrupted}
 	if err := c.run(t, cluster, opts); err != nil {
 		return opts.explain(err)
+	}
+	if restored := s.Lineage == Restored || s.Lineage == Unsuspected && c.outcounted; restored && c.replaced.Keys > 0 {
+		return &c.replaced
 	}
 
 	// Users come first, so that the data is never less protected than at the source.

@@ -31,6 +31,9 @@ func TestRandomHistories(t *testing.T) {
 				}
 				opts := Options{Space: space, SortBytes: []int{0, 300}[r.IntN(2)], BatchBytes: []int{0, 1, 1000}[r.IntN(3)]}
 				snapshot := s.snapshot([]int64{s.compacted, r.Int64N(s.revision)}[r.IntN(2)], r.IntN(4) > 0)
+				if s.repeatedPut {
+					snapshot.Lineage = Accepted
+				}
 				if r.IntN(2) == 0 {
 					f.failAt = f.changes + 1 + r.IntN(12)
 				}
@@ -124,6 +127,47 @@ func TestCopyThatIsNoPrefixIsLeftUnchanged(t *testing.T) {
 			snapshot.Auth.State = &placementpb.AuthSnapshot{}
 			if err := f.load(snapshot, Options{}); !errors.Is(err, ingest.ErrDiverged) || errors.Is(err, ErrLostWrites) || f.changes != changes {
 				t.Errorf("%s, compacted %t: %v after %d changes", name, compacts, err, f.changes-changes)
+			}
+		}
+	}
+}
+
+// Each case loses a write in a way that leaves no contradiction in the compacted source.
+func TestARestoredSourceReplacesNoKeyWithoutConsent(t *testing.T) {
+	for name, c := range map[string]struct {
+		lost, later []string
+		// provable means that the versions alone show the restore.
+		provable bool
+	}{
+		"a new key":                    {lost: []string{"new"}},
+		"a key that is created again":  {lost: []string{"new"}, later: []string{"new"}},
+		"an update that is overtaken":  {lost: []string{"k"}, later: []string{"k", "k"}},
+		"more versions than revisions": {lost: []string{"new", "newer"}, later: []string{"k", "k", "k"}, provable: true},
+	} {
+		for _, lineage := range []Lineage{Unsuspected, Restored, Accepted} {
+			ours, f := newSource(), newFollower(t)
+			ours.set("k", "0")
+			ours.set("untouched", "")
+			theirs := ours.clone()
+			for _, key := range c.lost {
+				ours.set(key, "lost")
+			}
+			f.follow(ours, ours.revision)
+			if !c.provable {
+				theirs.revision += 10
+			}
+			for _, key := range c.later {
+				theirs.set(key, "later")
+			}
+			theirs.compacted = theirs.revision
+			snapshot, changes := theirs.current(), f.changes
+			snapshot.Lineage = lineage
+			err := f.load(snapshot, Options{})
+			if lineage == Accepted || lineage == Unsuspected && !c.provable {
+				must(t, err)
+				f.check(theirs, theirs.compacted+1)
+			} else if loss, ok := errors.AsType[*LossError](err); !ok || loss.Keys < int64(len(c.lost)) || f.changes != changes {
+				t.Errorf("%s, lineage %d: %v after %d changes", name, lineage, err, f.changes-changes)
 			}
 		}
 	}

@@ -26,6 +26,8 @@ type source struct {
 	live                map[string]mvcc.Version
 	leases              map[int64]int64
 	sub                 uint32
+	// repeatedPut is set once a revision has put a key twice. That looks like a restore.
+	repeatedPut bool
 }
 
 func newSource() *source {
@@ -57,6 +59,7 @@ func (s *source) put(key, value string, lease int64) {
 	if !ok {
 		old.CreateRevision = s.revision + 1
 	}
+	s.repeatedPut = s.repeatedPut || old.Revision > s.revision
 	s.live[key] = s.record(mvcc.Version{Key: []byte(key), Value: []byte(value), CreateRevision: old.CreateRevision, Number: old.Number + 1, Lease: lease})
 }
 

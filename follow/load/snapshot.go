@@ -22,13 +22,30 @@ type Snapshot struct {
 	// Versions visits all versions by revision and sub-revision, and may be called again. A version
 	// is valid during its visit.
 	Versions func(visit func(*mvcc.Version) error) error
+	// LastBump returns the revision of the last bump by etcd's restore, or 0. It reads the whole snapshot.
+	LastBump func() (int64, error)
 	// Bytes estimates the size of the keys and values, for progress reports.
 	Bytes int64
 	// Skipped is not in the file. The caller sets it if the source was promoted by force.
 	Skipped Skipped
+	// Lineage is set by the caller too.
+	Lineage Lineage
 
 	file *scratch.File
 }
+
+// Lineage says whether the source has had the follower's changes. A compaction hides the difference between a change
+// that the source has lost and one that it has since replaced.
+type Lineage int
+
+const (
+	// Unsuspected means that nothing shows a restore of the source.
+	Unsuspected Lineage = iota
+	// Restored means that the source may have lost changes. Only one that the snapshot shows may replace a key.
+	Restored
+	// Accepted means that the operator has given up what the source has lost.
+	Accepted
+)
 
 // Close frees the snapshot's scratch space.
 func (s *Snapshot) Close() error {

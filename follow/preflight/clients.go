@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -32,6 +33,7 @@ func (r *report) checkClients() {
 			seen[e.MemberID] = true
 			total.Calls += m.Calls
 			total.WatchStreams += m.WatchStreams
+			total.Relays += m.Relays
 			total.KeepAliveStreams += m.KeepAliveStreams
 			total.MaybeKeepAliveStreams += m.MaybeKeepAliveStreams
 		}
@@ -48,23 +50,27 @@ func (r *report) checkClients() {
 			doubts = append(doubts, "one watch stream may be theirs, or that of this follower, which is failing or loading")
 		}
 	}
-	if r.Cluster.Tenant && r.Forward && total.WatchStreams > 0 {
+	relays := r.Cluster.Tenant && r.Forward
+	if relays && !r.Source.Hawser {
+		total.WatchStreams = max(total.WatchStreams-total.Relays, 0)
+	} else if relays && total.WatchStreams > 0 {
 		r.add(note, "watch-streams", fmt.Sprintf("the source has %d other watch streams; each server that has relayed a watch accounts for one", total.WatchStreams), "")
 		doubts = append(doubts, "those of its watch streams that are not this cluster's are theirs")
 		total.WatchStreams = 0
 	}
 	effect := "a promotion rejects their writes, lets their leases and locks expire here, and leaves their reads and watches on outdated data"
-	if r.Source.Hawser {
-		effect = "a promotion rejects their requests"
+	flag := risk.AllowDirectClients
+	if r.Source.Hawser { // Its clients get errors, and no outdated answers.
+		effect, flag = "a promotion rejects their requests", ""
 	}
 	switch {
 	case total.Calls+total.WatchStreams+total.KeepAliveStreams > 0:
-		r.add(warning, "direct-clients", fmt.Sprintf("clients still use the source (watch streams: %d, keep-alive streams: %d, calls in %v: %d); %s",
+		r.addRisk(flag, warning, "direct-clients", fmt.Sprintf("clients still use the source (watch streams: %d, keep-alive streams: %d, calls in %v: %d); %s",
 			total.WatchStreams, total.KeepAliveStreams, SampleInterval, total.Calls, effect),
 			"Move them to this cluster. Health checks over gRPC and the watches of other followers count too.")
 	case len(doubts) > 0:
-		r.add(warning, "clients-unknown", fmt.Sprintf("the check cannot tell whether clients still use the source: %s; %s", strings.Join(doubts, ", and "), effect),
-			"Check the connections of the source's members, or block their client port for all but this cluster.")
+		r.addRisk(flag, warning, "clients-unknown", fmt.Sprintf("the check cannot tell whether clients still use the source: %s; %s", strings.Join(doubts, ", and "), effect),
+			"List all of the source's members in --source. Otherwise check their connections yourself, or block their client port for all but this cluster.")
 	default:
 		r.add(note, "no-direct-clients", fmt.Sprintf("the metrics of %d of the source's %d members show no other client's stream, and no call in %v",
 			len(seen), max(r.Source.Members, len(seen)), SampleInterval), "")

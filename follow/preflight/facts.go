@@ -56,8 +56,9 @@ type Source struct {
 	follow.Identity
 	Endpoints []Endpoint
 	// Members counts the voting members.
-	Members     int
-	AuthEnabled bool
+	Members int
+	// AuthEnabled is false if AuthUnknown is set.
+	AuthEnabled, AuthUnknown bool
 	// Lenient is true if it lists its members to anonymous callers although authentication is on. The
 	// releases of etcd that do so also leave compactions and most lease calls unchecked.
 	Lenient bool
@@ -86,6 +87,7 @@ type Endpoint struct {
 	Err      error
 	MemberID uint64
 	Proxy    bool
+	Version  string
 	// Metrics is nil if MetricsErr is not, and for a proxy.
 	Metrics    *Metrics
 	MetricsErr error
@@ -101,6 +103,8 @@ type Metrics struct {
 	Calls int64
 	// WatchStreams include a follower's. Both kinds of stream were open at both samples.
 	WatchStreams, KeepAliveStreams int64
+	// Relays is how many of an etcd's watch streams relay the watchers of a tenant.
+	Relays int64
 	// MaybeKeepAliveStreams are further ones, which may also be forwarded renewals.
 	MaybeKeepAliveStreams int64
 }

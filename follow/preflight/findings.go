@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -26,14 +27,13 @@ type report struct {
 // Findings returns what the facts mean for the operator, the most severe first.
 func Findings(facts Facts) []*adminpb.FollowFinding {
 	r := &report{Facts: facts}
-	if r.Refusal != nil {
-		r.add(failure, "refused", r.Refusal.Error(), "")
-	}
+	r.checkRefusal()
 	r.checkState()
 	if r.Source != nil {
 		r.checkEndpoints()
 		r.checkExposure()
 		r.checkPermissions()
+		r.checkFence()
 		r.checkCertificateUsers()
 		r.checkRequestLimits()
 		if r.Cluster.Tenant {
@@ -56,6 +56,36 @@ func Findings(facts Facts) []*adminpb.FollowFinding {
 
 func (r *report) add(severity adminpb.FollowFinding_Severity, id, message, remedy string) {
 	r.findings = append(r.findings, &adminpb.FollowFinding{Id: id, Severity: severity, Message: strings.ToValidUTF8(message, "?"), Remedy: remedy})
+}
+
+// addRisk is add for a finding that a flag accepts. The flag may be empty.
+func (r *report) addRisk(flag risk.Flag, severity adminpb.FollowFinding_Severity, id, message, remedy string) {
+	r.add(severity, id, message, remedy)
+	r.findings[len(r.findings)-1].Flag = string(flag)
+}
+
+// PromotionRisks returns the findings that a promotion must accept.
+func PromotionRisks(facts Facts, request *adminpb.PromoteRequest) (risks []risk.Risk) {
+	r := &report{Facts: facts}
+	r.checkFence()
+	r.checkClients()
+	accepted := map[risk.Flag]bool{risk.AllowDirectClients: request.AllowDirectClients, risk.AllowAuthBypass: request.AllowAuthBypass}
+	for _, f := range r.findings {
+		if flag := risk.Flag(f.Flag); flag != "" {
+			risks = append(risks, risk.New(flag, accepted[flag], "%s. %s", f.Message, strings.TrimSuffix(f.Remedy, ".")))
+		}
+	}
+	return risks
+}
+
+func (r *report) checkRefusal() {
+	risks := risk.Refused(r.Refusal)
+	for _, refused := range risks {
+		r.addRisk(refused.Flag, failure, "refused", refused.Message, "")
+	}
+	if r.Refusal != nil && len(risks) == 0 {
+		r.add(failure, "refused", r.Refusal.Error(), "")
+	}
 }
 
 // list joins the first few items.
@@ -130,9 +160,20 @@ func (r *report) checkPermissions() {
 		r.add(warning, "leases-need-permission", "the source lets any client grant, renew and list leases; after the promotion that needs a "+
 			"login, and to renew or list, permission for the leases' keys", "Let every client log in, and use only leases whose keys it may write.")
 	}
-	if s.AuthEnabled && !s.Hawser && follow.FenceSuspendsAuth(s.Version) {
-		r.add(warning, "fence-suspends-auth", fmt.Sprintf("once a promotion fences etcd %.20s, any client that reaches it can change its users "+
-			"and roles, and make itself root", s.Version), "Upgrade etcd to 3.5.36 or later, or keep untrusted clients away and stop it right after the promotion.")
+}
+
+// checkFence looks at every member, because each checks permissions by the rules of its own version.
+func (r *report) checkFence() {
+	s := r.Source
+	if s.Hawser || !s.AuthEnabled && !s.AuthUnknown {
+		return
+	}
+	for _, e := range s.Endpoints {
+		if follow.FenceSuspendsAuth(e.Version) {
+			r.addRisk(risk.AllowAuthBypass, warning, "fence-suspends-auth", fmt.Sprintf("once a promotion fences etcd %.20s, any client that reaches it can "+
+				"change its users and roles, and make itself root", e.Version), "Upgrade etcd to 3.5.36 or later, or keep untrusted clients away and stop it right after the promotion.")
+			return
+		}
 	}
 }
 

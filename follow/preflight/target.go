@@ -4,10 +4,9 @@ import (
 	"fmt"
 
 	"github.com/dustin/go-humanize"
-)
 
-// harmlessJump is a tenth of the default bump of a restore.
-const harmlessJump = 100_000_000
+	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
+)
 
 // renumberingJump is how far a move that gives new mod revisions goes beyond the source's revision.
 const renumberingJump = 1_000_000_000
@@ -21,8 +20,8 @@ func (r *report) checkTarget() {
 	if r.Cluster.Renumbers && r.Status == nil {
 		jump += renumberingJump
 	}
-	if jump > harmlessJump {
-		r.add(warning, "revision-jump", fmt.Sprintf("this cluster's revision jumps by about %d; a restore, recovery or forced promotion from before "+
+	if jump > tenantcopy.MaxJump {
+		r.add(warning, "revision-jump", fmt.Sprintf("this cluster's revision jumps by about %d; a recovery or forced promotion from before "+
 			"the jump must add that to --bump-revision, or the revisions of all tenants go backwards", jump), "Take a backup after the load, and let any standbys catch up.")
 	}
 	for _, q := range r.Cluster.Quotas {

@@ -11,8 +11,14 @@ const (
 	// AllowAnonymous accepts that clients without a credential reach data that its source protects.
 	AllowAnonymous Flag = "allow-anonymous"
 
+	// AllowAuthBypass accepts that any client can become root on an old etcd while that is fenced.
+	AllowAuthBypass Flag = "allow-auth-bypass"
+
 	// AllowCorruptData accepts the data of an etcd that had a CORRUPT alarm.
 	AllowCorruptData Flag = "allow-corrupt-data"
+
+	// AllowDirectClients accepts that clients which still use a fenced etcd get outdated answers.
+	AllowDirectClients Flag = "allow-direct-clients"
 
 	// AllowEmptySpans accepts the loss of the keys of which no surviving directory has a replica.
 	AllowEmptySpans Flag = "allow-empty-spans"
@@ -28,6 +34,9 @@ const (
 
 	// AllowPlaintext accepts a backup that is not encrypted, in a location whose newest one is.
 	AllowPlaintext Flag = "allow-plaintext"
+
+	// AllowRevisionJump accepts a jump of the revision that the default bump of a recovery may not cover.
+	AllowRevisionJump Flag = "allow-revision-jump"
 
 	// AllowSecondPrimary accepts that a recovered follower or fenced cluster takes writes, as another cluster may.
 	AllowSecondPrimary Flag = "allow-second-primary"

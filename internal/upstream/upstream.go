@@ -24,6 +24,8 @@ type Identity struct {
 	StorageVersion string
 	// HasTenantRoles is true for an etcd with roles that are named as those in root's snapshot of a cluster with tenants.
 	HasTenantRoles bool
+	// HidesAuthChanges is true for an etcd 3.4 with authentication on. It has no call that shows a change of its users.
+	HidesAuthChanges bool
 	// Proxy is true for etcd's gRPC proxy.
 	Proxy bool
 	// WantsCertificate is true if the source has asked for the follower's client certificate.

@@ -167,7 +167,7 @@ type FollowSource struct {
 	RefuseAnonymous bool `protobuf:"varint,10,opt,name=refuse_anonymous,json=refuseAnonymous,proto3" json:"refuse_anonymous,omitempty"`
 	// previous_values adds them to the events of watches. A server sets it for the watchers that it relays.
 	PreviousValues bool `protobuf:"varint,40,opt,name=previous_values,json=previousValues,proto3" json:"previous_values,omitempty"`
-	// small_buffers is for a tenant's source, of which a server may have many. The server sets it.
+	// small_buffers marks the source of a move into a tenant, of which a server may have many. The server sets it.
 	SmallBuffers  bool `protobuf:"varint,41,opt,name=small_buffers,json=smallBuffers,proto3" json:"small_buffers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -301,11 +301,17 @@ type StartFollowingRequest struct {
 	Forward bool `protobuf:"varint,2,opt,name=forward,proto3" json:"forward,omitempty"`
 	// replace_auth accepts that the source's users and roles replace this cluster's.
 	ReplaceAuth bool `protobuf:"varint,3,opt,name=replace_auth,json=replaceAuth,proto3" json:"replace_auth,omitempty"`
-	// allow_anonymous accepts that clients without a certificate or a login write through this cluster
-	// to a source that demands a certificate.
+	// allow_anonymous accepts that clients without a certificate or a login reach the data of a tenant, or
+	// of a source that demands a certificate.
 	AllowAnonymous bool `protobuf:"varint,4,opt,name=allow_anonymous,json=allowAnonymous,proto3" json:"allow_anonymous,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// discard accepts that a load deletes or overwrites keys which a restored source has lost.
+	Discard bool `protobuf:"varint,5,opt,name=discard,proto3" json:"discard,omitempty"`
+	// allow_revision_jump accepts that a move into a tenant raises the cluster's revision by more than 10^8.
+	AllowRevisionJump bool `protobuf:"varint,6,opt,name=allow_revision_jump,json=allowRevisionJump,proto3" json:"allow_revision_jump,omitempty"`
+	// allow_exposed_keys accepts that this cluster learns late of a permission that etcd 3.4 revokes.
+	AllowExposedKeys bool `protobuf:"varint,7,opt,name=allow_exposed_keys,json=allowExposedKeys,proto3" json:"allow_exposed_keys,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *StartFollowingRequest) Reset() {
@@ -366,6 +372,27 @@ func (x *StartFollowingRequest) GetAllowAnonymous() bool {
 	return false
 }
 
+func (x *StartFollowingRequest) GetDiscard() bool {
+	if x != nil {
+		return x.Discard
+	}
+	return false
+}
+
+func (x *StartFollowingRequest) GetAllowRevisionJump() bool {
+	if x != nil {
+		return x.AllowRevisionJump
+	}
+	return false
+}
+
+func (x *StartFollowingRequest) GetAllowExposedKeys() bool {
+	if x != nil {
+		return x.AllowExposedKeys
+	}
+	return false
+}
+
 type GetFollowStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -412,8 +439,12 @@ type PromoteRequest struct {
 	// allow_exposed_keys accepts that, after a forced promotion, users might read keys that they never
 	// had access to.
 	AllowExposedKeys bool `protobuf:"varint,3,opt,name=allow_exposed_keys,json=allowExposedKeys,proto3" json:"allow_exposed_keys,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// allow_direct_clients accepts that clients which still use an etcd source get outdated answers from it.
+	AllowDirectClients bool `protobuf:"varint,4,opt,name=allow_direct_clients,json=allowDirectClients,proto3" json:"allow_direct_clients,omitempty"`
+	// allow_auth_bypass accepts that any client can become root on a fenced etcd before 3.5.36.
+	AllowAuthBypass bool `protobuf:"varint,5,opt,name=allow_auth_bypass,json=allowAuthBypass,proto3" json:"allow_auth_bypass,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PromoteRequest) Reset() {
@@ -463,6 +494,20 @@ func (x *PromoteRequest) GetBumpRevision() int64 {
 func (x *PromoteRequest) GetAllowExposedKeys() bool {
 	if x != nil {
 		return x.AllowExposedKeys
+	}
+	return false
+}
+
+func (x *PromoteRequest) GetAllowDirectClients() bool {
+	if x != nil {
+		return x.AllowDirectClients
+	}
+	return false
+}
+
+func (x *PromoteRequest) GetAllowAuthBypass() bool {
+	if x != nil {
+		return x.AllowAuthBypass
 	}
 	return false
 }
@@ -997,14 +1042,19 @@ type FollowRecord struct {
 	// cannot report changes of them, so that later keys may be newer than the users.
 	AuthAt    int64 `protobuf:"varint,15,opt,name=auth_at,json=authAt,proto3" json:"auth_at,omitempty"`
 	AuthBlind bool  `protobuf:"varint,16,opt,name=auth_blind,json=authBlind,proto3" json:"auth_blind,omitempty"`
-	// diverged is true from a tenant's halt for a source with another history, until a load has finished. Nothing is
-	// forwarded meanwhile.
+	// diverged is true once the source has shown another history, until a load has finished or the operator has given
+	// up the copy. A tenant forwards nothing meanwhile.
 	Diverged bool `protobuf:"varint,17,opt,name=diverged,proto3" json:"diverged,omitempty"`
 	// shared is true from a tenant's halt for a source that has tenants, until the next start. Nothing is forwarded then either.
 	Shared bool `protobuf:"varint,18,opt,name=shared,proto3" json:"shared,omitempty"`
 	// last_change is the encoded Cutover that a tenant would get at its checkpoint. It counts only while it ends there,
 	// because release 0.7.0 keeps it unchanged.
-	LastChange    []byte `protobuf:"bytes,19,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`
+	LastChange []byte       `protobuf:"bytes,19,opt,name=last_change,json=lastChange,proto3" json:"last_change,omitempty"`
+	Marks      *FollowMarks `protobuf:"bytes,20,opt,name=marks,proto3" json:"marks,omitempty"`
+	// discard is true from the operator's consent to a loss of keys until the load has ended.
+	Discard bool `protobuf:"varint,21,opt,name=discard,proto3" json:"discard,omitempty"`
+	// keys_at_risk counts the keys that the last halted load would have deleted or overwritten. 0 means unknown.
+	KeysAtRisk    int64 `protobuf:"varint,22,opt,name=keys_at_risk,json=keysAtRisk,proto3" json:"keys_at_risk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1172,6 +1222,82 @@ func (x *FollowRecord) GetLastChange() []byte {
 	return nil
 }
 
+func (x *FollowRecord) GetMarks() *FollowMarks {
+	if x != nil {
+		return x.Marks
+	}
+	return nil
+}
+
+func (x *FollowRecord) GetDiscard() bool {
+	if x != nil {
+		return x.Discard
+	}
+	return false
+}
+
+func (x *FollowRecord) GetKeysAtRisk() int64 {
+	if x != nil {
+		return x.KeysAtRisk
+	}
+	return 0
+}
+
+// FollowMarks are what a restore of the source would change, although it keeps its cluster ID.
+type FollowMarks struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// log_surplus is a lower bound of etcd's Raft index minus its revision.
+	LogSurplus *int64 `protobuf:"zigzag64,1,opt,name=log_surplus,json=logSurplus,proto3,oneof" json:"log_surplus,omitempty"`
+	// incarnation is that in a Hawser's ServerInfo.
+	Incarnation   uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowMarks) Reset() {
+	*x = FollowMarks{}
+	mi := &file_proto_adminpb_follow_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowMarks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowMarks) ProtoMessage() {}
+
+func (x *FollowMarks) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_follow_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowMarks.ProtoReflect.Descriptor instead.
+func (*FollowMarks) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_follow_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *FollowMarks) GetLogSurplus() int64 {
+	if x != nil && x.LogSurplus != nil {
+		return *x.LogSurplus
+	}
+	return 0
+}
+
+func (x *FollowMarks) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
 // FollowReport is the follower task's last report of its progress.
 type FollowReport struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1195,7 +1321,7 @@ type FollowReport struct {
 
 func (x *FollowReport) Reset() {
 	*x = FollowReport{}
-	mi := &file_proto_adminpb_follow_proto_msgTypes[10]
+	mi := &file_proto_adminpb_follow_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1333,7 @@ func (x *FollowReport) String() string {
 func (*FollowReport) ProtoMessage() {}
 
 func (x *FollowReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_follow_proto_msgTypes[10]
+	mi := &file_proto_adminpb_follow_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1346,7 @@ func (x *FollowReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowReport.ProtoReflect.Descriptor instead.
 func (*FollowReport) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_follow_proto_rawDescGZIP(), []int{10}
+	return file_proto_adminpb_follow_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FollowReport) GetNodeId() uint64 {
@@ -1313,17 +1439,22 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x10refuse_anonymous\x18\n" +
 	" \x01(\bR\x0frefuseAnonymous\x12'\n" +
 	"\x0fprevious_values\x18( \x01(\bR\x0epreviousValues\x12#\n" +
-	"\rsmall_buffers\x18) \x01(\bR\fsmallBuffers\"\xb3\x01\n" +
+	"\rsmall_buffers\x18) \x01(\bR\fsmallBuffers\"\xab\x02\n" +
 	"\x15StartFollowingRequest\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12\x18\n" +
 	"\aforward\x18\x02 \x01(\bR\aforward\x12!\n" +
 	"\freplace_auth\x18\x03 \x01(\bR\vreplaceAuth\x12'\n" +
-	"\x0fallow_anonymous\x18\x04 \x01(\bR\x0eallowAnonymous\"\x18\n" +
-	"\x16GetFollowStatusRequest\"y\n" +
+	"\x0fallow_anonymous\x18\x04 \x01(\bR\x0eallowAnonymous\x12\x18\n" +
+	"\adiscard\x18\x05 \x01(\bR\adiscard\x12.\n" +
+	"\x13allow_revision_jump\x18\x06 \x01(\bR\x11allowRevisionJump\x12,\n" +
+	"\x12allow_exposed_keys\x18\a \x01(\bR\x10allowExposedKeys\"\x18\n" +
+	"\x16GetFollowStatusRequest\"\xd7\x01\n" +
 	"\x0ePromoteRequest\x12\x14\n" +
 	"\x05force\x18\x01 \x01(\bR\x05force\x12#\n" +
 	"\rbump_revision\x18\x02 \x01(\x03R\fbumpRevision\x12,\n" +
-	"\x12allow_exposed_keys\x18\x03 \x01(\bR\x10allowExposedKeys\"\x16\n" +
+	"\x12allow_exposed_keys\x18\x03 \x01(\bR\x10allowExposedKeys\x120\n" +
+	"\x14allow_direct_clients\x18\x04 \x01(\bR\x12allowDirectClients\x12*\n" +
+	"\x11allow_auth_bypass\x18\x05 \x01(\bR\x0fallowAuthBypass\"\x16\n" +
 	"\x14StopFollowingRequest\">\n" +
 	"\fFenceRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x18\n" +
@@ -1379,7 +1510,7 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x0eSTEP_COMPARING\x10\x01\x12\x12\n" +
 	"\x0eSTEP_SWITCHING\x10\x02\x12\r\n" +
 	"\tSTEP_DONE\x10\x03\x12\x0f\n" +
-	"\vSTEP_FAILED\x10\x04\"\xba\x05\n" +
+	"\vSTEP_FAILED\x10\x04\"\xa9\x06\n" +
 	"\fFollowRecord\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12*\n" +
 	"\x11source_cluster_id\x18\x02 \x01(\x04R\x0fsourceClusterId\x12(\n" +
@@ -1404,7 +1535,16 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\bdiverged\x18\x11 \x01(\bR\bdiverged\x12\x16\n" +
 	"\x06shared\x18\x12 \x01(\bR\x06shared\x12\x1f\n" +
 	"\vlast_change\x18\x13 \x01(\fR\n" +
-	"lastChange\"\xf9\x02\n" +
+	"lastChange\x121\n" +
+	"\x05marks\x18\x14 \x01(\v2\x1b.hawser.adminpb.FollowMarksR\x05marks\x12\x18\n" +
+	"\adiscard\x18\x15 \x01(\bR\adiscard\x12 \n" +
+	"\fkeys_at_risk\x18\x16 \x01(\x03R\n" +
+	"keysAtRisk\"e\n" +
+	"\vFollowMarks\x12$\n" +
+	"\vlog_surplus\x18\x01 \x01(\x12H\x00R\n" +
+	"logSurplus\x88\x01\x01\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnationB\x0e\n" +
+	"\f_log_surplus\"\xf9\x02\n" +
 	"\fFollowReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x17\n" +
 	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\x12'\n" +
@@ -1445,7 +1585,7 @@ func file_proto_adminpb_follow_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_adminpb_follow_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proto_adminpb_follow_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_proto_adminpb_follow_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_proto_adminpb_follow_proto_goTypes = []any{
 	(FollowPhase)(0),               // 0: hawser.adminpb.FollowPhase
 	(FollowPromotion_Step)(0),      // 1: hawser.adminpb.FollowPromotion.Step
@@ -1459,7 +1599,8 @@ var file_proto_adminpb_follow_proto_goTypes = []any{
 	(*FollowLoad)(nil),             // 9: hawser.adminpb.FollowLoad
 	(*FollowPromotion)(nil),        // 10: hawser.adminpb.FollowPromotion
 	(*FollowRecord)(nil),           // 11: hawser.adminpb.FollowRecord
-	(*FollowReport)(nil),           // 12: hawser.adminpb.FollowReport
+	(*FollowMarks)(nil),            // 12: hawser.adminpb.FollowMarks
+	(*FollowReport)(nil),           // 13: hawser.adminpb.FollowReport
 }
 var file_proto_adminpb_follow_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.StartFollowingRequest.source:type_name -> hawser.adminpb.FollowSource
@@ -1469,23 +1610,24 @@ var file_proto_adminpb_follow_proto_depIdxs = []int32{
 	1,  // 4: hawser.adminpb.FollowPromotion.step:type_name -> hawser.adminpb.FollowPromotion.Step
 	2,  // 5: hawser.adminpb.FollowRecord.source:type_name -> hawser.adminpb.FollowSource
 	10, // 6: hawser.adminpb.FollowRecord.promotion:type_name -> hawser.adminpb.FollowPromotion
-	12, // 7: hawser.adminpb.FollowRecord.report:type_name -> hawser.adminpb.FollowReport
-	9,  // 8: hawser.adminpb.FollowReport.load:type_name -> hawser.adminpb.FollowLoad
-	3,  // 9: hawser.adminpb.Follow.StartFollowing:input_type -> hawser.adminpb.StartFollowingRequest
-	4,  // 10: hawser.adminpb.Follow.GetFollowStatus:input_type -> hawser.adminpb.GetFollowStatusRequest
-	5,  // 11: hawser.adminpb.Follow.Promote:input_type -> hawser.adminpb.PromoteRequest
-	6,  // 12: hawser.adminpb.Follow.StopFollowing:input_type -> hawser.adminpb.StopFollowingRequest
-	7,  // 13: hawser.adminpb.Follow.Fence:input_type -> hawser.adminpb.FenceRequest
-	8,  // 14: hawser.adminpb.Follow.StartFollowing:output_type -> hawser.adminpb.FollowStatus
-	8,  // 15: hawser.adminpb.Follow.GetFollowStatus:output_type -> hawser.adminpb.FollowStatus
-	8,  // 16: hawser.adminpb.Follow.Promote:output_type -> hawser.adminpb.FollowStatus
-	8,  // 17: hawser.adminpb.Follow.StopFollowing:output_type -> hawser.adminpb.FollowStatus
-	8,  // 18: hawser.adminpb.Follow.Fence:output_type -> hawser.adminpb.FollowStatus
-	14, // [14:19] is the sub-list for method output_type
-	9,  // [9:14] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	13, // 7: hawser.adminpb.FollowRecord.report:type_name -> hawser.adminpb.FollowReport
+	12, // 8: hawser.adminpb.FollowRecord.marks:type_name -> hawser.adminpb.FollowMarks
+	9,  // 9: hawser.adminpb.FollowReport.load:type_name -> hawser.adminpb.FollowLoad
+	3,  // 10: hawser.adminpb.Follow.StartFollowing:input_type -> hawser.adminpb.StartFollowingRequest
+	4,  // 11: hawser.adminpb.Follow.GetFollowStatus:input_type -> hawser.adminpb.GetFollowStatusRequest
+	5,  // 12: hawser.adminpb.Follow.Promote:input_type -> hawser.adminpb.PromoteRequest
+	6,  // 13: hawser.adminpb.Follow.StopFollowing:input_type -> hawser.adminpb.StopFollowingRequest
+	7,  // 14: hawser.adminpb.Follow.Fence:input_type -> hawser.adminpb.FenceRequest
+	8,  // 15: hawser.adminpb.Follow.StartFollowing:output_type -> hawser.adminpb.FollowStatus
+	8,  // 16: hawser.adminpb.Follow.GetFollowStatus:output_type -> hawser.adminpb.FollowStatus
+	8,  // 17: hawser.adminpb.Follow.Promote:output_type -> hawser.adminpb.FollowStatus
+	8,  // 18: hawser.adminpb.Follow.StopFollowing:output_type -> hawser.adminpb.FollowStatus
+	8,  // 19: hawser.adminpb.Follow.Fence:output_type -> hawser.adminpb.FollowStatus
+	15, // [15:20] is the sub-list for method output_type
+	10, // [10:15] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_follow_proto_init() }
@@ -1493,13 +1635,14 @@ func file_proto_adminpb_follow_proto_init() {
 	if File_proto_adminpb_follow_proto != nil {
 		return
 	}
+	file_proto_adminpb_follow_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_follow_proto_rawDesc), len(file_proto_adminpb_follow_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

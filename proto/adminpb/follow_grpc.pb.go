@@ -35,7 +35,7 @@ const (
 // Follow is served beside Admin, under the same rules. Changes need cluster version 3.
 // InvalidArgument: the request is malformed. FailedPrecondition: the state of this cluster or of
 // the source does not allow it, which includes a source that is unreachable or rejects the login.
-// Both change nothing.
+// It is also the code of a risk that the request does not accept. Both change nothing.
 type FollowClient interface {
 	// StartFollowing checks the source and returns before the load. On a follower of the same
 	// cluster it replaces the connection settings, and resumes if it was stopped or halted.
@@ -116,7 +116,7 @@ func (c *followClient) Fence(ctx context.Context, in *FenceRequest, opts ...grpc
 // Follow is served beside Admin, under the same rules. Changes need cluster version 3.
 // InvalidArgument: the request is malformed. FailedPrecondition: the state of this cluster or of
 // the source does not allow it, which includes a source that is unreachable or rejects the login.
-// Both change nothing.
+// It is also the code of a risk that the request does not accept. Both change nothing.
 type FollowServer interface {
 	// StartFollowing checks the source and returns before the load. On a follower of the same
 	// cluster it replaces the connection settings, and resumes if it was stopped or halted.

@@ -31,7 +31,8 @@ type MoveRequest struct {
 	Start *StartFollowingRequest `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
 	// promote is for PromoteMove. Its force needs cluster version 6, and its default bump is 10,000,000.
 	Promote *PromoteRequest `protobuf:"bytes,3,opt,name=promote,proto3" json:"promote,omitempty"`
-	// discard lets StopMove end a move although the tenant may have the only copy of the source's keys.
+	// discard lets StopMove end a move, and StartMove load again, although the tenant may have the only copy of
+	// the source's keys.
 	Discard       bool `protobuf:"varint,4,opt,name=discard,proto3" json:"discard,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

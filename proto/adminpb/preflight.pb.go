@@ -29,7 +29,7 @@ const (
 	FollowFinding_SEVERITY_UNSPECIFIED FollowFinding_Severity = 0
 	// SEVERITY_NOTE needs no action, or names what could not be checked.
 	FollowFinding_SEVERITY_NOTE FollowFinding_Severity = 1
-	// SEVERITY_WARNING: some clients or jobs may break.
+	// SEVERITY_WARNING: some clients or jobs may break. With a flag, it is a risk of the promotion.
 	FollowFinding_SEVERITY_WARNING FollowFinding_Severity = 2
 	// SEVERITY_ERROR: the start or the promotion is refused.
 	FollowFinding_SEVERITY_ERROR FollowFinding_Severity = 3
@@ -174,8 +174,10 @@ type FollowFinding struct {
 	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Severity FollowFinding_Severity `protobuf:"varint,2,opt,name=severity,proto3,enum=hawser.adminpb.FollowFinding_Severity" json:"severity,omitempty"`
 	// message may quote the source. remedy may be empty.
-	Message       string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	Remedy        string `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
+	Remedy  string `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	// flag, unless empty, accepts the finding as a risk. Without it, the start or the promotion is refused.
+	Flag          string `protobuf:"bytes,5,opt,name=flag,proto3" json:"flag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -238,6 +240,13 @@ func (x *FollowFinding) GetRemedy() string {
 	return ""
 }
 
+func (x *FollowFinding) GetFlag() string {
+	if x != nil {
+		return x.Flag
+	}
+	return ""
+}
+
 var File_proto_adminpb_preflight_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_preflight_proto_rawDesc = "" +
@@ -246,12 +255,13 @@ const file_proto_adminpb_preflight_proto_rawDesc = "" +
 	"\x15CheckFollowingRequest\x12;\n" +
 	"\x05start\x18\x01 \x01(\v2%.hawser.adminpb.StartFollowingRequestR\x05start\"S\n" +
 	"\x16CheckFollowingResponse\x129\n" +
-	"\bfindings\x18\x01 \x03(\v2\x1d.hawser.adminpb.FollowFindingR\bfindings\"\xf8\x01\n" +
+	"\bfindings\x18\x01 \x03(\v2\x1d.hawser.adminpb.FollowFindingR\bfindings\"\x8c\x02\n" +
 	"\rFollowFinding\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12B\n" +
 	"\bseverity\x18\x02 \x01(\x0e2&.hawser.adminpb.FollowFinding.SeverityR\bseverity\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x16\n" +
-	"\x06remedy\x18\x04 \x01(\tR\x06remedy\"a\n" +
+	"\x06remedy\x18\x04 \x01(\tR\x06remedy\x12\x12\n" +
+	"\x04flag\x18\x05 \x01(\tR\x04flag\"a\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSEVERITY_NOTE\x10\x01\x12\x14\n" +

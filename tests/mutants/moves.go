@@ -62,6 +62,29 @@ var moveMutants = []mutant{
 		test:   &unitTest{"./tests/e2e/follow", "TestStandbyThatIsCompactedPastAnImportLoadsAgain"},
 	},
 	{
+		name: "load-trusts-restored-source", rule: "R14",
+		change: "A load takes the keys that a restored source has lost for deleted ones.",
+		edits:  []edit{{"follow/changes.go", "snapshot.Lineage, err = s.lineageOf(snapshot)", "_, err = s.lineageOf(snapshot)"}},
+	},
+	{
+		name: "restarted-log-unnoticed", rule: "R14",
+		change: "A follower does not notice that its source's Raft log has gone back.",
+		edits:  []edit{{"follow/restores.go", "m.MostSurplus < *earlier.LogSurplus", "false"}},
+		test:   &unitTest{"./tests/e2e/follow", "TestAStandbyKeepsWhatItsRestoredSourceHasLost"},
+	},
+	{
+		name: "incarnation-unnoticed", rule: "R14",
+		change: "A follower takes a second restore of a Hawser's backup for the first.",
+		edits:  []edit{{"follow/restores.go", "*m.Incarnation != earlier.Incarnation", "false"}},
+		test:   &unitTest{"./tests/e2e/follow", "TestAStandbyKeepsWhatAHawserHasLostInASecondRestore"},
+	},
+	{
+		name: "bump-unnoticed", rule: "R14",
+		change: "A follower does not look for a bump in its source's snapshot.",
+		edits:  []edit{{"follow/restores.go", "if bump > judged {", "if bump < 0 {"}},
+		test:   &unitTest{"./tests/e2e/follow", "TestABumpIsFoundInTheSnapshot"},
+	},
+	{
 		name: "abandoned-move-opens", rule: "R19",
 		change: "Abandoning a move opens the tenant.",
 		edits:  []edit{{"placement/sequencer/moves.go", "old.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING &&", "old.ReadOnly() &&"}},

@@ -20,6 +20,7 @@ var sampleWorlds = map[string]string{
 	"outsider-never-heard":           "-only -with many-nodes,moves,crashes",
 	"no-fence":                       "-with deposals,no-spares",
 	"failover-raises-followed-bound": "-with following,deposals",
+	"load-trusts-restored-source":    "-with following",
 	"lease-block-is-open":            "-with tenants",
 	"recovery-trusts-new-users":      "-with recoveries,partitions",
 	"stuck-owner-holds-again":        "",

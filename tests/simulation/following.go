@@ -43,6 +43,7 @@ const (
 	forcedPromotion
 	keptLease
 	ownFence
+	restoredSource
 	followEvents
 )
 
@@ -51,7 +52,7 @@ func (e followEvent) String() string {
 		"reload", "interrupted load", "backlog from a snapshot", "revision in parts", "lost or late message of the source", "read while following",
 		"write rejected while following", "split while following", "merge while following", "move while following", "stop and resume",
 		"failover during a promotion", "failed promotion", "released fence", "promotion", "promotion under faults", "forced promotion",
-		"lease kept by a promotion", "fence of the promoted cluster",
+		"lease kept by a promotion", "fence of the promoted cluster", "restored source",
 	}[e]
 }
 
@@ -121,9 +122,9 @@ func (w *world) followOptions(n *simNode) follow.Options {
 	return follow.Options{
 		Dial: func(to *adminpb.FollowSource) (follow.Source, error) {
 			if slices.Contains(to.Endpoints, guestName) {
-				return &sourceConn{source: w.guest.arrival.source, n: n}, nil
+				return &sourceConn{source: w.guest.arrival.source.serving(), n: n}, nil
 			}
-			return &sourceConn{source: w.following.source, n: n}, nil
+			return &sourceConn{source: w.following.source.serving(), n: n}, nil
 		},
 		Load:     load.Options{BatchBytes: batchBytes},
 		PageKeys: 8, WatchRevisions: 4,
@@ -166,6 +167,7 @@ func (f *following) observe() {
 		}
 		f.checkServed(n)
 		f.revision = max(f.revision, n.core.Router.LocalRevision())
+		f.source.checkKept(f.revision)
 		// The clients choose their revisions by the truth. The copy of a fenced tenant can pass the
 		// promotion's revision, and they must not compact what the truth will watch from there.
 		if !f.source.tenant || !f.source.fenced() {
@@ -186,7 +188,7 @@ func (f *following) changed(state *placementpb.FollowState) {
 	f.state, f.started = state, true
 	w.note("follow state %d: %v", state.Version, state.Mode)
 	switch takenOver := state.Writer != old.GetWriter() && state.Writer != 0; {
-	case record.Halted != "":
+	case record.Halted != "" && f.source.restore == nil:
 		w.failed(fmt.Errorf("the follower has halted: %s", record.Halted))
 	case state.Mode == placementpb.FollowMode_FOLLOW_MODE_NONE:
 		f.promoted(record.Promotion)

@@ -3,10 +3,10 @@ package simulation
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -22,7 +22,7 @@ const (
 	forcedBump = 5000
 )
 
-// followAndPromote is the script of an operator who starts to follow, may stop and resume, and
+// followAndPromote is the script of an operator who starts to follow, may stop and resume, may see the source restored, and
 // promotes the cluster. In a fifth of the seeds the source is lost, before the promotion or within it.
 // With users, half of the seeds lose it when these are ahead of the keys.
 // The promoted cluster may then be fenced and released, as by a follower of its own.
@@ -31,6 +31,9 @@ func followAndPromote(w *world) error {
 	script := []func() error{f.start, f.loaded, f.pass}
 	if w.opt.Seed%3 == 1 {
 		script = append(script, f.stop, f.start)
+	}
+	if f.source.mayBeRestored() {
+		script = append(script, f.outlastRestore)
 	}
 	f.doomed = w.opt.Seed%5 == 0 && w.opt.Plant == NoPlant
 	if w.opt.Auth && w.opt.Seed%2 == 1 && w.opt.Plant == NoPlant {
@@ -67,8 +70,11 @@ func (f *following) run(steps int, done func() bool) error {
 	return f.w.fail
 }
 
+// followRequest is an operator's call.
+type followRequest func(*background.Task, *follow.Admin) (*adminpb.FollowStatus, error)
+
 // command repeats a request through any server until it succeeds.
-func (f *following) command(what string, request func(*background.Task, *follow.Admin) (*adminpb.FollowStatus, error)) (status *adminpb.FollowStatus, _ error) {
+func (f *following) command(what string, request followRequest) (status *adminpb.FollowStatus, _ error) {
 	w := f.w
 	var last error
 	asked := false
@@ -113,10 +119,23 @@ func (f *following) await(what string, done func() bool) error {
 }
 
 func (f *following) start() error {
-	_, err := f.command("start to follow", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
-		return a.Start(t, &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{"source"}}})
-	})
+	_, err := f.command("start to follow", startFollowing)
 	return err
+}
+
+func startFollowing(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
+	return a.Start(t, &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{"source"}}})
+}
+
+// noRisks stands for the survey before a promotion. The source has no clients that a fence would leave behind.
+func noRisks(*placementpb.FollowState) error { return nil }
+
+func (f *following) outlastRestore() error {
+	f.w.stats.Following[restoredSource]++
+	return f.source.restoreAndReturn(restoredFollower{
+		await: f.await, command: f.command, start: startFollowing,
+		state: func() (*placementpb.FollowState, int64) { return f.state, f.revision },
+	})
 }
 
 func (f *following) loaded() error {
@@ -130,7 +149,7 @@ func (f *following) caughtUp() bool {
 }
 
 func (f *following) stop() error {
-	if _, err := f.command("stop", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) { return a.Stop(t) }); err != nil {
+	if _, err := f.command("stop", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) { return a.Stop(t, false) }); err != nil {
 		return err
 	}
 	f.w.stats.Following[stoppedFollowing]++
@@ -155,7 +174,7 @@ func (f *following) promote() error {
 			return err
 		}
 		begun, err := f.command("begin a promotion", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
-			return a.Promote(t, &adminpb.PromoteRequest{})
+			return a.Promote(t, &adminpb.PromoteRequest{}, noRisks)
 		})
 		if err != nil {
 			return err
@@ -196,12 +215,12 @@ func (f *following) force() error {
 	f.source.gone = true
 	stopped := false
 	if _, err := f.command("promote by force", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
-		status, err := a.Promote(t, &adminpb.PromoteRequest{Force: true, BumpRevision: forcedBump, AllowExposedKeys: f.refusal != ""})
-		if err == nil || !strings.Contains(err.Error(), "--allow-exposed-keys") {
+		status, err := a.Promote(t, &adminpb.PromoteRequest{Force: true, BumpRevision: forcedBump, AllowExposedKeys: f.refusal != ""}, noRisks)
+		if !risk.Needs(err, risk.AllowExposedKeys) {
 			return status, err
 		}
 		if !stopped { // Only the refusal of a stopped copy is sure to name all users.
-			_, stopErr := a.Stop(t)
+			_, stopErr := a.Stop(t, false)
 			stopped = stopErr == nil
 			return nil, err
 		}

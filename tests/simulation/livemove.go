@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -11,9 +12,12 @@ import (
 
 // This file has the operator of a live move into the guest (R19).
 
-// moveLive follows the source and promotes the tenant. It may abandon a first move.
+// moveLive follows the source and promotes the tenant. It may abandon a first move, and see the source restored.
 func (a *arrival) moveLive() error {
 	script := []func() error{a.follow, a.interfere, a.promote}
+	if a.source.mayBeRestored() && !a.forwards() {
+		script = []func() error{a.follow, a.interfere, a.outlastRestore, a.promote}
+	}
 	if a.w.rng.IntN(4) == 0 {
 		script = append([]func() error{a.follow, a.abandon}, script...)
 	}
@@ -36,9 +40,10 @@ func (a *arrival) observeMove(n *simNode) {
 		return
 	}
 	a.w.note("move state %d: %v", a.move.GetVersion(), a.move.GetMode())
-	if halted := follow.RecordOf(a.move).Halted; halted != "" {
+	if halted := follow.RecordOf(a.move).Halted; halted != "" && a.source.restore == nil {
 		a.w.failed(fmt.Errorf("the move has halted: %s", halted))
 	}
+	a.source.checkKept(a.move.GetCopied())
 	a.w.sightings.count(resumedMove, old.GetCopied() > 0 && a.move.ReadOnly() && a.move.Writer != old.GetWriter())
 }
 
@@ -56,16 +61,30 @@ func (a *arrival) administer(what string, request func(session, *follow.Admin) (
 
 func (a *arrival) follow() error {
 	if _, err := a.administer("the start of a move", func(s session, admin *follow.Admin) (*adminpb.FollowStatus, error) {
-		return admin.Start(s.t, &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{guestName}}, Forward: a.forwards()})
+		return a.startMove(s.t, admin)
 	}); err != nil {
 		return err
 	}
 	return a.pass(a.w.upTo(4 * time.Second))
 }
 
+func (a *arrival) startMove(t *background.Task, admin *follow.Admin) (*adminpb.FollowStatus, error) {
+	return admin.Start(t, &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{guestName}}, Forward: a.forwards()})
+}
+
+func (a *arrival) outlastRestore() error {
+	return a.source.restoreAndReturn(restoredFollower{
+		await: a.await, start: a.startMove,
+		command: func(what string, request followRequest) (*adminpb.FollowStatus, error) {
+			return a.administer(what, func(s session, admin *follow.Admin) (*adminpb.FollowStatus, error) { return request(s.t, admin) })
+		},
+		state: func() (*placementpb.FollowState, int64) { return a.move, a.move.GetCopied() },
+	})
+}
+
 func (a *arrival) abandon() error {
 	a.w.sightings.count(abandonedMove, true)
-	_, err := a.administer("abandoning a move", func(s session, admin *follow.Admin) (*adminpb.FollowStatus, error) { return admin.Stop(s.t) })
+	_, err := a.administer("abandoning a move", func(s session, admin *follow.Admin) (*adminpb.FollowStatus, error) { return admin.Stop(s.t, false) })
 	return err
 }
 
@@ -93,7 +112,7 @@ func (a *arrival) promote() error {
 		}
 		a.source.patient = true
 		begun, err := a.administer("the start of a promotion", func(s session, admin *follow.Admin) (*adminpb.FollowStatus, error) {
-			return admin.Promote(s.t, &adminpb.PromoteRequest{})
+			return admin.Promote(s.t, &adminpb.PromoteRequest{}, noRisks)
 		})
 		if err != nil {
 			return err

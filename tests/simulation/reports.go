@@ -35,7 +35,7 @@ func (r reports) Write(e zapcore.Entry, fields []zapcore.Field) error {
 	if r.n.life != r.life || r.n.crashed || r.n.disk.reads.happened.Load() {
 		return nil
 	}
-	if r.n.w.mover.expects(r.n, fields) || r.n.w.diverger.expects(e.Message, fields) {
+	if r.n.w.mover.expects(r.n, fields) || r.n.w.diverger.expects(e.Message, fields) || r.n.w.expectsHalt(e.Message) {
 		return nil
 	}
 	said := zapcore.NewMapObjectEncoder()

@@ -29,6 +29,8 @@ const (
 	maxOutage   = 4 * time.Second
 	// foreignFence is the token of another follower, whose promotion fails.
 	foreignFence = 7
+	// firstLogLead stands for the entries without a revision that an etcd has gathered.
+	firstLogLead = 100
 )
 
 // sourceKind says what a source has. A tenant has neither users nor tenants. Its revisions go on rising behind a
@@ -75,12 +77,16 @@ type source struct {
 	gone       bool
 	// patient keeps enough history for promotions to get far.
 	patient bool
+	// logLead is etcd's Raft index minus its revision, and bump the revision of its last restore with one.
+	logLead, bump int64
+	// restore is nil except while a restore has taken the source's place. Its own clients rest meanwhile.
+	restore *sourceRestore
 }
 
 func newSource(w *world, observer sourceObserver, kind sourceKind) *source {
 	s := &source{
 		sourceKind: kind, w: w, observer: observer, hawser: w.rng.IntN(3) == 0 || kind.hasTenants || kind.tenant,
-		revision: 1, compacted: -1, auth: auth.New(), dated: auth.New(),
+		revision: 1, compacted: -1, logLead: firstLogLead, auth: auth.New(), dated: auth.New(),
 		live: map[string]*mvcc.Version{}, leases: map[int64]int64{}, lastLease: firstSourceLease,
 	}
 	if kind.hasUsers {
@@ -132,11 +138,14 @@ func (s *source) lift(token uint64) {
 	s.fences = slices.DeleteFunc(s.fences, func(t uint64) bool { return t == token })
 }
 
-func (s *source) unreachable() bool { return s.gone || s.w.time.now < s.outageEnds }
+func (s *source) unreachable() bool { return s.gone || s.w.time.now < s.outageEnds || s.serving() != s }
 
 // act does one thing that happens to a cluster.
 func (s *source) act() {
 	w := s.w
+	if s.restore != nil {
+		return
+	}
 	switch p := w.rng.IntN(200); {
 	case p < 1 && w.opt.Faults && w.time.now > 0:
 		s.outageEnds = w.time.now + w.upTo(maxOutage)
@@ -247,6 +256,7 @@ func (s *source) compact() {
 	}
 	if revision := s.revision - keep; revision > max(s.compacted, 0) {
 		s.compacted = revision
+		s.logLead++
 	}
 }
 
@@ -299,6 +309,7 @@ func (s *source) snapshot() *load.Snapshot {
 	})
 	return &load.Snapshot{
 		Revision: s.revision, Compacted: s.compacted, Leases: s.ttls(s.leaseIDs()), Auth: s.users(), Versions: load.Versions(kept),
+		LastBump: func() (int64, error) { return s.bump, nil },
 	}
 }
 

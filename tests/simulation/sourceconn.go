@@ -118,6 +118,12 @@ func (c *sourceConn) Revision(t *background.Task) (int64, error) {
 	})
 }
 
+func (c *sourceConn) Marks(t *background.Task) (follow.Marks, error) {
+	return askSource(c, t, func() follow.Marks {
+		return follow.Marks{HasLog: !c.hawser, LeastSurplus: c.logLead, MostSurplus: c.logLead}
+	})
+}
+
 // hidesBacklog plants PromotedBeforeDrain: a fenced source ends at the last revision that it has sent.
 func (s *source) hidesBacklog() bool { return s.w.opt.Plant == PromotedBeforeDrain && s.fenced() }
 

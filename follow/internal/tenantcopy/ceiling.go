@@ -16,8 +16,9 @@ const (
 	// fixedHeadroom takes its place if the tenant gives its keys new mod revisions. These must be above all that
 	// the source will ever have, so the ceiling cannot follow it.
 	fixedHeadroom = 1_000_000_000
-	// maxJump is how far the source may pass the ceiling before the operator must consent, by a new start.
-	maxJump = 100_000_000
+	// MaxJump is how far the source may raise the cluster's revision before the operator must consent, in a new start.
+	// It is a tenth of the default bump of a forced promotion.
+	MaxJump = 100_000_000
 )
 
 func jumped(revision, ceiling int64) error {
@@ -37,9 +38,9 @@ func (c *Copy) cover(t *background.Task, revision int64) error {
 	})
 }
 
-// jumps reports whether a revision of the source would make the cluster's jump by more than maxJump.
+// jumps reports whether a revision of the source would make the cluster's jump by more than MaxJump.
 func (c *Copy) jumps(closed *placementpb.Tenant, revision int64) bool {
-	return revision-max(closed.ImportCeiling, c.node.Router.LocalRevision()) > maxJump
+	return revision-max(closed.ImportCeiling, c.node.Router.LocalRevision()) > MaxJump
 }
 
 // keepsRevisions reports whether a load keeps the source's mod revisions. A copy that is complete stays as it is.

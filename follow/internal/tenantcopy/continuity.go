@@ -37,10 +37,18 @@ func (c *continuity) next(newest importmark.Change) error {
 		if newest.Lease == 0 { // An interrupted load may have revoked a lease to change its TTL.
 			return c.differs(newest.Key, "exists at the source but not here")
 		}
-	case have.CreateRevision != newest.CreateRevision, newest.ModRevision <= c.copied && !bulkload.Same(have, newest):
+	case have.CreateRevision != newest.CreateRevision, !c.follows(have, newest):
 		return c.differs(newest.Key, "has another value, version or lease at the source")
 	}
 	return nil
+}
+
+// follows reports whether a key can have gone from the copy's version to the snapshot's. A revision puts it at most once.
+func (c *continuity) follows(have *mvccpb.KeyValue, newest importmark.Change) bool {
+	if newest.ModRevision <= c.copied || newest.Version <= have.Version {
+		return bulkload.Same(have, newest)
+	}
+	return newest.Version-have.Version <= newest.ModRevision-c.copied
 }
 
 // finish follows the last key.

@@ -44,8 +44,6 @@ func (n *Node) Pacer(t *background.Task) *pacing.Pacer {
 type Circumstances struct {
 	// Unattended is set unless the operator has asked for it.
 	Unattended bool
-	// Diverged is set if the source has shown another history since the last load.
-	Diverged bool
 }
 
 // Load brings the tenant to the live keys and the leases of a snapshot, and writes only the differences. It changes
@@ -62,7 +60,7 @@ func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options, how
 		return err
 	}
 	return c.change(t, func() error {
-		size, err := c.survey(t, s, keys, how)
+		size, err := c.survey(t, s, keys)
 		if err != nil {
 			return err
 		}
@@ -85,13 +83,13 @@ func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options, how
 }
 
 // survey measures a snapshot, and checks that it continues the copy's history.
-func (c *Copy) survey(t *background.Task, s *load.Snapshot, keys liveKeys, how Circumstances) (Size, error) {
+func (c *Copy) survey(t *background.Task, s *load.Snapshot, keys liveKeys) (Size, error) {
 	size, pacer := Size{Revision: s.Revision, Leases: int64(len(s.Leases))}, c.node.Pacer(t)
 	check := continuity{compacted: s.Compacted}
 	if check.copied, _ = c.Checkpoint(); check.copied > 0 {
 		check.copy = c.listing(t, 0)
 	}
-	if how.Diverged && check.copied > 0 && s.Compacted > check.copied {
+	if s.Lineage == load.Restored && check.copied > 0 && s.Compacted > check.copied {
 		return size, fmt.Errorf("%w: the source was restored or replaced, and is compacted past the tenant's revision %d", ingest.ErrDiverged, check.copied)
 	}
 	if err := keys.each(func(key importmark.Change) error {

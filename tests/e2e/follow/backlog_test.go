@@ -120,7 +120,7 @@ func TestAPromotionWaitsForABacklogOfTenThousandRevisions(t *testing.T) {
 	})
 	s.follow(e.settings())
 	s.awaitStatus("the catch-up", func(st *adminpb.FollowStatus) bool { return st.Load.GetStage() == "catching up" })
-	st, err := s.admin.Promote(r.ctx, &adminpb.PromoteRequest{})
+	st, err := s.admin.Promote(r.ctx, despiteClients)
 	close(requested)
 	r.must(st, err)
 	if p := s.outcome(st.Promotion.Attempt); p.Revision != last || h.watchedFrom.Load() != last {

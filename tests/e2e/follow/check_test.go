@@ -15,7 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
-// findings has the messages of a check by severity and ID, as in "warning quotas".
+// findings has the messages of a check by severity, ID and any flag, as in "warning quotas".
 type findings struct {
 	*testing.T
 	all map[string]string
@@ -28,7 +28,11 @@ func (r rig) check(c *clientv3.Client, start *adminpb.StartFollowingRequest) fin
 	r.must(resp, err)
 	found := findings{r.T, map[string]string{}}
 	for _, f := range resp.Findings {
-		found.all[strings.ToLower(strings.TrimPrefix(f.Severity.String(), "SEVERITY_"))+" "+f.Id] += f.Message
+		name := strings.ToLower(strings.TrimPrefix(f.Severity.String(), "SEVERITY_")) + " " + f.Id
+		if f.Flag != "" {
+			name += " --" + f.Flag
+		}
+		found.all[name] += f.Message
 	}
 	return found
 }
@@ -77,14 +81,14 @@ func TestCheckTellsDirectClientsFromForwardedOnes(t *testing.T) {
 	r.check(s.Client, nil).want("note no-direct-clients", "1 of the source's 1").want("note backups", "").wantNoOther()
 
 	serving(r).watch(e.Client, "idle")
-	r.check(s.Client, nil).want("warning direct-clients", "watch streams: 1, keep-alive streams: 0, calls in 1s: 0")
+	r.check(s.Client, nil).want("warning direct-clients --allow-direct-clients", "watch streams: 1, keep-alive streams: 0, calls in 1s: 0")
 	lease, err := e.Grant(r.ctx, 600)
 	r.must(lease, err)
 	renewals, err := e.KeepAlive(r.ctx, lease.ID)
 	r.must(<-renewals, err)
 	r.keepWriting(e.Client)
 	r.await("a direct call", func() bool {
-		message := r.check(s.Client, nil).all["warning direct-clients"]
+		message := r.check(s.Client, nil).all["warning direct-clients --allow-direct-clients"]
 		return strings.Contains(message, "keep-alive streams: 1") && !strings.Contains(message, "1s: 0")
 	})
 }
@@ -149,7 +153,10 @@ func TestCheckFindsDifferencesOfPermissionsAndKeys(t *testing.T) {
 			}
 			st, err := g.rootAtSource().Status(s.ctx, "https://"+g.settings.Endpoints[0])
 			if s.must(st, err); follow.FenceSuspendsAuth(st.Version) {
-				f.want("warning fence-suspends-auth", st.Version)
+				f.want("warning fence-suspends-auth --allow-auth-bypass", st.Version)
+			}
+			if strings.HasPrefix(st.Version, "3.4.") {
+				f.want("error refused --allow-exposed-keys", st.Version)
 			}
 			app := s.dialWith(clientv3.Config{Endpoints: []string{g.source}, Username: "app", Password: "secret"})
 			if _, err := app.Compact(s.ctx, 2); err == nil {

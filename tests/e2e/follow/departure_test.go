@@ -87,6 +87,13 @@ func (d departing) awaitNeighbour() {
 	d.await("the neighbour's writes", func() bool { return d.bob.acknowledged.Load() > before+2 })
 }
 
+// followTenant follows with a cluster that has authentication off.
+func (s *site) followTenant(source *adminpb.FollowSource) {
+	s.Helper()
+	s.must(s.admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{Source: source, AllowAnonymous: true}))
+	s.awaitPhase(phaseFollowing)
+}
+
 func errorOf(_ any, err error) error { return err }
 
 func TestTenantMovesOutWithItsRevisions(t *testing.T) {
@@ -100,7 +107,7 @@ func TestTenantMovesOutWithItsRevisions(t *testing.T) {
 	r.must(d.alice.Put(r.ctx, "leased", "v", clientv3.WithLease(wide)))
 
 	start := &adminpb.StartFollowingRequest{Source: d.source(), Forward: true}
-	r.check(own.Client, start).want("error refused", "authentication off").want("warning move-not-allowed", "hawser tenant allow-move alice").
+	r.check(own.Client, start).want("error refused --allow-anonymous", "authentication off").want("warning move-not-allowed", "hawser tenant allow-move alice").
 		want("warning users-not-copied", "").want("warning auto-compaction", "retention").want("note backups", "").wantNoOther()
 	own.enableUsers()
 	r.must(own.admin.StartFollowing(r.ctx, start))
@@ -337,7 +344,7 @@ func TestTenantMovesOutWithinItsLimits(t *testing.T) {
 	}
 	d.set(&adminpb.SetTenantRequest{Name: "alice", Limit: &adminpb.Limit{RequestsPerSecond: new(int64(leases / 2))}})
 	d.allow(true)
-	own.follow(d.source())
+	own.followTenant(d.source())
 	if own.promote(); len(r.leases(own.Client)) != leases {
 		t.Errorf("%d leases have moved", len(r.leases(own.Client)))
 	}
@@ -347,12 +354,12 @@ func TestFollowerOfATenantLoadsAgainAfterItsCompaction(t *testing.T) {
 	r := newRig(t)
 	d, own := r.departing(1), r.hawser(1, nil)
 	r.write(d.alice, 1, 20)
-	own.follow(d.source())
+	own.followTenant(d.source())
 	r.must(own.admin.StopFollowing(r.ctx, &adminpb.StopFollowingRequest{}))
 	r.write(d.alice, 2, 20)
 	d.awaitNeighbour()
 	d.bob.stop()
 	r.must(d.alice.Compact(r.ctx, d.bob.acknowledged.Load(), clientv3.WithCompactPhysical()))
-	own.follow(d.source())
+	own.followTenant(d.source())
 	r.awaitCopy(d.alice, own.Client)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
@@ -26,16 +27,18 @@ import (
 
 func (s serving) rig() rig { return rig(s) }
 
-func TestForwardingForAnonymousClientsNeedsConsent(t *testing.T) {
+func TestAnonymousClientsOfASourceThatDemandsCertificatesNeedConsent(t *testing.T) {
 	s := newServing(t)
 	g := s.secured(sourceBinary(t), "simple", "simple")
 	anonymous, admin := s.dial(g.plain), adminpb.NewFollowClient(g.root.ActiveConnection())
+	_, err := admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{Source: g.settings})
+	s.rig().wantRisk(err, risk.AllowAnonymous, "read")
 	start := &adminpb.StartFollowingRequest{Source: g.settings, Forward: true}
-	_, err := admin.StartFollowing(s.ctx, start)
-	s.rig().wantError(err, codes.FailedPrecondition, "--allow-anonymous")
-	s.rig().check(g.root, start).want("error refused", "--allow-anonymous")
+	_, err = admin.StartFollowing(s.ctx, start)
+	s.rig().wantRisk(err, risk.AllowAnonymous, "write to the source")
+	s.rig().check(g.root, start).want("error refused --allow-anonymous", "write to the source")
 
-	s.must(admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{Source: g.settings}))
+	s.must(admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{Source: g.settings, AllowAnonymous: true}))
 	s.rig().check(g.root, nil).want("warning no-client-certificates", "can read the data")
 	start.AllowAnonymous = true
 	s.must(admin.StartFollowing(s.ctx, start))
@@ -65,6 +68,30 @@ func TestAnonymousCallsAreNotForwardedWithTheFollowersCertificate(t *testing.T) 
 	if _, err := anonymous.Put(s.ctx, "k", ""); err == nil {
 		t.Error("a put passed after the source had turned authentication off")
 	}
+}
+
+func TestAuthenticationStaysOnIfOnlyCertificatesProtectTheSource(t *testing.T) {
+	s := newServing(t)
+	g := s.guarded("simple", "simple")
+	admin := adminpb.NewFollowClient(g.root.ActiveConnection())
+	s.must(g.rootAtSource().AuthDisable(s.ctx))
+	s.await("an error of the follower", func() bool {
+		if got, err := s.dial(g.plain).Get(s.ctx, "root/leased", clientv3.WithSerializable()); err == nil {
+			t.Fatalf("an anonymous client has read %v", got.Kvs)
+		}
+		st, _ := admin.GetFollowStatus(s.ctx, &adminpb.GetFollowStatusRequest{})
+		return strings.Contains(st.GetError(), "--allow-anonymous")
+	})
+	s.must(admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{Source: g.settings, AllowAnonymous: true}))
+	anonymous := s.dial(g.plain)
+	s.await("an anonymous read", func() bool { return errorOf(anonymous.Get(s.ctx, "root/leased", clientv3.WithSerializable())) == nil })
+}
+
+func TestACopyOfATenantWithoutAuthenticationNeedsConsent(t *testing.T) {
+	r := newRig(t)
+	d, own := r.departing(1), r.hawser(1, nil)
+	r.wantRisk(own.start(d.source()), risk.AllowAnonymous, "authentication off")
+	r.wantWritable(own.Client, true)
 }
 
 func TestForwardingNeedsNoConsentIfNothingIsExposed(t *testing.T) {

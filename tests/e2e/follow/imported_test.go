@@ -26,7 +26,7 @@ func TestImportedTenantMovesOutAgain(t *testing.T) {
 		return fmt.Sprint(all.Count, all.Kvs)
 	}
 	want := list(d.alice)
-	r.must(own.admin.StartFollowing(r.ctx, &adminpb.StartFollowingRequest{Source: d.source()}))
+	r.must(own.admin.StartFollowing(r.ctx, &adminpb.StartFollowingRequest{Source: d.source(), AllowAnonymous: true}))
 	own.awaitPhase(phaseFollowing)
 	d.allow(true)
 	own.promote()

@@ -18,11 +18,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/processes"
@@ -44,7 +46,7 @@ func (a *arrival) wantProblem(kind string) {
 func (a *arrival) wantAbandonRefused() {
 	a.Helper()
 	_, err := a.admin.StopMove(a.ctx, tenantA)
-	a.wantError(err, codes.FailedPrecondition, "the only copy")
+	a.wantRisk(err, risk.Discard, "the only copy")
 }
 
 // metricsOf returns the page of a server of the test.
@@ -87,14 +89,15 @@ func TestMoveInKeepsTheOnlyCopyOfAnEmptiedSource(t *testing.T) {
 	a.wantAbandonRefused()
 
 	// Other clients take the empty etcd past the copy's revision, and then compact it.
-	var revision int64
-	for _, prepare := range []func(){func() { revision = r.write(etcd.Client, 1, 20) }, func() { r.must(etcd.Compact(r.ctx, revision)) }} {
-		prepare()
-		r.must(nil, a.start(etcd.settings(), true))
-		a.wantClosed()
-		a.awaitError(phaseHalted, "restored or replaced")
-		a.wantAbandonRefused()
-	}
+	revision := r.write(etcd.Client, 1, 20)
+	r.must(nil, a.start(etcd.settings(), true))
+	a.wantClosed()
+	a.awaitError(phaseHalted, "restored or replaced")
+	a.wantAbandonRefused()
+	r.must(etcd.Compact(r.ctx, revision))
+	r.wantRisk(a.start(etcd.settings(), true), risk.Discard, "restored or replaced")
+	a.wantClosed()
+	a.wantAbandonRefused()
 
 	_, err = a.force()
 	r.wantError(err, codes.FailedPrecondition, "stop the source first")
@@ -212,6 +215,48 @@ func TestAMoveThatCopiesNothingNoticesTenantsAtItsSource(t *testing.T) {
 	}
 }
 
+func TestAMoveNeverReachesTheKeysOfANewTenantAtItsSource(t *testing.T) {
+	r, h := newRig(t), new(hooks)
+	source, a := r.hawser(1, nil), r.arrival(1, h)
+	r.await("cluster version 6", func() bool { return source.cluster.Nodes[0].Inside().Core().Version.Current() >= placementpb.Version6 })
+	source.enableUsers()
+	r.must(nil, a.start(&adminpb.FollowSource{Endpoints: source.settings().Endpoints, Login: "root", Password: "secret"}, true))
+	a.awaitRevision(0)
+	watcher := r.watching(a.user, "b/", clientv3.WithPrefix())
+	thaw := make(chan struct{})
+	h.always(beforeAuthSnapshot, func(t *background.Task) error { // The move's own look for tenants is late.
+		select {
+		case <-thaw:
+		case <-t.Context().Done():
+		}
+		return nil
+	})
+
+	r.must(adminpb.NewTenantsClient(source.ActiveConnection()).CreateTenant(r.ctx, &adminpb.CreateTenantRequest{Name: "b", Prefix: []byte("b/")}))
+	r.must(source.Put(r.ctx, "b/secret", "v"))
+	kv := pb.NewKVClient(a.user.ActiveConnection())
+	for _, serializable := range []bool{false, true} {
+		if got, err := kv.Range(r.ctx, &pb.RangeRequest{Key: []byte("b/secret"), Serializable: serializable}); err == nil {
+			t.Errorf("the moving tenant has read %v", got.Kvs)
+		}
+	}
+	if got, err := kv.DeleteRange(r.ctx, &pb.DeleteRangeRequest{Key: []byte("b/secret")}); err == nil {
+		t.Errorf("the moving tenant has deleted %d keys", got.Deleted)
+	}
+	close(thaw)
+	a.awaitError(phaseHalted, "the source has tenants")
+	select {
+	case resp := <-watcher:
+		if len(resp.Events) > 0 {
+			t.Errorf("the moving tenant has watched %v", resp.Events)
+		}
+	default:
+	}
+	if got, err := a.root.Get(r.ctx, "a/b/secret"); err != nil || got.Count != 0 {
+		t.Errorf("the copy has %v, %v", got, err)
+	}
+}
+
 func TestAHaltedMoveNoticesThatItsSourceIsEmptied(t *testing.T) {
 	r := longMove(t)
 	etcd, a := r.etcd(processes.Options{}), r.arrival(1, nil)
@@ -298,7 +343,8 @@ func TestMoveInLeavesTheBumpOfARestore(t *testing.T) {
 	if r.must(resp, err); !slices.ContainsFunc(resp.Findings, func(f *adminpb.FollowFinding) bool { return f.Id == "revision-jump" }) {
 		t.Errorf("the findings are %v", resp.Findings)
 	}
-	r.must(nil, a.start(source.settings(), false))
+	r.wantRisk(a.start(source.settings(), false), risk.AllowRevisionJump, "--bump-revision")
+	r.must(a.admin.StartMove(r.ctx, &adminpb.MoveRequest{Name: "a", Start: &adminpb.StartFollowingRequest{Source: source.settings(), AllowRevisionJump: true}}))
 	a.wantMoved(source.Client, a.promote())
 }
 

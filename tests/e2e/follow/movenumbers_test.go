@@ -169,7 +169,7 @@ func TestEveryRouteKeepsTheSourcesNumbers(t *testing.T) {
 	r.wantAnswers("a prefix restore", withoutNumbers(restored), withoutNumbers(etcd.Client))
 
 	r.must(adminpb.NewTenantDeparturesClient(a.root.ActiveConnection()).AllowMove(r.ctx, &adminpb.AllowMoveRequest{Name: "a"}))
-	own.follow(&adminpb.FollowSource{Endpoints: a.root.Endpoints(), Login: "a", Password: "secret"})
+	own.followTenant(&adminpb.FollowSource{Endpoints: a.root.Endpoints(), Login: "a", Password: "secret"})
 	own.promote()
 	r.wantAnswers("a move out", r.numbers(own.Client, last, 0), want)
 

@@ -117,7 +117,7 @@ func (a *arrival) awaitError(phase adminpb.FollowPhase, text string) {
 func (a *arrival) beginPromotion() {
 	a.Helper()
 	a.awaitRevision(0)
-	a.must(a.admin.PromoteMove(a.ctx, tenantA))
+	a.must(a.admin.PromoteMove(a.ctx, &adminpb.MoveRequest{Name: "a", Promote: despiteClients}))
 }
 
 func (a *arrival) wantOutcome(step adminpb.FollowPromotion_Step) *adminpb.FollowPromotion {

@@ -198,7 +198,7 @@ func TestMoveInOfAMillionKeysWhileTheSourceCompacts(t *testing.T) {
 		}
 		ready := st.Phase == phaseFollowing && st.Load == nil && st.Error == "" && compactions.Load() > 0
 		if p = st.Promotion; ready && (p == nil || p.Step == adminpb.FollowPromotion_STEP_FAILED) {
-			_, _ = a.admin.PromoteMove(r.ctx, tenantA) // A load may have begun.
+			_, _ = a.admin.PromoteMove(r.ctx, &adminpb.MoveRequest{Name: "a", Promote: despiteClients}) // A load may have begun.
 		}
 		if loads.Load() > 1 || p.GetAttempt() > 4 {
 			t.Fatalf("the move does not converge: %d loads, and %v", loads.Load(), st)

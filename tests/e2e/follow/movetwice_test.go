@@ -25,7 +25,7 @@ func (a *arrival) allowMove(tenant string) *adminpb.FollowSource {
 }
 
 func (a *arrival) moveOut(tenant string, to *site) {
-	to.follow(a.allowMove(tenant))
+	to.followTenant(a.allowMove(tenant))
 	to.promote()
 }
 
@@ -128,7 +128,7 @@ func TestFollowerKeepsAsMuchOfACutoverAsItsTenant(t *testing.T) {
 			last, err := source.Txn(r.ctx).Then(clientv3.OpPut(strings.Repeat("k", keyBytes), ""), clientv3.OpDelete("k/2")).Commit()
 			r.must(last, err)
 			l.fill(r.snapshotOf(source.Client), l.root.ActiveConnection())
-			own.follow(l.allowMove("a"))
+			own.followTenant(l.allowMove("a"))
 
 			compacted := func(c *clientv3.Client) int64 {
 				return r.nextOf(c.Watch(asFollower(r.ctx), "k", clientv3.WithRev(1))).CompactRevision

@@ -237,7 +237,7 @@ func TestAFollowerThatIsLeftBehindSaysSo(t *testing.T) {
 	left.awaitStatus("the other's fence", func(st *adminpb.FollowStatus) bool {
 		return strings.Contains(st.Error, "taken its place") && st.LagMs > 1500
 	})
-	st, err := left.admin.Promote(r.ctx, &adminpb.PromoteRequest{})
+	st, err := left.admin.Promote(r.ctx, despiteClients)
 	r.must(st, err)
 	if p := left.outcome(st.Promotion.Attempt); !strings.Contains(p.Error, "taken its place") {
 		t.Errorf("the second promotion is %v", p)

@@ -22,6 +22,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 	"github.com/hawser-kv/hawser/tests/support/processes"
@@ -184,8 +185,9 @@ func (s *site) awaitPhase(phase adminpb.FollowPhase) *adminpb.FollowStatus {
 	return s.awaitStatus(phase.String(), func(st *adminpb.FollowStatus) bool { return st.Phase == phase })
 }
 
+// start accepts the risk that only the users of etcd 3.4 bring.
 func (s *site) start(source *adminpb.FollowSource) error {
-	_, err := s.admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{Source: source})
+	_, err := s.admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{Source: source, AllowExposedKeys: true})
 	return err
 }
 
@@ -195,10 +197,13 @@ func (s *site) follow(source *adminpb.FollowSource) {
 	s.awaitPhase(phaseFollowing)
 }
 
+// despiteClients is for the tests that keep using the source during a promotion, whatever its version.
+var despiteClients = &adminpb.PromoteRequest{AllowDirectClients: true, AllowAuthBypass: true}
+
 func (s *site) beginPromotion() (attempt uint64) {
 	s.Helper()
 	s.awaitStatus("a follower without errors", func(st *adminpb.FollowStatus) bool { return st.Error == "" && st.Load == nil })
-	st, err := s.admin.Promote(s.ctx, &adminpb.PromoteRequest{})
+	st, err := s.admin.Promote(s.ctx, despiteClients)
 	s.must(st, err)
 	return st.Promotion.Attempt
 }
@@ -224,6 +229,14 @@ func (r rig) wantError(err error, code codes.Code, text string) {
 	r.Helper()
 	if status.Code(err) != code || !strings.Contains(err.Error(), text) {
 		r.Errorf("got %v, want %v with %q", err, code, text)
+	}
+}
+
+// wantRisk requires a refusal of exactly one risk.
+func (r rig) wantRisk(err error, flag risk.Flag, text string) {
+	r.Helper()
+	if risks := risk.Refused(err); len(risks) != 1 || risks[0].Flag != flag || !strings.Contains(risks[0].Message, text) {
+		r.Fatalf("got %v, want the risk --%s with %q", err, flag, text)
 	}
 }
 

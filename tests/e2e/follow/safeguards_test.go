@@ -2,12 +2,8 @@ package follow
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
-	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
@@ -157,37 +152,6 @@ func TestAnOutdatedEndpointIsLeftOut(t *testing.T) {
 	s.awaitError("belongs to cluster")
 	r.must(nil, member.Start())
 	s.awaitStatus("no error", func(st *adminpb.FollowStatus) bool { return st.Phase == phaseFollowing && st.Error == "" })
-}
-
-func TestASourceThatIsRestoredWithABumpHaltsTheFollower(t *testing.T) {
-	r := newRig(t)
-	const token = "restored"
-	etcd, s := r.etcd(processes.Options{Flags: []string{"--initial-cluster-token", token}}), r.hawser(1, nil)
-	m, saved := etcd.cluster.Members[0], filepath.Join(t.TempDir(), "db")
-	data := filepath.Join(etcd.dir, m.Name)
-	r.must(etcd.Put(r.ctx, "kept", ""))
-	r.must(etcd.Defragment(r.ctx, m.ClientURL())) // It commits the put to the file.
-	m.Kill()
-	db, err := os.ReadFile(filepath.Join(data, "member", "snap", "db"))
-	r.must(nil, errors.Join(err, os.WriteFile(saved, db, 0o600), m.Start(), etcd.cluster.Await(r.ctx, m)))
-	s.follow(etcd.settings())
-	r.must(etcd.Put(r.ctx, "lost", ""))
-	r.awaitCopy(etcd.Client, s.Client)
-
-	m.Kill()
-	r.must(nil, m.Wipe())
-	if out, err := exec.CommandContext(r.ctx, etcdtools.Etcdutl.Path(t), "snapshot", "restore", saved, "--skip-hash-check", "--data-dir", data,
-		"--name", m.Name, "--initial-cluster", m.Name+"="+m.PeerURL(), "--initial-advertise-peer-urls", m.PeerURL(),
-		"--initial-cluster-token", token, "--bump-revision", "1000000000", "--mark-compacted").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	r.must(nil, m.Start())
-	if st := s.awaitPhase(phaseHalted); !strings.Contains(st.Error, "has jumped") {
-		t.Errorf("the reason is %q", st.Error)
-	}
-	if kept, err := r.contents(s.Client); err != nil || kept.Count != 2 {
-		t.Errorf("the copy is %v, %v", kept, err)
-	}
 }
 
 func TestRepeatedChangesOfUsersAreCopiedLessOften(t *testing.T) {

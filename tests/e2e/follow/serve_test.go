@@ -69,7 +69,7 @@ func (s serving) dialWith(cfg clientv3.Config) *clientv3.Client {
 func (s serving) forward(source *adminpb.FollowSource, root *clientv3.Client) {
 	s.Helper()
 	admin := adminpb.NewFollowClient(root.ActiveConnection())
-	s.must(admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{Source: source, Forward: true}))
+	s.must(admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{Source: source, Forward: true, AllowExposedKeys: true}))
 	s.await("the end of the load", func() bool {
 		st, _ := admin.GetFollowStatus(s.ctx, &adminpb.GetFollowStatusRequest{})
 		return st.GetPhase() == adminpb.FollowPhase_FOLLOW_PHASE_FOLLOWING
@@ -79,7 +79,7 @@ func (s serving) forward(source *adminpb.FollowSource, root *clientv3.Client) {
 func (s serving) promote(root *clientv3.Client, force bool) {
 	s.Helper()
 	admin := adminpb.NewFollowClient(root.ActiveConnection())
-	s.must(admin.Promote(s.ctx, &adminpb.PromoteRequest{Force: force}))
+	s.must(admin.Promote(s.ctx, &adminpb.PromoteRequest{Force: force, AllowDirectClients: true, AllowAuthBypass: true}))
 	s.await("the end of the promotion", func() bool {
 		st, _ := admin.GetFollowStatus(s.ctx, &adminpb.GetFollowStatusRequest{})
 		if st.GetPromotion().GetStep() == adminpb.FollowPromotion_STEP_FAILED {
