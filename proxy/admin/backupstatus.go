@@ -49,7 +49,7 @@ func (v *clusterView) backupProblems() []*adminpb.Problem {
 	case b != nil && v.version != 0 && !feature.ScheduledBackups.In(v.version):
 		return []*adminpb.Problem{{
 			Kind: "backup-stale", Command: "hawser upgrade status",
-			Message: fmt.Sprintf("Scheduled backups wait for cluster version %d, which a restored cluster reaches once each of its members has started or is removed.",
+			Message: fmt.Sprintf("Scheduled backups wait for cluster version %d, which a restored cluster reaches once a majority of its members has started.",
 				feature.ScheduledBackups.Since()),
 		}}
 	case age > 3*v.nodes.GetHeader().GetSettings().BackupPolicy().Interval+staleBackupMargin:

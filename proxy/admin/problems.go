@@ -89,7 +89,7 @@ func (v *clusterView) dependsOnDrained() bool {
 }
 
 // isStarting reports whether the cluster version will rise without an upgrade, as it does in a new or
-// restored cluster once all its members have started.
+// restored cluster once a majority has started.
 func (v *clusterView) isStarting() bool {
 	for _, n := range v.nodes.GetNodes() {
 		load := v.loads[n.NodeId]

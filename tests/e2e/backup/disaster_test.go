@@ -133,18 +133,19 @@ func TestSurvivorOfTwoLostDisksKeepsItsWrites(t *testing.T) {
 	wantValue(t, survivor, "in no backup")
 }
 
-func TestRestoredClusterBacksUpOnceItsAbsentFounderIsRemoved(t *testing.T) {
+func TestRestoredClusterBacksUpWithoutItsAbsentFounder(t *testing.T) {
 	dir, _ := lostCluster(t)
 	c := testcluster.NewCluster(t, 3, restoredFrom(dir, nil))
 	killAtEnd(t, c.Nodes...)
 	check(t, startAll(c.Nodes[:2]...))
 	n := c.Nodes[0]
+	putAndBackUp(t, n, "before the removal")
 	response := must(http.Get("http://" + address(n) + "/metrics"))(t)
 	defer response.Body.Close()
 	metrics := string(must(io.ReadAll(response.Body))(t))
-	for _, series := range []string{"\nhawser_backup_age_seconds ", "\nhawser_backup_interval_seconds 0.1\n", "\nhawser_backup_failing 1\n"} {
+	for _, series := range []string{"\nhawser_backup_age_seconds ", "\nhawser_backup_interval_seconds 0.1\n", "\nhawser_backup_failing "} {
 		if !strings.Contains(metrics, series) {
-			t.Errorf("a cluster that cannot back up does not export %q", series)
+			t.Errorf("a restored cluster does not export %q", series)
 		}
 	}
 	for _, m := range n.Inside().Core().Members.Known() {
