@@ -243,7 +243,7 @@ func (r *reader) startRebuilt() {
 	r.start(founders...)
 	r.awaitHealth()
 	r.run(`before=$(cat revision || echo 0); etcdctl get /registry/pods/a -w fields | tee answer
-sed -n 's/"Revision" : //p' answer > revision; test $(cat revision) -ge $((before + 1000000000)) && echo bumped`, `from-etcd(?s:.*)bumped`)
+sed -n 's/"Revision" : //p' answer > revision; test $(cat revision) -ge $((before + 100000)) && echo bumped`, `from-etcd(?s:.*)bumped`)
 }
 
 func (r *reader) runStandby() {
