@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/export"
@@ -35,8 +34,8 @@ func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) 
 	return file, nil
 }
 
-// startRetention starts compaction by age. The keys outside the tenants need a retention too, unless
-// auto-compaction gives them one.
+// startRetention starts compaction by age. As in etcd, the keys outside the tenants have none without
+// auto-compaction.
 func startRetention(g *background.Group, c *Core) {
 	history := c.Policy.History
 	task := retention.Task{
@@ -50,9 +49,6 @@ func startRetention(g *background.Group, c *Core) {
 		Store: func(l *placementpb.Timeline) {
 			c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Timeline{Timeline: l}})
 		},
-	}
-	if c.cfg.AutoCompaction == nil {
-		task.Outside = placementpb.DefaultRetentionSeconds * time.Second
 	}
 	task.Start(g)
 }

@@ -29,7 +29,7 @@ const (
 	maxPeriod = time.Hour
 )
 
-// Task raises the floors that their retention has passed, and lets the cluster's compacted revision
+// Task raises the floors of the tenants that their retention has passed, and lets the cluster's compacted revision
 // follow the lowest. Every member keeps the times of revisions in memory, and the sequencer's acts.
 // It does nothing while there is neither a tenant nor a Window.
 type Task struct {
@@ -39,8 +39,6 @@ type Task struct {
 	Revision func() (newest, compacted int64)
 	// Leads reports whether this node has the sequencer.
 	Leads func() bool
-	// Outside is the retention of the keys outside all tenants. 0: something else compacts them.
-	Outside time.Duration
 	// Raise asks the sequencer, and Timeout bounds the wait. mvcc.ErrCompacted means that nothing rose.
 	Raise   func(floors []*placementpb.Floor, done func(error)) (cancel func())
 	Timeout time.Duration
@@ -100,27 +98,14 @@ type attempt struct {
 	incomplete bool
 }
 
-// subject is a tenant, or nil for the keys outside all.
-type subject struct {
-	tenant    *placementpb.Tenant
-	retention time.Duration
-}
-
 // step notes the revision, compacts what is due, and returns the time until the next step.
 func (s *state) step(t *background.Task, tenants *placementpb.TenantSet) (pause time.Duration, _ error) {
 	newest, compacted := s.Revision()
 	now, floors := t.Now().Sub(s.began), s.Floors.All()
 	s.seen.add(now, newest)
-	var subjects []subject
-	for _, tenant := range tenants.All() {
-		subjects = append(subjects, subject{tenant, time.Duration(tenant.RetentionSeconds) * time.Second})
-	}
-	if s.Outside > 0 && tenants.Len() > 0 {
-		subjects = append(subjects, subject{nil, s.Outside})
-	}
 	shortest, longest := cmp.Or(s.Window, background.Forever), s.Window
-	for _, x := range subjects {
-		shortest, longest = min(shortest, x.retention), max(longest, x.retention)
+	for _, tenant := range tenants.All() {
+		shortest, longest = min(shortest, retentionOf(tenant)), max(longest, retentionOf(tenant))
 	}
 	if pause = min(maxPause, shortest/steps); !s.Leads() {
 		return pause, nil
@@ -130,14 +115,19 @@ func (s *state) step(t *background.Task, tenants *placementpb.TenantSet) (pause 
 		s.store(now, clusterclock.Convert(s.Date, t.Now()), newest, min(shortest/steps, maxSpacing), longest/2)
 		err = s.compactByWindow(t, now, max(floors.Of(nil), compacted, 1))
 	}
-	maps.DeleteFunc(s.examined, func(id uint64, _ attempt) bool { return id != 0 && tenants.ByID(id) == nil })
+	maps.DeleteFunc(s.examined, func(id uint64, _ attempt) bool { return tenants.ByID(id) == nil })
 	var due []history.Cutoff
-	for _, x := range subjects {
-		if revision := s.at(now - x.retention); s.isDue(x, now) && revision > max(floors.Of(x.tenant), compacted, 1) {
-			due = append(due, history.Cutoff{Tenant: x.tenant, Revision: revision, Enough: s.at(now - x.retention - x.retention/steps)})
+	for _, tenant := range tenants.All() {
+		age := retentionOf(tenant)
+		if revision := s.at(now - age); s.isDue(tenant, now) && revision > max(floors.Of(tenant), compacted, 1) {
+			due = append(due, history.Cutoff{Tenant: tenant, Revision: revision, Enough: s.at(now - age - age/steps)})
 		}
 	}
 	return pause, cmp.Or(s.raise(t, now, due, floors.Lowest(tenants) > compacted), err)
+}
+
+func retentionOf(t *placementpb.Tenant) time.Duration {
+	return time.Duration(t.RetentionSeconds) * time.Second
 }
 
 func (s *state) hasVersion5() bool { return s.Version != nil && feature.Timeline.In(s.Version()) }
@@ -156,11 +146,11 @@ func (s *state) store(now time.Duration, wall time.Time, newest int64, spacing, 
 // observations come first, because they depend on no wall clock.
 func (s *state) at(then time.Duration) int64 { return cmp.Or(s.seen.at(then), s.stored.at(then)) }
 
-// isDue reports whether a step of a subject's retention has begun since the last attempt. Subjects with
+// isDue reports whether a step of a tenant's retention has begun since the last attempt. Tenants with
 // one retention are due together.
-func (s *state) isDue(x subject, now time.Duration) bool {
-	last, ok := s.examined[x.tenant.GetId()]
-	interval := x.retention / steps
+func (s *state) isDue(t *placementpb.Tenant, now time.Duration) bool {
+	last, ok := s.examined[t.Id]
+	interval := retentionOf(t) / steps
 	if last.incomplete {
 		interval = min(interval, maxSpacing)
 	}

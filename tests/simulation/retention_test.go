@@ -288,3 +288,21 @@ func TestHistoryQuotaHitsOnlyItsTenant(t *testing.T) {
 	e.compact("refused", fill("refused/a"))
 	fill("refused/a")
 }
+
+func TestKeysOutsideTheTenantsKeepTheirHistory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it simulates more than an hour")
+	}
+	t.Parallel()
+	e := newEstate(t, Options{Nodes: 3})
+	e.create("a", time.Hour, nil)
+	var last int64
+	for range 2 {
+		e.set("outside/k")
+		last = e.set("a/k")
+	}
+	e.pass(t, 80*time.Minute)
+	if outside, tenant := e.floor(""), e.floor("a"); outside > 1 || tenant != last {
+		t.Errorf("the keys outside are compacted at %d, and the tenant at %d; its last change is %d", outside, tenant, last)
+	}
+}
