@@ -40,8 +40,16 @@ func startAutoCompaction(g *background.Group, c *Core) {
 	}
 	autocompact.Scheduler{
 		Policy: c.cfg.AutoCompaction, Revision: c.Router.LocalRevision, Timeout: c.cfg.Router.RequestTimeout, Logger: c.cfg.Logger,
-		Compact: autoCompactor{g, c.Frontend}.compact,
+		Compact: autoCompactor{g, c.Frontend}.compact, Skipped: func() int64 { return highestCeiling(c.tenants()) },
 	}.Start(g)
+}
+
+// highestCeiling returns the revision up to which imports may have skipped revisions, or 0 (R18).
+func highestCeiling(tenants *placementpb.TenantSet) (highest int64) {
+	for _, t := range tenants.All() {
+		highest = max(highest, t.ImportCeiling)
+	}
+	return highest
 }
 
 // autoCompactor carries out auto-compactions.

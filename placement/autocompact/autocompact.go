@@ -73,6 +73,10 @@ func (p *Policy) propose(revision int64) int64 {
 	return revision
 }
 
+// CountsSkipped reports whether a compaction would keep fewer changes than the policy asks for, because
+// the revisions up to skipped may have none.
+func (p *Policy) CountsSkipped(revision, skipped int64) bool { return p.keep > 0 && revision < skipped }
+
 // Compacted tells that the keyspace was compacted at a revision at a time.
 func (p *Policy) Compacted(now time.Time, revision int64) {
 	p.last = max(p.last, revision)

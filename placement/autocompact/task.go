@@ -15,6 +15,8 @@ type Scheduler struct {
 	Policy *Policy
 	// Revision returns the newest revision that the node knows.
 	Revision func() int64
+	// Skipped returns the revision up to which an import may have skipped revisions, or 0.
+	Skipped func() int64
 	// Compact starts a compaction, and Timeout bounds the wait for it.
 	Compact func(revision int64, done func(error)) (cancel func())
 	Timeout time.Duration
@@ -29,7 +31,7 @@ func (s Scheduler) Start(g *background.Group) {
 		// Scheduling delays must not move a compaction to a later observation.
 		now := began.Add(t.Now().Sub(began).Round(interval))
 		revision := s.Policy.Observe(now, s.Revision())
-		if revision == 0 {
+		if revision == 0 || s.Policy.CountsSkipped(revision, s.Skipped()) {
 			return
 		}
 		switch err := background.AwaitErr(t, s.Timeout, func(done func(error)) func() { return s.Compact(revision, done) }); {
