@@ -2,69 +2,143 @@ package backup
 
 import (
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
+	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
+
+// outsideFloors is what a point knows about the keys outside its tenants, besides the one floor that each file
+// records for them all.
+type outsideFloors struct {
+	// first and last are the AuthSnapshot.OutsideFloors of the full backup and of the last file.
+	first, last []*placementpb.Floor
+	// recorded are the tenants of the last file, of which the point lacks the later ones.
+	recorded *placementpb.TenantSet
+}
 
 // floorsOf returns the floors of a point that has these tenants (R17). Each is the highest that a file
 // records up to the point's revision, and at least that below which the full backup lacks history.
-func floorsOf(p *archive.Point, tenants *placementpb.TenantSet) retained.Floors {
-	floors := retained.Floors{0: -1}
+func floorsOf(p *archive.Point, tenants *placementpb.TenantSet, outside outsideFloors) floors.Set {
+	set := floors.Set{Current: placementpb.Floors{0: -1}}
 	for _, t := range tenants.All() {
-		floors[t.Id] = placementpb.Floors(nil).Of(t)
-	}
-	// In any order, here and below: maximums.
-	for id, floor := range p.Files[0].Floors {
-		if tenants.ByID(id) == nil { // The keys of a removed tenant are outside now.
-			floors[0] = max(floors[0], floor)
-		}
+		set.Current[t.Id] = placementpb.Floors(nil).Of(t)
 	}
 	for _, f := range p.Files {
-		for id := range floors {
+		// In any order: maximums.
+		for id := range set.Current {
 			floor, ok := f.Floors[id]
 			if len(f.Floors) == 0 {
 				floor, ok = f.Compacted, true
 			}
 			if ok && floor <= p.Revision {
-				floors[id] = max(floors[id], floor)
+				set.Raise(id, floor)
 			}
 		}
 	}
-	return floors
+	if len(outside.last) > 0 {
+		outside.refine(&set, p)
+	}
+	full := p.Files[0]
+	for _, id := range slices.Sorted(maps.Keys(full.Floors)) {
+		if id == 0 || tenants.ByID(id) != nil {
+			continue
+		}
+		if prefix := outside.prefixOf(id); prefix != nil {
+			set.Leave(&placementpb.Floor{Tenant: id, Prefix: prefix, Revision: full.Floors[id]})
+		} else {
+			set.Raise(0, full.Floors[id])
+		}
+	}
+	return set
 }
 
-// adoptFloors replaces the one compacted revision of a point that has floors.
-func (r *Restore) adoptFloors(p *archive.Point) {
-	if r.opts.BumpRevision > 0 || len(p.File().Floors) == 0 {
+// refine confines the floors of removed tenants to their prefixes. The full backup's own floors are an upper bound
+// of what it lacks, and are all that is known if release 0.8.0 or earlier wrote it.
+func (o outsideFloors) refine(set *floors.Set, p *archive.Point) {
+	shared, ok := p.Files[0].Floors[0]
+	if !ok {
+		shared = p.Files[0].Compacted
+	}
+	set.Current[0] = shared
+	for _, f := range o.first {
+		if floor := min(f.Revision, shared); len(f.Prefix) == 0 {
+			set.Current[0] = floor
+		} else {
+			set.Leave(&placementpb.Floor{Tenant: f.Tenant, Prefix: f.Prefix, Revision: floor})
+		}
+	}
+	for _, f := range o.last {
+		switch {
+		case f.Revision > p.Revision:
+		case len(f.Prefix) == 0:
+			set.Raise(0, f.Revision)
+		default:
+			set.Leave(f)
+		}
+	}
+}
+
+// prefixOf returns that of a tenant which the point lacks, or nil if it is unknown.
+func (o outsideFloors) prefixOf(id uint64) []byte {
+	if at := slices.IndexFunc(o.last, func(f *placementpb.Floor) bool { return f.Tenant == id }); at >= 0 {
+		return o.last[at].Prefix
+	}
+	return o.recorded.ByID(id).GetPrefix()
+}
+
+// adoptFloorsOfPoint is adoptFloors for a point with the state of its last file, which has the recorded tenants.
+func (r *Restore) adoptFloorsOfPoint(p *archive.Point, last archive.State, recorded *placementpb.TenantSet) error {
+	if len(p.File().Floors) == 0 {
+		return nil
+	}
+	first, _, err := (&archive.Point{Files: p.Files[:1]}).State()
+	if err != nil {
+		return err
+	}
+	var ofFirst, ofLast placementpb.AuthSnapshot
+	if err := errors.Join(proto.Unmarshal(first.Auth, &ofFirst), proto.Unmarshal(last.Auth, &ofLast)); err != nil {
+		return fmt.Errorf("%w: its tenants are invalid: %w", archive.ErrDamaged, err)
+	}
+	r.adoptFloors(floorsOf(p, r.Meta.Auth.Tenants(), outsideFloors{ofFirst.OutsideFloors, ofLast.OutsideFloors, recorded}))
+	return nil
+}
+
+// adoptFloors replaces the one compacted revision, unless a bump has compacted all keys.
+func (r *Restore) adoptFloors(set floors.Set) {
+	if r.opts.BumpRevision > 0 {
 		return
 	}
-	r.floors = floorsOf(p, r.Meta.Auth.Tenants())
-	r.Meta.Compacted, r.Meta.Floors = r.floors.Lowest(), placementpb.Floors{}
-	// In any order: they go into a map.
-	for id, floor := range r.floors {
-		if floor > r.Meta.Compacted {
-			r.Meta.Floors[id] = floor
+	tenants := r.Meta.Auth.Tenants()
+	r.floors = gc.Min(set.ByKey(tenants), gc.Uniform(r.Meta.Revision)) // A snapshot's tenants may be newer than its keys.
+	r.Meta.Compacted, r.Meta.Floors = set.Current.Lowest(tenants), placementpb.Floors{}
+	for _, f := range set.Current.List() {
+		if f.Revision > r.Meta.Compacted {
+			r.Meta.Floors[f.Tenant] = f.Revision
+		}
+	}
+	for _, f := range set.Former {
+		if f.Revision > max(r.Meta.Compacted, 0) {
+			r.Meta.FormerFloors = append(r.Meta.FormerFloors, f)
 		}
 	}
 }
 
 // storeThresholds makes the floors the GC thresholds of the new engine, which has no history below them.
 func (r *Restore) storeThresholds(db *pebble.DB) error {
-	if r.floors == nil {
+	compacted := max(r.Meta.Compacted, 0)
+	if r.floors.Highest(nil, nil) <= compacted {
 		return nil
 	}
-	var spans []gc.Span
-	for id, span := range retained.Spans(r.Meta.Auth.Tenants(), rangepb.Span{}) {
-		spans = append(spans, gc.Span{Start: span.Start, End: span.End, Revision: max(r.floors[id], 0)})
-	}
 	b := db.NewBatch()
-	err := gc.Stage(b, db, gc.Of(spans, 0), max(r.Meta.Compacted, 0))
+	err := gc.Stage(b, db, r.floors, compacted)
 	if err == nil {
 		err = b.Commit(pebble.Sync)
 	}

@@ -26,8 +26,33 @@ func TestFloorsOfAPoint(t *testing.T) {
 		"a removed tenant":             {20, []*archive.File{full, next}, []*placementpb.Tenant{b}, retained.Floors{0: 10, 2: 12}},
 		"a full backup without floors": {20, []*archive.File{file(14, nil), next}, []*placementpb.Tenant{a, b}, retained.Floors{0: 14, 1: 18, 2: 14}},
 	} {
-		if got := floorsOf(&archive.Point{Revision: c.revision, Files: c.files}, placementpb.NewTenantSet(c.tenants)); !maps.Equal(got, c.want) {
+		if got := floorsOf(&archive.Point{Revision: c.revision, Files: c.files}, placementpb.NewTenantSet(c.tenants), outsideFloors{}).Current; !maps.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestARemovedTenantsFloorStaysWithItsPrefix(t *testing.T) {
+	file := func(floors retained.Floors) *archive.File {
+		return &archive.File{Summary: archive.Summary{Compacted: 10, Floors: floors}}
+	}
+	removedAt := func(revision int64) []*placementpb.Floor {
+		return []*placementpb.Floor{{Revision: 3}, {Tenant: 1, Prefix: []byte("a"), Revision: revision}}
+	}
+	before, after := file(retained.Floors{0: 2, 1: 10}), file(retained.Floors{0: 10})
+	for name, c := range map[string]struct {
+		full          *archive.File
+		known         outsideFloors
+		prefix, other int64
+	}{
+		"removed before the full backup": {after, outsideFloors{first: removedAt(10), last: removedAt(10)}, 10, 3},
+		"removed in an increment":        {before, outsideFloors{last: removedAt(15)}, 15, 3},
+		"removed after the point":        {before, outsideFloors{last: removedAt(25)}, 10, 3},
+		"a full backup of 0.8.0":         {after, outsideFloors{last: removedAt(10)}, 10, 10},
+	} {
+		p := &archive.Point{Revision: 20, Files: []*archive.File{c.full, file(retained.Floors{0: c.known.last[1].Revision})}}
+		if got := floorsOf(p, nil, c.known).ByKey(nil); got.At([]byte("a")) != c.prefix || got.At([]byte("b")) != c.other {
+			t.Errorf("%s: got %v, want %d and %d", name, got, c.prefix, c.other)
 		}
 	}
 }

@@ -129,10 +129,10 @@ func (l *loader) createScratch() (extsort.File, error) { return l.space.Create()
 
 // floorOf returns the revision at which a key is compacted.
 func (l *loader) floorOf(key []byte) int64 {
-	if l.floors == nil {
-		return l.Meta.Compacted
+	if floor := l.floors.At(key); floor > max(l.Meta.Compacted, 0) {
+		return floor
 	}
-	return l.floors.Of(l.Meta.Auth.Tenants(), key)
+	return l.Meta.Compacted
 }
 
 // addDerived takes a row that is derived from the version being added.

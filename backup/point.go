@@ -55,11 +55,14 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte
 	if r.Meta.Auth, r.Meta.Configuration, err = decode(state.Auth); err != nil {
 		return err
 	}
+	recorded := r.Meta.Auth.Tenants()
 	var later []string
 	if r.Meta.Auth, later = r.Meta.Auth.WithoutTenantsAfter(p.Revision); len(later) > 0 {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("Tenants that were created after revision %d were left out: %s", p.Revision, strings.Join(later, ", ")))
 	}
-	r.adoptFloors(p)
+	if err := r.adoptFloorsOfPoint(p, state, recorded); err != nil {
+		return err
+	}
 	if err := r.sortPoint(ctx, p, prefix, state); err != nil {
 		return err
 	}

@@ -13,7 +13,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 )
@@ -84,8 +85,8 @@ type Restore struct {
 	versions *scratch.Sorter
 	// versionBytes is the size of the rows in versions.
 	versionBytes int64
-	// floors is nil if Meta.Compacted holds for all keys.
-	floors retained.Floors
+	// floors count where they are above Meta.Compacted.
+	floors gc.Thresholds
 }
 
 // NewRestore verifies and sorts a snapshot. The caller closes the result.
@@ -141,6 +142,9 @@ func (r *Restore) readContent(ctx context.Context, file *etcdfile.Reader) error 
 	}
 	if r.Meta.Auth, r.Warnings, err = ImportAuth(&state.Auth); err != nil {
 		return err
+	}
+	if len(state.Floors) > 0 {
+		r.adoptFloors(floors.FromList(state.Floors, r.Meta.Auth.Tenants()))
 	}
 	r.Warnings = append(r.Warnings, file.VersionWarnings()...)
 	step := r.stage(ctx, Reading, file.Size())
@@ -210,7 +214,7 @@ func (r *Restore) fingerprint(versionsSum uint32) error {
 			add(int64(l.Tenant))
 		}
 	}
-	for _, f := range r.Meta.Floors.List() {
+	for _, f := range append(r.Meta.Floors.List(), r.Meta.FormerFloors...) {
 		add(int64(f.Tenant), f.Revision)
 	}
 	if r.Meta.BumpPending {

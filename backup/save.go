@@ -12,11 +12,14 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // Source is a cluster's state at one revision.
 type Source struct {
 	Revision, Compacted int64
+	// Floors are as in etcdfile.State.
+	Floors []*placementpb.Floor
 	// Versions are pinned at Revision.
 	Versions mvcc.PinnedVersions
 	// Leases maps lease IDs to their TTLs, and Auth is the state of authentication. Both were read
@@ -116,7 +119,7 @@ func sortByRevision(source *Source, sorter *scratch.Sorter, pace *pacer) error {
 // state leaves out the remaining time of leases: an etcd without lease checkpoints would renew a
 // lease to that time for ever.
 func (s *Source) state() *etcdfile.State {
-	state := &etcdfile.State{Revision: s.Revision, Compacted: s.Compacted, Auth: exportAuth(s.Auth)}
+	state := &etcdfile.State{Revision: s.Revision, Compacted: s.Compacted, Floors: s.Floors, Auth: exportAuth(s.Auth)}
 	for _, id := range slices.Sorted(maps.Keys(s.Leases)) {
 		state.Leases = append(state.Leases, etcdfile.Lease{ID: id, TTL: s.Leases[id], Tenant: s.LeaseTenants[id]})
 	}

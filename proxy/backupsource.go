@@ -2,7 +2,10 @@ package proxy
 
 import (
 	"context"
+	"math"
 
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -21,18 +24,9 @@ type BackupSource struct {
 	// Auth returns a state of authentication that has every change acknowledged before the call.
 	Auth func(context.Context) (*placementpb.AuthSnapshot, error)
 	// Floors returns the tenants, and their floors in a copy at a point that the sequencer has just given.
-	// OutsideFloor returns the floor of the keys that were never a tenant's, and Holds keeps history for
-	// copiers. All three are nil on a server that knows no tenants.
-	Floors       func(router.Point) (*placementpb.TenantSet, retained.Floors)
-	OutsideFloor func() int64
-	Holds        *hold.Copy
-}
-
-func (s BackupSource) floorsAt(at router.Point) (*placementpb.TenantSet, retained.Floors) {
-	if s.Floors == nil {
-		return nil, nil
-	}
-	return s.Floors(at)
+	Floors func(router.Point) (*placementpb.TenantSet, floors.Set)
+	// Holds keeps history for copiers.
+	Holds *hold.Copy
 }
 
 // BackupStorage is a Storage that serves the Backup stream.
@@ -59,10 +53,10 @@ func (p flooredPin) Floors(router.Point) retained.Floors { return p.floors }
 func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, error) {
 	source := b.storage.BackupSource()
 	var used retained.Floors
-	at, pinned, err := source.Keyspace.pin(ctx, source.LocalPin, []byte{}, nil, func(p *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
-		tenants, floors := source.floorsAt(*p)
-		used = floors
-		return floors.Split(tenants, pieces)
+	at, pinned, err := source.Keyspace.PinAbove(ctx, source.LocalPin, func(p router.Point) gc.Thresholds {
+		tenants, exact := source.Floors(p)
+		used = retained.Of(exact, tenants, p.Compacted)
+		return exact.ByKey(tenants)
 	})
 	if err != nil {
 		return at, nil, err
@@ -72,8 +66,8 @@ func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, er
 
 // Floors returns those that an increment records at a point.
 func (b backups) Floors(at router.Point) retained.Floors {
-	_, floors := b.storage.BackupSource().floorsAt(at)
-	return floors
+	tenants, exact := b.storage.BackupSource().Floors(at)
+	return retained.Of(exact, tenants, at.Compacted)
 }
 
 func (b backups) Changes(ctx context.Context, after int64, begin func(router.Point) error, visit func(*mvcc.Event) error) error {
@@ -84,7 +78,7 @@ func (b backups) Changes(ctx context.Context, after int64, begin func(router.Poi
 		return err
 	case after > at.Revision:
 		return mvcc.ErrFutureRev
-	case after < at.Compacted && (!b.readsHeld || keyspace.hasGapAbove(after)):
+	case after < at.Compacted && !b.readsHeld, keyspace.hasGapAbove(after):
 		return mvcc.ErrCompacted
 	}
 	at.Compacted = min(at.Compacted, after) // The backup has the history from there on.
@@ -94,8 +88,19 @@ func (b backups) Changes(ctx context.Context, after int64, begin func(router.Poi
 	return keyspace.changes(ctx, rangepb.Span{}, pieces, after, at.Revision, visit)
 }
 
+// Auth adds the floors of removed tenants, whose prefixes must not be in the unencrypted part of a backup.
+// They are read after the pin, so none is lower than the one that it used.
 func (b backups) Auth(ctx context.Context) (*placementpb.AuthSnapshot, error) {
-	return b.storage.BackupSource().Auth(ctx)
+	source := b.storage.BackupSource()
+	all, err := source.Auth(ctx)
+	if err != nil {
+		return nil, err
+	}
+	_, compacted := source.Keyspace.Frontier.Revision()
+	if _, exact := source.Floors(router.Point{Revision: math.MaxInt64, Compacted: compacted}); len(exact.Former) > 0 {
+		all.OutsideFloors = exact.List(nil)
+	}
+	return all, nil
 }
 
 func (b backups) Pacer() func() { return newBulkPacer(b.admission).Rest }

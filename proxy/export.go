@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/remote"
@@ -34,6 +36,13 @@ func (k *Keyspace) PinSpan(ctx context.Context, local remote.LocalPin, start, en
 	return k.pin(ctx, local, start, end, func(p *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
 		p.Compacted = max(p.Compacted, min(floor(), p.Revision))
 		return pieces
+	})
+}
+
+// PinAbove is Pin with a floor for each key, which it reads once it has the revision.
+func (k *Keyspace) PinAbove(ctx context.Context, local remote.LocalPin, floors func(router.Point) gc.Thresholds) (router.Point, mvcc.PinnedVersions, error) {
+	return k.pin(ctx, local, []byte{}, nil, func(p *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
+		return retained.Split(floors(*p), pieces)
 	})
 }
 

@@ -23,15 +23,15 @@ func (k *Keyspace) followState() *placementpb.FollowState {
 // load. The node's copy of the state is at least as new as the point, so the load may have ended since.
 func (k *Keyspace) checkLoaded(at router.Point) error {
 	state := k.followState()
-	if state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_LOADING || max(at.Compacted, 0) < state.GetLoadedTo() {
+	if state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_LOADING || max(at.Compacted, 0) < state.GetLoadedTo() || at.Revision < state.GetFlooredTo() {
 		return errNotLoaded
 	}
 	return nil
 }
 
 // hasGapAbove reports whether the compacted history above a revision is not the true one: a load has
-// invented changes below its compacted revision, or a bump has skipped lost ones.
+// invented changes below its compacted revision or its floors, or a bump has skipped lost ones.
 func (k *Keyspace) hasGapAbove(revision int64) bool {
 	state := k.followState()
-	return revision+1 < state.GetLoadedTo() || revision < state.GetBumpedTo()
+	return revision+1 < state.PlaceholdersTo() || revision < state.GetBumpedTo()
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
+	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
@@ -48,10 +49,11 @@ func (s holdsServer) Hold(ctx context.Context, r *adminpb.HoldRequest) (*adminpb
 		return nil, toGRPC(err)
 	}
 	_, compacted := source.Keyspace.Frontier.Revision()
-	_, floors := source.floorsAt(router.Point{Revision: revision, Compacted: compacted})
+	tenants, exact := source.Floors(router.Point{Revision: revision, Compacted: compacted})
+	floors := retained.Of(exact, tenants, compacted)
 	resp := &adminpb.HoldResponse{Compacted: compacted, Floors: floors, HighestFloor: floors.Highest(compacted)}
 	if floors != nil { // A standby keeps the floors of removed tenants apart.
-		floors[0] = max(compacted, min(source.OutsideFloor(), revision))
+		floors[0] = exact.Current[0]
 	}
 	background.Run(ctx, func(t *background.Task) {
 		resp.Held = source.Holds.Take(t, hold.Owner(r.Owner), cmp.Or(r.Revision, revision))

@@ -27,6 +27,8 @@ type TenantView interface {
 	Tenants() *placementpb.TenantSet
 	// TenantOf returns a user's tenant, or nil.
 	TenantOf(user string) *placementpb.Tenant
+	// UserID returns the id of a user who exists.
+	UserID(user string) uint64
 }
 
 // Floors is an Auth that knows the compacted revisions of tenants.
@@ -35,6 +37,8 @@ type Floors interface {
 	Floor(tenants *placementpb.TenantSet, start, end []byte) int64
 	// FloorRemains reports whether a floor that outlives the tenants is above the cluster's compacted revision.
 	FloorRemains() bool
+	// FlooredTo returns the revision up to which only the floors hide the placeholders of a load, or 0.
+	FlooredTo() int64
 }
 
 var (
@@ -106,13 +110,20 @@ func (g *Guard) hasFloors(v AuthView) bool {
 }
 
 // floorsFor returns the floors that bind a caller, or nil if there are none. A standby and a backup
-// copy all history that the cluster still has.
+// copy all history that the cluster still has, but no placeholders of a load.
 func (g *Guard) floorsFor(ctx context.Context, c *caller) func(start, end []byte) int64 {
-	if !g.hasFloors(c.view) || standby.FromFollower(ctx) && c.view.Admin(c.User) == nil {
+	if !g.hasFloors(c.view) {
 		return nil
 	}
 	floors, tenants := g.floors, tenantsOf(c.view)
-	return func(start, end []byte) int64 { return floors.Floor(tenants, start, end) }
+	if !standby.FromFollower(ctx) || c.view.Admin(c.User) != nil {
+		return func(start, end []byte) int64 { return floors.Floor(tenants, start, end) }
+	}
+	loaded := floors.FlooredTo()
+	if loaded == 0 {
+		return nil
+	}
+	return func(start, end []byte) int64 { return min(floors.Floor(tenants, start, end), loaded) }
 }
 
 // aboveFloors applies the floors to a stored request. For a linearizable one it first asks the

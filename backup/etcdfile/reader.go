@@ -56,7 +56,7 @@ func (o ReadOptions) NewReader(file io.ReaderAt, size int64) (r *Reader, err err
 			return nil, ErrNotEtcd
 		}
 	}
-	if r.meta, err = r.rows(metaBucket, scheduledCompactionKey, finishedCompactionKey, consistentIndexKey, storageVersionKey); err != nil {
+	if r.meta, err = r.rows(metaBucket, scheduledCompactionKey, finishedCompactionKey, consistentIndexKey, storageVersionKey, floorsKey); err != nil {
 		return nil, err
 	}
 	if err := CheckStorageVersion(r.StorageVersion()); err != nil && !(o.SkipVersionCheck && errors.Is(err, ErrNewerVersion)) {
@@ -131,6 +131,9 @@ func (r *Reader) rows(bucket string, keys ...string) (map[string][]byte, error) 
 func (r *Reader) State() (s *State, err error) {
 	s = &State{}
 	if s.Revision, s.Compacted, err = r.revisions(); err != nil {
+		return nil, err
+	}
+	if s.Floors, err = r.floors(s.Compacted); err != nil {
 		return nil, err
 	}
 	if s.Leases, err = r.leases(); err != nil {

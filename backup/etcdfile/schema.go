@@ -18,6 +18,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
@@ -48,6 +49,7 @@ const (
 	finishedCompactionKey  = "finishedCompactRev"
 	consistentIndexKey     = "consistent_index"
 	storageVersionKey      = "storageVersion"
+	floorsKey              = "hawserFloors"
 	authEnabledKey         = "authEnabled"
 	authRevisionKey        = "authRevision"
 )
@@ -64,8 +66,10 @@ type State struct {
 	Revision int64
 	// Compacted is -1 if nothing was ever compacted.
 	Compacted int64
-	Leases    []Lease
-	Auth      Auth
+	// Floors are empty, unless some keys have history below Compacted. They are those of floors.Set.List (R17).
+	Floors []*placementpb.Floor
+	Leases []Lease
+	Auth   Auth
 	// Corrupt lists the members that have a CORRUPT alarm. It is not written.
 	Corrupt []uint64
 }

@@ -151,7 +151,7 @@ func (w *Writer) putState(file *os.File, s *State) error {
 	if err := w.open(file); err != nil {
 		return err
 	}
-	for _, step := range []func(*State) error{w.putMeta, w.putLeases, w.putAuth} {
+	for _, step := range []func(*State) error{w.putMeta, w.putFloors, w.putLeases, w.putAuth} {
 		if err := step(s); err != nil {
 			return err
 		}

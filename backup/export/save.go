@@ -17,7 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/internal/timing/turn"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/integrity"
@@ -32,8 +31,8 @@ type Config struct {
 	Engine *engine.Engine
 	// Scratch is where snapshots are built.
 	Scratch scratch.Space
-	// Pin pins all versions that are not compacted, at the current revision.
-	Pin func(context.Context) (revision, compacted int64, versions mvcc.PinnedVersions, err error)
+	// Pin returns a source without auth and leases. It has all versions that are not compacted, at the current revision.
+	Pin func(context.Context) (*backup.Source, error)
 	// SourceLost is the error of pinned versions whose node has failed.
 	SourceLost error
 	Auth       Auth

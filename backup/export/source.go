@@ -72,8 +72,8 @@ const (
 // while it holds a pin. etcd's format cannot show that a grant is newer than the keys, so it starts over then (R16).
 func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source, err error) {
 	for attempt := 1; ; attempt++ {
-		source := new(backup.Source)
-		if source.Revision, source.Compacted, source.Versions, err = s.cfg.Pin(ctx); err != nil {
+		source, err := s.cfg.Pin(ctx)
+		if err != nil {
 			return nil, err
 		}
 		pinned.Store(true)

@@ -18,7 +18,7 @@ import (
 // Tenant is what a snapshot of one tenant needs.
 type Tenant struct {
 	ID uint64
-	// Pin is Config.Pin for the tenant's keys and its floor.
+	// Pin pins the tenant's versions above its floor, at the current revision.
 	Pin func(context.Context, *placementpb.Tenant) (revision, compacted int64, versions mvcc.PinnedVersions, err error)
 	// Version translates a stored version, and reports whether the tenant sees it. Lease translates an id.
 	Version func(*placementpb.Tenant, *mvcc.Version) bool

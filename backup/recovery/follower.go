@@ -24,7 +24,7 @@ func (g *metaGroup) followState() *placementpb.FollowState {
 // checkLoaded rejects a state from an unfinished load.
 func (p *Plan) checkLoaded() error {
 	state := p.evidence.meta.followState()
-	if state.GetIncompleteUntil() != 0 || p.Revision < min(state.GetLoadedTo(), p.Newest) {
+	if state.GetIncompleteUntil() != 0 || p.Revision < min(state.PlaceholdersTo(), p.Newest) {
 		return ErrNotLoaded
 	}
 	return nil

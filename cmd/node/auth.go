@@ -57,6 +57,9 @@ func (v authView) Password(user string) (hash []byte, none, ok bool) {
 	return u.Password, u.NoPassword, true
 }
 
+// UserID returns the id of a user who exists.
+func (v authView) UserID(user string) uint64 { return v.User(user).ID }
+
 // RolesOf returns the roles of a user.
 func (v authView) RolesOf(user string) ([]string, bool) {
 	u := v.User(user)

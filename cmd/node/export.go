@@ -5,11 +5,15 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/export"
-	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -19,11 +23,7 @@ func newSaver(c *Core) *export.Saver {
 	return export.NewSaver(export.Config{
 		Engine: c.engine, Scratch: c.scratch.forWork(), SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
 		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log, AllowExposedKeys: c.cfg.allowExposedKeys,
-		Pin: func(ctx context.Context) (revision, compacted int64, _ mvcc.PinnedVersions, _ error) {
-			// etcd's format has one compacted revision (R17).
-			at, pinned, err := c.Cluster.PinSpan(ctx, local, []byte{}, nil, c.highestFloor)
-			return at.Revision, at.Compacted, pinned, err
-		},
+		Pin:  func(ctx context.Context) (*backup.Source, error) { return pinSnapshot(ctx, c, local) },
 		Auth: export.Auth{Copy: c.Auth, Change: c.Router.ChangeAuth},
 		Leases: export.Leases{Listed: leasing.Listed, TTL: func(ctx context.Context, id int64) (int64, error) {
 			lease, err := leasing.Get(ctx, 0, id, false)
@@ -39,6 +39,24 @@ func newSaver(c *Core) *export.Saver {
 			return c.peers != nil && c.peers.Linked != nil && (!c.peers.Linked(node) || c.Cluster.Ranges.Silent(node))
 		},
 	})
+}
+
+// pinSnapshot pins each key's history above its floor. etcd knows one compacted revision, which must be the highest (R17).
+func pinSnapshot(ctx context.Context, c *Core, local export.PinFunc) (*backup.Source, error) {
+	var tenants *placementpb.TenantSet
+	var used floors.Set
+	at, pinned, err := c.Cluster.PinAbove(ctx, local, func(p router.Point) gc.Thresholds {
+		tenants, used = c.floorsAt(p)
+		return used.ByKey(tenants)
+	})
+	if err != nil {
+		return nil, err
+	}
+	source := &backup.Source{Revision: at.Revision, Compacted: used.Highest(), Versions: pinned}
+	if used.Current.Lowest(tenants) < source.Compacted {
+		source.Floors = used.List(tenants)
+	}
+	return source, nil
 }
 
 // SaveSnapshot implements proxy.Snapshotter.
@@ -61,6 +79,6 @@ func (f *Frontend) BackupSource() proxy.BackupSource {
 	state := export.BackupState{Auth: export.Auth{Copy: f.Auth, Change: f.Router.ChangeAuth}, Members: f.Members.List, Policy: f.Policy.Current}
 	return proxy.BackupSource{
 		Keyspace: f.Keyspace, LocalPin: f.local.pin, Auth: state.Snapshot,
-		Floors: f.floorsAt, OutsideFloor: func() int64 { return f.Floors.All().Of(nil) }, Holds: f.Holds,
+		Floors: f.floorsAt, Holds: f.Holds,
 	}
 }

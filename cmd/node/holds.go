@@ -6,8 +6,8 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -32,9 +32,9 @@ func legacyStandbysOf(f *Frontend) *hold.Legacy {
 }
 
 // floorsAt implements proxy.BackupSource.Floors.
-func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, retained.Floors) {
+func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, floors.Set) {
 	tenants := f.Auth.View().Tenants()
-	return tenants, retained.At(tenants, f.Floors.Floor, at.Compacted, at.Revision)
+	return tenants, f.Floors.At(tenants, at.Compacted, at.Revision)
 }
 
 // raiseCopiedFloors implements follow.Config.RaiseFloors.

@@ -45,7 +45,7 @@ func (g standbyGate) fenced() bool { return g.State().Mode != standby.Primary }
 
 // set must come before the keyspace takes the cut that has the state, which may be nil.
 func (g standbyGate) set(state *placementpb.FollowState) {
-	next := standby.State{Mode: standbyModes[state.GetMode()], Epoch: max(state.GetLoadedTo(), state.GetBumpedTo()), LoadedTo: state.GetLoadedTo()}
+	next := standby.State{Mode: standbyModes[state.GetMode()], Epoch: max(state.PlaceholdersTo(), state.GetBumpedTo()), LoadedTo: state.PlaceholdersTo()}
 	if state.GetIncompleteUntil() != 0 {
 		next.Mode = standby.Loading
 	}

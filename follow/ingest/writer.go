@@ -186,6 +186,17 @@ func (w *Writer) MarkIncomplete(t *background.Task, until int64) error {
 	return w.send(t, &placementpb.Ingest{IncompleteUntil: until})
 }
 
+// MarkFloored is MarkIncomplete for placeholders that SetFloors will hide.
+func (w *Writer) MarkFloored(t *background.Task, until int64) error {
+	return w.send(t, &placementpb.Ingest{IncompleteUntil: until, Floored: true})
+}
+
+// SetFloors raises the floors to those of a snapshot, and compacts at the lowest. After MarkFloored it also ends
+// the load, unless the sequencer cannot take all floors.
+func (w *Writer) SetFloors(t *background.Task, floors []*placementpb.Floor, lowest int64) error {
+	return w.send(t, &placementpb.Ingest{Floors: floors, Compact: lowest})
+}
+
 // Compact compacts the history, unless it is compacted that far. Above Revision it returns
 // mvcc.ErrFutureRev.
 func (w *Writer) Compact(t *background.Task, revision int64) error {

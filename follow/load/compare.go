@@ -5,13 +5,13 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
-	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -32,6 +32,9 @@ type comparison struct {
 	// compacted revisions yet.
 	interrupted bool
 
+	// compacted has the revision at which the snapshot is compacted for each key.
+	compacted gc.Thresholds
+
 	// tenants are the snapshot's.
 	tenants *placementpb.TenantSet
 	// newerBytes is the size of the snapshot's versions above applied.
@@ -46,7 +49,6 @@ type comparison struct {
 }
 
 func (c *comparison) run(t *background.Task, cluster Cluster, opts Options) error {
-	c.tenants = placementpb.NewTenantSet(slices.Clone(c.snapshot.Auth.State.GetTenants()))
 	sorter := opts.newSorter()
 	defer sorter.Close() // Only scratch space is at stake.
 	sorted, err := c.sortByKey(sorter, opts.begin(t.Context(), Reading, c.snapshot.Bytes))
@@ -105,7 +107,7 @@ func (c *comparison) sortByKey(sorter *scratch.Sorter, m *meter) (size int64, er
 		if v.Revision > c.applied {
 			c.newerBytes += int64(n)
 		}
-		if err := m.step(n); err != nil || v.Revision > max(c.applied, c.snapshot.Compacted) {
+		if err := m.step(n); err != nil || v.Revision > max(c.applied, c.compacted.At(v.Key)) {
 			return err
 		}
 		short := *v
@@ -169,7 +171,11 @@ func (c *comparison) importedSince(head *mvcc.Version) bool {
 
 // joinDeleted is join for a key that does not exist at the source.
 func (c *comparison) joinDeleted(local *mvccpb.KeyValue, tombstone *mvcc.Version) error {
-	compacted := c.snapshot.Compacted
+	key := local.GetKey()
+	if tombstone != nil {
+		key = tombstone.Key
+	}
+	compacted := c.compacted.At(key)
 	// An interrupted load may not have reached the revision that it chose for the deletion.
 	if local != nil && (c.applied >= compacted || tombstone != nil && tombstone.Revision <= c.applied && !c.interrupted) {
 		return c.diverged(local.Key, "exists here at revision %d, but not at the source", c.applied)
@@ -180,7 +186,7 @@ func (c *comparison) joinDeleted(local *mvccpb.KeyValue, tombstone *mvcc.Version
 			return nil
 		}
 		if c.applied+1 < compacted {
-			return c.plan.add(edit{Place: c.anyRevision(), phase: after, placeholder: true, key: tombstone.Key})
+			return c.plan.add(edit{Place: c.anyRevision(compacted), phase: after, placeholder: true, key: tombstone.Key})
 		}
 	}
 	if tombstone != nil {
@@ -191,7 +197,7 @@ func (c *comparison) joinDeleted(local *mvccpb.KeyValue, tombstone *mvcc.Version
 	if local == nil {
 		return nil
 	}
-	return c.plan.add(edit{Place: c.anyRevision(), phase: after, key: local.Key})
+	return c.plan.add(edit{Place: c.anyRevision(compacted), phase: after, key: local.Key})
 }
 
 // joinCreated is join for a key that the source created after the follower's revision.
@@ -224,10 +230,10 @@ func (c *comparison) omit(v *mvcc.Version) error {
 	return c.plan.add(edit{Place: v.Place, phase: instead})
 }
 
-// anyRevision returns a revision between the follower's and the compacted one, or the compacted one
+// anyRevision returns a revision between the follower's and a key's compacted one, or the compacted one
 // if there is no other. It uses them in turn, because a revision is applied as one entry.
-func (c *comparison) anyRevision() mvcc.Place {
-	turn := c.spread / spreadKeys % max(c.snapshot.Compacted-c.applied-1, 1)
+func (c *comparison) anyRevision(compacted int64) mvcc.Place {
+	turn := c.spread / spreadKeys % max(compacted-c.applied-1, 1)
 	c.spread++
 	return mvcc.Place{Revision: c.applied + 1 + turn}
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -51,6 +53,8 @@ type Cluster interface {
 type Writer interface {
 	Revision() int64
 	MarkIncomplete(t *background.Task, until int64) error
+	MarkFloored(t *background.Task, until int64) error
+	SetFloors(t *background.Task, floors []*placementpb.Floor, lowest int64) error
 	ApplyVersions(t *background.Task, versions []mvcc.Version, through int64) error
 	Compact(t *background.Task, revision int64) error
 	SetAuth(t *background.Task, state *placementpb.AuthSnapshot) error
@@ -78,7 +82,14 @@ func Load(t *background.Task, cluster Cluster, w Writer, s *Snapshot, opts Optio
 	}
 	p := &plan{sorter: opts.newSorter()}
 	defer p.sorter.Close() // Only scratch space is at stake.
-	c := &comparison{snapshot: s, plan: p, applied: applied, interrupted: interrupted}
+	c := &comparison{snapshot: s, plan: p, applied: applied, interrupted: interrupted, compacted: gc.Uniform(s.Compacted)}
+	c.tenants = placementpb.NewTenantSet(s.Auth.State.GetTenants())
+	// An unfinished load that was not floored may have left placeholders in any key.
+	floored := len(s.Floors) > 0 && (until == 0 || until == status.State.GetFlooredTo() && until <= s.Compacted)
+	set, mark := floors.FromList(s.Floors, c.tenants), w.MarkIncomplete
+	if floored {
+		c.compacted, mark = gc.Min(c.compacted, set.ByKey(c.tenants)), w.MarkFloored
+	}
 	if err := c.run(t, cluster, opts); err != nil {
 		return opts.explain(err)
 	}
@@ -93,7 +104,7 @@ func Load(t *background.Task, cluster Cluster, w Writer, s *Snapshot, opts Optio
 		}
 	}
 	if applied < s.Compacted {
-		if err := w.MarkIncomplete(t, s.Compacted); err != nil {
+		if err := mark(t, s.Compacted); err != nil {
 			return err
 		}
 	}
@@ -108,6 +119,11 @@ func Load(t *background.Task, cluster Cluster, w Writer, s *Snapshot, opts Optio
 	if err := dropEndedLeases(t, w, s.Leases); err != nil {
 		return err
 	}
+	if floored {
+		if done, err := setFloors(t, cluster, w, set, c.tenants); done || err != nil {
+			return err
+		}
+	}
 	compacted := s.Compacted
 	if until != 0 {
 		compacted = max(compacted, until)
@@ -116,6 +132,15 @@ func Load(t *background.Task, cluster Cluster, w Writer, s *Snapshot, opts Optio
 		return nil
 	}
 	return w.Compact(t, compacted)
+}
+
+// setFloors compacts each key at its floor, and reports whether the sequencer has ended the load with that.
+func setFloors(t *background.Task, cluster Cluster, w Writer, set floors.Set, tenants *placementpb.TenantSet) (done bool, _ error) {
+	if err := w.SetFloors(t, set.List(tenants), max(set.Current.Lowest(tenants), 0)); err != nil {
+		return false, err
+	}
+	status, err := cluster.Read(t)
+	return status.State.GetIncompleteUntil() == 0, err
 }
 
 // dropEndedLeases removes the leases that the snapshot lacks: older ones of the follower, and

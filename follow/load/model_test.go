@@ -148,6 +148,7 @@ type follower struct {
 	store *mvcc.Store
 
 	revision, compacted, until int64
+	flooredTo                  int64
 	leases                     map[int64]int64
 	auth                       *placementpb.AuthSnapshot
 	// partial are the versions of a revision that is not complete yet.
@@ -213,7 +214,7 @@ func (f *follower) commit(change func()) error {
 func (f *follower) Revision() int64 { return f.revision }
 
 func (f *follower) Read(*background.Task) (ingest.Status, error) {
-	return ingest.Status{State: &placementpb.FollowState{IncompleteUntil: f.until}, Revision: f.revision, Compacted: f.compacted}, nil
+	return ingest.Status{State: &placementpb.FollowState{IncompleteUntil: f.until, FlooredTo: f.flooredTo}, Revision: f.revision, Compacted: f.compacted}, nil
 }
 
 func (f *follower) View(_ *background.Task, _ []mvcc.Access, eval func(int64, mvcc.View) error) error {
@@ -227,6 +228,19 @@ func (f *follower) View(_ *background.Task, _ []mvcc.Access, eval func(int64, mv
 
 func (f *follower) MarkIncomplete(_ *background.Task, until int64) error {
 	return f.commit(func() { f.until = max(f.until, until) })
+}
+
+func (f *follower) MarkFloored(t *background.Task, until int64) error {
+	err := f.MarkIncomplete(t, until)
+	if err == nil {
+		f.flooredTo = f.until
+	}
+	return err
+}
+
+// SetFloors removes nothing, so that a test sees every placeholder.
+func (f *follower) SetFloors(*background.Task, []*placementpb.Floor, int64) error {
+	return f.commit(func() { f.until = 0 })
 }
 
 func (f *follower) ApplyVersions(_ *background.Task, versions []mvcc.Version, through int64) error {

@@ -126,7 +126,7 @@ func open(ctx context.Context, file *scratch.File, size int64, opts Options) (_ 
 		return nil, err
 	}
 	s := &Snapshot{
-		Revision: state.Revision, Compacted: state.Compacted, Versions: r.Versions, LastBump: r.LastBump, Bytes: size, file: file,
+		Revision: state.Revision, Compacted: state.Compacted, Floors: state.Floors, Versions: r.Versions, LastBump: r.LastBump, Bytes: size, file: file,
 		Auth: Auth{State: users.Snapshot(), Revision: state.Auth.Revision, At: state.Revision, Warnings: warnings},
 	}
 	for _, l := range state.Leases {

@@ -17,8 +17,10 @@ type Snapshot struct {
 	Revision int64
 	// Compacted is -1 if the source was never compacted.
 	Compacted int64
-	Leases    []ingest.Lease
-	Auth      Auth
+	// Floors are as in etcdfile.State. They need Auth.State.
+	Floors []*placementpb.Floor
+	Leases []ingest.Lease
+	Auth   Auth
 	// Versions visits all versions by revision and sub-revision, and may be called again. A version
 	// is valid during its visit.
 	Versions func(visit func(*mvcc.Version) error) error

@@ -18,6 +18,8 @@ type Restored struct {
 	Configuration *placementpb.Configuration
 	// Floors are those above Compacted. They may be nil.
 	Floors placementpb.Floors
+	// FormerFloors are those of removed tenants.
+	FormerFloors []*placementpb.Floor
 	// BumpPending is as in Header.
 	BumpPending bool
 }
@@ -51,6 +53,9 @@ func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restore
 	e.setAuth(r.Auth.CreatedBy(r.Revision).Snapshot())
 	for _, f := range r.Floors.List() {
 		e.set(rowKey(floorRow, f.Tenant), f)
+	}
+	for _, f := range r.FormerFloors {
+		e.set(formerFloorKey(f), f)
 	}
 	e.setPolicy(r.Configuration.GetPolicy())
 	if settings := r.Configuration.GetSettings(); settings != nil {

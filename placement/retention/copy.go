@@ -5,6 +5,7 @@ package retention
 import (
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
@@ -20,7 +21,8 @@ type Copy struct {
 	mu struct {
 		sync.RWMutex
 		floors placementpb.Floors
-		// former has the floors of removed tenants.
+		// left has the floors of removed tenants, and former has them by key.
+		left   floors.Former
 		former gc.Thresholds
 		// compacted is the cluster's compacted revision, while there are floors.
 		compacted int64
@@ -31,6 +33,8 @@ type Copy struct {
 		timeline     *placementpb.Timeline
 		subscription uint64
 	}
+	// flooredTo is that of the cluster's follow state.
+	flooredTo atomic.Int64
 	// any is whether there are floors. Only Cut uses it.
 	any bool
 }
@@ -45,6 +49,9 @@ func (c *Copy) Cut(cut *placementpb.Cut) {
 		c.mu.timeline, c.mu.subscription = cut.Timeline, c.mu.subscription+1
 		c.mu.Unlock()
 	}
+	if cut.Follow != nil {
+		c.flooredTo.Store(cut.Follow.FlooredTo)
+	}
 	if !c.any && len(cut.Floors) == 0 {
 		return
 	}
@@ -52,11 +59,13 @@ func (c *Copy) Cut(cut *placementpb.Cut) {
 	defer c.mu.Unlock()
 	if cut.First || c.mu.floors == nil {
 		c.mu.floors, c.mu.former, c.mu.byKey = placementpb.Floors{}, gc.Thresholds{}, nil
+		c.mu.left = nil
 	}
 	var former floors.Former
 	for _, f := range cut.Floors {
 		if c.mu.byKey = nil; len(f.Prefix) > 0 {
 			former = append(former, f)
+			c.mu.left, _ = c.mu.left.With(f)
 		} else {
 			c.mu.floors[f.Tenant] = f.Revision
 		}
@@ -92,6 +101,16 @@ func (c *Copy) ByKey(current func() *placementpb.TenantSet) gc.Thresholds {
 	}
 	return *c.mu.byKey
 }
+
+// At returns the floors of a copy of the keyspace that has these revisions.
+func (c *Copy) At(tenants *placementpb.TenantSet, compacted, revision int64) floors.Set {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return floors.At(c.mu.floors, c.mu.left, tenants, compacted, revision)
+}
+
+// FlooredTo returns the revision up to which only the floors hide the placeholders of a load, or 0.
+func (c *Copy) FlooredTo() int64 { return c.flooredTo.Load() }
 
 // FloorRemains reports whether a floor of the keys outside all tenants is above the cluster's
 // compacted revision. That can outlast the last tenant.

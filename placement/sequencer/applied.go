@@ -80,6 +80,9 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 		s.compactionApplied(p.command)
 		// All nodes hear of it before the client does (etcd/S8).
 		s.changes.now = true
+		if p.node == nil { // The ingest that follows is answered.
+			break
+		}
 		m := s.speech.to(p.node)
 		m.Session = p.session
 		m.Body = &placementpb.FromSequencer_Compact{Compact: &placementpb.CompactResult{

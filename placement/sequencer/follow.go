@@ -194,6 +194,7 @@ func (f *following) change(n *node, id uint64, c *placementpb.FollowChange) {
 	next := proto.CloneOf(c.State)
 	next.Version++
 	next.IncompleteUntil, next.LoadedTo, next.BumpedTo = old.GetIncompleteUntil(), old.GetLoadedTo(), old.GetBumpedTo()
+	next.FlooredTo = old.GetFlooredTo()
 	switch {
 	case c.TakeOver:
 		next.Writer = next.Version

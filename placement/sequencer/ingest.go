@@ -70,14 +70,8 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 	if in.Compact > max(s.compaction.proposed, 0) {
 		cmd.Compact = in.Compact
 	}
-	until := max(f.committed.IncompleteUntil, in.IncompleteUntil)
-	if until <= max(in.Compact, s.compaction.proposed) {
-		until = 0
-	}
-	if until != f.committed.IncompleteUntil {
-		cmd.State = proto.CloneOf(f.committed)
-		cmd.State.IncompleteUntil, cmd.State.LoadedTo = until, max(until, cmd.State.LoadedTo)
-	}
+	floored := len(in.Floors) > 0 && f.takeFloors(in.Floors, cmd)
+	cmd.State = f.loadState(in, floored)
 	if users != nil {
 		cmd.Auth = users.Snapshot()
 		if feature.TenantHistory.In(s.version.proposed.Number()) {
@@ -96,6 +90,57 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 	for _, p := range in.Participants {
 		f.decide(s.directory.get(p.RangeId), cmd.Transaction.Decided(p), barrier)
 	}
+}
+
+// loadState returns the state after an ingest that begins, extends or ends the placeholders of a load, and otherwise nil.
+// floored means that the ingest compacts every key at the floor of the load's snapshot.
+func (f *following) loadState(in *placementpb.Ingest, floored bool) *placementpb.FollowState {
+	old, compacted := f.committed, max(in.Compact, f.s.compaction.proposed, 0)
+	until, loadedTo, flooredTo := max(old.IncompleteUntil, in.IncompleteUntil), old.LoadedTo, old.FlooredTo
+	switch {
+	case until <= compacted:
+		until = 0
+	case floored && flooredTo == until:
+		until, loadedTo = 0, compacted
+	case in.Floored:
+		flooredTo = until
+	case in.IncompleteUntil != 0:
+		flooredTo = 0 // loadedTo will cover it
+	}
+	if until == old.IncompleteUntil && flooredTo == old.FlooredTo {
+		return nil
+	}
+	next := proto.CloneOf(old)
+	next.IncompleteUntil, next.LoadedTo, next.FlooredTo = until, max(until, loadedTo), flooredTo
+	return next
+}
+
+// takeFloors proposes the floors of a snapshot, adds those of removed tenants to the command that follows, and reports
+// whether it could take them all (R17).
+func (f *following) takeFloors(list []*placementpb.Floor, cmd *placementpb.FollowCommand) (all bool) {
+	s, users := f.s, f.s.authentication.proposed
+	set, known := tenantfloors.FromList(list, users.Tenants()), s.floors.former.ByKey()
+	var left []*placementpb.Floor
+	for _, floor := range set.Former {
+		if users.Tenants().ByID(floor.Tenant) != nil { // Its row would replace that tenant's floor.
+			return false
+		}
+		if floor.Revision > known.Lowest(floor.Prefix, (&placementpb.Tenant{Prefix: floor.Prefix}).End()) {
+			left = append(left, floor)
+		}
+	}
+	if !feature.TenantHistory.In(s.version.proposed.Number()) || set.Highest() > s.bound.revision() || !s.floors.former.HasRoom(len(left)) {
+		return false
+	}
+	if risen := slices.DeleteFunc(set.Current.List(), func(floor *placementpb.Floor) bool { return s.judgeFloor(floor) != 0 }); len(risen) > 0 {
+		s.floors.proposed.Set(risen)
+		raise := &placementpb.MetaCommand_RaiseFloors{RaiseFloors: &placementpb.RaiseFloors{Floors: risen}}
+		s.compaction.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: raise}, proposal{})
+	}
+	if len(left) > 0 { // Members apply them only together with users.
+		cmd.Auth, cmd.FormerFloors = users.Snapshot(), left
+	}
+	return true
 }
 
 // activate activates the inactive participants, and reports whether all activations are committed. A
@@ -130,7 +175,7 @@ func (f *following) judgeIngest(in *placementpb.Ingest) placementpb.RefusalReaso
 	badLease := func(l *placementpb.MetaLease) bool { return l.Lease == 0 || l.Ttl <= 0 || l.Ttl > lease.MaxTTL }
 	switch {
 	case in.Through != 0 && in.After != f.revision, in.Through > math.MaxInt64/2, slices.ContainsFunc(in.Leases, badLease),
-		in.IncompleteUntil != 0 && f.committed.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING:
+		len(in.Floors) > 0 && in.Auth != nil, in.IncompleteUntil != 0 && f.committed.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING:
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	case !feature.WideLeaseIDs.In(s.version.proposed.Number()) && slices.ContainsFunc(in.Leases, func(l *placementpb.MetaLease) bool { return l.Tenant != 0 }):
 		return placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION

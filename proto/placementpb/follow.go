@@ -24,3 +24,6 @@ func (s *FollowState) Ingests() bool {
 	mode := s.GetMode()
 	return mode == FollowMode_FOLLOW_MODE_LOADING || mode == FollowMode_FOLLOW_MODE_FOLLOWING || mode == FollowMode_FOLLOW_MODE_PROMOTING
 }
+
+// PlaceholdersTo returns the revision up to which a load may have invented changes, or 0. s may be nil.
+func (s *FollowState) PlaceholdersTo() int64 { return max(s.GetLoadedTo(), s.GetFlooredTo()) }

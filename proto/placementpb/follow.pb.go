@@ -100,14 +100,17 @@ type FollowState struct {
 	// writer is the token of the only task that may apply, or 0.
 	Writer uint64 `protobuf:"varint,6,opt,name=writer,proto3" json:"writer,omitempty"`
 	// incomplete_until, if not 0: the history below it has placeholders, and must not be served.
-	// A compaction at or above it clears it.
+	// A compaction at or above it clears it, and so do the floors of the load's snapshot.
 	IncompleteUntil int64 `protobuf:"varint,7,opt,name=incomplete_until,json=incompleteUntil,proto3" json:"incomplete_until,omitempty"`
 	// bumped_to is the revision after the last bump.
 	BumpedTo int64 `protobuf:"varint,8,opt,name=bumped_to,json=bumpedTo,proto3" json:"bumped_to,omitempty"`
 	// change_id identifies the request that made this version, so that it can be repeated.
 	ChangeId []byte `protobuf:"bytes,9,opt,name=change_id,json=changeId,proto3" json:"change_id,omitempty"`
-	// loaded_to is the highest incomplete_until so far. Compacted history below it had placeholders.
+	// loaded_to is the highest incomplete_until so far. Compacted history below it had placeholders. A load that ends
+	// with floors lowers it to the compacted revision.
 	LoadedTo int64 `protobuf:"varint,10,opt,name=loaded_to,json=loadedTo,proto3" json:"loaded_to,omitempty"`
+	// floored_to is the incomplete_until of the last load whose placeholders all lie at or below the floors of their keys.
+	FlooredTo int64 `protobuf:"varint,11,opt,name=floored_to,json=flooredTo,proto3" json:"floored_to,omitempty"`
 	// tenant, unless 0, has this state instead of the cluster (R19). That needs cluster version 5. Its bumped_to is the
 	// tenant's first revision after the promotion.
 	Tenant uint64 `protobuf:"varint,40,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -220,6 +223,13 @@ func (x *FollowState) GetLoadedTo() int64 {
 	return 0
 }
 
+func (x *FollowState) GetFlooredTo() int64 {
+	if x != nil {
+		return x.FlooredTo
+	}
+	return 0
+}
+
 func (x *FollowState) GetTenant() uint64 {
 	if x != nil {
 		return x.Tenant
@@ -322,7 +332,7 @@ func (x *Cutover) GetHasKeys() bool {
 // FollowChange replaces the state if that still has state.version.
 type FollowChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The sequencer sets incomplete_until, loaded_to and bumped_to. writer must be the current one, or 0.
+	// The sequencer sets incomplete_until, loaded_to, floored_to and bumped_to. writer must be the current one, or 0.
 	State *FollowState `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	// take_over gives writer a new token.
 	TakeOver bool `protobuf:"varint,2,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
@@ -388,7 +398,7 @@ var File_proto_placementpb_follow_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/follow.proto\x12\x12hawser.placementpb\"\xcc\x03\n" +
+	"\x1eproto/placementpb/follow.proto\x12\x12hawser.placementpb\"\xeb\x03\n" +
 	"\vFollowState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x122\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x1e.hawser.placementpb.FollowModeR\x04mode\x12\x18\n" +
@@ -401,7 +411,9 @@ const file_proto_placementpb_follow_proto_rawDesc = "" +
 	"\tbumped_to\x18\b \x01(\x03R\bbumpedTo\x12\x1b\n" +
 	"\tchange_id\x18\t \x01(\fR\bchangeId\x12\x1b\n" +
 	"\tloaded_to\x18\n" +
-	" \x01(\x03R\bloadedTo\x12\x16\n" +
+	" \x01(\x03R\bloadedTo\x12\x1d\n" +
+	"\n" +
+	"floored_to\x18\v \x01(\x03R\tflooredTo\x12\x16\n" +
 	"\x06tenant\x18( \x01(\x04R\x06tenant\x12\x16\n" +
 	"\x06copied\x18) \x01(\x03R\x06copied\x12\x1b\n" +
 	"\tcopied_at\x18* \x01(\x03R\bcopiedAt\x125\n" +

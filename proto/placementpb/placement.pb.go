@@ -5779,6 +5779,9 @@ type AuthSnapshot struct {
 	Tenants     []*Tenant              `protobuf:"bytes,5,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	// configuration is set only in backups. Here, earlier releases store it and ignore it.
 	Configuration *Configuration `protobuf:"bytes,130,opt,name=configuration,proto3" json:"configuration,omitempty"`
+	// outside_floors is set only in backups of a cluster that has removed tenants. It has their floors, and that of the
+	// keys which were never a tenant's (R17).
+	OutsideFloors []*Floor `protobuf:"bytes,131,rep,name=outside_floors,json=outsideFloors,proto3" json:"outside_floors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5851,6 +5854,13 @@ func (x *AuthSnapshot) GetTenants() []*Tenant {
 func (x *AuthSnapshot) GetConfiguration() *Configuration {
 	if x != nil {
 		return x.Configuration
+	}
+	return nil
+}
+
+func (x *AuthSnapshot) GetOutsideFloors() []*Floor {
+	if x != nil {
+		return x.OutsideFloors
 	}
 	return nil
 }
@@ -8186,7 +8196,9 @@ type LeaseListed struct {
 	Id     uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Leases []int64                `protobuf:"varint,2,rep,packed,name=leases,proto3" json:"leases,omitempty"`
 	// tenants has MetaLease.tenant of each lease, or is empty if all are 0.
-	Tenants       []uint64      `protobuf:"varint,90,rep,packed,name=tenants,proto3" json:"tenants,omitempty"`
+	Tenants []uint64 `protobuf:"varint,90,rep,packed,name=tenants,proto3" json:"tenants,omitempty"`
+	// users has the id of the user who was granted each lease, or 0. It is empty if all are 0.
+	Users         []uint64      `protobuf:"varint,91,rep,packed,name=users,proto3" json:"users,omitempty"`
 	Refused       bool          `protobuf:"varint,3,opt,name=refused,proto3" json:"refused,omitempty"`
 	Reason        RefusalReason `protobuf:"varint,4,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8240,6 +8252,13 @@ func (x *LeaseListed) GetLeases() []int64 {
 func (x *LeaseListed) GetTenants() []uint64 {
 	if x != nil {
 		return x.Tenants
+	}
+	return nil
+}
+
+func (x *LeaseListed) GetUsers() []uint64 {
+	if x != nil {
+		return x.Users
 	}
 	return nil
 }
@@ -8404,6 +8423,10 @@ type Ingest struct {
 	// compact and incomplete_until only rise.
 	Compact         int64 `protobuf:"varint,10,opt,name=compact,proto3" json:"compact,omitempty"`
 	IncompleteUntil int64 `protobuf:"varint,11,opt,name=incomplete_until,json=incompleteUntil,proto3" json:"incomplete_until,omitempty"`
+	// floored goes with incomplete_until: the placeholders will lie at or below the floors of their keys.
+	Floored bool `protobuf:"varint,12,opt,name=floored,proto3" json:"floored,omitempty"`
+	// floors are those of a snapshot, without auth. They end a load that is floored.
+	Floors []*Floor `protobuf:"bytes,13,rep,name=floors,proto3" json:"floors,omitempty"`
 	// lease_uses has one for each lease that the steps name.
 	LeaseUses     []*LeaseUse `protobuf:"bytes,90,rep,name=lease_uses,json=leaseUses,proto3" json:"lease_uses,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -8515,6 +8538,20 @@ func (x *Ingest) GetIncompleteUntil() int64 {
 		return x.IncompleteUntil
 	}
 	return 0
+}
+
+func (x *Ingest) GetFloored() bool {
+	if x != nil {
+		return x.Floored
+	}
+	return false
+}
+
+func (x *Ingest) GetFloors() []*Floor {
+	if x != nil {
+		return x.Floors
+	}
+	return nil
 }
 
 func (x *Ingest) GetLeaseUses() []*LeaseUse {
@@ -10954,14 +10991,15 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\binterval\x18\x02 \x01(\v2 .hawser.placementpb.AuthIntervalR\binterval\"=\n" +
 	"\fAuthInterval\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
-	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"\xf4\x02\n" +
+	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"\xb7\x03\n" +
 	"\fAuthSnapshot\x126\n" +
 	"\x06header\x18\x01 \x01(\v2\x1e.hawser.placementpb.AuthHeaderR\x06header\x122\n" +
 	"\x05roles\x18\x02 \x03(\v2\x1c.hawser.placementpb.AuthRoleR\x05roles\x12D\n" +
 	"\vpermissions\x18\x03 \x03(\v2\".hawser.placementpb.AuthPermissionR\vpermissions\x122\n" +
 	"\x05users\x18\x04 \x03(\v2\x1c.hawser.placementpb.AuthUserR\x05users\x124\n" +
 	"\atenants\x18\x05 \x03(\v2\x1a.hawser.placementpb.TenantR\atenants\x12H\n" +
-	"\rconfiguration\x18\x82\x01 \x01(\v2!.hawser.placementpb.ConfigurationR\rconfiguration\"\xa3\x01\n" +
+	"\rconfiguration\x18\x82\x01 \x01(\v2!.hawser.placementpb.ConfigurationR\rconfiguration\x12A\n" +
+	"\x0eoutside_floors\x18\x83\x01 \x03(\v2\x19.hawser.placementpb.FloorR\routsideFloors\"\xa3\x01\n" +
 	"\n" +
 	"AuthHeader\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x1a\n" +
@@ -11151,11 +11189,12 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06tenant\x18Z \x01(\x04R\x06tenant\"3\n" +
 	"\tLeaseSpan\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\xa4\x01\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\xba\x01\n" +
 	"\vLeaseListed\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06leases\x18\x02 \x03(\x03R\x06leases\x12\x18\n" +
-	"\atenants\x18Z \x03(\x04R\atenants\x12\x18\n" +
+	"\atenants\x18Z \x03(\x04R\atenants\x12\x14\n" +
+	"\x05users\x18[ \x03(\x04R\x05users\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
@@ -11166,7 +11205,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06ingest\x18\x03 \x01(\v2\x1a.hawser.placementpb.IngestR\x06ingest\x12\x1f\n" +
 	"\vlist_leases\x18\x04 \x01(\bR\n" +
 	"listLeases\x12\x16\n" +
-	"\x06tenant\x18( \x01(\x04R\x06tenant\"\xd9\x03\n" +
+	"\x06tenant\x18( \x01(\x04R\x06tenant\"\xa6\x04\n" +
 	"\x06Ingest\x12\x16\n" +
 	"\x06writer\x18\x01 \x01(\x04R\x06writer\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x03R\x05after\x12\x18\n" +
@@ -11181,7 +11220,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x04auth\x18\t \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
 	"\acompact\x18\n" +
 	" \x01(\x03R\acompact\x12)\n" +
-	"\x10incomplete_until\x18\v \x01(\x03R\x0fincompleteUntil\x12;\n" +
+	"\x10incomplete_until\x18\v \x01(\x03R\x0fincompleteUntil\x12\x18\n" +
+	"\afloored\x18\f \x01(\bR\afloored\x121\n" +
+	"\x06floors\x18\r \x03(\v2\x19.hawser.placementpb.FloorR\x06floors\x12;\n" +
 	"\n" +
 	"lease_uses\x18Z \x03(\v2\x1c.hawser.placementpb.LeaseUseR\tleaseUses\"8\n" +
 	"\bLeaseUse\x12\x14\n" +
@@ -11729,110 +11770,112 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	63,  // 136: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
 	151, // 137: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
 	75,  // 138: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	64,  // 139: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	64,  // 140: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
-	60,  // 141: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 142: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	67,  // 143: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 144: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	67,  // 145: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 146: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	68,  // 147: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	67,  // 148: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 149: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	72,  // 150: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	74,  // 151: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	152, // 152: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	152, // 153: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	144, // 154: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 155: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	149, // 156: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	153, // 157: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	154, // 158: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	154, // 159: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	155, // 160: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 161: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 162: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 163: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	79,  // 164: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	149, // 165: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 166: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	156, // 167: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	80,  // 168: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	139, // 169: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	157, // 170: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	139, // 171: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 172: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	72,  // 173: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 174: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 175: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	28,  // 176: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	28,  // 177: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 178: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	93,  // 179: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 180: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	158, // 181: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	97,  // 182: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	26,  // 183: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	115, // 184: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 185: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	98,  // 186: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
-	0,   // 187: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	149, // 188: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	146, // 189: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	146, // 190: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	107, // 191: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	115, // 192: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 193: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 194: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	102, // 195: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	103, // 196: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	104, // 197: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	105, // 198: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	106, // 199: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	107, // 200: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	108, // 201: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	109, // 202: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	110, // 203: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	48,  // 204: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	140, // 205: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	71,  // 206: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	111, // 207: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	112, // 208: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	113, // 209: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	72,  // 210: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	73,  // 211: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	83,  // 212: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	147, // 213: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	159, // 214: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	160, // 215: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	133, // 216: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	161, // 217: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
-	142, // 218: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	143, // 219: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	162, // 220: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	100, // 221: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	148, // 222: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	139, // 223: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	72,  // 224: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	28,  // 225: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 226: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	139, // 227: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 228: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	109, // 229: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
-	115, // 230: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	116, // 231: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	114, // 232: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	139, // 233: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 234: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	122, // 235: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	73,  // 236: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	121, // 237: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	238, // [238:238] is the sub-list for method output_type
-	238, // [238:238] is the sub-list for method input_type
-	238, // [238:238] is the sub-list for extension type_name
-	238, // [238:238] is the sub-list for extension extendee
-	0,   // [0:238] is the sub-list for field type_name
+	145, // 139: hawser.placementpb.AuthSnapshot.outside_floors:type_name -> hawser.placementpb.Floor
+	64,  // 140: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	64,  // 141: hawser.placementpb.AuthUser.read_only_roles:type_name -> hawser.placementpb.AuthHeldRole
+	60,  // 142: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 143: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	67,  // 144: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 145: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	67,  // 146: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 147: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	68,  // 148: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	67,  // 149: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 150: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	72,  // 151: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	74,  // 152: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	152, // 153: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	152, // 154: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	144, // 155: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 156: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	149, // 157: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	153, // 158: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	154, // 159: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	154, // 160: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	155, // 161: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 162: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 163: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 164: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	79,  // 165: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	149, // 166: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 167: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	156, // 168: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	80,  // 169: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	139, // 170: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	157, // 171: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	139, // 172: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 173: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	72,  // 174: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 175: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 176: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	28,  // 177: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 178: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 179: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	93,  // 180: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 181: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	158, // 182: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	97,  // 183: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	26,  // 184: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	115, // 185: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 186: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 187: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
+	98,  // 188: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 189: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	149, // 190: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	146, // 191: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	146, // 192: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	107, // 193: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	115, // 194: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 195: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 196: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	102, // 197: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	103, // 198: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	104, // 199: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	105, // 200: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	106, // 201: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	107, // 202: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	108, // 203: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	109, // 204: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	110, // 205: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	48,  // 206: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	140, // 207: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	71,  // 208: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	111, // 209: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	112, // 210: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	113, // 211: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	72,  // 212: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	73,  // 213: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	83,  // 214: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	147, // 215: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	159, // 216: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	160, // 217: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	133, // 218: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	161, // 219: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
+	142, // 220: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	143, // 221: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	162, // 222: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	100, // 223: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	148, // 224: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	139, // 225: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	72,  // 226: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	28,  // 227: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 228: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	139, // 229: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 230: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	109, // 231: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
+	115, // 232: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	116, // 233: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	114, // 234: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	139, // 235: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 236: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	122, // 237: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	73,  // 238: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	121, // 239: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	240, // [240:240] is the sub-list for method output_type
+	240, // [240:240] is the sub-list for method input_type
+	240, // [240:240] is the sub-list for extension type_name
+	240, // [240:240] is the sub-list for extension extendee
+	0,   // [0:240] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }

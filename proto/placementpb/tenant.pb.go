@@ -129,6 +129,7 @@ type Tenant struct {
 	// prefix never changes.
 	Prefix []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// created is the newest revision at its creation, or at the end of its last import. Earlier history is not the tenant's.
+	// On an unused prefix, it is the revision at which that prefix was compacted.
 	Created int64 `protobuf:"varint,4,opt,name=created,proto3" json:"created,omitempty"`
 	// retention_seconds is the age at which its history is compacted.
 	RetentionSeconds int64 `protobuf:"varint,5,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
@@ -474,8 +475,10 @@ type TenantChange struct {
 	SetReadOnly    bool     `protobuf:"varint,81,opt,name=set_read_only,json=setReadOnly,proto3" json:"set_read_only,omitempty"`
 	SourceRevision int64    `protobuf:"varint,90,opt,name=source_revision,json=sourceRevision,proto3" json:"source_revision,omitempty"`
 	NextAttempt    uint64   `protobuf:"varint,91,opt,name=next_attempt,json=nextAttempt,proto3" json:"next_attempt,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// unused is for a creation or the end of a removal: the asking server has found no version under the prefix, above its floor.
+	Unused        bool `protobuf:"varint,5,opt,name=unused,proto3" json:"unused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TenantChange) Reset() {
@@ -578,13 +581,20 @@ func (x *TenantChange) GetNextAttempt() uint64 {
 	return 0
 }
 
+func (x *TenantChange) GetUnused() bool {
+	if x != nil {
+		return x.Unused
+	}
+	return false
+}
+
 // Floor is the compacted revision of a tenant or, with tenant 0, of the keys outside all tenants.
 // It is also its durable row.
 type Floor struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Tenant   uint64                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Revision int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// prefix is set once the tenant is removed.
+	// prefix is set once the tenant is removed, and in the floors of a snapshot.
 	Prefix        []byte `protobuf:"bytes,40,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -726,7 +736,7 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\x05bytes\x18\x01 \x01(\x03H\x00R\x05bytes\x88\x01\x01\x12\x1b\n" +
 	"\x06refuse\x18\x02 \x01(\bH\x01R\x06refuse\x88\x01\x01B\b\n" +
 	"\x06_bytesB\t\n" +
-	"\a_refuse\"\x80\x06\n" +
+	"\a_refuse\"\x98\x06\n" +
 	"\fTenantChange\x12?\n" +
 	"\x06action\x18\x01 \x01(\x0e2'.hawser.placementpb.TenantChange.ActionR\x06action\x122\n" +
 	"\x06tenant\x18\x02 \x01(\v2\x1a.hawser.placementpb.TenantR\x06tenant\x12\x14\n" +
@@ -737,7 +747,8 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12\"\n" +
 	"\rset_read_only\x18Q \x01(\bR\vsetReadOnly\x12'\n" +
 	"\x0fsource_revision\x18Z \x01(\x03R\x0esourceRevision\x12!\n" +
-	"\fnext_attempt\x18[ \x01(\x04R\vnextAttempt\"\xc9\x02\n" +
+	"\fnext_attempt\x18[ \x01(\x04R\vnextAttempt\x12\x16\n" +
+	"\x06unused\x18\x05 \x01(\bR\x06unused\"\xc9\x02\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x0e\n" +

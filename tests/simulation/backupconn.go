@@ -126,14 +126,15 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 			if at, pieces, out.Versions = p, all, nil; after > 0 {
 				return nil
 			}
-			var tenants *placementpb.TenantSet
-			tenants, floors = c.core.BackupSource().Floors(p)
-			return c.readAll(p, floors.Split(tenants, all), add)
+			tenants, exact := c.core.BackupSource().Floors(p)
+			floors = retained.Of(exact, tenants, p.Compacted)
+			return c.readAll(p, retained.Split(exact.ByKey(tenants), all), add)
 		}, done)
 	})
 	if err == nil && after > 0 {
 		err = c.readChanges(&at, pieces, after, add)
-		_, floors = c.core.BackupSource().Floors(at)
+		tenants, exact := c.core.BackupSource().Floors(at)
+		floors = retained.Of(exact, tenants, at.Compacted)
 	}
 	if err == nil { // as on a server, no backup has an unfinished load
 		err = cmp.Or(loading, c.core.Standby.CompleteAt(at.Revision))
@@ -152,7 +153,7 @@ func (c *backupConn) readChanges(at *router.Point, pieces []rangepb.Piece, after
 		return mvcc.ErrFutureRev
 	}
 	// As on a server, the history below a load or a bump is not read.
-	if state := c.core.Follow.State(); after < at.Compacted && (after+1 < state.GetLoadedTo() || after < state.GetBumpedTo()) {
+	if state := c.core.Follow.State(); after+1 < state.PlaceholdersTo() || after < state.GetBumpedTo() {
 		return mvcc.ErrCompacted
 	}
 	err := c.core.Keyspace.History.Changes(pieces, mvcc.Place{Revision: after + 1}, at.Revision, func(e *mvcc.Event) error {

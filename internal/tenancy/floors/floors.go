@@ -31,6 +31,17 @@ func (f Former) With(floor *placementpb.Floor) (_ Former, dropped *placementpb.F
 	return f, nil
 }
 
+// Forgotten returns a revision that is not below any floor which was displaced, or -1.
+func (f Former) Forgotten() int64 {
+	if len(f) < maxFormer {
+		return -1
+	}
+	return f[0].Revision
+}
+
+// HasRoom reports whether so many more floors displace none.
+func (f Former) HasRoom(more int) bool { return len(f)+more <= maxFormer }
+
 // ByKey returns the floor of each key, or 0.
 func (f Former) ByKey() gc.Thresholds {
 	all := make([]gc.Thresholds, len(f))

@@ -5,8 +5,9 @@ import (
 	"bytes"
 	"iter"
 	"maps"
-	"slices"
 
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -16,16 +17,13 @@ import (
 // revision counts.
 type Floors map[uint64]int64
 
-// At returns the floors of a copy at a revision. floor returns the highest one in [start, end), where an
-// empty end is that of the keyspace.
-func At(tenants *placementpb.TenantSet, floor func(tenants *placementpb.TenantSet, start, end []byte) int64, compacted, revision int64) Floors {
-	f := Floors{0: compacted}
+// Of returns the floors by id. The keys outside the tenants share the highest of theirs.
+func Of(exact floors.Set, tenants *placementpb.TenantSet, compacted int64) Floors {
+	f, former := Floors(maps.Clone(exact.Current)), exact.Former.ByKey()
 	for id, span := range Spans(tenants, rangepb.Span{}) {
-		own := max(compacted, min(floor(tenants, span.Start, span.End), revision))
-		if id == 0 {
-			own = max(own, f[0])
+		if left := former.Highest(span.Start, span.End); left > 0 {
+			f[id] = max(f[id], left)
 		}
-		f[id] = own
 	}
 	if len(f) == 1 && f[0] == compacted {
 		return nil
@@ -58,9 +56,6 @@ func Spans(tenants *placementpb.TenantSet, within rangepb.Span) iter.Seq2[uint64
 	}
 }
 
-// Lowest returns the lowest floor. f must not be empty.
-func (f Floors) Lowest() int64 { return slices.Min(slices.Collect(maps.Values(f))) }
-
 // Highest returns the revision from which on the copy has all history, which is at least compacted.
 func (f Floors) Highest(compacted int64) int64 {
 	// In any order: a maximum.
@@ -70,28 +65,11 @@ func (f Floors) Highest(compacted int64) int64 {
 	return compacted
 }
 
-// Of returns the floor of a key.
-func (f Floors) Of(tenants *placementpb.TenantSet, key []byte) int64 {
-	if from := tenants.Overlapping(key, nil); len(from) > 0 && bytes.HasPrefix(key, from[0].Prefix) {
-		return f[from[0].Id]
-	}
-	return f[0]
-}
-
 // Split cuts pieces where the floor changes, and gives each part its floor.
-func (f Floors) Split(tenants *placementpb.TenantSet, pieces []rangepb.Piece) (parts []rangepb.Piece) {
-	if f == nil {
-		return pieces
-	}
+func Split(byKey gc.Thresholds, pieces []rangepb.Piece) (parts []rangepb.Piece) {
 	for _, p := range pieces {
-		first := len(parts)
-		for id, span := range Spans(tenants, p.Span()) {
-			floor := max(f[id], 0)
-			if n := len(parts); n > first && parts[n-1].Floor == floor {
-				parts[n-1].End = span.End
-				continue
-			}
-			p.Start, p.End, p.Floor = span.Start, span.End, floor
+		for span := range byKey.Spans(p.Start, p.End) {
+			p.Start, p.End, p.Floor = span.Start, span.End, span.Revision
 			parts = append(parts, p)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/floors"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -13,22 +15,27 @@ var testKeys = []string{"", "a", "a/", "a/x", "a0", "a0x", "a1", "b", "c/", "c/x
 
 func TestPiecesGetTheFloorOfEachKey(t *testing.T) {
 	for seed := range uint64(500) {
-		rng, floors := rand.New(rand.NewPCG(seed, 0)), placementpb.Floors{}
+		rng, current := rand.New(rand.NewPCG(seed, 0)), placementpb.Floors{}
 		var all []*placementpb.Tenant
 		for i, prefix := range []string{"a/", "a0", "c/", "\xff"} {
 			if rng.IntN(2) == 0 {
 				all = append(all, &placementpb.Tenant{Id: uint64(i + 1), Prefix: []byte(prefix), Created: 1 + rng.Int64N(3)})
 			}
-			floors[uint64(i)] = rng.Int64N(9) - 1
+			current[uint64(i)] = rng.Int64N(9) - 1
 		}
 		tenants, compacted, revision := placementpb.NewTenantSet(all), rng.Int64N(4)-1, 3+rng.Int64N(6)
-		got, boundary := At(tenants, floors.OfSpan, compacted, revision), []byte(testKeys[1+rng.IntN(len(testKeys)-1)])
-		parts := got.Split(tenants, []rangepb.Piece{{RangeID: 1, End: boundary}, {RangeID: 2, Start: boundary}})
+		former := floors.Former{{Tenant: 9, Prefix: []byte("a"), Revision: 1 + rng.Int64N(3)}}[:rng.IntN(2)]
+		exact := floors.At(current, former, tenants, compacted, revision)
+		byID, boundary := Of(exact, tenants, compacted), []byte(testKeys[1+rng.IntN(len(testKeys)-1)])
+		parts := Split(floors.FromList(exact.List(tenants), tenants).ByKey(tenants), []rangepb.Piece{{RangeID: 1, End: boundary}, {RangeID: 2, Start: boundary}})
 		for _, name := range testKeys {
 			key, holders := []byte(name), 0
-			want := max(compacted, min(floors.OfSpan(tenants, key, []byte(name+"\x00")), revision))
-			if got != nil && got.Of(tenants, key) != want || got.Highest(compacted) < want {
-				t.Fatalf("seed %d: the floors %v give %q another than %d", seed, got, key, want)
+			want := max(compacted, min(current.OfSpan(tenants, key, []byte(name+"\x00")), revision))
+			if len(former) > 0 && bytes.HasPrefix(key, former[0].Prefix) {
+				want = max(want, former[0].Revision)
+			}
+			if byID != nil && byID[leaseowner.TenantAt(tenants, key).GetId()] < want || byID.Highest(compacted) < want {
+				t.Fatalf("seed %d: the floors %v give %q less than %d", seed, byID, key, want)
 			}
 			for _, p := range parts {
 				if !p.Span().Contains(key) {
@@ -46,7 +53,7 @@ func TestPiecesGetTheFloorOfEachKey(t *testing.T) {
 }
 
 func TestClusterWithoutTenantsHasNoFloors(t *testing.T) {
-	if got := At(nil, placementpb.Floors{0: 5}.OfSpan, 5, 9); got != nil {
+	if got := Of(floors.At(placementpb.Floors{0: 5}, nil, nil, 5, 9), nil, 5); got != nil {
 		t.Errorf("got the floors %v", got)
 	}
 }

@@ -2,18 +2,21 @@ package follow
 
 import (
 	"errors"
+	"io"
 	"math"
 	"testing"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/backup/tenantimport"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -84,7 +87,7 @@ func (p *tenantPair) awaitRemoval(n *node.Node, floor int64) {
 	p.await("the removal of a's history", func() bool { return n.Core().MVCC.Floor([]byte("a/"), []byte("a0")) >= floor })
 }
 
-func (p *tenantPair) loadedTo() int64 { return p.standby.Core().Follow.State().GetLoadedTo() }
+func (p *tenantPair) loadedTo() int64 { return p.standby.Core().Follow.State().PlaceholdersTo() }
 
 func (p *tenantPair) wantRead(c *clientv3.Client, key string, revision int64, want error) {
 	p.Helper()
@@ -179,4 +182,47 @@ func loadPastAnImport(p *tenantPair, remove bool) {
 	})
 	p.awaitCopy(last)
 	p.promote(p.as("root", p.standby), false)
+}
+
+func TestALoadKeepsTheHistoryThatNobodyCompacted(t *testing.T) {
+	p := newTenantPair(t)
+	conn := p.root.ActiveConnection()
+	p.link.setDown(true)
+	p.must(adminpb.NewAdminClient(conn).SetSettings(p.ctx, &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{BackupHoldMs: new(uint64(200))}}))
+	p.await("the end of the hold", func() bool { return p.source.Core().Holds.Lowest() == math.MaxInt64 })
+	p.must(adminpb.NewTenantsClient(conn).CreateTenant(p.ctx, &adminpb.CreateTenantRequest{Name: "gone", Prefix: []byte("gone/")}))
+	outside, ofB := p.put(p.root), p.put(p.b)
+	for range 2 {
+		p.put(p.root)
+		p.put(p.b)
+		p.must(p.root.Put(p.ctx, "gone/key", "v"))
+	}
+	p.must(adminpb.NewTenantsClient(conn).RemoveTenant(p.ctx, &adminpb.RemoveTenantRequest{Name: "gone"}))
+	floor := p.compactA()
+	p.awaitRemoval(p.source, floor)
+	p.link.setDown(false)
+	p.awaitCopy(p.put(p.b))
+	if p.loadedTo() != floor {
+		t.Fatalf("the standby has loaded up to %d, want %d", p.loadedTo(), floor)
+	}
+	root := p.as("root", p.standby)
+	p.wantRead(root, "key", outside, nil)
+	p.wantRead(p.as("b", p.standby), "key", ofB, nil)
+	p.wantRead(root, "gone/key", ofB, rpctypes.ErrCompacted)
+	p.wantRead(root, "a/key", floor-1, rpctypes.ErrCompacted)
+	p.wantRead(root, "a/key", floor, nil)
+
+	// A standby of this standby ignores floors, but must get no placeholder.
+	copying := metadata.AppendToOutgoingContext(p.ctx, standby.FollowerHeader, "1")
+	if r := <-root.Watch(copying, "", clientv3.WithPrefix(), clientv3.WithRev(outside)); r.CompactRevision != floor {
+		t.Errorf("a follower's watch from below the load gets %v, %v", r.Events, r.Err())
+	}
+	p.promote(root, false)
+	if got := <-root.Watch(p.ctx, "key", clientv3.WithRev(outside)); got.Err() != nil || got.Events[0].Kv.ModRevision != outside {
+		t.Errorf("a watch from revision %d gets %v, %v", outside, got.Events, got.Err())
+	}
+	snapshot, err := root.Snapshot(p.ctx)
+	p.must(snapshot, err)
+	defer snapshot.Close()
+	p.must(io.Copy(io.Discard, snapshot))
 }

@@ -1,0 +1,91 @@
+package floors
+
+import (
+	"bytes"
+
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Set is how much history a copy of the keyspace has (R17). Each floor includes the cluster's compacted revision.
+type Set struct {
+	// Current has the floor of every tenant and, at 0, that of the keys outside.
+	Current placementpb.Floors
+	Former  Former
+}
+
+// At returns the floors of a copy of a cluster that has these revisions and floors.
+func At(current placementpb.Floors, former Former, tenants *placementpb.TenantSet, compacted, revision int64) Set {
+	bounded := func(floor int64) int64 { return max(compacted, min(floor, revision)) }
+	s := Set{Current: placementpb.Floors{0: bounded(max(current.Of(nil), former.Forgotten()))}}
+	for _, t := range tenants.All() {
+		s.Current[t.Id] = bounded(current.Of(t))
+	}
+	for _, f := range former {
+		if f.Revision > compacted {
+			s.Former = append(s.Former, &placementpb.Floor{Tenant: f.Tenant, Prefix: f.Prefix, Revision: bounded(f.Revision)})
+		}
+	}
+	return s
+}
+
+// FromList is the inverse of List, for tenants that may have changed since. A removed one leaves its floor to its
+// prefix, and a new one gets that of the keys outside.
+func FromList(list []*placementpb.Floor, tenants *placementpb.TenantSet) Set {
+	s := Set{Current: placementpb.Floors{0: -1}}
+	for _, f := range list {
+		switch t := tenants.ByID(f.Tenant); {
+		case len(f.Prefix) == 0:
+			s.Raise(0, f.Revision)
+		case bytes.Equal(t.GetPrefix(), f.Prefix):
+			s.Raise(t.Id, f.Revision)
+		default:
+			s.Leave(f)
+		}
+	}
+	for _, t := range tenants.All() {
+		if _, listed := s.Current[t.Id]; !listed {
+			s.Current[t.Id] = s.Current[0]
+		}
+	}
+	return s
+}
+
+// List returns the floor of the keys outside, and then all others with their prefixes.
+func (s Set) List(tenants *placementpb.TenantSet) []*placementpb.Floor {
+	list := []*placementpb.Floor{{Revision: s.Current[0]}}
+	for _, t := range tenants.All() {
+		list = append(list, &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: s.Current[t.Id]})
+	}
+	return append(list, s.Former...)
+}
+
+// Raise raises the floor of a tenant or, with 0, of the keys outside. It never lowers one.
+func (s *Set) Raise(tenant uint64, revision int64) {
+	if floor, ok := s.Current[tenant]; !ok || revision > floor {
+		s.Current[tenant] = revision
+	}
+}
+
+// Leave adds the floor of a removed tenant. The keys outside take any that this displaces.
+func (s *Set) Leave(floor *placementpb.Floor) {
+	var dropped *placementpb.Floor
+	if s.Former, dropped = s.Former.With(floor); dropped != nil {
+		s.Raise(0, dropped.Revision)
+	}
+}
+
+// ByKey returns the floor of each key, or 0.
+func (s Set) ByKey(tenants *placementpb.TenantSet) gc.Thresholds {
+	return gc.Max(ByKey(s.Current, tenants), s.Former.ByKey())
+}
+
+// Highest returns the revision from which on the copy has the history of all keys.
+func (s Set) Highest() int64 {
+	highest := s.Former.Highest()
+	// In any order: a maximum.
+	for _, floor := range s.Current {
+		highest = max(highest, floor)
+	}
+	return highest
+}
