@@ -35,7 +35,7 @@ func (s *Server) adminConfig() admin.Config {
 		Access: adminAccess{c.Guard}, Router: c.Router, Replicas: c.Replicas, Members: adminMembers{c.Members, c.Guard, c.RequestTimeout},
 		Leader: c.Meta.Leader, Alarms: c.warnings().on, Placement: c.Placement, ClusterVersion: c.ClusterVersion,
 		Policy: c.Policy, Inspector: c.Inspector, NodeLoads: c.NodeLoads, TransferLeader: c.TransferLeader, Diagnose: c.Diagnose,
-		Follower: c.Follower, OpenMoves: c.OpenMoves, Tenants: adminTenants{c.Guard, c.Router}, History: c.History, Now: c.Now,
+		Follower: c.Follower, OpenMoves: c.OpenMoves, Tenants: adminTenants{c.Guard, c.Router, c.extensions().backups}, History: c.History, Now: c.Now,
 	}
 }
 

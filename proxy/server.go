@@ -218,7 +218,7 @@ func (s *Server) register() (*etcdServices, error) {
 	adminpb.RegisterTenantHistoryServer(s.grpc, s.admin)
 	adminpb.RegisterTenantImportsServer(s.grpc, s.admin)
 	adminpb.RegisterTenantMovesServer(s.grpc, s.admin)
-	departures := departureServer{FollowServer: s.admin, adminTenants: adminTenants{c.Guard, c.Router}, standby: forward.standby}
+	departures := departureServer{FollowServer: s.admin, adminTenants: adminTenants{c.Guard, c.Router, ext.backups}, standby: forward.standby}
 	adminpb.RegisterFollowServer(s.grpc, departures)
 	adminpb.RegisterTenantDeparturesServer(s.grpc, departures)
 	adminpb.RegisterPreflightServer(s.grpc, s.admin)

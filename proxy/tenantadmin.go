@@ -1,14 +1,17 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -17,6 +20,8 @@ import (
 type adminTenants struct {
 	guard  *Guard
 	router *router.Router
+	// storage is nil on a server that serves no backups.
+	storage BackupStorage
 }
 
 func (a adminTenants) Current() (*placementpb.TenantSet, uint64) {
@@ -56,6 +61,75 @@ func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 		all = append(all, d)
 	}
 	return all
+}
+
+// Users returns the users without the role root.
+func (a adminTenants) Users() (all []admin.User) {
+	v := a.guard.auth.View()
+	known, ok := v.(TenantView)
+	if !ok {
+		return nil
+	}
+	keysOf := map[string][]*placementpb.AuthInterval{}
+	for _, role := range v.Roles() {
+		permissions, _ := v.PermissionsOf(role)
+		for _, p := range permissions {
+			keysOf[role] = append(keysOf[role], p.Interval)
+		}
+	}
+	for _, name := range v.Users() {
+		if v.Admin(name) == nil {
+			continue
+		}
+		c := caller{view: v, Identity: auth.Identity{User: name, Revision: v.Revision()}, space: spaceOf(v, name)}
+		u := admin.User{Name: name, ID: known.UserID(name), Tenant: c.space.ID(), ReadOnly: errors.Is(c.mayChangeTenant(), errPermissionDenied)}
+		roles, _ := v.RolesOf(name)
+		for _, role := range roles {
+			u.Keys = append(u.Keys, keysOf[role])
+		}
+		all = append(all, u)
+	}
+	return all
+}
+
+// LiveKeys visits the keys under a tenant's prefix.
+func (a adminTenants) LiveKeys(ctx context.Context, t *placementpb.Tenant, visit func(*mvcc.Version)) error {
+	var v mvcc.Version
+	return a.scan(ctx, t, func(BackupSource) int64 { return math.MaxInt64 }, func(key, row []byte) error {
+		if err := cmp.Or(ctx.Err(), v.DecodeRow(key, row)); err != nil || v.Tombstone {
+			return err
+		}
+		visit(&v)
+		return nil
+	})
+}
+
+// Unused reports whether a prefix has no version above its floor.
+func (a adminTenants) Unused(ctx context.Context, t *placementpb.Tenant) (bool, error) {
+	floor := func(source BackupSource) int64 {
+		tenants, all := source.Floors(router.Point{Revision: math.MaxInt64})
+		return all.ByKey(tenants).Highest(t.Prefix, t.End())
+	}
+	found := errors.New("the prefix has a version")
+	err := a.scan(ctx, t, floor, func(_, _ []byte) error { return found })
+	if errors.Is(err, found) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// scan visits the version rows under a tenant's prefix that a compaction at a floor keeps.
+func (a adminTenants) scan(ctx context.Context, t *placementpb.Tenant, floor func(BackupSource) int64, visit func(key, row []byte) error) error {
+	if a.storage == nil {
+		return errors.New("this server cannot scan a prefix")
+	}
+	source := a.storage.BackupSource()
+	_, pinned, err := source.Keyspace.PinSpan(ctx, source.LocalPin, t.Prefix, t.End(), func() int64 { return floor(source) })
+	if err != nil {
+		return err
+	}
+	defer pinned.Close() // It only reads.
+	return pinned.Each(visit)
 }
 
 func (a adminTenants) Change(ctx context.Context, change *placementpb.TenantChange) error {

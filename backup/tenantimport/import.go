@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -29,6 +30,8 @@ type Target struct {
 	Progress func(keys int64)
 	// Jumped, unless nil, is told by how much the import raises the cluster's revision, if the source is ahead.
 	Jumped func(revisions int64)
+	// These accept the risks of the flags with their names.
+	AllowExposedKeys, AllowRevisionJump bool
 }
 
 // UnsettledError is the failure of an import that could not be undone either. The tenant may still be closed or,
@@ -41,10 +44,19 @@ func (e *UnsettledError) Unwrap() error { return e.Cause }
 // Import fills an empty tenant, or one whose import is open, and returns its first revision. After any error but an
 // *UnsettledError, the tenant has nothing of this import.
 func (t Target) Import(ctx context.Context, s *Source) (revision int64, err error) {
-	if err := t.checkRoom(ctx, s); err != nil {
+	listed, err := call(ctx, t, adminpb.NewTenantsClient(t.Conn).ListTenants, &adminpb.ListTenantsRequest{Name: t.Tenant})
+	if err != nil {
+		return 0, err
+	}
+	described := append(listed.Tenants, nil)[0]
+	if err := t.checkRoom(ctx, described, s); err != nil {
+		return 0, err
+	}
+	if err := t.checkUsers(described, s); err != nil {
 		return 0, err
 	}
 	a := t.newAttempt()
+	a.sourceRevision = s.Revision
 	tenant, err := a.begin(ctx, adminpb.StepImportRequest_STEP_BEGIN, 0)
 	if err != nil && !isTransient(err) && ctx.Err() == nil {
 		return 0, err
@@ -94,12 +106,7 @@ func (t Target) opened(ctx context.Context) *adminpb.Tenant {
 }
 
 // checkRoom rejects a source that cannot fit into the tenant's quota or its limit on leases.
-func (t Target) checkRoom(ctx context.Context, s *Source) error {
-	listed, err := call(ctx, t, adminpb.NewTenantsClient(t.Conn).ListTenants, &adminpb.ListTenantsRequest{Name: t.Tenant})
-	if err != nil {
-		return err
-	}
-	tenant := append(listed.Tenants, nil)[0]
+func (t Target) checkRoom(ctx context.Context, tenant *adminpb.Tenant, s *Source) error {
 	check := func(what string, needed, allowed int64, command string) error {
 		if allowed == 0 || needed <= allowed {
 			return nil
@@ -115,16 +122,33 @@ func (t Target) checkRoom(ctx context.Context, s *Source) error {
 	return cmp.Or(err, check("leases", int64(len(s.Leases)), tenant.GetLimit().GetLeases(), "tenant"))
 }
 
+// checkUsers refuses if the source kept some of its keys from a user of the tenant, who would get them all.
+func (t Target) checkUsers(tenant *adminpb.Tenant, s *Source) error {
+	if t.AllowExposedKeys {
+		return nil
+	}
+	exposed, err := s.hiddenFrom(tenant.GetUsers())
+	if err != nil || len(exposed) == 0 {
+		return err
+	}
+	return risk.Check(risk.New(risk.AllowExposedKeys, false, "roles are not imported, so %d users of the tenant, such as %.64q, could read keys that the source kept from them; "+
+		"take them out of the tenant", len(exposed), exposed[0]))
+}
+
 // attempt is the one writer of an import, until another takes over.
 type attempt struct {
 	Target
 	id uint64
+	// sourceRevision lets the first step refuse a jump. It is 0 in an attempt that loads nothing.
+	sourceRevision int64
 }
 
-func (t Target) newAttempt() attempt { return attempt{t, rand.Uint64() | 1} }
+func (t Target) newAttempt() attempt { return attempt{Target: t, id: rand.Uint64() | 1} }
 
 func (a attempt) begin(ctx context.Context, step adminpb.StepImportRequest_Step, from uint64) (*placementpb.Tenant, error) {
-	resp, err := call(ctx, a.Target, adminpb.NewTenantImportsClient(a.Conn).StepImport, &adminpb.StepImportRequest{Name: a.Tenant, Step: step, Attempt: from, NextAttempt: a.id})
+	resp, err := call(ctx, a.Target, adminpb.NewTenantImportsClient(a.Conn).StepImport, &adminpb.StepImportRequest{
+		Name: a.Tenant, Step: step, Attempt: from, NextAttempt: a.id, SourceRevision: a.sourceRevision, AllowRevisionJump: a.AllowRevisionJump,
+	})
 	return &placementpb.Tenant{Id: resp.GetId(), Prefix: resp.GetPrefix(), LeaseSecret: resp.GetLeaseSecret()}, err
 }
 
@@ -146,7 +170,7 @@ func (a attempt) fill(ctx context.Context, tenant *placementpb.Tenant, s *Source
 		return 0, err
 	}
 	loading, err := a.steps(ctx, &adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_CLEAR},
-		&adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_LOAD, SourceRevision: s.Revision, SourceRevisions: true})
+		&adminpb.StepImportRequest{Step: adminpb.StepImportRequest_STEP_LOAD, SourceRevision: s.Revision, SourceRevisions: true, AllowRevisionJump: a.AllowRevisionJump})
 	// A step without an answer may have been applied. It ends two revisions above the source's.
 	if ahead := s.Revision - before.GetHeader().GetRevision(); ahead > 0 && a.Jumped != nil && (err == nil || isTransient(err) || ctx.Err() != nil) {
 		a.Jumped(ahead + 2)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -16,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/auth"
 )
 
 // Source is the live keys and the leases of a verified snapshot.
@@ -31,6 +33,8 @@ type Source struct {
 	cutover []byte
 	// sorted has the keys by mod revision, so that root, and a cluster below version 6, see them in that order too.
 	sorted *scratch.Sorter
+	// users are those of the source.
+	users *auth.View
 }
 
 // Read verifies and sorts a snapshot. The caller closes the result.
@@ -52,7 +56,7 @@ func Read(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts 
 			return nil, err
 		}
 	}
-	s := &Source{cutover: last, Revision: r.Meta.Revision, Warnings: r.Warnings, sorted: scratch.NewSorter(space, scratch.DefaultSortBytes)}
+	s := &Source{cutover: last, Revision: r.Meta.Revision, Warnings: r.Warnings, users: auth.NewView(r.Meta.Auth), sorted: scratch.NewSorter(space, scratch.DefaultSortBytes)}
 	for _, l := range r.Meta.Leases {
 		s.Leases = append(s.Leases, etcdfile.Lease{ID: l.ID, TTL: l.TTL})
 	}
@@ -108,6 +112,30 @@ func (s *Source) each(visit func(importmark.Change) error) error {
 	return s.sorted.Each(func(key, value []byte) error {
 		return visit(importmark.Change{Key: key[8:], Value: value[24:], CreateRevision: number(value), ModRevision: number(key), Version: number(value[8:]), Lease: number(value[16:])})
 	})
+}
+
+// hiddenFrom returns those of the users whom the source knew, and did not let read all its keys.
+func (s *Source) hiddenFrom(users []string) (restricted []string, _ error) {
+	mayRead := func(user string, key, rangeEnd []byte) bool {
+		return s.users.Allows(user, s.users.Revision(), key, rangeEnd, false) == nil
+	}
+	open := slices.DeleteFunc(slices.Clone(users), func(user string) bool {
+		return !s.users.Enabled() || s.users.User(user) == nil || mayRead(user, []byte{0}, []byte{0})
+	})
+	if len(open) == 0 {
+		return nil, nil
+	}
+	err := s.each(func(c importmark.Change) error {
+		open = slices.DeleteFunc(open, func(user string) bool {
+			hidden := !mayRead(user, c.Key, nil)
+			if hidden {
+				restricted = append(restricted, user)
+			}
+			return hidden
+		})
+		return nil
+	})
+	return restricted, err
 }
 
 // Close frees the scratch space.

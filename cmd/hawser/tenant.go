@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -23,12 +24,14 @@ func (a *app) tenantCommand() *cobra.Command {
 	create := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a tenant",
-		Long: `Create a tenant whose users see the keys under --prefix as a whole etcd. Keys that are there already
-become the tenant's. Authentication must be enabled, and the users must exist.`,
+		Long: `Create a tenant whose users see the keys under --prefix as a whole etcd. Authentication must be
+enabled, and the users must exist. The command refuses a prefix that has keys or that the roles of other
+users cover, and users whose leases would expire.`,
 		Example: "  hawser tenant create team-a --prefix /tenants/a/ --users alice",
 		Args:    cobra.ExactArgs(1), RunE: t.create,
 	}
 	create.Flags().StringVar(&t.prefix, "prefix", "", "where the tenant's keys are stored; it cannot change")
+	create.Flags().BoolVar(&t.adopt, string(risk.AdoptKeys), false, "accept that the keys under the prefix become the tenant's")
 	t.keys.addFlag(create)
 	set := &cobra.Command{
 		Use: "set NAME", Short: "Change the users, retention, history quota or limits of a tenant", Example: "  hawser tenant set team-a --users alice,bob --retention 10m",
@@ -51,11 +54,15 @@ become the tenant's. Authentication must be enabled, and the users must exist.`,
 	remove := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Remove a tenant",
-		Long: `Release the tenant's users, end its watches, and revoke its leases, which deletes their keys. Its other
-keys stay, unless --delete-keys is given. If the command is interrupted, run it again.`,
+		Long: `Release the tenant's users, end its watches, and revoke its leases. Its keys stay unless --delete-keys
+is given, so the command refuses if any of them has a lease. If the command is interrupted, run it again.`,
 		Args: cobra.ExactArgs(1), RunE: t.remove,
 	}
 	remove.Flags().BoolVar(&t.deleteKeys, "delete-keys", false, "also delete all keys under the tenant's prefix")
+	for _, sub := range []*cobra.Command{create, set, remove} {
+		sub.Flags().BoolVar(&t.exposed, string(risk.AllowExposedKeys), false, "accept that the roles of users outside a tenant cover its keys")
+		sub.Flags().BoolVar(&t.lostLeases, string(risk.AllowLostLeases), false, "accept that leases end or cannot be renewed, which deletes their keys")
+	}
 	for _, sub := range []*cobra.Command{create, list, set, t.compactCommand(), a.tenantImportCommand(t), t.allowMoveCommand(), t.unfenceCommand(), remove} {
 		t.format.addFlag(sub)
 		cmd.AddCommand(sub)
@@ -82,6 +89,8 @@ type tenantCommands struct {
 	limit      adminpb.Limit
 	history    adminpb.HistoryQuota
 	deleteKeys bool
+	// These accept risks.
+	adopt, exposed, lostLeases bool
 }
 
 // retentionSeconds returns --retention, or 0 if it is not given.
@@ -106,7 +115,10 @@ func (t *tenantCommands) create(cmd *cobra.Command, args []string) error {
 		return failf(exitUsage, "give --prefix, such as /tenants/a/")
 	}
 	return t.show(cmd.Context(), args[0], func(srv *admin) error {
-		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{Name: args[0], Prefix: prefix, Users: t.users, ReadOnlyUsers: t.readOnly, RetentionSeconds: retention, Limit: &t.limit, HistoryQuota: &t.history})
+		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{
+			Name: args[0], Prefix: prefix, Users: t.users, ReadOnlyUsers: t.readOnly, RetentionSeconds: retention, Limit: &t.limit, HistoryQuota: &t.history,
+			AdoptKeys: t.adopt, AllowExposedKeys: t.exposed, AllowLostLeases: t.lostLeases,
+		})
 		return err
 	})
 }
@@ -118,6 +130,7 @@ func (t *tenantCommands) set(cmd *cobra.Command, args []string) error {
 	}
 	r := &adminpb.SetTenantRequest{Name: args[0], Users: t.users, SetUsers: cmd.Flags().Changed("users"), RetentionSeconds: retention, Limit: &t.limit, HistoryQuota: &t.history}
 	r.ReadOnlyUsers, r.SetReadOnly = t.readOnly, cmd.Flags().Changed("read-only-users")
+	r.AllowExposedKeys, r.AllowLostLeases = t.exposed, t.lostLeases
 	if !r.SetUsers && !r.SetReadOnly && retention == 0 && proto.Size(r.Limit)+proto.Size(r.HistoryQuota) == 0 {
 		return failf(exitUsage, "give --users, --read-only-users, --retention, --history-quota, --history-action or a limit")
 	}
@@ -229,7 +242,7 @@ func (t *tenantCommands) remove(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer closeQuietly(srv.conn)
-	r := &adminpb.RemoveTenantRequest{Name: args[0], DeleteKeys: t.deleteKeys}
+	r := &adminpb.RemoveTenantRequest{Name: args[0], DeleteKeys: t.deleteKeys, AllowExposedKeys: t.exposed, AllowLostLeases: t.lostLeases}
 	var leases, keys int64
 	for done := false; !done; {
 		resp, err := call(cmd.Context(), srv, srv.RemoveTenant, r)

@@ -42,8 +42,9 @@ func TestTenantCommands(t *testing.T) {
 		want string
 	}{
 		{"tenant list -o json", 0, `{ "tenants": [] }`},
-		{"tenant create a --prefix /a/ --users alice", 0, `1 a "/a/" 1h0m0s 3 none none none none "alice"`},
-		{"tenant create b --prefix /b/ --retention 2d -o json", 0, `"name": "b", "prefix": "L2Iv", "users": [], "retention_seconds": 172800, "compacted_revision": 3`},
+		{"tenant create a --prefix /a/ --users alice", exitNeedsConsent, `the prefix "/a/" has 1 key,`},
+		{"tenant create a --prefix /a/ --users alice --adopt-keys", 0, `1 a "/a/" 1h0m0s 3 none none none none "alice"`},
+		{"tenant create b --prefix /b/ --adopt-keys --retention 2d -o json", 0, `"name": "b", "prefix": "L2Iv", "users": [], "retention_seconds": 172800, "compacted_revision": 3`},
 		{"tenant create c", exitUsage, "give --prefix"},
 		{"tenant create c/d --prefix /c/", exitUsage, "a tenant's name has"},
 		{"tenant create c --prefix /c/ --retention 0", exitUsage, "--retention"},

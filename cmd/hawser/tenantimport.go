@@ -17,11 +17,11 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/backup/tenantimport"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 const jumpWarning = `Warning: The cluster's revision jumps by up to %d. Take a backup now, and let any standbys catch up.
-A restore, recovery or forced promotion from before the jump must add that number to --bump-revision, or revisions go backwards.
-With --auto-compaction-mode revision, the keys outside the tenants lose their history early.
+If you choose a --bump-revision for a restore, recovery or forced promotion from before the jump, add that number to it.
 `
 
 // tenantImport holds the flags of `tenant import`.
@@ -30,6 +30,7 @@ type tenantImport struct {
 	stderr  io.Writer
 	path    string
 	abandon bool
+	jump    bool
 	opts    backup.RestoreOptions
 }
 
@@ -57,12 +58,14 @@ again, or with --abandon.`,
 	flags.BoolVar(&i.opts.SkipHashCheck, "skip-hash-check", false, "accept a copy of etcd's member/snap/db, which has no checksum")
 	flags.BoolVar(&i.opts.SkipVersionCheck, "skip-version-check", false, "accept a newer storage version of etcd 3")
 	addCorruptionFlag(cmd, &i.opts.AllowCorruptData)
+	flags.BoolVar(&t.exposed, string(risk.AllowExposedKeys), false, "accept that the tenant's users read keys which the source kept from them")
+	flags.BoolVar(&i.jump, string(risk.AllowRevisionJump), false, "accept that the cluster's revision jumps by more than 100 million")
 	return cmd
 }
 
 func (i *tenantImport) run(ctx context.Context, name string) error {
 	target := func(srv *admin) tenantimport.Target {
-		return tenantimport.Target{Tenant: name, Conn: srv.conn, Timeout: srv.timeout}
+		return tenantimport.Target{Tenant: name, Conn: srv.conn, Timeout: srv.timeout, AllowExposedKeys: i.exposed, AllowRevisionJump: i.jump}
 	}
 	if i.abandon {
 		return i.show(ctx, name, func(srv *admin) error { return srv.explain(target(srv).Abandon(ctx)) })

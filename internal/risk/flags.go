@@ -8,6 +8,9 @@ const (
 	// AcceptProxies accepts that a standalone proxy without a credential joins a member that protects its data.
 	AcceptProxies Flag = "accept-proxies"
 
+	// AdoptKeys accepts that the keys under a prefix become those of a new tenant.
+	AdoptKeys Flag = "adopt-keys"
+
 	// AllowAnonymous accepts that clients without a credential reach data that its source protects.
 	AllowAnonymous Flag = "allow-anonymous"
 
@@ -25,6 +28,9 @@ const (
 
 	// AllowExposedKeys accepts that users might read keys that they never had access to.
 	AllowExposedKeys Flag = "allow-exposed-keys"
+
+	// AllowLostLeases accepts that leases end or cannot be renewed, which deletes their keys.
+	AllowLostLeases Flag = "allow-lost-leases"
 
 	// AllowLostWrites accepts the loss of writes that the surviving data shows, and that clients may have seen succeed.
 	AllowLostWrites Flag = "allow-lost-writes"

@@ -160,19 +160,13 @@ func (s *State) checkNewTenant(t *placementpb.Tenant) error {
 	if err := checkTenant(t); err != nil {
 		return err
 	}
-	switch others := s.tenants.Overlapping(t.Prefix, t.End()); {
+	switch {
 	case t.Id <= s.lastTenant || t.Removing || t.Import != nil || t.Departure != nil || t.SourceRevisions || t.Cutover != nil:
 		return invalid("tenant %q is not new", t.Name)
 	case !s.enabled:
 		return conflict("tenants need authentication; enable it with `etcdctl auth enable`")
-	case s.tenants.ByName(t.Name) != nil:
-		return conflict("tenant %q exists already", t.Name)
-	case len(others) > 0:
-		return conflict("prefix %q overlaps %q of tenant %q", t.Prefix, others[0].Prefix, others[0].Name)
-	case s.tenants.Len() >= placementpb.MaxTenants:
-		return conflict("a cluster can have at most %d tenants", placementpb.MaxTenants)
 	}
-	return nil
+	return s.tenants.Conflict(t)
 }
 
 // membersAfter returns the users that a change leaves a tenant, and which may only read if they are among them.

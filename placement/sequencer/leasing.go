@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -246,7 +247,9 @@ func (g *leasing) query(n *node, q *placementpb.LeaseQuery) {
 // list names all leases (etcd/L7).
 func (g *leasing) list(n *node, q *placementpb.LeaseList) {
 	m, ids := g.speech.to(n), g.table.IDs()
-	m.Body = &placementpb.FromSequencer_Leases{Leases: &placementpb.LeaseListed{Id: q.Id, Leases: ids, Tenants: g.owners.records.Column(ids)}}
+	m.Body = &placementpb.FromSequencer_Leases{Leases: &placementpb.LeaseListed{
+		Id: q.Id, Leases: ids, Tenants: g.owners.records.Column(ids), Users: leaseowner.Records(g.owners.owner).Column(ids),
+	}}
 	g.speech.reply(n, m, g.speech.confirmation(n, m), g.proposals.newest)
 }
 

@@ -15,8 +15,8 @@ import (
 
 // This file has the rules for tenants (R15).
 
-// completeTenantChange returns the change to propose. A new tenant gets the newest revision, and the
-// next id to which no lease belongs. A dropped one leaves its keys compacted at the newest revision.
+// completeTenantChange returns the change to propose. A new tenant gets the next id to which no lease or floor
+// belongs. Creating or dropping a tenant compacts its prefix at the newest revision, unless that is unused.
 func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placementpb.AuthChange, error) {
 	if !feature.Tenants.In(s.version.proposed.Number()) {
 		return nil, &placementpb.AuthError{
@@ -51,10 +51,20 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 	if t := s.authentication.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil &&
 		c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL && feature.TenantHistory.In(s.version.proposed.Number()) {
 		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: s.bound.revision()}
+		if c.Unused {
+			c.Floor.Revision = max(s.floors.proposed.Of(t), 1)
+		}
 	}
 	if c.Action == placementpb.TenantChange_ACTION_CREATE && c.Tenant != nil {
 		used := map[uint64]bool{}
 		c.Tenant.Id, c.Tenant.Created = s.authentication.proposed.LastTenant()+1, s.bound.revision()
+		// While the removal of a predecessor is not committed, its floor is unknown.
+		if t := c.Tenant; c.Unused && len(s.authentication.committed.Tenants().Overlapping(t.Prefix, t.End())) == 0 {
+			t.Created = max(s.floors.outside(t.Prefix, t.End()), s.compaction.proposed, 1)
+		}
+		for _, left := range s.floors.former {
+			used[left.Tenant] = true
+		}
 		s.leasing.table.EachID(func(lease int64) {
 			if id := s.leasing.owners.tenantOf(lease); id >= c.Tenant.Id {
 				used[id] = true
@@ -89,6 +99,11 @@ type floorChange struct {
 
 func newFloors(stored placementpb.Floors, former tenantfloors.Former) floors {
 	return floors{proposed: maps.Clone(stored), committed: maps.Clone(stored), former: former}
+}
+
+// outside returns the highest floor in a span that has no tenant.
+func (f *floors) outside(start, end []byte) int64 {
+	return max(f.proposed.Of(nil), f.former.Forgotten(), f.former.ByKey().Highest(start, end))
 }
 
 // authCommitted takes a committed change of the auth state, by its number among all changes.

@@ -99,9 +99,11 @@ type StepImportRequest struct {
 	// source_revisions asks STEP_LOAD to keep the source's mod revisions.
 	SourceRevisions bool `protobuf:"varint,8,opt,name=source_revisions,json=sourceRevisions,proto3" json:"source_revisions,omitempty"`
 	// cutover is for STEP_END: an encoded placementpb.Cutover, or empty if the source has written more than was imported.
-	Cutover       []byte `protobuf:"bytes,9,opt,name=cutover,proto3" json:"cutover,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cutover []byte `protobuf:"bytes,9,opt,name=cutover,proto3" json:"cutover,omitempty"`
+	// allow_revision_jump accepts the risk of that flag. STEP_LOAD checks it, and so does STEP_BEGIN if it has source_revision.
+	AllowRevisionJump bool `protobuf:"varint,10,opt,name=allow_revision_jump,json=allowRevisionJump,proto3" json:"allow_revision_jump,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StepImportRequest) Reset() {
@@ -195,6 +197,13 @@ func (x *StepImportRequest) GetCutover() []byte {
 		return x.Cutover
 	}
 	return nil
+}
+
+func (x *StepImportRequest) GetAllowRevisionJump() bool {
+	if x != nil {
+		return x.AllowRevisionJump
+	}
+	return false
 }
 
 type StepImportResponse struct {
@@ -664,6 +673,10 @@ type CreateTenantRequest struct {
 	RetentionSeconds int64         `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
 	Limit            *Limit        `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	HistoryQuota     *HistoryQuota `protobuf:"bytes,60,opt,name=history_quota,json=historyQuota,proto3" json:"history_quota,omitempty"`
+	// These accept the risks of the flags with their names.
+	AdoptKeys        bool `protobuf:"varint,6,opt,name=adopt_keys,json=adoptKeys,proto3" json:"adopt_keys,omitempty"`
+	AllowExposedKeys bool `protobuf:"varint,7,opt,name=allow_exposed_keys,json=allowExposedKeys,proto3" json:"allow_exposed_keys,omitempty"`
+	AllowLostLeases  bool `protobuf:"varint,8,opt,name=allow_lost_leases,json=allowLostLeases,proto3" json:"allow_lost_leases,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -747,6 +760,27 @@ func (x *CreateTenantRequest) GetHistoryQuota() *HistoryQuota {
 	return nil
 }
 
+func (x *CreateTenantRequest) GetAdoptKeys() bool {
+	if x != nil {
+		return x.AdoptKeys
+	}
+	return false
+}
+
+func (x *CreateTenantRequest) GetAllowExposedKeys() bool {
+	if x != nil {
+		return x.AllowExposedKeys
+	}
+	return false
+}
+
+func (x *CreateTenantRequest) GetAllowLostLeases() bool {
+	if x != nil {
+		return x.AllowLostLeases
+	}
+	return false
+}
+
 type CreateTenantResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -799,8 +833,11 @@ type SetTenantRequest struct {
 	HistoryQuota *HistoryQuota `protobuf:"bytes,60,opt,name=history_quota,json=historyQuota,proto3" json:"history_quota,omitempty"`
 	// need_lease_secret asks for what a restore needs to store the tenant's leases, in place of any change above.
 	NeedLeaseSecret bool `protobuf:"varint,90,opt,name=need_lease_secret,json=needLeaseSecret,proto3" json:"need_lease_secret,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// These accept the risks of the flags with their names.
+	AllowExposedKeys bool `protobuf:"varint,7,opt,name=allow_exposed_keys,json=allowExposedKeys,proto3" json:"allow_exposed_keys,omitempty"`
+	AllowLostLeases  bool `protobuf:"varint,8,opt,name=allow_lost_leases,json=allowLostLeases,proto3" json:"allow_lost_leases,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SetTenantRequest) Reset() {
@@ -896,6 +933,20 @@ func (x *SetTenantRequest) GetNeedLeaseSecret() bool {
 	return false
 }
 
+func (x *SetTenantRequest) GetAllowExposedKeys() bool {
+	if x != nil {
+		return x.AllowExposedKeys
+	}
+	return false
+}
+
+func (x *SetTenantRequest) GetAllowLostLeases() bool {
+	if x != nil {
+		return x.AllowLostLeases
+	}
+	return false
+}
+
 type SetTenantResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// lease_secret is empty unless it was asked for.
@@ -946,9 +997,12 @@ type RemoveTenantRequest struct {
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	DeleteKeys bool                   `protobuf:"varint,2,opt,name=delete_keys,json=deleteKeys,proto3" json:"delete_keys,omitempty"`
 	// id, unless 0, is that of an earlier response. A later tenant of the same name is then left alone.
-	Id            uint64 `protobuf:"varint,3,opt,name=id,proto3" json:"id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Id uint64 `protobuf:"varint,3,opt,name=id,proto3" json:"id,omitempty"`
+	// These accept the risks of the flags with their names.
+	AllowExposedKeys bool `protobuf:"varint,7,opt,name=allow_exposed_keys,json=allowExposedKeys,proto3" json:"allow_exposed_keys,omitempty"`
+	AllowLostLeases  bool `protobuf:"varint,8,opt,name=allow_lost_leases,json=allowLostLeases,proto3" json:"allow_lost_leases,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RemoveTenantRequest) Reset() {
@@ -1000,6 +1054,20 @@ func (x *RemoveTenantRequest) GetId() uint64 {
 		return x.Id
 	}
 	return 0
+}
+
+func (x *RemoveTenantRequest) GetAllowExposedKeys() bool {
+	if x != nil {
+		return x.AllowExposedKeys
+	}
+	return false
+}
+
+func (x *RemoveTenantRequest) GetAllowLostLeases() bool {
+	if x != nil {
+		return x.AllowLostLeases
+	}
+	return false
 }
 
 type RemoveTenantResponse struct {
@@ -1165,7 +1233,7 @@ var File_proto_adminpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\xa9\x03\n" +
+	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\xd9\x03\n" +
 	"\x11StepImportRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x04step\x18\x02 \x01(\x0e2&.hawser.adminpb.StepImportRequest.StepR\x04step\x12\x18\n" +
@@ -1175,7 +1243,9 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x06leases\x18\x06 \x01(\x03R\x06leases\x12!\n" +
 	"\fnext_attempt\x18\a \x01(\x04R\vnextAttempt\x12)\n" +
 	"\x10source_revisions\x18\b \x01(\bR\x0fsourceRevisions\x12\x18\n" +
-	"\acutover\x18\t \x01(\fR\acutover\"m\n" +
+	"\acutover\x18\t \x01(\fR\acutover\x12.\n" +
+	"\x13allow_revision_jump\x18\n" +
+	" \x01(\bR\x11allowRevisionJump\"m\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1224,7 +1294,7 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x15CompactTenantsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"\x18\n" +
-	"\x16CompactTenantsResponse\"\x9c\x02\n" +
+	"\x16CompactTenantsResponse\"\x95\x03\n" +
 	"\x13CreateTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
@@ -1232,8 +1302,12 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12+\n" +
 	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12+\n" +
 	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
-	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\"\x16\n" +
-	"\x14CreateTenantResponse\"\xee\x02\n" +
+	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\x12\x1d\n" +
+	"\n" +
+	"adopt_keys\x18\x06 \x01(\bR\tadoptKeys\x12,\n" +
+	"\x12allow_exposed_keys\x18\a \x01(\bR\x10allowExposedKeys\x12*\n" +
+	"\x11allow_lost_leases\x18\b \x01(\bR\x0fallowLostLeases\"\x16\n" +
+	"\x14CreateTenantResponse\"\xc8\x03\n" +
 	"\x10SetTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1b\n" +
@@ -1243,14 +1317,18 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12+\n" +
 	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
 	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\x12*\n" +
-	"\x11need_lease_secret\x18Z \x01(\bR\x0fneedLeaseSecret\"6\n" +
+	"\x11need_lease_secret\x18Z \x01(\bR\x0fneedLeaseSecret\x12,\n" +
+	"\x12allow_exposed_keys\x18\a \x01(\bR\x10allowExposedKeys\x12*\n" +
+	"\x11allow_lost_leases\x18\b \x01(\bR\x0fallowLostLeases\"6\n" +
 	"\x11SetTenantResponse\x12!\n" +
-	"\flease_secret\x18Z \x01(\fR\vleaseSecret\"Z\n" +
+	"\flease_secret\x18Z \x01(\fR\vleaseSecret\"\xb4\x01\n" +
 	"\x13RemoveTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vdelete_keys\x18\x02 \x01(\bR\n" +
 	"deleteKeys\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\x04R\x02id\"\x84\x01\n" +
+	"\x02id\x18\x03 \x01(\x04R\x02id\x12,\n" +
+	"\x12allow_exposed_keys\x18\a \x01(\bR\x10allowExposedKeys\x12*\n" +
+	"\x11allow_lost_leases\x18\b \x01(\bR\x0fallowLostLeases\"\x84\x01\n" +
 	"\x14RemoveTenantResponse\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12%\n" +

@@ -33,7 +33,8 @@ const (
 //
 // Tenants is served beside Admin, under the same rules. Changes need cluster version 4 and
 // authentication. InvalidArgument: a value is out of bounds. NotFound: no such tenant or user.
-// FailedPrecondition: the change conflicts with a tenant, a user or the state of the cluster.
+// FailedPrecondition: the change conflicts with a tenant, a user or the state of the cluster, or it has
+// risks that the request does not accept.
 type TenantsClient interface {
 	CreateTenant(ctx context.Context, in *CreateTenantRequest, opts ...grpc.CallOption) (*CreateTenantResponse, error)
 	SetTenant(ctx context.Context, in *SetTenantRequest, opts ...grpc.CallOption) (*SetTenantResponse, error)
@@ -97,7 +98,8 @@ func (c *tenantsClient) ListTenants(ctx context.Context, in *ListTenantsRequest,
 //
 // Tenants is served beside Admin, under the same rules. Changes need cluster version 4 and
 // authentication. InvalidArgument: a value is out of bounds. NotFound: no such tenant or user.
-// FailedPrecondition: the change conflicts with a tenant, a user or the state of the cluster.
+// FailedPrecondition: the change conflicts with a tenant, a user or the state of the cluster, or it has
+// risks that the request does not accept.
 type TenantsServer interface {
 	CreateTenant(context.Context, *CreateTenantRequest) (*CreateTenantResponse, error)
 	SetTenant(context.Context, *SetTenantRequest) (*SetTenantResponse, error)

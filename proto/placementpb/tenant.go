@@ -3,6 +3,7 @@ package placementpb
 import (
 	"bytes"
 	"cmp"
+	"fmt"
 	"slices"
 	"sort"
 )
@@ -123,4 +124,20 @@ func (s *TenantSet) Overlapping(start, end []byte) []*Tenant {
 		return all
 	}
 	return all[:sort.Search(len(all), func(i int) bool { return bytes.Compare(all[i].Prefix, end) >= 0 })]
+}
+
+// Conflict returns the reason why the set has no place for a new tenant, or nil.
+func (s *TenantSet) Conflict(t *Tenant) error {
+	var message string
+	switch others := s.Overlapping(t.Prefix, t.End()); {
+	case s.ByName(t.Name) != nil:
+		message = fmt.Sprintf("tenant %q exists already", t.Name)
+	case len(others) > 0:
+		message = fmt.Sprintf("prefix %q overlaps %q of tenant %q", t.Prefix, others[0].Prefix, others[0].Name)
+	case s.Len() >= MaxTenants:
+		message = fmt.Sprintf("a cluster can have at most %d tenants", MaxTenants)
+	default:
+		return nil
+	}
+	return &AuthError{Refusal: AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: message}
 }

@@ -10,10 +10,23 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
+
+// maxSafeJump is a tenth of the bump that a forced promotion adds by default, as for a live move.
+const maxSafeJump = 100_000_000
+
+// checkJump refuses to raise the cluster's revision by more than a later bump would cover.
+func checkJump(r *adminpb.StepImportRequest, revision int64) error {
+	jump := r.SourceRevision - revision
+	if jump <= maxSafeJump {
+		return nil
+	}
+	return risk.Check(risk.New(risk.AllowRevisionJump, r.AllowRevisionJump, "the cluster's revision would jump by %d, so the forced promotion of a standby "+
+		"from before the jump would take it back for all clients, unless that number is added to its bump; let any standbys catch up after the import", jump))
+}
 
 // StepImport takes one step of a tenant's import (R18). The sequencer judges the attempt, and this server the contents.
 func (s *tenantService) StepImport(ctx context.Context, r *adminpb.StepImportRequest) (*adminpb.StepImportResponse, error) {
@@ -24,11 +37,15 @@ func (s *tenantService) StepImport(ctx context.Context, r *adminpb.StepImportReq
 	done := false
 	err := s.c.access.AsRoot(ctx, func(uint64) (err error) {
 		tenants, permit := s.tenants.Current()
-		if _, err := s.c.router.Confirm(ctx, permit); err != nil {
+		revision, err := s.c.router.Confirm(ctx, permit)
+		if err != nil {
 			return err
 		}
 		if t = tenants.ByName(r.Name); t == nil {
 			return noTenant(r.Name)
+		}
+		if err := checkJump(r, revision); err != nil {
+			return err
 		}
 		done, err = s.stepImport(ctx, t, permit, r)
 		return err
@@ -109,20 +126,24 @@ type rangeReader interface {
 }
 
 // contents counts the keys under a tenant's prefix, and its leases.
-func (s *tenantService) contents(ctx context.Context, t *placementpb.Tenant) (keys, leases int64, _ error) {
+func (s *tenantService) contents(ctx context.Context, t *placementpb.Tenant) (keys, leases int64, err error) {
+	if keys, err = s.countKeys(ctx, t); err != nil {
+		return 0, 0, err
+	}
+	listed, err := s.listLeases(ctx)
+	return keys, int64(len(leasesOf(t, listed))), err
+}
+
+// countKeys counts the keys under a tenant's prefix.
+func (s *tenantService) countKeys(ctx context.Context, t *placementpb.Tenant) (int64, error) {
 	reader := s.c.ext.reader
 	if reader == nil {
-		return 0, 0, status.Error(codes.Unimplemented, "hawser: this server takes no imports")
+		return 0, status.Error(codes.Unimplemented, "hawser: this server reads no keys; ask another one")
 	}
 	end := t.End()
 	if end == nil {
 		end = []byte{0}
 	}
 	found, err := reader.Range(ctx, placementpb.Unchecked, &pb.RangeRequest{Key: t.Prefix, RangeEnd: end, KeysOnly: true, Limit: 1})
-	if err != nil {
-		return 0, 0, err
-	}
-	listed, err := s.listLeases(ctx)
-	own := leaseowner.Select(listed, func(tenant uint64) bool { return tenant == t.Id })
-	return max(found.Count, int64(len(found.Kvs))), int64(len(own)), err
+	return max(found.GetCount(), int64(len(found.GetKvs()))), err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -21,6 +22,12 @@ type Tenants interface {
 	Current() (tenants *placementpb.TenantSet, permit uint64)
 	// Describe returns the tenants that overlap a prefix, with their users and floors, in key order.
 	Describe(prefix []byte) []*adminpb.Tenant
+	// Users returns the users without the role root.
+	Users() []User
+	// LiveKeys visits the keys under a tenant's prefix. The tenant need not exist.
+	LiveKeys(ctx context.Context, t *placementpb.Tenant, visit func(*mvcc.Version)) error
+	// Unused reports whether a tenant's prefix has no version above its floor. The tenant need not exist.
+	Unused(ctx context.Context, t *placementpb.Tenant) (bool, error)
 	// Change has the sequencer make a change as the caller. The server's copy has it afterwards.
 	Change(ctx context.Context, c *placementpb.TenantChange) error
 	// Leases returns the ids of all leases.
@@ -79,14 +86,18 @@ func tenantLimit(l *adminpb.Limit) *placementpb.UserLimit {
 	return &placementpb.UserLimit{RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
 }
 
-// CreateTenant creates a tenant with the defaults of the cluster settings, perhaps over existing keys.
+// CreateTenant creates a tenant with the defaults of the cluster settings, unless that has risks.
 func (s *tenantService) CreateTenant(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantResponse, error) {
 	r, quota, err := s.withDefaults(ctx, r)
 	if err != nil {
 		return nil, err
 	}
+	unused, err := s.checkCreation(ctx, r)
+	if err != nil {
+		return nil, err
+	}
 	err = s.changeTenant(ctx, &placementpb.TenantChange{
-		Action: placementpb.TenantChange_ACTION_CREATE, Users: r.Users, ReadOnlyUsers: r.ReadOnlyUsers, SetReadOnly: len(r.ReadOnlyUsers) > 0,
+		Action: placementpb.TenantChange_ACTION_CREATE, Unused: unused, Users: r.Users, ReadOnlyUsers: r.ReadOnlyUsers, SetReadOnly: len(r.ReadOnlyUsers) > 0,
 		Tenant: &placementpb.Tenant{
 			Name: r.Name, Prefix: r.Prefix, RetentionSeconds: cmp.Or(r.RetentionSeconds, placementpb.DefaultRetentionSeconds), Limit: tenantLimit(r.Limit),
 			History: historyQuota(r.HistoryQuota),
@@ -102,6 +113,9 @@ func (s *tenantService) CreateTenant(ctx context.Context, r *adminpb.CreateTenan
 func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*adminpb.SetTenantResponse, error) {
 	if r.NeedLeaseSecret {
 		return s.leaseSecret(ctx, r.Name)
+	}
+	if err := s.checkMembers(ctx, r); err != nil {
+		return nil, err
 	}
 	return &adminpb.SetTenantResponse{}, s.changeTenant(ctx, &placementpb.TenantChange{
 		Action: placementpb.TenantChange_ACTION_SET, Users: r.Users, SetUsers: r.SetUsers, ReadOnlyUsers: r.ReadOnlyUsers, SetReadOnly: r.SetReadOnly,
@@ -149,11 +163,15 @@ func noTenant(name string) error {
 // RemoveTenant releases a tenant's users, revokes its leases, deletes its keys if asked, and drops it.
 // Until then its prefix stays taken. Any call continues what an earlier one began.
 func (s *tenantService) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenantRequest) (*adminpb.RemoveTenantResponse, error) {
+	if err := s.checkRemoval(ctx, r); err != nil {
+		return nil, err
+	}
 	named := &placementpb.Tenant{Name: r.Name, Id: r.Id}
 	if err := s.changeTenant(ctx, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_BEGIN_REMOVAL, Tenant: named}); err != nil {
 		return nil, err
 	}
 	resp := &adminpb.RemoveTenantResponse{Id: r.Id}
+	unused := false
 	err := s.c.access.AsRoot(ctx, func(uint64) (err error) {
 		// Under this permit, nothing is deleted once the prefix can have another owner.
 		tenants, permit := s.tenants.Current()
@@ -163,11 +181,12 @@ func (s *tenantService) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenan
 		}
 		resp.Id = t.Id
 		resp.Done, err = s.empty(ctx, t, permit, r.DeleteKeys, resp)
+		unused = resp.Done && resp.DeletedKeys == 0 && s.isUnused(ctx, t)
 		return err
 	})
 	if err == nil && resp.Done {
 		err = s.tenants.Change(ctx, &placementpb.TenantChange{
-			Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: &placementpb.Tenant{Name: r.Name, Id: resp.Id},
+			Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: &placementpb.Tenant{Name: r.Name, Id: resp.Id}, Unused: unused,
 		})
 	}
 	return resp, s.c.access.Status(err)
@@ -188,7 +207,7 @@ func (s *tenantService) empty(ctx context.Context, t *placementpb.Tenant, permit
 		return false, err
 	}
 	began := time.Now()
-	for _, id := range leaseowner.Select(leases, func(tenant uint64) bool { return tenant == t.Id }) {
+	for _, id := range leasesOf(t, leases) {
 		if err := s.tenants.Revoke(ctx, permit, id); err != nil {
 			return false, err
 		}

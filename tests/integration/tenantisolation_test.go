@@ -93,7 +93,7 @@ func newTwinWorld(t *testing.T, seed uint64) *twinWorld {
 	}
 	for i, prefix := range twinPrefixes {
 		name := fmt.Sprint("t", i)
-		tw := &twin{name: name, prefix: prefix, ctx: withToken(t, w.addTenant(name, prefix)), shared: map[int64]int64{0: 0}, revision: 1}
+		tw := &twin{name: name, prefix: prefix, ctx: withToken(t, w.addRiskyTenant(name, prefix)), shared: map[int64]int64{0: 0}, revision: 1}
 		tw.id, tw.conn = w.tenant(name).Id, testcluster.Start(t, testcluster.Options{FS: vfs.NewMem()}).Client().ActiveConnection()
 		w.twins = append(w.twins, tw)
 		w.compare(tw, tw.ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a")}, &pb.PutResponse{})
@@ -339,14 +339,14 @@ func (w *twinWorld) checkWatches(tw *twin) {
 func (w *twinWorld) move() {
 	if old := w.moverOf; old != nil {
 		w.checkWatches(old)
-		must(w.t)(w.tenants().SetTenant(w.t.Context(), &adminpb.SetTenantRequest{Name: old.name, Users: []string{old.name}, SetUsers: true}))
+		must(w.t)(w.tenants().SetTenant(w.t.Context(), &adminpb.SetTenantRequest{Name: old.name, Users: []string{old.name}, SetUsers: true, AllowLostLeases: true}))
 		w.compare(old, old.ctx, pb.KV_Put_FullMethodName, &pb.PutRequest{Key: []byte("a")}, &pb.PutResponse{})
 		if resp, err := w.moverWatch.tenant.Recv(); status.Code(err) != codes.PermissionDenied {
 			w.t.Fatalf("after its user has left, a watcher got {%v}, %v", resp, err)
 		}
 	}
 	tw := oneOf(w, w.twins...)
-	must(w.t)(w.tenants().SetTenant(w.t.Context(), &adminpb.SetTenantRequest{Name: tw.name, Users: []string{tw.name, "v"}, SetUsers: true}))
+	must(w.t)(w.tenants().SetTenant(w.t.Context(), &adminpb.SetTenantRequest{Name: tw.name, Users: []string{tw.name, "v"}, SetUsers: true, AllowLostLeases: true}))
 	w.moverOf, w.moverWatch = tw, w.watch(tw, w.mover, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 }
 

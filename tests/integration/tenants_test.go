@@ -53,9 +53,21 @@ func (n *authNode) tenants() adminpb.TenantsClient {
 // addTenant creates a tenant with a user of its name, and returns a client of that user.
 func (n *authNode) addTenant(name, prefix string) *clientv3.Client {
 	n.t.Helper()
-	must(n.t)(n.root.UserAdd(n.t.Context(), name, "pw "+name))
-	must(n.t)(n.tenants().CreateTenant(n.t.Context(), &adminpb.CreateTenantRequest{Name: name, Prefix: []byte(prefix), Users: []string{name}}))
-	return n.as(name)
+	return n.addTenantAs(&adminpb.CreateTenantRequest{Name: name, Prefix: []byte(prefix)})
+}
+
+// addRiskyTenant is addTenant with all risks accepted.
+func (n *authNode) addRiskyTenant(name, prefix string) *clientv3.Client {
+	n.t.Helper()
+	return n.addTenantAs(&adminpb.CreateTenantRequest{Name: name, Prefix: []byte(prefix), AdoptKeys: true, AllowExposedKeys: true, AllowLostLeases: true})
+}
+
+func (n *authNode) addTenantAs(r *adminpb.CreateTenantRequest) *clientv3.Client {
+	n.t.Helper()
+	r.Users = []string{r.Name}
+	must(n.t)(n.root.UserAdd(n.t.Context(), r.Name, "pw "+r.Name))
+	must(n.t)(n.tenants().CreateTenant(n.t.Context(), r))
+	return n.as(r.Name)
 }
 
 func (n *authNode) tenant(name string) *adminpb.Tenant {
@@ -68,7 +80,7 @@ func (n *authNode) tenant(name string) *adminpb.Tenant {
 func (n *authNode) removeTenant(name string, keys bool) {
 	n.t.Helper()
 	for done := false; !done; {
-		resp, err := n.tenants().RemoveTenant(n.t.Context(), &adminpb.RemoveTenantRequest{Name: name, DeleteKeys: keys})
+		resp, err := n.tenants().RemoveTenant(n.t.Context(), &adminpb.RemoveTenantRequest{Name: name, DeleteKeys: keys, AllowLostLeases: !keys})
 		must(n.t)(resp, err)
 		done = resp.Done
 	}
@@ -194,7 +206,7 @@ func TestTenantOverExistingKeysAndItsRemoval(t *testing.T) {
 	}
 	revisionOfPut(t, n.root, "/a/old", clientv3.WithLease(7))
 	revisionOfPut(t, n.root, "/b")
-	a := n.addTenant("a", "/a/")
+	a := n.addRiskyTenant("a", "/a/")
 	if got, err := a.Get(ctx, "old"); err != nil || len(got.Kvs) != 1 || got.Kvs[0].Lease == 0 || got.Kvs[0].Lease == 7 {
 		t.Fatalf("a key with a foreign lease: %v, %v", got, err)
 	}
@@ -213,7 +225,7 @@ func TestTenantOverExistingKeysAndItsRemoval(t *testing.T) {
 		t.Fatalf("after the removal: leases %v, %v; keys %q", leases, err, seenBy(t, n.root))
 	}
 
-	n.addTenant("again", "/a/")
+	n.addRiskyTenant("again", "/a/")
 	n.removeTenant("again", true)
 	if got := seenBy(t, n.root); got != "/b" {
 		t.Fatalf("after the removal with keys: %q", got)
@@ -513,7 +525,7 @@ func TestWatcherWithoutPermissionGetsNoEventOfATenant(t *testing.T) {
 			t.Fatalf("got %v, %v; want the event of revision %d", r.Events, r.Err(), revision)
 		}
 	}
-	wantEvent(revisionOfPut(t, n.addTenant("a", "/a/"), "permitted"))
+	wantEvent(revisionOfPut(t, n.addRiskyTenant("a", "/a/"), "permitted"))
 	must(t)(n.root.UserDelete(ctx, "u"))
 	b := n.addTenant("b", "/b/")
 	wantEvent(revisionOfPut(t, n.root, "/a"))

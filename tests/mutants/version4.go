@@ -54,7 +54,7 @@ var version4Mutants = []mutant{
 	{
 		name: "tenant-encloses-another", rule: "R15",
 		change: "A new tenant's prefix may enclose that of another.",
-		edits:  []edit{{"placement/auth/tenants.go", "case len(others) > 0:", "case len(others) > 0 && bytes.HasPrefix(t.Prefix, others[0].Prefix):"}},
+		edits:  []edit{{"proto/placementpb/tenant.go", "case len(others) > 0:", "case len(others) > 0 && bytes.HasPrefix(t.Prefix, others[0].Prefix):"}},
 	},
 	{
 		name: "tenant-inherits-history", rule: "R15",

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -150,7 +151,7 @@ func TestCopiesAfterTheRemovalOfATenant(t *testing.T) {
 	floor := w.compactA()
 	w.awaitRemoval(floor)
 	w.wantBackup(dir, online.First)
-	must(adminpb.NewTenantsClient(w.root.ActiveConnection()).RemoveTenant(ctx, &adminpb.RemoveTenantRequest{Name: "a"}))(t)
+	must(adminpb.NewTenantsClient(w.root.ActiveConnection()).RemoveTenant(ctx, &adminpb.RemoveTenantRequest{Name: "a", AllowLostLeases: true}))(t)
 	w.wantBackup(dir, "")
 	w.wantBackup(t.TempDir(), online.First)
 	save(t, w.root)
@@ -224,4 +225,69 @@ func TestOnlyRootOfAClusterWithTenantsTakesHolds(t *testing.T) {
 	if got := must(take(plain.Client(), &adminpb.HoldRequest{Owner: "root"}))(t); got.Held != 0 || len(got.Floors) > 0 {
 		t.Errorf("a cluster without tenants answers %v", got)
 	}
+}
+
+func TestCopiesKeepTheHistoryThatNobodyCompacted(t *testing.T) {
+	t.Parallel()
+	ctx, dir, w := t.Context(), t.TempDir(), startWithTenants(t)
+	outside, ofB := overwrite(t, w.root), overwrite(t, w.b)
+	floor := w.compactA()
+	w.awaitRemoval(floor)
+	inEachCopy := func(check func(endpoint string)) {
+		fromSnapshot, fromBackup := newHawser(t, 1, 0), newHawser(t, 1, 0)
+		fromSnapshot.restore(save(t, w.root), 0)
+		w.backUp(dir)
+		fromBackup.restorePoint(find(t, dir, archive.Selector{}))
+		for _, h := range []*hawser{fromSnapshot, fromBackup} {
+			endpoint := address(h.start().Nodes[0])
+			root := dial(t, endpoint, "root")
+			wantHistory(t, root, outside, "old", false)
+			wantHistory(t, dial(t, endpoint, "b"), ofB, "old", false)
+			if _, err := root.Get(ctx, "/", clientv3.WithPrefix(), clientv3.WithRev(floor-1)); !errors.Is(err, rpctypes.ErrCompacted) {
+				t.Errorf("a read that includes compacted keys: %v", err)
+			}
+			save(t, root) // The copy knows what it lacks.
+			check(endpoint)
+		}
+	}
+	inEachCopy(func(endpoint string) { wantHistory(t, dial(t, endpoint, "a"), floor, "new", true) })
+	must(adminpb.NewTenantsClient(w.root.ActiveConnection()).RemoveTenant(ctx, &adminpb.RemoveTenantRequest{Name: "a", DeleteKeys: true}))(t)
+	inEachCopy(func(string) {})
+	dir = t.TempDir() // A full backup after the removal.
+	inEachCopy(func(string) {})
+}
+
+// etcd's format has one compacted revision.
+func TestEtcdKeepsAsMuchHistoryAsAllKeysHave(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts etcd")
+	}
+	t.Parallel()
+	n := newHawser(t, 1, 0).start().Nodes[0]
+	first := overwrite(t, n.Client())
+	for _, user := range []string{"root", "a"} {
+		must(n.Client().UserAdd(t.Context(), user, user))(t)
+	}
+	must(n.Client().UserGrantRole(t.Context(), "root", "root"))(t)
+	must(n.Client().AuthEnable(t.Context()))(t)
+	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
+	w := &withTenants{Node: n, t: t, root: dial(t, address(n), "root")}
+	w.create("a")
+	inEtcd := func() *clientv3.Client {
+		return dial(t, restoreEtcd(t, save(t, w.root)).Endpoint, "root")
+	}
+	wantHistory(t, inEtcd(), first, "old", false)
+
+	w.a = dial(t, address(n), "a")
+	floor := w.compactA()
+	last := overwrite(t, w.root)
+	etcd := inEtcd()
+	wantHistory(t, etcd, last, "old", false)
+	if _, err := etcd.Get(t.Context(), "/a/history", clientv3.WithRev(floor-1)); !errors.Is(err, rpctypes.ErrCompacted) {
+		t.Errorf("etcd reads the tenant's compacted history: %v", err)
+	}
+	must(etcd.Compact(t.Context(), last, clientv3.WithCompactPhysical()))(t)
+	again := newHawser(t, 1, 0)
+	again.restore(save(t, etcd), 0)
+	wantHistory(t, dial(t, address(again.start().Nodes[0]), "root"), last, "old", true)
 }

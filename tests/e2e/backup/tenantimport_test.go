@@ -63,7 +63,8 @@ func TestTenantImportsASnapshotOfEtcd(t *testing.T) {
 		w.hawser("root", 0, "", "quota", "set", "/c/", "--bytes=1MiB")
 		w.hawser("root", 7, "may have 1048576", "tenant", "import", "c", "--snapshot", path)
 		w.hawser("root", 0, "", "quota", "set", "/c/", "--bytes=2MiB")
-		w.hawser("root", 0, "Take a backup now", "tenant", "import", "c", "--snapshot", path, "--bump-revision=1000000000")
+		w.hawser("root", 11, "would jump by", "tenant", "import", "c", "--snapshot", path, "--bump-revision=1000000000")
+		w.hawser("root", 0, "Take a backup now", "tenant", "import", "c", "--snapshot", path, "--bump-revision=1000000000", "--allow-revision-jump")
 		wantSame(t, "the tenant", contentsOf(t, c), want)
 
 		last += 1e9
@@ -241,4 +242,25 @@ func TestTenantImportKnowsWhoEndedIt(t *testing.T) {
 		wantError(t, err, "no open import")
 	}
 	wantSame(t, "the tenant", contentsOf(t, i.c), i.want)
+}
+
+func TestImportGivesNoUserMoreKeysUnasked(t *testing.T) {
+	t.Parallel()
+	ctx, w, source := t.Context(), startWithTenants(t), newHawser(t, 1, 0).start().Nodes[0]
+	c := source.Client()
+	for _, user := range []string{"root", "c"} {
+		must(c.UserAdd(ctx, user, user))(t)
+		must(c.RoleAdd(ctx, user))(t)
+		must(c.UserGrantRole(ctx, user, user))(t)
+	}
+	must(c.RoleGrantPermission(ctx, "c", "own/", "own0", clientv3.PermissionType(clientv3.PermReadWrite)))(t)
+	must(c.Put(ctx, "own/key", "v"))(t)
+	must(c.AuthEnable(ctx))(t)
+	root := dial(t, address(source), "root")
+	own := save(t, root)
+	must(root.Put(ctx, "secret", "v"))(t)
+	must(w.root.UserAdd(ctx, "c", "c"))(t)
+	w.create("c")
+	w.hawser("root", 11, "--allow-exposed-keys", "tenant", "import", "c", "--snapshot", save(t, root))
+	w.hawser("root", 0, "Imported", "tenant", "import", "c", "--snapshot", own)
 }

@@ -59,7 +59,7 @@ func (w *withTenants) create(name string, users ...string) {
 		users = []string{name}
 	}
 	must(adminpb.NewTenantsClient(w.root.ActiveConnection()).CreateTenant(w.t.Context(),
-		&adminpb.CreateTenantRequest{Name: name, Prefix: []byte("/" + name + "/"), Users: users, RetentionSeconds: 777}))(w.t)
+		&adminpb.CreateTenantRequest{Name: name, Prefix: []byte("/" + name + "/"), Users: users, RetentionSeconds: 777, AdoptKeys: true, AllowLostLeases: true}))(w.t)
 }
 
 func (w *withTenants) cluster() online.Cluster {
@@ -89,6 +89,7 @@ func TestTenantsSurviveRestoresAndRecovery(t *testing.T) {
 	snapshot := save(t, w.root)
 	point := must(w.b.Put(ctx, "later", "v"))(t).Header.Revision
 	must(w.a.Compact(ctx, must(w.b.Put(ctx, "later", "v"))(t).Header.Revision))(t)
+	must(w.root.Put(ctx, "/late/key", "v"))(t)
 	w.create("late", []string{}...)
 	w.backUp(dir)
 	if files := must(archive.List(dir))(t); len(files.Backups) != 1 {
@@ -179,7 +180,7 @@ func TestTenantIsRestoredWhereANeighbourHasItsID(t *testing.T) {
 	must(to.a.KeepAliveOnce(ctx, lease))(t)
 
 	// Without the tenant, the key still gets a lease.
-	must(adminpb.NewTenantsClient(to.root.ActiveConnection()).RemoveTenant(ctx, &adminpb.RemoveTenantRequest{Name: "a"}))(t)
+	must(adminpb.NewTenantsClient(to.root.ActiveConnection()).RemoveTenant(ctx, &adminpb.RemoveTenantRequest{Name: "a", AllowLostLeases: true}))(t)
 	restore()
 	id := must(to.root.Get(ctx, "/a/key"))(t).Kvs[0].Lease
 	if ttl := must(to.root.TimeToLive(ctx, clientv3.LeaseID(id)))(t).GrantedTTL; ttl != leaseTTL {

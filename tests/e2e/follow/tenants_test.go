@@ -105,6 +105,7 @@ func TestStandbyKeepsTenants(t *testing.T) {
 }
 
 func importTenant(s serving, from *clientv3.Client, to tenantimport.Target) {
+	to.AllowRevisionJump = true
 	stream, err := from.Snapshot(s.ctx)
 	s.must(stream, err)
 	file, err := io.ReadAll(stream)

@@ -1,0 +1,291 @@
+package admin
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// This file works out the risks of creating, changing and removing a tenant. A write or a grant that races
+// with such a change has the same effect as one that follows it, so the checks need no lock.
+
+const (
+	// maxScan bounds a scan of a prefix, for a call without a deadline.
+	maxScan = 30 * time.Second
+	// namedUsers bounds the users that a message names.
+	namedUsers = 10
+)
+
+// User is a user without the role root.
+type User struct {
+	Name string
+	// ID is the one that its leases record, and Tenant is 0 outside the tenants.
+	ID, Tenant uint64
+	ReadOnly   bool
+	// Keys has, for each of its roles, the keys that it may read or write while it has no tenant.
+	Keys [][]*placementpb.AuthInterval
+}
+
+// reaches reports whether the user's roles cover any key of the tenants.
+func (u User) reaches(tenants *placementpb.TenantSet) bool {
+	return slices.ContainsFunc(slices.Concat(u.Keys...), func(keys *placementpb.AuthInterval) bool {
+		end := keys.RangeEnd
+		if len(end) == 0 {
+			end = slices.Concat(keys.Key, []byte{0})
+		} else if bytes.Equal(end, []byte{0}) {
+			end = nil
+		}
+		return len(tenants.Overlapping(keys.Key, end)) > 0
+	})
+}
+
+// currentTenants returns the tenants after every acknowledged change, to root.
+func (s *tenantService) currentTenants(ctx context.Context) (*placementpb.TenantSet, error) {
+	if err := s.mayManageTenants(ctx); err != nil {
+		return nil, err
+	}
+	_, err := s.c.router.Confirm(ctx, placementpb.Unchecked)
+	tenants, _ := s.tenants.Current()
+	return tenants, s.c.access.Status(err)
+}
+
+// checkCreation refuses the risks of a new tenant. unused reports that its prefix has no keys and no history.
+func (s *tenantService) checkCreation(ctx context.Context, r *adminpb.CreateTenantRequest) (unused bool, _ error) {
+	tenants, err := s.currentTenants(ctx)
+	if err != nil || len(r.Prefix) == 0 { // The sequencer rejects that prefix.
+		return false, err
+	}
+	t := &placementpb.Tenant{Name: r.Name, Prefix: r.Prefix}
+	if err := tenants.Conflict(t); err != nil {
+		return false, s.c.access.Status(err)
+	}
+	keys, err := s.countKeys(ctx, t)
+	if err != nil {
+		return false, s.c.access.Status(err)
+	}
+	leases, err := s.listLeases(ctx)
+	if err != nil {
+		return false, s.c.access.Status(err)
+	}
+
+	var risks []risk.Risk
+	if keys > 0 {
+		risks = append(risks, risk.New(risk.AdoptKeys, r.AdoptKeys,
+			"the prefix %q has %s, which the tenant's users could read and delete; choose an unused prefix, or delete the keys", r.Prefix, counted(keys, "key")))
+	}
+	isOutside := func(tenant uint64) bool { return tenants.ByID(tenant) == nil }
+	if keys > 0 && !r.AllowLostLeases && len(leaseowner.Select(leases, isOutside)) > 0 {
+		risks = append(risks, s.leasedKeysRisk(ctx, t, "would expire, because the tenant's users cannot renew a lease from before the tenant; "+
+			"to keep keys and leases, import a snapshot into an empty tenant")...)
+	}
+	members := setOf(r.Users, r.ReadOnlyUsers)
+	var joining, outsiders []User
+	for _, u := range s.tenants.Users() {
+		if u.Tenant == 0 && members[u.Name] {
+			joining = append(joining, u)
+		} else if u.Tenant == 0 {
+			outsiders = append(outsiders, u)
+		}
+	}
+	risks = append(risks, heldLeasesRisk(joining, leases, tenants, r.AllowLostLeases)...)
+	risks = append(risks, rolesRisk(outsiders, placementpb.NewTenantSet([]*placementpb.Tenant{t}), r.AllowExposedKeys)...)
+	if err := risk.Check(risks...); err != nil || keys > 0 {
+		return false, err
+	}
+	return s.isUnused(ctx, t), nil
+}
+
+// isUnused reports whether a tenant's prefix is known to have no keys and no history.
+func (s *tenantService) isUnused(ctx context.Context, t *placementpb.Tenant) bool {
+	ctx, cancel := scanContext(ctx)
+	defer cancel()
+	unused, err := s.tenants.Unused(ctx, t)
+	return unused && err == nil
+}
+
+// checkMembers refuses the risks of a change of a tenant's users.
+func (s *tenantService) checkMembers(ctx context.Context, r *adminpb.SetTenantRequest) error {
+	if !r.SetUsers && !r.SetReadOnly {
+		return nil
+	}
+	tenants, err := s.currentTenants(ctx)
+	if err != nil {
+		return err
+	}
+	t := tenants.ByName(r.Name)
+	if t == nil {
+		return noTenant(r.Name)
+	}
+	leases, err := s.listLeases(ctx)
+	if err != nil {
+		return s.c.access.Status(err)
+	}
+
+	// stopped are the users who can renew some leases now, and not afterwards.
+	var stopped, leaving []User
+	var hadWriter, hasWriter bool
+	named, readers := setOf(r.Users), setOf(r.ReadOnlyUsers)
+	for _, u := range s.tenants.Users() {
+		was := u.Tenant == t.Id
+		is, reads := was, u.ReadOnly
+		if r.SetUsers {
+			is = named[u.Name]
+		}
+		if r.SetReadOnly {
+			reads = readers[u.Name]
+			is = is || reads
+		}
+		wrote, writes := was && !u.ReadOnly, is && !reads
+		if is && u.Tenant == 0 || wrote && !writes {
+			stopped = append(stopped, u)
+		}
+		if was && !is {
+			leaving = append(leaving, u)
+		}
+		hadWriter = hadWriter || wrote
+		hasWriter = hasWriter || writes
+	}
+	risks := heldLeasesRisk(stopped, leases, tenants, r.AllowLostLeases)
+	if own := leasesOf(t, leases); len(own) > 0 && hadWriter && !hasWriter {
+		risks = append(risks, risk.New(risk.AllowLostLeases, r.AllowLostLeases,
+			"no user could renew the tenant's %s, so any attached keys would expire; keep a user who may write", counted(int64(len(own)), "lease")))
+	}
+	return risk.Check(append(risks, rolesRisk(leaving, tenants, r.AllowExposedKeys)...)...)
+}
+
+// checkRemoval refuses the risks of a removal that has not begun.
+func (s *tenantService) checkRemoval(ctx context.Context, r *adminpb.RemoveTenantRequest) error {
+	tenants, err := s.currentTenants(ctx)
+	if err != nil {
+		return err
+	}
+	t := tenants.ByName(r.Name)
+	switch {
+	case t == nil || r.Id != 0 && r.Id != t.Id:
+		return noTenant(r.Name)
+	case t.Removing:
+		return nil
+	}
+	var risks []risk.Risk
+	if !r.DeleteKeys && !r.AllowLostLeases {
+		leases, err := s.listLeases(ctx)
+		if err != nil {
+			return s.c.access.Status(err)
+		}
+		if len(leasesOf(t, leases)) > 0 {
+			risks = s.leasedKeysRisk(ctx, t, "would be deleted, because the removal revokes the tenant's leases; to keep them, put them again without a lease")
+		}
+	}
+	leaving := slices.DeleteFunc(s.tenants.Users(), func(u User) bool { return u.Tenant != t.Id })
+	others := slices.DeleteFunc(slices.Clone(tenants.All()), func(other *placementpb.Tenant) bool { return other == t })
+	return risk.Check(append(risks, rolesRisk(leaving, placementpb.NewTenantSet(others), r.AllowExposedKeys)...)...)
+}
+
+// leasedKeysRisk returns the risk, not accepted, that the keys with a lease under a tenant's prefix meet a fate.
+// A scan that fails or takes too long cannot rule it out.
+func (s *tenantService) leasedKeysRisk(ctx context.Context, t *placementpb.Tenant, fate string) []risk.Risk {
+	ctx, cancel := scanContext(ctx)
+	defer cancel()
+	var leased int64
+	err := s.tenants.LiveKeys(ctx, t, func(v *mvcc.Version) {
+		if v.Lease != 0 {
+			leased++
+		}
+	})
+	amount := counted(leased, "key")
+	if err != nil {
+		amount = fmt.Sprintf("an unknown number of keys (%d before the count ended: %v)", leased, err)
+	} else if leased == 0 {
+		return nil
+	}
+	return []risk.Risk{risk.New(risk.AllowLostLeases, false, "%s with a lease under %q %s", amount, t.Prefix, fate)}
+}
+
+// scanContext leaves a call half of its time.
+func scanContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	timeout := maxScan
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = time.Until(deadline) / 2
+	}
+	return context.WithTimeout(ctx, timeout)
+}
+
+// heldLeasesRisk returns the risk that users stop renewing the leases which they were granted where they are now.
+func heldLeasesRisk(users []User, leases *placementpb.LeaseListed, tenants *placementpb.TenantSet, accepted bool) []risk.Risk {
+	byID := make(map[uint64]User, len(users))
+	for _, u := range users {
+		byID[u.ID] = u
+	}
+	records, holders := leaseowner.FromColumn(leases.Leases, leases.Tenants), map[string]bool{}
+	var held int64
+	for i, user := range leases.Users {
+		id := leases.Leases[i]
+		if u, ok := byID[user]; ok && u.Tenant == tenants.ByID(leaseowner.Of(id, records[id])).GetId() {
+			holders[u.Name] = true
+			held++
+		}
+	}
+	if held == 0 {
+		return nil
+	}
+	return []risk.Risk{risk.New(risk.AllowLostLeases, accepted, "%s could not renew %s any more, so any attached keys would expire; stop those clients, and let the leases end first",
+		userList(slices.Sorted(maps.Keys(holders))), counted(held, "lease"))}
+}
+
+// rolesRisk returns the risk that users outside the tenants reach their keys.
+func rolesRisk(outsiders []User, tenants *placementpb.TenantSet, accepted bool) []risk.Risk {
+	var names []string
+	for _, u := range outsiders {
+		if u.reaches(tenants) {
+			names = append(names, u.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []risk.Risk{risk.New(risk.AllowExposedKeys, accepted,
+		"%s could read or write the keys of a tenant without belonging to it, because of roles that cover its prefix; revoke those roles first", userList(names))}
+}
+
+// leasesOf returns the listed leases of a tenant.
+func leasesOf(t *placementpb.Tenant, leases *placementpb.LeaseListed) []int64 {
+	return leaseowner.Select(leases, func(tenant uint64) bool { return tenant == t.Id })
+}
+
+func setOf(lists ...[]string) map[string]bool {
+	set := map[string]bool{}
+	for _, name := range slices.Concat(lists...) {
+		set[name] = true
+	}
+	return set
+}
+
+// userList returns the number of users, and the first names.
+func userList(names []string) string {
+	var quoted []string
+	for _, name := range names[:min(len(names), namedUsers)] {
+		quoted = append(quoted, fmt.Sprintf("%.64q", name))
+	}
+	if len(names) > namedUsers {
+		quoted = append(quoted, "...")
+	}
+	return fmt.Sprintf("%s (%s)", counted(int64(len(names)), "user"), strings.Join(quoted, ", "))
+}
+
+// counted returns a number with a regular noun.
+func counted(n int64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
