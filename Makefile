@@ -337,7 +337,7 @@ helm: build ## the Helm chart on Kubernetes' control plane, with its pods as pro
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/helm -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
 .PHONY: kube-lists
-kube-lists: build ## a kube-apiserver lists 180 MB of one resource from a node with 512 MiB
+kube-lists: build ## a kube-apiserver lists 180 MB of one resource from a node with 512 MiB, and from a proxy without a disk
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesListsALargeResource$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
 .PHONY: kube-quota

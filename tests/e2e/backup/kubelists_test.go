@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -21,9 +22,9 @@ func TestKubernetesListsALargeResource(t *testing.T) {
 		t.Skip("needs a kube-apiserver; run `make kube-lists`")
 	}
 	const objects, objectBytes, memoryLimit = 12_000, 15_000, 512 << 20
-	node := processes.Run(t, processes.Options{
-		Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t), Members: 1, Flags: []string{fmt.Sprint("--memory-limit-bytes=", memoryLimit)},
-	}).Members[0]
+	memoryFlag := fmt.Sprint("--memory-limit-bytes=", memoryLimit)
+	cluster := processes.Run(t, processes.Options{Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t), Members: 1, Flags: []string{memoryFlag, "--accept-proxies"}})
+	node := cluster.Members[0]
 	// kube-apiserver reads JSON from its store too, and writing it directly is much quicker.
 	store := dial(t, node.Client, "")
 	for first := 0; first < objects; first += 50 {
@@ -62,9 +63,21 @@ func TestKubernetesListsALargeResource(t *testing.T) {
 	direct.start(node.Client)
 	wantAll(direct, "in one page", "?limit=20000")
 	wantAll(direct, "without a limit", "")
+	direct.stop()
 
-	peak := must(node.Usage())(t).PeakBytes
-	if t.Logf("the node's peak was %d MiB", peak>>20); peak > memoryLimit {
-		t.Error("that is above its limit")
+	temporary := os.TempDir()
+	t.Setenv("TMPDIR", filepath.Join(temporary, "missing", "directory"))
+	diskless := must(cluster.StartProxy(t.Context(), memoryFlag))(t)
+	t.Setenv("TMPDIR", temporary)
+	direct.start(diskless.Client)
+	// No release of kube-apiserver uses RangeStream for a page with a selector.
+	wantAll(direct, "in one page, without scratch space", "?limit=20000&labelSelector=!absent")
+	wantAll(direct, "without a limit or scratch space", "")
+
+	for name, server := range map[string]*processes.Member{"node": node, "proxy": diskless} {
+		peak := must(server.Usage())(t).PeakBytes
+		if t.Logf("the %s's peak was %d MiB", name, peak>>20); peak > memoryLimit {
+			t.Error("that is above its limit")
+		}
 	}
 }
