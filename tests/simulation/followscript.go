@@ -119,12 +119,13 @@ func (f *following) await(what string, done func() bool) error {
 }
 
 func (f *following) start() error {
-	_, err := f.command("start to follow", startFollowing)
+	_, err := f.command("start to follow", f.startFollowing)
 	return err
 }
 
-func startFollowing(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
-	return a.Start(t, &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{"source"}}})
+// startFollowing accepts that the world's clients read a tenant's keys without a login. It accepts no loss.
+func (f *following) startFollowing(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
+	return a.Start(t, &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{"source"}}, AllowAnonymous: f.source.tenant})
 }
 
 // noRisks stands for the survey before a promotion. The source has no clients that a fence would leave behind.
@@ -133,7 +134,7 @@ func noRisks(*placementpb.FollowState) error { return nil }
 func (f *following) outlastRestore() error {
 	f.w.stats.Following[restoredSource]++
 	return f.source.restoreAndReturn(restoredFollower{
-		await: f.await, command: f.command, start: startFollowing,
+		await: f.await, command: f.command, start: f.startFollowing,
 		state: func() (*placementpb.FollowState, int64) { return f.state, f.revision },
 	})
 }
