@@ -34,6 +34,13 @@ func appendHeadKey(dst, key []byte) []byte {
 	return append(appendVersionPrefix(dst, key), headSuffix[:]...)
 }
 
+// AppendHeadKeyOf appends the key of the head row that belongs to a version's user key. ok is false if
+// the engine key is not that of a version.
+func AppendHeadKeyOf(dst, versionKey []byte) (_ []byte, ok bool) {
+	prefix, _, _, ok := splitVersionKey(versionKey)
+	return append(append(dst, prefix...), headSuffix[:]...), ok && !IsHeadKey(versionKey)
+}
+
 func appendHeadValue(dst []byte, v version, at Place) []byte {
 	v.value, v.compressed = nil, false
 	dst = append(dst, headFormat)

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -31,6 +32,9 @@ type Replacement struct {
 	Rest func()
 	// Outline, if it is complete, has all new versions, and Finish does not read them.
 	Outline *outline.Outline
+	// Changed, if it is complete, has the head keys of the only user keys whose versions have changed.
+	// Finish leaves the derived rows of the others as they are.
+	Changed *outline.Outline
 	// Index, if it is set, writes the revision index and the lease index for Finish.
 	Index indexWriter
 }
@@ -149,7 +153,7 @@ func (r *Replacement) deriveRows() (err error) {
 	return r.Index.Flush()
 }
 
-// eachVersion visits the new versions in the engine's order. Their values may be cut off.
+// eachVersion visits the versions of the keys that may have changed, in the engine's order. Their values may be cut off.
 func (r *Replacement) eachVersion(visit func(key, row []byte, rowBytes int) error) (err error) {
 	if r.Outline.Complete() {
 		return r.Outline.Each(visit)
@@ -160,14 +164,24 @@ func (r *Replacement) eachVersion(visit func(key, row []byte, rowBytes int) erro
 		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		row, err := it.ValueAndErr()
-		if err == nil {
-			err = visit(it.Key(), row, len(row))
+	visitPrefix := func(prefix []byte) error {
+		for ; it.Valid() && bytes.HasPrefix(it.Key(), prefix); it.Next() {
+			row, err := it.ValueAndErr()
+			if err == nil {
+				err = visit(it.Key(), row, len(row))
+			}
+			if err != nil {
+				return err
+			}
 		}
-		if err != nil {
-			return err
-		}
+		return it.Error()
 	}
-	return it.Error()
+	if !r.Changed.Complete() {
+		it.First()
+		return visitPrefix(nil)
+	}
+	return r.Changed.Each(func(head, _ []byte, _ int) error {
+		it.SeekGE(head)
+		return visitPrefix(head[:len(head)-suffixLen])
+	})
 }

@@ -5,27 +5,32 @@ import (
 	"testing"
 )
 
-func TestLogRetentionLeavesTheDiskAlone(t *testing.T) {
-	for _, c := range []struct {
-		free     uint64
-		measured bool
-		want     uint64
+func TestLogsFollowTheFreeSpace(t *testing.T) {
+	const mib, gib = 1 << 20, 1 << 30
+	for name, c := range map[string]struct {
+		disk       Usage
+		logs, want uint64
 	}{
-		{minFreeForLogs, true, 501},
-		{minFreeForLogs, false, math.MaxUint64},
-		{minFreeForLogs - 1, true, 0},
-		{minFreeForLogs - 1, false, 0},
+		"unknown":                   {Usage{Free: math.MaxUint64}, 100, 2 * gib},
+		"unreadable":                {Usage{}, 100, 2 * gib},
+		"10 TB are bound by memory": {Usage{Free: 10e12}, 0, 64 * gib},
+		"an eighth":                 {Usage{Free: 80 * gib}, 0, 10 * gib},
+		"an eighth, with logs":      {Usage{Free: 70 * gib}, 10 * gib, 10 * gib},
+		"ample":                     {Usage{Free: gib}, 0, 2 * gib},
+		"half of 1,500 MiB":         {Usage{Free: 680 * mib}, 0, 120 * mib},
+		"the same, with logs":       {Usage{Free: 600 * mib}, 80 * mib, 120 * mib},
+		"at the reserve":            {Usage{Free: Reserve}, 0, 64 * mib},
+		"full":                      {Usage{FreeKnown: true}, 0, 64 * mib},
+		"a small volume":            {Usage{Free: 50 * mib, Reserve: 16 * mib}, 0, 10 * mib},
 	} {
-		if got := LogLimit(c.free, 1000, c.measured); got != c.want {
-			t.Errorf("%+v: the limit is %d", c, got)
+		if got := c.disk.NodeLogLimit(c.logs, 64*gib); got != c.want {
+			t.Errorf("%s: the limit is %d MiB, want %d", name, got/mib, c.want/mib)
 		}
 	}
 }
 
-func TestNodeLogLimitDoesNotShrinkAsTheLogsGrow(t *testing.T) {
-	for _, c := range []struct{ free, logs, want uint64 }{{800, 0, 100}, {700, 100, 100}, {60, 100, 20}, {math.MaxUint64, 100, 0}} {
-		if got := NodeLogLimit(c.free, c.logs); got != c.want {
-			t.Errorf("%+v: got %d", c, got)
-		}
+func TestARangeRetainsHalfOfItsSize(t *testing.T) {
+	if measured, unmeasured := LogLimit(1000, true), LogLimit(1000, false); measured != 501 || unmeasured != math.MaxUint64 {
+		t.Errorf("the limits are %d and %d", measured, unmeasured)
 	}
 }

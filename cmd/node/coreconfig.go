@@ -141,7 +141,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			},
 			FreeBytes: func() (uint64, error) {
 				if n.core == nil {
-					return space.Reserve * 2, nil // opening: looked at with the first tick
+					return space.Reserve * 2, nil // opening: looked at once the core is open
 				}
 				n.core.engine.Poll()
 				return freeForData(n.core)

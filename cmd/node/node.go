@@ -116,6 +116,7 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 	if n.core, err = OpenCore(cc); err != nil {
 		return nil, err
 	}
+	_ = n.core.Store.PollSpace() // A snapshot may come before the first tick, which reports a failure.
 	served := n.core.Admission.OnRecord()
 	n.force.Disarm()
 	n.use(n.core.Frontend)

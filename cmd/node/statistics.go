@@ -1,6 +1,7 @@
 package node
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -145,6 +146,9 @@ func (n *monitoredNode) Session() ([2]uint64, bool) {
 func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 	c := n.c
 	free, unreadable := freeForData(c) // 0 keeps replicas away from a disk that cannot be read
+	if unreadable == nil && free < math.MaxInt64 {
+		free += c.Ranges.Snapshots.BorrowedBytes() // or each snapshot would have its range split
+	}
 	report := &placementpb.StoreReport{
 		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, DiskReserve: c.engine.ReserveBytes(), Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
 		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), Utilization: utilizationOf(c),

@@ -174,11 +174,10 @@ func (c *Core) hostConfig() host.Config {
 	hc.Compresses = func() bool { return feature.CompressedValues.In(c.Version.Current()) }
 	if c.cfg.MaxLogBytes == 0 {
 		hc.NodeLogLimit = func(used uint64) uint64 {
-			return min(space.NodeLogLimit(c.Store.FreeBytes(), used), uint64(c.cfg.machine.RaftLogBytes()))
+			return c.Store.Disk().NodeLogLimit(used, uint64(c.cfg.machine.RaftLogBytes()))
 		}
 		hc.LogLimit = func(id uint64) uint64 {
-			size, measured := c.Statistics.Bytes(id)
-			return space.LogLimit(c.Store.FreeBytes(), size, measured)
+			return space.LogLimit(c.Statistics.Bytes(id))
 		}
 	}
 	if c.measures != nil {

@@ -50,12 +50,17 @@ type store struct {
 
 // space returns the room and the excess of a store. One that has not reported has no limit.
 func (st store) space() planner.Usage {
-	r := st.report
-	if r == nil {
+	if st.report == nil {
 		return planner.Usage{Room: math.MaxInt64 / 2, Unreported: true}
 	}
-	u := space.Usage{Used: r.DiskUsed, Free: r.DiskFree, Quota: r.Quota, FreeKnown: r.DiskFreeKnown, Reserve: r.DiskReserve}
+	u := st.usage()
 	return planner.Usage{Room: u.Room(), Excess: u.Excess(), Margin: u.Capacity() - u.Room()}
+}
+
+// usage returns the space that a store has reported. Before its first report, its disk counts as unreadable.
+func (st store) usage() space.Usage {
+	r := st.report
+	return space.Usage{Used: r.GetDiskUsed(), Free: r.GetDiskFree(), Quota: r.GetQuota(), FreeKnown: r.GetDiskFreeKnown(), Reserve: r.GetDiskReserve()}
 }
 
 // rangeFigures are the size and the load of one range.
@@ -79,6 +84,8 @@ type rangeFigures struct {
 	splitByLoad bool
 	// leader is the node for which the range last opened.
 	leader uint64
+	// refusal is the last of a snapshot of the current span.
+	refusal snapshotRefusal
 	// indivisible is a node's finding about the current span.
 	indivisible struct {
 		reason placementpb.Indivisible

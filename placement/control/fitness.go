@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/space"
 )
 
 // This file judges members that answer by the progress that they make.
@@ -160,6 +161,9 @@ func (d *Directory) snapshotStuck(sender uint64, stuck *placementpb.StuckSnapsho
 	f := &st.fitness
 	if !v.member(r.GetNodeId()).Heard || f.stuck == ref && v.now < f.settled {
 		return
+	}
+	if space.IsSnapshotTooLarge(stuck.Cause) {
+		d.snapshotRefused(ref.rangeID, r)
 	}
 	// The report may be from before a restart. If the move were given up, no snapshot would clear the member.
 	if r.Learner && v.now < st.retriedBy {

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/capacity/load"
-	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
 	"github.com/hawser-kv/hawser/placement/planner"
 )
 
@@ -67,12 +66,14 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 	if s.now < s.readsCountUntil && len(c.Members) > c.Replicas {
 		readShare = 1 / float64(c.Replicas)
 	}
+	limits := newSizeLimits(s, c.MaxBytes, c.Replicas)
 	for i, x := range s.ranges {
 		f := x.figures.at(s.now)
+		maxBytes, refused := limits.of(x, f)
 		writes, reads := f.work()
 		c.Ranges[i] = planner.Range{
 			Group: x.group(!c.Paused), Load: f.load + readShare*f.readLoad, LoadAtMove: x.loadAtMove, Indivisible: x.indivisible(), Leader: f.leader,
-			Rate: writes + reads, DividedAt: x.dividedAt, MaxBytes: rangesize.Limit(s.records().Committed, c.MaxBytes, f.bytes, f.missed),
+			Rate: writes + reads, DividedAt: x.dividedAt, MaxBytes: maxBytes, Refused: refused,
 			Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
 			Overloaded: s.overloaded[x.id()], SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
 			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until, Goal: s.goal(x),

@@ -74,6 +74,8 @@ type Range struct {
 	Rate float64
 	// MaxBytes replaces Cluster.MaxBytes for it, unless it is 0.
 	MaxBytes int64
+	// Refused: a member has refused its snapshot as too large, so its split does not wait for a move.
+	Refused bool
 	// DividedAt is when a split with Action.Parts made its start, or 0.
 	DividedAt Millis
 	// LoadAtMove is what Load was when a plan last moved it, or 0.
@@ -241,7 +243,7 @@ func (s *step) split() {
 		default:
 			continue
 		}
-		if _, to := r.PendingMove(); to != 0 && r.Bytes <= 2*s.MaxBytes || !s.layout.MayHaveQuorum(&r.Group) {
+		if _, to := r.PendingMove(); to != 0 && r.Bytes <= 2*s.MaxBytes && !r.Refused || !s.layout.MayHaveQuorum(&r.Group) {
 			continue
 		}
 		s.free[i] = false

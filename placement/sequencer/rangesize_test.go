@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/space"
 )
 
 func TestRangesAreLargerWhileNothingCanSpread(t *testing.T) {
@@ -54,6 +55,44 @@ func TestALargeRangeIsSplitOnceAnAbsentMemberHasMissedMuchOfIt(t *testing.T) {
 		}
 		if m.splitOrders > 0 != c.splits {
 			t.Errorf("%s: %d orders to split 3 GiB", name, m.splitOrders)
+		}
+	}
+}
+
+func TestRangeSizeFollowsTheFreeSpace(t *testing.T) {
+	const mib = 1 << 20
+	for name, c := range map[string]struct {
+		// Only node 3 is short of space.
+		ranges              int
+		rangeBytes, free    uint64
+		down, refused, want bool
+	}{
+		"two snapshots fit":                {ranges: 1, rangeBytes: 280 * mib, free: 700 * mib},
+		"they do not":                      {ranges: 1, rangeBytes: 290 * mib, free: 700 * mib, want: true},
+		"an absent member can replay":      {ranges: 1, rangeBytes: 720 * mib, free: 700 * mib, down: true},
+		"a full disk makes no tiny ranges": {ranges: 1, rangeBytes: 60 * mib, free: mib},
+		"nor very many on a large volume":  {ranges: 130, rangeBytes: 4000 * mib, free: 700 * mib},
+		"unless a snapshot is refused":     {ranges: 130, rangeBytes: 4000 * mib, free: 700 * mib, refused: true, want: true},
+		"and a split would help":           {ranges: 130, rangeBytes: 4000 * mib, free: 150 * mib, refused: true},
+	} {
+		m := newElasticModel(t, 1, 3, 3, c.ranges)
+		m.down[3] = c.down
+		for i := range 100 {
+			report := &placementpb.StoreReport{DiskFree: 1 << 40}
+			for _, r := range m.state.Ranges() {
+				if i >= 50 { // by then the member counts as down
+					report.Ranges = append(report.Ranges, &placementpb.RangeStats{RangeId: r.Desc.RangeId, Epoch: r.Desc.Epoch, Bytes: c.rangeBytes})
+				}
+			}
+			if c.refused {
+				report.StuckSnapshots = []*placementpb.StuckSnapshot{{RangeId: 1, ReplicaId: 3, Cause: space.SnapshotTooLarge(2, 1).Error()}}
+			}
+			m.send(3, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{DiskFree: c.free}}})
+			m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: report}})
+			m.tick()
+		}
+		if m.splitOrders > 0 != c.want {
+			t.Errorf("%s: %d orders to split", name, m.splitOrders)
 		}
 	}
 }

@@ -162,6 +162,8 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	switch {
 	case n.UnfitReason == placementpb.UnfitDiskStalled:
 		add("node-unfit", "hawser job list", "is unfit: its disk completes no sync. It counts as down, also for repair-after. Repair the disk, or replace the member.")
+	case n.UnfitReason != "" && space.IsSnapshotTooLarge(store.GetUnfit()):
+		found = append(found, v.snapshotProblem(n.NodeId))
 	case n.UnfitReason != "":
 		add("node-unfit", "hawser job list", "is unfit: %s. New replicas avoid it. Check its disk, and the certificates and links of its peer port.", store.GetUnfit())
 	case n.CatchingUp:

@@ -17,7 +17,16 @@ const listedOwners, ownerShare = 3, 10
 
 // isShortOfSpace reports whether a problem is a lack of space.
 func isShortOfSpace(p *adminpb.Problem) bool {
-	return p.Kind == "alarm-nospace" || p.Kind == "disk-low" || p.Kind == "disk-full"
+	return p.Kind == "alarm-nospace" || p.Kind == "disk-low" || p.Kind == "disk-full" || p.Kind == "snapshot-too-large"
+}
+
+// snapshotProblem describes a node that is unfit because a snapshot does not fit on its disk.
+func (v *clusterView) snapshotProblem(nodeID uint64) *adminpb.Problem {
+	return &adminpb.Problem{
+		Kind: "snapshot-too-large", NodeId: nodeID, Command: "hawser node list",
+		Message: fmt.Sprintf("Node %s cannot catch up: %s. The planner splits the range while it has a quorum. "+
+			"If this lasts, start the nodes that are down, or free space on that disk.", v.nodeLabel(nodeID), v.store(nodeID).GetUnfit()),
+	}
 }
 
 // spaceProblems names what holds the space, given the other problems.

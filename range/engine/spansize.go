@@ -45,8 +45,12 @@ var groupsStart, groupsEnd = []byte{keys.GroupPrefix}, keys.Group(math.MaxUint64
 // raftLogBytes estimates what the Raft groups take on disk beyond what already counts as garbage.
 // Pebble's estimate misses much of a truncated log: its deletions may be in the memtable, and it
 // takes each deleted entry to be of average size.
-func (e *Engine) raftLogBytes() int64 {
-	s, _ := e.measure(groupsStart, groupsEnd) // what cannot be measured counts as in use
+func (e *Engine) raftLogBytes() int64 { return e.LiveBytes(groupsStart, groupsEnd) }
+
+// LiveBytes estimates what the rows of [lower, upper) take in files, beyond what counts as garbage. It
+// is 0 if they cannot be measured.
+func (e *Engine) LiveBytes(lower, upper []byte) int64 {
+	s, _ := e.measure(lower, upper)
 	return int64(max(s.stored-s.deleted, 0))
 }
 

@@ -45,7 +45,7 @@ type carrierError interface {
 // waitsForAnotherReplica reports whether a receiver has refused for that reason. Only the text of its
 // error arrives, also from earlier releases, so these texts are part of the protocol.
 func waitsForAnotherReplica(cause string) bool {
-	return slices.ContainsFunc([]error{snapshot.ErrOverlap, snapshot.ErrPending, errNotErased}, func(err error) bool {
+	return slices.ContainsFunc([]error{snapshot.ErrOverlap, snapshot.ErrPending, errNotErased, errRoomClaimed}, func(err error) bool {
 		return strings.Contains(cause, err.Error())
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/snapshot"
-	"github.com/hawser-kv/hawser/range/store"
 )
 
 // IncomingSnapshot takes a snapshot that another node sends: Take for each chunk, then
@@ -25,6 +24,8 @@ type IncomingSnapshot struct {
 	Superseded func()
 	// SortBytes, if the carrier sets it, replaces that of snapshot.Incoming.
 	SortBytes int
+	// PrefersPatch, if the carrier sets it, has the snapshot written as a patch even if the disk has space for a whole copy.
+	PrefersPatch bool
 
 	s  *Snapshots
 	in *snapshot.Incoming
@@ -40,7 +41,11 @@ type IncomingSnapshot struct {
 	overtakes *rangepb.Span
 	// checked: the tombstones were checked with the snapshot's epoch.
 	checked bool
-	done    func(error)
+	// admitted: it has claimed its disk space. patches: it is written as a patch.
+	admitted, patches bool
+	// endPatch, unless nil, lets compactions go on.
+	endPatch func()
+	done     func(error)
 }
 
 // reservation is what other goroutines may know of an IncomingSnapshot that was accepted.
@@ -60,9 +65,6 @@ var (
 func (s *Snapshots) Take() (*IncomingSnapshot, error) {
 	if s.cfg == nil {
 		return nil, errNoSnapshots
-	}
-	if s.h.Store.LowSpace() {
-		return nil, store.ErrNoSpace
 	}
 	in, err := s.newIncoming()
 	if err != nil {
@@ -105,16 +107,23 @@ func (i *IncomingSnapshot) Take(chunk []byte) error {
 	i.breaks.Begin()
 	defer i.rest()
 	if err := i.in.Take(chunk); err != nil {
+		if i.patches && engine.IsDamage(err) { // it has read the local replica
+			i.s.h.damaged(i.in.Header().Group, err)
+		}
 		return err
 	}
 	h := i.in.Header()
-	if h != nil && !i.s.h.Store.TakesSnapshot(!h.HasData || i.s.h.Readers.Known(h.Group) != nil) {
-		return store.ErrNoSpace
-	}
 	// The meta group has no span, and raft takes one snapshot at a time.
-	if h == nil || !h.HasData || i.checked {
-		return nil
+	if h.HasData && !i.checked {
+		if err := i.check(h); err != nil {
+			return err
+		}
 	}
+	return i.checkRoom(h, i.in.DiskBytes())
+}
+
+// check decides whether a range's snapshot is wanted and fits, as far as that is known yet.
+func (i *IncomingSnapshot) check(h *snapshot.Header) error {
 	if !i.reserved {
 		if err := i.accept(h); err != nil || !i.reserved && i.overtakes == nil {
 			return err
@@ -128,7 +137,11 @@ func (i *IncomingSnapshot) Take(chunk []byte) error {
 	if i.s.hurryDeletions(h.Group, h.Span) {
 		return snapshot.ErrPending
 	}
-	return nil
+	if i.admitted {
+		return nil
+	}
+	i.admitted = true
+	return i.admit(h)
 }
 
 // hurryDeletions has the pending deletions in a span and in a group's replica written out at full
@@ -284,6 +297,7 @@ func (i *IncomingSnapshot) Abort() {
 	if err := i.in.Discard(); err != nil {
 		i.s.h.log.Warn("failed to remove a partially received snapshot", zap.Error(err))
 	}
+	i.releaseRoom()
 }
 
 // end removes what is left of a snapshot that was received, and says what became of it.

@@ -131,6 +131,9 @@ func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error)
 			}
 			return nil, false, err
 		}
+		if h := o.source.Header(); h.HasData {
+			h.DiskBytes = o.s.diskBytes(h.Span)
+		}
 		o.source.ChunkBytes = o.ChunkBytes
 		o.source.SpanFloors = o.s.cfg.allows(feature.TenantHistory)
 		endScan := o.s.cfg.Engine.BeginScan()

@@ -29,8 +29,8 @@ type SnapshotConfig struct {
 	// Send carries a snapshot to another node: it calls Next until that says that a chunk
 	// was the last, and Done at the end, whatever happens. It does not block.
 	Send func(*OutgoingSnapshot)
-	// Installing is called in the background before a range's snapshot is installed, and may
-	// block. The function that it returns is called afterwards, also on failure. May be nil.
+	// Installing is called in the background before a range's snapshot is installed, and before a patch is
+	// written. It holds compactions back, and may block. The function that it returns is called afterwards, also on failure. May be nil.
 	Installing func(rangeID uint64) (done func())
 	// Installed is told when one is installed: the engine has rows that were not applied
 	// here. It does not block.
@@ -58,6 +58,7 @@ type Snapshots struct {
 	// cfg is nil if there are none, as for a node that is alone.
 	cfg   *SnapshotConfig
 	spans *snapshot.Spans
+	room  room
 
 	mu struct {
 		sync.Mutex
@@ -89,6 +90,8 @@ var (
 
 func newSnapshots(h *Host, cfg *SnapshotConfig) *Snapshots {
 	s := &Snapshots{h: h, cfg: cfg, spans: snapshot.NewSpans(h.Readers.Spans)}
+	s.room.claims = make(map[*IncomingSnapshot]*claim)
+	s.room.shortfalls = make(map[uint64]shortfall)
 	s.mu.received = make(map[string]*IncomingSnapshot)
 	s.mu.receiving = make(map[uint64]reservation)
 	s.mu.sending = make(map[uint64][]*OutgoingSnapshot)
@@ -183,6 +186,9 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 		}
 		if err == nil {
 			err = s.put(i, in)
+		}
+		if err == nil && i.patches {
+			s.h.log.Info("wrote only the differences of a snapshot, to save disk space", zap.Uint64("range", group), zap.Int64("bytes", i.in.DiskBytes()))
 		}
 		if err != nil {
 			s.h.log.Warn("failed to install a snapshot", zap.Uint64("range", group), zap.Error(err))

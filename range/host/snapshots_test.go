@@ -124,7 +124,13 @@ func begin(t *testing.T, db *pebble.DB, node uint64, d *rangepb.RangeDescriptor,
 }
 
 // stream is a snapshot of a range as node 1 has it: a key was put at revision 5.
-func stream(t *testing.T, d *rangepb.RangeDescriptor, key string) (chunks [][]byte) {
+func stream(t *testing.T, d *rangepb.RangeDescriptor, key string) [][]byte {
+	t.Helper()
+	return streamOfSize(t, d, key, 0)
+}
+
+// streamOfSize is stream from a sender that announces a size.
+func streamOfSize(t *testing.T, d *rangepb.RangeDescriptor, key string, diskBytes int64) (chunks [][]byte) {
 	t.Helper()
 	e, data := openEngine(t, vfs.NewMem(), 1)
 	begin(t, e.DB, 1, d, 1)
@@ -147,6 +153,7 @@ func stream(t *testing.T, d *rangepb.RangeDescriptor, key string) (chunks [][]by
 	src, err := snapshot.NewSource(e.DB, d.RangeId, &raftpb.Message{Type: raftpb.MsgSnap.Enum(),
 		From: new(uint64(1)), To: new(d.Replicas[1].ReplicaId), Term: new(uint64(2)), Snapshot: &raftpb.Snapshot{Metadata: md}})
 	must(t, err)
+	src.Header().DiskBytes = diskBytes
 	for last := false; !last; {
 		var c []byte
 		c, last, err = src.Next(nil)

@@ -74,7 +74,7 @@ type Config struct {
 	// 16 MiB.
 	MaxLogBytes uint64
 	// LogLimit raises that bound: it returns the size up to which the log is cheaper to send than
-	// a snapshot, or 0 if space is short. Otherwise only Budget bounds the log while a snapshot is
+	// a snapshot, or 0 for none. Otherwise only Budget bounds the log while a snapshot is
 	// under way. It must not block. May be nil.
 	LogLimit func() uint64
 	// SlackTicks returns how many ticks beyond ElectionTicks another replica may be silent now, or

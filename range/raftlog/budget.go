@@ -10,7 +10,7 @@ import "sync/atomic"
 type Budget struct {
 	// TailBytes is for entries in memory, RowBytes for rows of entries.
 	TailBytes, RowBytes uint64
-	// RowLimit, unless nil, may raise RowBytes. It is given the bytes in use. A pointer keeps Budget comparable.
+	// RowLimit, unless nil, replaces RowBytes. It is given the bytes in use. A pointer keeps Budget comparable.
 	RowLimit *func(used uint64) uint64
 
 	tail, rows atomic.Int64
@@ -34,7 +34,10 @@ func (b *Budget) RowsFree() bool {
 		return true
 	}
 	used := uint64(b.rows.Load())
-	return used < b.RowBytes || b.RowLimit != nil && used < (*b.RowLimit)(used)
+	if b.RowLimit != nil {
+		return used < (*b.RowLimit)(used)
+	}
+	return used < b.RowBytes
 }
 
 // UseBudget makes the log count what it keeps in b, until Close.

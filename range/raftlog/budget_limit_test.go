@@ -2,12 +2,12 @@ package raftlog
 
 import "testing"
 
-func TestRowLimitOnlyRaisesTheBudget(t *testing.T) {
+func TestRowLimitReplacesTheBudget(t *testing.T) {
 	for _, c := range []struct {
 		used  int64
 		limit uint64
 		free  bool
-	}{{99, 0, true}, {100, 0, false}, {799, 800, true}, {800, 800, false}} {
+	}{{49, 50, true}, {50, 50, false}, {799, 800, true}, {800, 800, false}} {
 		b := Budget{RowBytes: 100, RowLimit: new(func(uint64) uint64 { return c.limit })}
 		b.rows.Store(c.used)
 		if b.RowsFree() != c.free {

@@ -69,6 +69,8 @@ type Incoming struct {
 	scratchFiles int
 	// outline is that of the versions in the tables.
 	outline outline.Outline
+	// patch is nil unless the tables have only the differences from the local replica.
+	patch *patch
 }
 
 // NewIncoming returns what takes one stream. dir is on the file system of db, and is made; it
@@ -93,9 +95,15 @@ func (in *Incoming) Header() *Header { return in.header }
 // Done says whether the stream is complete.
 func (in *Incoming) Done() bool { return in.done }
 
+// DiskBytes returns about how much of the stream is on the disk.
+func (in *Incoming) DiskBytes() int64 { return in.versions.fileBytes() + in.outline.FileBytes() }
+
 // Take takes the next chunk. Errors: ErrStream, *durable.NewerFormatError, those of the
 // file system. After an error the stream is worth nothing: Discard it.
-func (in *Incoming) Take(chunk []byte) error {
+func (in *Incoming) Take(chunk []byte) (err error) {
+	if in.patch != nil {
+		defer func() { err = errors.Join(err, in.patch.endChunk()) }()
+	}
 	if in.done {
 		return fmt.Errorf("%w: more than its end", ErrStream)
 	}
@@ -191,7 +199,12 @@ func (in *Incoming) addGroupRow(key, value []byte) error {
 }
 
 func (in *Incoming) addVersion(key, value []byte) error {
-	if !mvcc.IsHeadKey(key) {
+	switch isHead := mvcc.IsHeadKey(key); {
+	case in.patch != nil && isHead:
+		return nil
+	case in.patch != nil:
+		return in.patch.add(key, value, in.keptUpper)
+	case !isHead:
 		in.outline.Add(key, value)
 	}
 	return in.versions.add(key, value)
@@ -213,6 +226,11 @@ func (in *Incoming) end(body []byte) error {
 	if !has(keys.KindApplied) || !has(keys.KindConfState) || in.descriptor != in.header.HasData {
 		return fmt.Errorf("%w: rows of the group are missing", ErrStream)
 	}
+	if in.patch != nil {
+		if err := in.patch.deleteBelow(in.keptUpper, in.keptUpper); err != nil {
+			return err
+		}
+	}
 	if err := in.versions.closeTable(); err != nil {
 		return err
 	}
@@ -223,6 +241,13 @@ func (in *Incoming) end(body []byte) error {
 // Discard removes what was written. After Install there is nothing left to remove but the
 // directory.
 func (in *Incoming) Discard() error {
-	in.outline.Close()
+	in.closeOutlines()
 	return errors.Join(in.versions.closeTable(), in.fs.RemoveAll(in.dir))
+}
+
+func (in *Incoming) closeOutlines() {
+	in.outline.Close()
+	if in.patch != nil {
+		in.patch.changed.Close()
+	}
 }

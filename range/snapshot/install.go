@@ -37,7 +37,7 @@ func markRow(group uint64, floor int64) raftlog.Row {
 // group is staged or applied meanwhile (raftgroup.Work.Install), and that no other
 // replica has keys of either span (Spans). It blocks for as long as the engine needs.
 //
-// When it returns nil everything is durable. Errors: ErrPending, of which another attempt may
+// When it returns nil everything is durable. Errors: ErrPending and ErrBaseChanged, after which another attempt may
 // be made; after any other the replica must be loaded again, from whatever there is.
 func (in *Incoming) Install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row) error {
 	if !in.done {
@@ -65,8 +65,15 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 		} else if pending {
 			return ErrPending
 		}
-		if err := CheckEdges(in.excises, span); err != nil {
-			return err
+		if in.patch != nil {
+			if err := in.patch.checkBase(in.header); err != nil {
+				return err
+			}
+		}
+		if excised, ok := in.excised(span); ok {
+			if err := CheckEdges(in.excises, excised); err != nil {
+				return err
+			}
 		}
 		if in.descriptor { // a removal leaves no replica to complete
 			rows = append(rows, markRow(in.header.Group, floor))
@@ -115,18 +122,28 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 	return in.fs.RemoveAll(in.dir)
 }
 
-// ingest adds the tables to the engine, and excises what they replace.
-func (in *Incoming) ingest(db *pebble.DB, groupTable string, span rangepb.Span) (err error) {
-	lower, upper := mvcc.VersionSpan(span.Start, endOf(span))
-	switch versions := (pebble.KeyRange{Start: lower, End: upper}); {
-	case in.ExciseGroup:
-		err = in.exciseBoth(db, groupTable, versions)
-	case in.header.HasData:
-		err = in.excise(db, versions, append([]string{groupTable}, in.versions.paths...)...)
-	default:
-		err = db.Ingest(context.Background(), []string{groupTable})
+// excised returns the part of the replaced span whose versions the ingest excises, if there is one. A patch
+// excises only what the replica has beyond the snapshot.
+func (in *Incoming) excised(replaced rangepb.Span) (_ rangepb.Span, ok bool) {
+	if in.patch == nil {
+		return replaced, in.header.HasData
 	}
-	return err
+	return rangepb.Span{Start: in.header.Span.End, End: replaced.End}, !in.header.Span.Covers(replaced)
+}
+
+// ingest adds the tables to the engine, and excises what they replace.
+func (in *Incoming) ingest(db *pebble.DB, groupTable string, replaced rangepb.Span) error {
+	span, excises := in.excised(replaced)
+	lower, upper := VersionsOf(span)
+	versions := pebble.KeyRange{Start: lower, End: upper}
+	tables := append([]string{groupTable}, in.versions.paths...)
+	switch {
+	case in.ExciseGroup:
+		return in.exciseBoth(db, groupTable, versions)
+	case excises:
+		return in.excise(db, versions, tables...)
+	}
+	return db.Ingest(context.Background(), tables)
 }
 
 func (in *Incoming) step(name string) {
@@ -190,7 +207,7 @@ func (in *Incoming) writeGroupTable(groups []uint64, rows []raftlog.Row) (path s
 	return path, errors.Join(err, w.Close())
 }
 
-// derive finishes a replacement from the outline. That needs scratch files, so after a failure it
+// derive finishes a replacement from the outlines. That needs scratch files, so after a failure it
 // tries again without any, as Recover does.
 func (in *Incoming) derive(db *pebble.DB, r *mvcc.Replacement) error {
 	r.Rest = in.Rest
@@ -198,9 +215,12 @@ func (in *Incoming) derive(db *pebble.DB, r *mvcc.Replacement) error {
 	fast := *r
 	fast.Outline = &in.outline
 	fast.Index = index
+	if in.patch != nil {
+		fast.Changed = &in.patch.changed
+	}
 	err := finish(db, in.header.Group, &fast)
 	_ = index.sorter.Close() // Its directory is removed next.
-	in.outline.Close()
+	in.closeOutlines()
 	if err == nil {
 		return nil
 	}

@@ -66,7 +66,13 @@ type Header struct {
 	// Epoch is the range's. The receiver takes it from the descriptor, which comes before the
 	// versions; it is 0 until then.
 	Epoch uint64
+	// DiskBytes estimates what the versions take on the sender's disk. It is 0 if they are few, or the sender does not say.
+	// It travels in the message's RejectHint, which raft does not read in a snapshot, so earlier releases ignore it.
+	DiskBytes int64
 }
+
+// maxDiskBytes keeps sums of Header.DiskBytes from overflowing.
+const maxDiskBytes = 1 << 50
 
 func (h *Header) String() string {
 	md := h.Message.GetSnapshot().GetMetadata()
@@ -126,7 +132,11 @@ func appendBytes(dst, b []byte) []byte {
 
 // append encodes the header in the oldest version that can hold it.
 func (h *Header) append(dst []byte) ([]byte, error) {
-	m, err := proto.MarshalOptions{Deterministic: true}.Marshal(h.Message)
+	message := proto.CloneOf(h.Message)
+	if h.DiskBytes > 0 {
+		message.RejectHint = new(uint64(h.DiskBytes))
+	}
+	m, err := proto.MarshalOptions{Deterministic: true}.Marshal(message)
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: encode %v: %w", h.Message, err)
 	}
@@ -202,6 +212,8 @@ func decodeHeader(body []byte) (*Header, error) {
 	if err := proto.Unmarshal(f.bytes(), h.Message); err != nil {
 		return nil, fmt.Errorf("%w: header: %w", ErrStream, err)
 	}
+	h.DiskBytes = int64(min(h.Message.GetRejectHint(), maxDiskBytes))
+	h.Message.RejectHint = nil
 	index, term := h.Index()
 	if f.bad || len(f.rest) > 0 || h.Floor < 0 || h.Message.GetType() != raftpb.MsgSnap || index == 0 || term == 0 ||
 		len(h.Message.GetSnapshot().GetData()) > 0 || len(h.Message.GetSnapshot().GetMetadata().GetConfState().GetVoters()) == 0 {

@@ -108,7 +108,10 @@ func endOf(s rangepb.Span) []byte {
 	return s.End
 }
 
-// Header says what the stream is of.
+// VersionsOf returns the bounds of the engine rows that hold a span's versions.
+func VersionsOf(s rangepb.Span) (lower, upper []byte) { return mvcc.VersionSpan(s.Start, endOf(s)) }
+
+// Header says what the stream is of. Its DiskBytes may be set before the first Next.
 func (s *Source) Header() *Header { return s.header }
 
 // Next appends the next chunk to dst, and says whether it is the last one. After the

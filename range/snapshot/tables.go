@@ -28,9 +28,21 @@ type tableSet struct {
 	// writer is that of the last path, or nil. It has taken so many bytes.
 	writer *sstable.Writer
 	bytes  int
+	// closedBytes is about the size of the other files.
+	closedBytes int64
 }
 
 func (t *tableSet) add(key, value []byte) error {
+	return t.write(len(key)+len(value), func(w *sstable.Writer) error { return w.Set(key, value) })
+}
+
+// delete writes a deletion of the engine's row.
+func (t *tableSet) delete(key []byte) error {
+	return t.write(len(key), func(w *sstable.Writer) error { return w.Delete(key) })
+}
+
+// write has put write a row of the given size to the current table.
+func (t *tableSet) write(size int, put func(*sstable.Writer) error) error {
 	if t.writer == nil {
 		path := fmt.Sprintf("%s%06d.sst", t.prefix, len(t.paths))
 		file, err := t.fs.Create(path, "snapshot")
@@ -40,14 +52,22 @@ func (t *tableSet) add(key, value []byte) error {
 		t.paths = append(t.paths, path)
 		t.writer = tablefile.NewWriter(file, bytesPerSync, t.opts)
 	}
-	if err := t.writer.Set(key, value); err != nil {
+	if err := put(t.writer); err != nil {
 		return fmt.Errorf("snapshot: write table: %w", err)
 	}
-	t.bytes += len(key) + len(value)
+	t.bytes += size
 	if t.bytes >= tableBytes {
 		return t.closeTable()
 	}
 	return nil
+}
+
+// fileBytes returns about what the tables take on the disk.
+func (t *tableSet) fileBytes() int64 {
+	if t.writer == nil {
+		return t.closedBytes
+	}
+	return t.closedBytes + int64(t.writer.Raw().EstimatedSize())
 }
 
 // closeTable completes and syncs the current table, if there is one.
@@ -56,6 +76,7 @@ func (t *tableSet) closeTable() error {
 	if w == nil {
 		return nil
 	}
+	t.closedBytes = t.fileBytes()
 	t.writer = nil
 	t.bytes = 0
 	if err := w.Close(); err != nil {

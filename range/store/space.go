@@ -18,18 +18,9 @@ func (s *Store) LowSpace() bool { return s.low.Load() }
 // FreeBytes returns the free disk space as of the last PollSpace. Safe for concurrent use.
 func (s *Store) FreeBytes() uint64 { return s.free.Load() }
 
-// TakesSnapshot reports whether more of a snapshot may be written. A new replica must leave the
-// disk clear of the reserve. A snapshot that replaces a replica frees about what it takes, so it
-// may borrow half of the reserve. Safe for concurrent use.
-func (s *Store) TakesSnapshot(replaces bool) bool {
-	free := s.FreeBytes()
-	if free == 0 && !s.LowSpace() {
-		return true // the free space could never be read
-	}
-	if replaces {
-		return free >= s.cfg.Reserve()/2
-	}
-	return free >= space.Clear(s.cfg.Reserve())
+// Disk returns the free space as of the last PollSpace, and the reserve. Safe for concurrent use.
+func (s *Store) Disk() space.Usage {
+	return space.Usage{Free: s.FreeBytes(), FreeKnown: s.LowSpace(), Reserve: s.cfg.Reserve()}
 }
 
 // PollSpace looks how much room there is. Start does it every tick.

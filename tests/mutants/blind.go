@@ -22,6 +22,11 @@ var blindMutants = []mutant{
 		edits:  []edit{{"range/snapshot/install.go", "\t\tif in.descriptor { // a removal leaves no replica to complete\n\t\t\trows = append(rows, markRow(in.header.Group, floor))\n\t\t}\n", ""}},
 	},
 	{
+		name: "patch-keeps-compacted-versions", rule: "R9",
+		change: "A snapshot that is written as a patch keeps the local versions that its sender has compacted, so deleted keys return.",
+		edits:  []edit{{"range/snapshot/patch.go", "if err := p.tables.delete(local); err != nil {", "if err := error(nil); err != nil {"}},
+	},
+	{
 		name: "pending-deletion-one-late", rule: "R5",
 		change: "A read at exactly the revision of a pending span deletion still sees the deleted keys.",
 		edits:  []edit{{"mvcc/pending.go", "if p.rev > readRev {", "if p.rev >= readRev {"}},

@@ -204,6 +204,7 @@ func (t *transfer) take(chunk []byte) (err error) {
 			return err
 		}
 		t.in.SortBytes = 16 * t.out.ChunkBytes // so that some indexes are sorted in files and ingested
+		t.in.PrefersPatch = t.w.opt.thresholds != nil && t.w.opt.thresholds.patches
 		t.in.Superseded = func() {
 			t.w.time.after(0, func() {
 				if t.in != nil { // otherwise it has arrived in full

@@ -21,6 +21,8 @@ type thresholds struct {
 	depositBytes int
 	// fullLinks makes the nodes take their links for congested (congestion.go).
 	fullLinks bool
+	// patches has snapshots written as on a nearly full disk.
+	patches bool
 	// chunkBytes bounds an answer to a remote read.
 	chunkBytes uint32
 	watch      watch.Limits
@@ -61,6 +63,7 @@ func drawThresholds(c Case) *thresholds {
 		wideRanges:       oneOf(c, "wide ranges", 1, 1, 2, 4, 0),
 		depositBytes:     oneOf(c, "deposit bytes", 1, 1, 20, 30, 0),
 		fullLinks:        oneOf(c, "full links", false, false, false, true),
+		patches:          oneOf(c, "patches", false, true),
 		chunkBytes:       oneOf[uint32](c, "chunk bytes", 50, 200, 4<<10),
 		watch: watch.Limits{
 			BufferBytes: oneOf(c, "watch buffer", 4<<10, 16<<10, 0), StreamBytes: oneOf(c, "watch stream", 4<<10, 64<<10),

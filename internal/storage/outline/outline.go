@@ -96,6 +96,9 @@ func (o *Outline) Close() {
 	*o = Outline{abandoned: true}
 }
 
+// FileBytes returns the size of its file.
+func (o *Outline) FileBytes() int64 { return int64(len(o.blocks)) * blockBytes }
+
 // Complete reports whether o is not nil and has every row that was added.
 func (o *Outline) Complete() bool { return o != nil && !o.abandoned }
 

@@ -1,0 +1,188 @@
+package host
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/snapshot"
+	"github.com/hawser-kv/hawser/space"
+)
+
+// This file decides whether a snapshot fits on the disk, before it is written. One that would bring the node
+// near its reserve is written as a patch, if the replica that it replaces can be the base.
+
+// errRoomClaimed refuses a snapshot that fits once others have ended.
+var errRoomClaimed = errors.New("host: other snapshots need the free disk space")
+
+// room divides the free disk space among the snapshots that arrive. Safe for concurrent use.
+type room struct {
+	sync.Mutex
+	claims map[*IncomingSnapshot]*claim
+	// shortfalls has, by range, the last attempt that ran out of space although it was admitted.
+	shortfalls map[uint64]shortfall
+}
+
+// claim is the space of one snapshot, in bytes.
+type claim struct {
+	expected, written int64
+	urgent            bool
+	// returned: its installation frees about as much.
+	returned bool
+}
+
+// attempt identifies the snapshots of a range that need about the same space.
+type attempt struct {
+	span rangepb.Span
+	// resolved is that of the local replica, or 0.
+	resolved int64
+}
+
+// shortfall corrects the sender's estimate, so that the same snapshot is not written in vain again.
+type shortfall struct {
+	attempt
+	announced, written int64
+	patched            bool
+}
+
+// need is the bytes that a snapshot would write as a whole copy, and as a patch.
+type need struct{ whole, patch int64 }
+
+// admit claims the space of a snapshot, and chooses how it is written. Errors: space.ErrSnapshotTooLarge,
+// errRoomClaimed, those of snapshot.Incoming.Patch.
+func (i *IncomingSnapshot) admit(h *snapshot.Header) error {
+	s := i.s
+	local := s.h.Readers.Known(h.Group)
+	canPatch := local != nil && local.Span().Covers(h.Span)
+	n := i.need(h, canPatch)
+	ample, available := s.h.Store.Disk().SnapshotRoom(false), i.available(h)
+	borrowed := int64(s.BorrowedBytes())
+
+	s.room.Lock()
+	claimed := s.room.claimedLocked(i.urgent)
+	patches := canPatch && (i.PrefersPatch || n.whole > ample-claimed)
+	c := &claim{expected: n.whole, urgent: i.urgent, returned: local != nil && !patches}
+	if patches {
+		c.expected = n.patch
+	}
+	fits := c.expected <= available-claimed
+	if fits {
+		s.room.claims[i] = c
+		delete(s.room.shortfalls, h.Group)
+	}
+	s.room.Unlock()
+
+	switch {
+	case c.expected > available+borrowed:
+		return space.SnapshotTooLarge(c.expected, available+borrowed)
+	case !fits:
+		return errRoomClaimed
+	case patches:
+		return i.beginPatch(h)
+	}
+	return nil
+}
+
+// need estimates the space of a snapshot. It errs on the low side, because an attempt corrects that.
+func (i *IncomingSnapshot) need(h *snapshot.Header, canPatch bool) need {
+	n := need{whole: h.DiskBytes - h.DiskBytes/8}
+	if canPatch && n.whole > 0 {
+		n.patch = max(n.whole-i.s.diskBytes(h.Span), 0)
+	}
+	now := i.attempt(h)
+	i.s.room.Lock()
+	last, failed := i.s.room.shortfalls[h.Group]
+	i.s.room.Unlock()
+	if !failed || last.resolved != now.resolved || !now.span.Covers(last.span) {
+		return n
+	}
+	shrunk := max(last.announced-h.DiskBytes, 0)
+	least := last.written + last.written/8 - shrunk
+	n.whole = max(n.whole, least)
+	if last.patched {
+		n.patch = max(n.patch, least)
+	}
+	return n
+}
+
+func (i *IncomingSnapshot) attempt(h *snapshot.Header) attempt {
+	resolved, _ := i.s.h.Readers.Resolved(h.Group)
+	return attempt{span: h.Span, resolved: resolved}
+}
+
+// available returns how many more bytes a snapshot may write. One that only adds a replica gets less.
+func (i *IncomingSnapshot) available(h *snapshot.Header) int64 {
+	votes := slices.Contains(h.Message.GetSnapshot().GetMetadata().GetConfState().GetVoters(), h.Message.GetTo())
+	return i.s.h.Store.Disk().SnapshotRoom(votes || !h.HasData || i.s.h.Readers.Known(h.Group) != nil)
+}
+
+// beginPatch holds compactions back until the snapshot ends, and has it written as a patch.
+func (i *IncomingSnapshot) beginPatch(h *snapshot.Header) (err error) {
+	if i.s.cfg.Installing != nil {
+		i.endPatch = i.s.cfg.Installing(h.Group)
+	}
+	i.patches, err = i.in.Patch(i.s.h.cfg.DB)
+	return err
+}
+
+// checkRoom notes what a snapshot has written, and returns space.ErrSnapshotTooLarge once it must stop.
+func (i *IncomingSnapshot) checkRoom(h *snapshot.Header, written int64) error {
+	r := &i.s.room
+	r.Lock()
+	c := r.claims[i]
+	if c != nil {
+		c.written = written
+	}
+	r.Unlock()
+	if i.available(h) >= 0 {
+		return nil
+	}
+	if c != nil {
+		s := shortfall{attempt: i.attempt(h), announced: h.DiskBytes, written: written, patched: i.patches}
+		r.Lock()
+		r.shortfalls[h.Group] = s
+		r.Unlock()
+	}
+	return fmt.Errorf("%w: the disk is nearly full", space.ErrSnapshotTooLarge)
+}
+
+// releaseRoom ends what admit has begun. It may be called again.
+func (i *IncomingSnapshot) releaseRoom() {
+	i.s.room.Lock()
+	delete(i.s.room.claims, i)
+	i.s.room.Unlock()
+	if i.endPatch != nil {
+		i.endPatch()
+		i.endPatch = nil
+	}
+}
+
+// claimedLocked returns what the admitted snapshots have yet to write. An urgent one waits only for its like.
+func (r *room) claimedLocked(urgent bool) (bytes int64) {
+	for _, c := range r.claims { // in any order: it sums
+		if c.urgent || !urgent {
+			bytes += max(c.expected-c.written, 0)
+		}
+	}
+	return bytes
+}
+
+// BorrowedBytes returns the disk space that snapshots take until they have replaced their replicas.
+func (s *Snapshots) BorrowedBytes() (bytes uint64) {
+	s.room.Lock()
+	defer s.room.Unlock()
+	for _, c := range s.room.claims { // in any order: it sums
+		if c.returned {
+			bytes += uint64(c.written)
+		}
+	}
+	return bytes
+}
+
+// diskBytes estimates what the versions of a span take on this disk, in whole MiB.
+func (s *Snapshots) diskBytes(span rangepb.Span) int64 {
+	const mib = 1 << 20
+	return s.cfg.Engine.LiveBytes(snapshot.VersionsOf(span)) / mib * mib
+}
