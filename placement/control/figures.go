@@ -69,6 +69,8 @@ type rangeFigures struct {
 	bytes int64
 	epoch uint64
 	sized bool
+	// mostBytes is the largest size that a replica has reported for the current span. One that is behind may report last.
+	mostBytes int64
 
 	writes, writeBytes float32
 	// missed is the bytes written since the last report that came while no member was down.
@@ -158,6 +160,7 @@ func (f *rangeFigures) has(nodeID uint64, st *placementpb.RangeStats) bool {
 func (f *rangeFigures) take(from *rangepb.Replica, st *placementpb.RangeStats, now planner.Millis) {
 	*f = f.at(now)
 	f.bytes, f.epoch, f.sized = int64(min(st.Bytes, maxRangeBytes)), st.Epoch, true
+	f.mostBytes = max(f.mostBytes, f.bytes)
 	if !from.Learner {
 		f.writes, f.writeBytes = st.WritesPerSecond, st.WriteBytesPerSecond
 	}

@@ -164,6 +164,10 @@ func (p *scheduler) orderSplit(x *rangeEntry, byLoad bool, parts int) {
 			live = append(live, replica.NodeId)
 		}
 	}
+	// An unfit member may be waiting for the very snapshot that brings it the range.
+	if fit := slices.DeleteFunc(slices.Clone(live), func(id uint64) bool { return p.view.member(id).Unfit }); len(fit) > 0 {
+		live = fit
+	}
 	o := &p.table.edit(x).splitOrders
 	o.parts = parts
 	if p.host.OrderSplit(x.id(), live, byLoad) {

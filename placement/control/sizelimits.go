@@ -27,6 +27,11 @@ func (d *Directory) snapshotRefused(rangeID uint64, to *rangepb.Replica) {
 	d.table.measure(x).refusal = snapshotRefusal{limit: limit, until: d.view.now + streakGap}
 }
 
+// refused reports whether a member has lately refused the range's snapshot, and a split would help.
+func (f *rangeFigures) refused(now planner.Millis) bool {
+	return now < f.refusal.until && f.mostBytes > f.refusal.limit
+}
+
 // sizeLimits gives each range of a snapshot its limit.
 type sizeLimits struct {
 	s *snapshot
@@ -56,11 +61,11 @@ func newSizeLimits(s *snapshot, setting int64, replicas int) sizeLimits {
 	return l
 }
 
-// of returns the size above which a range splits, and whether a refused snapshot has set it. f are its current figures.
-func (l sizeLimits) of(x *rangeState, f rangeFigures) (limit int64, refused bool) {
-	limit = rangesize.Limit(l.s.records().Committed, l.setting, f.bytes, f.missed)
+// of returns the size above which a range splits. f are its current figures.
+func (l sizeLimits) of(x *rangeState, f rangeFigures) int64 {
+	limit := rangesize.Limit(l.s.records().Committed, l.setting, f.bytes, f.missed)
 	if len(l.fits) < 2 { // nobody sends a snapshot
-		return limit, false
+		return limit
 	}
 	fits, absent := int64(math.MaxInt64), false
 	for _, r := range x.Desc.Replicas {
@@ -75,8 +80,5 @@ func (l sizeLimits) of(x *rangeState, f rangeFigures) (limit int64, refused bool
 	if !absent || rangesize.NeedsSnapshotSoon(f.bytes, f.missed) {
 		limit = min(limit, rangesize.Fitting(fits, l.heldBytes))
 	}
-	if l.s.now < f.refusal.until && f.refusal.limit < f.bytes {
-		return min(limit, f.refusal.limit), true
-	}
-	return limit, false
+	return limit
 }

@@ -69,11 +69,10 @@ func (s *snapshot) cluster(thorough bool) *planner.Cluster {
 	limits := newSizeLimits(s, c.MaxBytes, c.Replicas)
 	for i, x := range s.ranges {
 		f := x.figures.at(s.now)
-		maxBytes, refused := limits.of(x, f)
 		writes, reads := f.work()
 		c.Ranges[i] = planner.Range{
 			Group: x.group(!c.Paused), Load: f.load + readShare*f.readLoad, LoadAtMove: x.loadAtMove, Indivisible: x.indivisible(), Leader: f.leader,
-			Rate: writes + reads, DividedAt: x.dividedAt, MaxBytes: maxBytes, Refused: refused,
+			Rate: writes + reads, DividedAt: x.dividedAt, MaxBytes: limits.of(x, f), Refused: f.refused(s.now),
 			Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
 			Overloaded: s.overloaded[x.id()], SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
 			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until, Goal: s.goal(x),

@@ -74,7 +74,7 @@ type Range struct {
 	Rate float64
 	// MaxBytes replaces Cluster.MaxBytes for it, unless it is 0.
 	MaxBytes int64
-	// Refused: a member has refused its snapshot as too large, so its split does not wait for a move.
+	// Refused: a member has refused its snapshot as too large, so it is split, even during a move.
 	Refused bool
 	// DividedAt is when a split with Action.Parts made its start, or 0.
 	DividedAt Millis
@@ -237,7 +237,7 @@ func (s *step) split() {
 		switch {
 		case !r.Measured || r.Merging || r.SplitOrdered:
 			continue
-		case r.Bytes > s.maxBytes(r):
+		case r.Bytes > s.maxBytes(r), r.Refused:
 		case r.Overloaded && !s.Trial.Failed() || hot:
 			reason, parts = rangepb.MoveReason_MOVE_REASON_LOAD, s.parts(r)
 		default:

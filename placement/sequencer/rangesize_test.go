@@ -96,3 +96,23 @@ func TestRangeSizeFollowsTheFreeSpace(t *testing.T) {
 		}
 	}
 }
+
+// The laggard reports the size that it has, and could not choose a boundary in a range that it lacks.
+func TestRefusedRangeIsSplitByAMemberThatHasIt(t *testing.T) {
+	m := newElasticModel(t, 1, 3, 3, 1)
+	m.set(0, &placementpb.Settings{PlannerOff: new(true)})
+	report := func(node, free, bytes uint64, stuck ...*placementpb.StuckSnapshot) {
+		m.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{
+			DiskFree: free, StuckSnapshots: stuck, Ranges: []*placementpb.RangeStats{{RangeId: 1, Epoch: m.ranges[1].Epoch, Bytes: bytes}},
+		}}})
+	}
+	report(1, 700<<20, 100<<20)
+	report(2, 1<<40, 900<<20, &placementpb.StuckSnapshot{RangeId: 1, ReplicaId: 1, Cause: space.SnapshotTooLarge(2, 1).Error()})
+	report(1, 700<<20, 100<<20)
+	m.tick()
+	m.set(0, &placementpb.Settings{PlannerOff: new(false)})
+	m.until("an order to split", func() bool { return m.splitOrders > 0 })
+	if m.splitOrderedOn == 1 {
+		t.Error("the laggard was ordered to split")
+	}
+}

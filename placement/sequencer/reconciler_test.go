@@ -37,6 +37,8 @@ type elasticModel struct {
 	down      map[uint64]bool
 	// splitOrders counts those to any node.
 	splitOrders int
+	// splitOrderedOn is the node that got the last.
+	splitOrderedOn uint64
 	// deaf: leaders ignore polls.
 	deaf bool
 	// copying: the learners of ranges do not catch up.
@@ -143,6 +145,7 @@ func (m *elasticModel) settle() {
 		for _, e := range out.Messages {
 			if e.Message.GetSplitOrder() != nil {
 				m.splitOrders++
+				m.splitOrderedOn = e.NodeID
 			}
 			if e.Message.GetWake() != nil {
 				m.woken = append(m.woken, e.NodeID)
