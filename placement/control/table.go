@@ -77,11 +77,13 @@ func (x *rangeState) indivisible() bool {
 // busy reports that the range is being reconfigured.
 func (x *rangeState) busy() bool { return x.active || x.Intent != nil }
 
-// group describes the range to the planner. Corrupt replicas are named only for a repair.
+// group describes the range to the planner. Corrupt replicas are replaced only for a repair.
 func (x *rangeState) group(repair bool) planner.Group {
 	g := planner.Group{Desc: x.Desc, CaughtUp: x.caughtUp, Bytes: x.figures.bytes, Order: x.order, Abort: x.abort}
 	if repair {
 		g.Corrupt = x.corrupt
+	} else {
+		g.Broken = x.corrupt
 	}
 	return g
 }

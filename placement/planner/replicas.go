@@ -87,7 +87,9 @@ type Group struct {
 	CaughtUp []uint64
 	// Corrupt are the ids of the replicas that must be replaced.
 	Corrupt []uint64
-	Bytes   int64
+	// Broken are the ids of corrupt replicas that are not to be replaced now. They are still the first that a group gives up.
+	Broken []uint64
+	Bytes  int64
 	// Order is a move that is to begin. Abort abandons the one in progress, if its new replica
 	// has no vote yet.
 	Order *Order

@@ -163,6 +163,7 @@ func (l Layout) leastUseful(g *Group, c *census) *rangepb.Replica {
 	return slices.MaxFunc(voters, func(a, b holder) int {
 		return cmp.Or(
 			count(slices.Contains(g.Corrupt, a.ReplicaId))-count(slices.Contains(g.Corrupt, b.ReplicaId)),
+			count(slices.Contains(g.Broken, a.ReplicaId))-count(slices.Contains(g.Broken, b.ReplicaId)),
 			count(!a.member.Heard)-count(!b.member.Heard),
 			count(a.member.Unfit)-count(b.member.Unfit),
 			count(a.member.Draining)-count(b.member.Draining),

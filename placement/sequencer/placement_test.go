@@ -318,6 +318,19 @@ func TestMergeThatCannotFinishBacksOffAndCanBeCancelled(t *testing.T) {
 	m.wantOutcome(outcomeCancelled, "", m.askPlacement(merge))
 }
 
+func TestFewerReplicasKeepAGoodCopyWhileThePlannerIsOff(t *testing.T) {
+	for corrupt := uint64(1); corrupt <= 3; corrupt++ {
+		m := newElasticModel(t, 1, 3, 3, 1)
+		m.set(0, &placementpb.Settings{PlannerOff: new(true)})
+		m.reportStores(1000, &placementpb.ReplicaRef{RangeId: 1, ReplicaId: corrupt})
+		m.set(1, nil)
+		m.until("one replica", func() bool { return len(m.ranges[1].Replicas) == 1 })
+		if m.ranges[1].Replica(corrupt) != nil {
+			t.Errorf("only the corrupt replica %d is left", corrupt)
+		}
+	}
+}
+
 func TestMergeOfACorruptRangeIsRejectedWhileThePlannerIsOff(t *testing.T) {
 	m := newElasticModel(t, 1, 3, 3, 2)
 	m.set(0, &placementpb.Settings{PlannerOff: proto.Bool(true)})
