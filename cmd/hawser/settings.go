@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/timing/durations"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -145,7 +146,7 @@ func (a *app) clusterGetCommand(conn *connection) *cobra.Command {
 
 func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
 	var format outputFormat
-	var noWait bool
+	var noWait, allowSingleCopy bool
 	cmd := &cobra.Command{
 		Use:   "set NAME=VALUE...",
 		Short: "Change cluster settings, all or none",
@@ -167,7 +168,7 @@ func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
 				return err
 			}
 			return a.showSettings(cmd.Context(), conn, format, nil, func(srv *admin) (*adminpb.SettingsResponse, error) {
-				resp, err := call(cmd.Context(), srv, srv.SetSettings, &adminpb.SetSettingsRequest{Settings: settings})
+				resp, err := call(cmd.Context(), srv, srv.SetSettings, &adminpb.SetSettingsRequest{Settings: settings, AllowSingleCopy: allowSingleCopy})
 				if exit := (*exitError)(nil); errors.As(err, &exit) && exit.code == exitNoAnswer {
 					err = fmt.Errorf("%w; the settings may still have changed; check with \"hawser cluster get\"", err)
 				}
@@ -184,6 +185,7 @@ func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&allowSingleCopy, string(risk.AllowSingleCopy), false, "accept that replicas=1 deletes all but one copy of the data")
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for new replicas")
 	format.addFlag(cmd)
 	return cmd

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -173,6 +174,8 @@ func (h *hook) reconcile(ctx context.Context) error {
 			switch {
 			case err != nil && strings.Contains(err.Error(), "--backup-allowed-urls"):
 				h.disconnect() // the rolling update brings the new flag
+			case risk.Needs(err, risk.AllowSingleCopy):
+				return rejectedError{failf(exitPrecondition, "%v; run \"hawser cluster set replicas=1\" yourself first", risk.Refused(err)[0].Message)}
 			case exitCodeIs(err, exitUsage):
 				return rejectedError{err}
 			}

@@ -47,6 +47,9 @@ const (
 	// AllowSecondPrimary accepts that a recovered follower or fenced cluster takes writes, as another cluster may.
 	AllowSecondPrimary Flag = "allow-second-primary"
 
+	// AllowSingleCopy accepts that all but one copy of the data are deleted.
+	AllowSingleCopy Flag = "allow-single-copy"
+
 	// Discard accepts the deletion of a copy that may have data which its source has lost.
 	Discard Flag = "discard"
 

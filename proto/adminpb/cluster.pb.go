@@ -370,10 +370,12 @@ func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
 }
 
 type SetSettingsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Settings      *ClusterSettings       `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Settings *ClusterSettings       `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	// allow_single_copy accepts that replicas=1 deletes all but one copy of the data.
+	AllowSingleCopy bool `protobuf:"varint,2,opt,name=allow_single_copy,json=allowSingleCopy,proto3" json:"allow_single_copy,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SetSettingsRequest) Reset() {
@@ -411,6 +413,13 @@ func (x *SetSettingsRequest) GetSettings() *ClusterSettings {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *SetSettingsRequest) GetAllowSingleCopy() bool {
+	if x != nil {
+		return x.AllowSingleCopy
+	}
+	return false
 }
 
 type SettingsResponse struct {
@@ -1985,9 +1994,10 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\a_leasesB\x14\n" +
 	"\x12_retention_secondsB\x10\n" +
 	"\x0e_history_bytes\"\x14\n" +
-	"\x12GetSettingsRequest\"Q\n" +
+	"\x12GetSettingsRequest\"}\n" +
 	"\x12SetSettingsRequest\x12;\n" +
-	"\bsettings\x18\x01 \x01(\v2\x1f.hawser.adminpb.ClusterSettingsR\bsettings\"e\n" +
+	"\bsettings\x18\x01 \x01(\v2\x1f.hawser.adminpb.ClusterSettingsR\bsettings\x12*\n" +
+	"\x11allow_single_copy\x18\x02 \x01(\bR\x0fallowSingleCopy\"e\n" +
 	"\x10SettingsResponse\x12;\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1f.hawser.adminpb.ClusterSettingsR\bsettings\x12\x14\n" +
 	"\x05stale\x18\x02 \x01(\bR\x05stale\"\x81\x01\n" +

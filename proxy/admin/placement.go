@@ -200,6 +200,9 @@ func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettings
 	if err := s.takeBackupSettings(ctx, given, settings); err != nil {
 		return nil, err
 	}
+	if err := s.checkReplicaTarget(ctx, replicas, r.AllowSingleCopy); err != nil {
+		return nil, err
+	}
 	result, err := s.askPlanner(ctx, &placementpb.PlacementRequest{
 		Action: placementpb.PlacementRequest_ACTION_SET, Replicas: replicas, Settings: settings,
 	})

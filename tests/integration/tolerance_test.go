@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -47,6 +48,27 @@ func TestStatusRemembersThatALoneMemberHasHadOthers(t *testing.T) {
 	e.awaitStatus("one voter", lacksAVoter(0))
 	must(t)(e.admin().SetSettings(t.Context(), &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{Replicas: new(uint32(1))}}))
 	e.awaitStatus("replicas=1", isHealthy)
+}
+
+func TestOneReplicaNeedsConsentOnceThereIsData(t *testing.T) {
+	t.Parallel()
+	e := startElastic(t, 3, testcluster.Options{})
+	set := func(replicas uint32, allow bool) error {
+		_, err := e.admin().SetSettings(bounded(t), &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{Replicas: &replicas}, AllowSingleCopy: allow})
+		return err
+	}
+	must(t)(nil, set(1, false))
+	must(t)(nil, set(3, false))
+	must(t)(e.via.Put(bounded(t), "k", "v"))
+	if err := set(1, false); !risk.Needs(err, risk.AllowSingleCopy) {
+		t.Errorf("without consent: %v", err)
+	}
+	if got, err := e.admin().GetSettings(bounded(t), &adminpb.GetSettingsRequest{}); err != nil || got.Settings.GetReplicas() != 3 {
+		t.Errorf("after the refusal: %v, %v", got, err)
+	}
+	must(t)(nil, set(2, false))
+	must(t)(nil, set(1, true))
+	must(t)(nil, set(1, false))
 }
 
 // Helm scales down in this way.
