@@ -177,7 +177,7 @@ func (s *tenantService) checkRemoval(ctx context.Context, r *adminpb.RemoveTenan
 		return nil
 	}
 	var risks []risk.Risk
-	if !r.DeleteKeys && !r.AllowLostLeases {
+	if !r.DeleteKeys && !r.AllowLostLeases && t.Import == nil { // An open import has only copies.
 		leases, err := s.listLeases(ctx)
 		if err != nil {
 			return s.c.access.Status(err)

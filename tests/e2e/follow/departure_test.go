@@ -328,7 +328,7 @@ func TestFollowerOfATenantChecksItsOwnUsers(t *testing.T) {
 	r.wantWritable(own.cluster.Nodes[0].Client(), false)
 
 	// The follower's login now leads to another tenant.
-	d.set(&adminpb.SetTenantRequest{Name: "alice", SetUsers: true})
+	d.set(&adminpb.SetTenantRequest{Name: "alice", SetUsers: true, AllowLostLeases: true})
 	d.set(&adminpb.SetTenantRequest{Name: "bob", SetUsers: true, Users: []string{"alice", "bob"}})
 	r.wantWritable(own.Client, false)
 	own.awaitPhase(adminpb.FollowPhase_FOLLOW_PHASE_HALTED)

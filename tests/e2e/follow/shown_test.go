@@ -181,7 +181,7 @@ func (l *lodger) succeed(prefix string) {
 	l.tenants++
 	l.name = fmt.Sprint("tenant", l.tenants)
 	l.prefix = prefix
-	l.must(tenants.CreateTenant(l.ctx, &adminpb.CreateTenantRequest{Name: l.name, Prefix: []byte(prefix), Users: []string{"a"}}))
+	l.must(tenants.CreateTenant(l.ctx, &adminpb.CreateTenantRequest{Name: l.name, Prefix: []byte(prefix), Users: []string{"a"}, AdoptKeys: true}))
 	l.user = l.as("a", l.root.Endpoints()[0])
 }
 
