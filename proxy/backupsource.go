@@ -55,7 +55,7 @@ func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, er
 	var used retained.Floors
 	at, pinned, err := source.Keyspace.PinAbove(ctx, source.LocalPin, func(p router.Point) gc.Thresholds {
 		tenants, exact := source.Floors(p)
-		used = retained.Of(exact, tenants, p.Compacted)
+		used = exact.ByID(tenants, p.Compacted)
 		return exact.ByKey(tenants)
 	})
 	if err != nil {
@@ -67,7 +67,7 @@ func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, er
 // Floors returns those that an increment records at a point.
 func (b backups) Floors(at router.Point) retained.Floors {
 	tenants, exact := b.storage.BackupSource().Floors(at)
-	return retained.Of(exact, tenants, at.Compacted)
+	return exact.ByID(tenants, at.Compacted)
 }
 
 func (b backups) Changes(ctx context.Context, after int64, begin func(router.Point) error, visit func(*mvcc.Event) error) error {

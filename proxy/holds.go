@@ -12,7 +12,6 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
@@ -50,7 +49,7 @@ func (s holdsServer) Hold(ctx context.Context, r *adminpb.HoldRequest) (*adminpb
 	}
 	_, compacted := source.Keyspace.Frontier.Revision()
 	tenants, exact := source.Floors(router.Point{Revision: revision, Compacted: compacted})
-	floors := retained.Of(exact, tenants, compacted)
+	floors := exact.ByID(tenants, compacted)
 	resp := &adminpb.HoldResponse{Compacted: compacted, Floors: floors, HighestFloor: floors.Highest(compacted)}
 	if floors != nil { // A standby keeps the floors of removed tenants apart.
 		floors[0] = exact.Current[0]

@@ -102,7 +102,7 @@ internal/survey        proto/placementpb proto/rangepb                     !net 
 internal/tenancy/bulkload                                                  !net !os
 internal/tenancy/cutover proto/placementpb                                 !time !net !os !google.golang.org/grpc
 internal/tenancy/departure proto/placementpb                               !time !net !os !google.golang.org/grpc
-internal/tenancy/floors internal/storage/gc proto/placementpb              !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+internal/tenancy/floors internal/storage/gc proto/placementpb proto/rangepb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/tenancy/history mvcc proto/placementpb proto/rangepb              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/tenancy/hold  proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/tenancy/importmark                                                !time !net !os !google.golang.org/grpc
@@ -208,7 +208,7 @@ proxy                  internal/storage/gc internal/deposit/depositrpc internal/
 
 # backups: etcd's files, and their conversion to and from an engine
 backup/recovery        placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
-backup/etcdfile        backup/scratch internal/storage/unlinked mvcc               !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+backup/etcdfile        backup/scratch internal/storage/unlinked mvcc proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/archive/memstore backup/archive                                     !net !os
 backup/pasted                                                              !time !net !os
 backup/archive         backup/pasted durable mvcc                          !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -218,11 +218,11 @@ backup/export          backup/... mvcc placement/auth range/engine range/integri
 backup/schedule        backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup/online          placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup                 internal/storage/gc proto/rangepb backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-backup/tenantimport    backup/... mvcc proto/adminpb proto/placementpb     !os !go.etcd.io/raft/v3
+backup/tenantimport    backup/... mvcc placement/auth proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
 
 # following another cluster
 follow/ingest          internal/feature mvcc proxy/router proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-follow/load            backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/load            internal/storage/gc internal/tenancy/floors backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/internal/tenantcopy internal/tenancy/bulkload internal/feature backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
 follow                 internal/extension internal/feature backup/scratch follow/internal/tenantcopy placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/internal/tenantcopy follow/load proto/adminpb  !net !os !google.golang.org/grpc

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
+	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -127,14 +128,14 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 				return nil
 			}
 			tenants, exact := c.core.BackupSource().Floors(p)
-			floors = retained.Of(exact, tenants, p.Compacted)
-			return c.readAll(p, retained.Split(exact.ByKey(tenants), all), add)
+			floors = exact.ByID(tenants, p.Compacted)
+			return c.readAll(p, tenantfloors.Split(exact.ByKey(tenants), all), add)
 		}, done)
 	})
 	if err == nil && after > 0 {
 		err = c.readChanges(&at, pieces, after, add)
 		tenants, exact := c.core.BackupSource().Floors(at)
-		floors = retained.Of(exact, tenants, at.Compacted)
+		floors = exact.ByID(tenants, at.Compacted)
 	}
 	if err == nil { // as on a server, no backup has an unfinished load
 		err = cmp.Or(loading, c.core.Standby.CompleteAt(at.Revision))

@@ -2,9 +2,12 @@ package floors
 
 import (
 	"bytes"
+	"maps"
 
 	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // Set is how much history a copy of the keyspace has (R17). Each floor includes the cluster's compacted revision.
@@ -88,4 +91,29 @@ func (s Set) Highest() int64 {
 		highest = max(highest, floor)
 	}
 	return highest
+}
+
+// ByID returns the floors as a backup or a standby records them. The keys outside the tenants share the highest of theirs.
+func (s Set) ByID(tenants *placementpb.TenantSet, compacted int64) retained.Floors {
+	byID, former := retained.Floors(maps.Clone(s.Current)), s.Former.ByKey()
+	for id, span := range retained.Spans(tenants, rangepb.Span{}) {
+		if left := former.Highest(span.Start, span.End); left > 0 {
+			byID[id] = max(byID[id], left)
+		}
+	}
+	if len(byID) == 1 && byID[0] == compacted {
+		return nil
+	}
+	return byID
+}
+
+// Split cuts pieces where the floor changes, and gives each part its floor.
+func Split(byKey gc.Thresholds, pieces []rangepb.Piece) (parts []rangepb.Piece) {
+	for _, p := range pieces {
+		for span := range byKey.Spans(p.Start, p.End) {
+			p.Start, p.End, p.Floor = span.Start, span.End, span.Revision
+			parts = append(parts, p)
+		}
+	}
+	return parts
 }

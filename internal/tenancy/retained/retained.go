@@ -4,10 +4,7 @@ package retained
 import (
 	"bytes"
 	"iter"
-	"maps"
 
-	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -16,20 +13,6 @@ import (
 // cluster's compacted revision, and is -1 if nothing is compacted. nil means that only the compacted
 // revision counts.
 type Floors map[uint64]int64
-
-// Of returns the floors by id. The keys outside the tenants share the highest of theirs.
-func Of(exact floors.Set, tenants *placementpb.TenantSet, compacted int64) Floors {
-	f, former := Floors(maps.Clone(exact.Current)), exact.Former.ByKey()
-	for id, span := range Spans(tenants, rangepb.Span{}) {
-		if left := former.Highest(span.Start, span.End); left > 0 {
-			f[id] = max(f[id], left)
-		}
-	}
-	if len(f) == 1 && f[0] == compacted {
-		return nil
-	}
-	return f
-}
 
 // Spans divides a span among the tenants, in key order. The id 0 stands for keys outside them.
 func Spans(tenants *placementpb.TenantSet, within rangepb.Span) iter.Seq2[uint64, rangepb.Span] {
@@ -63,15 +46,4 @@ func (f Floors) Highest(compacted int64) int64 {
 		compacted = max(compacted, floor)
 	}
 	return compacted
-}
-
-// Split cuts pieces where the floor changes, and gives each part its floor.
-func Split(byKey gc.Thresholds, pieces []rangepb.Piece) (parts []rangepb.Piece) {
-	for _, p := range pieces {
-		for span := range byKey.Spans(p.Start, p.End) {
-			p.Start, p.End, p.Floor = span.Start, span.End, span.Revision
-			parts = append(parts, p)
-		}
-	}
-	return parts
 }

@@ -1,11 +1,10 @@
-package retained
+package floors
 
 import (
 	"bytes"
 	"math/rand/v2"
 	"testing"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -24,10 +23,10 @@ func TestPiecesGetTheFloorOfEachKey(t *testing.T) {
 			current[uint64(i)] = rng.Int64N(9) - 1
 		}
 		tenants, compacted, revision := placementpb.NewTenantSet(all), rng.Int64N(4)-1, 3+rng.Int64N(6)
-		former := floors.Former{{Tenant: 9, Prefix: []byte("a"), Revision: 1 + rng.Int64N(3)}}[:rng.IntN(2)]
-		exact := floors.At(current, former, tenants, compacted, revision)
-		byID, boundary := Of(exact, tenants, compacted), []byte(testKeys[1+rng.IntN(len(testKeys)-1)])
-		parts := Split(floors.FromList(exact.List(tenants), tenants).ByKey(tenants), []rangepb.Piece{{RangeID: 1, End: boundary}, {RangeID: 2, Start: boundary}})
+		former := Former{{Tenant: 9, Prefix: []byte("a"), Revision: 1 + rng.Int64N(3)}}[:rng.IntN(2)]
+		exact := At(current, former, tenants, compacted, revision)
+		byID, boundary := exact.ByID(tenants, compacted), []byte(testKeys[1+rng.IntN(len(testKeys)-1)])
+		parts := Split(FromList(exact.List(tenants), tenants).ByKey(tenants), []rangepb.Piece{{RangeID: 1, End: boundary}, {RangeID: 2, Start: boundary}})
 		for _, name := range testKeys {
 			key, holders := []byte(name), 0
 			want := max(compacted, min(current.OfSpan(tenants, key, []byte(name+"\x00")), revision))
@@ -53,7 +52,7 @@ func TestPiecesGetTheFloorOfEachKey(t *testing.T) {
 }
 
 func TestClusterWithoutTenantsHasNoFloors(t *testing.T) {
-	if got := Of(floors.At(placementpb.Floors{0: 5}, nil, nil, 5, 9), nil, 5); got != nil {
+	if got := At(placementpb.Floors{0: 5}, nil, nil, 5, 9).ByID(nil, 5); got != nil {
 		t.Errorf("got the floors %v", got)
 	}
 }
