@@ -36,7 +36,7 @@ func ConsentOf(ctx context.Context) (consent recovery.Consent) {
 // refuse refuses the risks of a snapshot, and says where their flags go, since etcdctl has none.
 func refuse(risks ...risk.Risk) error {
 	for i := range risks {
-		risks[i].Message += "; the flags are those of 'hawser snapshot save'"
+		risks[i].Message = "this snapshot needs a flag of 'hawser snapshot save': " + risks[i].Message
 	}
 	return risk.Check(risks...)
 }

@@ -78,13 +78,14 @@ func (p *Plan) revisionRisks() []risk.Risk {
 			"some ranges are complete only up to revision %d, and others are compacted at %d, so transactions may be torn; %s",
 			p.Consistent, p.Compacted, moreData)}
 	case p.dropsAcknowledged():
-		loss := fmt.Sprintf("%d changes in revisions %d to %d are dropped, although clients may have seen them succeed, "+
-			"because a range may lack an earlier write", p.LostChanges, p.Revision+1, p.Newest)
+		loss := "otherwise they are lost"
 		if unproven {
 			loss += ", and " + torn
 		}
 		return []risk.Risk{risk.New(risk.AllowLostWrites, p.options.AllowLostWrites,
-			"%s; %s, or keep them with --%s, which may tear transactions", loss, moreData, risk.KeepNewest)}
+			"clients may have seen %d changes in revisions %d to %d succeed, but a range may lack an earlier write; "+
+				"to keep them, %s, or use --%s, which may tear transactions; %s",
+			p.LostChanges, p.Revision+1, p.Newest, moreData, risk.KeepNewest, loss)}
 	case unproven:
 		return []risk.Risk{risk.New(risk.KeepNewest, p.options.KeepNewest,
 			"a range may lack a write that precedes those of others, and %s; %s", torn, moreData)}

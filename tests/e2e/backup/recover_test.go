@@ -233,7 +233,7 @@ func TestRecoverCommands(t *testing.T) {
 	if plan := recoverJSON(t, 0, "plan", partial[0], "--allow-empty-spans"); !plan.Ready || plan.Keys != 1 || len(plan.Spans) != 2 || !plan.Spans[1].Lost {
 		t.Errorf("lost spans with consent: %+v", plan)
 	}
-	r := must(node.PlanRecovery(t.Context(), full[:1], recovery.Options{}))(t)
+	r := must(node.PlanRecovery(t.Context(), full[:1], recovery.Options{Consent: recovery.Consent{AllowLostWrites: true}}))(t)
 	cfg, checks := node.RestoreConfig{}, 0
 	cfg.DataDir, cfg.BumpRevision = target, 1
 	cfg.FreeBytes = func() (uint64, error) { checks++; return 1 << 40 >> (40 * min(checks/3, 1)), nil }
@@ -245,7 +245,8 @@ func TestRecoverCommands(t *testing.T) {
 		t.Fatal("a plan or a failed recovery changed files")
 	}
 
-	if plan := recoverJSON(t, 0, "plan", partial[0], partial[1]); plan.Keys != bulkKeys+3 {
+	// The members died one after the other, so a minority may have only a part of the last transfer.
+	if plan := recoverJSON(t, 0, "plan", partial[0], partial[1], "--allow-lost-writes"); plan.Keys != bulkKeys+3 {
 		t.Errorf("survivors with different ranges: %+v", plan)
 	}
 
@@ -275,7 +276,7 @@ func TestRecoverCommands(t *testing.T) {
 	if plan := recoverJSON(t, 11, "plan", full[0], partial[0]); len(plan.Warnings) == 0 {
 		t.Errorf("damage: %+v", plan)
 	}
-	if plan := recoverJSON(t, 0, "plan", full[0], full[1]); plan.Keys != bulkKeys+3 {
+	if plan := recoverJSON(t, 0, "plan", full[0], full[1], "--allow-lost-writes"); plan.Keys != bulkKeys+3 {
 		t.Errorf("damage and a whole copy: %+v", plan)
 	}
 }

@@ -318,6 +318,13 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	if err := r.plan(recovery.Consent{}, stale).Check(); !risk.Needs(err, risk.AllowLostWrites) {
 		t.Errorf("dropped changes: %v", err)
 	}
+	kept := r.plan(drop, stale).Revision
+	for due, refused := range map[int64]bool{kept: false, kept + 1: true} {
+		err := must(recovery.NewPlan(t.Context(), []recovery.Survivor{stale}, recovery.Options{Due: due}))(t).Check()
+		if risk.Needs(err, risk.AllowLostWrites) != refused {
+			t.Errorf("revision %d is kept and %d is due: %v", kept, due, err)
+		}
+	}
 	r.wantPrefix(t, "overlapping ranges", r.plan(drop, stale, halves), last)
 
 	// The stale survivor has compacted what the prefix needs.

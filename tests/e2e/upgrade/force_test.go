@@ -38,6 +38,10 @@ func TestForceNewClusterOnDataOfEarlierReleases(t *testing.T) {
 				cmd := exec.Command(compat.HawserBinary(t), "--force-new-cluster", "--name", name, "--data-dir", name,
 					"--initial-cluster", name+"="+peer, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 					"--listen-client-urls", client, "--advertise-client-urls", client, "--heartbeat-interval", "10", "--election-timeout", "100")
+				if f.commit == "0397d25" && f.nodes > 1 {
+					// No stored auth mark covers the tenant's last write, so that release asks for the flag too.
+					cmd.Args = append(cmd.Args, "--allow-exposed-keys")
+				}
 				cmd.Dir, cmd.Env, cmd.Stderr = dir, []string{}, &log
 				check(t, child.Start(cmd))
 				defer func() {
