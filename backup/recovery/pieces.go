@@ -98,12 +98,9 @@ func (p *piece) prefers(r *heldReplica, st stage) bool {
 	return cmp.Or(later, cmp.Compare(st.resolved, p.resolved)) > 0
 }
 
-// lagBehind reports whether a replica that is no source may have a change that a source lacks.
-func (all pieces) lagBehind(r *heldReplica) bool {
-	last := r.newest()
-	return slices.ContainsFunc(all.of(last.desc), func(p *piece) bool {
-		return p.source != nil && p.prefers(r, last) && p.reach(p.resolved, false) < last.resolved
-	})
+// lagBehind reports whether a stage may have a change that the source of one of its keys lacks.
+func (all pieces) lagBehind(st stage) bool {
+	return slices.ContainsFunc(all.over(st.desc.Span()), func(p *piece) bool { return p.reach(p.resolved, false) < st.resolved })
 }
 
 // certain returns the revision up to which the source's own log shows the piece to be complete.

@@ -43,6 +43,8 @@ type survivor struct {
 	partialIndex bool
 	// lacksReplicas is true if some were too damaged to be listed in replicas.
 	lacksReplicas bool
+	// skipped says how far those had got, if their applied state can be read.
+	skipped []stage
 }
 
 // heldReplica is a replica with its whole log taken as committed. The commit index is not stored, so
@@ -132,6 +134,9 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 			s.replicas = append(s.replicas, r)
 		case s.isDamage(err):
 			s.lacksReplicas = true
+			if saved, err := replica.Load(s.DB, id); err == nil {
+				s.skipped = append(s.skipped, stage{saved.Descriptor, saved.Resolved})
+			}
 			warn("%s: the replica of range %d is damaged and is not used: %v", s.Dir, id, err)
 		default:
 			return nil, fmt.Errorf("%s: %w", s.Dir, err)
@@ -270,8 +275,16 @@ func (r *heldReplica) unchangedSince(span rangepb.Span, revision int64) int64 {
 	return since
 }
 
-// newest returns the stage at the end of the log.
-func (r *heldReplica) newest() stage { return r.stages[len(r.stages)-1] }
+// damaged returns how far each replica had got that cannot be used.
+func (s *survivor) damaged() []stage {
+	stages := slices.Clone(s.skipped)
+	for _, r := range s.replicas {
+		if r.unreadable {
+			stages = append(stages, r.stages[len(r.stages)-1])
+		}
+	}
+	return stages
+}
 
 // isVoterOf reports whether this replica is one of the voters of d.
 func (r *heldReplica) isVoterOf(d *rangepb.RangeDescriptor) bool {

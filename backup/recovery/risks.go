@@ -98,14 +98,14 @@ func (p *Plan) dropsAcknowledged() bool {
 	return p.LostChanges > 0 && (p.options.Due == 0 || p.Revision < p.options.Due)
 }
 
-// damageRisks are about replicas that cannot be read, and whose logs show that they are ahead of all others.
+// damageRisks are about replicas that cannot be used, and that are ahead of all others.
 func (p *Plan) damageRisks() (risks []risk.Risk) {
 	for _, s := range p.evidence.survivors {
-		for _, r := range s.replicas {
-			if r.unreadable && p.evidence.pieces.lagBehind(r) {
+		for _, st := range s.damaged() {
+			if p.evidence.pieces.lagBehind(st) {
 				risks = append(risks, risk.New(risk.AllowLostWrites, p.options.AllowLostWrites,
 					"the replica of range %d in %s is damaged, and no other has its writes up to revision %d; %s",
-					r.applied.RangeId, s.Dir, r.newest().resolved, moreData))
+					st.desc.RangeId, s.Dir, st.resolved, moreData))
 			}
 		}
 	}

@@ -53,12 +53,13 @@ func (r *recovered) answer(plan *recovery.Plan, consent *recovery.Consent) (acce
 }
 
 // checkHoldings requires that a recovery which accepted no loss has kept each committed write that a survivor held.
+// A lost span is a risk of its own.
 func (r *recovered) checkHoldings(truth []history.Event) error {
 	if r.acceptedLoss {
 		return nil
 	}
 	for _, e := range truth {
-		if e.Kv.ModRevision <= r.kept {
+		if e.Kv.ModRevision <= r.kept || r.isLost(e.Kv.Key) {
 			continue
 		}
 		for _, h := range r.holdings {

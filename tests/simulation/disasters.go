@@ -345,13 +345,15 @@ func (r *recovered) check(w *world) error {
 	}
 	// Where replicas or votes move, any nodes may be a majority.
 	minority := !r.majority && w.operator == nil && len(w.nodes) <= planner.MaxMetaVoters
+	// A voter that has missed several splits and merges may have dropped keys, so even a majority may have to ask.
+	mustKeepAll := r.majority && !(r.acceptedLoss && w.opt.Merges)
 	// atProven has the last event of each key that must be there. matched keys have a later one.
 	atProven, matched, used := map[string]history.Event{}, map[string]bool{}, map[int64]bool{}
 	for _, e := range run.Truth {
 		key, rev := string(e.Kv.Key), e.Kv.ModRevision
 		used[rev] = true
 		switch seen := known[rev] || rev <= r.watched; {
-		case r.majority && seen && rev > r.proven:
+		case mustKeepAll && seen && rev > r.proven:
 			return fmt.Errorf("a write that a client has seen is lost: %v", e)
 		case rev <= r.proven && (minority || seen || present[rev]):
 			atProven[key], matched[key] = e, false
@@ -366,7 +368,7 @@ func (r *recovered) check(w *world) error {
 	}
 	for key, e := range atProven { // in any order: all must pass
 		switch got := r.kvs[key]; {
-		case slices.ContainsFunc(r.lost, func(s recovery.Span) bool { return s.Contains([]byte(key)) }):
+		case r.isLost([]byte(key)):
 		case matched[key], proto.Equal(got, liveAfter(e)):
 		case r.uncommitted(w, []byte(key), e.Kv, used):
 			w.stats.Disasters.Uncommitted++
@@ -375,6 +377,11 @@ func (r *recovered) check(w *world) error {
 		}
 	}
 	return nil
+}
+
+// isLost reports whether a key lies in a span that the recovery has left empty.
+func (r *recovered) isLost(key []byte) bool {
+	return slices.ContainsFunc(r.lost, func(s recovery.Span) bool { return s.Contains(key) })
 }
 
 // checkReaders requires that only the users whom the recovery has named can read more than they ever could.

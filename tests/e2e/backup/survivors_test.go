@@ -285,6 +285,12 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 		t.Errorf("a replica that is marked as corrupt: %+v", p)
 	}
 
+	older := r.assemble(map[uint64]progress{1: {1, 1, true}}, noMarks)
+	older.NodeID++
+	if err := must(recovery.NewPlan(t.Context(), []recovery.Survivor{outvoted, older}, recovery.Options{}))(t).Check(); !strings.Contains(fmt.Sprint(err), "is damaged") {
+		t.Errorf("a marked replica that is ahead of the only other: %v", err)
+	}
+
 	groups = at(1, 1, true)
 	groups[keys.MetaGroupID] = progress{1, 2, true}
 	r.wantPrefix(t, "decided transactions", r.plan(drop, r.assemble(groups, 1)), 2)
