@@ -32,6 +32,8 @@ func (v *tenancyView) Tenants() *placementpb.TenantSet {
 	return placementpb.NewTenantSet([]*placementpb.Tenant{v.tenant})
 }
 
+func (*tenancyView) UserID(string) uint64 { return 0 }
+
 func (v *tenancyView) TenantOf(user string) *placementpb.Tenant {
 	if user != v.member {
 		return nil
