@@ -248,13 +248,13 @@ func testOneMemberWithPassword(t *testing.T, c *cluster) {
 
 	r.step("install")
 	r.upgrade()
-	first, processes, clusterID := r.awaitMembers(1), r.processes(), r.status().ClusterId
+	first, clusterID := r.awaitMembers(1), r.status().ClusterId
 	anonymous := r.config(prefix)
 
 	r.step("enable authentication")
 	r.upgrade("auth.enabled=true")
 	r.awaitMembers(1)
-	processes = r.processes()
+	processes := r.processes()
 	wantError(t, withClient(t.Context(), anonymous, get), "user name is empty")
 	w := startWriter(r, prefix)
 	w.verify()
