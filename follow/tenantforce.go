@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
 	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -49,7 +50,8 @@ func (g *tenantTarget) probe(t *background.Task, a *Admin, state *placementpb.Fo
 	return false, err
 }
 
-// force opens the tenant with the keys of its checkpoint. It can be repeated after an interruption.
+// force opens the tenant with the keys of its checkpoint or, with consent, with its newest keys if that is
+// compacted. It can be repeated after an interruption.
 func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
 	if !feature.ForcedMoves.In(g.Version()) {
 		return nil, refuse("%s", feature.ForcedMoves.Refusal())
@@ -58,7 +60,8 @@ func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReq
 	if err != nil {
 		return nil, err
 	}
-	bump, closed := cmp.Or(r.BumpRevision, defaultTenantBump), g.tenant().GetImport() != nil
+	tenant := g.tenant()
+	bump, closed := cmp.Or(r.BumpRevision, defaultTenantBump), tenant.GetImport() != nil
 	switch record := RecordOf(current.State); {
 	case !current.State.ReadOnly() && record.Promotion.GetStep() == stepDone && !closed:
 		return a.Status(t)
@@ -71,6 +74,13 @@ func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReq
 	case max(record.Report.SourceRevision, current.State.Copied)+bump > importmark.MaxNumber:
 		return nil, invalid("a tenant's promotion cannot raise the cluster's revision above %d", int64(importmark.MaxNumber))
 	}
+	torn := risk.Check(risk.New(risk.KeepNewest, r.KeepNewest, "a compaction has removed the copy of the source's revision %d, "+
+		"so the tenant may have parts of later revisions; let the move continue if the source can return", current.State.Copied))
+	if kept, err := g.Node.KeepsCheckpoint(t, tenant, current.State); err != nil {
+		return nil, fmt.Errorf("read the tenant's checkpoint: %w", err)
+	} else if !kept && torn != nil {
+		return nil, torn
+	}
 	if current, err = g.haltIfSourceIsLost(t, a, current.State); err != nil {
 		return nil, err
 	}
@@ -82,6 +92,9 @@ func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReq
 	exact, err := tenantcopy.New(g.Node, a.cfg.Cluster, g.state, taken, func(error) {}).Settle(t, known+bump)
 	if err != nil {
 		return nil, fmt.Errorf("return the tenant to its checkpoint: %w", err)
+	}
+	if !exact && torn != nil {
+		return nil, refuse("a compaction has just removed the tenant's checkpoint; repeat the command")
 	}
 	return a.update(t, func(d *draft) error {
 		if d.state.Writer != taken.Writer {

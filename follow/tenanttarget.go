@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/internal/tenancy/departure"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -134,7 +135,7 @@ func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidat
 			return nil, err
 		}
 	}
-	if jump := c.revision - g.Router.LocalRevision(); jump > tenantcopy.MaxJump {
+	if jump := c.revision - g.Router.LocalRevision(); jump > cutover.MaxJump {
 		risks = append(risks, risk.New(risk.AllowRevisionJump, c.request.AllowRevisionJump, "this cluster's revision would jump by about %d, so a "+
 			"recovery or forced promotion from before the jump would take the revisions of all tenants back, unless its --bump-revision adds that; "+
 			"take a backup after the load and let any standbys catch up, or give the source a cluster of its own", jump))

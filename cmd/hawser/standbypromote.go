@@ -57,6 +57,7 @@ source. "hawser follow status" shows how far behind the copy is.`,
 	bump := int64(follow.DefaultBump)
 	if c.isTenant {
 		bump = tenantBump
+		cmd.Flags().BoolVar(&r.KeepNewest, string(risk.KeepNewest), false, "with --force, accept parts of revisions if the last whole one is compacted")
 	} else {
 		addExposureFlag(cmd, &r.AllowExposedKeys)
 	}

@@ -5,7 +5,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
+	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 )
 
 // renumberingJump is how far a move that gives new mod revisions goes beyond the source's revision.
@@ -20,8 +20,8 @@ func (r *report) checkTarget() {
 	if r.Cluster.Renumbers && r.Status == nil {
 		jump += renumberingJump
 	}
-	if jump > tenantcopy.MaxJump {
-		r.add(warning, "revision-jump", fmt.Sprintf("this cluster's revision jumps by about %d; a recovery or forced promotion from before "+
+	if jump > cutover.MaxJump {
+		r.add(warning, "revision-jump", fmt.Sprintf("this cluster's revision jumps by about %d; a forced promotion from before "+
 			"the jump must add that to --bump-revision, or the revisions of all tenants go backwards", jump), "Take a backup after the load, and let any standbys catch up.")
 	}
 	for _, q := range r.Cluster.Quotas {

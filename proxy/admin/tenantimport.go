@@ -11,17 +11,15 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// maxSafeJump is a tenth of the bump that a forced promotion adds by default, as for a live move.
-const maxSafeJump = 100_000_000
-
 // checkJump refuses to raise the cluster's revision by more than a later bump would cover.
 func checkJump(r *adminpb.StepImportRequest, revision int64) error {
 	jump := r.SourceRevision - revision
-	if jump <= maxSafeJump {
+	if jump <= cutover.MaxJump {
 		return nil
 	}
 	return risk.Check(risk.New(risk.AllowRevisionJump, r.AllowRevisionJump, "the cluster's revision would jump by %d, so the forced promotion of a standby "+

@@ -225,7 +225,7 @@ follow/ingest          internal/feature mvcc proxy/router proto/placementpb prot
 follow/load            internal/storage/gc internal/tenancy/floors backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/internal/tenantcopy internal/tenancy/bulkload internal/feature backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
 follow                 internal/extension internal/feature backup/scratch follow/internal/tenantcopy placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-follow/preflight       follow follow/internal/tenantcopy follow/load proto/adminpb  !net !os !google.golang.org/grpc
+follow/preflight       follow follow/load internal/tenancy/cutover proto/adminpb  !net !os !google.golang.org/grpc
 follow/grpcsource      internal/extension proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # cmd knows everybody; its flags and commands know no data

@@ -3,6 +3,7 @@ package tenantcopy
 import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -16,9 +17,6 @@ const (
 	// fixedHeadroom takes its place if the tenant gives its keys new mod revisions. These must be above all that
 	// the source will ever have, so the ceiling cannot follow it.
 	fixedHeadroom = 1_000_000_000
-	// MaxJump is how far the source may raise the cluster's revision before the operator must consent, in a new start.
-	// It is a tenth of the default bump of a forced promotion.
-	MaxJump = 100_000_000
 )
 
 func jumped(revision, ceiling int64) error {
@@ -38,9 +36,9 @@ func (c *Copy) cover(t *background.Task, revision int64) error {
 	})
 }
 
-// jumps reports whether a revision of the source would make the cluster's jump by more than MaxJump.
+// jumps reports whether a revision of the source would make the cluster's jump by more than cutover.MaxJump.
 func (c *Copy) jumps(closed *placementpb.Tenant, revision int64) bool {
-	return revision-max(closed.ImportCeiling, c.node.Router.LocalRevision()) > MaxJump
+	return revision-max(closed.ImportCeiling, c.node.Router.LocalRevision()) > cutover.MaxJump
 }
 
 // keepsRevisions reports whether a load keeps the source's mod revisions. A copy that is complete stays as it is.

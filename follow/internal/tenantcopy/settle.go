@@ -3,6 +3,7 @@ package tenantcopy
 import (
 	"errors"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
@@ -10,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
 // lostSource has no leases, so one that only the checkpoint's keys need gets the shortest TTL.
@@ -17,6 +19,17 @@ type lostSource struct{}
 
 func (lostSource) Revision(*background.Task) (int64, error)               { return 0, nil }
 func (lostSource) TTLs(*background.Task, []int64) ([]ingest.Lease, error) { return nil, nil }
+
+// KeepsCheckpoint reports whether no compaction has removed the checkpoint of a move. It changes nothing.
+func (n *Node) KeepsCheckpoint(t *background.Task, closed *placementpb.Tenant, state *placementpb.FollowState) (bool, error) {
+	req := tenant.Of(closed).Request(&mvcc.Request{Range: &pb.RangeRequest{Key: []byte{0}}, Permit: placementpb.Unchecked})
+	req.Range.Revision = state.CopiedAt
+	_, err := n.runAdmitted(t, closed, req)
+	if errors.Is(err, mvcc.ErrCompacted) {
+		return false, nil
+	}
+	return true, err
+}
 
 // Settle takes the place of Open before a forced promotion. It returns the tenant to its checkpoint, because later
 // changes may be parts of revisions, and raises the cluster's revision above a ceiling. If a compaction has removed

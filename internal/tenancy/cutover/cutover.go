@@ -12,6 +12,10 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
+// MaxJump is how far a source may raise the cluster's revision without the operator's consent. It is a tenth of
+// the default bump of a forced promotion.
+const MaxJump = 100_000_000
+
 // maxBytes bounds the keys of a cutover, which every server holds for as long as the tenant exists.
 const maxBytes = 4 << 10
 

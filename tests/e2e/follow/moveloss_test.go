@@ -171,6 +171,29 @@ func TestMoveInFromADeadSource(t *testing.T) {
 	}
 }
 
+func TestAForcedMoveRefusesToKeepPartsOfRevisions(t *testing.T) {
+	r := longMove(t)
+	etcd, a := r.etcd(processes.Options{}), r.arrival(1, nil)
+	r.must(nil, a.start(etcd.settings(), true))
+	a.awaitRevision(r.write(a.user, 1, 30))
+	etcd.cluster.Members[0].Kill()
+	a.wantProblem("move-failing")
+	part, err := a.root.Put(r.ctx, "a/part", "")
+	r.must(part, err)
+	r.must(adminpb.NewTenantHistoryClient(a.root.ActiveConnection()).CompactTenants(r.ctx, &adminpb.CompactTenantsRequest{Name: "a"}))
+	r.await("the removal of the history", func() bool {
+		return a.cluster.Nodes[0].Inside().Core().MVCC.Floor([]byte("a/"), []byte("a0")) >= part.Header.Revision
+	})
+
+	_, err = a.force()
+	a.wantRisk(err, risk.KeepNewest, "parts of later revisions")
+	if st, err := a.admin.GetMoveStatus(r.ctx, tenantA); err != nil || st.Phase == phaseHalted {
+		t.Fatalf("after the refusal: %v, %v", st, err)
+	}
+	r.must(a.admin.PromoteMove(r.ctx, &adminpb.MoveRequest{Name: "a", Promote: &adminpb.PromoteRequest{Force: true, KeepNewest: true}}))
+	r.must(a.user.Put(r.ctx, "own", ""))
+}
+
 func TestNoTenantTakesASharedCluster(t *testing.T) {
 	r := longMove(t)
 	source, a := r.arrival(1, nil), r.arrival(1, nil)
