@@ -70,8 +70,12 @@ func (g *proxyGate) stream(srv any, s grpc.ServerStream, info *grpc.StreamServer
 }
 
 // isOfProxy reports whether a call comes from a standalone proxy. One that still looks for its cluster
-// has a plain connection, on which it calls only the service Proxies.
+// has a plain connection, on which it calls only the service Proxies. A node that calls Discover
+// names no ID either, but it is about to join or to force a new cluster, and learns only the members.
 func isOfProxy(ctx context.Context, method string) bool {
+	if method == placementpb.Nodes_Discover_FullMethodName {
+		return false
+	}
 	if caller, ok := peer.FromContext(ctx); ok {
 		if _, ok := caller.Addr.(peernet.ProxyAddr); ok {
 			return true

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -110,9 +111,7 @@ func TestProxyIsCutOffWhenLoginsBegin(t *testing.T) {
 		t.Fatal(err)
 	}
 	asRoot := (&upgradeCluster{t: t}).withToken(login.Token)
-	for _, n := range cluster.Nodes {
-		testcluster.Wait(t, func() string { return "logins" }, func() bool { return n.Inside().Core().Auth.View().Enabled() })
-	}
+	awaitLogins(t, cluster.Nodes)
 	must(t)(direct.Put(asRoot, "key", "private"))
 	// A serializable read needs no sequencer, so the replicas themselves must refuse it.
 	for _, serializable := range []bool{true, false} {
@@ -146,5 +145,44 @@ func TestOpenProxyStopsWhenMembersBeginToDemandCertificates(t *testing.T) {
 	cluster.Nodes[0].Restart()
 	if err := deadline.Receive(t, p.Err()); !risk.Needs(err, risk.AllowAnonymous) {
 		t.Errorf("the proxy ended with %v", err)
+	}
+}
+
+// A node that asks which cluster a member belongs to has no ID yet, like a proxy.
+func TestMembersThatRefuseProxiesAnswerOtherNodes(t *testing.T) {
+	t.Parallel()
+	refusing := testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost, c.AcceptProxies = 4, false }}
+	t.Run("a new member", func(t *testing.T) {
+		e := startElastic(t, 2, refusing)
+		e.retry("add", rpctypes.ErrUnhealthy, func() error { return second(e.via.MemberAddAsLearner(t.Context(), []string{e.PeerURL(2)})) })
+		enableLogins(t, e.via)
+		awaitLogins(t, e.Nodes)
+		e.NewJoiner().Restart()
+	})
+	t.Run("a node with --join", func(t *testing.T) {
+		s := newPodSet(t, 4, refusing)
+		s.start(0, 1, 2)
+		enableLogins(t, s.Nodes[0].Client())
+		awaitLogins(t, s.Nodes[:3])
+		s.start(3)
+		s.awaitVoters()
+	})
+	t.Run("--force-new-cluster beside a majority", func(t *testing.T) {
+		c := testcluster.StartCluster(t, 3, refusing)
+		enableLogins(t, c.Nodes[0].Client())
+		awaitLogins(t, c.Nodes)
+		n, clusterID := c.Nodes[2], c.Nodes[0].Inside().Core().ClusterID
+		n.Close()
+		n.Reconfigure(func(c *config.Config) { c.ForceNewCluster = true })
+		n.Restart()
+		if got := n.Inside().Core().ClusterID; got != clusterID {
+			t.Errorf("the member has left cluster %x for %x", clusterID, got)
+		}
+	})
+}
+
+func awaitLogins(t *testing.T, nodes []*testcluster.Node) {
+	for _, n := range nodes {
+		testcluster.Wait(t, func() string { return "logins" }, func() bool { return n.Inside().Core().Auth.View().Enabled() })
 	}
 }
