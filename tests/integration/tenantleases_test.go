@@ -110,7 +110,7 @@ func TestWideLeaseIsOnlyItsOwners(t *testing.T) {
 	t.Parallel()
 	n, ctx, o := startAtVersion(t, placementpb.Version5, testcluster.Options{FS: vfs.NewMem()}), t.Context(), outcome{t: t}
 	n.permit(clientv3.PermReadWrite, "\x00", "\x00")
-	a, b, u := n.addTenant("a", "/a/"), n.addTenant("b", "/b/"), n.as("u")
+	a, b, u := n.addRiskyTenant("a", "/a/"), n.addRiskyTenant("b", "/b/"), n.as("u")
 	rejected := func(c *clientv3.Client, id clientv3.LeaseID, want error) {
 		t.Helper()
 		o.of(c.KeepAliveOnce(ctx, id)).is(want)
