@@ -50,6 +50,35 @@ func (d *Dir) KeepDirectoryOwner() error {
 	return d.KeepOwner()
 }
 
+// CheckReadable fails if this process is denied a directory or one of its backup files, as after a backup by root.
+// It leaves any other failure to the writer.
+func CheckReadable(path string) error {
+	objects, err := directory(path).List()
+	for _, o := range objects {
+		if o.Size < 0 || !namePattern.MatchString(o.Name) {
+			continue
+		}
+		var file *os.File
+		if file, err = os.Open(filepath.Join(path, o.Name)); err == nil {
+			_ = file.Close() // Nothing was written.
+		} else if errors.Is(err, fs.ErrPermission) {
+			break
+		}
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return nil
+}
+
+// WithOwnerHint adds the remedy to a server's error about a directory's permissions.
+func WithOwnerHint(err error, url string) error {
+	if IsURL(url) || !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return fmt.Errorf("%w; give the location to the server's user with `chown -R %d %s`, or use another one", err, os.Geteuid(), url)
+}
+
 // adoptOwnerOf makes the owner of a path that of new files, unless it is root.
 func (d *lockedDirectory) adoptOwnerOf(path string) error {
 	info, err := os.Stat(path)

@@ -45,6 +45,18 @@ func (a Access) Check(url, recipients string) error {
 	return errors.New("backup-url is outside this node's --backup-allowed-urls; add it there on every member")
 }
 
+// CheckNew is Check for settings that an operator is about to make. It also refuses a directory with backups that this
+// node cannot read. No backup may be added beside those, since they may be encrypted or another cluster's.
+func (a Access) CheckNew(url, recipients string) error {
+	if err := a.Check(url, recipients); err != nil || url == "" || archive.IsURL(url) {
+		return err
+	}
+	if err := archive.CheckReadable(url); err != nil {
+		return fmt.Errorf("backup-url: %w", archive.WithOwnerHint(err, url))
+	}
+	return nil
+}
+
 // open calls use with a location that the node may write to. The check is repeated here, because
 // the settings may come from a backup, or through a node with other flags.
 func (a Access) open(ctx context.Context, t *background.Task, url, recipients string, use func(online.Cluster, archive.Location) error) error {
@@ -59,6 +71,6 @@ func (a Access) open(ctx context.Context, t *background.Task, url, recipients st
 		if location.Store, err = open(ctx, url); err != nil {
 			return err
 		}
-		return use(cluster, location)
+		return archive.WithOwnerHint(use(cluster, location), url)
 	})
 }

@@ -94,7 +94,7 @@ func (p placementAdmin) BackupState() *placementpb.BackupState { return p.front.
 // rejectBackupSettings tells an operator at once what this member would refuse to use, or returns nil.
 func (p placementAdmin) rejectBackupSettings(s *placementpb.Settings) *placementpb.PlacementResult {
 	if access := p.front.cfg.Backups; access != nil {
-		if err := access.Check(s.GetBackupUrl(), s.GetBackupRecipients()); err != nil {
+		if err := access.CheckNew(s.GetBackupUrl(), s.GetBackupRecipients()); err != nil {
 			return &placementpb.PlacementResult{Outcome: placementpb.PlacementOutcome_PLACEMENT_OUTCOME_INVALID, Message: err.Error()}
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -76,5 +77,29 @@ func TestScheduledBackupsGoOnAfterABackupByHand(t *testing.T) {
 	wantExit(t, 0, "Wrote full backup", "", "create", other, "--endpoints", endpoint)
 	if owner := int(must(os.Stat(filesIn(t, other)[0]))(t).Sys().(*syscall.Stat_t).Uid); owner != os.Geteuid() {
 		t.Errorf("a backup outside the scheduled location belongs to user %d", owner)
+	}
+}
+
+func TestLocationThatTheServerCannotReadIsRefused(t *testing.T) {
+	t.Parallel()
+	endpoint, home, uid := serverOfOrdinaryUser(t)
+	admin := adminpb.NewAdminClient(dial(t, endpoint, "").ActiveConnection())
+	existing, created := filepath.Join(home, "existing"), filepath.Join(home, "created")
+	check(t, os.Mkdir(existing, 0o700))
+	check(t, os.Chown(existing, uid, -1))
+	for _, dir := range []string{existing, created} {
+		wantExit(t, 0, "Wrote full backup", "", "create", dir, "--full", "--endpoints", endpoint)
+		file := filesIn(t, dir)[0]
+		if uid == os.Geteuid() {
+			check(t, os.Chmod(file, 0))
+		}
+		request := &adminpb.SetSettingsRequest{Settings: often(dir)}
+		if _, err := admin.SetSettings(t.Context(), request); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("chown -R %d", uid)) {
+			t.Errorf("scheduling backups in %s: %v", dir, err)
+		}
+		run(t, "chown", "-R", fmt.Sprint(uid), dir)
+		check(t, os.Chmod(file, 0o600))
+		must(admin.SetSettings(t.Context(), request))(t)
+		testcluster.Wait(t, func() string { return "a scheduled backup in " + dir }, func() bool { return len(filesIn(t, dir)) > 1 })
 	}
 }
