@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -144,10 +145,23 @@ func (s *Saver) openLocal(ctx context.Context) (*backup.Source, error) {
 	switch risks := risk.Refused(err); {
 	case risks != nil && !risk.Needs(err, risk.AllowEmptySpans) && !risk.Needs(err, risk.AllowOldMeta):
 		return nil, refuse(risks...)
+	case risks != nil:
+		return nil, NeedsRecovery(fmt.Sprintf("%s (%s)", notEnough, describeForRecover(risks)))
 	case err == nil, ctx.Err() != nil, shortage.Is(err):
 		return source, err
 	}
-	return nil, NeedsRecovery(fmt.Sprintf("there is no quorum, and this member's data is not enough for a snapshot (%v)", err))
+	return nil, NeedsRecovery(fmt.Sprintf("%s (%v)", notEnough, err))
+}
+
+const notEnough = "there is no quorum, and this member's data is not enough for a snapshot"
+
+// describeForRecover lists risks with the flags of `hawser recover`, since a snapshot cannot accept them all.
+func describeForRecover(risks []risk.Risk) string {
+	texts := make([]string, len(risks))
+	for i, r := range risks {
+		texts[i] = fmt.Sprintf("%s, which 'hawser recover' accepts with --%s", r.Message, r.Flag)
+	}
+	return strings.Join(texts, "; ")
 }
 
 // planLocal reads the engine as a crash at this moment would leave it. With a refusal of the plan, it

@@ -201,7 +201,7 @@ func (j *job) startOver(ctx context.Context, broken *breakError) error {
 	}
 	why := broken.text
 	if s.Other != nil && !j.TakeOver {
-		why += "; a restore will ask which cluster's backup to take, until you run this command with --take-over"
+		why += "; a restore without --backup will fail and list the clusters, until you run this command with --take-over"
 	} else if s.Previous != nil {
 		if err := j.dir.KeepOwner(); err != nil {
 			return err

@@ -36,7 +36,7 @@ type Succession struct {
 // result is valid with a refusal too. own are files that the cluster is known to have written.
 //
 // A cluster may write beside another one's backups if it can be that cluster's successor: it began with data,
-// or shares its past. A restore then asks which of them to take. One that began empty may not.
+// or shares its past. A restore must then name a backup. One that began empty may not.
 func (c Cluster) Succeed(ctx context.Context, dir *archive.Dir, consent Consent, own ...string) (s Succession, _ error) {
 	lineages, err := dir.Lineages()
 	if err != nil || len(lineages) == 0 {

@@ -139,7 +139,7 @@ func TestSnapshotOfAMemberThatLacksALostRange(t *testing.T) {
 	// First the range alone is lost, and then the meta group's quorum too.
 	for _, lost := range []int{holder, (holder + 2) % 3} {
 		cluster.Nodes[lost].Kill()
-		wantAdviceToRecover(t, asked)
+		wantAdviceToRecover(t, asked, "'hawser recover' accepts with --allow-empty-spans")
 		wantAdviceToRecover(t, proxy.Client())
 	}
 }
