@@ -94,6 +94,38 @@ func (o outsideFloors) prefixOf(id uint64) []byte {
 	return o.recorded.ByID(id).GetPrefix()
 }
 
+// Keys are those from Start up to End. An empty End is that of the keyspace.
+type Keys struct{ Start, End []byte }
+
+// KeysWithPrefix returns the keys that have a prefix.
+func KeysWithPrefix(prefix []byte) Keys {
+	return Keys{prefix, (&placementpb.Tenant{Prefix: prefix}).End()}
+}
+
+// FirstRevision implements archive.Keys. It is the highest of their floors (R17).
+func (k Keys) FirstRevision(full *archive.File) (int64, error) {
+	if len(full.Floors) == 0 {
+		return max(full.Compacted, 1), nil
+	}
+	p := &archive.Point{Revision: full.Revision, Files: []*archive.File{full}}
+	state, _, err := p.State()
+	if err != nil {
+		return 0, err
+	}
+	var users placementpb.AuthSnapshot
+	if err := proto.Unmarshal(state.Auth, &users); err != nil {
+		return 0, fmt.Errorf("%w: its tenants are invalid: %w", archive.ErrDamaged, err)
+	}
+	tenants := placementpb.NewTenantSet(users.Tenants)
+	set := floorsOf(p, tenants, outsideFloors{users.OutsideFloors, users.OutsideFloors, tenants})
+	for _, t := range tenants.All() {
+		if _, recorded := full.Floors[t.Id]; !recorded { // It is newer than the keys.
+			set.Raise(t.Id, full.Compacted)
+		}
+	}
+	return max(min(set.ByKey(tenants).Highest(k.Start, k.End), full.Compacted), 1), nil
+}
+
 // adoptFloorsOfPoint is adoptFloors for a point with the state of its last file, which has the recorded tenants.
 func (r *Restore) adoptFloorsOfPoint(p *archive.Point, last archive.State, recorded *placementpb.TenantSet) error {
 	if len(p.File().Floors) == 0 {

@@ -27,7 +27,7 @@ type Backup struct {
 // Last returns the last of Files, which must not be empty.
 func (b *Backup) Last() *File { return b.Files[len(b.Files)-1] }
 
-// FirstRevision returns the oldest revision that can be restored. Files must not be empty.
+// FirstRevision returns the oldest revision at which all keys can be restored. Files must not be empty.
 func (b *Backup) FirstRevision() int64 { return max(b.Files[0].Compacted, 1) }
 
 // Verify reads all files. If one is damaged, it cuts Files before it and sets Problem. checkAuth is

@@ -50,6 +50,14 @@ func (c chain) outline(e extent) *Backup {
 	return b
 }
 
+// full returns the first file. That of an outline is read for this, since it has only a summary.
+func (b *Backup) full() (*File, error) {
+	if b.unread == nil {
+		return b.Files[0], nil
+	}
+	return b.unread.location.readSummary(b.unread.objects[0])
+}
+
 // complete replaces an outline by the summaries of all files.
 func (b *Backup) complete() error {
 	if b.unread == nil {

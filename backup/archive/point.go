@@ -2,7 +2,9 @@ package archive
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -68,6 +70,14 @@ type Selector struct {
 	// At most one of Revision and Time is set.
 	Revision int64
 	Time     time.Time
+	// Keys, unless nil, are the only ones that will be read, so Revision may be one at which others are compacted.
+	Keys Keys
+}
+
+// Keys are some keys of a backup.
+type Keys interface {
+	// FirstRevision returns the oldest revision at which a full backup has all of them.
+	FirstRevision(full *File) (int64, error)
 }
 
 // Find returns the selected point. It never falls back to an older point because of damage, and
@@ -90,7 +100,7 @@ func (c *Catalog) find(s Selector) (*Point, error) {
 	}
 	switch {
 	case s.Revision != 0:
-		return atRevision(backups, s.Revision)
+		return s.atRevision(backups)
 	case !s.Time.IsZero():
 		return atTime(backups, s.Time, cmp.Or(c.now, time.Now()))
 	}
@@ -115,9 +125,36 @@ func (b *Backup) problemWithHint() error {
 	return fmt.Errorf("%w, or restore what precedes it with --revision %d", b.Problem, b.Last().Revision)
 }
 
-// atRevision takes backups from the newest to the oldest. It prefers a backup that was running at
+// atRevision takes backups from the newest to the oldest. It asks for the history of s.Keys only if no backup
+// has that of all keys, because the answer needs decryption.
+func (s Selector) atRevision(backups []*Backup) (*Point, error) {
+	// later end at or after the revision.
+	later := slices.DeleteFunc(slices.Clone(backups), func(b *Backup) bool { return len(b.Files) == 0 || b.Last().Revision < s.Revision })
+	hasAllKeys := func(b *Backup) bool { return b.FirstRevision() <= s.Revision }
+	if s.Keys == nil || len(later) == 0 || slices.ContainsFunc(later, hasAllKeys) {
+		return choosePoint(backups, s.Revision, hasAllKeys)
+	}
+	first, oldest := make(map[*Backup]int64), int64(math.MaxInt64)
+	for _, b := range later {
+		full, err := b.full()
+		if err != nil {
+			return nil, err
+		}
+		if first[b], err = s.Keys.FirstRevision(full); err != nil {
+			return nil, err
+		}
+		oldest = min(oldest, first[b])
+	}
+	p, err := choosePoint(backups, s.Revision, func(b *Backup) bool { return first[b] <= s.Revision })
+	if oldest > s.Revision && errors.Is(err, ErrNotCovered) {
+		return nil, notCovered("for revision %d, because some or all of these keys are compacted at revision %d", s.Revision, oldest)
+	}
+	return p, err
+}
+
+// choosePoint takes backups from the newest to the oldest. It prefers a backup that was running at
 // the revision to one that has it as history, because its leases and users are of that time.
-func atRevision(backups []*Backup, revision int64) (*Point, error) {
+func choosePoint(backups []*Backup, revision int64, reachesBack func(*Backup) bool) (*Point, error) {
 	var best *Backup
 	// newer are the backups after best that may hold the revision behind their damage.
 	var newer []*Backup
@@ -125,7 +162,7 @@ func atRevision(backups []*Backup, revision int64) (*Point, error) {
 		switch beyond := len(b.Files) == 0 || revision > b.Last().Revision; {
 		case beyond && b.Problem != nil && best == nil:
 			newer = append(newer, b)
-		case beyond || revision < b.FirstRevision():
+		case beyond || !reachesBack(b):
 		case best != nil && best.Last().Lineage != b.Last().Lineage:
 			return nil, fmt.Errorf("%w for revision %d without doubt: %s and %s may be of different clusters, so choose one with --backup", ErrAmbiguous, revision, b.ID, best.ID)
 		case best == nil || best.Files[0].Revision > revision:

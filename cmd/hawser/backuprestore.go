@@ -76,7 +76,7 @@ recent mistake in that cluster, use 'hawser undo' instead.`,
 		return nil
 	})
 	r.keys.addFlag(cmd)
-	flags.StringVar(&r.toTenant, "to-tenant", "", "write the keys into this tenant, without --prefix; --to-prefix then lies within it")
+	flags.StringVar(&r.toTenant, "to-tenant", "", "replace --prefix in the restored keys with this tenant's prefix; --to-prefix then lies within it")
 	flags.StringVar(&r.existing, "existing", string(online.Fail), "what to do if the prefix has keys: fail, keep, overwrite or replace")
 	r.preview.addFlags(cmd)
 	r.conn.addFlags(cmd)
@@ -88,6 +88,7 @@ recent mistake in that cluster, use 'hawser undo' instead.`,
 		restore := r.restoreMember
 		if flags.Changed("prefix") {
 			restore = r.restorePrefix
+			r.selector.Keys = backup.KeysWithPrefix([]byte(r.prefix))
 		}
 		return withBackupExitCode(unchangedIfInterrupted(r.run(cmd.Context(), restore)))
 	}

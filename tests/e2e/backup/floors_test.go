@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -290,4 +292,44 @@ func TestEtcdKeepsAsMuchHistoryAsAllKeysHave(t *testing.T) {
 	again := newHawser(t, 1, 0)
 	again.restore(save(t, etcd), 0)
 	wantHistory(t, dial(t, address(again.start().Nodes[0]), "root"), last, "old", true)
+}
+
+func TestOneTenantsCompactionHidesNoOtherHistoryInABackup(t *testing.T) {
+	t.Parallel()
+	ctx, dir, w := t.Context(), t.TempDir(), startWithTenants(t)
+	outside, ofB := overwrite(t, w.root), overwrite(t, w.b)
+	floor := w.compactA()
+	w.backUp(dir)
+	last := must(w.root.Put(ctx, "later", "v"))(t).Header.Revision
+	w.backUp(dir)
+	connection := []string{"--endpoints", address(w.Node), "--user", "root:root", "--dial-timeout", "1m", "--command-timeout", "1m"}
+	restore := func(prefix string, revision int64, to string) []string {
+		return append([]string{"restore", dir, "--prefix", prefix, "--revision", fmt.Sprint(revision), "--to-prefix", to}, connection...)
+	}
+	wantValue := func(key, value string) {
+		t.Helper()
+		if got := must(w.root.Get(ctx, key))(t).Kvs; len(got) != 1 || string(got[0].Value) != value {
+			t.Errorf("%s is %v, want %q", key, got, value)
+		}
+	}
+	wantExit(t, 0, "", "", restore("history", outside, "/old")...)
+	wantValue("/old", "old")
+	wantExit(t, 0, "", "", restore("/b/history", ofB, "/old-b")...)
+	wantValue("/old-b", "old")
+	for _, prefix := range []string{"/a/", "/a/history", "/", ""} {
+		wantExit(t, 5, fmt.Sprintf("compacted at revision %d", floor), "", restore(prefix, floor-1, "/refused")...)
+	}
+
+	// Only the backup has the history now.
+	must(w.root.Compact(ctx, last))(t)
+	past := func(args ...string) string {
+		return run(t, compat.HawserBinary(t), slices.Concat(args, []string{"--backups", dir}, connection)...)
+	}
+	for _, command := range []string{"history", "changes"} {
+		if out := past(command, "history", "--since", fmt.Sprint(outside-1), "-o", "json"); !strings.Contains(out, fmt.Sprintf(`"revision": %d,`, outside)) {
+			t.Errorf("%s lacks revision %d:\n%s", command, outside, out)
+		}
+	}
+	past("undo", "history", "--to", fmt.Sprint(outside), "--yes")
+	wantValue("history", "old")
 }

@@ -25,6 +25,8 @@ type backups struct {
 	// location is empty if none is known.
 	location string
 	own      []*archive.Backup
+	// first has, for each of own, the oldest revision at which it has the source's keys.
+	first map[*archive.Backup]int64
 	// fulls and increments ascend by their last revision.
 	fulls, increments []part
 }
@@ -40,7 +42,7 @@ func (s *Source) listBackups(ctx context.Context) (*backups, error) {
 	if s.backups != nil {
 		return s.backups, nil
 	}
-	b := &backups{location: cmp.Or(s.cfg.Location, s.cluster.BackupUrl)}
+	b := &backups{location: cmp.Or(s.cfg.Location, s.cluster.BackupUrl), first: map[*archive.Backup]int64{}}
 	if b.location != "" {
 		catalog, err := s.cfg.List(ctx, b.location)
 		if err == nil {
@@ -90,7 +92,12 @@ func (s *Source) adopt(ctx context.Context, b *backups, catalog *archive.Catalog
 		if len(own.Files) == 0 {
 			continue
 		}
-		b.add(&own)
+		first, err := s.cfg.Keys.inBackup().FirstRevision(own.Files[0])
+		if err != nil { // This backup may not be needed.
+			first = own.FirstRevision()
+			s.cfg.Warn(fmt.Sprintf("Backup %s is not used below revision %d: %v", own.ID, first, err))
+		}
+		b.add(&own, first)
 		for _, f := range own.Files {
 			saved, _ := revtime.Decode(f.Marks) // The file's own date will do.
 			if marks = append(marks, saved...); len(saved) == 0 {
@@ -114,9 +121,10 @@ func (s *Source) online() online.Cluster {
 	return online.Cluster{Conn: s.cfg.Conn, Timeout: s.cfg.Timeout, OfTenant: s.cluster.OfTenant}
 }
 
-func (b *backups) add(own *archive.Backup) {
+func (b *backups) add(own *archive.Backup, first int64) {
 	b.own = append(b.own, own)
-	b.fulls = append(b.fulls, part{own.Files[0], own.FirstRevision() - 1})
+	b.first[own] = first
+	b.fulls = append(b.fulls, part{own.Files[0], first - 1})
 	for _, f := range own.Files[1:] {
 		if f.Revision > f.After {
 			b.increments = append(b.increments, part{f, f.After})
@@ -140,11 +148,11 @@ func (b *backups) at(revision int64) (_ part, covers bool) {
 	return before, false
 }
 
-// coverage lists the revisions that the backups have.
+// coverage lists the revisions at which the backups have the source's keys.
 func (b *backups) coverage() string {
 	var spans [][2]int64
 	for _, own := range b.own {
-		spans = append(spans, [2]int64{own.FirstRevision(), own.Last().Revision})
+		spans = append(spans, [2]int64{b.first[own], own.Last().Revision})
 	}
 	slices.SortFunc(spans, func(x, y [2]int64) int { return cmp.Compare(x[0], y[0]) })
 	var texts []string

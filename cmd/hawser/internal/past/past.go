@@ -48,6 +48,14 @@ func (k Keys) interval() (key, end []byte) {
 	return k.Key, []byte{0}
 }
 
+// inBackup returns the same keys for a search among backups.
+func (k Keys) inBackup() backup.Keys {
+	if k.IsPrefix {
+		return backup.KeysWithPrefix(k.Key)
+	}
+	return backup.Keys{Start: k.Key, End: append(bytes.Clone(k.Key), 0)}
+}
+
 func (k Keys) include(key []byte) bool {
 	return bytes.HasPrefix(key, k.Key) && (k.IsPrefix || len(key) == len(k.Key))
 }

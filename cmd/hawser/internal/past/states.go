@@ -148,11 +148,11 @@ func (s *Source) savedState(ctx context.Context, revision int64, checkReaders bo
 		return err
 	}
 	if !slices.ContainsFunc(b.own, func(own *archive.Backup) bool {
-		return own.FirstRevision() <= revision && revision <= own.Last().Revision
+		return b.first[own] <= revision && revision <= own.Last().Revision
 	}) {
 		return s.notKept(revision, revision)
 	}
-	point, err := (&archive.Catalog{Backups: b.own}).Find(archive.Selector{Revision: revision})
+	point, err := (&archive.Catalog{Backups: b.own}).Find(archive.Selector{Revision: revision, Keys: s.cfg.Keys.inBackup()})
 	if err != nil {
 		return err
 	}
