@@ -15,6 +15,8 @@ func TestFaultsOfCertificatesNameTheirFlags(t *testing.T) {
 	ca, now := certificates.NewAuthority(t), time.Now()
 	good, foreign := ca.Issue(t, "node", nil), certificates.NewAuthority(t).Issue(t, "node", nil)
 	lasting := ca.Issue(t, "node", func(c *x509.Certificate) { c.NotAfter = now.AddDate(1, 0, 0) })
+	ofServer := ca.Issue(t, "node", func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} })
+	elsewhere := ca.Issue(t, "node", func(c *x509.Certificate) { c.IPAddresses = nil })
 	files := func(p certificates.Pair) transport.TLSInfo {
 		return transport.TLSInfo{CertFile: p.Cert, KeyFile: p.Key, TrustedCAFile: ca.File}
 	}
@@ -26,7 +28,11 @@ func TestFaultsOfCertificatesNameTheirFlags(t *testing.T) {
 	}{
 		"good":                      {"peer", files(good), 0, ""},
 		"for clients of another CA": {"client", files(foreign), 0, ""},
-		"from another CA":           {"peer", files(foreign), 0, "--peer-cert-file: the authorities"},
+		"from another CA":           {"peer", files(foreign), 0, "--peer-cert-file: a member with"},
+		"only for servers":          {"peer", files(ofServer), 0, "--peer-cert-file: a member with"},
+		"with another for calls":    {"peer", transport.TLSInfo{CertFile: ofServer.Cert, KeyFile: ofServer.Key, ClientCertFile: good.Cert, ClientKeyFile: good.Key, TrustedCAFile: ca.File}, 0, ""},
+		"for another address":       {"peer", files(elsewhere), 0, "--peer-cert-file: a member with"},
+		"no authority in the file":  {"client", transport.TLSInfo{TrustedCAFile: good.Key}, 0, "--trusted-ca-file: the file holds no"},
 		"not yet valid":             {"client", files(good), -2 * time.Hour, "--cert-file: the certificate is not valid before"},
 		"an expired CA":             {"client", files(lasting), 48 * time.Hour, "--trusted-ca-file: the authority has expired"},
 		"a missing key":             {"client", files(certificates.Pair{Cert: good.Cert, Key: good.Key + ".gone"}), 0, "--cert-file: open"},
@@ -35,7 +41,7 @@ func TestFaultsOfCertificatesNameTheirFlags(t *testing.T) {
 	} {
 		var ports securedPorts
 		ports.add(c.port, map[string]string{"peer": "peer-"}[c.port], c.info)
-		got := ports.faults(now.Add(c.after))
+		got := ports.faults(now.Add(c.after), []string{"https://127.0.0.1:2380"})
 		if c.want == "" && len(got) > 0 || c.want != "" && (len(got) != 1 || !strings.HasPrefix(got[0], c.want)) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}

@@ -34,7 +34,7 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 func (c *Core) answerLoad(r *placementpb.LoadRequest) *placementpb.NodeLoad {
 	load := c.NodeLoad()
 	if r.CheckCertificates {
-		for _, fault := range c.cfg.secured.faults(time.Now()) {
+		for _, fault := range c.cfg.secured.faults(time.Now(), c.Members.List().Get(c.NodeID).GetPeerUrls()) {
 			load.CertificateFaults = append(load.CertificateFaults, validText(fault))
 		}
 	}

@@ -200,7 +200,7 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 		add("clock-skew", "hawser cluster status", "has a clock that is %v %s the cluster's. Check its time synchronization.", skew.Abs().Round(time.Second), direction)
 	}
 	for _, fault := range v.loads[n.NodeId].GetCertificateFaults() {
-		add("certificate-unusable", "hawser cluster status", "fails new TLS connections because of %s. Replace the file before you restart any node.", fault)
+		add("certificate-unusable", "hawser cluster status", "has a TLS file that fails new connections or its next start: %s. Replace the file before you restart any node.", fault)
 	}
 	corrupt := store.GetCorrupt()
 	if store == nil {
