@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -64,6 +65,8 @@ func descriptionOf(ctx context.Context, conn grpc.ClientConnInterface) (*placeme
 	switch l := d.GetMembers(); {
 	case status.Code(err) == codes.Unimplemented:
 		return nil, errors.New("this is a client URL, or the server is not a Hawser release that accepts proxies")
+	case risk.Refused(err) != nil:
+		return nil, risk.Check(risk.Refused(err)...)
 	case err != nil:
 		return nil, errors.New(status.Convert(err).Message())
 	case d.ClusterId == 0 || len(l.GetNodes()) == 0 || l.Generation() > 0 && meta.CheckMembers(l) != "":

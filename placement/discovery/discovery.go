@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -50,7 +51,7 @@ type Cluster struct {
 	replacement replacement
 }
 
-// Find asks the seeds until one describes a cluster that accepts proxies.
+// Find asks the seeds until one describes a cluster that accepts proxies, or all refuse this one for a risk.
 func Find(t *background.Task, cfg Config) (*Cluster, error) {
 	c := &Cluster{cfg: cfg, report: searchReport{log: cfg.Logger}}
 	deadline := t.Now().Add(timeouts * cfg.ElectionTimeout)
@@ -74,6 +75,8 @@ func Find(t *background.Task, cfg Config) (*Cluster, error) {
 			return c, nil
 		}
 		switch {
+		case len(errs) > 0 && !slices.ContainsFunc(errs, func(err error) bool { return risk.Refused(err) == nil }):
+			return nil, errs[0]
 		case !t.Sleep(cfg.Heartbeat):
 			return nil, t.Context().Err()
 		case t.Now().Before(deadline):

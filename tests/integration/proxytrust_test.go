@@ -82,15 +82,12 @@ func TestProtectedMembersAdmitOnlyTrustedProxies(t *testing.T) {
 				n.Restart()
 			}
 			_, err := testcluster.TryProxy(t, testcluster.Options{Configure: func(cfg *config.Config) {
-				if c.want == refused {
-					impatient.Configure(cfg)
-				}
 				cfg.PeerTLS, cfg.AllowAnonymous = c.proxyPeer, c.allowAnonymous
 				if c.proxyDemands {
 					cfg.ListenClientURLs[0].Scheme, cfg.ClientTLS = "https", ofClients
 				}
 			}}, peerURLs[0].String())
-			if (err == nil) != (c.want == served) || err != nil && !strings.Contains(err.Error(), c.want) {
+			if (err == nil) != (c.want == served) || err != nil && (risk.Refused(err) == nil || !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("the proxy's start: %v, want %q", err, c.want)
 			}
 		})
