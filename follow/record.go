@@ -89,10 +89,10 @@ func update(t *background.Task, cluster *ingest.Cluster, edit func(*draft) error
 	return current, err
 }
 
-// leave ends following in a mode, and erases the credentials.
+// leave ends following in a mode, and erases the credentials. A stopped copy stays closed to anonymous clients.
 func (d *draft) leave(mode placementpb.FollowMode) {
 	d.state.Mode, d.state.Writer, d.state.Forward, d.state.FenceToken = mode, 0, false, 0
-	d.record.Source = &adminpb.FollowSource{Endpoints: d.record.Source.GetEndpoints()}
+	d.record.Source = &adminpb.FollowSource{Endpoints: d.record.Source.GetEndpoints(), RefuseAnonymous: mode == modeStopped && d.record.Source.GetRefuseAnonymous()}
 	d.record.Report.Load, d.record.Report.Error, d.record.Report.NodeId = nil, "", 0
 }
 

@@ -73,7 +73,7 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 	if id.Proxy {
 		return nil, errProxy
 	}
-	settings.ClusterId, settings.RefuseAnonymous = id.ClusterID, id.WantsCertificate && !r.AllowAnonymous
+	settings.ClusterId, settings.RefuseAnonymous = id.ClusterID, (id.WantsCertificate || id.Host != 0) && !r.AllowAnonymous
 	settings.HostClusterId = id.Host
 	revision, err := source.Revision(t)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proxy/console"
+	"github.com/hawser-kv/hawser/proxy/gateway"
 )
 
 func (s *Server) addConsole(mux *http.ServeMux) {
@@ -24,6 +25,9 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	// Until it is ready, the server may not know that authentication is on.
 	if !s.isReady() {
 		return nil, status.Error(codes.Unavailable, errNotReady.Error())
+	}
+	if err := (withholding{s.cfg.Standby, s.cfg.Guard}).refusal(); err != nil && gateway.LacksCertificate(r) {
+		return nil, err
 	}
 	ctx := r.Context()
 	if token := r.Header.Get("Authorization"); token != "" {

@@ -9,9 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -60,16 +58,15 @@ func (f forwarder) asCaller(ctx context.Context, source *standby.Source, call fu
 	}
 }
 
-var errAnonymous = status.Error(codes.FailedPrecondition,
-	"hawser: the source demands a client certificate and this server does not, so it forwards only for users who have logged in")
-
 // as runs call once, in the session of c.
 func (f forwarder) as(ctx context.Context, c caller, source *standby.Source, call func(standby.Session) error) error {
 	if c.User == "" && source.RefusesAnonymous() {
 		if c.view.Enabled() {
 			return rpctypes.ErrGRPCUserEmpty
 		}
-		return errAnonymous
+		if lacksCertificate(ctx) {
+			return errWithheld
+		}
 	}
 	for _, key := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
 		if values := metadata.ValueFromIncomingContext(ctx, key); len(values) > 0 {

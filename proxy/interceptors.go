@@ -29,6 +29,7 @@ type calls struct {
 	logger      *zap.Logger
 	refusals    *refusalLog
 	ambiguities *ambiguityLog
+	withholding withholding
 	// user names the caller of a slow request, or returns "".
 	user func(context.Context) string
 	// inner runs between unaryInterceptor and the handler.
@@ -147,7 +148,7 @@ func (v *versions) count(version string) {
 	c.Inc()
 }
 
-// newCalls returns the interceptors' state. The caller sets refusals, user, inner and sampler, and binds the methods.
+// newCalls returns the interceptors' state. The caller sets refusals, withholding, user, inner and sampler, and binds the methods.
 func newCalls(m *Metrics, meta Meta, members Members, slow time.Duration, logger *zap.Logger) *calls {
 	c := &calls{meta: meta, members: members, slowRequest: slow, logger: logger, methods: make(map[string]*methodMetrics), failures: m.streamFailures, changes: m.leaderChanges}
 	c.ambiguities = newAmbiguityLog(logger)
@@ -195,6 +196,9 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 	}
 	var resp any
 	if err == nil {
+		err = c.withholding.check(ctx, info.FullMethod)
+	}
+	if err == nil {
 		resp, err = c.inner(ctx, req, info, handler)
 	}
 	m.sent.Inc()
@@ -219,11 +223,14 @@ func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Stre
 	if c.members.IsLearner() && !learnerServes(info.FullMethod, nil) {
 		err = rpctypes.ErrGRPCNotSupportedForLearner
 	}
+	if err == nil {
+		err = c.withholding.check(ss.Context(), info.FullMethod)
+	}
 	if err != nil {
 		m.done(start, err)
 		return err
 	}
-	counted := &countedStream{ServerStream: ss, m: m}
+	counted := &countedStream{ServerStream: ss, m: m, method: info.FullMethod, withholding: c.withholding}
 	if needsLeader {
 		l := &leaderStream{countedStream: counted}
 		l.ctx, l.cancel = context.WithCancelCause(ss.Context())
@@ -255,10 +262,12 @@ func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Stre
 	return err
 }
 
-// countedStream counts the messages of a stream.
+// countedStream counts the messages of a stream, and sends none once the copy is withheld from its client.
 type countedStream struct {
 	grpc.ServerStream
-	m *methodMetrics
+	m           *methodMetrics
+	method      string
+	withholding withholding
 }
 
 func (s *countedStream) RecvMsg(m any) error {
@@ -270,6 +279,9 @@ func (s *countedStream) RecvMsg(m any) error {
 }
 
 func (s *countedStream) SendMsg(m any) error {
+	if err := s.withholding.check(s.Context(), s.method); err != nil {
+		return err
+	}
 	err := s.ServerStream.SendMsg(m)
 	if err == nil {
 		s.m.sent.Inc()

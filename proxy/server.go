@@ -121,6 +121,7 @@ func NewServer(cfg Config) (_ *Server, err error) {
 
 	around := newCalls(s.metrics, cfg.Meta, cfg.Members, cfg.SlowRequest, cfg.Logger)
 	around.refusals = s.refusals
+	around.withholding = withholding{cfg.Standby, cfg.Guard}
 	around.sampler = cfg.sampler()
 	around.user = func(ctx context.Context) string {
 		c, _ := cfg.Guard.who(ctx)

@@ -49,6 +49,9 @@ func (g standbyGate) set(state *placementpb.FollowState) {
 	if state.GetIncompleteUntil() != 0 {
 		next.Mode = standby.Loading
 	}
+	if next.Mode != standby.Primary && next.Mode != standby.Fenced {
+		next.RefuseAnonymous = follow.RecordOf(state).Source.GetRefuseAnonymous()
+	}
 	if g.link != nil {
 		record := new(adminpb.FollowRecord)
 		if state.GetForward() && (next.Mode == standby.Following || next.Mode == standby.Promoting) {

@@ -143,6 +143,8 @@ func (r *report) checkExposure() {
 	switch {
 	case r.Cluster.Tenant, s.AuthEnabled && (s.Host == 0 || r.Cluster.AuthEnabled):
 		effect = "a password alone is enough there"
+	case r.Status != nil && r.Settings.GetRefuseAnonymous():
+		effect = "clients there are refused until the promotion, and can then read and write"
 	case r.Forward && !r.Settings.GetRefuseAnonymous():
 		effect = "anybody there can read the data, and write to the source"
 	}

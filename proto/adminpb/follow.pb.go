@@ -162,8 +162,8 @@ type FollowSource struct {
 	HostClusterId uint64 `protobuf:"varint,60,opt,name=host_cluster_id,json=hostClusterId,proto3" json:"host_cluster_id,omitempty"`
 	// skip_version_check accepts snapshots of a newer storage version than this release knows.
 	SkipVersionCheck bool `protobuf:"varint,9,opt,name=skip_version_check,json=skipVersionCheck,proto3" json:"skip_version_check,omitempty"`
-	// refuse_anonymous keeps a server that admits clients without a certificate from forwarding for
-	// those who have not logged in. The server sets it, and ignores the value in a request.
+	// refuse_anonymous keeps every server from serving or forwarding for clients that have neither
+	// a certificate nor a login. The server sets it, and ignores the value in a request.
 	RefuseAnonymous bool `protobuf:"varint,10,opt,name=refuse_anonymous,json=refuseAnonymous,proto3" json:"refuse_anonymous,omitempty"`
 	// previous_values adds them to the events of watches. A server sets it for the watchers that it relays.
 	PreviousValues bool `protobuf:"varint,40,opt,name=previous_values,json=previousValues,proto3" json:"previous_values,omitempty"`

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"strconv"
 
 	"google.golang.org/grpc/metadata"
 )
@@ -34,7 +35,21 @@ const clientKey = "hawser-gateway-client-bin"
 
 func describeClient(_ context.Context, r *http.Request) metadata.MD {
 	c := ClientOf(r)
-	return metadata.MD{clientKey: {c.Address, c.CommonName}}
+	return metadata.MD{clientKey: {c.Address, c.CommonName}, lacksCertificateKey: {strconv.FormatBool(LacksCertificate(r))}}
+}
+
+// lacksCertificateKey is the metadata that ends with the result of LacksCertificate.
+const lacksCertificateKey = "hawser-gateway-lacks-certificate"
+
+// LacksCertificate reports whether a request has come over the network without a verified certificate.
+func LacksCertificate(r *http.Request) bool {
+	return ClientOf(r).Address != "unix" && (r.TLS == nil || len(r.TLS.VerifiedChains) == 0)
+}
+
+// CallLacksCertificate is LacksCertificate for the request behind a gateway's call.
+func CallLacksCertificate(ctx context.Context) bool {
+	values := metadata.ValueFromIncomingContext(ctx, lacksCertificateKey)
+	return len(values) > 0 && values[len(values)-1] == "true"
 }
 
 // ClientOfCall returns for whom a gateway makes a call. Other calls have none, unless their client has made one up,

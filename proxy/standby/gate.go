@@ -42,6 +42,8 @@ type State struct {
 	Epoch int64
 	// LoadedTo is where the last load ended. Earlier revisions may hold placeholders.
 	LoadedTo int64
+	// RefuseAnonymous is set while the cluster has the copy of a source that demands a credential.
+	RefuseAnonymous bool
 }
 
 // Errors for clients. None of these requests had an effect. clientv3 repeats a read at its other
