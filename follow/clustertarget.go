@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -130,6 +131,15 @@ func (clusterCopy) report(*draft)             {}
 func (clusterCopy) reported(*background.Task) {}
 func (clusterCopy) promoted(*draft, int64)    {}
 
+// startOverAdvice ends the reason of a halt from which no load is known to lead out.
+const startOverAdvice = "follow the source from an empty cluster"
+
+// isContradicted reports whether a cluster has halted because the source has another version of a key in the copy's own
+// revisions. No load can undo that.
+func isContradicted(record *adminpb.FollowRecord) bool {
+	return strings.Contains(record.Halted, ingest.ErrDiverged.Error()) && strings.HasSuffix(record.Halted, startOverAdvice)
+}
+
 // halt records the ways out. A cluster cannot take back a revision, so it can give up only the changes that a load
 // can undo with later ones.
 func (clusterCopy) halt(d *draft, cause error) {
@@ -138,7 +148,7 @@ func (clusterCopy) halt(d *draft, cause error) {
 		return
 	}
 	d.record.Diverged = true
-	giveUp := "follow the source from an empty cluster"
+	giveUp := startOverAdvice
 	if loss, ok := errors.AsType[*load.LossError](cause); ok {
 		d.record.KeysAtRisk, giveUp = loss.Keys, "repeat `hawser follow start` with --discard"
 	}

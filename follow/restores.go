@@ -129,6 +129,9 @@ func (c *candidate) resume(t *background.Task, d *draft, advice string) ([]risk.
 	if compacted <= d.revision {
 		return nil, nil
 	}
+	if isContradicted(record) {
+		return nil, refuse("following has halted: %s", record.Halted)
+	}
 	keys := "the keys of this copy that the source has lost"
 	if record.KeysAtRisk > 0 {
 		keys = load.CountKeys(record.KeysAtRisk) + " of this copy"

@@ -145,6 +145,21 @@ func TestAStandbyKeepsWhatItsRestoredSourceHasLost(t *testing.T) {
 	}
 }
 
+func TestAStartDoesNotOfferADiscardThatHalts(t *testing.T) {
+	r := newRig(t)
+	etcd, s := r.restorable(), r.hawser(1, nil)
+	s.follow(etcd.settings())
+	r.must(etcd.Put(r.ctx, "kept", "newer"))
+	r.awaitCopy(etcd.Client, s.Client)
+	s.stop()
+	etcd.restore(1e6)
+	r.must(s.admin.StartFollowing(r.ctx, &adminpb.StartFollowingRequest{Source: etcd.settings(), Discard: true}))
+	s.awaitPhase(phaseHalted)
+	if err := s.start(etcd.settings()); err == nil || risk.Refused(err) != nil || !strings.Contains(err.Error(), "from an empty cluster") {
+		t.Errorf("the start has returned %v", err)
+	}
+}
+
 // The restored etcd has made up for its shorter log, so only its snapshot shows the bump.
 func TestABumpIsFoundInTheSnapshot(t *testing.T) {
 	r := newRig(t)
