@@ -19,6 +19,10 @@ const (
 	drainTimeout   = 5 * time.Second
 )
 
+// QuietWindow is how long an etcd source must have no other client's call before a promotion. It exceeds the usual
+// periods of polls and leader elections, which are 2 to 10 s.
+const QuietWindow = 15 * time.Second
+
 var errBehind = errors.New("this copy does not catch up with the source")
 
 // promote runs an attempt from its step to its end. After a failure the session goes on.

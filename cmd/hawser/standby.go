@@ -33,6 +33,8 @@ type standbyCommands struct {
 	retryFor time.Duration
 	// checkFirst, unless nil, is the check that precedes a change.
 	checkFirst *adminpb.CheckFollowingRequest
+	// serverWaits is a time for which the server waits on purpose. It does not count against --command-timeout.
+	serverWaits time.Duration
 }
 
 func (a *app) followCommand() *cobra.Command {
@@ -161,6 +163,9 @@ func changeStandby[Req any](ctx context.Context, c *standbyCommands,
 	finish func(context.Context, *standbySession) (string, error),
 ) error {
 	c.allowForSource()
+	if c.conn.commandTimeout > 0 {
+		c.conn.commandTimeout += c.serverWaits
+	}
 	return c.app.withFollower(ctx, c.conn, followOptions{}, func(ctx context.Context, f *follower) error {
 		s := &standbySession{subject: c.subject, servers: f, meter: newStandbyMeter(c.app.stderr), retryFor: c.retryFor}
 		if c.checkFirst != nil {

@@ -28,7 +28,7 @@ func (c *standbyCommands) promoteCommand() *cobra.Command {
 		Long: `Print the warnings of "hawser follow check", and compare all keys with the source. Then hold
 requests, fence the source, receive its last writes, and serve. If a step fails, the source is released
 and stays the only writer, and the exit code is 7. An etcd source is refused while other clients use it,
-because it would go on answering them with outdated data.
+because it would go on answering them with outdated data. The promotion first looks for them for 15s.
 
 --force is for a source that is gone. Writes that have not arrived are LOST, and nothing fences the
 source. "hawser follow status" shows how far behind the copy is.`,
@@ -42,6 +42,9 @@ source. "hawser follow status" shows how far behind the copy is.`,
 				r.BumpRevision, c.checkFirst = 0, new(adminpb.CheckFollowingRequest)
 			case r.BumpRevision <= 0:
 				return failf(exitUsage, "--bump-revision must be above 0, or lost revisions would be used again")
+			}
+			if !r.Force && !r.AllowDirectClients {
+				c.serverWaits = follow.QuietWindow
 			}
 			return changeStandby(cmd.Context(), c, adminpb.FollowClient.Promote, &r, func(ctx context.Context, s *standbySession) (string, error) {
 				suspends := s.fenceSuspendsAuth()

@@ -2,8 +2,10 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -52,7 +54,11 @@ func (c followChecker) Check(ctx context.Context, r *adminpb.CheckFollowingReque
 		if err != nil || errors.Is(facts.Refusal, follow.ErrUnreachable) {
 			return nil, err
 		}
-		if facts.Source, err = grpcsource.Survey(t, facts.Settings, facts.Cluster, r.Start == nil); facts.Refusal == nil {
+		watch := preflight.SampleInterval
+		if r.Start != nil {
+			watch = 0
+		}
+		if facts.Source, err = grpcsource.Survey(t, facts.Settings, facts.Cluster, watch); facts.Refusal == nil {
 			facts.Refusal = err
 		}
 		return nil, t.Context().Err()
@@ -63,7 +69,8 @@ func (c followChecker) Check(ctx context.Context, r *adminpb.CheckFollowingReque
 	return &adminpb.CheckFollowingResponse{Findings: preflight.Findings(facts)}, nil
 }
 
-// Promote surveys an etcd source first, because its fence stops only writes.
+// Promote surveys an etcd source first, because its fence stops only writes. A short survey finds most risks at once,
+// and a long one the clients that call only now and then.
 func (c followChecker) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
 	return c.run(ctx, func(a *follow.Admin, t *background.Task) (*adminpb.FollowStatus, error) {
 		return a.Promote(t, r, func(state *placementpb.FollowState) (err error) {
@@ -72,10 +79,19 @@ func (c followChecker) Promote(ctx context.Context, r *adminpb.PromoteRequest) (
 				return nil
 			}
 			facts := preflight.Facts{Cluster: c.cluster(), Settings: record.Source, Forward: state.Forward, Status: follow.StatusOf(state, 0, c.front.clock.Now())}
-			if facts.Source, err = grpcsource.Survey(t, facts.Settings, facts.Cluster, !r.AllowDirectClients); err != nil {
-				return status.Error(codes.FailedPrecondition, "hawser: "+err.Error())
+			watches := []time.Duration{preflight.SampleInterval, follow.QuietWindow}
+			if r.AllowDirectClients {
+				watches = []time.Duration{0}
 			}
-			return risk.Check(preflight.PromotionRisks(facts, r)...)
+			for _, watch := range watches {
+				if facts.Source, err = grpcsource.Survey(t, facts.Settings, facts.Cluster, watch); err != nil {
+					return status.Error(codes.FailedPrecondition, "hawser: "+err.Error())
+				}
+				if err := cmp.Or(t.Context().Err(), risk.Check(preflight.PromotionRisks(facts, r)...)); err != nil {
+					return err
+				}
+			}
+			return nil
 		})
 	})
 }

@@ -26,9 +26,9 @@ const maxMetricsBytes = 16 << 20
 // maxRescrapes bounds the further samples that look for a moment without a forwarded renewal.
 const maxRescrapes = 16
 
-// sampleMetrics reads the metrics at one endpoint of the source. It fills in those of clients only if
-// asked to, which takes a second sample.
-func sampleMetrics(ctx context.Context, settings *adminpb.FollowSource, endpoint int, clients bool) (*preflight.Metrics, error) {
+// sampleMetrics reads the metrics at one endpoint of the source. Unless watch is 0, it fills in those of clients, for
+// which it repeats the sample until that time has passed or a client has called.
+func sampleMetrics(ctx context.Context, settings *adminpb.FollowSource, endpoint int, watch time.Duration) (*preflight.Metrics, error) {
 	addresses, secure, err := parseEndpoints(settings)
 	if err != nil {
 		return nil, err
@@ -41,25 +41,29 @@ func sampleMetrics(ctx context.Context, settings *adminpb.FollowSource, endpoint
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, watch+callTimeout)
 	defer cancel()
 	first, err := scrape(ctx, transport, page.String())
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", &page, err)
 	}
 	m := &preflight.Metrics{QuotaBytes: max(first.sum("etcd_server_quota_backend_bytes", nil), 0), Compactions: first.started("Compact")}
-	if !clients {
+	if watch == 0 {
 		return m, nil
 	}
-	select {
-	case <-time.After(preflight.SampleInterval):
-	case <-ctx.Done():
+	second := first
+	for end := time.Now().Add(watch); m.Calls == 0 && time.Now().Before(end); {
+		select {
+		case <-time.After(preflight.SampleInterval):
+		case <-ctx.Done():
+		}
+		first = second
+		if second, err = scrape(ctx, transport, page.String()); err != nil {
+			return nil, fmt.Errorf("%s: %w", &page, err)
+		}
+		m.Calls = max(second.clientCalls()-first.clientCalls(), 0) // A restart resets the counters.
 	}
-	second, err := scrape(ctx, transport, page.String())
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", &page, err)
-	}
-	m.Calls, m.WatchStreams = max(second.clientCalls()-first.clientCalls(), 0), min(first.watchStreams(), second.watchStreams())
+	m.WatchStreams = min(first.watchStreams(), second.watchStreams())
 	m.Relays = max(first.relays(), second.relays())
 	if second[requestsMetric] == nil || second[startedMetric] == nil {
 		return nil, fmt.Errorf("%s counts no calls", &page)

@@ -28,14 +28,14 @@ const (
 )
 
 // Survey asks all endpoints for the facts of a check against a cluster. It only reads, and takes at most
-// two timeouts. With clients it samples the metrics twice. It fails if no endpoint can be used.
-func Survey(t *background.Task, settings *adminpb.FollowSource, cluster preflight.Cluster, clients bool) (*preflight.Source, error) {
+// two timeouts more than watch, the time for which it looks for other clients. It fails if no endpoint can be used.
+func Survey(t *background.Task, settings *adminpb.FollowSource, cluster preflight.Cluster, watch time.Duration) (*preflight.Source, error) {
 	s, err := open(settings)
 	if err != nil {
 		return nil, err
 	}
 	defer s.Close()
-	facts := &preflight.Source{Endpoints: make([]preflight.Endpoint, len(s.members))}
+	facts := &preflight.Source{Endpoints: make([]preflight.Endpoint, len(s.members)), Watched: watch}
 	ids := make([]follow.Identity, len(s.members))
 	var asking sync.WaitGroup
 	for i, m := range s.members {
@@ -57,7 +57,7 @@ func Survey(t *background.Task, settings *adminpb.FollowSource, cluster prefligh
 			s.member, s.expected, facts.Identity = m, ids[i].ClusterID, ids[i]
 		}
 		if !e.Proxy && !m.isTenant() { // The metrics of a tenant's cluster count its neighbours too.
-			asking.Go(func() { e.Metrics, e.MetricsErr = sampleMetrics(t.Context(), settings, i, clients) })
+			asking.Go(func() { e.Metrics, e.MetricsErr = sampleMetrics(t.Context(), settings, i, watch) })
 		}
 	}
 	if s.member == nil {

@@ -5,11 +5,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// SampleInterval is the time between the two samples of the source's metrics.
+// SampleInterval is the time between two samples of the source's metrics.
 const SampleInterval = time.Second
 
 // checkClients says whether clients still use the source directly. Before a start they all do. It reports that
@@ -60,19 +61,20 @@ func (r *report) checkClients() {
 	}
 	effect := "a promotion rejects their writes, lets their leases and locks expire here, and leaves their reads and watches on outdated data"
 	flag := risk.AllowDirectClients
+	wait := fmt.Sprintf(" A promotion first waits for %v without such a call.", follow.QuietWindow)
 	if r.Source.Hawser { // Its clients get errors, and no outdated answers.
-		effect, flag = "a promotion rejects their requests", ""
+		effect, flag, wait = "a promotion rejects their requests", "", ""
 	}
 	switch {
 	case total.Calls+total.WatchStreams+total.KeepAliveStreams > 0:
 		r.addRisk(flag, warning, "direct-clients", fmt.Sprintf("clients still use the source (watch streams: %d, keep-alive streams: %d, calls in %v: %d); %s",
-			total.WatchStreams, total.KeepAliveStreams, SampleInterval, total.Calls, effect),
-			"Move them to this cluster. Health checks over gRPC and the watches of other followers count too.")
+			total.WatchStreams, total.KeepAliveStreams, r.Source.Watched, total.Calls, effect),
+			"Move them to this cluster. Health checks over gRPC and the watches of other followers count too."+wait)
 	case len(doubts) > 0:
 		r.addRisk(flag, warning, "clients-unknown", fmt.Sprintf("the check cannot tell whether clients still use the source: %s; %s", strings.Join(doubts, ", and "), effect),
 			"List all of the source's members in --source. Otherwise check their connections yourself, or block their client port for all but this cluster.")
 	default:
 		r.add(note, "no-direct-clients", fmt.Sprintf("the metrics of %d of the source's %d members show no other client's stream, and no call in %v",
-			len(seen), max(r.Source.Members, len(seen)), SampleInterval), "")
+			len(seen), max(r.Source.Members, len(seen)), r.Source.Watched), strings.TrimSpace(wait))
 	}
 }

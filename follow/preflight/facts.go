@@ -3,6 +3,8 @@
 package preflight
 
 import (
+	"time"
+
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -55,6 +57,8 @@ type Policies struct {
 type Source struct {
 	follow.Identity
 	Endpoints []Endpoint
+	// Watched is the longest time for which the survey has counted the calls of other clients.
+	Watched time.Duration
 	// Members counts the voting members.
 	Members int
 	// AuthEnabled is false if AuthUnknown is set.
@@ -99,9 +103,9 @@ type Metrics struct {
 	QuotaBytes int64
 	// Compactions counts the calls of Compact since the member started.
 	Compactions int64
-	// Calls counts those that others than followers have made between two samples.
+	// Calls counts those that others than followers have made within Source.Watched.
 	Calls int64
-	// WatchStreams include a follower's. Both kinds of stream were open at both samples.
+	// WatchStreams include a follower's. Both kinds of stream were open at the last two samples.
 	WatchStreams, KeepAliveStreams int64
 	// Relays is how many of an etcd's watch streams relay the watchers of a tenant.
 	Relays int64

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -41,6 +42,24 @@ func TestAPromotionRefusesToLeaveClientsOnEtcd(t *testing.T) {
 
 	r.must(nil, promote())
 	s.awaitPhase(phaseNone)
+}
+
+func TestAPromotionSeesAClientThatCallsEveryFewSeconds(t *testing.T) {
+	r := newRig(t)
+	e, s := r.etcd(processes.Options{}), r.hawser(1, nil)
+	s.follow(e.settings())
+	refusal := make(chan error, 1)
+	go func() { refusal <- errorOf(s.admin.Promote(r.ctx, &adminpb.PromoteRequest{})) }()
+	for polls := time.Tick(5 * time.Second); ; {
+		select {
+		case <-polls:
+			r.must(e.Get(r.ctx, "k"))
+		case err := <-refusal:
+			r.wantRisk(err, risk.AllowDirectClients, "clients still use the source")
+			r.wantWritable(e.Client, true)
+			return
+		}
+	}
 }
 
 func TestATenantsPromotionTellsDirectWatchersFromRelayedOnes(t *testing.T) {
