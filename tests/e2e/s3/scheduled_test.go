@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -206,8 +207,11 @@ func disasters(p place) {
 
 	_, writer = p.awaitStatus(restored.Members[0], "the new cluster's backup", func(s backupStatus) bool { return s.Revision >= got.Header.Revision })
 	catalog = must(p.location().List())(p)
-	if len(catalog.Backups) != 2 || catalog.Backups[0].Last().Name() != last.Name() || must(catalog.Newest())(p).Last().ClusterID != got.Header.ClusterId {
+	if len(catalog.Backups) != 2 || catalog.Backups[0].Last().Name() != last.Name() || catalog.Backups[1].Last().ClusterID != got.Header.ClusterId {
 		p.Errorf("the new cluster's backup does not follow the old one's: %d backups", len(catalog.Backups))
+	}
+	if _, err := catalog.Newest(); !errors.Is(err, archive.ErrAmbiguous) {
+		p.Errorf("choosing between the two clusters: %v", err)
 	}
 
 	// An outage does not keep the writer from stopping.
