@@ -2,7 +2,7 @@ package upgrade
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/processes"
 	"github.com/hawser-kv/hawser/tests/support/silence"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // TestDroppedConnectionsAreReplaced silences the connections of three members and a proxy, one at a
@@ -53,15 +54,25 @@ type silenceable struct {
 	watches []clientv3.WatchChan
 }
 
+// startSilenceable founds a cluster with one binary, and upgrades all members but n1 to this release.
 func startSilenceable(t *testing.T, binaryOfN1 string) *silenceable {
 	c, dir := &silenceable{poll: time.Tick(100 * time.Millisecond), t: t}, t.TempDir()
 	t.Cleanup(c.box.Close)
 	launcher := filepath.Join(dir, "hawser")
-	script := fmt.Sprintf("#!/bin/sh\ncase \"$*\" in *--name?n1*) exec %q \"$@\";; esac\nexec %q \"$@\"\n", binaryOfN1, compat.HawserBinary(t))
-	if err := os.WriteFile(launcher, []byte(script), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	check(t, os.Symlink(binaryOfN1, launcher))
 	c.Cluster = processes.Run(t, processes.Options{Binary: launcher, Dir: dir, WrapPeer: c.box.Wrap})
+	if current := compat.HawserBinary(t); binaryOfN1 != current {
+		testcluster.Wait(t, func() string { return "the founders' cluster version" }, func() bool {
+			out, _ := command(t, binaryOfN1, "upgrade", "status", "--endpoints", c.Members[0].Client)
+			return strings.Contains(out, "nothing to finish")
+		})
+		check(t, errors.Join(os.Remove(launcher), os.Symlink(current, launcher)))
+		for _, m := range c.Members[1:] {
+			check(t, m.Terminate(deadline.Context(t)))
+			check(t, m.Start())
+			check(t, c.Await(t.Context(), m))
+		}
+	}
 	if _, err := c.StartProxy(deadline.Context(t)); err != nil {
 		t.Fatal(err)
 	}
