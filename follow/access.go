@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -146,4 +147,21 @@ func (a *Admin) checkExposure(t *background.Task, record *adminpb.FollowRecord, 
 	}
 	cause := fmt.Sprintf("this copy has the keys of revision %d and the users of another moment", revision)
 	return exposed.Err(cause, "let it catch up if the source can return")
+}
+
+// checkOpenPort refuses a promotion that would open the copy to the anonymous clients whom the follower refuses.
+func (a *Admin) checkOpenPort(t *background.Task, r *adminpb.PromoteRequest) error {
+	url := a.OpenURL()
+	if url == "" || r.AllowAnonymous || a.cfg.users().Enabled() {
+		return nil
+	}
+	current, err := a.cfg.Cluster.Read(t)
+	if err != nil {
+		return err
+	}
+	if record := RecordOf(current.State); !record.EverLoaded || !record.Source.GetRefuseAnonymous() {
+		return nil
+	}
+	return risk.Check(risk.New(risk.AllowAnonymous, false, "the source demands a credential, and this cluster admits clients without one at %s, so "+
+		"anybody there could read and write all keys after the promotion; give every server here only https URLs with --client-cert-auth", url))
 }

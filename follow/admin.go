@@ -69,10 +69,14 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest, checkRisk
 	switch {
 	case r.BumpRevision < 0 || r.BumpRevision > maxBump:
 		return nil, invalid("the revision bump must be between 1 and %d", int64(maxBump))
-	case r.Force:
-		return a.cfg.target().force(t, a, r)
-	case r.BumpRevision != 0:
+	case r.BumpRevision != 0 && !r.Force:
 		return nil, invalid("only a forced promotion bumps the revision")
+	}
+	if err := a.checkOpenPort(t, r); err != nil {
+		return nil, err
+	}
+	if r.Force {
+		return a.cfg.target().force(t, a, r)
 	}
 	checked := false // A check outlasts a report, so the edit is often repeated.
 	return a.update(t, func(d *draft) error {

@@ -63,6 +63,7 @@ source. "hawser follow status" shows how far behind the copy is.`,
 		cmd.Flags().BoolVar(&r.KeepNewest, string(risk.KeepNewest), false, "with --force, accept parts of revisions if the last whole one is compacted")
 	} else {
 		addExposureFlag(cmd, &r.AllowExposedKeys)
+		cmd.Flags().BoolVar(&r.AllowAnonymous, string(risk.AllowAnonymous), false, "accept that clients without the credential that the source demands reach the keys")
 	}
 	cmd.Flags().BoolVar(&r.AllowDirectClients, string(risk.AllowDirectClients), false, "accept that clients which still use etcd get outdated answers from it")
 	cmd.Flags().BoolVar(&r.AllowAuthBypass, string(risk.AllowAuthBypass), false, "accept that any client can become root on a fenced etcd before 3.5.36")

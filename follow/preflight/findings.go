@@ -144,7 +144,7 @@ func (r *report) checkExposure() {
 	case r.Cluster.Tenant, s.AuthEnabled && (s.Host == 0 || r.Cluster.AuthEnabled):
 		effect = "a password alone is enough there"
 	case r.Status != nil && r.Settings.GetRefuseAnonymous():
-		effect = "clients there are refused until the promotion, and can then read and write"
+		effect = "clients there are refused, and so is a promotion that would let them in"
 	case r.Forward && !r.Settings.GetRefuseAnonymous():
 		effect = "anybody there can read the data, and write to the source"
 	}

@@ -444,9 +444,11 @@ type PromoteRequest struct {
 	// allow_auth_bypass accepts that any client can become root on a fenced etcd before 3.5.36.
 	AllowAuthBypass bool `protobuf:"varint,5,opt,name=allow_auth_bypass,json=allowAuthBypass,proto3" json:"allow_auth_bypass,omitempty"`
 	// keep_newest accepts that a tenant's forced promotion keeps parts of revisions, because a compaction has removed its checkpoint.
-	KeepNewest    bool `protobuf:"varint,6,opt,name=keep_newest,json=keepNewest,proto3" json:"keep_newest,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KeepNewest bool `protobuf:"varint,6,opt,name=keep_newest,json=keepNewest,proto3" json:"keep_newest,omitempty"`
+	// allow_anonymous accepts that clients without a credential, whom the follower refuses, reach the keys after the promotion.
+	AllowAnonymous bool `protobuf:"varint,7,opt,name=allow_anonymous,json=allowAnonymous,proto3" json:"allow_anonymous,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PromoteRequest) Reset() {
@@ -517,6 +519,13 @@ func (x *PromoteRequest) GetAllowAuthBypass() bool {
 func (x *PromoteRequest) GetKeepNewest() bool {
 	if x != nil {
 		return x.KeepNewest
+	}
+	return false
+}
+
+func (x *PromoteRequest) GetAllowAnonymous() bool {
+	if x != nil {
+		return x.AllowAnonymous
 	}
 	return false
 }
@@ -1457,7 +1466,7 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\adiscard\x18\x05 \x01(\bR\adiscard\x12.\n" +
 	"\x13allow_revision_jump\x18\x06 \x01(\bR\x11allowRevisionJump\x12,\n" +
 	"\x12allow_exposed_keys\x18\a \x01(\bR\x10allowExposedKeys\"\x18\n" +
-	"\x16GetFollowStatusRequest\"\xf8\x01\n" +
+	"\x16GetFollowStatusRequest\"\xa1\x02\n" +
 	"\x0ePromoteRequest\x12\x14\n" +
 	"\x05force\x18\x01 \x01(\bR\x05force\x12#\n" +
 	"\rbump_revision\x18\x02 \x01(\x03R\fbumpRevision\x12,\n" +
@@ -1465,7 +1474,8 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x14allow_direct_clients\x18\x04 \x01(\bR\x12allowDirectClients\x12*\n" +
 	"\x11allow_auth_bypass\x18\x05 \x01(\bR\x0fallowAuthBypass\x12\x1f\n" +
 	"\vkeep_newest\x18\x06 \x01(\bR\n" +
-	"keepNewest\"\x16\n" +
+	"keepNewest\x12'\n" +
+	"\x0fallow_anonymous\x18\a \x01(\bR\x0eallowAnonymous\"\x16\n" +
 	"\x14StopFollowingRequest\">\n" +
 	"\fFenceRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x18\n" +

@@ -13,6 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
@@ -99,9 +100,17 @@ func TestAPortThatOpensLaterDoesNotServeTheCopy(t *testing.T) {
 		s.must(s.dial("unix://"+socket).Get(s.ctx, "s/k", clientv3.WithSerializable()))
 		s.must(admin.GetFollowStatus(s.ctx, &adminpb.GetFollowStatusRequest{}))
 	}
+	operator := adminpb.NewFollowClient(known.ActiveConnection())
+	wantNoPromotion := func(r *adminpb.PromoteRequest) {
+		if _, err := operator.Promote(s.ctx, r); !risk.Needs(err, risk.AllowAnonymous) {
+			s.Fatalf("a promotion with %v: %v", r, err)
+		}
+	}
 	check("following")
-	s.must(adminpb.NewFollowClient(known.ActiveConnection()).StopFollowing(s.ctx, &adminpb.StopFollowingRequest{}))
+	wantNoPromotion(&adminpb.PromoteRequest{AllowDirectClients: true})
+	s.must(operator.StopFollowing(s.ctx, &adminpb.StopFollowingRequest{}))
 	check("stopped")
+	wantNoPromotion(&adminpb.PromoteRequest{Force: true})
 
 	s.must(admin.StartFollowing(s.ctx, &adminpb.StartFollowingRequest{Source: source, AllowAnonymous: true}))
 	s.wantWithheld("accepted", s.readsOf(anonymous, plainWeb, "http://"+plain), false)
