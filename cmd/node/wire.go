@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -198,6 +199,7 @@ func (c *Core) hostConfig() host.Config {
 			Version:    presumedVersion(c.Version.Version),
 			CatchingUp: func() bool { return c.catchUp.State().Behind },
 			Installing: c.installing,
+			Patching:   func(span rangepb.Span) func() { return c.Integrity.Compactions.Patching(span) },
 			Installed:  func() { c.Compactor.Again() },
 		}
 	}

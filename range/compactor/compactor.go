@@ -113,7 +113,9 @@ type Compactor struct {
 	passes  atomic.Int64
 	// stepping is held during a step.
 	stepping sync.Mutex
-	mu       struct {
+	// target is that of the last pass. stepping guards it.
+	target gc.Thresholds
+	mu     struct {
 		sync.Mutex
 		// requested is the compacted revision, and finished the highest up to which the garbage of
 		// all keys was removed.
@@ -236,6 +238,7 @@ func (c *Compactor) Step() (more bool, err error) {
 		if err := c.store.BeginPass(to); err != nil {
 			return false, c.fail(fmt.Errorf("compactor: forget revisions below %d: %w", to.Highest(nil, nil), err))
 		}
+		c.target = to
 		c.passing.Store(true)
 		c.mu.Lock()
 		c.mu.schedule.began()
@@ -284,6 +287,14 @@ func (c *Compactor) ended(pass gc.Pass) {
 func (c *Compactor) AwaitStep() {
 	c.stepping.Lock()
 	defer c.stepping.Unlock()
+}
+
+// IsRemoving waits for the step in progress, and reports whether the current pass may still remove versions of
+// the keys [start, end). Later passes see the current CompleteByKey.
+func (c *Compactor) IsRemoving(start, end []byte) bool {
+	c.stepping.Lock()
+	defer c.stepping.Unlock()
+	return c.passing.Load() && gc.Min(c.target, gc.Within(start, end, gc.Unbounded, 0)).Exceeds(c.store.Removed())
 }
 
 // fail ends all waits, unless the error is a shortage.

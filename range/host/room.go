@@ -55,7 +55,7 @@ type need struct{ whole, patch int64 }
 func (i *IncomingSnapshot) admit(h *snapshot.Header) error {
 	s := i.s
 	local := s.h.Readers.Known(h.Group)
-	canPatch := local != nil && local.Span().Covers(h.Span)
+	canPatch := s.cfg.Patching != nil && local != nil && local.Span().Covers(h.Span)
 	n := i.need(h, canPatch)
 	ample, available := s.h.Store.Disk().SnapshotRoom(false), i.available(h)
 	borrowed := int64(s.BorrowedBytes())
@@ -118,11 +118,9 @@ func (i *IncomingSnapshot) available(h *snapshot.Header) int64 {
 	return i.s.h.Store.Disk().SnapshotRoom(votes || !h.HasData || i.s.h.Readers.Known(h.Group) != nil)
 }
 
-// beginPatch holds compactions back until the snapshot ends, and has it written as a patch.
+// beginPatch keeps compactions from the span until the snapshot ends, and has it written as a patch.
 func (i *IncomingSnapshot) beginPatch(h *snapshot.Header) (err error) {
-	if i.s.cfg.Installing != nil {
-		i.endPatch = i.s.cfg.Installing(h.Group)
-	}
+	i.endPatch = i.s.cfg.Patching(h.Span)
 	i.patches, err = i.in.Patch(i.s.h.cfg.DB)
 	return err
 }

@@ -29,9 +29,12 @@ type SnapshotConfig struct {
 	// Send carries a snapshot to another node: it calls Next until that says that a chunk
 	// was the last, and Done at the end, whatever happens. It does not block.
 	Send func(*OutgoingSnapshot)
-	// Installing is called in the background before a range's snapshot is installed, and before a patch is
-	// written. It holds compactions back, and may block. The function that it returns is called afterwards, also on failure. May be nil.
+	// Installing is called in the background before a range's snapshot is installed, and may
+	// block. The function that it returns is called afterwards, also on failure. May be nil.
 	Installing func(rangeID uint64) (done func())
+	// Patching keeps compactions from the versions of a span, until done is called. It may block. Without it, no
+	// snapshot is written as a patch.
+	Patching func(rangepb.Span) (done func())
 	// Installed is told when one is installed: the engine has rows that were not applied
 	// here. It does not block.
 	Installed func()

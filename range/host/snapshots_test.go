@@ -99,7 +99,8 @@ func openReceiver(t *testing.T, fs vfs.FS, ranges ...*rangepb.RangeDescriptor) *
 	ids, err := replica.List(e.DB)
 	must(t, err)
 	r.Host = New(Config{NodeID: 2, DB: e.DB, MVCC: data, Link: r, Events: r, Snapshots: &SnapshotConfig{
-		Engine: e, Send: func(o *OutgoingSnapshot) { r.sent = append(r.sent, o) },
+		Patching: func(rangepb.Span) func() { return func() {} },
+		Engine:   e, Send: func(o *OutgoingSnapshot) { r.sent = append(r.sent, o) },
 		Installed:  func() { r.installed++ },
 		Background: func(f func()) { r.background = append(r.background, f) },
 	}})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
@@ -26,18 +27,30 @@ type Compactions struct {
 	cfg *Config
 	// installing counts the snapshots that are being installed.
 	installing atomic.Int64
+	// patched has the spans whose versions must stay, because a patch is being written against them.
+	patched struct {
+		sync.Mutex
+		spans map[*rangepb.Span]struct{}
+	}
 }
 
 // Complete returns the revision up to which the revision index has the events of all keys.
 func (c *Compactions) Complete() int64 { return c.completeByKey().Lowest(nil, nil) }
 
 // CompleteByKey returns the revision of each key up to which this node will write no more versions
-// or events, unless a snapshot comes. Below cluster version 5, all keys get the lowest.
+// or events, unless a snapshot comes. It is 0 for keys that are being patched. Below cluster version 5, all keys get the lowest.
 func (c *Compactions) CompleteByKey() gc.Thresholds {
-	if !feature.TenantHistory.In(c.cfg.Version()) {
-		return gc.Uniform(c.Complete())
+	bounds := []gc.Thresholds{c.completeByKey()}
+	c.patched.Lock()
+	for span := range c.patched.spans { // in any order
+		bounds = append(bounds, gc.Within(span.Start, span.End, 0, gc.Unbounded))
 	}
-	return c.completeByKey()
+	c.patched.Unlock()
+	complete := gc.Min(bounds...)
+	if !feature.TenantHistory.In(c.cfg.Version()) {
+		return gc.Uniform(complete.Lowest(nil, nil))
+	}
+	return complete
 }
 
 // completeByKey goes by the local replicas, not by the frontier, which other nodes' feeds move too.
@@ -84,6 +97,27 @@ func (c *Compactions) Installing(rangeID uint64) (done func()) {
 	c.installing.Add(1)
 	c.cfg.Compactor.AwaitStep()
 	return func() { c.installing.Add(-1) }
+}
+
+// Patching keeps the compactor from the versions of a span until done is called. A patch may wait long for its
+// sender, so the other keys are held back only if the current pass has the span among its own.
+func (c *Compactions) Patching(span rangepb.Span) (done func()) {
+	c.patched.Lock()
+	if c.patched.spans == nil {
+		c.patched.spans = map[*rangepb.Span]struct{}{}
+	}
+	c.patched.spans[&span] = struct{}{}
+	c.patched.Unlock()
+	release := func() {}
+	if c.cfg.Compactor.IsRemoving(span.Start, span.End) {
+		release = c.Installing(0)
+	}
+	return func() {
+		release()
+		c.patched.Lock()
+		defer c.patched.Unlock()
+		delete(c.patched.spans, &span)
+	}
 }
 
 // blocked returns the error of a corrupt range that keeps a removal from finishing, because it has

@@ -54,6 +54,7 @@ type Compactor interface {
 	Wanted() int64
 	WhenRemoved(revision int64, done func(error))
 	AwaitStep()
+	IsRemoving(start, end []byte) bool
 }
 
 // Config connects a Monitor to the rest of its node. Fields are required unless they say otherwise.
