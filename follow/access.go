@@ -150,9 +150,10 @@ func (a *Admin) checkExposure(t *background.Task, record *adminpb.FollowRecord, 
 }
 
 // checkOpenPort refuses a promotion that would open the copy to the anonymous clients whom the follower refuses.
+// A tenant's promotion opens nothing, because its cluster's users guard it before and after.
 func (a *Admin) checkOpenPort(t *background.Task, r *adminpb.PromoteRequest) error {
 	url := a.OpenURL()
-	if url == "" || r.AllowAnonymous || a.cfg.users().Enabled() {
+	if url == "" || r.AllowAnonymous || a.cfg.tenant != nil || a.cfg.users().Enabled() {
 		return nil
 	}
 	current, err := a.cfg.Cluster.Read(t)
