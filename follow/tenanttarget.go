@@ -137,7 +137,7 @@ func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidat
 	}
 	if jump := c.revision - g.Router.LocalRevision(); jump > cutover.MaxJump {
 		risks = append(risks, risk.New(risk.AllowRevisionJump, c.request.AllowRevisionJump, "this cluster's revision would jump by about %d, so a "+
-			"recovery or forced promotion from before the jump would take the revisions of all tenants back, unless its --bump-revision adds that; "+
+			"forced promotion from before the jump would take the revisions of all tenants back, unless its --bump-revision adds that; "+
 			"take a backup after the load and let any standbys catch up, or give the source a cluster of its own", jump))
 	}
 	// A role's name is only a hint, so forwarding waits for the load to tell.

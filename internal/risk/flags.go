@@ -41,7 +41,7 @@ const (
 	// AllowPlaintext accepts a backup that is not encrypted, in a location whose newest one is.
 	AllowPlaintext Flag = "allow-plaintext"
 
-	// AllowRevisionJump accepts a jump of the revision that the default bump of a recovery may not cover.
+	// AllowRevisionJump accepts a jump of the revision that the default bump of a forced promotion may not cover.
 	AllowRevisionJump Flag = "allow-revision-jump"
 
 	// AllowSecondPrimary accepts that a recovered follower or fenced cluster takes writes, as another cluster may.
