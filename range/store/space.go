@@ -18,7 +18,8 @@ func (s *Store) LowSpace() bool { return s.low.Load() }
 // FreeBytes returns the free disk space as of the last PollSpace. Safe for concurrent use.
 func (s *Store) FreeBytes() uint64 { return s.free.Load() }
 
-// Disk returns the free space as of the last PollSpace, and the reserve. Safe for concurrent use.
+// Disk returns the free space as of the last PollSpace, and the reserve. FreeKnown matters only while Free is 0,
+// and a disk that was read as full is low. Safe for concurrent use.
 func (s *Store) Disk() space.Usage {
 	return space.Usage{Free: s.FreeBytes(), FreeKnown: s.LowSpace(), Reserve: s.cfg.Reserve()}
 }
