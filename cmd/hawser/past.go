@@ -17,12 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
 )
 
-// momentHelp ends the help of the commands that take a past.Moment.
-const momentHelp = `
-
-A "when" is a revision, an age such as 10m, or an RFC 3339 time such as 2026-01-31T08:30:00Z.
-History that the cluster has compacted is read from its scheduled backups, or from --backups.`
-
 // pastCommand is what `history`, `changes` and `undo` share.
 type pastCommand struct {
 	*app
@@ -114,37 +108,6 @@ func (p *pastCommand) explain(err error) error {
 func (p *pastCommand) note(format string, args ...any) {
 	p.bar.keep()
 	fmt.Fprintln(p.stderr, config.PlainText(fmt.Sprintf(format, args...)))
-}
-
-// resolve returns the revision of a flag's moment, or a default if the flag was not given. It says if that is uncertain.
-func (p *pastCommand) resolve(ctx context.Context, flag string, m past.Moment, otherwise int64) (past.Resolved, error) {
-	if m.IsZero() {
-		return past.Resolved{Revision: otherwise, Latest: otherwise}, nil
-	}
-	r, err := p.source.Resolve(ctx, m)
-	if err == nil && p.needsDates {
-		err = p.source.RequireDated(r)
-	}
-	if err != nil {
-		return r, fmt.Errorf("--%s: %w", flag, err)
-	}
-	if doubt := r.Doubt(); doubt != "" {
-		p.note("--%s: %s", flag, doubt)
-	}
-	return r, nil
-}
-
-// window resolves --since and --until to the changes with after < revision <= upTo. after is 0 without --since.
-func (p *pastCommand) window(ctx context.Context, since, until past.Moment) (after, upTo int64, _ error) {
-	first, err := p.resolve(ctx, "since", since, 0)
-	if err != nil {
-		return 0, 0, err
-	}
-	last, err := p.resolve(ctx, "until", until, p.source.Revision())
-	if err == nil && first.Revision > last.Revision {
-		err = failf(exitUsage, "--since is revision %d, which is after --until, revision %d", first.Revision, last.Revision)
-	}
-	return first.Revision, last.Revision, err
 }
 
 // backupFlags returns the words that give a later command the same backups.

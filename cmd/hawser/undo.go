@@ -78,28 +78,6 @@ type undoJSON struct {
 	UndoCommand   string `json:"undo_command,omitempty"`
 }
 
-// resolveRevisions sets those of u.opts.
-func (u *keyUndo) resolveRevisions(ctx context.Context) error {
-	flag, moment := "to", u.to
-	if moment.IsZero() {
-		flag, moment = "revision", u.revision
-	}
-	first, err := u.resolve(ctx, flag, moment, 0)
-	if err != nil {
-		return err
-	}
-	if u.to.IsZero() {
-		u.opts.To, u.opts.Until = max(first.Revision-1, 1), first.Revision
-		return nil
-	}
-	last, err := u.resolve(ctx, "until", u.until, u.source.Revision())
-	if err == nil && first.Revision > last.Revision {
-		err = failf(exitUsage, "--to is revision %d, which is after --until, revision %d", first.Revision, last.Revision)
-	}
-	u.opts.To, u.opts.Until = first.Revision, last.Revision
-	return err
-}
-
 // run plans the undo, shows the plan, and writes it if the user agrees.
 func (u *keyUndo) run(ctx context.Context) error {
 	if err := u.resolveRevisions(ctx); err != nil {
