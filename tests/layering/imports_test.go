@@ -86,6 +86,7 @@ internal/deposit/depositrpc internal/deposit proto/depositpb               !net 
 internal/eventlog      durable proto/adminpb proto/placementpb proto/rangepb range/keys  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/extension     mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os
 internal/feature       proto/placementpb                                   !time !net !os
+internal/kube                                                              !time !net !os !k8s.io !sigs.k8s.io
 internal/process/fatal                                                     !net
 internal/process/inprocess
 internal/process/invariants                                                !time !net

@@ -1,0 +1,62 @@
+package kube
+
+import "github.com/hawser-kv/hawser/internal/codec/fields"
+
+// The numbers of the fields in k8s.io/apimachinery's generated.proto files.
+const (
+	unknownTypeMeta = 1
+	unknownRaw      = 2
+
+	typeAPIVersion = 1
+	typeKind       = 2
+
+	// objectMetadata has this number in every kind.
+	objectMetadata = 1
+
+	metaName              = 1
+	metaNamespace         = 3
+	metaUID               = 5
+	metaDeletionTimestamp = 9
+	metaOwnerReferences   = 13
+	metaManagedFields     = 17
+
+	ownerKind       = 1
+	ownerName       = 3
+	ownerUID        = 4
+	ownerAPIVersion = 5
+
+	entryManager = 1
+)
+
+// envelopeBody returns the message in a runtime.Unknown, or nil.
+func envelopeBody(envelope []byte) []byte { return fields.Find(envelope, unknownRaw) }
+
+func recognizeProtobuf(value, body []byte) (Object, bool) {
+	typeMeta := fields.Find(value[len(protobufPrefix):], unknownTypeMeta)
+	o := Object{APIVersion: text(typeMeta, typeAPIVersion), Kind: text(typeMeta, typeKind)}
+	if o.APIVersion == "" || o.Kind == "" || body == nil {
+		return Object{}, false
+	}
+	for meta := fields.Find(body, objectMetadata); len(meta) > 0; {
+		switch tag, _, content := fields.Next(&meta); tag {
+		case metaName<<3 | fields.Bytes:
+			o.Name = string(content)
+		case metaNamespace<<3 | fields.Bytes:
+			o.Namespace = string(content)
+		case metaUID<<3 | fields.Bytes:
+			o.UID = string(content)
+		case metaDeletionTimestamp<<3 | fields.Bytes:
+			o.Deleting = true
+		case metaOwnerReferences<<3 | fields.Bytes:
+			o.Owners = append(o.Owners, Owner{
+				APIVersion: text(content, ownerAPIVersion), Kind: text(content, ownerKind),
+				Name: text(content, ownerName), UID: text(content, ownerUID),
+			})
+		case metaManagedFields<<3 | fields.Bytes:
+			o.Managers = append(o.Managers, text(content, entryManager))
+		}
+	}
+	return o, true
+}
+
+func text(message []byte, field uint64) string { return string(fields.Find(message, field)) }
