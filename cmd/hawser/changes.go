@@ -64,7 +64,7 @@ func (c *prefixChanges) run(ctx context.Context, prefix []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := c.readAuditLogs(after, upTo); err != nil {
+	if err := c.auditLogs.read(c.stderr, after, upTo); err != nil {
 		return err
 	}
 	opts := past.ChangesOptions{After: after, UpTo: upTo, Values: c.values}
@@ -123,7 +123,7 @@ func (c *prefixChanges) summarize(ctx context.Context, prefix []byte, opts past.
 			sum = &summedPrefixJSON{Prefix: append([]byte{}, level...), FirstRevision: change.Revision}
 			sums[string(level)] = sum
 		}
-		sum.add(&change, c.authorOf(&change))
+		sum.add(&change, c.auditLogs.authorOf(c.source, &change))
 		return nil
 	})
 	if err != nil {
@@ -134,7 +134,7 @@ func (c *prefixChanges) summarize(ctx context.Context, prefix []byte, opts past.
 	}
 	summary := changeSummaryJSON{Prefixes: []*summedPrefixJSON{}, SinceRevision: opts.After, UntilRevision: opts.UpTo}
 	header := []string{"PREFIX", "PUTS", "DELETES", "FIRST", "LAST", "LAST TIME"}
-	if len(c.auditLogs) > 0 {
+	if c.auditLogs.given() {
 		header = append(header, "BY")
 	}
 	var rows [][]string

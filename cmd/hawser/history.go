@@ -50,7 +50,7 @@ func (h *keyHistory) run(ctx context.Context, key []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := h.readAuditLogs(after, upTo); err != nil {
+	if err := h.auditLogs.read(h.stderr, after, upTo); err != nil {
 		return err
 	}
 	err = h.source.Versions(ctx, past.VersionsOptions{After: after, UpTo: upTo, Limit: int64(h.limit), Values: h.values || h.diff}, h.take)

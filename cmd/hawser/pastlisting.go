@@ -6,14 +6,12 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/authors"
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -41,35 +39,15 @@ type changeJSON struct {
 	Author *authorJSON `json:"author,omitempty"`
 }
 
-type authorJSON struct {
-	User     string `json:"user"`
-	Tenant   string `json:"tenant,omitempty"`
-	Address  string `json:"address"`
-	Inferred bool   `json:"inferred,omitempty"`
-}
-
-// name returns the user as a table shows it.
-func (a *authorJSON) name() string {
-	name := cmp.Or(a.User, "(anonymous)")
-	if a.Tenant != "" {
-		name += " of " + a.Tenant
-	}
-	if a.Inferred {
-		name += " (inferred)"
-	}
-	return name
-}
-
 // changeListing prints the changes of `history` and `changes` as they are read.
 type changeListing struct {
 	pastCommand
 	since, until past.Moment
 	values       bool
-	auditLogs    []string
+	auditLogs    auditLogs
 	showsKeys    bool
 
-	authors authors.Index
-	out     *bufio.Writer
+	out *bufio.Writer
 	// rows are not printed yet. Each has the text that follows it in details.
 	rows         [][]string
 	details      []string
@@ -84,64 +62,14 @@ func (l *changeListing) addFlags(cmd *cobra.Command) {
 	flags.Var(&l.since, "since", "list the changes after this")
 	flags.Var(&l.until, "until", "list the changes up to this (default: now)")
 	flags.BoolVar(&l.values, "values", false, "show the values")
-	flags.StringArrayVar(&l.auditLogs, "audit-log", nil, "audit log that names the user and address of each change; repeat it for each server's, or give a directory")
+	l.auditLogs.addFlag(cmd)
 	l.pastCommand.addFlags(cmd)
-}
-
-// readAuditLogs indexes the calls with after < revision <= upTo.
-func (l *changeListing) readAuditLogs(after, upTo int64) error {
-	for _, path := range l.auditLogs {
-		paths := []string{path}
-		if entries, err := os.ReadDir(path); err == nil {
-			paths = nil
-			for _, e := range entries {
-				if info, err := os.Stat(path + "/" + e.Name()); err == nil && info.Mode().IsRegular() {
-					paths = append(paths, path+"/"+e.Name())
-				}
-			}
-		}
-		before := l.authors.Records
-		for _, path := range paths {
-			if err := l.readAuditLog(path, after, upTo); err != nil {
-				return failf(exitUsage, "--audit-log: %w", err)
-			}
-		}
-		if l.authors.Records == before {
-			warn(l.stderr, path+" has no audit record")
-		}
-	}
-	if l.authors.Dropped > 0 || l.authors.Unreadable > 0 {
-		warn(l.stderr, fmt.Sprintf("Some changes may lack their user: the servers dropped %d audit records, and %d lines are no records", l.authors.Dropped, l.authors.Unreadable))
-	}
-	return nil
-}
-
-func (l *changeListing) readAuditLog(path string, after, upTo int64) error {
-	file, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	if err := l.authors.Read(file, after, upTo); err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return nil
-}
-
-// authorOf returns nil if no audit log has the change.
-func (l *changeListing) authorOf(c *past.Change) *authorJSON {
-	date := l.source.DateOf(c.Revision)
-	a, found := l.authors.Of(authors.Change{Key: c.Key, Revision: c.Revision, Delete: c.IsDelete(), After: date.After, By: date.By})
-	if !found {
-		return nil
-	}
-	return &authorJSON{User: a.User, Tenant: a.Tenant, Address: a.Address, Inferred: a.Inferred}
 }
 
 // add prints a change. diff is nil unless it was asked for.
 func (l *changeListing) add(c past.Change, diff *string) error {
 	date := l.source.DateOf(c.Revision)
-	j := changeJSON{Key: c.Key, Revision: c.Revision, Operation: "put", Version: c.Version, Size: c.Size, Lease: c.Lease, Diff: diff, Author: l.authorOf(&c)}
+	j := changeJSON{Key: c.Key, Revision: c.Revision, Operation: "put", Version: c.Version, Size: c.Size, Lease: c.Lease, Diff: diff, Author: l.auditLogs.authorOf(l.source, &c)}
 	if c.IsDelete() {
 		j.Operation = "delete"
 	} else if l.values {
@@ -161,7 +89,7 @@ func (l *changeListing) add(c past.Change, diff *string) error {
 	}
 	if j.Author != nil {
 		row = append(row, visibleText(j.Author.name()), visibleText(cmp.Or(j.Author.Address, "-")))
-	} else if len(l.auditLogs) > 0 {
+	} else if l.auditLogs.given() {
 		row = append(row, "-", "-")
 	}
 	if l.showsKeys {
@@ -217,7 +145,7 @@ func (l *changeListing) addJSON(j changeJSON) error {
 func (l *changeListing) flushTable() error {
 	if l.begin() {
 		header := []string{"REVISION", "TIME", "OPERATION", "SIZE", "LEASE"}
-		if len(l.auditLogs) > 0 {
+		if l.auditLogs.given() {
 			header = append(header, "USER", "ADDRESS")
 		}
 		if l.showsKeys {
