@@ -100,11 +100,13 @@ type admin struct {
 	ofTenant bool
 	// anyUser is that of the connection. nodeID and ofTenant are then unknown.
 	anyUser bool
+	// clusterID is known only with anyUser.
+	clusterID uint64
 }
 
 // open returns the admin service of the first endpoint that answers. The caller
 // closes its conn.
-func (c *connection) open(ctx context.Context) (*admin, error) {
+func (c *connection) open(ctx context.Context, opts ...grpc.DialOption) (*admin, error) {
 	if err := c.readEnvironment(); err != nil {
 		return nil, err
 	}
@@ -114,9 +116,14 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 	if c.dialTimeout <= 0 || c.commandTimeout <= 0 {
 		return nil, failf(exitUsage, "--dial-timeout and --command-timeout must be above zero")
 	}
+	return c.openFirst(ctx, c.endpoints, opts...)
+}
+
+// openFirst logs in at the first of some endpoints that answers.
+func (c *connection) openFirst(ctx context.Context, endpoints []string, opts ...grpc.DialOption) (*admin, error) {
 	var silent []string
 	problem := "no server answers; check --endpoints and the TLS flags"
-	for _, endpoint := range c.endpoints {
+	for _, endpoint := range endpoints {
 		address, err := addressOf(endpoint)
 		if err != nil {
 			return nil, err
@@ -126,10 +133,10 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 			return nil, err
 		}
 		who := c.newLogin()
-		conn, err := grpc.NewClient("passthrough:///"+address,
+		conn, err := grpc.NewClient("passthrough:///"+address, append(opts,
 			grpc.WithUnaryInterceptor(who.unary), grpc.WithStreamInterceptor(who.stream),
 			grpc.WithTransportCredentials(protection),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
+			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))...)
 		if err != nil {
 			return nil, failf(exitUsage, "--endpoints: %s: %w", endpoint, err)
 		}
@@ -139,7 +146,9 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		// The connection's state cannot tell whether a call reached a server: it may change after the reply.
 		var reached peer.Peer
 		if err = who.renew(probe, conn, "", grpc.Peer(&reached)); err == nil && c.anyUser {
-			_, err = pb.NewClusterClient(conn).MemberList(probe, &pb.MemberListRequest{})
+			var members *pb.MemberListResponse
+			members, err = pb.NewClusterClient(conn).MemberList(probe, &pb.MemberListRequest{})
+			a.clusterID = members.GetHeader().GetClusterId()
 		} else if err == nil {
 			var info *adminpb.ServerInfoResponse
 			info, err = a.ServerInfo(probe, &adminpb.ServerInfoRequest{})

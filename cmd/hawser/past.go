@@ -58,13 +58,15 @@ func (p *pastCommand) keys(text string, isPrefix bool) (past.Keys, error) {
 
 // withSource connects, and runs a command on the past of some keys.
 func (p *pastCommand) withSource(ctx context.Context, keys past.Keys, run func(context.Context) error) (err error) {
-	if p.server, err = p.conn.open(ctx); err != nil {
+	conn, err := p.conn.openFailover(ctx)
+	if err != nil {
 		return err
 	}
-	defer closeQuietly(p.server.conn)
+	defer conn.close()
+	p.server = conn.server
 	p.bar = newStageMeter(p.stderr)
 	p.source, err = past.Open(ctx, past.Config{
-		Conn: p.server.conn, Timeout: p.server.timeout, Keys: keys, Location: p.location, Space: scratch.Temporary("."),
+		Conn: conn, Timeout: p.server.timeout, Keys: keys, Location: p.location, Space: scratch.Temporary("."),
 		List: func(ctx context.Context, location string) (*archive.Catalog, error) {
 			return p.listBackups(ctx, location, p.identityFiles)
 		},

@@ -151,7 +151,7 @@ func TestHistoryWaitsOnlyForAServerThatAnswers(t *testing.T) {
 	if err := source.Versions(t.Context(), opts, count); err != nil || listed != 1 {
 		t.Errorf("%d versions, %v", listed, err)
 	}
-	conn.timeouts = map[string]int{adminpb.Past_KeyVersions_FullMethodName: 2, adminpb.Past_DescribePast_FullMethodName: 1}
+	conn.timeouts = map[string]int{adminpb.Past_KeyVersions_FullMethodName: 2, adminpb.Past_DescribePast_FullMethodName: 100}
 	if err := source.Versions(t.Context(), opts, count); status.Code(err) != codes.DeadlineExceeded {
 		t.Errorf("a silent server gives %v", err)
 	}

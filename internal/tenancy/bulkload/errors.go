@@ -17,3 +17,9 @@ func ExceedsLimits(err error) bool {
 		return status.Code(err) == codes.ResourceExhausted && !errors.As(known, new(rpctypes.EtcdError))
 	}
 }
+
+// Unanswered reports whether a server was down, had no quorum or took too long. The request may have been applied.
+func Unanswered(err error) bool {
+	code := status.Code(err)
+	return code == codes.Unavailable || code == codes.DeadlineExceeded
+}

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -80,8 +81,8 @@ func (s *Source) savedChanges(ctx context.Context, opts ChangesOptions, visit fu
 	return sorted.each(visit)
 }
 
-// watch is Changes from the cluster. An ordinary watch gets the user's permissions, limits and fair share.
-func (s *Source) watch(ctx context.Context, opts ChangesOptions, visit func(Change) error) error {
+// watchOnce is watch on one stream. An ordinary watch gets the user's permissions, limits and fair share.
+func (s *Source) watchOnce(ctx context.Context, opts ChangesOptions, visit func(Change) error) error {
 	if opts.After >= opts.UpTo {
 		return nil
 	}
@@ -92,7 +93,7 @@ func (s *Source) watch(ctx context.Context, opts ChangesOptions, visit func(Chan
 		cancel(status.Errorf(codes.DeadlineExceeded, "the server sent nothing for %v", patience))
 	})
 	defer watchdog.Stop()
-	stream, err := pb.NewWatchClient(s.cfg.Conn).Watch(ctx)
+	stream, err := pb.NewWatchClient(s.cfg.Conn).Watch(metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader))
 	if err != nil {
 		return err
 	}

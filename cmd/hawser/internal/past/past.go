@@ -118,8 +118,9 @@ func (s *Source) describe(ctx context.Context, firstDated int64) (*adminpb.Descr
 	return cluster, marks, err
 }
 
+// call makes a read. It repeats one that is not answered, which may then reach another server.
 func call[Req, Resp any](ctx context.Context, s *Source, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
-	return bulkload.Call(ctx, bulkload.Client{Timeout: s.cfg.Timeout}, rpc, req)
+	return bulkload.Call(ctx, bulkload.Client{Timeout: s.cfg.Timeout, Transient: bulkload.Unanswered}, rpc, req)
 }
 
 // Revision returns the present one.
