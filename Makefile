@@ -263,6 +263,11 @@ kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, th
 		HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_KUBE_DELAY=$(CURDIR)/bin/delay HAWSER_KUBE_MEMBERS=$$members \
 			go test -count=1 -p 1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(KUBE_TESTS) || exit 1; done
 
+.PHONY: kube-schema
+kube-schema: ## the table of Kubernetes' fields, from the k8s.io/api of tests/ecosystem/kube, checked against its samples
+	go run -C tests/ecosystem/kube ./schema > cmd/hawser/internal/kubeobject/schema.txt
+	HAWSER_KUBE_SAMPLES=$$(go list -C tests/ecosystem/kube -m -f '{{.Dir}}' k8s.io/api)/testdata/HEAD go test ./cmd/hawser/internal/kubeobject
+
 .PHONY: kube-migration
 kube-migration: build ## a kube-apiserver's data from etcd to three nodes and back (KUBE_APISERVER names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
