@@ -3,12 +3,15 @@ package main
 import (
 	"cmp"
 	"context"
+	"io"
+	"os"
 	"strings"
 
-	"github.com/rogpeppe/go-internal/diff"
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
+	"github.com/hawser-kv/hawser/cmd/hawser/internal/valuetext"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -17,6 +20,7 @@ type keyHistory struct {
 	changeListing
 	limit uint32
 	diff  bool
+	raw   bool
 	// newer waits for its predecessor, with --diff.
 	newer *past.Change
 }
@@ -31,6 +35,7 @@ func (a *app) historyCommand() *cobra.Command {
 	h := &keyHistory{changeListing: changeListing{pastCommand: a.newPastCommand()}}
 	cmd.Flags().Uint32Var(&h.limit, "limit", 20, "versions to list; 0 lists all")
 	cmd.Flags().BoolVar(&h.diff, "diff", false, "show how each value differs from the one before it")
+	cmd.Flags().BoolVar(&h.raw, "raw", false, "write only the exact bytes of the value at --until, also of a Secret")
 	h.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		keys, err := h.keys(args[0], false)
@@ -40,7 +45,14 @@ func (a *app) historyCommand() *cobra.Command {
 		if h.diff && h.values {
 			return failf(exitUsage, "give --values or --diff, not both")
 		}
-		return h.withSource(cmd.Context(), keys, func(ctx context.Context) error { return h.run(ctx, keys.Key) })
+		run := h.run
+		if h.raw {
+			if h.diff || h.values || h.format == outputJSON || h.auditLogs.given() || !h.since.IsZero() || cmd.Flags().Changed("limit") {
+				return failf(exitUsage, "--raw writes one value, which --until selects; leave out --since, --limit, --values, --diff, --audit-log and -o json")
+			}
+			run = h.writeRaw
+		}
+		return h.withSource(cmd.Context(), keys, func(ctx context.Context) error { return run(ctx, keys.Key) })
 	}
 	return cmd
 }
@@ -58,7 +70,7 @@ func (h *keyHistory) run(ctx context.Context, key []byte) error {
 		err = cmp.Or(err, h.finishDiff(ctx, err == nil))
 	}
 	if err == nil && h.count == 0 && after == 0 {
-		err = failf(exitNotFound, "key %s has no version up to revision %d; for the keys of a prefix, use `hawser changes`", adminpb.KeyText(key), upTo)
+		err = noVersion(key, upTo)
 	}
 	if err = h.finish(after, upTo, err); err == nil && h.limit > 0 && h.count == int64(h.limit) {
 		h.note("There may be older versions; raise --limit, or give --until.")
@@ -71,7 +83,7 @@ func (h *keyHistory) take(c past.Change) (err error) {
 		return h.add(c, nil)
 	}
 	if h.newer != nil {
-		err = h.add(*h.newer, valueDiff(&c, h.newer))
+		err = h.add(*h.newer, h.valueDiff(&c, h.newer))
 	}
 	h.newer = &c
 	return err
@@ -81,19 +93,16 @@ func (h *keyHistory) take(c past.Change) (err error) {
 func (h *keyHistory) finishDiff(ctx context.Context, mayBeKept bool) error {
 	var older *past.Change
 	if mayBeKept && h.newer.Version != 1 && (h.count+1 == int64(h.limit) || !h.since.IsZero()) {
-		err := h.source.Versions(ctx, past.VersionsOptions{UpTo: h.newer.Revision - 1, Limit: 1, Values: true}, func(c past.Change) error {
-			older = &c
-			return nil
-		})
-		if err != nil {
+		var err error
+		if older, err = h.newestIn(ctx, 0, h.newer.Revision-1); err != nil {
 			return err
 		}
 	}
-	return h.add(*h.newer, valueDiff(older, h.newer))
+	return h.add(*h.newer, h.valueDiff(older, h.newer))
 }
 
-// valueDiff returns the hunks of a unified diff. older is the newest version that is kept before c, or nil.
-func valueDiff(older, c *past.Change) *string {
+// valueDiff returns how c differs from the version before it. older is the newest version that is kept before c, or nil.
+func (h *keyHistory) valueDiff(older, c *past.Change) *string {
 	var before []byte
 	switch {
 	case c.Version == 1:
@@ -102,14 +111,52 @@ func valueDiff(older, c *past.Change) *string {
 	default:
 		before = older.Value
 	}
-	lines := strings.SplitAfter(string(diff.Diff("", before, "", c.Value)), "\n")
-	// Most values have no final newline, which is worth a remark only if it comes or goes.
-	endsLine := func(value []byte) bool { return strings.HasSuffix(string(value), "\n") }
-	var text strings.Builder
-	for _, line := range lines[min(3, len(lines)):] { // after the names of the files
-		if !strings.HasPrefix(line, `\`) || endsLine(before) || endsLine(c.Value) {
-			text.WriteString(line)
-		}
+	return new(valuetext.Diff(before, c.Value, h.showSecrets))
+}
+
+// writeRaw writes the bytes that the key had at --until, and nothing else, to stdout.
+func (h *keyHistory) writeRaw(ctx context.Context, key []byte) error {
+	_, upTo, err := h.window(ctx, h.since, h.until)
+	if err != nil {
+		return err
 	}
-	return new(text.String())
+	// With a start, a gap in the history is an error. An older version must not pass for the one in the gap.
+	c, err := h.newestIn(ctx, 1, upTo)
+	switch {
+	case err != nil:
+		return err
+	case c == nil:
+		return noVersion(key, upTo)
+	case c.IsDelete():
+		return failf(exitNotFound, "key %s was deleted at revision %d; for its value before that, give --until %d", adminpb.KeyText(key), c.Revision, c.Revision-1)
+	case isTerminal(h.stdout) && !isPlainText(string(c.Value)):
+		return failf(exitUsage, "the value is not plain text; redirect the output to a file, or give --values instead of --raw")
+	}
+	h.bar.keep()
+	_, err = h.stdout.Write(c.Value)
+	return err
+}
+
+// newestIn returns the key's last version with after < revision <= upTo, with its value, or nil.
+func (h *keyHistory) newestIn(ctx context.Context, after, upTo int64) (newest *past.Change, _ error) {
+	err := h.source.Versions(ctx, past.VersionsOptions{After: after, UpTo: upTo, Limit: 1, Values: true}, func(c past.Change) error {
+		newest = &c
+		return nil
+	})
+	return newest, err
+}
+
+func noVersion(key []byte, upTo int64) error {
+	return failf(exitNotFound, "key %s has no version up to revision %d; for the keys of a prefix, use `hawser changes`", adminpb.KeyText(key), upTo)
+}
+
+func isTerminal(w io.Writer) bool {
+	file, ok := w.(*os.File)
+	return ok && term.IsTerminal(int(file.Fd()))
+}
+
+// isPlainText reports whether a terminal would only show a text.
+func isPlainText(text string) bool {
+	line := strings.ReplaceAll(text, "\n", "")
+	return visibleText(line) == line
 }

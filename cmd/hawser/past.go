@@ -25,6 +25,7 @@ type pastCommand struct {
 	keyFormat     keyFormat
 	location      string
 	identityFiles []string
+	showSecrets   bool
 	// needsDates rejects a time that precedes all known ones.
 	needsDates bool
 
@@ -42,6 +43,7 @@ func (p *pastCommand) addFlags(cmd *cobra.Command) {
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&p.location, "backups", "", "directory or s3:// URL of backups (default: the cluster's backup-url)")
 	addIdentityFlag(cmd, &p.identityFiles)
+	cmd.Flags().BoolVar(&p.showSecrets, "show-secrets", false, "do not hide the data of Kubernetes' Secrets")
 	p.keyFormat.addFlag(cmd)
 	p.format.addFlag(cmd)
 	p.conn.addFlags(cmd)

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
+	"github.com/hawser-kv/hawser/cmd/hawser/internal/valuetext"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -34,7 +35,9 @@ type changeJSON struct {
 	Size         int64   `json:"size"`
 	Lease        int64   `json:"lease"`
 	Value        []byte  `json:"value,omitzero"`
-	Diff         *string `json:"diff,omitempty"`
+	// ValueHidden replaces the Value of a Secret, unless --show-secrets is given.
+	ValueHidden bool    `json:"value_hidden,omitempty"`
+	Diff        *string `json:"diff,omitempty"`
 	// Author is absent unless an audit log has the change.
 	Author *authorJSON `json:"author,omitempty"`
 }
@@ -61,12 +64,12 @@ func (l *changeListing) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.Var(&l.since, "since", "list the changes after this")
 	flags.Var(&l.until, "until", "list the changes up to this (default: now)")
-	flags.BoolVar(&l.values, "values", false, "show the values")
+	flags.BoolVar(&l.values, "values", false, "show the values, with Kubernetes' objects as YAML and JSON indented")
 	l.auditLogs.addFlag(cmd)
 	l.pastCommand.addFlags(cmd)
 }
 
-// add prints a change. diff is nil unless it was asked for.
+// add prints a change, and hides the data of a Secret unless it was asked for. diff is nil unless it was asked for.
 func (l *changeListing) add(c past.Change, diff *string) error {
 	date := l.source.DateOf(c.Revision)
 	j := changeJSON{Key: c.Key, Revision: c.Revision, Operation: "put", Version: c.Version, Size: c.Size, Lease: c.Lease, Diff: diff, Author: l.auditLogs.authorOf(l.source, &c)}
@@ -78,6 +81,9 @@ func (l *changeListing) add(c past.Change, diff *string) error {
 	l.count++
 	if l.format == outputJSON {
 		j.Time, j.EarliestTime = dateJSON(date)
+		if !l.showSecrets && valuetext.IsSecret(j.Value) {
+			j.Value, j.ValueHidden = nil, true
+		}
 		return l.addJSON(j)
 	}
 	row := []string{strconv.FormatInt(c.Revision, 10), date.String(), j.Operation, "-", "-"}
@@ -95,7 +101,7 @@ func (l *changeListing) add(c past.Change, diff *string) error {
 	if l.showsKeys {
 		row = append(row, adminpb.KeyText(c.Key))
 	}
-	detail := indented(string(j.Value))
+	detail := indented(valuetext.Text(j.Value, l.showSecrets))
 	if diff != nil {
 		detail += indented(*diff)
 	}
