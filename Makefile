@@ -273,7 +273,7 @@ kube-migration: build ## a kube-apiserver's data from etcd to three nodes and ba
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
 .PHONY: kube-undo
-kube-undo: build ## an informer sees deleted ConfigMaps return from the backups (KUBE_APISERVER names the binary)
+kube-undo: build ## deleted namespaces and workloads return under Kubernetes' controllers (KUBE_APISERVER names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesSeesAnUndo$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
 .PHONY: follow follow-old-etcd

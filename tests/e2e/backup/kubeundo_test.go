@@ -1,112 +1,198 @@
 package backup
 
 import (
-	"bufio"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
-	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/hawser-kv/hawser/tests/compat"
-	"github.com/hawser-kv/hawser/tests/support/child"
-	"github.com/hawser-kv/hawser/tests/support/processes"
-	"github.com/hawser-kv/hawser/tests/support/testcluster"
+	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
-// startInformer runs tests/ecosystem/kube/informer on a namespace, and returns the lines that it prints.
-func startInformer(t *testing.T, s *apiServer, namespace string) <-chan string {
-	binary := filepath.Join(t.TempDir(), "informer")
-	build := exec.Command("go", "build", "-o", binary, "./informer")
-	build.Dir = "../../ecosystem/kube"
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the informer: %v\n%s", err, out)
-	}
-	cmd := exec.Command(binary, "https://"+s.address, filepath.Join(s.dir, "apiserver.crt"), kubeToken, namespace)
-	in, out := must(cmd.StdinPipe())(t), must(cmd.StdoutPipe())(t)
-	check(t, child.Start(cmd))
-	t.Cleanup(func() { _ = in.Close(); _ = cmd.Wait() })
-	lines := make(chan string, 10_000)
-	go func() {
-		for scanner := bufio.NewScanner(out); scanner.Scan(); {
-			lines <- scanner.Text()
-		}
-	}()
-	return lines
-}
-
-// The ConfigMaps return by watch events, with their UIDs, although only the scheduled backups still have them.
+// All cases share one control plane. Each ends by watching the controllers for a minute, so the small cases
+// run during the minutes of the large ones.
 func TestKubernetesSeesAnUndo(t *testing.T) {
 	binary := os.Getenv("HAWSER_KUBE_APISERVER")
 	if binary == "" {
-		t.Skip("needs a kube-apiserver; run `make kube-undo`")
+		t.Skip("needs a kube-apiserver, and a kube-controller-manager beside it; run `make kube-undo`")
 	}
-	const objects, prefix = 200, "/registry/configmaps/moved/"
-	hawser, location := compat.HawserBinary(t), t.TempDir()
-	cluster := processes.Run(t, processes.Options{Binary: hawser, Dir: testcluster.Dir(t), Flags: []string{"--backup-allowed-urls", location}})
-	var endpoints []string
-	for _, m := range cluster.Members {
-		endpoints = append(endpoints, m.Client)
-	}
-	command := func(args ...string) string { return run(t, hawser, append(args, "--endpoints", endpoints[1])...) }
-	s := newAPIServer(t, binary)
-	s.start(endpoints...)
-	command("range", "split", prefix+"c15")
-	command("cluster", "set", "backup-url="+location, "backup-interval=1s")
-	s.call(http.StatusCreated, http.MethodPost, "/api/v1/namespaces", `{"metadata": {"name": "moved"}}`)
-	for i := range objects {
-		s.call(http.StatusCreated, http.MethodPost, kubeConfigMaps, configMap(fmt.Sprint("c", i), "", fmt.Sprint("v", i)))
-	}
-	lines, started := startInformer(t, s, "moved"), false
-	// collect returns the objects of the next events, which must be of one kind.
-	collect := func(event string) map[string]bool {
-		seen := map[string]bool{}
-		for len(seen) < objects {
-			select {
-			case line := <-lines:
-				if object, ok := strings.CutPrefix(line, event+" "); ok {
-					seen[object] = true
-				} else if line == "list" && started || line != "list" && line != "watch" {
-					t.Fatalf("the informer says %q after %d events %q", line, len(seen), event)
-				}
-			case <-time.After(hangLimit):
-				t.Fatalf("the informer has seen %d events %q", len(seen), event)
+	p := startControlPlane(t, binary, shopGroup, doomedGroup)
+	p.addNamespace("shop")
+	p.addWorkloads("shop")
+	p.addWidgets("shop", shopGroup)
+	p.addSecrets("shop", 60, 100_000)
+	p.addRoleBindings("shop", 3000)
+	informers := p.startInformers("shop", 20)
+	p.encryptSecrets(true) // Only the last case writes Secrets from here on.
+
+	// round starts the small cases when the large one's undo is over, so that they do not add to its duration.
+	round := func(name string, fromBackups bool, small map[string]func(controlPlane)) {
+		var running sync.WaitGroup
+		startSmall := sync.OnceFunc(func() {
+			for name, test := range small {
+				running.Go(func() { t.Run(name, func(t *testing.T) { test(p.in(t)) }) })
 			}
-		}
-		return seen
+		})
+		t.Run(name, func(t *testing.T) { undoTheShop(p.in(t), informers, fromBackups, startSmall) })
+		startSmall()
+		running.Wait()
 	}
-	before := collect("add")
-	started = true
-	client := dial(t, endpoints[0], "")
-	good := must(client.Get(t.Context(), prefix))(t).Header.Revision
-
-	s.call(http.StatusOK, http.MethodDelete, kubeConfigMaps, "")
-	collect("delete")
-	deleted := must(client.Get(t.Context(), prefix))(t).Header.Revision
-	must(client.Compact(t.Context(), deleted))(t)
-	if _, err := client.Get(t.Context(), prefix, clientv3.WithRev(good)); err == nil {
-		t.Fatal("the cluster still has the ConfigMaps")
-	}
-	testcluster.Wait(t, func() string { return "a backup with the deletes" }, func() bool {
-		out, _ := exec.Command(hawser, "changes", prefix, "--since", fmt.Sprint(good), "--endpoints", endpoints[1]).Output()
-		return strings.Count(string(out), " delete ") == objects
+	round("shop", false, map[string]func(controlPlane){
+		"pattern":     func(p controlPlane) { undoWorkloads(p, "pattern", "--match=/registry/*/pattern/*") },
+		"prefixes":    undoWorkloadsByPrefixes,
+		"definition":  undoADefinition,
+		"revision":    undoTheLastDelete,
+		"terminating": undoWhileTerminating,
 	})
-	t.Log(command("undo", "--prefix", prefix, "--to", fmt.Sprint(good), "--yes"))
+	round("backups", true, map[string]func(controlPlane){"encrypted": undoEncryptedSecrets})
+}
 
-	for object := range collect("add") {
-		if !before[object] {
-			t.Errorf("%s has come back, but did not exist", object)
+func (p controlPlane) deleteNamespace(name string) {
+	p.delete(kubeNamespaces + "/" + name)
+	p.awaitStatus(http.StatusNotFound, kubeNamespaces+"/"+name)
+}
+
+// undoTheShop deletes the namespace shop and brings it back with one command, after which it calls undone.
+func undoTheShop(p controlPlane, informers kubeInformers, fromBackups bool, undone func()) {
+	t := p.t
+	neighbor := "shop-2"
+	if fromBackups {
+		neighbor = "workshop"
+	}
+	wantUntouched := p.startNeighbor(neighbor, "shop")
+	check(t, p.workloadsRun("shop"))
+	before := p.inventory("shop")
+	eventually(t, func() error { return haveAll(informers(t), before) })
+
+	p.deleteNamespace("shop")
+	eventually(t, func() error { return haveAll(informers(t), kubeInventory{}) })
+	if users := p.usersWithAccess("shop"); users != 0 {
+		t.Fatalf("%d users have access without the namespace", users)
+	}
+	if fromBackups {
+		p.compactBackedUp()
+		if _, err := p.store.Get(t.Context(), "/", clientv3.WithRev(before.revision)); !errors.Is(err, rpctypes.ErrCompacted) {
+			t.Fatalf("a read from before the deletion: %v", err)
 		}
 	}
-	cached := s.call(http.StatusOK, http.MethodGet, kubeConfigMaps+"?resourceVersion=0", "").Items
-	if len(cached) != objects {
-		t.Fatalf("the server's cache has %d ConfigMaps", len(cached))
+	idle := informers(t)
+	p.undo("--namespace=shop", before.to())
+	undone()
+
+	p.wantBack(before)
+	if users := p.usersWithAccess("shop"); users != shopUsers {
+		t.Errorf("%d of %d users have access", users, shopUsers)
 	}
-	first := cached[0].Metadata
-	s.call(http.StatusOK, http.MethodPut, kubeConfigMaps+"/"+first.Name, configMap(first.Name, first.ResourceVersion, "edited"))
+	states, cuts, lists := informers(t), 0, 0
+	for i, s := range states {
+		if s.Cuts == idle[i].Cuts {
+			t.Errorf("informer %d was not cut", i)
+		}
+		cuts, lists = cuts+s.Cuts-idle[i].Cuts, lists+s.Lists-idle[i].Lists
+	}
+	t.Logf("%d objects; the informers were cut %d times and listed %d times", len(before.objects), cuts, lists)
+	wantUntouched()
+	check(t, errors.Join(haveAll(states, before), p.workloadsRun("shop")))
+}
+
+// undoWorkloads deletes a Deployment and two StatefulSets. The garbage collector then remembers that these
+// owners are absent.
+func undoWorkloads(p controlPlane, namespace string, selection ...string) {
+	p.addNamespace(namespace)
+	p.addWorkloads(namespace)
+	before := p.inventory(namespace)
+	p.delete(collection("deployments", namespace))
+	p.delete(collection("statefulsets", namespace))
+	p.awaitEmpty(namespace, "pods", "replicasets", "controllerrevisions")
+	for _, claim := range []string{"/data-db-0", "/data-db-1"} {
+		p.awaitStatus(http.StatusNotFound, collection("persistentvolumeclaims", namespace)+claim)
+	}
+	p.undo(append(selection, before.to())...)
+	p.wantBack(before)
+	check(p.t, p.workloadsRun(namespace))
+}
+
+func undoWorkloadsByPrefixes(p controlPlane) {
+	var selection []string
+	for _, resource := range []string{"controllerrevisions", "deployments", "persistentvolumeclaims", "pods", "replicasets", "statefulsets"} {
+		selection = append(selection, "--prefix=/registry/"+resource+"/prefixes/")
+	}
+	undoWorkloads(p, "prefixes", selection...)
+}
+
+// undoADefinition brings back a definition, its custom resources, and the ConfigMap that one of them owned.
+func undoADefinition(p controlPlane) {
+	const namespace, definition = "definition", kubeDefinitions + "/widgets." + doomedGroup
+	p.addNamespace(namespace)
+	p.addWidgets(namespace, doomedGroup)
+	before, uid := p.inventory(namespace), p.get(definition).Metadata.UID
+	p.delete(definition)
+	p.awaitStatus(http.StatusNotFound, definition)
+	p.awaitStatus(http.StatusNotFound, collection("configmaps", namespace)+"/owned")
+	p.undo("--prefix=/registry/apiextensions.k8s.io/customresourcedefinitions/widgets."+doomedGroup,
+		"--prefix=/registry/"+doomedGroup+"/", "--prefix=/registry/configmaps/"+namespace+"/", before.to())
+	p.wantBack(before)
+	if is := p.get(definition).Metadata; is.UID != uid || is.DeletionTimestamp != "" {
+		p.t.Errorf("the definition %s has become %+v", uid, is)
+	}
+}
+
+// undoTheLastDelete undoes only the revision that removed a namespace, which by then was terminating and empty.
+func undoTheLastDelete(p controlPlane) {
+	const namespace, key = "revision", "/registry/namespaces/revision"
+	p.addNamespace(namespace)
+	before := p.inventory(namespace)
+	deletes := p.store.Watch(p.t.Context(), key, clientv3.WithRev(before.revision), clientv3.WithFilterPut())
+	p.deleteNamespace(namespace)
+	p.undo("--prefix=/registry/", fmt.Sprint("--revision=", deadline.Receive(p.t, deletes).Events[0].Kv.ModRevision))
+	if phase := p.get(kubeNamespaces + "/" + namespace).Status.Phase; phase != "Active" {
+		p.t.Fatalf("the namespace is %s", phase)
+	}
+
+	// The controllers fill the namespace anew.
+	for name, path := range map[string]string{"serviceaccounts": "/default", "configmaps": "/kube-root-ca.crt"} {
+		p.awaitStatus(http.StatusOK, collection(name, namespace)+path)
+		before.objects[name+path] = p.get(collection(name, namespace) + path)
+	}
+	p.wantBack(before)
+}
+
+// undoWhileTerminating undoes a deletion that a finalizer holds up, while the namespace controller keeps trying.
+func undoWhileTerminating(p controlPlane) {
+	const namespace = "terminating"
+	p.addNamespace(namespace)
+	p.addWorkloads(namespace)
+	p.create(collection("configmaps", namespace), `{"metadata": {"name": "held", "finalizers": ["example.com/hold"]}}`)
+	before := p.inventory(namespace)
+	p.delete(kubeNamespaces + "/" + namespace)
+	p.awaitEmpty(namespace, "pods", "statefulsets", "deployments", "services")
+	if phase := p.get(kubeNamespaces + "/" + namespace).Status.Phase; phase != "Terminating" {
+		p.t.Fatalf("the namespace is %s", phase)
+	}
+	p.undo("--namespace="+namespace, before.to())
+	p.wantBack(before)
+	check(p.t, p.workloadsRun(namespace))
+}
+
+// undoEncryptedSecrets needs consent, because the command cannot see the owners of the Secrets, or whether
+// their deletion had begun.
+func undoEncryptedSecrets(p controlPlane) {
+	const namespace, exitRefused = "encrypted", 11
+	p.awaitEncryption()
+	p.addNamespace(namespace)
+	p.addSecrets(namespace, 10, 100)
+	before := p.inventory(namespace)
+	p.deleteNamespace(namespace)
+	out, code := p.run("undo", "--yes", "--namespace="+namespace, before.to())
+	if written := p.keysOf(namespace, 0); code != exitRefused || len(written) > 0 || !strings.Contains(out, "--allow-encrypted-objects") {
+		p.t.Fatalf("without consent, the undo writes %d keys and exits with %d:\n%s", len(written), code, out)
+	}
+	p.undo("--namespace="+namespace, before.to(), "--allow-encrypted-objects")
+	p.wantBack(before)
 }
