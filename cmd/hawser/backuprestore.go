@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/timing/durations"
+	"github.com/hawser-kv/hawser/internal/timing/timestamps"
 )
 
 // backupRestore holds the flags of `backup restore`.
@@ -60,7 +61,7 @@ recent mistake in that cluster, use 'hawser undo' instead.`,
 	flags := cmd.Flags()
 	flags.SortFlags, r.memberFlags.SortFlags = false, false
 	flags.Int64Var(&r.selector.Revision, "revision", 0, "revision to restore (default: the newest)")
-	flags.StringVar(&r.time, "time", "", "restore the newest file written at or before this RFC 3339 time or, with --prefix, an age such as 10m")
+	flags.StringVar(&r.time, "time", "", "restore the newest file written at or before this time or, with --prefix, an age such as 10m")
 	flags.StringVar(&r.selector.Backup, "backup", "", "consider only the backup with this ID, or with this file")
 	durationVar(flags, &r.unknownTTL, "unknown-lease-ttl", backup.DefaultUnknownLeaseTTL*time.Second, "TTL of a lease that has keys at the revision and is in no file")
 	addExposureFlag(cmd, &r.member.AllowExposedKeys)
@@ -132,11 +133,8 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 	case !slices.Contains([]online.Existing{online.Fail, online.Keep, online.Overwrite, online.Replace}, online.Existing(r.existing)):
 		return errors.New("--existing must be fail, keep, overwrite or replace")
 	case flags.Changed("time"):
-		// The members of a new cluster would not agree on an age.
-		if age, err := durations.Parse(r.time); err == nil && age > 0 && flags.Changed("prefix") {
-			r.selector.Time = time.Now().Add(-age)
-		} else if r.selector.Time, err = time.Parse(time.RFC3339, r.time); err != nil || r.selector.Time.IsZero() {
-			return errors.New("--time must be an RFC 3339 time with a zone, such as 2026-01-31T08:30:00Z, or with --prefix an age such as 10m")
+		if r.selector.Time, err = r.parseTime(flags.Changed("prefix")); err != nil {
+			return err
 		}
 	}
 	r.member.BumpAtStart = !flags.Changed("bump-revision")
@@ -145,6 +143,25 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 	}
 	r.selector.Backup = archive.IDOf(withoutQuotes(r.selector.Backup))
 	return errors.Join(r.decodePrefixes(), r.member.parse())
+}
+
+// parseTime reads --time. The members of a new cluster might not agree on an age or on a local time.
+func (r *backupRestore) parseTime(ofPrefix bool) (time.Time, error) {
+	if age, err := durations.Parse(r.time); err == nil && age > 0 && ofPrefix {
+		return time.Now().Add(-age), nil
+	}
+	at, err := timestamps.Parse(r.time, time.Now())
+	switch {
+	case errors.Is(err, timestamps.ErrSyntax) || err == nil && at.IsZero():
+		return time.Time{}, errors.New("--time must be a time such as 2026-01-31T08:30:00Z, or with --prefix an age such as 10m")
+	case err != nil:
+		return time.Time{}, fmt.Errorf("--time: %w", err)
+	case at.Local && !ofPrefix:
+		return time.Time{}, fmt.Errorf("--time must be the same on every member, so give it with an offset; here it is %s", at.Echo())
+	case at.Local:
+		fmt.Fprintf(r.stderr, "--time: taken as %s.\n", at.Echo())
+	}
+	return at.Time, nil
 }
 
 // decodePrefixes replaces the text of --prefix and --to-prefix with the keys that it stands for.

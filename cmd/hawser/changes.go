@@ -74,7 +74,7 @@ func (c *prefixChanges) run(ctx context.Context, prefix []byte) error {
 		err = c.finish(after, upTo, c.source.Changes(ctx, opts, func(change past.Change) error { return c.add(change, nil) }))
 	}
 	if kept := c.source.KeptAfter(); errors.Is(err, past.ErrNotKept) && after < kept && kept < upTo {
-		return fmt.Errorf("%w\nTo list the changes that the cluster still has, give --since %d", err, kept)
+		return fmt.Errorf("%w\nTo list the changes that the cluster still has, give --since %s", err, revisionText(kept))
 	}
 	return err
 }

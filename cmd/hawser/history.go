@@ -128,7 +128,7 @@ func (h *keyHistory) writeRaw(ctx context.Context, key []byte) error {
 	case c == nil:
 		return noVersion(key, upTo)
 	case c.IsDelete():
-		return failf(exitNotFound, "key %s was deleted at revision %d; for its value before that, give --until %d", adminpb.KeyText(key), c.Revision, c.Revision-1)
+		return failf(exitNotFound, "key %s was deleted at revision %d; for its value before that, give --until %s", adminpb.KeyText(key), c.Revision, revisionText(c.Revision-1))
 	case isTerminal(h.stdout) && !isPlainText(string(c.Value)):
 		return failf(exitUsage, "the value is not plain text; redirect the output to a file, or give --values instead of --raw")
 	}

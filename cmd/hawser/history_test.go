@@ -53,12 +53,12 @@ func TestHistoryShowsDifferences(t *testing.T) {
 	r.del("k")
 	r.put("k", "d")
 	r.expect(0, `5 .* put +1 +-\n.*\+d\n4 .* delete .*-a\n    -c\n3 .* put +3 .* a\n    -b\n    \+c\n2 .*\+a\n    \+b\n$`, "history", "k", "--diff")
-	r.expect(0, `-b\n    \+c\nThere may be older`, "history", "k", "--diff", "--until", 3, "--limit", 1)
+	r.expect(0, `-b\n    \+c\nThere may be older`, "history", "k", "--diff", "--until", "r3", "--limit", 1)
 	r.check(r.client.Compact(t.Context(), 3))
 	r.expect(0, "before this one is not kept.*Versions may be missing: revision 2 is compacted.*To keep more", "history", "k", "--diff")
 	r.expect(exitNotFound, "goes back to revision 3", "history", "k", "--since", 1)
-	r.expect(exitNotFound, "^Error: revision 2 is compacted.*--backups.*backup-url.*give --since 2", "changes", "", "--since", 1)
-	r.expect(exitNotFound, "give --since 2", "changes", "", "--since", 1, "--summary")
+	r.expect(exitNotFound, "^Error: revision 2 is compacted.*--backups.*backup-url.*give --since r2", "changes", "", "--since", "r1")
+	r.expect(exitNotFound, "give --since r2", "changes", "", "--since", 1, "--summary")
 	r.expect(0, `\n3 .* put .*\n4 .* delete`, "changes", "", "--since", 2)
 }
 
@@ -69,8 +69,8 @@ func TestChangesAreSummedByPrefix(t *testing.T) {
 	r.put("/a/leaf", "v")
 	r.del("/a/x/", clientv3.WithPrefix())
 	r.put("/b", "v")
-	r.expect(0, `TIME\n"/a" +1 +0 +4 +4 .*\n"/a/x/" +3 +3 +2 +5 .*\n"/a/y/" +2 +0 +3 +3 [^\n]*\n$`, "changes", "/a", "--since", 1, "--summary")
-	r.expect(0, `TIME\n"" +1 +0 .*\n"/a/" +6 +3 [^\n]*\n$`, "changes", "", "--since", 1, "--summary")
+	r.expect(0, `TIME\n"/a" +1 +0 +4 +4 .*\n"/a/x/" +3 +3 +2 +5 .*\n"/a/y/" +2 +0 +3 +3 [^\n]*\n$`, "changes", "/a", "--since", "r1", "--summary")
+	r.expect(0, `TIME\n"" +1 +0 .*\n"/a/" +6 +3 [^\n]*\n$`, "changes", "", "--since", "r1", "--summary")
 	var last int64
 	for i := 0; i <= maxSummedPrefixes; i += 100 {
 		var puts []clientv3.Op
@@ -83,7 +83,7 @@ func TestChangesAreSummedByPrefix(t *testing.T) {
 	}
 	r.expect(0, `TIME\n"/many/" +100 +0 .*more than 10000 prefixes`, "changes", "/many/", "--since", 1, "--summary")
 	// The table is printed in parts.
-	if out := r.expect(0, "", "changes", "/many/", "--since", last-25); strings.Count(out, "\n") != 2501 || strings.Count(out, "REVISION") != 1 {
+	if out := r.expect(0, "", "changes", "/many/", "--since", revisionText(last-25)); strings.Count(out, "\n") != 2501 || strings.Count(out, "REVISION") != 1 {
 		t.Errorf("2500 changes take %d lines", strings.Count(out, "\n"))
 	}
 }
@@ -135,7 +135,7 @@ func TestTimesSurviveARestartAndGoIntoBackups(t *testing.T) {
 		t.Errorf("since %s: %v", at, changes)
 	}
 	uncertain := after.Add(time.Millisecond).Format(past.TimeLayout)
-	r.expect(0, fmt.Sprintf("between revisions %d and %d; using %[1]d", good-1, good), "undo", "k", "--to", uncertain, "--dry-run")
+	r.expect(exitNotFound, fmt.Sprintf("--to r%d takes .* --to r%d keeps", good-1, good), "undo", "k", "--to", uncertain, "--dry-run")
 
 	r.expect(0, "", "backup", "create", dir)
 	catalog, err := archive.List(dir)
@@ -244,7 +244,7 @@ func TestTenantUndoesItsOwnKeys(t *testing.T) {
 			t.Errorf("%v: %+v", args, got)
 		}
 	}
-	tenant.expect(exitNotFound, "", "undo", "k", "--to", 2, "--yes")
+	tenant.expect(exitNotFound, "", "undo", "k", "--to", "r2", "--yes")
 	check()
 
 	tenant.del("k")

@@ -69,13 +69,13 @@ func TestOneVersionIsWrittenRaw(t *testing.T) {
 		}
 	}
 	r.expect(0, `^{"a":1}$`, "history", "k", "--raw")
-	r.expect(exitNotFound, "^Error: .* deleted at revision 6; .* --until 5", "history", "k", "--raw", "--until", deleted)
-	r.expect(exitNotFound, "^Error: .* has no version up to", "history", "k", "--raw", "--until", before)
+	r.expect(exitNotFound, "^Error: .* deleted at revision 6; .* --until r5", "history", "k", "--raw", "--until", revisionText(deleted))
+	r.expect(exitNotFound, "^Error: .* has no version up to", "history", "k", "--raw", "--until", revisionText(before))
 	for _, flag := range []string{"--diff", "--values", "--limit=2", "--since=1", "-o=json"} {
 		r.expect(exitUsage, "--raw writes one value", "history", "k", "--raw", flag)
 	}
 	r.compact()
-	r.expect(exitNotFound, "^Error: .*compacted", "history", "k", "--raw", "--until", first)
+	r.expect(exitNotFound, "^Error: .*compacted", "history", "k", "--raw", "--until", revisionText(first))
 
 	if isPlainText(binary) || isPlainText("\x1b[2J") || !isPlainText("größe\n\tzwei\n") {
 		t.Error("a terminal would get the wrong values")
@@ -92,5 +92,5 @@ func TestRawTakesNoOlderVersionForOneThatIsLost(t *testing.T) {
 	r.compact()
 	r.expect(0, "^live$", "history", "k", "--raw")
 	r.expect(0, "^saved", "history", "k", "--raw", "--until", saved, "--backups", dir)
-	r.expect(exitNotFound, "^Error: .*compacted", "history", "k", "--raw", "--until", lost, "--backups", dir)
+	r.expect(exitNotFound, "^Error: .*compacted", "history", "k", "--raw", "--until", revisionText(lost), "--backups", dir)
 }

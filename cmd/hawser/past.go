@@ -28,6 +28,8 @@ type pastCommand struct {
 	showSecrets   bool
 	// needsDates rejects a time that precedes all known ones.
 	needsDates bool
+	// matters, unless nil, selects the changes that make a time doubtful if they may lie on either side of it.
+	matters func(past.Change) bool
 
 	// server, source and bar are set while the command runs.
 	server *admin

@@ -116,11 +116,11 @@ func undoCommandLine(conn *connection, keys past.Keys, to, until int64, more ...
 	}
 	switch until {
 	case 0:
-		words = append(words, "--to", strconv.FormatInt(to, 10))
+		words = append(words, "--to", revisionText(to))
 	case to + 1:
 		words = append(words, "--revision", strconv.FormatInt(until, 10))
 	default:
-		words = append(words, "--to", strconv.FormatInt(to, 10), "--until", strconv.FormatInt(until, 10))
+		words = append(words, "--to", revisionText(to), "--until", revisionText(until))
 	}
 	words = slices.Concat(words, more, conn.givenFlags())
 	for i, word := range words {

@@ -204,7 +204,7 @@ func TestUndoAsksFirst(t *testing.T) {
 	r.del("a")
 	r.put("b", "2")
 	r.put("c", "2")
-	mistake, undo := r.values(""), []any{"undo", "--prefix", "", "--to", good}
+	mistake, undo := r.values(""), []any{"undo", "--prefix", "", "--to", revisionText(good)}
 	const preview = `create  "a"\n  change  "b"\n  delete  "c"\nTo create: 1, to change: 1, to delete: 1, left alone: 0\n`
 	r.expect(exitNeedsConsent, preview+".*--yes accepts this", undo...)
 	r.expect(0, preview+"$", append(undo, "--dry-run", "--yes")...)

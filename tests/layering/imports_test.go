@@ -118,6 +118,7 @@ internal/timing/durations                                                  !net 
 internal/timing/pacing                                                     !net !os
 internal/timing/patience                                                   !net !os
 internal/timing/revtime                                                    !time !net !os
+internal/timing/timestamps                                                 !net !os
 internal/timing/turn                                                       !net !os
 internal/timing/waits                                                      !net !os
 internal/upstream      proto/adminpb                                       !net !os

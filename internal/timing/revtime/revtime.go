@@ -9,7 +9,7 @@ import (
 	"sort"
 )
 
-// Mark says that Revision was the newest one at a date.
+// Mark says that Revision was the newest one at some instant of the millisecond before a date.
 type Mark struct{ UnixMs, Revision int64 }
 
 // Marks ascend in time, and their revisions never fall. Between two marks with one revision, nothing was written.
@@ -61,14 +61,12 @@ func (all *Marks) Add(m Mark, dropped func(Mark)) {
 
 // RevisionAt returns the bounds of the revision that was the newest at a date. Each is 0 if no mark gives it.
 func (all Marks) RevisionAt(unixMs int64) (earliest, latest int64) {
-	i, exact := slices.BinarySearchFunc(all, unixMs, func(m Mark, t int64) int { return cmp.Compare(m.UnixMs, t) })
+	// A mark of that very date precedes it, so more revisions may have followed.
+	i := sort.Search(len(all), func(i int) bool { return all[i].UnixMs > unixMs })
 	if i < len(all) {
 		latest = all[i].Revision
 	}
-	switch {
-	case exact:
-		earliest = latest
-	case i > 0:
+	if i > 0 {
 		earliest = all[i-1].Revision
 	}
 	return earliest, latest

@@ -67,7 +67,8 @@ func (s *Source) adopt(ctx context.Context, b *backups, catalog *archive.Catalog
 	if err != nil {
 		return err
 	}
-	marks, foreign := slices.Clone(s.marks), 0
+	marks, foreign := slices.Clone(s.observed), 0
+	var fileDates []revtime.Mark
 	for _, listed := range catalog.Backups {
 		if listed.Problem != nil {
 			s.cfg.Warn(listed.Problem.Error())
@@ -101,7 +102,7 @@ func (s *Source) adopt(ctx context.Context, b *backups, catalog *archive.Catalog
 		for _, f := range own.Files {
 			saved, _ := revtime.Decode(f.Marks) // The file's own date will do.
 			if marks = append(marks, saved...); len(saved) == 0 {
-				marks = append(marks, revtime.Mark{UnixMs: f.Time.UnixMilli() + 1, Revision: f.Revision})
+				fileDates = append(fileDates, revtime.Mark{UnixMs: f.Time.UnixMilli() + 1, Revision: f.Revision})
 			}
 		}
 	}
@@ -113,7 +114,9 @@ func (s *Source) adopt(ctx context.Context, b *backups, catalog *archive.Catalog
 	slices.SortStableFunc(b.increments, byEnd)
 	// The present stays the last mark.
 	now := s.now().UnixMilli()
-	s.marks = revtime.Union(slices.DeleteFunc(marks, func(m revtime.Mark) bool { return m.UnixMs > now }))
+	isLater := func(m revtime.Mark) bool { return m.UnixMs > now }
+	s.observed = revtime.Union(slices.DeleteFunc(marks, isLater))
+	s.marks = revtime.Union(slices.Concat(s.observed, slices.DeleteFunc(fileDates, isLater)))
 	return nil
 }
 

@@ -1,14 +1,17 @@
 package past
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/timing/durations"
+	"github.com/hawser-kv/hawser/internal/timing/timestamps"
 )
 
 const (
@@ -24,7 +27,7 @@ const (
 type Moment struct {
 	text     string
 	revision int64
-	time     time.Time
+	time     timestamps.Time
 	age      time.Duration
 }
 
@@ -38,8 +41,8 @@ func (*Moment) Type() string { return "when" }
 
 // Set implements pflag.Value.
 func (m *Moment) Set(text string) error {
-	revision, revisionErr := strconv.ParseInt(text, 10, 64)
-	at, timeErr := time.Parse(time.RFC3339, text)
+	revision, revisionErr := strconv.ParseInt(strings.TrimPrefix(text, "r"), 10, 64)
+	at, timeErr := timestamps.Parse(text, time.Now())
 	age, ageErr := durations.Parse(text)
 	switch {
 	case revisionErr == nil && revision < 1:
@@ -50,11 +53,19 @@ func (m *Moment) Set(text string) error {
 		*m = Moment{text: text, time: at}
 	case ageErr == nil && age >= 0:
 		*m = Moment{text: text, age: age}
+	case timeErr != nil && !errors.Is(timeErr, timestamps.ErrSyntax):
+		return timeErr
 	default:
-		return errors.New("must be a revision, an age such as 10m, or an RFC 3339 time with a zone, such as 2026-01-31T08:30:00Z")
+		return errors.New("must be a revision such as r120, an age such as 10m, or a time such as 14:05, 2026-01-31 or 2026-01-31T08:30:00Z")
 	}
 	return nil
 }
+
+// IsBareNumber reports whether the moment is a revision that was written without its r.
+func (m *Moment) IsBareNumber() bool { return m.revision > 0 && m.text[0] != 'r' }
+
+// Timestamp returns the zero value for a revision or an age.
+func (m *Moment) Timestamp() timestamps.Time { return m.time }
 
 // Resolved is the revision that was the newest at a moment.
 type Resolved struct {
@@ -64,14 +75,6 @@ type Resolved struct {
 	Time time.Time
 	// Undated means that the time precedes all known dates, so that Revision is the first one.
 	Undated bool
-}
-
-// Doubt says between which revisions an uncertain time lies. It is empty for a certain one.
-func (r Resolved) Doubt() string {
-	if r.Revision == r.Latest {
-		return ""
-	}
-	return fmt.Sprintf("%s lies between revisions %d and %d; using %[2]d, the earlier.", r.Time.UTC().Format(TimeLayout), r.Revision, r.Latest)
 }
 
 // now returns the cluster's date when the source was opened.
@@ -84,6 +87,31 @@ func (s *Source) now() time.Time {
 
 // Resolve finds a moment's revision. An age counts from the cluster's date. Errors: ErrFuture, ErrNotKept.
 func (s *Source) Resolve(ctx context.Context, m Moment) (Resolved, error) {
+	return s.resolve(ctx, m, s.revisionAt)
+}
+
+// ResolveChange is Resolve for the time of a change, which has a revision above Revision and up to Latest.
+func (s *Source) ResolveChange(ctx context.Context, m Moment) (Resolved, error) {
+	return s.resolve(ctx, m, func(at time.Time) (earliest, latest int64) {
+		// A listing shows the date of the next mark, which stands for the revisions since the mark before.
+		before, _ := s.marks.RevisionAt(at.UnixMilli() - 1)
+		earliest, _ = s.revisionAt(at)
+		if m.time.Precision == time.Millisecond && at.Equal(at.Truncate(time.Millisecond)) && before < earliest {
+			return before, earliest
+		}
+		_, latest = s.revisionAt(at.Add(cmp.Or(m.time.Precision, time.Second)))
+		return earliest, latest
+	})
+}
+
+// revisionAt returns the bounds of the revision that was the newest at a time. Each is 0 if no mark gives it.
+func (s *Source) revisionAt(at time.Time) (earliest, latest int64) {
+	earliest, _ = s.marks.RevisionAt(at.UnixMilli())
+	_, latest = s.observed.RevisionAt(at.Add(time.Millisecond - 1).UnixMilli())
+	return earliest, latest
+}
+
+func (s *Source) resolve(ctx context.Context, m Moment, bounds func(time.Time) (earliest, latest int64)) (Resolved, error) {
 	present := s.cluster.Revision
 	if m.revision > present {
 		return Resolved{}, fmt.Errorf("revision %d %w: the cluster is at revision %d", m.revision, ErrFuture, present)
@@ -91,7 +119,7 @@ func (s *Source) Resolve(ctx context.Context, m Moment) (Resolved, error) {
 	if m.revision > 0 {
 		return Resolved{Revision: m.revision, Latest: m.revision}, nil
 	}
-	at, now := m.time, s.now()
+	at, now := m.time.Time, s.now()
 	if at.IsZero() {
 		at = now.Add(-m.age)
 	}
@@ -101,13 +129,13 @@ func (s *Source) Resolve(ctx context.Context, m Moment) (Resolved, error) {
 	if !at.Before(now) {
 		return Resolved{Revision: present, Latest: present, Time: at}, nil
 	}
-	earliest, latest := s.marks.RevisionAt(at.UnixMilli())
+	earliest, latest := bounds(at)
 	// The backups keep the marks that the cluster has thinned since.
 	if earliest != latest && earliest < s.cluster.OldestState && (s.isCompacted() || latest == 0) {
 		if _, err := s.listBackups(ctx); err != nil {
 			return Resolved{}, err
 		}
-		earliest, latest = s.marks.RevisionAt(at.UnixMilli())
+		earliest, latest = bounds(at)
 	}
 	if earliest == 0 && len(s.cluster.Marks) == 0 {
 		return Resolved{}, fmt.Errorf("%w: no revision is known for %s, so give a revision; %s", ErrNotKept, m.text, feature.RevisionTimes.Refusal())
@@ -134,14 +162,24 @@ type Date struct{ After, By time.Time }
 
 // DateOf returns a revision's date.
 func (s *Source) DateOf(revision int64) (d Date) {
-	after, by := s.marks.DateOf(revision)
+	after, _ := s.observed.DateOf(revision)
+	_, by := s.marks.DateOf(revision)
 	if after != 0 {
-		d.After = time.UnixMilli(after).UTC()
+		d.After = time.UnixMilli(after - 1).UTC() // A mark's date is rounded up.
 	}
 	if by != 0 {
 		d.By = time.UnixMilli(by).UTC()
 	}
 	return d
+}
+
+// Age returns how long ago a revision was assigned at least. known is false if it precedes all marks.
+func (s *Source) Age(revision int64) (_ time.Duration, known bool) {
+	by := s.DateOf(revision).By
+	if by.IsZero() || revision < s.marks[0].Revision {
+		return 0, false
+	}
+	return s.now().Sub(by), true
 }
 
 // String returns one time if the date is precise, and otherwise both ends around "..". An unknown end is left out.

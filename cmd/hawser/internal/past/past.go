@@ -96,6 +96,8 @@ type Source struct {
 	cluster *adminpb.DescribePastResponse
 	// marks are the cluster's, and the backups' once those are listed.
 	marks revtime.Marks
+	// observed are the marks without the dates of backup files. More revisions may precede such a date than its file has.
+	observed revtime.Marks
 	// backups is nil until they are needed.
 	backups *backups
 }
@@ -105,6 +107,7 @@ func Open(ctx context.Context, cfg Config) (*Source, error) {
 	s := &Source{cfg: cfg}
 	var err error
 	s.cluster, s.marks, err = s.describe(ctx, 0)
+	s.observed = s.marks
 	return s, err
 }
 
