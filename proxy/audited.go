@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
@@ -28,15 +29,40 @@ func (g *Guard) auditCaller(ctx context.Context) audit.Caller {
 	for _, key := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
 		if values := metadata.ValueFromIncomingContext(ctx, key); len(values) > 0 {
 			if id, ok := g.identify(ctx, strings.TrimPrefix(values[0], "Bearer "), view.Revision()); ok {
-				c.User, c.Tenant = id.User, spaceOf(view, id.User).Tenant().GetName()
+				c = withUser(c, view, id.User)
 			}
 			return c
 		}
 	}
 	if name, ok := commonName(ctx); ok && g.certNames {
-		c.User, c.Tenant = name, spaceOf(view, name).Tenant().GetName()
+		c = withUser(c, view, name)
 	}
 	return c
+}
+
+func withUser(c audit.Caller, view AuthView, user string) audit.Caller {
+	tenant := spaceOf(view, user).Tenant()
+	c.User, c.Tenant, c.Prefix, c.Moving = user, tenant.GetName(), string(tenant.GetPrefix()), tenant.GetImport() != nil
+	return c
+}
+
+// auditedSteps records the writes that the lock and election services make for their callers.
+type auditedSteps struct{ pb.KVClient }
+
+func (a auditedSteps) Txn(ctx context.Context, r *pb.TxnRequest, opts ...grpc.CallOption) (*pb.TxnResponse, error) {
+	resp, err := a.KVClient.Txn(ctx, r, opts...)
+	if err == nil {
+		audit.Step(ctx, r, resp)
+	}
+	return resp, err
+}
+
+func (a auditedSteps) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest, opts ...grpc.CallOption) (*pb.DeleteRangeResponse, error) {
+	resp, err := a.KVClient.DeleteRange(ctx, r, opts...)
+	if err == nil {
+		audit.Step(ctx, r, resp)
+	}
+	return resp, err
 }
 
 // consoleClientKey is the key of a gateway.Client in the context of a console's call.

@@ -44,7 +44,7 @@ func newInProcess(kv pb.KVServer, lease pb.LeaseServer, watch pb.WatchServer, co
 		return nil, err
 	}
 	p.client = clientv3.NewCtxClient(context.Background(), clientv3.WithZapLogger(log))
-	p.client.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(p.conn), p.client)
+	p.client.KV = clientv3.NewKVFromKVClient(auditedSteps{pb.NewKVClient(p.conn)}, p.client)
 	p.client.Lease = clientv3.NewLeaseFromLeaseClient(pb.NewLeaseClient(p.conn), p.client, time.Second)
 	p.client.Watcher = clientv3.NewWatchFromWatchClient(pb.NewWatchClient(p.conn), p.client)
 	return p, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -126,7 +127,7 @@ func (s *leaseServer) runLease(ctx context.Context, lane admission.Lane, run fun
 
 // LeaseRevoke ends a lease (etcd/L3).
 func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	var revision int64
+	var revoked router.Revoked
 	err := s.runLease(ctx, admission.Write, func(ctx context.Context) error {
 		for {
 			c, err := s.guard.authenticated(ctx)
@@ -139,7 +140,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 				check = func(keys [][]byte) error { return s.guard.count(c.mayAll(keys, true)) }
 			}
 			if err = s.guard.mayRevoke(ctx, s.leases, &c, id); err == nil {
-				revision, err = s.leases.RevokeAt(ctx, s.guard.permit(&c, true), id, check)
+				revoked, err = s.leases.RevokeAt(ctx, s.guard.permit(&c, true), id, check)
 			}
 			if !s.guard.again(ctx, &c, err) && !s.guard.missedLease(&c, err) {
 				return err
@@ -150,7 +151,10 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 		s.countFailed(err)
 		return nil, toGRPC(err)
 	}
-	resp := &pb.LeaseRevokeResponse{Header: &pb.ResponseHeader{Revision: revision}}
+	if revoked.DeletedKeys {
+		audit.RevokedKeys(ctx)
+	}
+	resp := &pb.LeaseRevokeResponse{Header: &pb.ResponseHeader{Revision: revoked.Revision}}
 	s.hdr.fill(resp.Header)
 	return resp, nil
 }

@@ -22,7 +22,7 @@ type observers struct {
 
 func (o *observers) open(cfg *Config, m *Metrics) (err error) {
 	if cfg.Audit.Open != nil {
-		if o.audit, err = audit.Open(cfg.Audit, cfg.MemberID, cfg.Guard.auditCaller, cfg.Logger); err != nil {
+		if o.audit, err = audit.Open(cfg.Audit, audit.Server{Node: cfg.MemberID, Cluster: cfg.ClusterID, Incarnation: cfg.incarnation}, cfg.Guard.auditCaller, cfg.Logger); err != nil {
 			return err
 		}
 		m.registry.MustRegister(o.audit.Collectors()...)

@@ -105,7 +105,33 @@ func (s pastServer) DescribePast(ctx context.Context, r *adminpb.DescribePastReq
 	} else if s.cfg.Placement != nil && c.view.Admin(c.User) == nil {
 		resp.BackupUrl = s.cfg.Placement.Nodes().GetHeader().GetSettings().GetBackupUrl()
 	}
-	return resp, nil
+	if r.Provenance {
+		resp.Provenance, err = s.provenance(ctx, &c, span, at.Revision)
+	}
+	return resp, err
+}
+
+// provenance tells a caller whose audit records describe the changes of a span up to a revision.
+func (s pastServer) provenance(ctx context.Context, c *caller, span rangepb.Span, revision int64) (*adminpb.Provenance, error) {
+	own := c.space.Tenant()
+	p := &adminpb.Provenance{ClusterId: s.cfg.ClusterID, Incarnation: s.cfg.incarnation(), CallerPrefix: own.GetPrefix(), TenantPrefixes: map[string][]byte{}}
+	if own != nil {
+		p.TenantPrefixes[own.Name] = own.Prefix
+	} else if c.view.Admin(c.User) == nil {
+		for _, t := range tenantsOf(c.view).Overlapping(span.Start, span.End) {
+			p.TenantPrefixes[t.Name] = t.Prefix
+		}
+	}
+	if s.cfg.Follower == nil {
+		return p, nil
+	}
+	following, err := s.cfg.Follower.Status(ctx)
+	if following.GetSourceClusterId() != 0 {
+		p.SourceClusterId, p.CopiedUpTo = following.SourceClusterId, revision
+	} else if promotion := following.GetPromotion(); promotion.GetStep() == adminpb.FollowPromotion_STEP_DONE {
+		p.SourceClusterId, p.CopiedUpTo = promotion.SourceClusterId, promotion.Revision
+	}
+	return p, toGRPC(err)
 }
 
 // KeyVersions implements adminpb.PastServer.

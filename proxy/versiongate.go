@@ -23,6 +23,14 @@ type VersionGate interface {
 	Raise(ctx context.Context) error
 }
 
+// incarnation returns the cluster's, or 0 if it has none or this node does not know it yet.
+func (c *Config) incarnation() uint64 {
+	if c.ClusterVersion == nil {
+		return 0
+	}
+	return c.ClusterVersion.Incarnation()
+}
+
 // downgradeError answers every action of etcd's Downgrade call with what is possible instead.
 func downgradeError(v VersionGate) error {
 	const prefix = "hawser: the Downgrade call is not supported: "

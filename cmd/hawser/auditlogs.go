@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -13,10 +15,9 @@ import (
 )
 
 type authorJSON struct {
-	User     string `json:"user"`
-	Tenant   string `json:"tenant,omitempty"`
-	Address  string `json:"address"`
-	Inferred bool   `json:"inferred,omitempty"`
+	User    string `json:"user"`
+	Tenant  string `json:"tenant,omitempty"`
+	Address string `json:"address"`
 }
 
 // name returns the user as a table shows it.
@@ -25,10 +26,7 @@ func (a *authorJSON) name() string {
 	if a.Tenant != "" {
 		name += " of " + a.Tenant
 	}
-	if a.Inferred {
-		name += " (inferred)"
-	}
-	return name
+	return visibleText(name)
 }
 
 // auditLogs is the flag --audit-log and what its files say.
@@ -43,52 +41,108 @@ func (l *auditLogs) addFlag(cmd *cobra.Command) {
 
 func (l *auditLogs) given() bool { return len(l.paths) > 0 }
 
-// read indexes the calls with after < revision <= upTo.
+// read indexes the calls with after < revision <= upTo, and warns of all that it skips.
 func (l *auditLogs) read(stderr io.Writer, after, upTo int64) error {
+	r := logReader{index: &l.authors, after: after, upTo: upTo, stderr: stderr}
 	for _, path := range l.paths {
-		paths := []string{path}
-		if entries, err := os.ReadDir(path); err == nil {
-			paths = nil
-			for _, e := range entries {
-				if info, err := os.Stat(path + "/" + e.Name()); err == nil && info.Mode().IsRegular() {
-					paths = append(paths, path+"/"+e.Name())
-				}
-			}
+		if err := r.readGiven(path); err != nil {
+			return failf(exitUsage, "--audit-log: %w", err)
 		}
-		before := l.authors.Records
-		for _, path := range paths {
-			if err := l.readFile(path, after, upTo); err != nil {
-				return failf(exitUsage, "--audit-log: %w", err)
-			}
-		}
-		if l.authors.Records == before {
-			warn(stderr, path+" has no audit record")
-		}
-	}
-	if l.authors.Dropped > 0 || l.authors.Unreadable > 0 {
-		warn(stderr, fmt.Sprintf("Some changes may lack their user: the servers dropped %d audit records, and %d lines are no records", l.authors.Dropped, l.authors.Unreadable))
 	}
 	return nil
 }
 
-func (l *auditLogs) readFile(path string, after, upTo int64) error {
+// authorOf returns nil unless the logs prove who made a change.
+func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *authorJSON {
+	cluster := source.Provenance()
+	if !l.given() || cluster == nil && source.OfTenant() { // The stored key is unknown.
+		return nil
+	}
+	date := source.DateOf(c.Revision)
+	change := authors.Change{Key: slices.Concat(cluster.GetCallerPrefix(), c.Key), Revision: c.Revision, Delete: c.IsDelete(), After: date.After, By: date.By}
+	a, found := l.authors.Of(change, cluster)
+	if !found {
+		return nil
+	}
+	return &authorJSON{User: a.User, Tenant: a.Tenant, Address: a.Address}
+}
+
+// logReader reads files and directories of audit logs, each once.
+type logReader struct {
+	index       *authors.Index
+	after, upTo int64
+	stderr      io.Writer
+	seen        []os.FileInfo
+}
+
+func (r *logReader) warnf(format string, args ...any) {
+	warn(r.stderr, visibleText(fmt.Sprintf(format, args...)))
+}
+
+// readGiven reads a path of the command line, which may also be a pipe.
+func (r *logReader) readGiven(path string) error {
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	return r.read(path, info, true)
+}
+
+func (r *logReader) read(path string, info os.FileInfo, given bool) error {
+	if slices.ContainsFunc(r.seen, func(seen os.FileInfo) bool { return os.SameFile(seen, info) }) {
+		return nil
+	}
+	r.seen = append(r.seen, info)
+	switch {
+	case info.IsDir():
+		return r.readDirectory(path, given)
+	case given || info.Mode().IsRegular():
+		return r.readFile(path, given)
+	}
+	r.warnf("Skipped %s, which is not a file", path)
+	return nil
+}
+
+func (r *logReader) readDirectory(path string, given bool) error {
+	entries, err := os.ReadDir(path)
+	switch {
+	case err != nil && given:
+		return err
+	case err != nil: // such as lost+found
+		r.warnf("Skipped a directory: %v", err)
+	case len(entries) == 0:
+		r.warnf("%s has no audit record", path)
+	}
+	for _, e := range entries {
+		inner := filepath.Join(path, e.Name())
+		if info, err := os.Stat(inner); err != nil {
+			r.warnf("Skipped a file: %v", err)
+		} else if err := r.read(inner, info, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *logReader) readFile(path string, given bool) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	if err := l.authors.Read(file, after, upTo); err != nil {
+	s, err := r.index.Read(file, r.after, r.upTo)
+	switch {
+	case err != nil:
 		return fmt.Errorf("%s: %w", path, err)
+	case s.Records == 0 && s.Unreadable > 0 && given:
+		return fmt.Errorf("%s has no audit record; a log has one JSON object on each line, and is plain text or in gzip", path)
+	case s.Records == 0:
+		r.warnf("Skipped %s, which has no audit record", path)
+	case s.Unreadable > 0:
+		r.warnf("Some changes may lack their user: line %d of %s is cut or is not an audit record (%d such in all)", s.FirstUnreadable, path, s.Unreadable)
+	}
+	if s.Dropped > 0 {
+		r.warnf("Some changes may lack their user: the server dropped %d records from %s", s.Dropped, path)
 	}
 	return nil
-}
-
-// authorOf returns nil if no audit log has the change.
-func (l *auditLogs) authorOf(source *past.Source, c *past.Change) *authorJSON {
-	date := source.DateOf(c.Revision)
-	a, found := l.authors.Of(authors.Change{Key: c.Key, Revision: c.Revision, Delete: c.IsDelete(), After: date.After, By: date.By})
-	if !found {
-		return nil
-	}
-	return &authorJSON{User: a.User, Tenant: a.Tenant, Address: a.Address, Inferred: a.Inferred}
 }

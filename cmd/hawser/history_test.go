@@ -286,15 +286,15 @@ func TestAuditLogsNameWhoDeletedAKey(t *testing.T) {
 		return strings.Contains(string(text), `"last"`)
 	})
 	changes := root.changes("changes", "/app/", "--since", 1, "--audit-log", filepath.Dir(log))
-	for i, c := range changes {
-		want := authorJSON{User: map[string]string{"put": "app", "delete": "root"}[c.Operation], Inferred: i == len(changes)-1}
-		if c.Author == nil || c.Author.User != want.User || c.Author.Inferred != want.Inferred || !strings.HasPrefix(c.Author.Address, "127.") {
+	for _, c := range changes {
+		want := authorJSON{User: map[string]string{"put": "app", "delete": "root"}[c.Operation]}
+		if c.Author == nil || c.Author.User != want.User || !strings.HasPrefix(c.Author.Address, "127.") {
 			t.Errorf("the %s at revision %d is by %+v, want %+v", c.Operation, c.Revision, c.Author, want)
 		}
 	}
 	if len(changes) != 2*len(deletes) {
 		t.Errorf("%d changes", len(changes))
 	}
-	root.expect(0, `USER +ADDRESS\n.*delete.*root \(inferred\) +127\..*put.*app +127\.`, "history", "/app/k", "--audit-log", log)
+	root.expect(0, `USER +ADDRESS\n.*delete.*root +127\..*put.*app +127\.`, "history", "/app/k", "--audit-log", log)
 	root.expect(0, `app at 127[.0-9]+, root at 127`, "changes", "/app/", "--since", 1, "--summary", "--audit-log", log)
 }

@@ -27,7 +27,9 @@ type DescribePastRequest struct {
 	Key      []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	RangeEnd []byte `protobuf:"bytes,2,opt,name=range_end,json=rangeEnd,proto3" json:"range_end,omitempty"`
 	// first_dated is the lowest revision whose marks are wanted.
-	FirstDated    int64 `protobuf:"varint,3,opt,name=first_dated,json=firstDated,proto3" json:"first_dated,omitempty"`
+	FirstDated int64 `protobuf:"varint,3,opt,name=first_dated,json=firstDated,proto3" json:"first_dated,omitempty"`
+	// provenance asks for that field of the response.
+	Provenance    bool `protobuf:"varint,20,opt,name=provenance,proto3" json:"provenance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -83,6 +85,13 @@ func (x *DescribePastRequest) GetFirstDated() int64 {
 	return 0
 }
 
+func (x *DescribePastRequest) GetProvenance() bool {
+	if x != nil {
+		return x.Provenance
+	}
+	return false
+}
+
 type DescribePastResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// cluster_id is that of the caller's backups, which for a tenant's user is not the cluster's.
@@ -97,8 +106,9 @@ type DescribePastResponse struct {
 	// unix_ms is the cluster's date.
 	UnixMs int64 `protobuf:"varint,6,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	// backup_url is the location of scheduled backups. Only root is told.
-	BackupUrl     string `protobuf:"bytes,7,opt,name=backup_url,json=backupUrl,proto3" json:"backup_url,omitempty"`
-	OfTenant      bool   `protobuf:"varint,8,opt,name=of_tenant,json=ofTenant,proto3" json:"of_tenant,omitempty"`
+	BackupUrl     string      `protobuf:"bytes,7,opt,name=backup_url,json=backupUrl,proto3" json:"backup_url,omitempty"`
+	OfTenant      bool        `protobuf:"varint,8,opt,name=of_tenant,json=ofTenant,proto3" json:"of_tenant,omitempty"`
+	Provenance    *Provenance `protobuf:"bytes,20,opt,name=provenance,proto3" json:"provenance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -189,6 +199,102 @@ func (x *DescribePastResponse) GetOfTenant() bool {
 	return false
 }
 
+func (x *DescribePastResponse) GetProvenance() *Provenance {
+	if x != nil {
+		return x.Provenance
+	}
+	return nil
+}
+
+// Provenance has what is needed to tell which audit records describe the changes of some keys.
+type Provenance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// cluster_id is that of response headers, and incarnation that of ServerInfoResponse.
+	ClusterId   uint64 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The revisions up to copied_up_to were made by the cluster that this one follows, or followed until its promotion.
+	SourceClusterId uint64 `protobuf:"varint,3,opt,name=source_cluster_id,json=sourceClusterId,proto3" json:"source_cluster_id,omitempty"`
+	CopiedUpTo      int64  `protobuf:"varint,4,opt,name=copied_up_to,json=copiedUpTo,proto3" json:"copied_up_to,omitempty"`
+	// caller_prefix is that of the caller's tenant.
+	CallerPrefix []byte `protobuf:"bytes,5,opt,name=caller_prefix,json=callerPrefix,proto3" json:"caller_prefix,omitempty"`
+	// tenant_prefixes names the tenants of the keys. Only root is told of any but its own.
+	TenantPrefixes map[string][]byte `protobuf:"bytes,6,rep,name=tenant_prefixes,json=tenantPrefixes,proto3" json:"tenant_prefixes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Provenance) Reset() {
+	*x = Provenance{}
+	mi := &file_proto_adminpb_past_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Provenance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Provenance) ProtoMessage() {}
+
+func (x *Provenance) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_past_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Provenance.ProtoReflect.Descriptor instead.
+func (*Provenance) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Provenance) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *Provenance) GetIncarnation() uint64 {
+	if x != nil {
+		return x.Incarnation
+	}
+	return 0
+}
+
+func (x *Provenance) GetSourceClusterId() uint64 {
+	if x != nil {
+		return x.SourceClusterId
+	}
+	return 0
+}
+
+func (x *Provenance) GetCopiedUpTo() int64 {
+	if x != nil {
+		return x.CopiedUpTo
+	}
+	return 0
+}
+
+func (x *Provenance) GetCallerPrefix() []byte {
+	if x != nil {
+		return x.CallerPrefix
+	}
+	return nil
+}
+
+func (x *Provenance) GetTenantPrefixes() map[string][]byte {
+	if x != nil {
+		return x.TenantPrefixes
+	}
+	return nil
+}
+
 type KeyVersionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -203,7 +309,7 @@ type KeyVersionsRequest struct {
 
 func (x *KeyVersionsRequest) Reset() {
 	*x = KeyVersionsRequest{}
-	mi := &file_proto_adminpb_past_proto_msgTypes[2]
+	mi := &file_proto_adminpb_past_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -215,7 +321,7 @@ func (x *KeyVersionsRequest) String() string {
 func (*KeyVersionsRequest) ProtoMessage() {}
 
 func (x *KeyVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_past_proto_msgTypes[2]
+	mi := &file_proto_adminpb_past_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -228,7 +334,7 @@ func (x *KeyVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersionsRequest.ProtoReflect.Descriptor instead.
 func (*KeyVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{2}
+	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *KeyVersionsRequest) GetKey() []byte {
@@ -272,7 +378,7 @@ type KeyVersionsResponse struct {
 
 func (x *KeyVersionsResponse) Reset() {
 	*x = KeyVersionsResponse{}
-	mi := &file_proto_adminpb_past_proto_msgTypes[3]
+	mi := &file_proto_adminpb_past_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -284,7 +390,7 @@ func (x *KeyVersionsResponse) String() string {
 func (*KeyVersionsResponse) ProtoMessage() {}
 
 func (x *KeyVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_past_proto_msgTypes[3]
+	mi := &file_proto_adminpb_past_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -297,7 +403,7 @@ func (x *KeyVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersionsResponse.ProtoReflect.Descriptor instead.
 func (*KeyVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{3}
+	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *KeyVersionsResponse) GetVersions() []*KeyVersion {
@@ -335,7 +441,7 @@ type KeyVersion struct {
 
 func (x *KeyVersion) Reset() {
 	*x = KeyVersion{}
-	mi := &file_proto_adminpb_past_proto_msgTypes[4]
+	mi := &file_proto_adminpb_past_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -347,7 +453,7 @@ func (x *KeyVersion) String() string {
 func (*KeyVersion) ProtoMessage() {}
 
 func (x *KeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_past_proto_msgTypes[4]
+	mi := &file_proto_adminpb_past_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -360,7 +466,7 @@ func (x *KeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
 func (*KeyVersion) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{4}
+	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *KeyVersion) GetRevision() int64 {
@@ -402,12 +508,15 @@ var File_proto_adminpb_past_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_past_proto_rawDesc = "" +
 	"\n" +
-	"\x18proto/adminpb/past.proto\x12\x0ehawser.adminpb\"e\n" +
+	"\x18proto/adminpb/past.proto\x12\x0ehawser.adminpb\"\x85\x01\n" +
 	"\x13DescribePastRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
 	"\trange_end\x18\x02 \x01(\fR\brangeEnd\x12\x1f\n" +
 	"\vfirst_dated\x18\x03 \x01(\x03R\n" +
-	"firstDated\"\x84\x02\n" +
+	"firstDated\x12\x1e\n" +
+	"\n" +
+	"provenance\x18\x14 \x01(\bR\n" +
+	"provenance\"\xc0\x02\n" +
 	"\x14DescribePastResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
@@ -418,7 +527,23 @@ const file_proto_adminpb_past_proto_rawDesc = "" +
 	"\aunix_ms\x18\x06 \x01(\x03R\x06unixMs\x12\x1d\n" +
 	"\n" +
 	"backup_url\x18\a \x01(\tR\tbackupUrl\x12\x1b\n" +
-	"\tof_tenant\x18\b \x01(\bR\bofTenant\"i\n" +
+	"\tof_tenant\x18\b \x01(\bR\bofTenant\x12:\n" +
+	"\n" +
+	"provenance\x18\x14 \x01(\v2\x1a.hawser.adminpb.ProvenanceR\n" +
+	"provenance\"\xdc\x02\n" +
+	"\n" +
+	"Provenance\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12*\n" +
+	"\x11source_cluster_id\x18\x03 \x01(\x04R\x0fsourceClusterId\x12 \n" +
+	"\fcopied_up_to\x18\x04 \x01(\x03R\n" +
+	"copiedUpTo\x12#\n" +
+	"\rcaller_prefix\x18\x05 \x01(\fR\fcallerPrefix\x12W\n" +
+	"\x0ftenant_prefixes\x18\x06 \x03(\v2..hawser.adminpb.Provenance.TenantPrefixesEntryR\x0etenantPrefixes\x1aA\n" +
+	"\x13TenantPrefixesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"i\n" +
 	"\x12KeyVersionsRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x13\n" +
 	"\x05up_to\x18\x02 \x01(\x03R\x04upTo\x12\x14\n" +
@@ -452,25 +577,29 @@ func file_proto_adminpb_past_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_past_proto_rawDescData
 }
 
-var file_proto_adminpb_past_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_proto_adminpb_past_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_proto_adminpb_past_proto_goTypes = []any{
 	(*DescribePastRequest)(nil),  // 0: hawser.adminpb.DescribePastRequest
 	(*DescribePastResponse)(nil), // 1: hawser.adminpb.DescribePastResponse
-	(*KeyVersionsRequest)(nil),   // 2: hawser.adminpb.KeyVersionsRequest
-	(*KeyVersionsResponse)(nil),  // 3: hawser.adminpb.KeyVersionsResponse
-	(*KeyVersion)(nil),           // 4: hawser.adminpb.KeyVersion
+	(*Provenance)(nil),           // 2: hawser.adminpb.Provenance
+	(*KeyVersionsRequest)(nil),   // 3: hawser.adminpb.KeyVersionsRequest
+	(*KeyVersionsResponse)(nil),  // 4: hawser.adminpb.KeyVersionsResponse
+	(*KeyVersion)(nil),           // 5: hawser.adminpb.KeyVersion
+	nil,                          // 6: hawser.adminpb.Provenance.TenantPrefixesEntry
 }
 var file_proto_adminpb_past_proto_depIdxs = []int32{
-	4, // 0: hawser.adminpb.KeyVersionsResponse.versions:type_name -> hawser.adminpb.KeyVersion
-	0, // 1: hawser.adminpb.Past.DescribePast:input_type -> hawser.adminpb.DescribePastRequest
-	2, // 2: hawser.adminpb.Past.KeyVersions:input_type -> hawser.adminpb.KeyVersionsRequest
-	1, // 3: hawser.adminpb.Past.DescribePast:output_type -> hawser.adminpb.DescribePastResponse
-	3, // 4: hawser.adminpb.Past.KeyVersions:output_type -> hawser.adminpb.KeyVersionsResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 0: hawser.adminpb.DescribePastResponse.provenance:type_name -> hawser.adminpb.Provenance
+	6, // 1: hawser.adminpb.Provenance.tenant_prefixes:type_name -> hawser.adminpb.Provenance.TenantPrefixesEntry
+	5, // 2: hawser.adminpb.KeyVersionsResponse.versions:type_name -> hawser.adminpb.KeyVersion
+	0, // 3: hawser.adminpb.Past.DescribePast:input_type -> hawser.adminpb.DescribePastRequest
+	3, // 4: hawser.adminpb.Past.KeyVersions:input_type -> hawser.adminpb.KeyVersionsRequest
+	1, // 5: hawser.adminpb.Past.DescribePast:output_type -> hawser.adminpb.DescribePastResponse
+	4, // 6: hawser.adminpb.Past.KeyVersions:output_type -> hawser.adminpb.KeyVersionsResponse
+	5, // [5:7] is the sub-list for method output_type
+	3, // [3:5] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_past_proto_init() }
@@ -484,7 +613,7 @@ func file_proto_adminpb_past_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_past_proto_rawDesc), len(file_proto_adminpb_past_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

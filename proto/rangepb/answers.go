@@ -11,6 +11,8 @@ type WriteAnswer struct {
 	// again as a read (R4). Nothing was applied. With a Revision, the leader's node has
 	// done that, and the result is finished.
 	NoEffect bool
+	// RevokedKeys says that the revoke of a lease has deleted keys.
+	RevokedKeys bool
 	// Err says why the write was not applied, or may not have been.
 	Err error
 }

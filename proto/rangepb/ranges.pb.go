@@ -656,7 +656,9 @@ type WriteResponse struct {
 	Result []byte `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`
 	// stages says where the request's time went on this node (stages.Report). Older releases
 	// leave it out and ignore it.
-	Stages        []uint64 `protobuf:"varint,5,rep,packed,name=stages,proto3" json:"stages,omitempty"`
+	Stages []uint64 `protobuf:"varint,5,rep,packed,name=stages,proto3" json:"stages,omitempty"`
+	// revoked_keys: a revoke has deleted keys, and so made its revision. Older releases leave it out.
+	RevokedKeys   bool `protobuf:"varint,6,opt,name=revoked_keys,json=revokedKeys,proto3" json:"revoked_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -724,6 +726,13 @@ func (x *WriteResponse) GetStages() []uint64 {
 		return x.Stages
 	}
 	return nil
+}
+
+func (x *WriteResponse) GetRevokedKeys() bool {
+	if x != nil {
+		return x.RevokedKeys
+	}
+	return false
 }
 
 type WritesRequest struct {
@@ -3358,13 +3367,14 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x10answer_no_effect\x18\b \x01(\bR\x0eanswerNoEffect\x12\x1c\n" +
 	"\tdelegated\x18\t \x01(\bR\tdelegated\x12\x15\n" +
 	"\x06age_ms\x18\f \x01(\rR\x05ageMsB\t\n" +
-	"\arequest\"\xab\x01\n" +
+	"\arequest\"\xce\x01\n" +
 	"\rWriteResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x1b\n" +
 	"\tno_effect\x18\x02 \x01(\bR\bnoEffect\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x16\n" +
 	"\x06result\x18\x04 \x01(\fR\x06result\x12\x16\n" +
-	"\x06stages\x18\x05 \x03(\x04R\x06stages\"F\n" +
+	"\x06stages\x18\x05 \x03(\x04R\x06stages\x12!\n" +
+	"\frevoked_keys\x18\x06 \x01(\bR\vrevokedKeys\"F\n" +
 	"\rWritesRequest\x125\n" +
 	"\x06writes\x18\x01 \x03(\v2\x1d.hawser.rangepb.NumberedWriteR\x06writes\"[\n" +
 	"\rNumberedWrite\x12\x16\n" +

@@ -119,7 +119,7 @@ func AppendAnswer(m *rangepb.WriteResponse, res *mvcc.Result, a rangepb.WriteAns
 		m.Failure = FailureOf(rangeID, a.Err)
 		return nil
 	}
-	m.Revision = a.Revision
+	m.Revision, m.RevokedKeys = a.Revision, a.RevokedKeys
 	if res == nil {
 		return nil
 	}

@@ -33,25 +33,36 @@ type Caller struct {
 	Remote            string
 	// Tenant names the user's tenant. The keys and leases of its calls are as that tenant sees them.
 	Tenant string
+	// Prefix is the tenant's. Moving says that the tenant is closed, so that only the source of its move can answer.
+	Prefix string
+	Moving bool
 	// Via is "gateway" or "console" for a call over HTTP.
 	Via string
+}
+
+// Server is where a log is written.
+type Server struct {
+	Node, Cluster uint64
+	// Incarnation tells apart the clusters that have had this ID. It returns 0 while there is none.
+	Incarnation func() uint64
 }
 
 // Log records calls. It is safe for concurrent use.
 type Log struct {
 	journal  *journal
+	server   Server
 	reads    bool
 	identify func(context.Context) Caller
 }
 
 // Open starts the audit log of a node. It fails if the destination cannot be opened, unless its
 // disk is full or stalled.
-func Open(cfg Config, node uint64, identify func(context.Context) Caller, logger *zap.Logger) (*Log, error) {
-	j, err := openJournal(cfg.Open, id(node), logger)
+func Open(cfg Config, server Server, identify func(context.Context) Caller, logger *zap.Logger) (*Log, error) {
+	j, err := openJournal(cfg.Open, id(server.Node), logger)
 	if err != nil {
 		return nil, err
 	}
-	return &Log{journal: j, reads: cfg.Reads, identify: identify}, nil
+	return &Log{journal: j, server: server, reads: cfg.Reads, identify: identify}, nil
 }
 
 // Close writes the buffered records, or gives up on them after two seconds. It may be called again.
@@ -80,7 +91,12 @@ type call struct {
 	// wanted says that it is recorded whatever its result. Only then is caller known beforehand.
 	wanted bool
 	caller Caller
+	// revokedKeys is set by RevokedKeys.
+	revokedKeys bool
 }
+
+// callKey is the key of a *call in the context of a unary call.
+type callKey struct{}
 
 // begin identifies the caller before the call runs, since it may end the caller's token or
 // turn authentication off.
@@ -98,8 +114,19 @@ func (c *call) record(event string, req, resp any) *record {
 		Event: event, Call: strings.TrimPrefix(c.method, "/"),
 		User: nameText(c.caller.User), Tenant: c.caller.Tenant, Certificate: nameText(c.caller.Certificate), Remote: nameText(c.caller.Remote), Via: c.caller.Via,
 	}
+	r.Prefix, r.Moving = KeyText([]byte(c.caller.Prefix)), c.caller.Moving
 	r.describe(req, resp)
+	if r.Changed = resp != nil && (r.Changed || c.revokedKeys) && !r.Moving; r.Changed {
+		r.Cluster, r.Incarnation = id(c.log.server.Cluster), id(c.log.server.Incarnation())
+	}
 	return r
+}
+
+// reidentify looks again for a missing user, of whom this node may have learned only during the call.
+func (c *call) reidentify(ctx context.Context) {
+	if c.caller.User == "" {
+		c.caller = c.log.identify(ctx)
+	}
 }
 
 // end records the call, if it is wanted or was denied.
@@ -108,9 +135,7 @@ func (c call) end(ctx context.Context, req, resp any, err error) {
 	if !c.wanted && !denied {
 		return
 	}
-	if c.caller.User == "" { // this node may have learned of the user only during the call
-		c.caller = c.log.identify(ctx)
-	}
+	c.reidentify(ctx)
 	if err != nil {
 		resp = nil
 	}
@@ -132,9 +157,34 @@ func (c call) end(ctx context.Context, req, resp any, err error) {
 // Unary runs a unary call and records it.
 func (l *Log) Unary(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
 	c := l.begin(ctx, method, req)
+	if c.wanted {
+		ctx = context.WithValue(ctx, callKey{}, &c)
+	}
 	resp, err := handler(ctx, req)
 	c.end(ctx, req, resp, err)
 	return resp, err
+}
+
+// RevokedKeys notes that the call of a context has deleted the keys of a lease, which its response does not show.
+func RevokedKeys(ctx context.Context) {
+	if c, ok := ctx.Value(callKey{}).(*call); ok {
+		c.revokedKeys = true
+	}
+}
+
+// Step records a successful request that the call of a context has made, if it has changed a key. A lock's own
+// record cannot do that: it comes after the wait, with whatever revision is the newest then.
+func Step(ctx context.Context, req, resp any) {
+	outer, ok := ctx.Value(callKey{}).(*call)
+	if !ok {
+		return
+	}
+	c := *outer
+	c.reidentify(ctx)
+	if r := c.record(eventStep, req, resp); r.Changed {
+		r.Result = "ok"
+		c.log.journal.add(r)
+	}
 }
 
 // Stream runs a streaming call. It may last for days, so it is recorded twice: when it opens and

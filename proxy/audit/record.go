@@ -15,6 +15,7 @@ import (
 
 const (
 	eventCall  = "call"
+	eventStep  = "step"
 	eventOpen  = "open"
 	eventGap   = "gap"
 	eventStart = "start"
@@ -29,6 +30,8 @@ type record struct {
 
 	User        string `json:"user,omitempty"`
 	Tenant      string `json:"tenant,omitempty"`
+	Prefix      string `json:"prefix,omitempty"`
+	Moving      bool   `json:"moving,omitempty"`
 	Certificate string `json:"certificate,omitempty"`
 	Remote      string `json:"remote,omitempty"`
 	Via         string `json:"via,omitempty"`
@@ -47,6 +50,11 @@ type record struct {
 	Result    string `json:"result,omitempty"`
 	Code      string `json:"code,omitempty"`
 	Error     string `json:"error,omitempty"`
+
+	// Changed says that this call made Revision, in the history that Cluster and Incarnation name.
+	Changed     bool   `json:"changed,omitempty"`
+	Cluster     string `json:"cluster,omitempty"`
+	Incarnation string `json:"incarnation,omitempty"`
 
 	Dropped uint64 `json:"dropped,omitempty"`
 	Since   string `json:"since,omitempty"`
@@ -166,6 +174,7 @@ func revisionOf(resp any) int64 {
 }
 
 func (r *record) put(q *pb.PutRequest) {
+	r.Changed = true
 	r.add(access{Op: "put", Lease: id(q.GetLease())}, q.GetKey(), nil)
 }
 
@@ -177,6 +186,7 @@ func (r *record) delete(q *pb.DeleteRangeRequest, resp *pb.DeleteRangeResponse) 
 	a := access{Op: "delete"}
 	if resp != nil {
 		a.Deleted = &resp.Deleted
+		r.Changed = r.Changed || resp.Deleted > 0
 	}
 	r.add(a, q.GetKey(), q.GetRangeEnd())
 }

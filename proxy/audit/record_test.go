@@ -26,7 +26,7 @@ import (
 func lineOf(t *testing.T, reads bool, caller Caller, method string, req, resp any, result error) string {
 	t.Helper()
 	d := &disk{space: 1 << 30}
-	l, err := Open(Config{Open: d.open, Reads: reads}, 1, func(context.Context) Caller { return caller }, zap.NewNop())
+	l, err := Open(Config{Open: d.open, Reads: reads}, Server{Node: 1, Cluster: 0xc1, Incarnation: func() uint64 { return 0x1a }}, func(context.Context) Caller { return caller }, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,8 +82,8 @@ func TestATransactionListsTheBranchThatRan(t *testing.T) {
 		{}, {Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: &pb.TxnResponse{Succeeded: true}}},
 	}}
 	for want, err := range map[string]error{
-		`[{"op":"put","key":"c"},{"op":"compare","key":"if"},{"op":"get","key":"b"}],"succeeded":false,"revision":9,"result":"ok"}`:                   nil,
-		`[{"op":"put","key":"a"},{"op":"put","key":"c"},{"op":"put","key":"d"},{"op":"compare","key":"if"},{"op":"get","key":"b"}],"result":"error",`: rpctypes.ErrGRPCTimeout,
+		`[{"op":"put","key":"c"},{"op":"compare","key":"if"},{"op":"get","key":"b"}],"succeeded":false,"revision":9,"result":"ok","changed":true,"cluster":"c1","incarnation":"1a"}`: nil,
+		`[{"op":"put","key":"a"},{"op":"put","key":"c"},{"op":"put","key":"d"},{"op":"compare","key":"if"},{"op":"get","key":"b"}],"result":"error",`:                                rpctypes.ErrGRPCTimeout,
 	} {
 		if line := lineOf(t, false, Caller{}, pb.KV_Txn_FullMethodName, req, resp, err); !strings.Contains(line, want) {
 			t.Errorf("%s lacks %s", line, want)
@@ -147,7 +147,7 @@ func TestNoCallRecordsASecretOrALongLine(t *testing.T) {
 				name := fmt.Sprintf("/%s/%s", service.FullName(), method.Name())
 				req, resp := filled(method.Input(), 500), filled(method.Output(), 1)
 				for _, err := range []error{nil, fmt.Errorf("%s", text)} {
-					line := lineOf(t, true, Caller{User: text, Certificate: text, Remote: text}, name, req, resp, err)
+					line := lineOf(t, true, Caller{User: text, Prefix: text[:256], Certificate: text, Remote: text}, name, req, resp, err)
 					if strings.Contains(line, "SECRET") || len(line) >= 64<<10 || strings.ContainsFunc(strings.TrimSuffix(line, "\n"), unicode.IsControl) {
 						t.Errorf("%s: a line of %d bytes: %.300q", name, len(line), line)
 					}

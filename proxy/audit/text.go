@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // The bytes that a record shows of a key, and of a name or an error.
@@ -32,3 +33,24 @@ func text(b []byte, limit int) string {
 
 // jsonBytes returns the size in JSON of a result of text.
 func jsonBytes(s string) int { return len(s) + strings.Count(s, `\`) + strings.Count(s, `"`) }
+
+// ParseText returns the key or name that a record shows, or its beginning if it was cut.
+func ParseText(shown string) (text string, cut bool) {
+	if !strings.Contains(shown, `\`) {
+		return shown, false
+	}
+	var parsed []byte
+	for shown != "" {
+		char, multibyte, rest, err := strconv.UnquoteChar(shown, '"')
+		switch {
+		case err != nil:
+			return string(parsed), true
+		case multibyte:
+			parsed = utf8.AppendRune(parsed, char)
+		default:
+			parsed = append(parsed, byte(char))
+		}
+		shown = rest
+	}
+	return string(parsed), false
+}

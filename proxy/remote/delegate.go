@@ -94,6 +94,6 @@ func (d Delegator) DelegateRevoke(permit uint64, lease int64, timing *stages.Rec
 		default:
 			err = rangewire.ErrorOf(out.GetFailure())
 		}
-		done(rangepb.WriteAnswer{Revision: out.GetRevision(), Err: err})
+		done(rangepb.WriteAnswer{Revision: out.GetRevision(), RevokedKeys: out.GetRevokedKeys(), Err: err})
 	})
 }

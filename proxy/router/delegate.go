@@ -94,6 +94,7 @@ func (o *write) delegateRevoke() bool {
 	o.call.made(try, peers.DelegateRevoke(o.req.Permit, rv.leases[0], o.req.Stages, func(a rangepb.WriteAnswer) {
 		switch {
 		case a.Err == nil:
+			rv.deletedKeys = a.RevokedKeys
 			o.revoked(a.Revision)
 		case passes(a.Err):
 			o.begin()

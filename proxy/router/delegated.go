@@ -87,7 +87,7 @@ func (d *Delegated) Revoke(permit uint64, lease int64, timing *stages.Record, do
 	rv := &revoke{leases: []int64{lease}}
 	d.run(func(_ *mvcc.Result, a rangepb.WriteAnswer) {
 		if a.Err == nil && rv.revision != 0 {
-			a.Revision = rv.revision
+			a.Revision, a.RevokedKeys = rv.revision, rv.deletedKeys
 		}
 		done(a)
 	}, func(x *delegation, end func(*mvcc.Result, error)) func() {

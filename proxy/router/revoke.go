@@ -38,8 +38,16 @@ type revoke struct {
 	owner *placementpb.TxnID
 	// ends are the leases that have keys.
 	ends []leaseEnd
-	// revision is that of RevokeAt, once the revoke has succeeded.
-	revision int64
+	// revision and deletedKeys are those of Revoked, once the revoke has succeeded.
+	revision    int64
+	deletedKeys bool
+}
+
+// Revoked describes the end of a lease.
+type Revoked struct {
+	// Revision deleted the keys. For a lease without keys it is the newest one at the revoke, or 0 if that is unknown.
+	Revision    int64
+	DeletedKeys bool
 }
 
 // leaseEnd is a lease and its keys, which ascend.
@@ -114,14 +122,13 @@ func (l Leasing) Revoke(ctx context.Context, permit uint64, lease int64, check f
 	return err
 }
 
-// RevokeAt is Revoke that also returns the revision that deleted the keys. For a lease without
-// keys it is the newest one at the revoke, or 0 if that is unknown.
-func (l Leasing) RevokeAt(ctx context.Context, permit uint64, lease int64, check func(keys [][]byte) error) (int64, error) {
+// RevokeAt is Revoke that also describes its effect.
+func (l Leasing) RevokeAt(ctx context.Context, permit uint64, lease int64, check func(keys [][]byte) error) (Revoked, error) {
 	timing := stages.From(ctx)
 	defer timing.Leave()
-	return wait(ctx, l.r, true, func(exec Exec, done func(int64, error)) func() {
+	return wait(ctx, l.r, true, func(exec Exec, done func(Revoked, error)) func() {
 		rv := &revoke{leases: []int64{lease}, check: check}
-		o, leave := l.newRevoke(rv, permit, exec, func(err error) { done(rv.revision, err) })
+		o, leave := l.newRevoke(rv, permit, exec, func(err error) { done(Revoked{rv.revision, rv.deletedKeys}, err) })
 		o.req.Stages, o.gated = timing, isGated(ctx)
 		o.begin()
 		return leave
@@ -355,6 +362,7 @@ func isStalePermit(err error) bool {
 func (o *write) revokeEnded(out txn.Outcome) {
 	switch out.Verdict {
 	case txn.Committed:
+		o.revoke.deletedKeys = true
 		o.revoked(out.Revision)
 	case txn.NothingToDo: // its keys were deleted, or attached elsewhere, before the latch
 		o.commitRevoke()

@@ -119,7 +119,7 @@ func TestAuditLogSaysWhoDidWhat(t *testing.T) {
 		"call UserAdd map[name:root] ok", "call UserGrantRole map[role:root user:root] ok", `call UserAdd map[name:eve\n] ok`, "call AuthEnable ok",
 		"call Authenticate map[name:root] ok", `call Authenticate map[name:eve\n] ok`,
 		`call root Put [{put k\xff}] ok`, `call eve\n Range [{get k}] denied`, `call eve\n Watch [{watch w}] denied`,
-		"call root LeaseGrant map[ID:ab TTL:600] ok", "call root Lock [{put l/ab}] map[lease:ab name:l] ok",
+		"call root LeaseGrant map[ID:ab TTL:600] ok", "step root Lock [{put l/ab} {compare l/ab} {get l/}] ok", "call root Lock [{put l/ab}] map[lease:ab name:l] ok",
 		"call root gateway DeleteRange [{delete g}] ok", "call console Authenticate map[name:root] denied",
 		"open root Snapshot", "call root Snapshot ok", "call root AuthDisable ok",
 		"stop",

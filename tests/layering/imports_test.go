@@ -234,7 +234,7 @@ follow/grpcsource      internal/extension proto/placementpb follow follow/ingest
 cmd/version
 cmd/config             logfile                                             !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 cmd/node               availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
-cmd/hawser/internal/authors                                                !net !os
+cmd/hawser/internal/authors proto/adminpb proxy/audit  !net !os
 cmd/hawser/internal/kubeobject internal/kube                               !net !os
 cmd/hawser/internal/valuetext cmd/hawser/internal/kubeobject internal/kube  !net !os
 cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject internal/kube  !net !os

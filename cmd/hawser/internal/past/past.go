@@ -113,7 +113,7 @@ func Open(ctx context.Context, cfg Config) (*Source, error) {
 
 func (s *Source) describe(ctx context.Context, firstDated int64) (*adminpb.DescribePastResponse, revtime.Marks, error) {
 	key, end := s.cfg.Keys.interval()
-	cluster, err := call(ctx, s, adminpb.NewPastClient(s.cfg.Conn).DescribePast, &adminpb.DescribePastRequest{Key: key, RangeEnd: end, FirstDated: firstDated})
+	cluster, err := call(ctx, s, adminpb.NewPastClient(s.cfg.Conn).DescribePast, &adminpb.DescribePastRequest{Key: key, RangeEnd: end, FirstDated: firstDated, Provenance: true})
 	if err != nil {
 		return nil, nil, err
 	}

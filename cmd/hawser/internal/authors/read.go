@@ -1,0 +1,114 @@
+package authors
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+	"unique"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/hawser-kv/hawser/proxy/audit"
+)
+
+const (
+	// maxLineBytes is above the size of any record.
+	maxLineBytes = 128 << 10
+
+	kvService  = "etcdserverpb.KV/"
+	revokeCall = "etcdserverpb.Lease/LeaseRevoke"
+)
+
+// record has the fields of a line that matter here.
+type record struct {
+	Time                                      time.Time
+	Event, Call, Result                       string
+	User, Tenant, Prefix, Certificate, Remote string
+	Cluster, Incarnation                      hexID
+	Changed, Moving                           bool
+	Revision, Dropped                         int64
+	Keys                                      []struct {
+		Op, Key  string
+		RangeEnd string `json:"range_end"`
+		Deleted  int64
+	}
+	KeysOmitted int `json:"keys_omitted"`
+}
+
+type hexID uint64
+
+func (id *hexID) UnmarshalText(text []byte) error {
+	n, err := strconv.ParseUint(string(text), 16, 64)
+	*id = hexID(n)
+	return err
+}
+
+// Summary describes a log.
+type Summary struct {
+	// Records counts the lines that are records, and Dropped the records that the log says it lacks.
+	Records, Dropped int64
+	// Unreadable counts the other lines that are not empty. FirstUnreadable is the number of the first.
+	Unreadable, FirstUnreadable int64
+}
+
+// Read adds the calls of one log, which may be compressed with gzip, with after < revision <= upTo.
+func (x *Index) Read(log io.Reader, after, upTo int64) (s Summary, err error) {
+	stored := bufio.NewReader(log)
+	log = stored
+	if magic, _ := stored.Peek(2); bytes.Equal(magic, []byte{0x1f, 0x8b}) {
+		if log, err = gzip.NewReader(stored); err != nil {
+			return s, err
+		}
+	}
+	in := bufio.NewReaderSize(transform.NewReader(log, unicode.BOMOverride(transform.Nop)), maxLineBytes)
+	for number := int64(1); err == nil; number++ {
+		var line []byte
+		for line, err = in.ReadSlice('\n'); errors.Is(err, bufio.ErrBufferFull); _, err = in.ReadSlice('\n') {
+			line = []byte("too long")
+		}
+		var r record
+		switch {
+		case len(bytes.TrimSpace(line)) == 0:
+		case !utf8.Valid(line) || json.Unmarshal(line, &r) != nil || r.Event == "" || r.Time.IsZero():
+			s.Unreadable++
+			s.FirstUnreadable = cmp.Or(s.FirstUnreadable, number)
+		default:
+			s.Records++
+			s.Dropped += r.Dropped
+			if r.Revision > after && r.Revision <= upTo {
+				x.add(&r)
+			}
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return s, err
+}
+
+// add keeps a record if its call has made its revision. Any other call has only seen it.
+func (x *Index) add(r *record) {
+	w, listed := writesOf(r)
+	// Release 0.8.0 does not say whether a call has changed keys, and only the KV service's records show it.
+	if r.Result != "ok" || r.Moving || !r.Changed && !(listed && strings.HasPrefix(r.Call, kvService)) {
+		return
+	}
+	o := origin{Author: Author{Tenant: r.Tenant, Address: r.Remote}, cluster: uint64(r.Cluster), incarnation: uint64(r.Incarnation)}
+	o.prefix, _ = audit.ParseText(r.Prefix)
+	name := cmp.Or(r.User, r.Certificate)
+	var cut bool
+	if o.User, cut = audit.ParseText(name); cut {
+		o.User = name // Its hash keeps it apart from other long names.
+	}
+	x.calls = append(x.calls, call{revision: r.Revision, unixMs: r.Time.UnixMilli(), origin: unique.Make(o), writes: w})
+	x.sorted = false
+}
