@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -18,22 +17,27 @@ var errTooDeep = errors.New("it is nested too deeply")
 // gigabytes of spaces.
 func maxIndentation(value []byte) int { return 8*len(value) + 10_000 }
 
-// treeIndentation returns the sum of the depths of a tree's nodes.
-func treeIndentation(tree any, depth int) int {
-	sum := depth
+// maxYAMLNodes bounds what is shown as YAML, whose encoder needs about a kilobyte for each node.
+const maxYAMLNodes = 100_000
+
+// treeSize has the number of a tree's nodes, and the sum of the depths of its lines.
+type treeSize struct{ nodes, indentation int }
+
+func (s *treeSize) add(tree any, depth int) {
+	s.nodes++
+	s.indentation += depth
 	switch tree := tree.(type) {
 	case map[string]any:
 		for _, child := range tree {
-			sum += treeIndentation(child, depth+1)
+			s.add(child, depth+1)
 		}
 	case []any:
 		for _, child := range tree {
-			sum += treeIndentation(child, depth+1)
+			s.add(child, depth+1)
 		}
 	case string:
-		sum += depth * strings.Count(tree, "\n")
+		s.indentation += depth * strings.Count(tree, "\n")
 	}
-	return sum
 }
 
 // jsonIndentation returns the sum of the depths of the lines that valid JSON has once it is indented.
@@ -70,15 +74,18 @@ func indentJSON(value []byte) string {
 }
 
 // yamlText returns an object in kubectl's layout.
-func yamlText(object map[string]any) string {
+func yamlText(object map[string]any) (string, error) {
 	var text strings.Builder
 	encoder := yaml.NewEncoder(&text)
 	encoder.SetIndent(2)
 	encoder.CompactSeqIndent()
-	if err := errors.Join(encoder.Encode(forYAML(object)), encoder.Close()); err != nil {
-		return fmt.Sprintf("(an object that cannot be shown: %v)\n", err)
-	}
-	return text.String()
+	err := errors.Join(encoder.Encode(forYAML(object)), encoder.Close())
+	return text.String(), err
+}
+
+func jsonText(object map[string]any) (string, error) {
+	text, err := json.MarshalIndent(object, "", "  ")
+	return string(text) + "\n", err
 }
 
 // forYAML returns a copy of a tree whose numbers are written as they were stored, and not as strings.

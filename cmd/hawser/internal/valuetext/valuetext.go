@@ -66,6 +66,7 @@ type view struct {
 	object        map[string]any
 	managedFields any
 	isSecret      bool
+	format        func(map[string]any) (string, error)
 
 	text string
 	// isOpaque says that text only describes the value.
@@ -82,14 +83,18 @@ func newView(value []byte) view {
 		return view{text: fmt.Sprintf("(encrypted by Kubernetes with %s, %d bytes)\n", provider, len(value)), isOpaque: true}
 	}
 	object, err := kubeobject.Decode(value, o)
-	if err == nil && treeIndentation(object, 0) > maxIndentation(value) {
+	var size treeSize
+	if size.add(object, 0); err == nil && size.indentation > maxIndentation(value) {
 		err = errTooDeep
 	}
 	if err != nil {
 		return view{text: fmt.Sprintf("(%s %s of %d bytes that cannot be shown: %v)\n", o.APIVersion, o.Kind, len(value), err), isOpaque: true}
 	}
 	metadata, _ := object["metadata"].(map[string]any)
-	v := view{object: object, managedFields: metadata["managedFields"], isSecret: isSecret(o)}
+	v := view{object: object, managedFields: metadata["managedFields"], isSecret: isSecret(o), format: yamlText}
+	if size.nodes > maxYAMLNodes {
+		v.format = jsonText
+	}
 	delete(metadata, "managedFields")
 	return v
 }
@@ -98,5 +103,9 @@ func (v view) String() string {
 	if v.object == nil {
 		return v.text
 	}
-	return yamlText(v.object)
+	text, err := v.format(v.object)
+	if err != nil {
+		return fmt.Sprintf("(an object that cannot be shown: %v)\n", err)
+	}
+	return text
 }

@@ -68,6 +68,15 @@ func TestOtherValues(t *testing.T) {
 	}
 }
 
+func TestAnObjectWithTooManyNodesForYAMLIsJSON(t *testing.T) {
+	ending := func(last string) []byte {
+		return []byte(`{"apiVersion":"a/v1","kind":"A","metadata":{"uid":"u"},"list":[` + strings.Repeat("1,", maxYAMLNodes) + last + `]}`)
+	}
+	if got := changedLines(Diff(ending("2"), ending("3"), false)); got != "-    2\n+    3\n" {
+		t.Errorf("the diff is %.200q", got)
+	}
+}
+
 func TestAChangeThatDoesNotShowIsNamed(t *testing.T) {
 	o := kube.Object{APIVersion: "v1", Kind: "ConfigMap", Name: "a", UID: "u"}
 	managed := o
