@@ -135,11 +135,11 @@ func (r *logReader) readFile(path string, given bool) error {
 	case err != nil:
 		return fmt.Errorf("%s: %w", path, err)
 	case s.Records == 0 && s.Unreadable > 0 && given:
-		return fmt.Errorf("%s has no audit record; a log has one JSON object on each line, and is plain text or in gzip", path)
+		return fmt.Errorf("%s has no audit record (%w); a log has one JSON object on each line, and is plain text or in gzip", path, s.Cause)
 	case s.Records == 0:
 		r.warnf("Skipped %s, which has no audit record", path)
 	case s.Unreadable > 0:
-		r.warnf("Some changes may lack their user: line %d of %s is cut or is not an audit record (%d such in all)", s.FirstUnreadable, path, s.Unreadable)
+		r.warnf("Some changes may lack their user: skipped %d of the lines of %s, first %v", s.Unreadable, path, s.Cause)
 	}
 	if s.Dropped > 0 {
 		r.warnf("Some changes may lack their user: the server dropped %d records from %s", s.Dropped, path)

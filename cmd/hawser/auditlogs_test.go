@@ -192,6 +192,22 @@ func (r *undoRig) awaitCopyOf(source *undoRig) {
 	})
 }
 
+func TestAuthorsThroughAProxy(t *testing.T) {
+	t.Parallel()
+	logs := t.TempDir()
+	cluster := testcluster.StartCluster(t, 1, testcluster.Options{Configure: func(c *config.Config) { c.AcceptProxies = true }})
+	r := undoRigOf(t, cluster.Nodes[0])
+	r.awaitTimes()
+	p := testcluster.StartProxy(t, testcluster.Options{Configure: func(c *config.Config) { c.Audit.Path = filepath.Join(logs, "log") }}, cluster.PeerURL(0))
+	r.client = p.Client()
+	r.put("k", "")
+	r.awaitLog(logs)
+	r.wantAuthors("k", 1, logs, "(anonymous)")
+	if code, stdout, stderr := execute(t, "", "history", "k", "--audit-log", logs, "--endpoints", p.ClientAddr(), "--dial-timeout", "2m", "--command-timeout", "2m"); code != 0 || !strings.Contains(stdout, "(anonymous)") {
+		t.Errorf("code %d:\n%s%s", code, stdout, stderr)
+	}
+}
+
 func TestAuditLogsAreFoundInSubdirectoriesAndWhatIsSkippedIsNamed(t *testing.T) {
 	t.Parallel()
 	written, dir := t.TempDir(), t.TempDir()
@@ -206,7 +222,7 @@ func TestAuditLogsAreFoundInSubdirectoriesAndWhatIsSkippedIsNamed(t *testing.T) 
 	for name, text := range map[string]string{"a/log.zst": "\x28\xb5\x2f\xfd", "cut": `{"time":"2027-01-05T12:00:00Z","event":"gap","dropped":12}` + "\n{"} {
 		r.check(nil, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
-	out := r.expect(0, `\(anonymous\) +127\..*a/dangling.*Skipped \S+a/log.zst.*line 2 of \S+/cut.*dropped 12 records`, "history", "k", "--audit-log", dir, "--audit-log", dir+"/cut")
+	out := r.expect(0, `\(anonymous\) +127\..*a/dangling.*Skipped \S+a/log.zst.*/cut, first line 2: unexpected end.*dropped 12 records`, "history", "k", "--audit-log", dir, "--audit-log", dir+"/cut")
 	if strings.Count(out, "dropped") != 1 {
 		t.Errorf("a file was read twice:\n%s", out)
 	}

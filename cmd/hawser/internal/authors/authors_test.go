@@ -130,7 +130,8 @@ func TestLogsAreReadAsPeopleSaveThem(t *testing.T) {
 	} {
 		var x Index
 		s, err := x.Read(strings.NewReader(log), 1, 7)
-		if a, _ := x.Of(Change{Key: []byte("k"), Revision: 7}, cluster); err != nil || a.User != "zoë" || s.Records != 1 || s.FirstUnreadable != firstUnreadable {
+		if a, _ := x.Of(Change{Key: []byte("k"), Revision: 7}, cluster); err != nil || a.User != "zoë" || s.Records != 1 || (s.Cause != nil) != (firstUnreadable > 0) ||
+			s.Cause != nil && !strings.HasPrefix(s.Cause.Error(), fmt.Sprintf("line %d:", firstUnreadable)) {
 			t.Errorf("%.300q: %+v, %+v, %v", log, a, s, err)
 		}
 	}

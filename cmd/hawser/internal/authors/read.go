@@ -7,6 +7,7 @@ import (
 	"compress/gzip"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"strconv"
 	"strings"
@@ -44,6 +45,19 @@ type record struct {
 	KeysOmitted int `json:"keys_omitted"`
 }
 
+func (r *record) decode(line []byte) error {
+	if !utf8.Valid(line) {
+		return errors.New("it is not UTF-8 text")
+	}
+	if err := json.Unmarshal(line, r); err != nil {
+		return err
+	}
+	if r.Event == "" || r.Time.IsZero() {
+		return errors.New("it lacks a time or an event, or is too long")
+	}
+	return nil
+}
+
 type hexID uint64
 
 func (id *hexID) UnmarshalText(text []byte) error {
@@ -56,8 +70,9 @@ func (id *hexID) UnmarshalText(text []byte) error {
 type Summary struct {
 	// Records counts the lines that are records, and Dropped the records that the log says it lacks.
 	Records, Dropped int64
-	// Unreadable counts the other lines that are not empty. FirstUnreadable is the number of the first.
-	Unreadable, FirstUnreadable int64
+	// Unreadable counts the other lines that are not empty. Cause describes the first.
+	Unreadable int64
+	Cause      error
 }
 
 // Read adds the calls of one log, which may be compressed with gzip, with after < revision <= upTo.
@@ -73,20 +88,22 @@ func (x *Index) Read(log io.Reader, after, upTo int64) (s Summary, err error) {
 	for number := int64(1); err == nil; number++ {
 		var line []byte
 		for line, err = in.ReadSlice('\n'); errors.Is(err, bufio.ErrBufferFull); _, err = in.ReadSlice('\n') {
-			line = []byte("too long")
+			line = []byte("{}")
+		}
+		if len(bytes.TrimSpace(line)) == 0 {
+			continue
 		}
 		var r record
-		switch {
-		case len(bytes.TrimSpace(line)) == 0:
-		case !utf8.Valid(line) || json.Unmarshal(line, &r) != nil || r.Event == "" || r.Time.IsZero():
-			s.Unreadable++
-			s.FirstUnreadable = cmp.Or(s.FirstUnreadable, number)
-		default:
-			s.Records++
-			s.Dropped += r.Dropped
-			if r.Revision > after && r.Revision <= upTo {
-				x.add(&r)
+		if cause := r.decode(line); cause != nil {
+			if s.Unreadable++; s.Cause == nil {
+				s.Cause = fmt.Errorf("line %d: %.200v", number, cause)
 			}
+			continue
+		}
+		s.Records++
+		s.Dropped += r.Dropped
+		if r.Revision > after && r.Revision <= upTo {
+			x.add(&r)
 		}
 	}
 	if errors.Is(err, io.EOF) {
