@@ -19,28 +19,33 @@ import (
 
 // NewPointRestore verifies and sorts one revision of a backup. The caller closes the result.
 func NewPointRestore(ctx context.Context, p *archive.Point, space scratch.Space, opts RestoreOptions) (*Restore, error) {
-	return newPointRestore(ctx, p, nil, decodeAuth, space, opts)
+	return newPointRestore(ctx, p, func([]byte) bool { return true }, decodeAuth, space, opts)
 }
 
 // NewPrefixRestore is NewPointRestore for the keys that have a prefix, without users and roles.
 func NewPrefixRestore(ctx context.Context, p *archive.Point, prefix []byte, space scratch.Space, opts RestoreOptions) (*Restore, error) {
-	return newPointRestore(ctx, p, prefix, noAuth, space, opts)
+	return NewPartialRestore(ctx, p, func(key []byte) bool { return bytes.HasPrefix(key, prefix) }, space, opts)
+}
+
+// NewPartialRestore is NewPointRestore for the keys that a function includes, without users and roles.
+func NewPartialRestore(ctx context.Context, p *archive.Point, includes func(key []byte) bool, space scratch.Space, opts RestoreOptions) (*Restore, error) {
+	return newPointRestore(ctx, p, includes, noAuth, space, opts)
 }
 
 type authDecoder func(encoded []byte) (*auth.State, *placementpb.Configuration, error)
 
 func noAuth([]byte) (*auth.State, *placementpb.Configuration, error) { return auth.New(), nil, nil }
 
-func newPointRestore(ctx context.Context, p *archive.Point, prefix []byte, decode authDecoder, space scratch.Space, opts RestoreOptions) (*Restore, error) {
+func newPointRestore(ctx context.Context, p *archive.Point, includes func([]byte) bool, decode authDecoder, space scratch.Space, opts RestoreOptions) (*Restore, error) {
 	r := newRestore(space, opts)
-	if err := r.readPoint(ctx, p, prefix, decode); err != nil {
+	if err := r.readPoint(ctx, p, includes, decode); err != nil {
 		_ = r.Close() // Only scratch space is at stake.
 		return nil, err
 	}
 	return r, nil
 }
 
-func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte, decode authDecoder) error {
+func (r *Restore) readPoint(ctx context.Context, p *archive.Point, includes func([]byte) bool, decode authDecoder) error {
 	state, _, err := p.State()
 	if err != nil {
 		return err
@@ -63,18 +68,18 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte
 	if err := r.adoptFloorsOfPoint(p, state, recorded); err != nil {
 		return err
 	}
-	if err := r.sortPoint(ctx, p, prefix, state); err != nil {
+	if err := r.sortPoint(ctx, p, includes, state); err != nil {
 		return err
 	}
 	return r.checkAccess(ctx, p)
 }
 
-// sortPoint sorts the versions that have a prefix, and completes the leases of the point's state.
-func (r *Restore) sortPoint(ctx context.Context, p *archive.Point, prefix []byte, state archive.State) error {
+// sortPoint sorts the versions of the included keys, and completes the leases of the point's state.
+func (r *Restore) sortPoint(ctx context.Context, p *archive.Point, includes func([]byte) bool, state archive.State) error {
 	step, namesEndedLease := r.stage(ctx, Reading, p.Size()), false
 	err := r.sortVersions(func(visit func(*mvcc.Version) error) error {
 		return p.Versions(step, func(v *mvcc.Version) error {
-			if !bytes.HasPrefix(v.Key, prefix) {
+			if !includes(v.Key) {
 				return nil
 			}
 			namesEndedLease = namesEndedLease || v.Lease != 0 && state.Leases[v.Lease] == 0
@@ -133,4 +138,19 @@ func (r *Restore) LiveKeys(ctx context.Context, visit func(v *mvcc.Version, ttl 
 		ttls[l.ID] = l.TTL
 	}
 	return r.eachLive(r.Meta.Revision, r.stage(ctx, Loading, r.versionBytes), func(v *mvcc.Version) error { return visit(v, ttls[v.Lease]) })
+}
+
+// NewestPuts visits, in key order, each key's newest put that accepts approves of. Unlike LiveKeys, it also looks at
+// the versions that were replaced or deleted before the restored revision.
+func (r *Restore) NewestPuts(ctx context.Context, accepts func(*mvcc.Version) bool, visit func(*mvcc.Version) error) error {
+	var v mvcc.Version
+	var visited []byte
+	return r.versions.Each(func(key, row []byte) error {
+		err := cmp.Or(ctx.Err(), v.DecodeRow(key, row))
+		if err != nil || v.Tombstone || v.Revision > r.Meta.Revision || bytes.Equal(v.Key, visited) || !accepts(&v) {
+			return err
+		}
+		visited = append(visited[:0], v.Key...)
+		return visit(&v)
+	})
 }

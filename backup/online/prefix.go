@@ -58,6 +58,10 @@ type PrefixOptions struct {
 	UnknownLeaseTTL int64
 	// AllowExposedKeys accepts that users might read keys that they never had access to.
 	AllowExposedKeys bool
+	// AllowEncryptedObjects accepts that Kubernetes may delete objects again, since their owners cannot be read.
+	AllowEncryptedObjects bool
+	// NamesAll makes the plan's tally name every key.
+	NamesAll bool
 	// GrantedUnknown, unless nil, is told each lease that was granted with UnknownLeaseTTL.
 	GrantedUnknown func(id int64)
 	// Warn, unless nil, is told of users whose access to the keys could not be checked, and of a key that is left out.
@@ -79,8 +83,8 @@ type PrefixResult struct {
 	Begun bool
 }
 
-// RestorePrefix writes the keys of a prefix at a point into a running cluster, in key order and in
-// many transactions. It writes nothing unless all files of the point are intact. Without consent, no live
+// RestorePrefix writes the keys of a prefix at a point into a running cluster, in many transactions and in the
+// order of a rewrite.Writer. It writes nothing unless all files of the point are intact. Without consent, no live
 // key is changed or deleted, and the keys get no new readers.
 func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions) (PrefixResult, error) {
 	m, err := newMove(ctx, c, opts)
@@ -98,12 +102,12 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	}
 	r := &prefixRestore{PrefixOptions: opts, cluster: c, kv: pb.NewKVClient(c.Conn), move: m}
 	r.leases = restoredLeases{cluster: c, all: map[int64]lease{}, present: map[int64]bool{}}
-	plan := rewrite.NewPlan(scratch.NewSorter(opts.Space, scratch.DefaultSortBytes))
+	plan := rewrite.NewPlan(func() rewrite.Sorter { return scratch.NewSorter(opts.Space, scratch.DefaultSortBytes) }, opts.NamesAll)
 	defer plan.Close()
 	if err := r.plan(ctx, p, plan); err != nil {
 		return PrefixResult{}, err
 	}
-	err = risk.Check(append(r.exposures, r.losses(&plan.Tally)...)...)
+	err = risk.Check(slices.Concat(r.exposures, r.losses(&plan.Tally), plan.EncryptionRisks(opts.AllowEncryptedObjects))...)
 	if opts.Review != nil {
 		err = opts.Review(plan, err)
 	}
@@ -113,7 +117,7 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	// Only Yes covers a key that is written after the plan was made.
 	guarded := !r.overwrites() || !opts.Yes
 	w := rewrite.Writer{
-		KV: r.kv, Client: bulkload.Client{Timeout: c.Timeout}, Leases: &r.leases, Guarded: guarded, ForceLarge: true,
+		KV: r.kv, Client: bulkload.Client{Timeout: c.Timeout}, Leases: &r.leases, After: r.compared, Guarded: guarded, ForceLarge: true,
 		Progress: func(fraction float64) { opts.Progress(backup.Loading, fraction) },
 	}
 	done, err := w.Write(ctx, plan)
@@ -137,6 +141,8 @@ type prefixRestore struct {
 	kv      pb.KVClient
 	move    move
 	leases  restoredLeases
+	// compared is the revision of the last keys that were read from the cluster.
+	compared int64
 	// exposures are the risks that the keys get new readers.
 	exposures []risk.Risk
 }
@@ -160,7 +166,10 @@ func (r *prefixRestore) overwrites() bool { return r.Existing == Overwrite || r.
 func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *rewrite.Plan) error {
 	first, end := prefixSpan(r.move.to)
 	list := func(from []byte, limit int64) (*pb.RangeResponse, error) {
-		return call(ctx, r.cluster, r.kv.Range, &pb.RangeRequest{Key: from, RangeEnd: end, KeysOnly: true, Limit: limit})
+		// A value that is overwritten or deleted may be a Kubernetes object.
+		page, err := call(ctx, r.cluster, r.kv.Range, &pb.RangeRequest{Key: from, RangeEnd: end, KeysOnly: !r.overwrites(), Limit: limit})
+		r.compared = max(r.compared, page.GetHeader().GetRevision())
+		return page, err
 	}
 	var existing *bulkload.Listing
 	if r.Existing != Fail {
@@ -206,7 +215,7 @@ func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, exi
 		if r.Existing != Replace {
 			return nil
 		}
-		return plan.Add(rewrite.Step{Action: rewrite.Delete, Key: kv.Key, Seen: kv.ModRevision})
+		return plan.Add(rewrite.Step{Action: rewrite.Delete, Key: kv.Key, Seen: kv.ModRevision}, kv.Value)
 	}
 	err := sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
 		key := r.move.key(v.Key)
@@ -229,7 +238,7 @@ func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, exi
 		} else if r.overwrites() {
 			step.Action = rewrite.Change
 		}
-		return plan.Add(step)
+		return plan.Add(step, present.GetValue())
 	})
 	if err == nil && r.Existing == Replace {
 		_, err = existing.Seek(nil, other)

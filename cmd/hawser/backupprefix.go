@@ -11,7 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
 	"github.com/hawser-kv/hawser/internal/rewrite"
 	"github.com/hawser-kv/hawser/internal/risk"
 )
@@ -41,13 +40,13 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(fallbacks...), Progress: bar.update,
 		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), GrantedUnknown: func(id int64) { unknown = append(unknown, id) },
 		ToPrefix: r.toPrefix, ToTenant: toTenant,
-		AllowExposedKeys: r.member.AllowExposedKeys, Yes: r.preview.yes,
+		AllowExposedKeys: r.member.AllowExposedKeys, AllowEncryptedObjects: r.preview.allowEncrypted, Yes: r.preview.yes, NamesAll: r.preview.listAll,
 		Warn: func(text string) {
 			bar.keep()
 			warn(r.stderr, text)
 		},
 		Wrote: func(prefix []byte, first, last int64) {
-			keys := past.Keys{Key: prefix, IsPrefix: true}
+			keys := prefixSelection(prefix)
 			report.UndoCommand = undoCommandLine(r.conn, keys, first-1, last)
 			goBack = undoCommandLine(r.conn, keys, first-1, 0) // A request that has failed may be applied later.
 		},
@@ -112,7 +111,7 @@ func (r *backupRestore) review(ctx context.Context, point *archive.Point, plan *
 			out = r.stderr
 		}
 		fmt.Fprintf(out, "Restoring prefix %q from %s:\n", r.prefix, pointOf(point).text())
-		if err := r.preview.show(out, plan); err != nil {
+		if err := r.preview.show(out, plan, nil); err != nil {
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,22 +29,25 @@ type prefixChanges struct {
 	changeListing
 	summary bool
 	depth   uint32
+	by      userFilter
+	// selected counts the changes so far.
+	selected int64
 }
 
 func (a *app) changesCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "changes PREFIX --since WHEN",
+		Use:   "changes {PREFIX | --prefix PREFIX | --match PATTERN | --namespace NAME} --since WHEN",
 		Short: "List what was put and deleted under a prefix",
-		Long:  `List every put and delete under a prefix, oldest first. "" means all keys.` + momentHelp,
-		Args:  cobra.ExactArgs(1),
+		Long:  `List every put and delete under a prefix, oldest first. "" means all keys.` + selectionHelp + momentHelp,
+		Args:  cobra.MaximumNArgs(1),
 	}
 	c := &prefixChanges{changeListing: changeListing{pastCommand: a.newPastCommand(), showsKeys: true}}
 	cmd.Flags().BoolVar(&c.summary, "summary", false, "count the changes by prefix instead of listing them")
 	cmd.Flags().Uint32Var(&c.depth, "depth", 1, `levels below PREFIX by which --summary groups keys; levels are separated by "/"`)
+	c.by.addFlag(cmd)
 	c.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		keys, err := c.keys(args[0], true)
-		switch {
+		switch err := c.by.check(&c.auditLogs); {
 		case err != nil:
 			return err
 		case c.since.IsZero():
@@ -53,13 +57,13 @@ func (a *app) changesCommand() *cobra.Command {
 		case !c.summary && cmd.Flags().Changed("depth"):
 			return failf(exitUsage, "--depth needs --summary")
 		}
-		return c.withSource(cmd.Context(), keys, func(ctx context.Context) error { return c.run(ctx, keys.Key) })
+		return c.withSource(cmd.Context(), args, byPrefix, c.run)
 	}
 	return cmd
 }
 
 // run lists or summarizes the changes. If the oldest of them are not kept, its error says how to get the rest.
-func (c *prefixChanges) run(ctx context.Context, prefix []byte) error {
+func (c *prefixChanges) run(ctx context.Context) error {
 	after, upTo, err := c.window(ctx, c.since, c.until)
 	if err != nil {
 		return err
@@ -69,14 +73,31 @@ func (c *prefixChanges) run(ctx context.Context, prefix []byte) error {
 	}
 	opts := past.ChangesOptions{After: after, UpTo: upTo, Values: c.values}
 	if c.summary {
-		err = c.summarize(ctx, prefix, opts)
+		err = c.summarize(ctx, opts)
 	} else {
-		err = c.finish(after, upTo, c.source.Changes(ctx, opts, func(change past.Change) error { return c.add(change, nil) }))
+		err = c.finish(after, upTo, c.eachChange(ctx, opts, func(change past.Change) error { return c.add(change, nil) }))
 	}
 	if kept := c.source.KeptAfter(); errors.Is(err, past.ErrNotKept) && after < kept && kept < upTo {
 		return fmt.Errorf("%w\nTo list the changes that the cluster still has, give --since %s", err, revisionText(kept))
 	}
+	if hint := cmp.Or(c.by.hint(), c.selection.hint()); err == nil && c.selected == 0 && hint != "" {
+		c.note("%s", hint)
+	}
+	if err == nil && c.by.unknown > 0 {
+		c.note("%d changes are not listed because no audit log proves who made them: a lease expired, or a server's log is missing.", c.by.unknown)
+	}
 	return err
+}
+
+// eachChange visits the changes of the selected keys and users.
+func (c *prefixChanges) eachChange(ctx context.Context, opts past.ChangesOptions, visit func(past.Change) error) error {
+	return c.source.Changes(ctx, opts, func(change past.Change) error {
+		if c.by.given() && c.by.judge(c.auditLogs.authorOf(c.source, &change)) != past.Mistaken {
+			return nil
+		}
+		c.selected++
+		return visit(change)
+	})
 }
 
 // The JSON of `changes --summary`.
@@ -111,9 +132,11 @@ func levelOf(key []byte, n int, depth uint32) []byte {
 	return key[:n]
 }
 
-func (c *prefixChanges) summarize(ctx context.Context, prefix []byte, opts past.ChangesOptions) error {
+// summarize counts the changes by their prefixes, some levels below what the selection spells out.
+func (c *prefixChanges) summarize(ctx context.Context, opts past.ChangesOptions) error {
 	sums, overflowed := map[string]*summedPrefixJSON{}, false
-	err := c.source.Changes(ctx, opts, func(change past.Change) error {
+	err := c.eachChange(ctx, opts, func(change past.Change) error {
+		prefix := c.selection.prefixOf(change.Key)
 		level := levelOf(change.Key, len(prefix), c.depth)
 		if sums[string(level)] == nil && len(sums) >= maxSummedPrefixes {
 			level, overflowed = prefix, true
@@ -130,7 +153,7 @@ func (c *prefixChanges) summarize(ctx context.Context, prefix []byte, opts past.
 		return err
 	}
 	if c.bar.keep(); overflowed {
-		c.note("There are more than %d prefixes; the changes of the others count under %s.", maxSummedPrefixes, adminpb.KeyText(prefix))
+		c.note("There are more than %d prefixes; the changes of the others count under the prefix that you gave.", maxSummedPrefixes)
 	}
 	summary := changeSummaryJSON{Prefixes: []*summedPrefixJSON{}, SinceRevision: opts.After, UntilRevision: opts.UpTo}
 	header := []string{"PREFIX", "PUTS", "DELETES", "FIRST", "LAST", "LAST TIME"}

@@ -27,10 +27,10 @@ type keyHistory struct {
 
 func (a *app) historyCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "history KEY",
+		Use:   "history {KEY | --prefix PREFIX | --match PATTERN | --namespace NAME}",
 		Short: "List the versions of a key",
-		Long:  "List the versions of a key, newest first, including its deletes." + momentHelp,
-		Args:  cobra.ExactArgs(1),
+		Long:  "List the versions of a key, or of several, newest first and including their deletes." + selectionHelp + momentHelp,
+		Args:  cobra.MaximumNArgs(1),
 	}
 	h := &keyHistory{changeListing: changeListing{pastCommand: a.newPastCommand()}}
 	cmd.Flags().Uint32Var(&h.limit, "limit", 20, "versions to list; 0 lists all")
@@ -38,10 +38,6 @@ func (a *app) historyCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&h.raw, "raw", false, "write only the exact bytes of the value at --until, also of a Secret")
 	h.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		keys, err := h.keys(args[0], false)
-		if err != nil {
-			return err
-		}
 		if h.diff && h.values {
 			return failf(exitUsage, "give --values or --diff, not both")
 		}
@@ -52,11 +48,12 @@ func (a *app) historyCommand() *cobra.Command {
 			}
 			run = h.writeRaw
 		}
-		return h.withSource(cmd.Context(), keys, func(ctx context.Context) error { return run(ctx, keys.Key) })
+		return h.withSource(cmd.Context(), args, oneKey, func(ctx context.Context) error { return run(ctx, h.selection.keys().One()) })
 	}
 	return cmd
 }
 
+// run lists the versions. key is nil if several keys are selected.
 func (h *keyHistory) run(ctx context.Context, key []byte) error {
 	after, upTo, err := h.window(ctx, h.since, h.until)
 	if err != nil {
@@ -65,11 +62,15 @@ func (h *keyHistory) run(ctx context.Context, key []byte) error {
 	if err := h.auditLogs.read(h.stderr, after, upTo); err != nil {
 		return err
 	}
-	err = h.source.Versions(ctx, past.VersionsOptions{After: after, UpTo: upTo, Limit: int64(h.limit), Values: h.values || h.diff}, h.take)
-	if h.newer != nil {
-		err = cmp.Or(err, h.finishDiff(ctx, err == nil))
+	take := h.take
+	if h.showsKeys = key == nil; h.showsKeys && h.diff {
+		take = func(c past.Change) error { return h.addWithDiff(ctx, c, true) }
 	}
-	if err == nil && h.count == 0 && after == 0 {
+	err = h.source.Versions(ctx, past.VersionsOptions{After: after, UpTo: upTo, Limit: int64(h.limit), Values: h.values || h.diff}, take)
+	if h.newer != nil {
+		err = cmp.Or(err, h.addWithDiff(ctx, *h.newer, err == nil && (h.count+1 == int64(h.limit) || !h.since.IsZero())))
+	}
+	if err == nil && h.count == 0 && after == 0 && key != nil {
 		err = noVersion(key, upTo)
 	}
 	if err = h.finish(after, upTo, err); err == nil && h.limit > 0 && h.count == int64(h.limit) {
@@ -89,16 +90,15 @@ func (h *keyHistory) take(c past.Change) (err error) {
 	return err
 }
 
-// finishDiff prints the oldest version, whose predecessor is beyond the listing.
-func (h *keyHistory) finishDiff(ctx context.Context, mayBeKept bool) error {
+// addWithDiff prints a version whose predecessor is not next in the listing. It looks for one if that may be kept.
+func (h *keyHistory) addWithDiff(ctx context.Context, c past.Change, mayBeKept bool) (err error) {
 	var older *past.Change
-	if mayBeKept && h.newer.Version != 1 && (h.count+1 == int64(h.limit) || !h.since.IsZero()) {
-		var err error
-		if older, err = h.newestIn(ctx, 0, h.newer.Revision-1); err != nil {
+	if mayBeKept && c.Version != 1 {
+		if older, err = h.newestIn(ctx, c.Key, 0, c.Revision-1); err != nil {
 			return err
 		}
 	}
-	return h.add(*h.newer, h.valueDiff(older, h.newer))
+	return h.add(c, h.valueDiff(older, &c))
 }
 
 // valueDiff returns how c differs from the version before it. older is the newest version that is kept before c, or nil.
@@ -116,12 +116,15 @@ func (h *keyHistory) valueDiff(older, c *past.Change) *string {
 
 // writeRaw writes the bytes that the key had at --until, and nothing else, to stdout.
 func (h *keyHistory) writeRaw(ctx context.Context, key []byte) error {
+	if key == nil {
+		return failf(exitUsage, "--raw writes the value of one KEY")
+	}
 	_, upTo, err := h.window(ctx, h.since, h.until)
 	if err != nil {
 		return err
 	}
 	// With a start, a gap in the history is an error. An older version must not pass for the one in the gap.
-	c, err := h.newestIn(ctx, 1, upTo)
+	c, err := h.newestIn(ctx, key, 1, upTo)
 	switch {
 	case err != nil:
 		return err
@@ -137,9 +140,9 @@ func (h *keyHistory) writeRaw(ctx context.Context, key []byte) error {
 	return err
 }
 
-// newestIn returns the key's last version with after < revision <= upTo, with its value, or nil.
-func (h *keyHistory) newestIn(ctx context.Context, after, upTo int64) (newest *past.Change, _ error) {
-	err := h.source.Versions(ctx, past.VersionsOptions{After: after, UpTo: upTo, Limit: 1, Values: true}, func(c past.Change) error {
+// newestIn returns a key's last version with after < revision <= upTo, with its value, or nil.
+func (h *keyHistory) newestIn(ctx context.Context, key []byte, after, upTo int64) (newest *past.Change, _ error) {
+	err := h.source.Versions(ctx, past.VersionsOptions{Key: key, After: after, UpTo: upTo, Limit: 1, Values: true}, func(c past.Change) error {
 		newest = &c
 		return nil
 	})
@@ -147,7 +150,7 @@ func (h *keyHistory) newestIn(ctx context.Context, after, upTo int64) (newest *p
 }
 
 func noVersion(key []byte, upTo int64) error {
-	return failf(exitNotFound, "key %s has no version up to revision %d; for the keys of a prefix, use `hawser changes`", adminpb.KeyText(key), upTo)
+	return failf(exitNotFound, "key %s has no version up to revision %d; for the keys of a prefix, write --prefix before it, or use `hawser changes`", adminpb.KeyText(key), upTo)
 }
 
 func isTerminal(w io.Writer) bool {

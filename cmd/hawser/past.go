@@ -20,21 +20,23 @@ import (
 // pastCommand is what `history`, `changes` and `undo` share.
 type pastCommand struct {
 	*app
-	conn          *connection
-	format        outputFormat
-	keyFormat     keyFormat
-	location      string
-	identityFiles []string
-	showSecrets   bool
+	conn           *connection
+	format         outputFormat
+	keyFormat      keyFormat
+	selectionFlags selectionFlags
+	location       string
+	identityFiles  []string
+	showSecrets    bool
 	// needsDates rejects a time that precedes all known ones.
 	needsDates bool
 	// matters, unless nil, selects the changes that make a time doubtful if they may lie on either side of it.
 	matters func(past.Change) bool
 
-	// server, source and bar are set while the command runs.
-	server *admin
-	source *past.Source
-	bar    *stageMeter
+	// selection, server, source and bar are set while the command runs.
+	selection *selection
+	server    *admin
+	source    *past.Source
+	bar       *stageMeter
 }
 
 func (a *app) newPastCommand() pastCommand {
@@ -43,6 +45,7 @@ func (a *app) newPastCommand() pastCommand {
 
 func (p *pastCommand) addFlags(cmd *cobra.Command) {
 	cmd.Flags().SortFlags = false
+	p.selectionFlags.addFlags(cmd)
 	cmd.Flags().StringVar(&p.location, "backups", "", "directory or s3:// URL of backups (default: the cluster's backup-url)")
 	addIdentityFlag(cmd, &p.identityFiles)
 	cmd.Flags().BoolVar(&p.showSecrets, "show-secrets", false, "do not hide the data of Kubernetes' Secrets")
@@ -51,17 +54,11 @@ func (p *pastCommand) addFlags(cmd *cobra.Command) {
 	p.conn.addFlags(cmd)
 }
 
-// keys decodes a key or a prefix of the command line.
-func (p *pastCommand) keys(text string, isPrefix bool) (past.Keys, error) {
-	key, err := p.keyFormat.argument(text, p.stderr)
-	if err == nil && len(key) == 0 && !isPrefix {
-		err = failf(exitUsage, "the key must not be empty")
+// withSource connects, and runs a command on the past of the selected keys. argKind is what its argument is.
+func (p *pastCommand) withSource(ctx context.Context, args []string, argKind selectorKind, run func(context.Context) error) (err error) {
+	if p.selection, err = p.selectKeys(args, argKind); err != nil {
+		return err
 	}
-	return past.Keys{Key: key, IsPrefix: isPrefix}, err
-}
-
-// withSource connects, and runs a command on the past of some keys.
-func (p *pastCommand) withSource(ctx context.Context, keys past.Keys, run func(context.Context) error) (err error) {
 	conn, err := p.conn.openFailover(ctx)
 	if err != nil {
 		return err
@@ -70,7 +67,7 @@ func (p *pastCommand) withSource(ctx context.Context, keys past.Keys, run func(c
 	p.server = conn.server
 	p.bar = newStageMeter(p.stderr)
 	p.source, err = past.Open(ctx, past.Config{
-		Conn: conn, Timeout: p.server.timeout, Keys: keys, Location: p.location, Space: scratch.Temporary("."),
+		Conn: conn, Timeout: p.server.timeout, Keys: p.selection.keys(), Location: p.location, Space: scratch.Temporary("."),
 		List: func(ctx context.Context, location string) (*archive.Catalog, error) {
 			return p.listBackups(ctx, location, p.identityFiles)
 		},
@@ -96,6 +93,8 @@ func (p *pastCommand) explain(err error) error {
 		return err
 	case errors.Is(err, past.ErrNotKept):
 		return &exitError{exitNotFound, err}
+	case errors.Is(err, past.ErrStillDeleting):
+		return &exitError{exitPrecondition, err}
 	case errors.Is(err, past.ErrFuture):
 		return &exitError{exitUsage, err}
 	case rpctypes.Error(err) == rpctypes.ErrPermissionDenied:

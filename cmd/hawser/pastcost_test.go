@@ -63,10 +63,10 @@ func (c *meteredConn) Invoke(ctx context.Context, method string, request, reply 
 	return c.ClientConn.Invoke(ctx, method, request, reply, append(opts, grpc.MaxCallRecvMsgSize(1<<30))...)
 }
 
-func (r *undoRig) meteredSource(keys past.Keys) (*past.Source, *meteredConn) {
+func (r *undoRig) meteredSource(keys past.Selector) (*past.Source, *meteredConn) {
 	conn := &meteredConn{ClientConn: r.client.ActiveConnection()}
 	source, err := past.Open(r.t.Context(), past.Config{
-		Conn: conn, Timeout: 2 * time.Minute, Keys: keys, Space: scratch.Temporary(r.t.TempDir()),
+		Conn: conn, Timeout: 2 * time.Minute, Keys: past.Keys{Selectors: []past.Selector{keys}}, Space: scratch.Temporary(r.t.TempDir()),
 		Progress: func(backup.Stage, float64) {}, Warn: func(string) {},
 	})
 	r.check(source, err)
@@ -75,7 +75,7 @@ func (r *undoRig) meteredSource(keys past.Keys) (*past.Source, *meteredConn) {
 
 // meteredPlan returns the steps of an undo as text.
 func (r *undoRig) meteredPlan(prefix string, opts past.UndoOptions) (steps []string, _ *meteredConn) {
-	source, conn := r.meteredSource(past.Keys{Key: []byte(prefix), IsPrefix: true})
+	source, conn := r.meteredSource(past.Prefix(prefix))
 	plan, err := source.PlanUndo(r.t.Context(), opts)
 	r.check(plan, err)
 	defer plan.Close()
@@ -141,7 +141,7 @@ func TestUndoReadsLargeValuesInSmallPages(t *testing.T) {
 func TestHistoryWaitsOnlyForAServerThatAnswers(t *testing.T) {
 	r := newUndoRig(t, testcluster.Options{})
 	opts := past.VersionsOptions{UpTo: r.put("k", "v")}
-	source, conn := r.meteredSource(past.Keys{Key: []byte("k")})
+	source, conn := r.meteredSource(past.List([]byte("k")))
 	listed := 0
 	count := func(past.Change) error {
 		listed++

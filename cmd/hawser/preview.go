@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
 	"github.com/hawser-kv/hawser/internal/rewrite"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -24,14 +22,17 @@ var errDryRun = errors.New("dry run")
 
 // actionNames has each action's field in JSON, and its label in text.
 var actionNames = [len(rewrite.Tally{})]struct{ field, label string }{
-	rewrite.Create:       {"create", "create"},
-	rewrite.Change:       {"change", "change"},
-	rewrite.Delete:       {"delete", "delete"},
-	rewrite.Keep:         {"keep", "keep (exists)"},
-	rewrite.LeaseEnded:   {"lease_ended", "leave out (lease has ended)"},
-	rewrite.WrittenLater: {"written_later", "leave out (written later)"},
-	rewrite.Conflict:     {"conflict", "left out (written after the preview)"},
-	rewrite.TooLarge:     {"too_large", "left out (too large for a guarded write)"},
+	rewrite.Create:        {"create", "create"},
+	rewrite.Change:        {"change", "change"},
+	rewrite.Delete:        {"delete", "delete"},
+	rewrite.Keep:          {"keep", "keep (exists)"},
+	rewrite.LeaseEnded:    {"lease_ended", "leave out (lease has ended)"},
+	rewrite.WrittenLater:  {"written_later", "leave out (written later)"},
+	rewrite.Expired:       {"expired", "leave out (has expired)"},
+	rewrite.UnknownAuthor: {"unknown_author", "leave out (no audit log proves who changed it)"},
+	rewrite.NotKept:       {"not_kept", "leave out (no version from before its deletion is kept)"},
+	rewrite.Conflict:      {"conflict", "left out (written after the preview)"},
+	rewrite.TooLarge:      {"too_large", "left out (too large for a guarded write)"},
 }
 
 // tallyJSON has every action, by its field.
@@ -39,7 +40,7 @@ type tallyJSON map[string]talliedJSON
 
 type talliedJSON struct {
 	Count int64 `json:"count"`
-	// Keys are the first few.
+	// Keys are the first few, or all with --list-all.
 	Keys [][]byte `json:"keys"`
 }
 
@@ -52,47 +53,39 @@ func tallyOf(t *rewrite.Tally) tallyJSON {
 }
 
 // preview shows a plan and asks for consent, for `undo` and `backup restore --prefix`.
-type preview struct{ dryRun, yes, listAll bool }
+type preview struct{ dryRun, yes, listAll, allowEncrypted bool }
 
 func (p *preview) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&p.dryRun, "dry-run", false, "only show what would be created, changed and deleted")
 	cmd.Flags().BoolVar(&p.yes, "yes", false, "accept the changes to live keys without being asked")
-	cmd.Flags().BoolVar(&p.listAll, "list-all", false, "list every key in the preview's text, not only the first 20 of each kind")
+	cmd.Flags().BoolVar(&p.listAll, "list-all", false, "list every key, not only the first 20 of each kind")
+	cmd.Flags().BoolVar(&p.allowEncrypted, string(risk.AllowEncryptedObjects), false, "bring back encrypted Kubernetes objects; stop kube-controller-manager first")
 }
 
-// show prints a plan.
-func (p *preview) show(w io.Writer, plan *rewrite.Plan) error {
-	out := bufio.NewWriter(w)
-	if p.listAll {
-		if err := plan.Each(func(s rewrite.Step) error { return writeStep(out, s.Action, s.Key) }); err != nil {
-			return err
-		}
-	} else {
-		listKeys(out, &plan.Tally, rewrite.Create)
+// show prints a plan. details has the lines below some of its keys.
+func (p *preview) show(w io.Writer, plan *rewrite.Plan, details map[string]string) error {
+	out, t, alone := bufio.NewWriter(w), &plan.Tally, int64(0)
+	listKeys(out, t, rewrite.Create, details)
+	for _, of := range t[rewrite.Keep:] {
+		alone += of.Count
 	}
-	t := &plan.Tally
-	fmt.Fprintf(out, "To create: %d, to change: %d, to delete: %d, left alone: %d\n", t[rewrite.Create].Count, t[rewrite.Change].Count, t[rewrite.Delete].Count,
-		t[rewrite.Keep].Count+t[rewrite.LeaseEnded].Count+t[rewrite.WrittenLater].Count)
+	fmt.Fprintf(out, "To create: %d, to change: %d, to delete: %d, left alone: %d\n", t[rewrite.Create].Count, t[rewrite.Change].Count, t[rewrite.Delete].Count, alone)
 	return out.Flush()
 }
 
-// check refuses to write the plan of an undo unless --yes accepts it.
+// check refuses to write the plan of an undo unless the flags accept it.
 func (p *preview) check(plan *rewrite.Plan) error {
 	t := &plan.Tally
-	return risk.Check(risk.New(risk.Yes, p.yes, "live keys are written (created: %d, changed: %d, deleted: %d)",
-		t[rewrite.Create].Count, t[rewrite.Change].Count, t[rewrite.Delete].Count))
+	writes := risk.New(risk.Yes, p.yes || t.Writes() == 0, "live keys are written (created: %d, changed: %d, deleted: %d)",
+		t[rewrite.Create].Count, t[rewrite.Change].Count, t[rewrite.Delete].Count)
+	return risk.Check(append(plan.EncryptionRisks(p.allowEncrypted), writes)...)
 }
 
-func writeStep(w io.Writer, action rewrite.Action, key []byte) error {
-	_, err := fmt.Fprintf(w, "  %s  %s\n", actionNames[action].label, adminpb.KeyText(key))
-	return err
-}
-
-// listKeys prints the first keys of each action from one on.
-func listKeys(w io.Writer, t *rewrite.Tally, from rewrite.Action) {
+// listKeys prints the keys that a tally names, of each action from one on. The line after the list reports a failure.
+func listKeys(w io.Writer, t *rewrite.Tally, from rewrite.Action, details map[string]string) {
 	for action := from; int(action) < len(t); action++ {
 		for _, key := range t[action].First {
-			_ = writeStep(w, action, key) // The line after the list reports a failure.
+			fmt.Fprintf(w, "  %s  %s\n%s", actionNames[action].label, adminpb.KeyText(key), details[string(key)])
 		}
 		if more := t[action].Count - int64(len(t[action].First)); more > 0 {
 			fmt.Fprintf(w, "  %s  and %d more\n", actionNames[action].label, more)
@@ -102,18 +95,8 @@ func listKeys(w io.Writer, t *rewrite.Tally, from rewrite.Action) {
 
 // undoCommandLine returns the command that undoes the changes of some keys with to < revision <= until.
 // until is 0 for the present. The line has no password.
-func undoCommandLine(conn *connection, keys past.Keys, to, until int64, more ...string) string {
-	words, key := []string{"hawser", "undo"}, string(keys.Key)
-	encoded := visibleText(key) != key || strings.Contains(key, "\t") || strings.HasPrefix(key, "-") || withoutQuotes(key) != key
-	if encoded {
-		key = hex.EncodeToString(keys.Key)
-	}
-	if keys.IsPrefix {
-		words = append(words, "--prefix")
-	}
-	if words = append(words, key); encoded {
-		words = append(words, "--key-format", string(keysInHex))
-	}
+func undoCommandLine(conn *connection, keys *selection, to, until int64, more ...string) string {
+	words := append([]string{"hawser", "undo"}, keys.words()...)
 	switch until {
 	case 0:
 		words = append(words, "--to", revisionText(to))

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -270,7 +271,7 @@ func TestUndoLeavesLaterWorkAlone(t *testing.T) {
 		t.Errorf("the plan is %v", report.Plan)
 	}
 	r.undo("--prefix", "/", "--to", good, "--deleted-only")
-	want["/k00001"] = "old"
+	want["/k00001"] = "by hand"
 	r.wantValues("/", want)
 }
 
@@ -288,7 +289,7 @@ func TestUndoLeavesOutKeysWhoseLeaseHasEnded(t *testing.T) {
 	for i := 0; i < len(ids); i += 2 {
 		r.check(r.client.Revoke(t.Context(), ids[i]))
 	}
-	if out := r.expect(0, "created: 40,", "undo", "--prefix", "k", "--to", good, "--yes", "--list-all"); strings.Count(out, "lease has ended") != 40 {
+	if out := r.expect(exitPrecondition, "created: 40,.*leases have ended: 40", "undo", "--prefix", "k", "--to", good, "--yes", "--list-all"); strings.Count(out, "lease has ended") != 40 {
 		t.Errorf("not all keys are listed:\n%s", out)
 	}
 	resp, err := r.client.Get(t.Context(), "k", clientv3.WithPrefix())
@@ -312,6 +313,57 @@ func TestUndoIsOneRevisionWhereThatFits(t *testing.T) {
 		}
 		r.undo(printed(report.UndoCommand)...)
 		r.wantValues("/", map[string]string{})
+	}
+}
+
+// The sizes cross the limit in steps that are smaller than the framing of a request.
+func TestUndoSaysTrulyWhetherItIsOneRevision(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	const keys = 1000
+	outcomes := map[bool]int{}
+	for size := 1520; size <= 1565; size += 9 {
+		good := r.fill("/k", keys, strings.Repeat("v", size))
+		r.del("/", clientv3.WithPrefix())
+		out := r.expect(0, "", "undo", "--prefix", "/", "--to", good, "--yes")
+		isOne := strings.Contains(out, "Undone in revision ")
+		if outcomes[isOne]++; isOne == strings.Contains(out, "several revisions") {
+			t.Errorf("values of %d bytes:\n%s", size, out)
+		}
+	}
+	if len(outcomes) != 2 {
+		t.Errorf("the sizes do not cross the limit: %v", outcomes)
+	}
+}
+
+func TestDeletedOnlyBringsBackTheLastValues(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	r.put("/untouched", "1")
+	r.put("/stays", "1")
+	to := r.put("/updated", "1")
+	r.put("/updated", "2")
+	r.put("/u\x00", "new")
+	r.put("/stays", "2")
+	want := r.values("/")
+	r.del("/u", clientv3.WithPrefix())
+	r.expect(0, "1 of the deleted keys were created after", "undo", "--prefix", "/", "--to", to, "--deleted-only", "--yes")
+	r.wantValues("/", want)
+}
+
+func TestJSONOfAnIncompleteUndoNamesEveryKey(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	lease, err := r.client.Grant(t.Context(), 3600)
+	r.check(lease, err)
+	for i := range 30 {
+		r.put(fmt.Sprint("/leased", i), "v", clientv3.WithLease(lease.ID))
+	}
+	good := r.fill("/k", 30, "v")
+	r.del("/", clientv3.WithPrefix())
+	r.check(r.client.Revoke(t.Context(), lease.ID))
+	var report undoJSON
+	code, stdout, _ := r.exec("undo", "--prefix", "/", "--to", good, "--yes", "--list-all", "-o", "json")
+	r.check(nil, json.Unmarshal([]byte(stdout), &report))
+	if code != exitPrecondition || report.Complete || len(report.Plan["lease_ended"].Keys) != 30 || len(report.Result["create"].Keys) != 30 {
+		t.Errorf("code %d:\n%s", code, stdout)
 	}
 }
 

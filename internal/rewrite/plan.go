@@ -5,6 +5,8 @@ package rewrite
 import (
 	"bytes"
 	"encoding/binary"
+
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 // Action is what happens to a key.
@@ -17,10 +19,16 @@ const (
 	Delete
 	// Keep leaves a key alone because it exists.
 	Keep
-	// LeaseEnded leaves out a key whose lease no longer exists.
-	LeaseEnded
-	// WrittenLater leaves out a key that was written after the changes that are undone.
+	// WrittenLater leaves alone a key that was written after the changes that are undone.
 	WrittenLater
+	// Expired leaves out a Kubernetes object, such as an Event, whose time to live is over.
+	Expired
+	// LeaseEnded leaves out any other key whose lease no longer exists.
+	LeaseEnded
+	// UnknownAuthor leaves out a key with a change that may or may not be one of those to undo.
+	UnknownAuthor
+	// NotKept leaves out a Kubernetes object of which only versions from during its deletion are kept.
+	NotKept
 	// Conflict leaves out a key that was written after the plan was made.
 	Conflict
 	// TooLarge leaves out a key that does not fit in a request together with its comparison.
@@ -28,7 +36,11 @@ const (
 	actions
 )
 
-func (a Action) writes() bool { return a <= Delete }
+// Writes reports whether the action changes its key.
+func (a Action) Writes() bool { return a <= Delete }
+
+// IsFailure reports whether the action leaves out a key that the user has asked for.
+func (a Action) IsFailure() bool { return a >= LeaseEnded }
 
 // Step is the action for one key.
 type Step struct {
@@ -37,27 +49,39 @@ type Step struct {
 	Lease      int64
 	// Seen is the key's mod revision when the plan was made, or 0 if the key was absent.
 	Seen int64
+
+	object objectMark
 }
 
-// size estimates the bytes that a step adds to a request. Its comparison repeats the key.
-func (s *Step) size() int { return 2*len(s.Key) + len(s.Value) }
+// IsObject reports whether a step of a plan writes or deletes a Kubernetes object.
+func (s *Step) IsObject() bool { return s.object.node != 0 }
 
-// sampleKeys is how many keys of each action a Tally names.
+// sampleKeys is how many keys of each action a Tally names, unless it names all.
 const sampleKeys = 20
 
 // Tally counts keys by action.
 type Tally [actions]struct {
 	Count int64
-	// First are the first few keys.
+	// First are the first few keys, or all.
 	First [][]byte
 }
 
-func (t *Tally) add(action Action, key []byte) {
+func (t *Tally) add(action Action, key []byte, namesAll bool) {
 	of := &t[action]
 	of.Count++
-	if len(of.First) < sampleKeys {
+	if namesAll || len(of.First) < sampleKeys {
 		of.First = append(of.First, bytes.Clone(key))
 	}
+}
+
+// IsEmpty reports whether no key has any action.
+func (t *Tally) IsEmpty() bool {
+	for _, of := range t {
+		if of.Count > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // Writes returns the number of keys that are created, changed or deleted.
@@ -70,44 +94,83 @@ type Sorter interface {
 	Close() error
 }
 
-// Plan is a list of steps, at most one for each key. Its memory is that of its sorter.
+// Plan is a list of steps, at most one for each key. It keeps them in a sorter, and in memory only
+// how Kubernetes' objects depend on each other.
 type Plan struct {
 	Tally Tally
 
-	steps Sorter
-	// writeBytes is the size of the steps that write.
-	writeBytes int64
-	row        []byte
+	newSorter func() Sorter
+	steps     Sorter
+	namesAll  bool
+	objects   graph
+	// plain is the transaction that would write all other keys.
+	plain wholeTxn
+	row   []byte
 }
 
-// NewPlan returns an empty plan that owns a sorter. The caller closes it.
-func NewPlan(steps Sorter) *Plan { return &Plan{steps: steps} }
+// NewPlan returns an empty plan, which the caller closes. With namesAll, its tally and that of its result
+// hold every key.
+func NewPlan(newSorter func() Sorter, namesAll bool) *Plan {
+	return &Plan{newSorter: newSorter, steps: newSorter(), namesAll: namesAll}
+}
 
 // Close frees the sorter.
 func (p *Plan) Close() error { return p.steps.Close() }
 
-// A step's row is its action, lease and seen revision, and then its value.
-const rowHeaderBytes = 1 + 8 + 8
-
-// Add copies a step into the plan. It must not follow Each.
-func (p *Plan) Add(s Step) error {
-	p.Tally.add(s.Action, s.Key)
-	p.row = append(p.row[:0], byte(s.Action))
-	p.row = binary.BigEndian.AppendUint64(p.row, uint64(s.Lease))
-	p.row = binary.BigEndian.AppendUint64(p.row, uint64(s.Seen))
-	if s.Action.writes() {
-		p.writeBytes += int64(s.size())
-		p.row = append(p.row, s.Value...)
+// Add copies a step into the plan. present is the value that the step replaces or deletes. Add must not follow Each.
+func (p *Plan) Add(s Step, present []byte) error {
+	if s.Action == LeaseEnded && isObject(s.Value) {
+		s.Action = Expired
 	}
+	p.Tally.add(s.Action, s.Key, p.namesAll)
+	if !s.Action.Writes() {
+		s.Value = nil
+	} else if s.object = p.objects.add(&s, present); !s.IsObject() {
+		p.plain.add(&s)
+	}
+	p.row = s.appendRow(p.row[:0])
 	return p.steps.Add(s.Key, p.row)
 }
 
 // Each visits the steps in key order. A step's bytes are valid during the call.
 func (p *Plan) Each(visit func(Step) error) error {
-	return p.steps.Each(func(key, row []byte) error {
-		return visit(Step{
-			Action: Action(row[0]), Key: key, Value: row[rowHeaderBytes:],
-			Lease: int64(binary.BigEndian.Uint64(row[1:])), Seen: int64(binary.BigEndian.Uint64(row[9:])),
-		})
-	})
+	return p.steps.Each(func(key, row []byte) error { return visit(stepOf(key, row)) })
+}
+
+// FitsOneRevision reports whether a server with the default limits accepts the plan as one transaction.
+func (p *Plan) FitsOneRevision() bool {
+	return p.plain.fits() && (len(p.objects.nodes) == 0 || p.Tally.Writes() == 1)
+}
+
+// EncryptionRisks returns the risk, if any, of bringing back objects whose owners and deletion cannot be read.
+func (p *Plan) EncryptionRisks(accepted bool) []risk.Risk {
+	if p.objects.encrypted == 0 {
+		return nil
+	}
+	return []risk.Risk{risk.New(risk.AllowEncryptedObjects, accepted,
+		"%d Kubernetes objects are encrypted, such as %.200q. That hides their owners, and whether their deletion had begun, so Kubernetes may delete "+
+			"them again. Choose a revision from before any of them was deleted, stop every kube-controller-manager first, and start it when this command is done",
+		p.objects.encrypted, p.objects.firstEncrypted)}
+}
+
+// A step's row is its action, lease, seen revision and object mark, and then its value.
+const rowHeaderBytes = 1 + 8 + 8 + 4 + 1
+
+func (s *Step) appendRow(row []byte) []byte {
+	row = append(row, byte(s.Action))
+	row = binary.BigEndian.AppendUint64(row, uint64(s.Lease))
+	row = binary.BigEndian.AppendUint64(row, uint64(s.Seen))
+	row = binary.BigEndian.AppendUint32(row, uint32(s.object.node))
+	if row = append(row, 0); s.object.supplants {
+		row[len(row)-1] = 1
+	}
+	return append(row, s.Value...)
+}
+
+func stepOf(key, row []byte) Step {
+	return Step{
+		Action: Action(row[0]), Key: key, Value: row[rowHeaderBytes:],
+		Lease: int64(binary.BigEndian.Uint64(row[1:])), Seen: int64(binary.BigEndian.Uint64(row[9:])),
+		object: objectMark{node: nodeID(binary.BigEndian.Uint32(row[17:])), supplants: row[21] == 1},
+	}
 }

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/kubeobject"
 	"github.com/hawser-kv/hawser/internal/kube"
@@ -21,6 +22,11 @@ const (
 	maxNotes = 20
 	pageKeys = 100
 )
+
+// Reader is the part of a KV client that reads.
+type Reader interface {
+	Range(context.Context, *pb.RangeRequest, ...grpc.CallOption) (*pb.RangeResponse, error)
+}
 
 // Outside collects what the objects of an undo refer to. Its paths are keys without the root.
 type Outside struct {
@@ -61,7 +67,7 @@ func (o *Outside) Add(key, value []byte) {
 // Notes compares the added objects with the present keys, and returns a sentence for each problem. Call it before the
 // undo writes. What is encrypted or may not be read gets a note. Any other failure of kv is an error, and only ctx and
 // kv limit how long a request takes.
-func (o *Outside) Notes(ctx context.Context, kv pb.KVClient) ([]string, error) {
+func (o *Outside) Notes(ctx context.Context, kv Reader) ([]string, error) {
 	var notes []string
 	for _, check := range []struct {
 		subject string
@@ -129,7 +135,7 @@ func decode(value []byte, into any) bool {
 
 // present reads the keys as they are before the undo.
 type present struct {
-	kv      pb.KVClient
+	kv      Reader
 	root    string
 	written map[string]bool
 }

@@ -93,7 +93,7 @@ func (s *Source) adopt(ctx context.Context, b *backups, catalog *archive.Catalog
 		if len(own.Files) == 0 {
 			continue
 		}
-		first, err := s.cfg.Keys.inBackup().FirstRevision(own.Files[0])
+		first, err := s.cover.inBackup().FirstRevision(own.Files[0])
 		if err != nil { // This backup may not be needed.
 			first = own.FirstRevision()
 			s.cfg.Warn(fmt.Sprintf("Backup %s is not used below revision %d: %v", own.ID, first, err))
@@ -188,7 +188,7 @@ func (m *meter) read(ctx context.Context, f *archive.File, upTo int64, visit fun
 		}
 		return ctx.Err()
 	}, func(v *mvcc.Version) error {
-		if !m.s.cfg.Keys.include(v.Key) {
+		if !m.s.cfg.Keys.Includes(v.Key) {
 			return nil
 		}
 		return visit(v)

@@ -26,7 +26,8 @@ const (
 type ChangesOptions struct {
 	After, UpTo int64
 	Values      bool
-	deletesOnly bool
+	// DeletesOnly leaves out the puts, and putsOnly the deletes.
+	DeletesOnly, putsOnly bool
 }
 
 // Changes visits the changes of the keys, oldest first. It visits none unless all are kept. Errors: ErrNotKept.
@@ -68,7 +69,7 @@ func (s *Source) savedChanges(ctx context.Context, opts ChangesOptions, visit fu
 	upTo := opts.UpTo
 	for _, p := range parts {
 		err := m.read(ctx, p.file, upTo, func(v *mvcc.Version) error {
-			if v.Revision <= max(p.after, opts.After) || opts.deletesOnly && !v.Tombstone {
+			if v.Revision <= max(p.after, opts.After) || opts.DeletesOnly && !v.Tombstone || opts.putsOnly && v.Tombstone {
 				return nil
 			}
 			return sorted.add(v)
@@ -81,8 +82,46 @@ func (s *Source) savedChanges(ctx context.Context, opts ChangesOptions, visit fu
 	return sorted.each(visit)
 }
 
-// watchOnce is watch on one stream. An ordinary watch gets the user's permissions, limits and fair share.
-func (s *Source) watchOnce(ctx context.Context, opts ChangesOptions, visit func(Change) error) error {
+// watch is Changes from the cluster. It merges the changes of the spans.
+func (s *Source) watch(ctx context.Context, opts ChangesOptions, visit func(Change) error) error {
+	selected := func(c Change) error {
+		if !s.cover.exact && !s.cfg.Keys.Includes(c.Key) {
+			return nil
+		}
+		return visit(c)
+	}
+	if len(s.cover.spans) == 1 {
+		return s.watchSpan(ctx, s.cover.spans[0], opts, selected)
+	}
+	var watches []*cursor[Change]
+	for _, span := range s.cover.spans {
+		w := newCursor(func(visit func(*Change) error) error {
+			return s.watchSpan(ctx, span, opts, func(c Change) error { return visit(&c) })
+		})
+		defer w.close()
+		watches = append(watches, w)
+	}
+	for {
+		var oldest *cursor[Change]
+		for _, w := range watches {
+			if w.err != nil {
+				return w.err
+			} else if w.head != nil && (oldest == nil || w.head.Revision < oldest.head.Revision) {
+				oldest = w
+			}
+		}
+		if oldest == nil {
+			return nil
+		}
+		if err := selected(*oldest.head); err != nil {
+			return err
+		}
+		oldest.advance()
+	}
+}
+
+// watchOnce is watchSpan on one stream. An ordinary watch gets the user's permissions, limits and fair share.
+func (s *Source) watchOnce(ctx context.Context, keys span, opts ChangesOptions, visit func(Change) error) error {
 	if opts.After >= opts.UpTo {
 		return nil
 	}
@@ -98,9 +137,11 @@ func (s *Source) watchOnce(ctx context.Context, opts ChangesOptions, visit func(
 		return err
 	}
 	create := &pb.WatchCreateRequest{StartRevision: opts.After + 1, Fragment: true}
-	create.Key, create.RangeEnd = s.cfg.Keys.interval()
-	if opts.deletesOnly {
+	create.Key, create.RangeEnd = keys.interval()
+	if opts.DeletesOnly {
 		create.Filters = []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT}
+	} else if opts.putsOnly {
+		create.Filters = []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NODELETE}
 	}
 	_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv returns the cause.
 	for {

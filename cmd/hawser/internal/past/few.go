@@ -17,9 +17,9 @@ const (
 )
 
 // changedIfFew returns the keys that were changed after a revision and up to another, in ascending order.
-// few is false unless finding and getting them costs less than a scan of all keys.
+// few is false unless finding and getting them costs less than a scan of all keys. That of a namespace skips most.
 func (s *Source) changedIfFew(ctx context.Context, after, upTo int64) (keys [][]byte, few bool, _ error) {
-	if !s.cfg.Keys.IsPrefix || after < s.cluster.OldestState {
+	if _, skips := s.cfg.Keys.only().(Namespace); skips || s.cfg.Keys.One() != nil || after < s.cluster.OldestState {
 		return nil, false, nil
 	}
 	before, err := s.count(ctx, after)

@@ -3,9 +3,9 @@
 package past
 
 import (
-	"bytes"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"google.golang.org/grpc"
@@ -24,40 +24,6 @@ var (
 	// ErrFuture means that the cluster has not reached a revision or a time.
 	ErrFuture = errors.New("lies in the future")
 )
-
-// Keys are one key, or all keys with a prefix.
-type Keys struct {
-	Key      []byte
-	IsPrefix bool
-}
-
-// interval returns the key and the range end of a request.
-func (k Keys) interval() (key, end []byte) {
-	if !k.IsPrefix {
-		return k.Key, nil
-	}
-	if len(k.Key) == 0 {
-		return []byte{0}, []byte{0}
-	}
-	for i := len(k.Key) - 1; i >= 0; i-- {
-		if k.Key[i] < 0xff {
-			return k.Key, append(bytes.Clone(k.Key[:i]), k.Key[i]+1)
-		}
-	}
-	return k.Key, []byte{0}
-}
-
-// inBackup returns the same keys for a search among backups.
-func (k Keys) inBackup() backup.Keys {
-	if k.IsPrefix {
-		return backup.KeysWithPrefix(k.Key)
-	}
-	return backup.Keys{Start: k.Key, End: append(bytes.Clone(k.Key), 0)}
-}
-
-func (k Keys) include(key []byte) bool {
-	return bytes.HasPrefix(key, k.Key) && (k.IsPrefix || len(key) == len(k.Key))
-}
 
 // Change is one version of a key.
 type Change struct {
@@ -93,6 +59,7 @@ type Config struct {
 // Source is the past of some keys, up to the revision at which it was opened. It is not safe for concurrent use.
 type Source struct {
 	cfg     Config
+	cover   cover
 	cluster *adminpb.DescribePastResponse
 	// marks are the cluster's, and the backups' once those are listed.
 	marks revtime.Marks
@@ -104,21 +71,36 @@ type Source struct {
 
 // Open asks the cluster how far back its history of the keys goes. It fails unless the user may read them all.
 func Open(ctx context.Context, cfg Config) (*Source, error) {
-	s := &Source{cfg: cfg}
+	s := &Source{cfg: cfg, cover: cfg.Keys.cover()}
 	var err error
 	s.cluster, s.marks, err = s.describe(ctx, 0)
 	s.observed = s.marks
 	return s, err
 }
 
-func (s *Source) describe(ctx context.Context, firstDated int64) (*adminpb.DescribePastResponse, revtime.Marks, error) {
-	key, end := s.cfg.Keys.interval()
-	cluster, err := call(ctx, s, adminpb.NewPastClient(s.cfg.Conn).DescribePast, &adminpb.DescribePastRequest{Key: key, RangeEnd: end, FirstDated: firstDated, Provenance: true})
-	if err != nil {
-		return nil, nil, err
+// describe asks for the present revision, the marks from a revision on, and the history that all spans have.
+func (s *Source) describe(ctx context.Context, firstDated int64) (cluster *adminpb.DescribePastResponse, _ revtime.Marks, _ error) {
+	for _, span := range s.cover.spans {
+		key, end := span.interval()
+		one, err := call(ctx, s, adminpb.NewPastClient(s.cfg.Conn).DescribePast, &adminpb.DescribePastRequest{Key: key, RangeEnd: end, FirstDated: firstDated, Provenance: cluster == nil})
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case cluster == nil:
+			cluster, firstDated = one, math.MaxInt64
+		case one.OldestState > cluster.OldestState:
+			cluster.OldestState, cluster.OldestChange = one.OldestState, one.OldestChange
+		}
 	}
 	marks, err := revtime.Decode(cluster.Marks)
 	return cluster, marks, err
+}
+
+// later returns the same source up to the cluster's revision at this moment.
+func (s *Source) later(ctx context.Context) (_ *Source, err error) {
+	later := *s
+	later.cluster, _, err = s.describe(ctx, s.Revision())
+	return &later, err
 }
 
 // call makes a read. It repeats one that is not answered, which may then reach another server.

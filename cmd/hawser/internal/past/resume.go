@@ -18,15 +18,15 @@ type watchPosition struct {
 	key             []byte
 }
 
-// watch is Changes from the cluster. If a stream breaks, the next one goes on after the last visited change.
-func (s *Source) watch(ctx context.Context, opts ChangesOptions, visit func(Change) error) error {
+// watchSpan visits the changes of all keys in a span. If a stream breaks, the next one goes on after the last visited change.
+func (s *Source) watchSpan(ctx context.Context, keys span, opts ChangesOptions, visit func(Change) error) error {
 	var at watchPosition
 	for fruitless := 1; ; fruitless++ {
 		// A stream may break between the fragments of a revision, so the next one repeats that revision.
 		opts.After = max(opts.After, at.revision-1)
 		repeated := at.count
 		var visitErr error
-		err := s.watchOnce(ctx, opts, func(c Change) error {
+		err := s.watchOnce(ctx, keys, opts, func(c Change) error {
 			if repeated > 0 {
 				if repeated--; c.Revision != at.revision || repeated == 0 && !bytes.Equal(c.Key, at.key) {
 					return fmt.Errorf("the connection broke, and revision %d then came in another order; run the command again", at.revision)

@@ -1,11 +1,9 @@
 package past
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"io"
-	"iter"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -29,51 +27,7 @@ const minMeteredKeys = 50_000
 const maxPageBytes = 4 << 20
 
 // scan visits keys in ascending order. A key-value is valid during the call.
-type scan func(visit func(*mvccpb.KeyValue) error) error
-
-// cursor reads a scan one key at a time, so that several can be merged. The zero value has no keys.
-type cursor struct {
-	// head is nil at the end, and after an error.
-	head *mvccpb.KeyValue
-	err  error
-	next func() (*mvccpb.KeyValue, bool)
-	stop func()
-}
-
-var errStopped = errors.New("the cursor is closed")
-
-func newCursor(each scan) *cursor {
-	c := new(cursor)
-	c.next, c.stop = iter.Pull(func(yield func(*mvccpb.KeyValue) bool) {
-		c.err = each(func(kv *mvccpb.KeyValue) error {
-			if !yield(kv) {
-				return errStopped
-			}
-			return nil
-		})
-	})
-	c.advance()
-	return c
-}
-
-func (c *cursor) advance() { c.head, _ = c.next() }
-
-// seek passes the keys below one, and returns that key if the scan has it.
-func (c *cursor) seek(key []byte) *mvccpb.KeyValue {
-	for c.head != nil && bytes.Compare(c.head.Key, key) < 0 {
-		c.advance()
-	}
-	if c.head != nil && bytes.Equal(c.head.Key, key) {
-		return c.head
-	}
-	return nil
-}
-
-func (c *cursor) close() {
-	if c.stop != nil {
-		c.stop()
-	}
-}
+type scan = func(visit func(*mvccpb.KeyValue) error) error
 
 // stateMeter reports the progress of the scans of one comparison.
 type stateMeter struct {
@@ -81,7 +35,11 @@ type stateMeter struct {
 	done, total int64
 }
 
+// advance counts keys that were read. A nil meter ignores them.
 func (m *stateMeter) advance(keys int64) {
+	if m == nil {
+		return
+	}
 	if m.done += keys; m.total >= minMeteredKeys {
 		m.progress(comparing, min(float64(m.done)/float64(m.total), 1))
 	}
@@ -91,7 +49,13 @@ func (m *stateMeter) advance(keys int64) {
 func (s *Source) state(ctx context.Context, revision int64, m *stateMeter, checkReaders bool) scan {
 	if revision < s.cluster.OldestState {
 		return func(visit func(*mvccpb.KeyValue) error) error {
-			return s.savedState(ctx, revision, checkReaders, visit)
+			return s.withSaved(ctx, revision, checkReaders, func(sorted *backup.Restore) error {
+				var kv mvccpb.KeyValue
+				return sorted.LiveKeys(ctx, func(v *mvcc.Version, _ int64) error {
+					v.KeyValue(&kv)
+					return visit(&kv)
+				})
+			})
 		}
 	}
 	return func(visit func(*mvccpb.KeyValue) error) error {
@@ -100,21 +64,69 @@ func (s *Source) state(ctx context.Context, revision int64, m *stateMeter, check
 			return err
 		}
 		m.total += count
-		first, end := s.cfg.Keys.interval()
-		_, err = bulkload.NewListing(first, func(from []byte, limit int64) (*pb.RangeResponse, error) {
-			page, err := call(ctx, s, s.readPage, &pb.RangeRequest{Key: from, RangeEnd: end, Revision: revision, Limit: limit})
-			m.advance(int64(len(page.GetKvs())))
-			return page, err
-		}).Seek(nil, visit)
-		return err
+		for _, keys := range s.cover.spans {
+			if s.cover.exact {
+				err = s.list(ctx, keys, revision, m, visit)
+			} else {
+				err = s.listSelected(ctx, keys, revision, m, visit)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
 	}
 }
 
-// count returns the number of keys at a revision that the cluster has.
-func (s *Source) count(ctx context.Context, revision int64) (int64, error) {
-	key, end := s.cfg.Keys.interval()
-	found, err := call(ctx, s, pb.NewKVClient(s.cfg.Conn).Range, &pb.RangeRequest{Key: key, RangeEnd: end, Revision: revision, CountOnly: true})
-	return found.GetCount(), err
+// list visits all keys of a span at a revision that the cluster has. m may be nil.
+func (s *Source) list(ctx context.Context, keys span, revision int64, m *stateMeter, visit func(*mvccpb.KeyValue) error) error {
+	first, end := keys.interval()
+	_, err := bulkload.NewListing(first, func(from []byte, limit int64) (*pb.RangeResponse, error) {
+		page, err := call(ctx, s, s.readPage, &pb.RangeRequest{Key: from, RangeEnd: end, Revision: revision, Limit: limit})
+		m.advance(int64(len(page.GetKvs())))
+		return page, err
+	}).Seek(nil, visit)
+	return err
+}
+
+// listSelected is list for a span that has other keys too. It looks at a page of keys without their values, reads
+// the part of it that has selected keys, and skips what the selectors rule out.
+func (s *Source) listSelected(ctx context.Context, keys span, revision int64, m *stateMeter, visit func(*mvccpb.KeyValue) error) error {
+	isSelected := func(kv *mvccpb.KeyValue) bool { return s.cfg.Keys.Includes(kv.Key) }
+	for from, ok := s.cfg.Keys.next(keys.start); ok && keys.endsAfter(from); from, ok = s.cfg.Keys.next(from) {
+		key, end := span{from, keys.end}.interval()
+		page, err := call(ctx, s, s.readPage, &pb.RangeRequest{Key: key, RangeEnd: end, Revision: revision, Limit: keysPerGet, KeysOnly: true})
+		if err != nil || len(page.Kvs) == 0 {
+			return err
+		}
+		m.advance(int64(len(page.Kvs)))
+		from = successor(page.Kvs[len(page.Kvs)-1].Key)
+		if selected := slices.DeleteFunc(page.Kvs, func(kv *mvccpb.KeyValue) bool { return !isSelected(kv) }); len(selected) > 0 {
+			err = s.list(ctx, span{selected[0].Key, successor(selected[len(selected)-1].Key)}, revision, nil, func(kv *mvccpb.KeyValue) error {
+				if !isSelected(kv) {
+					return nil
+				}
+				return visit(kv)
+			})
+		}
+		if err != nil || !page.More {
+			return err
+		}
+	}
+	return nil
+}
+
+// count returns the number of keys in the spans, at a revision that the cluster has.
+func (s *Source) count(ctx context.Context, revision int64) (count int64, _ error) {
+	for _, keys := range s.cover.spans {
+		key, end := keys.interval()
+		found, err := call(ctx, s, pb.NewKVClient(s.cfg.Conn).Range, &pb.RangeRequest{Key: key, RangeEnd: end, Revision: revision, CountOnly: true})
+		if err != nil {
+			return 0, err
+		}
+		count += found.Count
+	}
+	return count, nil
 }
 
 // readPage is a Range that ends after about maxPageBytes. A limit bounds only the keys, whose values may have any size.
@@ -142,7 +154,8 @@ func (s *Source) readPage(ctx context.Context, request *pb.RangeRequest, opts ..
 	return page, nil
 }
 
-func (s *Source) savedState(ctx context.Context, revision int64, checkReaders bool, visit func(*mvccpb.KeyValue) error) error {
+// withSaved sorts the backups' versions of the keys up to a revision, for a function that reads them. Errors: ErrNotKept.
+func (s *Source) withSaved(ctx context.Context, revision int64, checkReaders bool, read func(*backup.Restore) error) error {
 	b, err := s.listBackups(ctx)
 	if err != nil {
 		return err
@@ -152,11 +165,11 @@ func (s *Source) savedState(ctx context.Context, revision int64, checkReaders bo
 	}) {
 		return s.notKept(revision, revision)
 	}
-	point, err := (&archive.Catalog{Backups: b.own}).Find(archive.Selector{Revision: revision, Keys: s.cfg.Keys.inBackup()})
+	point, err := (&archive.Catalog{Backups: b.own}).Find(archive.Selector{Revision: revision, Keys: s.cover.inBackup()})
 	if err != nil {
 		return err
 	}
-	sorted, err := backup.NewPrefixRestore(ctx, point, s.cfg.Keys.Key, s.cfg.Space, backup.RestoreOptions{Progress: func(stage backup.Stage, fraction float64) {
+	sorted, err := backup.NewPartialRestore(ctx, point, s.cfg.Keys.Includes, s.cfg.Space, backup.RestoreOptions{Progress: func(stage backup.Stage, fraction float64) {
 		if stage == backup.Reading && point.Size() >= minMeteredBytes {
 			s.cfg.Progress(stage, fraction)
 		}
@@ -170,14 +183,7 @@ func (s *Source) savedState(ctx context.Context, revision int64, checkReaders bo
 			return err
 		}
 	}
-	var kv mvccpb.KeyValue
-	return sorted.LiveKeys(ctx, func(v *mvcc.Version, _ int64) error {
-		if !s.cfg.Keys.include(v.Key) {
-			return nil
-		}
-		v.KeyValue(&kv)
-		return visit(&kv)
-	})
+	return read(sorted)
 }
 
 // deleted returns the keys that were deleted after a revision, up to another. It leaves out compacted
@@ -186,7 +192,7 @@ func (s *Source) deleted(ctx context.Context, after, upTo int64) scan {
 	return func(visit func(*mvccpb.KeyValue) error) error {
 		keys := s.newSorter()
 		defer keys.Close()
-		opts := ChangesOptions{After: after, UpTo: upTo, deletesOnly: true}
+		opts := ChangesOptions{After: after, UpTo: upTo, DeletesOnly: true}
 		add := func(c Change) error { return keys.Add(c.Key, nil) }
 		err := s.Changes(ctx, opts, add)
 		if errors.Is(err, ErrNotKept) {

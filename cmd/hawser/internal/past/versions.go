@@ -1,6 +1,7 @@
 package past
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -24,6 +26,8 @@ var errEnough = errors.New("enough versions")
 
 // VersionsOptions select versions with After < revision <= UpTo.
 type VersionsOptions struct {
+	// Key, unless nil, is the only one of the source's keys whose versions are wanted.
+	Key []byte
 	// After is 0 for as far back as is cheap. What is missing then is a warning, not an error.
 	After, UpTo int64
 	// Limit, unless 0, bounds the versions.
@@ -40,11 +44,16 @@ type versionWalk struct {
 	visited int64
 }
 
-// Versions visits the versions of the source's one key, newest first. Errors: ErrNotKept, after the versions that are kept.
+// Versions visits the versions of the keys, newest first. Errors: ErrNotKept, after the versions that are kept.
 func (s *Source) Versions(ctx context.Context, opts VersionsOptions, visit func(Change) error) error {
 	w := &versionWalk{Source: s, VersionsOptions: opts, visit: visit}
-	err := w.inCluster(ctx)
-	if err == nil && s.isCompacted() && !w.done() {
+	if w.Key == nil {
+		w.Key = s.cfg.Keys.One()
+	}
+	var err error
+	if w.Key == nil {
+		err = w.ofSeveralKeys(ctx)
+	} else if err = w.inCluster(ctx); err == nil && s.isCompacted() && !w.done() {
 		err = w.inBackups(ctx)
 	}
 	if errors.Is(err, errEnough) {
@@ -68,9 +77,27 @@ func (w *versionWalk) take(c Change) error {
 	return errEnough
 }
 
+// ofSeveralKeys reads all their changes, since no index leads from the newest one back. Without a start, it
+// takes those that the cluster has.
+func (w *versionWalk) ofSeveralKeys(ctx context.Context) error {
+	if w.After == 0 && w.isCompacted() {
+		w.After = w.KeptAfter()
+		w.cfg.Warn(fmt.Sprintf("The versions up to %s are compacted. Give --since to search the backups for them.", w.Describe(w.After)))
+	}
+	sorted := sortedChanges{sorter: w.newSorter(), newestFirst: true, values: w.Values}
+	defer sorted.sorter.Close()
+	err := w.Changes(ctx, ChangesOptions{After: w.After, UpTo: w.UpTo, Values: true}, func(c Change) error {
+		return sorted.add(&mvcc.Version{Place: mvcc.Place{Revision: c.Revision}, Key: c.Key, Number: c.Version, Lease: c.Lease, Value: c.Value})
+	})
+	if err != nil {
+		return err
+	}
+	return sorted.each(w.take)
+}
+
 func (w *versionWalk) inCluster(ctx context.Context) error {
 	for more := true; more && !w.done(); {
-		request := &adminpb.KeyVersionsRequest{Key: w.cfg.Keys.Key, UpTo: w.UpTo, Limit: max(w.Limit-w.visited, 0), Values: w.Values}
+		request := &adminpb.KeyVersionsRequest{Key: w.Key, UpTo: w.UpTo, Limit: max(w.Limit-w.visited, 0), Values: w.Values}
 		page, err := w.readVersions(ctx, request)
 		if err != nil {
 			return err
@@ -155,7 +182,12 @@ func (w *versionWalk) inFile(ctx context.Context, p part) error {
 	sorted := sortedChanges{sorter: w.newSorter(), newestFirst: true, values: w.Values}
 	defer sorted.sorter.Close()
 	m := meter{s: w.Source, total: p.file.Size}
-	err := m.read(ctx, p.file, w.UpTo, sorted.add)
+	err := m.read(ctx, p.file, w.UpTo, func(v *mvcc.Version) error {
+		if !bytes.Equal(v.Key, w.Key) {
+			return nil
+		}
+		return sorted.add(v)
+	})
 	if err == nil {
 		err = sorted.each(w.take)
 	}

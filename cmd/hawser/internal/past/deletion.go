@@ -1,0 +1,132 @@
+package past
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/internal/kube"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// deletionVersions is how many versions are asked for at a time. A deletion leaves a few.
+const deletionVersions = 4
+
+// Deletion is that of a Kubernetes namespace, which takes many revisions. The zero value is none.
+type Deletion struct {
+	// Began is the revision that gave the namespace its deletionTimestamp. Ended is the last one of the deletion.
+	Began, Ended int64
+}
+
+// FindDeletion returns the last deletion of the source's namespace that went on after a revision and began up to
+// another. It returns none if the namespace is encrypted. Errors: ErrNotKept, also for a namespace that was gone before.
+func (s *Source) FindDeletion(ctx context.Context, after, upTo int64) (found Deletion, _ error) {
+	namespace := s.cfg.Keys.only().(Namespace)
+	var d Deletion
+	// newer is the revision of the version that was visited last, and exists says that it or a later one is alive.
+	newer, exists := s.Revision()+1, false
+	var failure error
+	err := s.Versions(ctx, VersionsOptions{Key: namespace.key(), After: 1, UpTo: s.Revision(), Values: true}, func(c Change) error {
+		o, _ := kube.Recognize(c.Value)
+		switch {
+		case c.IsDelete() && exists && c.Revision <= after:
+			return errEnough
+		case c.IsDelete() && d.Ended == 0:
+			d = Deletion{Began: c.Revision, Ended: c.Revision}
+		case o.Deleting && d.Ended == 0:
+			d = Deletion{Began: c.Revision, Ended: newer - 1}
+		case c.IsDelete() || o.Deleting:
+			d.Began = c.Revision
+		case d.Ended != 0 && d.Began <= upTo && (d.Ended > after || d.Ended == s.Revision() && !exists):
+			if !o.Encrypted {
+				found = d
+			}
+			d, exists = Deletion{}, true
+			return errEnough
+		case d.Ended != 0 && d.Ended <= after && !exists:
+			failure = notKeptError(fmt.Sprintf("namespace %s was deleted before that, from %s on; to bring it back, give --to r%d", namespace.Name, s.Describe(d.Began), d.Began-1))
+			return errEnough
+		default:
+			if d, exists = (Deletion{}), true; c.Revision <= after {
+				return errEnough
+			}
+		}
+		newer = c.Revision
+		return nil
+	})
+	switch {
+	case failure != nil:
+		return Deletion{}, failure
+	case exists && d.Ended == 0 && errors.Is(err, ErrNotKept) && found == (Deletion{}): // The plan says what it lacks.
+		return Deletion{}, nil
+	case err == nil && !exists || errors.Is(err, ErrNotKept) && d.Ended == 0 && !exists:
+		return Deletion{}, notKeptError(fmt.Sprintf("no version of namespace %s is kept under %s. Check the name, and that --etcd-prefix is the API server's.\n%s",
+			namespace.Name, adminpb.KeyText(namespace.key()), s.reach()))
+	}
+	return found, err
+}
+
+// undeleted finds the versions of keys from before their deletion began. It is asked in key order.
+type undeleted struct {
+	s            *Source
+	checkReaders bool
+	// saved has such versions from the backups, by the revision up to which they were sought.
+	saved map[int64]*keyCursor
+}
+
+// find returns a key's newest put up to a revision, except those during the deletion of a Kubernetes object. It
+// returns nil if none is kept. The result is valid until the next call.
+func (u *undeleted) find(ctx context.Context, key []byte, upTo int64) (*mvccpb.KeyValue, error) {
+	s := u.s
+	request := &adminpb.KeyVersionsRequest{Key: key, UpTo: upTo, Limit: deletionVersions, Values: true}
+	for more := upTo >= s.cluster.OldestState; more; {
+		page, err := s.readVersions(ctx, request)
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range page.Versions {
+			if v.Version > 0 && !kube.IsBeingDeleted(v.Value) {
+				return &mvccpb.KeyValue{Key: key, Value: v.Value, Lease: v.Lease}, nil
+			}
+			request.UpTo = v.Revision - 1
+		}
+		more = page.More && len(page.Versions) > 0
+	}
+	if !s.isCompacted() {
+		return nil, nil
+	}
+	saved := u.savedUpTo(ctx, min(upTo, s.cluster.OldestState))
+	found := seek(saved, key)
+	if errors.Is(saved.err, ErrNotKept) {
+		return nil, nil
+	}
+	return found, saved.err
+}
+
+func (u *undeleted) savedUpTo(ctx context.Context, revision int64) *keyCursor {
+	if u.saved == nil {
+		u.saved = map[int64]*keyCursor{}
+	}
+	if u.saved[revision] == nil {
+		u.saved[revision] = newCursor(func(visit func(*mvccpb.KeyValue) error) error {
+			return u.s.withSaved(ctx, revision, u.checkReaders, func(sorted *backup.Restore) error {
+				var kv mvccpb.KeyValue
+				return sorted.NewestPuts(ctx, func(v *mvcc.Version) bool { return !kube.IsBeingDeleted(v.Value) }, func(v *mvcc.Version) error {
+					v.KeyValue(&kv)
+					return visit(&kv)
+				})
+			})
+		})
+	}
+	return u.saved[revision]
+}
+
+func (u *undeleted) close() {
+	for _, c := range u.saved {
+		c.close()
+	}
+}

@@ -1,0 +1,194 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
+	"github.com/hawser-kv/hawser/cmd/hawser/internal/valuetext"
+	"github.com/hawser-kv/hawser/internal/rewrite"
+)
+
+// Without --diff, a preview shows briefDiffLines of the difference for each of briefDiffs keys.
+const briefDiffs, briefDiffLines = 20, 24
+
+// undoJSON is the JSON of `undo`.
+type undoJSON struct {
+	// The changes with ToRevision < revision <= UntilRevision are undone, as compared with PreviewRevision.
+	ToRevision      int64     `json:"to_revision"`
+	UntilRevision   int64     `json:"until_revision"`
+	PreviewRevision int64     `json:"preview_revision"`
+	Plan            tallyJSON `json:"plan"`
+	// Notes say what lies outside the keys. Orphans are the notes that make an undo incomplete.
+	Notes   []string `json:"notes,omitempty"`
+	Orphans []string `json:"orphans,omitempty"`
+	// Result is null for a dry run.
+	Result tallyJSON `json:"result"`
+	// Complete means that no key is left out against the user's wish.
+	Complete bool `json:"complete"`
+	// The writes have Revisions revisions, from FirstRevision to LastRevision.
+	Revisions     int64  `json:"revisions"`
+	FirstRevision int64  `json:"first_revision,omitempty"`
+	LastRevision  int64  `json:"last_revision,omitempty"`
+	UndoCommand   string `json:"undo_command,omitempty"`
+}
+
+// failureReasons has, for each action that makes an undo incomplete, why keys were left out and what may help.
+var failureReasons = map[rewrite.Action]string{
+	rewrite.LeaseEnded:    "their leases have ended: %d",
+	rewrite.UnknownAuthor: "no audit log proves who changed them: %d; give every server's current log",
+	rewrite.NotKept:       "no version from before their deletion is kept: %d",
+	rewrite.Conflict:      "they were written after the preview: %d",
+	rewrite.TooLarge:      "of their size: %d; raise the servers' --max-request-bytes, and run the command again",
+}
+
+// shortfalls says why an undo with some tallies is incomplete. It is empty for a complete one.
+func (r *undoJSON) shortfalls(planned, done *rewrite.Tally) (reasons []string) {
+	for i := range planned {
+		if action, count := rewrite.Action(i), planned[i].Count+done[i].Count; action.IsFailure() && count > 0 {
+			reasons = append(reasons, "keys that were left out because "+fmt.Sprintf(failureReasons[action], count))
+		}
+	}
+	if len(r.Orphans) > 0 {
+		reasons = append(reasons, "some objects lack their owner or namespace")
+	}
+	return reasons
+}
+
+// newReport describes a plan, and what it needs or cannot reach outside its keys.
+func (u *keyUndo) newReport(ctx context.Context, plan *past.Undo) (report *undoJSON, err error) {
+	report = &undoJSON{ToRevision: u.opts.To, UntilRevision: u.opts.Until, PreviewRevision: u.source.Revision(), Plan: tallyOf(&plan.Tally)}
+	if began := u.opts.Deletion.Began; began != 0 {
+		report.Notes = append(report.Notes, fmt.Sprintf("The deletion of the namespace began in %s. Its objects come back as they were just before.", u.source.Describe(began)))
+	}
+	if plan.CreatedLater > 0 {
+		report.Notes = append(report.Notes, fmt.Sprintf("%d of the deleted keys were created after revision %d. They come back too.", plan.CreatedLater, u.opts.To))
+	}
+	if hint := cmp.Or(u.by.hint(), u.selection.hint()); hint != "" && plan.Tally.IsEmpty() {
+		report.Notes = append(report.Notes, "There is nothing to undo. "+hint)
+	}
+	outside, err := plan.Outside(ctx)
+	if report.Notes = append(report.Notes, outside...); err == nil {
+		report.Orphans, err = plan.Orphans(ctx)
+	}
+	report.Complete = len(report.shortfalls(&plan.Tally, new(rewrite.Tally))) == 0
+	return report, err
+}
+
+// review shows the plan, and returns nil if it is to be written.
+func (u *keyUndo) review(ctx context.Context, plan *past.Undo, report *undoJSON) error {
+	refusal := u.preview.check(plan.Plan)
+	out := u.stdout
+	if u.format == outputJSON && refusal != nil && !u.preview.dryRun {
+		out = u.stderr
+	} else if u.format == outputJSON {
+		out = io.Discard
+	}
+	by := ""
+	if u.by.given() {
+		by = " by " + visibleText(strings.Join(u.by.users, " or "))
+	}
+	fmt.Fprintf(out, "Undoing the changes of %s%s after %s, up to %s:\n", u.selection, by, u.source.Describe(u.opts.To), u.source.Describe(u.opts.Until))
+	var diffs map[string]string
+	var err error
+	if isRead := refusal != nil || u.preview.dryRun || u.diff; isRead && out != io.Discard {
+		diffs, err = u.diffs(ctx, plan)
+	}
+	if err = cmp.Or(err, u.preview.show(out, plan.Plan, diffs)); err != nil {
+		return err
+	}
+	for _, note := range slices.Concat(report.Notes, report.Orphans) {
+		fmt.Fprintln(out, visibleText(note))
+	}
+	if u.preview.dryRun {
+		return errDryRun
+	}
+	return u.consent(ctx, refusal)
+}
+
+// diffs returns how the values of the listed keys change. Without --diff, it has only the start of that, and only for
+// the first changes of Kubernetes' objects and of JSON.
+func (u *keyUndo) diffs(ctx context.Context, plan *past.Undo) (map[string]string, error) {
+	var wanted [rewrite.Delete + 1]int
+	if wanted[rewrite.Change] = min(len(plan.Tally[rewrite.Change].First), briefDiffs); u.diff {
+		for action := range wanted {
+			wanted[action] = len(plan.Tally[action].First)
+		}
+	}
+	diffs := map[string]string{}
+	err := plan.Each(func(s rewrite.Step) error {
+		if wanted == [len(wanted)]int{} {
+			return io.EOF
+		} else if !s.Action.Writes() || wanted[s.Action] == 0 {
+			return nil
+		}
+		if wanted[s.Action]--; !u.diff && !s.IsObject() && !isJSONDocument(s.Value) {
+			return nil
+		}
+		before, err := plan.ValueBefore(ctx, &s)
+		lines := slices.Collect(strings.Lines(valuetext.Diff(before, s.Value, u.showSecrets)))
+		if more := len(lines) - briefDiffLines; more > 0 && !u.diff {
+			lines = append(lines[:briefDiffLines], fmt.Sprintf("(%d more lines; --diff shows them)", more))
+		}
+		diffs[string(s.Key)] = indented(strings.Join(lines, ""))
+		return err
+	})
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return diffs, err
+}
+
+func isJSONDocument(value []byte) bool {
+	value = bytes.TrimSpace(value)
+	return len(value) > 0 && (value[0] == '{' || value[0] == '[') && json.Valid(value)
+}
+
+// finish reports what was written. It fails if the undo is incomplete.
+func (u *keyUndo) finish(report *undoJSON, planned *rewrite.Tally, done *rewrite.Result) (err error) {
+	shortfalls := report.shortfalls(planned, &done.Tally)
+	report.Result, report.Complete = tallyOf(&done.Tally), len(shortfalls) == 0
+	report.Revisions, report.FirstRevision, report.LastRevision = done.Revisions, done.First, done.Last
+	if done.Revisions > 0 {
+		report.UndoCommand = undoCommandLine(u.conn, u.selection, done.First-1, done.Last, u.backupFlags()...)
+	}
+	if u.format == outputJSON {
+		err = writeJSON(u.stdout, report)
+	} else {
+		err = u.writeReport(report, done)
+	}
+	if err == nil && !report.Complete {
+		return failf(exitPrecondition, "the undo is incomplete: %s; the rest is done", strings.Join(shortfalls, "; "))
+	}
+	return err
+}
+
+func (u *keyUndo) writeReport(report *undoJSON, done *rewrite.Result) (err error) {
+	listKeys(u.stdout, &done.Tally, rewrite.Keep, nil)
+	if done.StandIns > 0 {
+		fmt.Fprintf(u.stdout, "Kubernetes made %d objects anew during the undo. The originals have replaced them.\n", done.StandIns)
+	}
+	switch done.Revisions {
+	case 0:
+		_, err = fmt.Fprintln(u.stdout, "Nothing was changed.")
+		return err
+	case 1:
+		fmt.Fprintf(u.stdout, "Undone in revision %d (%s)\n", done.Last, writtenCounts(done))
+	default:
+		fmt.Fprintf(u.stdout, "Undone in revisions %d to %d (%s)\n", done.First, done.Last, writtenCounts(done))
+	}
+	_, err = fmt.Fprintln(u.stdout, "To undo this:", report.UndoCommand)
+	return err
+}
+
+func writtenCounts(done *rewrite.Result) string {
+	t := &done.Tally
+	return fmt.Sprintf("created: %d, changed: %d, deleted: %d", t[rewrite.Create].Count, t[rewrite.Change].Count, t[rewrite.Delete].Count)
+}
