@@ -56,9 +56,6 @@ func (p *pastCommand) resolve(ctx context.Context, flag string, m past.Moment, o
 	} else if b.Resolved, err = p.source.Resolve(ctx, m); err == nil && m.IsBareNumber() && b.Revision < minPlainRevision {
 		err = p.questionNumber(flag, b.Revision)
 	}
-	if err == nil && p.needsDates {
-		err = p.source.RequireDated(b.Resolved)
-	}
 	if err != nil {
 		return b, fmt.Errorf("--%s: %w", flag, err)
 	}
@@ -72,7 +69,7 @@ func (p *pastCommand) questionNumber(flag string, n int64) error {
 	if known {
 		what = fmt.Sprintf("%s, %v ago", p.source.Describe(n), age.Round(time.Second))
 	}
-	if p.needsDates && (!known || age > time.Hour) && p.source.Revision() > 2*n {
+	if p.writes && (!known || age > time.Hour) && p.source.Revision() > 2*n {
 		return failf(exitUsage, "%d would be %s. Nothing was changed; write %[1]dm for minutes, or r%[1]d for that revision", n, what)
 	}
 	p.note("--%s: taken as %s. For minutes, write %dm.", flag, what, n)
@@ -155,56 +152,4 @@ func (p *pastCommand) noteDoubt(ctx context.Context, b bound, side string) {
 		which = fmt.Sprintf("revisions %d to %d are", d.first, d.last)
 	}
 	p.note("--%s: %s included, but may be from %s %s.", b.flag, which, side, b.timeText())
-}
-
-// resolveRevisions sets those of u.opts. It refuses a time that leaves open which changes are meant.
-func (u *keyUndo) resolveRevisions(ctx context.Context) error {
-	if !u.revision.IsZero() {
-		revision, err := u.onlyRevision(ctx)
-		u.opts.To, u.opts.Until = max(revision-1, 1), revision
-		return err
-	}
-	first, last, err := u.resolveBoth(ctx, "to", u.to, u.until)
-	if err != nil {
-		return err
-	}
-	u.opts.To, u.opts.Until = first.Revision, max(first.Revision, last.Revision)
-	last.Revision = u.opts.Until
-	return errors.Join(u.refuseDoubt(ctx, first), u.refuseDoubt(ctx, last))
-}
-
-// refuseDoubt fails if changes that matter may lie on either side of a bound.
-func (u *keyUndo) refuseDoubt(ctx context.Context, b bound) error {
-	choice := func(below, above int64) string {
-		if b.flag == "until" {
-			below, above = above, below
-		}
-		return fmt.Sprintf("Nothing was changed. Give a revision: --%s %s takes these changes back too, and --%[1]s %[3]s keeps them", b.flag, revisionText(below), revisionText(above))
-	}
-	switch d, err := u.doubtOf(ctx, b); {
-	case errors.Is(err, past.ErrNotKept):
-		return fmt.Errorf("--%s: the changes around %s cannot be checked, because %w\n%s", b.flag, b.timeText(), err, choice(b.Revision, b.Latest))
-	case err != nil || d.count == 0:
-		return err
-	default:
-		return failf(exitNotFound, "--%s: the cluster does not know whether these changes came before or after %s:\n%s%s", b.flag, b.timeText(), d.list(), choice(d.first-1, d.last))
-	}
-}
-
-// onlyRevision resolves --revision. A time must fit exactly one revision of the keys.
-func (u *keyUndo) onlyRevision(ctx context.Context) (int64, error) {
-	b, err := u.resolve(ctx, "revision", u.revision, 0)
-	if err != nil || b.Time.IsZero() {
-		return b.Revision, err
-	}
-	switch d, err := u.doubtOf(ctx, b); {
-	case err != nil:
-		return 0, err
-	case d.count == 0:
-		return 0, failf(exitNotFound, "--revision: these keys have no change to undo at %s; `hawser changes` lists the revisions", b.timeText())
-	case d.first < d.last:
-		return 0, failf(exitNotFound, "--revision: several revisions may be from %s:\n%sNothing was changed. Give the number of one", b.timeText(), d.list())
-	default:
-		return d.first, nil
-	}
 }

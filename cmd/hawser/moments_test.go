@@ -155,7 +155,7 @@ func TestMarksBoundTheWritesAroundEveryTime(t *testing.T) {
 	}
 	all.Wait()
 	writes, dates := slices.Concat(writers...), map[time.Time]bool{}
-	source, _ := r.meteredSource(past.Keys{Key: []byte("k"), IsPrefix: true})
+	source, _ := r.meteredSource(past.Prefix("k"))
 	for _, w := range writes {
 		date := source.DateOf(w.revision)
 		if dates[date.By] = true; date.After.After(w.acknowledged) || date.By.Before(w.sent) {

@@ -27,8 +27,8 @@ type pastCommand struct {
 	location       string
 	identityFiles  []string
 	showSecrets    bool
-	// needsDates rejects a time that precedes all known ones.
-	needsDates bool
+	// writes makes the command refuse a number that is probably an age without its unit.
+	writes bool
 	// matters, unless nil, selects the changes that make a time doubtful if they may lie on either side of it.
 	matters func(past.Change) bool
 

@@ -35,7 +35,7 @@ out a key, such as one that is written after the preview, or whose lease has end
 		Args: cobra.MaximumNArgs(1),
 	}
 	u, flags := &keyUndo{pastCommand: a.newPastCommand()}, cmd.Flags()
-	u.needsDates = true
+	u.writes = true
 	flags.Var(&u.to, "to", "undo the changes after this")
 	flags.Var(&u.until, "until", "undo only the changes up to this, and leave alone the keys that were written later")
 	flags.Var(&u.revision, "revision", "undo only this revision, and leave alone the keys that were written later")
@@ -64,22 +64,8 @@ out a key, such as one that is written after the preview, or whose lease has end
 
 // plan works out which changes are meant, and what undoes them.
 func (u *keyUndo) plan(ctx context.Context) (*past.Undo, error) {
-	if err := u.resolveRevisions(ctx); err != nil {
+	if err := u.selectChanges(ctx); err != nil {
 		return nil, err
-	}
-	if u.by.given() {
-		if err := u.auditLogs.read(u.stderr, u.opts.To, u.opts.Until); err != nil {
-			return nil, err
-		}
-		u.opts.Judge = func(c *past.Change) past.Verdict { return u.by.judge(u.auditLogs.authorOf(u.source, c)) }
-	} else if u.selection.isNamespace() {
-		deletion, err := u.source.FindDeletion(ctx, u.opts.To, u.opts.Until)
-		if err != nil {
-			return nil, err
-		}
-		if u.opts.Deletion = deletion; deletion.Began != 0 {
-			u.opts.To, u.opts.Until = min(u.opts.To, deletion.Began-1), max(u.opts.Until, deletion.Ended)
-		}
 	}
 	u.opts.NamesAll = u.preview.listAll
 	plan, err := u.source.PlanUndo(ctx, u.opts)

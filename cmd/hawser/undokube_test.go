@@ -142,6 +142,19 @@ func TestUndoBringsBackANamespace(t *testing.T) {
 	}
 }
 
+// The cluster is younger than that, so the time precedes all known ones.
+func TestANamespaceNeedsNoExactTime(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	r.awaitTimes()
+	s := r.newShop()
+	want := r.values("/")
+	r.expect(exitNotFound, "precedes the first known time", "undo", "--namespace", "shop", "--to", "24h", "--yes")
+	r.settledTime()
+	r.deleteShop(s)
+	r.undo("--namespace", "shop", "--to", "24h")
+	r.wantValues("/", want)
+}
+
 func TestAnyRevisionOfANamespacesDeletionStandsForAll(t *testing.T) {
 	r := newUndoRig(t, testcluster.Options{})
 	s := r.newShop()
