@@ -208,9 +208,18 @@ func TestUndoOutlastsADeletionThatGoesOn(t *testing.T) {
 	want := r.values("/")
 	began := r.beginDeletion(s.namespace)
 	r.del(s.set.key)
+	r.beginDeletion(s.claim)
+	ending, changed, remade := s.contents[10], s.contents[11], s.contents[12]
+	r.beginDeletion(ending)
+	changed.payload, remade.UID = "status", "another"
+	r.store(changed)
 	r.terminal = answering{answer: "y", meanwhile: func() {
-		r.beginDeletion(s.claim)
-		r.del(s.contents[10].key)
+		r.beginDeletion(ending)
+		r.beginDeletion(s.contents[13])
+		for _, o := range []stored{s.claim, changed, remade, s.contents[14]} {
+			r.del(o.key)
+		}
+		r.store(remade)
 	}}
 	r.expect(0, "deletion was still going on", "undo", "--namespace", "shop", "--to", began+1)
 	r.wantValues("/", want)

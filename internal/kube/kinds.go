@@ -1,6 +1,12 @@
 package kube
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
+
+// controllerManager is the field manager of Kubernetes' own controllers.
+const controllerManager = "kube-controller-manager"
 
 // Group returns the object's API group, which is empty for the core group.
 func (o *Object) Group() string {
@@ -17,6 +23,16 @@ func (o *Object) IsNamespace() bool { return o.Kind == "Namespace" && o.Group() 
 // IsDefinition reports whether the object is a CustomResourceDefinition.
 func (o *Object) IsDefinition() bool {
 	return o.Kind == "CustomResourceDefinition" && o.Group() == "apiextensions.k8s.io"
+}
+
+// IsStandIn reports whether a value is an object that a controller has made in place of an original one: it has
+// another UID, and either one of the same owners or no manager except Kubernetes' own controllers.
+func IsStandIn(value, original []byte) bool {
+	made, _ := Recognize(value)
+	old, _ := Recognize(original)
+	sharesOwner := slices.ContainsFunc(made.Owners, func(owner Owner) bool { return slices.Contains(old.Owners, owner) })
+	isAutomatic := !slices.ContainsFunc(made.Managers, func(manager string) bool { return manager != controllerManager })
+	return made.UID != "" && made.UID != old.UID && (sharesOwner || isAutomatic)
 }
 
 // IsBeingDeleted reports whether a value is an object whose deletion has begun.

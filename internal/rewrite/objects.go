@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -22,8 +21,6 @@ const (
 	maxSettles = 8
 	// supplantAttempts bounds the race with a controller that replaces its object whenever that is deleted.
 	supplantAttempts = 4
-	// controllerManager is the field manager of Kubernetes' own controllers.
-	controllerManager = "kube-controller-manager"
 )
 
 // waves has the steps of Kubernetes' objects in the order of their places.
@@ -41,10 +38,7 @@ func (v *waves) add(s *Step) error {
 	p := v.objects.placeOf(s.object.node)
 	v.settles[p.wave] = v.settles[p.wave] || p.settles
 	v.key = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(v.key[:0], p.wave), uint32(p.head))
-	if v.key = append(v.key, 0); p.head != s.object.node {
-		v.key[placeBytes-1] = 1
-	}
-	v.key, v.row = append(v.key, s.Key...), s.appendRow(v.row[:0])
+	v.key, v.row = append(append(v.key, bit(p.head != s.object.node)), s.Key...), s.appendRow(v.row[:0])
 	return v.sorter.Add(v.key, v.row)
 }
 
@@ -138,8 +132,11 @@ func (w *Writer) writeObject(ctx context.Context, s Step) error {
 			w.tally(Delete, s.Key)
 			return nil
 		case attempt == 2*supplantAttempts:
-		case found == nil && (s.Action == Create || s.object.supplants):
+		case found == nil && (s.Action == Create || s.object.supplants || s.object.isEnding):
 			s.Seen, s.object.supplants = 0, false
+			continue
+		case s.object.isEnding && kube.IsBeingDeleted(found.Value):
+			s.Seen = found.ModRevision
 			continue
 		case w.isStandIn(found, &s):
 			if !hadStandIn {
@@ -148,22 +145,25 @@ func (w *Writer) writeObject(ctx context.Context, s Step) error {
 			s.Seen, s.object.supplants, hadStandIn = found.ModRevision, true, true
 			continue
 		}
-		w.tally(Conflict, s.Key)
+		w.objectConflict(s.Key)
 		return nil
 	}
+}
+
+// objectConflict leaves out an object, unless a later plan writes it.
+func (w *Writer) objectConflict(key []byte) {
+	if w.conflicts == nil {
+		w.conflicts = map[string]bool{}
+	}
+	if !w.conflicts[string(key)] {
+		w.tally(Conflict, key)
+	}
+	w.conflicts[string(key)] = true
 }
 
 // isStandIn reports whether a controller has made an object in place of a step's, because the writer has brought
 // back its namespace or its owner. A namespace gets a default ServiceAccount in this way, and a StatefulSet its Pods.
 func (w *Writer) isStandIn(found *mvccpb.KeyValue, s *Step) bool {
-	if found == nil || s.Action == Delete || w.result.First == 0 || found.CreateRevision < w.result.First || !w.plan.objects.dependsOnOthers(s.object.node) {
-		return false
-	}
-	made, isObject := kube.Recognize(found.Value)
-	original, _ := kube.Recognize(s.Value)
-	if !isObject || made.Encrypted || made.UID == original.UID {
-		return false
-	}
-	sharesOwner := slices.ContainsFunc(made.Owners, func(owner kube.Owner) bool { return slices.Contains(original.Owners, owner) })
-	return sharesOwner || !slices.ContainsFunc(made.Managers, func(manager string) bool { return manager != controllerManager })
+	isNew := w.result.First != 0 && found.GetCreateRevision() >= w.result.First
+	return isNew && s.Action != Delete && w.plan.objects.dependsOnOthers(s.object.node) && kube.IsStandIn(found.Value, s.Value)
 }

@@ -31,6 +31,8 @@ type objectMark struct {
 	node nodeID
 	// supplants means that the key has another object now, with another UID.
 	supplants bool
+	// isEnding means that the present object is being deleted. The rest of its deletion is no conflict.
+	isEnding bool
 }
 
 // name is the hash of a UID, a namespace or a custom kind, by which objects refer to each other.
@@ -106,7 +108,7 @@ func (g *graph) add(s *Step, present []byte) objectMark {
 			g.firstEncrypted = bytes.Clone(s.Key)
 		}
 	}
-	return objectMark{node: id, supplants: s.Action == Change && o.UID != "" && old.UID != "" && o.UID != old.UID}
+	return objectMark{node: id, isEnding: old.Deleting, supplants: s.Action == Change && o.UID != "" && old.UID != "" && o.UID != old.UID}
 }
 
 func (g *graph) name(id nodeID, n name, applies bool) {

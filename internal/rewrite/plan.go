@@ -5,6 +5,7 @@ package rewrite
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 
 	"github.com/hawser-kv/hawser/internal/risk"
 )
@@ -72,6 +73,11 @@ func (t *Tally) add(action Action, key []byte, namesAll bool) {
 	if namesAll || len(of.First) < sampleKeys {
 		of.First = append(of.First, bytes.Clone(key))
 	}
+}
+
+func (t *Tally) remove(action Action, key []byte) {
+	t[action].Count--
+	t[action].First = slices.DeleteFunc(t[action].First, func(other []byte) bool { return bytes.Equal(key, other) })
 }
 
 // IsEmpty reports whether no key has any action.
@@ -154,23 +160,27 @@ func (p *Plan) EncryptionRisks(accepted bool) []risk.Risk {
 }
 
 // A step's row is its action, lease, seen revision and object mark, and then its value.
-const rowHeaderBytes = 1 + 8 + 8 + 4 + 1
+const rowHeaderBytes = 1 + 8 + 8 + 4 + 2
 
 func (s *Step) appendRow(row []byte) []byte {
 	row = append(row, byte(s.Action))
 	row = binary.BigEndian.AppendUint64(row, uint64(s.Lease))
 	row = binary.BigEndian.AppendUint64(row, uint64(s.Seen))
 	row = binary.BigEndian.AppendUint32(row, uint32(s.object.node))
-	if row = append(row, 0); s.object.supplants {
-		row[len(row)-1] = 1
+	return append(append(row, bit(s.object.supplants), bit(s.object.isEnding)), s.Value...)
+}
+
+func bit(set bool) byte {
+	if set {
+		return 1
 	}
-	return append(row, s.Value...)
+	return 0
 }
 
 func stepOf(key, row []byte) Step {
 	return Step{
 		Action: Action(row[0]), Key: key, Value: row[rowHeaderBytes:],
 		Lease: int64(binary.BigEndian.Uint64(row[1:])), Seen: int64(binary.BigEndian.Uint64(row[9:])),
-		object: objectMark{node: nodeID(binary.BigEndian.Uint32(row[17:])), supplants: row[21] == 1},
+		object: objectMark{node: nodeID(binary.BigEndian.Uint32(row[17:])), supplants: row[21] == 1, isEnding: row[22] == 1},
 	}
 }

@@ -52,6 +52,8 @@ type Writer struct {
 	plan   *Plan
 	done   int64
 	result Result
+	// conflicts has the keys of the objects that the result counts as such.
+	conflicts map[string]bool
 }
 
 // Result is what a Writer has done, also after an error.
@@ -109,7 +111,7 @@ func (w *Writer) writeKeys(ctx context.Context, objects *waves) error {
 		if !s.Action.Writes() {
 			return nil
 		}
-		if spared, err := w.spares(s.Key); spared || err != nil {
+		if spared, err := w.spares(&s); spared || err != nil {
 			return err
 		}
 		if s.IsObject() {
@@ -132,7 +134,14 @@ func (w *Writer) writeKeys(ctx context.Context, objects *waves) error {
 	return flush()
 }
 
-func (w *Writer) tally(action Action, key []byte) { w.result.Tally.add(action, key, w.plan.namesAll) }
+// tally records what became of a key. A write replaces the conflict of an earlier plan.
+func (w *Writer) tally(action Action, key []byte) {
+	if action.Writes() && w.conflicts[string(key)] {
+		delete(w.conflicts, string(key))
+		w.result.Tally.remove(Conflict, key)
+	}
+	w.result.Tally.add(action, key, w.plan.namesAll)
+}
 
 // advance reports that some more steps are finished, unless they are the last.
 func (w *Writer) advance(steps int) {
@@ -141,12 +150,15 @@ func (w *Writer) advance(steps int) {
 	}
 }
 
-func (w *Writer) spares(key []byte) (spared bool, err error) {
-	if w.Spares != nil {
-		spared, err = w.Spares(key)
+// spares reports whether a step is left out, because of a conflict that its guard would not notice.
+func (w *Writer) spares(s *Step) (spared bool, err error) {
+	if w.Spares != nil && !s.object.isEnding {
+		spared, err = w.Spares(s.Key)
 	}
-	if spared {
-		w.tally(Conflict, key)
+	if spared && s.IsObject() {
+		w.objectConflict(s.Key)
+	} else if spared {
+		w.tally(Conflict, s.Key)
 	}
 	return spared, err
 }

@@ -161,13 +161,13 @@ func (k *keyStates) wasWrittenLater() bool {
 	return written && !(k.mistake != nil && isGone(k.mistake) && isGone(k.present))
 }
 
-// needsRepair reports whether a controller's deletion has reached the key after a revision. It ends by removing
-// the finalizers of the namespace or the definition.
+// needsRepair reports whether a controller's deletion has reached the key after a revision. Another controller may
+// have replaced the object since. The deletion ends by removing the finalizers of the namespace or the definition.
 func (k *keyStates) needsRepair(after int64) bool {
-	if k.present == nil {
-		return k.deletedLater
+	if k.deletedLater && (k.present == nil || kube.IsStandIn(k.present.Value, cmp.Or(k.beforeDeletion, k.earlier).GetValue())) {
+		return true
 	}
-	return k.present.ModRevision > after && (isGone(k.present) || isContainer(k.present))
+	return k.present.GetModRevision() > after && (isGone(k.present) || isContainer(k.present))
 }
 
 // add plans the step of one key, if it needs one.
