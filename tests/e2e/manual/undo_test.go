@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawser-kv/hawser/internal/kube"
+	"github.com/hawser-kv/hawser/tests/support/kubevalue"
 	"github.com/hawser-kv/hawser/tests/support/runbook"
 )
 
@@ -19,7 +21,12 @@ func TestUndoGuide(t *testing.T) {
 	}
 	r.start(founders...)
 	r.awaitHealth()
-	r.run("etcdctl user add root:secret; etcdctl auth enable; hawser range split /app/d", "")
+	r.run("etcdctl user add root:secret; etcdctl user add deploy:secret; etcdctl user grant-role deploy root; etcdctl auth enable; hawser range split /app/d", "")
+	for _, o := range []kube.Object{{Kind: "Namespace", Name: "shop"}, {Kind: "ConfigMap", Namespace: "shop", Name: "c"}} {
+		o.APIVersion, o.UID = "v1", o.Name
+		r.write(o.Kind, string(kubevalue.JSON(o, "")))
+	}
+	r.run("etcdctl put /registry/namespaces/shop <Namespace; etcdctl put /registry/configmaps/shop/c <ConfigMap", "")
 
 	// The guide's ten minutes ago is a moment after these writes, and its answer to each question is yes.
 	r.run("etcdctl put /app/config 'replicas: 3'; etcdctl put /app/config-old x; etcdctl put /app/data/a 1; etcdctl put /app/data/b 2\n"+
@@ -30,8 +37,12 @@ func TestUndoGuide(t *testing.T) {
 	step := strings.NewReplacer("1042", mistake, "--to 10m", "--to $then", "hawser undo", "hawser undo --yes").Replace
 	const values = "echo values $(etcdctl get --prefix /app/ --print-value-only)"
 
-	r.run(r.take("undo", "--summary"), `"/app/data/" +3 +2 .*delete .*"/app/data/b".*-replicas: 3\n +\+replicas: 0`)
-	r.await(r.take("undo", "--audit-log"), `delete +- +- +root +127\.[^\n]*"/app/data/b"`)
+	r.run("etcdctl del --prefix /registry/\n"+step(r.take("undo", "--namespace"))+"etcdctl get --prefix /registry/ --keys-only", `created: 2.*\n/registry/namespaces/shop`)
+	r.run("etcdctl --user deploy:secret put /app/config bad; etcdctl --user deploy:secret put /app/data/a bad; etcdctl put /app/data/a by-hand", "")
+	r.await("hawser history /app/data/a --limit 2 --audit-log audit-logs", `put [^\n]* root +127.*put [^\n]* deploy +127`)
+	r.run(step(r.take("undo", "--by"))+values, `deploy +127\.[^\n]*"/app/config".*values replicas: 0 y by-hand\n`)
+
+	r.run(r.take("undo", "--summary"), `"/app/data/" +5 +2 .*delete .*"/app/data/b".*-replicas: 3\n +\+replicas: 0`)
 	r.run(step(r.take("undo", "--revision"))+values, "To undo this: .*values replicas: 0 y by-hand 2\n")
 	r.run("etcdctl del /app/data/b\n"+step(r.take("undo", "--deleted-only"))+values, "values replicas: 3 y by-hand 2\n")
 
