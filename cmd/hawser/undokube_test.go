@@ -230,7 +230,7 @@ func TestUndoNamesObjectsThatLackTheirOwner(t *testing.T) {
 	s := r.newShop()
 	r.expect(0, "Undone", "undo", s.claim.key, "--revision", r.del(s.claim.key), "--yes")
 	began, _ := r.deleteShop(s)
-	r.expect(exitPrecondition, "Namespace shop is deleted.*StatefulSet db is deleted.*incomplete", "undo", s.claim.key, "--to", began-1, "--yes")
+	r.expect(exitPrecondition, `Namespace "shop" is deleted.*StatefulSet "db" is deleted.*incomplete`, "undo", s.claim.key, "--to", began-1, "--yes")
 }
 
 func TestEncryptedObjectsNeedConsentToComeBack(t *testing.T) {

@@ -74,10 +74,8 @@ func (u *keyUndo) newReport(ctx context.Context, plan *past.Undo) (report *undoJ
 	if hint := cmp.Or(u.by.hint(), u.selection.hint()); hint != "" && plan.Tally.IsEmpty() {
 		report.Notes = append(report.Notes, "There is nothing to undo. "+hint)
 	}
-	outside, err := plan.Outside(ctx)
-	if report.Notes = append(report.Notes, outside...); err == nil {
-		report.Orphans, err = plan.Orphans(ctx)
-	}
+	outside, orphans, err := plan.Outside(ctx)
+	report.Notes, report.Orphans = append(report.Notes, outside...), orphans
 	report.Complete = len(report.shortfalls(&plan.Tally, new(rewrite.Tally))) == 0
 	return report, err
 }

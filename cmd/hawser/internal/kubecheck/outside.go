@@ -36,6 +36,7 @@ type Outside struct {
 	claims   claims
 	services services
 	needs    needs
+	families families
 }
 
 // NewOutside returns an Outside for the API server whose keys start with root, such as "/registry/".
@@ -61,7 +62,8 @@ func (o *Outside) Add(key, value []byte) {
 	} else if name, isService := strings.CutPrefix(path, servicesFolder); isService {
 		o.services.add(name, value)
 	}
-	o.needs.add(path, value, object)
+	o.needs.add(path, value)
+	o.families.add(path, object)
 }
 
 // Notes compares the added objects with the present keys, and returns a sentence for each problem. Call it before the
@@ -77,7 +79,6 @@ func (o *Outside) Notes(ctx context.Context, kv Reader) ([]string, error) {
 		{"the addresses and node ports of Services", o.services.checkAddresses},
 		{"load balancers", o.services.checkBalancers},
 		{"the definitions of custom resources", o.needs.checkDefinitions},
-		{"owners outside the namespace", o.needs.checkOwners},
 		{"the contents of volume snapshots", o.needs.checkSnapshots},
 	} {
 		var found findings

@@ -138,7 +138,7 @@ func TestDefinitionsOfCustomResources(t *testing.T) {
 	wantNotes(t, restored, having(nil))
 }
 
-func TestOwnersOutsideTheNamespace(t *testing.T) {
+func TestOrphans(t *testing.T) {
 	owned := func(uid string, owners ...kube.Owner) []byte {
 		return kubevalue.Protobuf(kube.Object{APIVersion: "v1", Kind: "Pod", Namespace: "shop", UID: uid, Owners: owners}, "")
 	}
@@ -148,14 +148,21 @@ func TestOwnersOutsideTheNamespace(t *testing.T) {
 		"pods/shop/c": owned("c", kube.Owner{APIVersion: "v1", Kind: "Pod", Name: "a", UID: "a"}, kube.Owner{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "r", UID: "r"}),
 	}
 	now := objects{
-		definitionsFolder + "teams.example.com": object("CustomResourceDefinition", `"spec":{"group":"example.com","scope":"Cluster","names":{"kind":"Team","plural":"teams"}}`),
-		"example.com/teams/t":                   object("Team", `"spec":{}`),
-		"minions/n":                             object("Node", `"spec":{}`),
+		"example.com/teams/t": object("Team", `"spec":{}`),
+		"minions/n":           object("Node", `"spec":{}`),
+		"namespaces/shop":     object("Namespace", `"spec":{}`),
 	}
-	wantNotes(t, restored, having(now))
-	delete(now, "example.com/teams/t")
-	now["minions/n"] = owned("new")
-	wantNotes(t, restored, having(now), `^The Node "n", which owns "pods/shop/a", has been replaced`, `^The Team "t", which owns "pods/shop/b", is gone`)
+	o := NewOutside(root)
+	for path, value := range restored {
+		o.Add([]byte(root+path), value)
+	}
+	if got, err := o.Orphans(t.Context(), having(now)); len(got) > 0 || err != nil {
+		t.Errorf("%q, %v", got, err)
+	}
+	got, err := o.Orphans(t.Context(), having(objects{"minions/n": owned("new")}))
+	if want := `^The Namespace "shop" .*\(3\).*\nThe Team "t" .*"pods/shop/b".*\nThe Node "n" .*"pods/shop/a"[^\n]*$`; err != nil || !regexp.MustCompile(want).MatchString(strings.Join(got, "\n")) {
+		t.Errorf("%q, %v", got, err)
+	}
 }
 
 func TestContentsOfSnapshots(t *testing.T) {

@@ -210,12 +210,12 @@ func (m *merge) add(ctx context.Context, k *keyStates) error {
 		step.Action = rewrite.Delete
 	case k.present == nil:
 		step.Action = rewrite.Create
-		if m.needs.add(k.key, step.Value); m.opts.DeletedOnly && k.earlier == nil && k.beforeDeletion == nil {
+		if m.outside.add(k.key, step.Value); m.opts.DeletedOnly && k.earlier == nil && k.beforeDeletion == nil {
 			m.CreatedLater++
 		}
 	default:
 		step.Action = rewrite.Change
-		m.needs.add(k.key, step.Value)
+		m.outside.add(k.key, step.Value)
 		m.stopsDeletion = m.stopsDeletion || isGone(k.present) && isContainer(k.present)
 	}
 	return m.Add(step, k.present.GetValue())

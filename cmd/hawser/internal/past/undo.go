@@ -50,10 +50,10 @@ type Undo struct {
 	// CreatedLater counts the keys that come back although they did not exist at To.
 	CreatedLater int64
 
-	s      *Source
-	opts   UndoOptions
-	leases liveLeases
-	needs  needs
+	s       *Source
+	opts    UndoOptions
+	leases  liveLeases
+	outside outside
 	// stopsDeletion means that the plan brings back a namespace or a definition that is still being deleted.
 	stopsDeletion bool
 }
@@ -67,7 +67,7 @@ func (s *Source) PlanUndo(ctx context.Context, opts UndoOptions) (*Undo, error) 
 // plan is PlanUndo. Unless repairAfter is 0, it takes only what Kubernetes has deleted after that revision.
 func (s *Source) plan(ctx context.Context, opts UndoOptions, repairAfter int64) (*Undo, error) {
 	newSorter := func() rewrite.Sorter { return s.newSorter() }
-	u := &Undo{Plan: rewrite.NewPlan(newSorter, opts.NamesAll), s: s, opts: opts, leases: liveLeases{s: s}}
+	u := &Undo{Plan: rewrite.NewPlan(newSorter, opts.NamesAll), s: s, opts: opts, leases: liveLeases{s: s}, outside: outside{}}
 	m := &merge{Undo: u, repairAfter: repairAfter, undeleted: undeleted{s: s, checkReaders: !opts.AllowExposedKeys}}
 	if err := m.run(ctx); err != nil {
 		_ = u.Close() // Only scratch space is at stake.
