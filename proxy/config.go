@@ -205,6 +205,8 @@ type Config struct {
 	Now func() time.Time
 	// RevisionTimes returns the encoded dates of the revisions from one on. nil: there are none.
 	RevisionTimes func(ctx context.Context, first int64) ([]byte, error)
+	// BackupState returns the progress of scheduled backups, or nil. nil: it is not known.
+	BackupState func() *placementpb.BackupState
 	// NodeLoads asks all nodes how busy they are, and returns what those say that answer
 	// before ctx ends, by id. nil: none is asked.
 	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad

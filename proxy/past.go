@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/departure"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -102,8 +103,12 @@ func (s pastServer) DescribePast(ctx context.Context, r *adminpb.DescribePastReq
 	resp.OldestState, resp.OldestChange = s.oldest(ctx, &c, span, at)
 	if tenant != nil {
 		resp.ClusterId, resp.OfTenant = departure.ClusterID(s.cfg.ClusterID, tenant), true
-	} else if s.cfg.Placement != nil && c.view.Admin(c.User) == nil {
-		resp.BackupUrl = s.cfg.Placement.Nodes().GetHeader().GetSettings().GetBackupUrl()
+	} else if s.cfg.Placement != nil {
+		policy := s.cfg.Placement.Nodes().GetHeader().GetSettings().BackupPolicy()
+		resp.ScheduledBackups = s.scheduledBackups(policy, at.Compacted, time.UnixMilli(resp.UnixMs))
+		if c.view.Admin(c.User) == nil {
+			resp.BackupUrl = policy.URL
+		}
 	}
 	if r.Provenance {
 		resp.Provenance, err = s.provenance(ctx, &c, span, at.Revision)
@@ -132,6 +137,18 @@ func (s pastServer) provenance(ctx context.Context, c *caller, span rangepb.Span
 		p.SourceClusterId, p.CopiedUpTo = promotion.SourceClusterId, promotion.Revision
 	}
 	return p, toGRPC(err)
+}
+
+// scheduledBackups returns nil if there are none. An error alone is no failure, since it may be that of a pruning.
+func (s pastServer) scheduledBackups(policy placementpb.BackupPolicy, compacted int64, now time.Time) *adminpb.ScheduledBackups {
+	if policy.URL == "" || s.cfg.BackupState == nil {
+		return nil
+	}
+	state := s.cfg.BackupState().Of(policy.URL)
+	return &adminpb.ScheduledBackups{
+		Revision: state.GetRevision(), Failing: state.GetError() != "" && state.Age(now) > policy.Interval,
+		DueUnixMs: state.GetSuccessUnixMs() + policy.PauseAfterCompaction(compacted > state.GetRevision()).Milliseconds(),
+	}
 }
 
 // KeyVersions implements adminpb.PastServer.

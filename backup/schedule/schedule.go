@@ -29,7 +29,7 @@ const (
 	poll = time.Second
 	// minPause limits the backups that compactions bring forward, and is the first pause after a
 	// failure. Later pauses double, up to the interval.
-	minPause = time.Second
+	minPause = placementpb.MinBackupPause
 	// maxPrunePause is the longest time between two looks for expired backups.
 	maxPrunePause = time.Hour
 	// maxDateJump is how far the date may jump before a backup is taken at once, so that its age is right again.
@@ -189,7 +189,7 @@ func (s *scheduler) due(policy placementpb.BackupPolicy, now time.Time) time.Tim
 	if s.cfg.Holds == nil || m.pause > 0 || s.cfg.HighestFloor() <= m.revision {
 		return due
 	}
-	wait := max(policy.Hold/2, minPause)
+	wait := policy.PauseAfterCompaction(false)
 	if s.cfg.SpaceIsShort() {
 		wait = minPause
 	}
@@ -230,7 +230,7 @@ func (m *term) due(policy placementpb.BackupPolicy, compacted int64) time.Time {
 	case m.pause > 0:
 		return m.retry
 	case compacted > m.revision:
-		return m.began.Add(min(policy.Interval, minPause))
+		return m.began.Add(policy.PauseAfterCompaction(true))
 	}
 	return m.began.Add(min(policy.Interval, cmp.Or(m.promised, policy.Interval)))
 }

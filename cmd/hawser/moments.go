@@ -142,7 +142,7 @@ func (p *pastCommand) window(ctx context.Context, since, until past.Moment) (aft
 func (p *pastCommand) noteDoubt(ctx context.Context, b bound, side string) {
 	d, err := p.doubtOf(ctx, b)
 	switch {
-	case errors.Is(err, past.ErrNotKept) || ctx.Err() != nil || err == nil && d.count == 0:
+	case errors.Is(err, past.ErrNotKept) || errors.Is(err, past.ErrNotSavedYet) || ctx.Err() != nil || err == nil && d.count == 0:
 		return
 	case err != nil: // A history needs no watch, so it may still work.
 		d.first, d.last = b.Revision+1, b.Latest

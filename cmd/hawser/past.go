@@ -93,7 +93,7 @@ func (p *pastCommand) explain(err error) error {
 		return err
 	case errors.Is(err, past.ErrNotKept):
 		return &exitError{exitNotFound, err}
-	case errors.Is(err, past.ErrStillDeleting):
+	case errors.Is(err, past.ErrStillDeleting), errors.Is(err, past.ErrNotSavedYet):
 		return &exitError{exitPrecondition, err}
 	case errors.Is(err, past.ErrFuture):
 		return &exitError{exitUsage, err}

@@ -79,6 +79,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		QuotaBytes: own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
 		Alarms: fullAlarms(c.Alarms), Awaited: c.awaited, Metrics: n.metrics, Ready: ready, Now: c.clock.Now,
 		RevisionTimes: c.revisionTimes,
+		BackupState:   c.BackupProgress.State,
 		Follower:      fullFollower(followChecker{followCalls{front: c, stopping: n.draining}, n}),
 		OpenMoves:     c.openMoves(),
 		Placement:     fullPlacement(placementAdmin{c}), NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Keyspace.Ranges}.Transfer,

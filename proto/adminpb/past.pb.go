@@ -106,11 +106,13 @@ type DescribePastResponse struct {
 	// unix_ms is the cluster's date.
 	UnixMs int64 `protobuf:"varint,6,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	// backup_url is the location of scheduled backups. Only root is told.
-	BackupUrl     string      `protobuf:"bytes,7,opt,name=backup_url,json=backupUrl,proto3" json:"backup_url,omitempty"`
-	OfTenant      bool        `protobuf:"varint,8,opt,name=of_tenant,json=ofTenant,proto3" json:"of_tenant,omitempty"`
-	Provenance    *Provenance `protobuf:"bytes,20,opt,name=provenance,proto3" json:"provenance,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	BackupUrl string `protobuf:"bytes,7,opt,name=backup_url,json=backupUrl,proto3" json:"backup_url,omitempty"`
+	OfTenant  bool   `protobuf:"varint,8,opt,name=of_tenant,json=ofTenant,proto3" json:"of_tenant,omitempty"`
+	// scheduled_backups is absent if there are none, and for a tenant's user.
+	ScheduledBackups *ScheduledBackups `protobuf:"bytes,9,opt,name=scheduled_backups,json=scheduledBackups,proto3" json:"scheduled_backups,omitempty"`
+	Provenance       *Provenance       `protobuf:"bytes,20,opt,name=provenance,proto3" json:"provenance,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *DescribePastResponse) Reset() {
@@ -197,6 +199,13 @@ func (x *DescribePastResponse) GetOfTenant() bool {
 		return x.OfTenant
 	}
 	return false
+}
+
+func (x *DescribePastResponse) GetScheduledBackups() *ScheduledBackups {
+	if x != nil {
+		return x.ScheduledBackups
+	}
+	return nil
 }
 
 func (x *DescribePastResponse) GetProvenance() *Provenance {
@@ -295,6 +304,70 @@ func (x *Provenance) GetTenantPrefixes() map[string][]byte {
 	return nil
 }
 
+// ScheduledBackups is what every user of the cluster may know about them.
+type ScheduledBackups struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// revision is that of the last one, or 0.
+	Revision int64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	// failing: the last try has failed, and none has succeeded for an interval.
+	Failing bool `protobuf:"varint,2,opt,name=failing,proto3" json:"failing,omitempty"`
+	// due_unix_ms is about when the next one begins, if the caller's keys are compacted beyond the last. It may be past.
+	DueUnixMs     int64 `protobuf:"varint,3,opt,name=due_unix_ms,json=dueUnixMs,proto3" json:"due_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScheduledBackups) Reset() {
+	*x = ScheduledBackups{}
+	mi := &file_proto_adminpb_past_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScheduledBackups) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScheduledBackups) ProtoMessage() {}
+
+func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_past_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScheduledBackups.ProtoReflect.Descriptor instead.
+func (*ScheduledBackups) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ScheduledBackups) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *ScheduledBackups) GetFailing() bool {
+	if x != nil {
+		return x.Failing
+	}
+	return false
+}
+
+func (x *ScheduledBackups) GetDueUnixMs() int64 {
+	if x != nil {
+		return x.DueUnixMs
+	}
+	return 0
+}
+
 type KeyVersionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -309,7 +382,7 @@ type KeyVersionsRequest struct {
 
 func (x *KeyVersionsRequest) Reset() {
 	*x = KeyVersionsRequest{}
-	mi := &file_proto_adminpb_past_proto_msgTypes[3]
+	mi := &file_proto_adminpb_past_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +394,7 @@ func (x *KeyVersionsRequest) String() string {
 func (*KeyVersionsRequest) ProtoMessage() {}
 
 func (x *KeyVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_past_proto_msgTypes[3]
+	mi := &file_proto_adminpb_past_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +407,7 @@ func (x *KeyVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersionsRequest.ProtoReflect.Descriptor instead.
 func (*KeyVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{3}
+	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *KeyVersionsRequest) GetKey() []byte {
@@ -378,7 +451,7 @@ type KeyVersionsResponse struct {
 
 func (x *KeyVersionsResponse) Reset() {
 	*x = KeyVersionsResponse{}
-	mi := &file_proto_adminpb_past_proto_msgTypes[4]
+	mi := &file_proto_adminpb_past_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -390,7 +463,7 @@ func (x *KeyVersionsResponse) String() string {
 func (*KeyVersionsResponse) ProtoMessage() {}
 
 func (x *KeyVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_past_proto_msgTypes[4]
+	mi := &file_proto_adminpb_past_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -403,7 +476,7 @@ func (x *KeyVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersionsResponse.ProtoReflect.Descriptor instead.
 func (*KeyVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{4}
+	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *KeyVersionsResponse) GetVersions() []*KeyVersion {
@@ -441,7 +514,7 @@ type KeyVersion struct {
 
 func (x *KeyVersion) Reset() {
 	*x = KeyVersion{}
-	mi := &file_proto_adminpb_past_proto_msgTypes[5]
+	mi := &file_proto_adminpb_past_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +526,7 @@ func (x *KeyVersion) String() string {
 func (*KeyVersion) ProtoMessage() {}
 
 func (x *KeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_past_proto_msgTypes[5]
+	mi := &file_proto_adminpb_past_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +539,7 @@ func (x *KeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
 func (*KeyVersion) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{5}
+	return file_proto_adminpb_past_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *KeyVersion) GetRevision() int64 {
@@ -516,7 +589,7 @@ const file_proto_adminpb_past_proto_rawDesc = "" +
 	"firstDated\x12\x1e\n" +
 	"\n" +
 	"provenance\x18\x14 \x01(\bR\n" +
-	"provenance\"\xc0\x02\n" +
+	"provenance\"\x8f\x03\n" +
 	"\x14DescribePastResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
@@ -527,7 +600,8 @@ const file_proto_adminpb_past_proto_rawDesc = "" +
 	"\aunix_ms\x18\x06 \x01(\x03R\x06unixMs\x12\x1d\n" +
 	"\n" +
 	"backup_url\x18\a \x01(\tR\tbackupUrl\x12\x1b\n" +
-	"\tof_tenant\x18\b \x01(\bR\bofTenant\x12:\n" +
+	"\tof_tenant\x18\b \x01(\bR\bofTenant\x12M\n" +
+	"\x11scheduled_backups\x18\t \x01(\v2 .hawser.adminpb.ScheduledBackupsR\x10scheduledBackups\x12:\n" +
 	"\n" +
 	"provenance\x18\x14 \x01(\v2\x1a.hawser.adminpb.ProvenanceR\n" +
 	"provenance\"\xdc\x02\n" +
@@ -543,7 +617,11 @@ const file_proto_adminpb_past_proto_rawDesc = "" +
 	"\x0ftenant_prefixes\x18\x06 \x03(\v2..hawser.adminpb.Provenance.TenantPrefixesEntryR\x0etenantPrefixes\x1aA\n" +
 	"\x13TenantPrefixesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"i\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"h\n" +
+	"\x10ScheduledBackups\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x18\n" +
+	"\afailing\x18\x02 \x01(\bR\afailing\x12\x1e\n" +
+	"\vdue_unix_ms\x18\x03 \x01(\x03R\tdueUnixMs\"i\n" +
 	"\x12KeyVersionsRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x13\n" +
 	"\x05up_to\x18\x02 \x01(\x03R\x04upTo\x12\x14\n" +
@@ -577,29 +655,31 @@ func file_proto_adminpb_past_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_past_proto_rawDescData
 }
 
-var file_proto_adminpb_past_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_proto_adminpb_past_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_proto_adminpb_past_proto_goTypes = []any{
 	(*DescribePastRequest)(nil),  // 0: hawser.adminpb.DescribePastRequest
 	(*DescribePastResponse)(nil), // 1: hawser.adminpb.DescribePastResponse
 	(*Provenance)(nil),           // 2: hawser.adminpb.Provenance
-	(*KeyVersionsRequest)(nil),   // 3: hawser.adminpb.KeyVersionsRequest
-	(*KeyVersionsResponse)(nil),  // 4: hawser.adminpb.KeyVersionsResponse
-	(*KeyVersion)(nil),           // 5: hawser.adminpb.KeyVersion
-	nil,                          // 6: hawser.adminpb.Provenance.TenantPrefixesEntry
+	(*ScheduledBackups)(nil),     // 3: hawser.adminpb.ScheduledBackups
+	(*KeyVersionsRequest)(nil),   // 4: hawser.adminpb.KeyVersionsRequest
+	(*KeyVersionsResponse)(nil),  // 5: hawser.adminpb.KeyVersionsResponse
+	(*KeyVersion)(nil),           // 6: hawser.adminpb.KeyVersion
+	nil,                          // 7: hawser.adminpb.Provenance.TenantPrefixesEntry
 }
 var file_proto_adminpb_past_proto_depIdxs = []int32{
-	2, // 0: hawser.adminpb.DescribePastResponse.provenance:type_name -> hawser.adminpb.Provenance
-	6, // 1: hawser.adminpb.Provenance.tenant_prefixes:type_name -> hawser.adminpb.Provenance.TenantPrefixesEntry
-	5, // 2: hawser.adminpb.KeyVersionsResponse.versions:type_name -> hawser.adminpb.KeyVersion
-	0, // 3: hawser.adminpb.Past.DescribePast:input_type -> hawser.adminpb.DescribePastRequest
-	3, // 4: hawser.adminpb.Past.KeyVersions:input_type -> hawser.adminpb.KeyVersionsRequest
-	1, // 5: hawser.adminpb.Past.DescribePast:output_type -> hawser.adminpb.DescribePastResponse
-	4, // 6: hawser.adminpb.Past.KeyVersions:output_type -> hawser.adminpb.KeyVersionsResponse
-	5, // [5:7] is the sub-list for method output_type
-	3, // [3:5] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	3, // 0: hawser.adminpb.DescribePastResponse.scheduled_backups:type_name -> hawser.adminpb.ScheduledBackups
+	2, // 1: hawser.adminpb.DescribePastResponse.provenance:type_name -> hawser.adminpb.Provenance
+	7, // 2: hawser.adminpb.Provenance.tenant_prefixes:type_name -> hawser.adminpb.Provenance.TenantPrefixesEntry
+	6, // 3: hawser.adminpb.KeyVersionsResponse.versions:type_name -> hawser.adminpb.KeyVersion
+	0, // 4: hawser.adminpb.Past.DescribePast:input_type -> hawser.adminpb.DescribePastRequest
+	4, // 5: hawser.adminpb.Past.KeyVersions:input_type -> hawser.adminpb.KeyVersionsRequest
+	1, // 6: hawser.adminpb.Past.DescribePast:output_type -> hawser.adminpb.DescribePastResponse
+	5, // 7: hawser.adminpb.Past.KeyVersions:output_type -> hawser.adminpb.KeyVersionsResponse
+	6, // [6:8] is the sub-list for method output_type
+	4, // [4:6] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_past_proto_init() }
@@ -613,7 +693,7 @@ func file_proto_adminpb_past_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_past_proto_rawDesc), len(file_proto_adminpb_past_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -42,6 +42,18 @@ type BackupPolicy struct {
 	Retention, Hold time.Duration
 }
 
+// MinBackupPause limits the backups that compactions bring forward.
+const MinBackupPause = time.Second
+
+// PauseAfterCompaction returns the time between two backups, if history that the first lacks was compacted:
+// in the whole keyspace, or only by a floor. Some tenant may raise its floor in every second.
+func (p BackupPolicy) PauseAfterCompaction(whole bool) time.Duration {
+	if whole {
+		return min(p.Interval, MinBackupPause)
+	}
+	return min(p.Interval, max(p.Hold/2, MinBackupPause))
+}
+
 // BackupPolicy returns the settings of scheduled backups. s may be nil.
 func (s *Settings) BackupPolicy() BackupPolicy {
 	if s == nil {

@@ -29,6 +29,10 @@ type backups struct {
 	first map[*archive.Backup]int64
 	// fulls and increments ascend by their last revision.
 	fulls, increments []part
+	// scheduled is the revision that the scheduled backups had reached before these were listed.
+	scheduled int64
+	// patienceEnds is zero until the next of them is awaited.
+	patienceEnds time.Time
 }
 
 // part is a file that has all changes with after < revision <= file.Revision.
@@ -43,6 +47,7 @@ func (s *Source) listBackups(ctx context.Context) (*backups, error) {
 		return s.backups, nil
 	}
 	b := &backups{location: cmp.Or(s.cfg.Location, s.cluster.BackupUrl), first: map[*archive.Backup]int64{}}
+	b.scheduled = s.cluster.ScheduledBackups.GetRevision()
 	if b.location != "" {
 		catalog, err := s.cfg.List(ctx, b.location)
 		if err == nil {

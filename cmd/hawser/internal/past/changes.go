@@ -47,7 +47,7 @@ func (s *Source) Changes(ctx context.Context, opts ChangesOptions, visit func(Ch
 
 // savedChanges is Changes from the backups.
 func (s *Source) savedChanges(ctx context.Context, opts ChangesOptions, visit func(Change) error) error {
-	b, err := s.listBackups(ctx)
+	b, err := s.backupsUpTo(ctx, opts.UpTo)
 	if err != nil {
 		return err
 	}

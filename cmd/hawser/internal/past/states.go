@@ -156,7 +156,7 @@ func (s *Source) readPage(ctx context.Context, request *pb.RangeRequest, opts ..
 
 // withSaved sorts the backups' versions of the keys up to a revision, for a function that reads them. Errors: ErrNotKept.
 func (s *Source) withSaved(ctx context.Context, revision int64, checkReaders bool, read func(*backup.Restore) error) error {
-	b, err := s.listBackups(ctx)
+	b, err := s.backupsUpTo(ctx, revision)
 	if err != nil {
 		return err
 	}

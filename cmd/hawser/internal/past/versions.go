@@ -135,7 +135,7 @@ func (s *Source) readVersions(ctx context.Context, request *adminpb.KeyVersionsR
 }
 
 func (w *versionWalk) inBackups(ctx context.Context) error {
-	b, err := w.listBackups(ctx)
+	b, err := w.backupsUpTo(ctx, w.UpTo)
 	if err != nil {
 		return w.unlessUnasked(ctx, err)
 	}
