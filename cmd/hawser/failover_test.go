@@ -76,7 +76,7 @@ func mustHavePassed(t *testing.T, passed <-chan struct{}) {
 const unlimited = 1 << 40
 
 func TestUndoOutlivesItsServer(t *testing.T) {
-	for name, cut := range map[string]struct{ sent, received int64 }{"planning": {unlimited, 2 << 20}} {
+	for name, cut := range map[string]struct{ sent, received int64 }{"planning": {unlimited, 2 << 20}, "writing": {2 << 20, unlimited}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cluster := testcluster.StartCluster(t, 3, testcluster.Options{Splits: []string{"/app/03000"}})
