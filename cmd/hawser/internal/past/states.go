@@ -3,6 +3,7 @@ package past
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 
@@ -186,8 +187,8 @@ func (s *Source) withSaved(ctx context.Context, revision int64, checkReaders boo
 	return read(sorted)
 }
 
-// deleted returns the keys that were deleted after a revision, up to another. It leaves out compacted
-// revisions that no backup has.
+// deleted returns the keys that were deleted after a revision, up to another. It warns of compacted
+// revisions that no backup has, and leaves them out.
 func (s *Source) deleted(ctx context.Context, after, upTo int64) scan {
 	return func(visit func(*mvccpb.KeyValue) error) error {
 		keys := s.newSorter()
@@ -197,6 +198,7 @@ func (s *Source) deleted(ctx context.Context, after, upTo int64) scan {
 		err := s.Changes(ctx, opts, add)
 		if errors.Is(err, ErrNotKept) {
 			opts.After = s.cluster.OldestChange - 1
+			s.cfg.Warn(fmt.Sprintf("Not all of revisions %d to %d are kept. A key that was put and deleted again in those counts as unchanged.", after+1, opts.After))
 			err = s.Changes(ctx, opts, add)
 		}
 		if err != nil {
