@@ -2,9 +2,11 @@ package online
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/internal/access/exposure"
+	"github.com/hawser-kv/hawser/internal/kube"
 	"github.com/hawser-kv/hawser/internal/rewrite"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
@@ -217,6 +220,7 @@ func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, exi
 		}
 		return plan.Add(rewrite.Step{Action: rewrite.Delete, Key: kv.Key, Seen: kv.ModRevision}, kv.Value)
 	}
+	ending := map[string]endingObject{}
 	err := sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
 		key := r.move.key(v.Key)
 		if len(key) == 0 {
@@ -238,10 +242,44 @@ func (r *prefixRestore) compare(ctx context.Context, sorted *backup.Restore, exi
 		} else if r.overwrites() {
 			step.Action = rewrite.Change
 		}
+		if step.Action.Writes() && kube.IsBeingDeleted(v.Value) {
+			step.Key, step.Value = bytes.Clone(step.Key), bytes.Clone(step.Value)
+			ending[string(v.Key)] = endingObject{step, present.GetValue()}
+			return nil
+		}
 		return plan.Add(step, present.GetValue())
 	})
+	if err == nil && len(ending) > 0 {
+		err = r.addEnding(ctx, sorted, ending, plan)
+	}
 	if err == nil && r.Existing == Replace {
 		_, err = existing.Seek(nil, other)
+	}
+	return err
+}
+
+// endingObject is the step of a Kubernetes object that was being deleted at the point, and the value that it replaces.
+type endingObject struct {
+	rewrite.Step
+	present []byte
+}
+
+// addEnding adds objects, by their keys in the backup, as they were before their deletion began. Kubernetes would
+// otherwise finish it. An object of which the backup has no such version is restored as it is.
+func (r *prefixRestore) addEnding(ctx context.Context, sorted *backup.Restore, ending map[string]endingObject, plan *rewrite.Plan) error {
+	wanted := func(v *mvcc.Version) bool { return ending[string(v.Key)].Key != nil && !kube.IsBeingDeleted(v.Value) }
+	err := sorted.NewestPuts(ctx, wanted, func(v *mvcc.Version) error {
+		o := ending[string(v.Key)]
+		delete(ending, string(v.Key))
+		o.Value = v.Value
+		return plan.Add(o.Step, o.present)
+	})
+	keys := slices.Sorted(maps.Keys(ending))
+	if err == nil && len(keys) > 0 {
+		r.Warn(fmt.Sprintf("Kubernetes will finish deleting some objects (%d), such as %.200q, since the backup has them only from during their deletion. Choose an earlier backup to keep them", len(keys), keys[0]))
+	}
+	for _, key := range keys {
+		err = cmp.Or(err, plan.Add(ending[key].Step, ending[key].present))
 	}
 	return err
 }

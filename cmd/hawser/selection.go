@@ -179,7 +179,7 @@ func (s *selection) String() string {
 		}
 	}
 	if len(s.listed) > 0 {
-		included = append(included, fmt.Sprintf("%d listed keys", len(s.listed)))
+		included = append(included, fmt.Sprintf("the listed keys (%d)", len(s.listed)))
 	}
 	if s.isNamespace() {
 		included = append(included, "namespace "+s.namespace.Name)

@@ -147,8 +147,8 @@ func TestPreviewShowsHowDocumentsChange(t *testing.T) {
 
 func TestBadSelectionsAreRejected(t *testing.T) {
 	r := newUndoRig(t, testcluster.Options{})
-	to := r.put("/a/1", "v")
-	r.del("/a/1")
+	to := r.put("/a/10", "v")
+	r.del("/a/10")
 	for line, pattern := range map[string]string{
 		"undo /a/ --prefix --yes":          "unlike etcdctl's",
 		"undo -n a -n b":                   "one namespace",
@@ -165,6 +165,7 @@ func TestBadSelectionsAreRejected(t *testing.T) {
 	} {
 		r.expect(exitUsage, pattern, append(printed(line), "--to", to)...)
 	}
+	r.expect(0, `\(1\) begin with the exclusion "/a/1"`, "undo", "--prefix", "/a/", "--exclude", "/a/1", "--to", to, "--dry-run")
 	r.expect(0, "For a pattern, use --match", "undo", "--prefix", "/*/", "--to", to)
 	r.wantValues("/", map[string]string{})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -40,6 +41,7 @@ out a key, such as one that is written after the preview, or whose lease has end
 	flags.Var(&u.until, "until", "undo only the changes up to this, and leave alone the keys that were written later")
 	flags.Var(&u.revision, "revision", "undo only this revision, and leave alone the keys that were written later")
 	flags.BoolVar(&u.opts.DeletedOnly, "deleted-only", false, "only bring back deleted keys, with the values that they had last")
+	flags.BoolVar(&u.opts.Resumes, "resume", false, "go on with an interrupted undo, and replace the objects that Kubernetes has made anew since")
 	u.by.addFlag(cmd)
 	u.auditLogs.addFlag(cmd)
 	flags.BoolVar(&u.diff, "diff", false, "show in the preview how the value of each listed key changes, in full")
@@ -112,7 +114,7 @@ func (u *keyUndo) beforeWriting(ctx context.Context, err error) error {
 
 // resumeCommand names the revisions of this run, so it leaves alone whatever was written since the preview.
 func (u *keyUndo) resumeCommand() string {
-	more := append(u.backupFlags(), u.by.words(&u.auditLogs)...)
+	more := slices.Concat([]string{"--resume"}, u.backupFlags(), u.by.words(&u.auditLogs))
 	if u.opts.DeletedOnly {
 		more = append(more, "--deleted-only")
 	}

@@ -155,6 +155,82 @@ func TestANamespaceNeedsNoExactTime(t *testing.T) {
 	r.wantValues("/", want)
 }
 
+// A deployment tool has made the namespace anew, and it was deleted again to make room for the undo.
+func TestANamespaceReturnsFromItsFirstDeletion(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	s := r.newShop()
+	want, to := r.values("/"), r.put("~", "")
+	r.deleteShop(s)
+	s.namespace.UID, s.set.UID, s.set.payload = "another", "another too", "empty"
+	r.store(s.namespace, s.set)
+	again, _ := r.deleteShop(s)
+	r.store(s.namespace, s.set)
+	r.expect(0, fmt.Sprintf("deleted again later.*--to r%d", again-1), "undo", "-n", "shop", "--to", to, "--yes")
+	r.wantValues("/", want)
+	r.expect(0, "Nothing was changed", "undo", "-n", "shop", "--to", to, "--yes")
+}
+
+func TestObjectsThatCameAndWentBeforeTheNamespaceAreNamed(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	s := r.newShop()
+	to, young := r.put("~", ""), storedObject("secrets", "Secret", "shop", "young")
+	r.store(young)
+	want := r.values("/")
+	r.del(young.key)
+	r.deleteShop(s)
+	r.expect(0, `Some objects \(1\), such as "/registry/secrets/shop/young"`, "undo", "-n", "shop", "--to", to, "--dry-run")
+	r.undo("-n", "shop", "--to", to, "--deleted-only")
+	r.wantValues("/", want)
+}
+
+func TestWhatControllersWriteIsNoLaterWrite(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	const key = "/registry/example.com/widgets/shop/w"
+	widget := func(replicas, ready int) string {
+		return fmt.Sprintf(`{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"namespace":"shop","name":"w","uid":"w"},"spec":%d,"status":%d}`, replicas, ready)
+	}
+	r.store(storedObject("namespaces", "Namespace", "", "shop"))
+	r.put(key, widget(3, 3))
+	scaled := r.put(key, widget(5, 3))
+	r.put(key, widget(5, 5))
+	r.undo(key, "--revision", scaled)
+	r.wantValues(key, map[string]string{key: widget(3, 3)})
+	scaled = r.put(key, widget(5, 3))
+	r.put(key, widget(7, 3))
+	r.expect(0, "written later.*give only --to r", "undo", key, "--revision", scaled, "--yes")
+
+	slice := storedObject("endpointslices", "EndpointSlice", "shop", "web-x")
+	slice.APIVersion, slice.Managers = "discovery.k8s.io/v1", []string{"kube-controller-manager"}
+	to := r.store(slice)
+	slice.payload = "another generation"
+	r.store(slice)
+	r.expect(0, "Nothing was changed", "undo", "-n", "shop", "--to", to, "--yes")
+}
+
+func TestAResumedUndoReplacesStandIns(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	r.awaitTimes()
+	s := r.newShop()
+	want := r.values("/")
+	began, _ := r.deleteShop(s)
+	r.expect(0, "", "quota", "set", "/registry/rolebindings/", "--keys", 100)
+	out := r.expect(exitFailed, "partly written", "undo", "-n", "shop", "--to", began-1, "--yes")
+	r.expect(0, "", "quota", "remove", "/registry/rolebindings/")
+	s.claim.UID = "a stand-in"
+	r.store(s.claim)
+	r.undo(printed(regexp.MustCompile(`To resume it: (.*)`).FindStringSubmatch(out)[1])...)
+	r.wantValues("/", want)
+}
+
+func TestUndoNamesTheObjectsThatItLeavesWithoutANamespace(t *testing.T) {
+	r := newUndoRig(t, testcluster.Options{})
+	s := r.newShop()
+	began, _ := r.deleteShop(s)
+	report := r.undo("-n", "shop", "--to", began-1)
+	r.store(storedObject("secrets", "Secret", "shop", "new"), storedObject("pods", "Pod", "shop", "collected", s.set))
+	r.expect(exitPrecondition, `some of its objects \(1\) stay`, append([]any{"undo", "--yes"}, printed(report.UndoCommand)...)...)
+}
+
 func TestAnyRevisionOfANamespacesDeletionStandsForAll(t *testing.T) {
 	r := newUndoRig(t, testcluster.Options{})
 	s := r.newShop()
@@ -246,7 +322,7 @@ func TestEncryptedObjectsNeedConsentToComeBack(t *testing.T) {
 	r.expect(0, "Undone", "undo", "--prefix", "/", "--revision", put("a", "bad"), "--yes")
 	for _, command := range [][]any{{"undo", "--prefix", "/", "--to", good, "--yes"}, {"backup", "restore", dir, "--prefix", "/"}} {
 		r.del("/", clientv3.WithPrefix())
-		r.expect(exitNeedsConsent, "2 Kubernetes objects are encrypted.*stop every kube-controller-manager.*--allow-encrypted-objects", command...)
+		r.expect(exitNeedsConsent, "objects are encrypted \\(2\\).*stop every kube-controller-manager.*--allow-encrypted-objects", command...)
 		r.wantValues("/", map[string]string{})
 		r.expect(0, "", append(command, "--allow-encrypted-objects")...)
 		r.wantValues("/", want)
@@ -258,6 +334,7 @@ func TestPrefixRestoreWritesAndDeletesObjectsOneByOne(t *testing.T) {
 	r, dir := newUndoRig(t, testcluster.Options{}), t.TempDir()
 	s := r.newShop()
 	want := r.values("/")
+	r.beginDeletion(s.namespace)
 	r.expect(0, "", "backup", "create", dir)
 	r.deleteShop(s)
 	before := r.store(storedObject("pods", "Pod", "shop2", "a"), storedObject("pods", "Pod", "shop2", "b"))

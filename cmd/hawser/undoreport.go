@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/valuetext"
 	"github.com/hawser-kv/hawser/internal/rewrite"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // Without --diff, a preview shows briefDiffLines of the difference for each of briefDiffs keys.
@@ -65,19 +66,51 @@ func (r *undoJSON) shortfalls(planned, done *rewrite.Tally) (reasons []string) {
 // newReport describes a plan, and what it needs or cannot reach outside its keys.
 func (u *keyUndo) newReport(ctx context.Context, plan *past.Undo) (report *undoJSON, err error) {
 	report = &undoJSON{ToRevision: u.opts.To, UntilRevision: u.opts.Until, PreviewRevision: u.source.Revision(), Plan: tallyOf(&plan.Tally)}
-	if began := u.opts.Deletion.Began; began != 0 {
-		report.Notes = append(report.Notes, fmt.Sprintf("The deletion of the namespace began in %s. Its objects come back as they were just before.", u.source.Describe(began)))
-	}
-	if plan.CreatedLater > 0 {
-		report.Notes = append(report.Notes, fmt.Sprintf("%d of the deleted keys were created after revision %d. They come back too.", plan.CreatedLater, u.opts.To))
-	}
-	if hint := cmp.Or(u.by.hint(), u.selection.hint()); hint != "" && plan.Tally.IsEmpty() {
-		report.Notes = append(report.Notes, "There is nothing to undo. "+hint)
+	if report.Notes, err = u.notes(plan); err != nil {
+		return nil, err
 	}
 	outside, orphans, err := plan.Outside(ctx)
 	report.Notes, report.Orphans = append(report.Notes, outside...), orphans
 	report.Complete = len(report.shortfalls(&plan.Tally, new(rewrite.Tally))) == 0
 	return report, err
+}
+
+// notes say where a plan may differ from what the user expects.
+func (u *keyUndo) notes(plan *past.Undo) (notes []string, _ error) {
+	note := func(applies bool, format string, args ...any) {
+		if applies {
+			notes = append(notes, fmt.Sprintf(format, args...))
+		}
+	}
+	d, hint := u.opts.Deletion, cmp.Or(u.by.hint(), u.selection.hint())
+	note(d.Began != 0, "The deletion of the namespace began in %s. Its objects come back as they were just before.", u.source.Describe(d.Began))
+	note(d.Again != 0, "The namespace was deleted again later. For its objects of that time, give --to %s.", revisionText(d.Again-1))
+	note(plan.Passing > 0, "Some objects (%d), such as %s, were created after revision %d and deleted before the namespace. To bring them back too, add --deleted-only.",
+		plan.Passing, adminpb.KeyText(plan.FirstPassing), u.opts.To)
+	note(plan.CreatedLater > 0, "%d of the deleted keys were created after revision %d. They come back too.", plan.CreatedLater, u.opts.To)
+	note(plan.Tally[rewrite.WrittenLater].Count > 0 && !u.by.given() && !u.opts.Resumes,
+		"To take back the later writes too, give only --to %s.", revisionText(u.opts.To))
+	note(hint != "" && plan.Tally.IsEmpty(), "There is nothing to undo. %s", hint)
+	for _, r := range plan.EncryptionRisks(false) {
+		note(u.preview.dryRun && !u.preview.allowEncrypted, "Without --dry-run, this is refused: %s.", r)
+	}
+	for _, one := range u.selection.selectors {
+		if one.kind != excluded {
+			continue
+		}
+		missed := 0
+		err := plan.Each(func(s rewrite.Step) error {
+			if s.Action.Writes() && bytes.HasPrefix(s.Key, one.key) {
+				missed++
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		note(missed > 0, "Some of the keys (%d) begin with the exclusion %s, but do not match it. To leave them out too, end it with *.", missed, adminpb.KeyText(one.key))
+	}
+	return notes, nil
 }
 
 // review shows the plan, and returns nil if it is to be written.

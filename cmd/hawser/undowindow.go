@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/internal/kube"
 )
 
 // selectChanges sets the revisions and the judge of u.opts. It refuses a time that leaves open which changes are meant.
@@ -69,8 +68,7 @@ func (u *keyUndo) judgeChanges(after, upTo int64) error {
 		u.opts.Judge = func(c *past.Change) past.Verdict { return u.by.judge(u.auditLogs.authorOf(u.source, c)) }
 	}
 	u.matters = func(c past.Change) bool {
-		isDeletion := c.IsDelete() || kube.IsBeingDeleted(c.Value)
-		return (isDeletion || !u.opts.DeletedOnly) && (u.opts.Judge == nil || u.opts.Judge(&c) != past.Good)
+		return (c.IsDeletion() || !u.opts.DeletedOnly) && (u.opts.Judge == nil || u.opts.Judge(&c) != past.Good)
 	}
 	return u.auditLogs.read(u.stderr, after, upTo)
 }

@@ -31,8 +31,20 @@ func IsStandIn(value, original []byte) bool {
 	made, _ := Recognize(value)
 	old, _ := Recognize(original)
 	sharesOwner := slices.ContainsFunc(made.Owners, func(owner Owner) bool { return slices.Contains(old.Owners, owner) })
-	isAutomatic := !slices.ContainsFunc(made.Managers, func(manager string) bool { return manager != controllerManager })
-	return made.UID != "" && made.UID != old.UID && (sharesOwner || isAutomatic)
+	return made.UID != "" && old.UID != "" && made.UID != old.UID && (sharesOwner || made.isAutomatic())
+}
+
+// isAutomatic reports whether only Kubernetes' own controllers have written the object.
+func (o *Object) isAutomatic() bool {
+	return !slices.ContainsFunc(o.Managers, func(manager string) bool { return manager != controllerManager })
+}
+
+// IsDerived reports whether a value has the endpoints of a Service, which a controller keeps up to date. If an
+// EndpointSlice goes back to an earlier generation, that controller distrusts its cache and stops for good.
+func IsDerived(value []byte) bool {
+	o, _ := Recognize(value)
+	isEndpoints := o.Kind == "EndpointSlice" && o.Group() == "discovery.k8s.io" || o.Kind == "Endpoints" && o.Group() == ""
+	return isEndpoints && !o.Deleting && len(o.Managers) > 0 && o.isAutomatic()
 }
 
 // IsBeingDeleted reports whether a value is an object whose deletion has begun.

@@ -154,7 +154,7 @@ func (p *Plan) EncryptionRisks(accepted bool) []risk.Risk {
 		return nil
 	}
 	return []risk.Risk{risk.New(risk.AllowEncryptedObjects, accepted,
-		"%d Kubernetes objects are encrypted, such as %.200q. That hides their owners, and whether their deletion had begun, so Kubernetes may delete "+
+		"some Kubernetes objects are encrypted (%d), such as %.200q. That hides their owners, and whether their deletion had begun, so Kubernetes may delete "+
 			"them again. Choose a revision from before any of them was deleted, stop every kube-controller-manager first, and start it when this command is done",
 		p.objects.encrypted, p.objects.firstEncrypted)}
 }

@@ -238,7 +238,7 @@ cmd/hawser/internal/authors proto/adminpb proxy/audit  !net !os
 cmd/hawser/internal/kubeobject internal/kube                               !net !os
 cmd/hawser/internal/valuetext cmd/hawser/internal/kubeobject internal/kube  !net !os
 cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject internal/kube  !net !os
-cmd/hawser/internal/past cmd/hawser/internal/kubecheck backup backup/archive backup/online backup/scratch mvcc proto/adminpb proto/placementpb  !net !os
+cmd/hawser/internal/past cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject backup backup/archive backup/online backup/scratch mvcc proto/adminpb proto/placementpb  !net !os
 cmd/hawser             cmd/hawser/internal/... internal/eventlog internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # the node as a library

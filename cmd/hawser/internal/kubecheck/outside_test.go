@@ -116,7 +116,7 @@ func TestAllocationsOfServices(t *testing.T) {
 		now[fmt.Sprint(servicesFolder, "a/", i)] = object("Service", fmt.Sprintf(`"spec":{"clusterIP":"fd00::%d"}`, i))
 	}
 	const balancer = `load balancer of the Service "shop/web" may have released its address "192.0.2.7"`
-	wantNotes(t, restored, having(now), balancer)
+	wantNotes(t, restored, having(now), "three minutes", balancer)
 	now[path] = stored(t, "service")
 	wantNotes(t, restored, having(now))
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -79,26 +80,30 @@ func (s *services) add(name string, value []byte) {
 	}
 }
 
+// checkAddresses notes the allocations that other Services have taken, or could still take.
 func (s *services) checkAddresses(ctx context.Context, p present, found *findings) error {
 	found.unreadable = s.unreadable
 	if len(s.holders) == 0 {
 		return nil
 	}
-	return p.each(ctx, servicesFolder, func(name string, value []byte) {
-		if p.written[servicesFolder+name] {
-			return
-		}
+	unreserved := maps.Clone(s.holders)
+	err := p.each(ctx, servicesFolder, func(name string, value []byte) {
 		var other service
 		if !decode(value, &other) {
 			found.unreadable++
 			return
 		}
 		for _, allocation := range other.allocations() {
-			if holder, taken := s.holders[allocation]; taken {
+			delete(unreserved, allocation)
+			if holder, taken := s.holders[allocation]; taken && !p.written[servicesFolder+name] {
 				found.add("The %s of the Service %q has been given to the Service %q. Create one of the two again.", allocation, holder, name)
 			}
 		}
 	})
+	if err == nil && len(unreserved) > 0 {
+		found.add("The API server takes up to three minutes to reserve the cluster IPs and node ports of restored Services again. Create no Service meanwhile.")
+	}
+	return err
 }
 
 // checkBalancers notes the load balancers of Services that were deleted, and not only changed.

@@ -1,6 +1,7 @@
 package past
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,54 +21,54 @@ const deletionVersions = 4
 type Deletion struct {
 	// Began is the revision that gave the namespace its deletionTimestamp. Ended is the last one of the deletion.
 	Began, Ended int64
+	// Again is when the last of any later deletions began, or 0.
+	Again int64
 }
 
-// FindDeletion returns the last deletion of the source's namespace that went on after a revision and began up to
+// FindDeletion returns the first deletion of the source's namespace that went on after a revision and began up to
 // another. It returns none if the namespace is encrypted. Errors: ErrNotKept, also for a namespace that was gone before.
 func (s *Source) FindDeletion(ctx context.Context, after, upTo int64) (found Deletion, _ error) {
 	namespace := s.cfg.Keys.only().(Namespace)
+	// The versions come newest first. d is the deletion that the last ones belong to.
 	var d Deletion
-	// newer is the revision of the version that was visited last, and exists says that it or a later one is alive.
-	newer, exists := s.Revision()+1, false
+	// newer is the revision of the version that was visited last, and lived says that it or a later one was alive.
+	newer, lived := s.Revision()+1, false
 	var failure error
 	err := s.Versions(ctx, VersionsOptions{Key: namespace.key(), After: 1, UpTo: s.Revision(), Values: true}, func(c Change) error {
-		o, _ := kube.Recognize(c.Value)
-		switch {
-		case c.IsDelete() && exists && c.Revision <= after:
-			return errEnough
-		case c.IsDelete() && d.Ended == 0:
-			d = Deletion{Began: c.Revision, Ended: c.Revision}
-		case o.Deleting && d.Ended == 0:
-			d = Deletion{Began: c.Revision, Ended: newer - 1}
-		case c.IsDelete() || o.Deleting:
-			d.Began = c.Revision
-		case d.Ended != 0 && d.Began <= upTo && (d.Ended > after || d.Ended == s.Revision() && !exists):
-			if !o.Encrypted {
-				found = d
-			}
-			d, exists = Deletion{}, true
-			return errEnough
-		case d.Ended != 0 && d.Ended <= after && !exists:
-			failure = notKeptError(fmt.Sprintf("namespace %s was deleted before that, from %s on; to bring it back, give --to r%d", namespace.Name, s.Describe(d.Began), d.Began-1))
-			return errEnough
-		default:
-			if d, exists = (Deletion{}), true; c.Revision <= after {
-				return errEnough
-			}
+		defer func() { newer = c.Revision }()
+		if c.IsDeletion() && d.Ended == 0 && c.IsDelete() {
+			d.Ended = c.Revision
+		} else if c.IsDeletion() && d.Ended == 0 {
+			d.Ended = newer - 1
 		}
-		newer = c.Revision
+		switch o, _ := kube.Recognize(c.Value); {
+		case c.IsDeletion() && lived && d.Ended <= after:
+			return errEnough
+		case c.IsDeletion():
+			d.Began = c.Revision
+			return nil
+		case d.Ended == 0 || d.Began > upTo || o.Encrypted:
+		case d.Ended > after || d.Ended == s.Revision():
+			d.Again = cmp.Or(found.Again, found.Began)
+			found = d
+		default:
+			failure = notKeptError(fmt.Sprintf("namespace %s was deleted before that, from %s on; to bring it back, give --to r%d", namespace.Name, s.Describe(d.Began), d.Began-1))
+		}
+		if d, lived = (Deletion{}), true; c.Revision <= after {
+			return errEnough
+		}
 		return nil
 	})
-	switch {
+	switch isComplete := err == nil || errors.Is(err, ErrNotKept) && d.Ended == 0; {
 	case failure != nil:
 		return Deletion{}, failure
-	case exists && d.Ended == 0 && errors.Is(err, ErrNotKept) && found == (Deletion{}): // The plan says what it lacks.
-		return Deletion{}, nil
-	case err == nil && !exists || errors.Is(err, ErrNotKept) && d.Ended == 0 && !exists:
+	case isComplete && lived: // The plan says what else it lacks.
+		return found, nil
+	case isComplete:
 		return Deletion{}, notKeptError(fmt.Sprintf("no version of namespace %s is kept under %s. Check the name, and that --etcd-prefix is the API server's.\n%s",
 			namespace.Name, adminpb.KeyText(namespace.key()), s.reach()))
 	}
-	return found, err
+	return Deletion{}, err
 }
 
 // undeleted finds the versions of keys from before their deletion began. It is asked in key order.

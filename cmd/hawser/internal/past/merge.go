@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/cmd/hawser/internal/kubeobject"
 	"github.com/hawser-kv/hawser/internal/kube"
 	"github.com/hawser-kv/hawser/internal/rewrite"
 )
@@ -16,13 +17,15 @@ import (
 // merge fills a plan, in one pass over the keys at several revisions.
 type merge struct {
 	*Undo
-	// repairAfter is the revision of an earlier plan that this one repairs, or 0.
-	repairAfter int64
-	undeleted   undeleted
+	// only is nil unless the plan repairs an earlier one.
+	only      *repair
+	undeleted undeleted
 	// earlier has the keys at To, beforeDeletion those before a namespace's deletion, and mistake those at Until.
 	earlier, beforeDeletion, mistake, present *keyCursor
-	// deletedLater has the keys that were deleted after Until, or in a repair after repairAfter.
+	// deletedLater has the keys that were deleted after Until, or in a repair since the first plan.
 	deletedLater *keyCursor
+	// deletedEarly has the keys that were deleted between To and a namespace's deletion.
+	deletedEarly *keyCursor
 	// edited has the changes between To and Until, if only some of them are undone.
 	edited *cursor[edits]
 }
@@ -34,18 +37,23 @@ type keyStates struct {
 	edits                                     *edits
 	// deletedLater shows a later write that has left no version: the key was put, and deleted again.
 	deletedLater bool
+	deletedEarly bool
 }
 
 func (m *merge) err() error {
-	return cmp.Or(m.earlier.err, m.beforeDeletion.err, m.edited.err, m.mistake.err, m.present.err, m.deletedLater.err)
+	return cmp.Or(m.earlier.err, m.beforeDeletion.err, m.edited.err, m.mistake.err, m.present.err, m.deletedLater.err, m.deletedEarly.err)
 }
 
+// run adds a step for each key that needs one.
 func (m *merge) run(ctx context.Context) error {
-	m.earlier, m.beforeDeletion, m.mistake, m.present, m.deletedLater = new(keyCursor), new(keyCursor), new(keyCursor), new(keyCursor), new(keyCursor)
+	cursors := []**keyCursor{&m.earlier, &m.beforeDeletion, &m.mistake, &m.present, &m.deletedLater, &m.deletedEarly}
+	for _, c := range cursors {
+		*c = new(keyCursor)
+	}
 	m.edited = new(cursor[edits])
 	defer func() {
-		for _, c := range []*keyCursor{m.earlier, m.beforeDeletion, m.mistake, m.present, m.deletedLater} {
-			c.close()
+		for _, c := range cursors {
+			(*c).close()
 		}
 		m.edited.close()
 		m.undeleted.close()
@@ -55,7 +63,7 @@ func (m *merge) run(ctx context.Context) error {
 	}
 	for from := []byte(nil); ; from = append(from, 0) {
 		var key []byte
-		for _, next := range [...][]byte{keyFrom(m.earlier, from), keyFrom(m.beforeDeletion, from), keyFrom(m.edited, from), keyFrom(m.mistake, from)} {
+		for _, next := range [...][]byte{keyFrom(m.earlier, from), keyFrom(m.beforeDeletion, from), keyFrom(m.edited, from), keyFrom(m.mistake, from), keyFrom(m.deletedEarly, from)} {
 			if next != nil && (key == nil || bytes.Compare(next, key) < 0) {
 				key = next
 			}
@@ -66,7 +74,8 @@ func (m *merge) run(ctx context.Context) error {
 		from = append(from[:0], key...)
 		k := keyStates{
 			key: from, earlier: seek(m.earlier, from), beforeDeletion: seek(m.beforeDeletion, from), edits: seek(m.edited, from),
-			mistake: seek(m.mistake, from), present: seek(m.present, from), deletedLater: seek(m.deletedLater, from) != nil,
+			mistake: seek(m.mistake, from), present: seek(m.present, from),
+			deletedLater: seek(m.deletedLater, from) != nil, deletedEarly: seek(m.deletedEarly, from) != nil,
 		}
 		// A cursor that has failed looks like one without the key.
 		if err := m.err(); err != nil {
@@ -81,7 +90,7 @@ func (m *merge) run(ctx context.Context) error {
 // open starts the cursors. They read only the changed keys if these are few, and otherwise all.
 func (m *merge) open(ctx context.Context) error {
 	s, opts, until := m.s, m.opts, m.opts.Until
-	if m.repairAfter != 0 {
+	if m.only != nil {
 		until = s.Revision()
 	}
 	changed, few, err := s.changedIfFew(ctx, opts.To, until)
@@ -101,8 +110,10 @@ func (m *merge) open(ctx context.Context) error {
 	if began := opts.Deletion.Began; m.err() == nil && (began == 0 || opts.To < began-1) {
 		m.earlier = keysAt(opts.To, !opts.AllowExposedKeys)
 		if began != 0 && errors.Is(m.earlier.err, ErrNotKept) {
-			s.cfg.Warn(fmt.Sprintf("Revision %d is compacted, so objects that were deleted before the namespace do not come back.", opts.To))
+			s.cfg.Warn(fmt.Sprintf("The history is kept only from %s on, so objects that were deleted before the namespace do not come back.", s.Describe(min(s.cluster.OldestState, began-1))))
 			m.earlier = new(keyCursor)
+		} else if began != 0 && m.only == nil && m.err() == nil {
+			m.deletedEarly = newCursor(s.deleted(ctx, opts.To, began-1))
 		}
 	}
 	if m.err() == nil {
@@ -115,8 +126,8 @@ func (m *merge) open(ctx context.Context) error {
 	if m.err() == nil && until < s.Revision() {
 		m.present = keysAt(s.Revision(), false)
 		m.deletedLater = newCursor(s.deleted(ctx, until, s.Revision()))
-	} else if m.err() == nil && m.repairAfter != 0 {
-		m.deletedLater = newCursor(s.deleted(ctx, m.repairAfter, until))
+	} else if m.err() == nil && m.only != nil {
+		m.deletedLater = newCursor(s.deleted(ctx, m.only.after, until))
 	}
 	return m.err()
 }
@@ -128,7 +139,7 @@ func (m *merge) openEdits(ctx context.Context) *cursor[edits] {
 	switch {
 	case opts.Judge != nil:
 		return newCursor(m.s.edits(ctx, window, func(c *Change) Verdict {
-			if opts.DeletedOnly && !c.IsDelete() && !kube.IsBeingDeleted(c.Value) {
+			if opts.DeletedOnly && !c.IsDeletion() {
 				return Good
 			}
 			return opts.Judge(c)
@@ -149,32 +160,25 @@ func sameContent(a, b *mvccpb.KeyValue) bool {
 // isGone reports whether a key is absent, or a Kubernetes object that is being deleted.
 func isGone(kv *mvccpb.KeyValue) bool { return kv == nil || kube.IsBeingDeleted(kv.Value) }
 
-// isContainer reports whether a key is a namespace or a definition, whose deletion is that of other objects.
-func isContainer(kv *mvccpb.KeyValue) bool {
-	o, _ := kube.Recognize(kv.GetValue())
-	return o.IsNamespace() || o.IsDefinition()
-}
-
-// wasWrittenLater reports whether the key was written after Until. The rest of a deletion does not count.
-func (k *keyStates) wasWrittenLater() bool {
-	written := k.deletedLater || k.present.GetCreateRevision() != k.mistake.GetCreateRevision() || k.present.GetVersion() != k.mistake.GetVersion()
-	return written && !(k.mistake != nil && isGone(k.mistake) && isGone(k.present))
-}
-
-// needsRepair reports whether a controller's deletion has reached the key after a revision. Another controller may
-// have replaced the object since. The deletion ends by removing the finalizers of the namespace or the definition.
-func (k *keyStates) needsRepair(after int64) bool {
-	if k.deletedLater && (k.present == nil || kube.IsStandIn(k.present.Value, cmp.Or(k.beforeDeletion, k.earlier).GetValue())) {
-		return true
+// wasWrittenLater reports whether the key was written after Until. What Kubernetes does by itself does not count: an
+// object's status, the rest of its deletion, and if the undo resumes, a stand-in for the target.
+func (k *keyStates) wasWrittenLater(target *mvccpb.KeyValue, resumes bool) bool {
+	switch {
+	case !k.deletedLater && k.present.GetCreateRevision() == k.mistake.GetCreateRevision() && k.present.GetVersion() == k.mistake.GetVersion():
+		return false
+	case k.mistake != nil && isGone(k.mistake) && isGone(k.present):
+		return false
+	case resumes && isGone(k.mistake) && kube.IsStandIn(k.present.GetValue(), target.GetValue()):
+		return false
 	}
-	return k.present.GetModRevision() > after && (isGone(k.present) || isContainer(k.present))
+	return !kubeobject.SameIntent(k.mistake.GetValue(), k.present.GetValue())
 }
 
 // add plans the step of one key, if it needs one.
 func (m *merge) add(ctx context.Context, k *keyStates) error {
-	isRepair := m.repairAfter != 0
+	isRepair := m.only != nil
 	switch {
-	case isRepair && !k.needsRepair(m.repairAfter), !isRepair && m.opts.DeletedOnly && !isGone(k.mistake):
+	case isRepair && !m.only.covers(k), !isRepair && m.opts.DeletedOnly && !isGone(k.mistake):
 		return nil
 	case m.opts.Judge != nil && k.edits != nil && k.edits.since == Good && k.edits.anyMistaken:
 		return m.Add(rewrite.Step{Action: rewrite.WrittenLater, Key: k.key}, nil)
@@ -189,6 +193,8 @@ func (m *merge) add(ctx context.Context, k *keyStates) error {
 		return m.Add(rewrite.Step{Action: rewrite.NotKept, Key: k.key}, nil)
 	case sameContent(target, k.mistake) || sameContent(target, k.present) || target == nil && (m.opts.DeletedOnly || isRepair):
 		return nil
+	case target != nil && kube.IsDerived(k.present.GetValue()):
+		return nil
 	}
 	step := rewrite.Step{Key: k.key, Value: target.GetValue(), Lease: target.GetLease(), Seen: k.present.GetModRevision()}
 	leaseLasts := step.Lease == 0
@@ -198,7 +204,7 @@ func (m *merge) add(ctx context.Context, k *keyStates) error {
 		}
 	}
 	switch isUnknown := k.edits != nil && k.edits.since == Unknown; {
-	case !isRepair && k.wasWrittenLater():
+	case !isRepair && k.wasWrittenLater(target, m.opts.Resumes):
 		step.Action = rewrite.WrittenLater
 	case isUnknown && k.mistake == nil && !leaseLasts: // No user has a part in an expiry.
 		return nil
@@ -208,6 +214,7 @@ func (m *merge) add(ctx context.Context, k *keyStates) error {
 		step.Action = rewrite.LeaseEnded
 	case target == nil:
 		step.Action = rewrite.Delete
+		m.removals.add(k.present)
 	case k.present == nil:
 		step.Action = rewrite.Create
 		if m.outside.add(k.key, step.Value); m.opts.DeletedOnly && k.earlier == nil && k.beforeDeletion == nil {
@@ -216,7 +223,7 @@ func (m *merge) add(ctx context.Context, k *keyStates) error {
 	default:
 		step.Action = rewrite.Change
 		m.outside.add(k.key, step.Value)
-		m.stopsDeletion = m.stopsDeletion || isGone(k.present) && isContainer(k.present)
+		m.repair.add(k.present)
 	}
 	return m.Add(step, k.present.GetValue())
 }
@@ -230,10 +237,15 @@ func (m *merge) targetOf(ctx context.Context, k *keyStates) (target *mvccpb.KeyV
 		return k.edits.good, true, nil
 	case k.beforeDeletion != nil:
 		target, upTo = k.beforeDeletion, began-1
-	case began != 0 && target != nil: // It was deleted before the namespace, and may have been changed before that.
+	case began != 0 && (target != nil || k.deletedEarly): // It was deleted before the namespace, with its last value.
 		last, err := m.undeleted.find(ctx, k.key, began-1)
-		if last != nil || err != nil {
+		if err != nil || last != nil && (target != nil || m.opts.DeletedOnly) {
 			return last, true, err
+		}
+		if isLasting(last) {
+			if m.Passing++; m.Passing == 1 {
+				m.FirstPassing = bytes.Clone(k.key)
+			}
 		}
 	}
 	if target == nil || !isGone(target) || began == 0 && sameContent(target, k.mistake) {

@@ -2,10 +2,14 @@ package past
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/kubecheck"
@@ -42,7 +46,56 @@ func (u *Undo) Outside(ctx context.Context) (notes, orphans []string, _ error) {
 		}
 		orphans = append(orphans, more...)
 	}
-	return notes, orphans, nil
+	stranded, err := u.stranded(ctx)
+	return notes, append(orphans, stranded...), err
+}
+
+// isLasting reports whether a key has an object that neither expires nor ends with an owner.
+func isLasting(kv *mvccpb.KeyValue) bool {
+	o, isObject := kube.Recognize(kv.GetValue())
+	return isObject && kv.Lease == 0 && len(o.Owners) == 0
+}
+
+// removals has the namespaces that a plan deletes, and how many lasting objects it deletes in each namespace.
+type removals struct {
+	namespaces []Namespace
+	objects    map[Namespace]int
+}
+
+func (r *removals) add(deleted *mvccpb.KeyValue) {
+	o, _ := kube.Recognize(deleted.Value)
+	if o.UID == "" {
+		return
+	}
+	switch root, ok := kube.RootOf(deleted.Key, &o); {
+	case ok && o.IsNamespace():
+		r.namespaces = append(r.namespaces, Namespace{root, o.Name})
+	case ok && isLasting(deleted):
+		if r.objects == nil {
+			r.objects = map[Namespace]int{}
+		}
+		r.objects[Namespace{root, o.Namespace}]++
+	}
+}
+
+// stranded describes the objects that stay although the plan deletes their namespace. Kubernetes never collects those.
+func (u *Undo) stranded(ctx context.Context) (sentences []string, _ error) {
+	for _, namespace := range u.removals.namespaces {
+		s, left := *u.s, -u.removals.objects[namespace]
+		s.cfg.Keys = Keys{Selectors: []Selector{namespace}}
+		err := s.listSelected(ctx, s.cfg.Keys.cover().spans[0], s.Revision(), nil, func(kv *mvccpb.KeyValue) error {
+			if o, _ := kube.Recognize(kv.Value); o.Namespace != "" && isLasting(kv) {
+				left++
+			}
+			return nil
+		})
+		if err != nil && !errors.Is(rpctypes.Error(err), rpctypes.ErrPermissionDenied) {
+			return nil, err
+		} else if left > 0 {
+			sentences = append(sentences, fmt.Sprintf("The Namespace %q is deleted, but some of its objects (%d) stay. To remove it with all of them, use kubectl instead.", namespace.Name, left))
+		}
+	}
+	return sentences, nil
 }
 
 // patientKV reads with the source's timeout and retries.

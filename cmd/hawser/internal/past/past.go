@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/kube"
 	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
 	"github.com/hawser-kv/hawser/internal/timing/revtime"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -39,6 +40,9 @@ type Change struct {
 
 // IsDelete reports whether the change deleted the key.
 func (c *Change) IsDelete() bool { return c.Version == 0 }
+
+// IsDeletion also covers the puts of a Kubernetes object that is being deleted. It needs the value.
+func (c *Change) IsDeletion() bool { return c.IsDelete() || kube.IsBeingDeleted(c.Value) }
 
 // Config says what a Source reads.
 type Config struct {

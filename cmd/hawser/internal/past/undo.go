@@ -2,31 +2,16 @@ package past
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/backup"
-	"github.com/hawser-kv/hawser/internal/kube"
 	"github.com/hawser-kv/hawser/internal/rewrite"
 	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
 )
 
 // writing is the stage in which an undo changes keys.
 const writing backup.Stage = "writing"
-
-const (
-	// A controller has ended its pass over a namespace once it has deleted nothing for quietTime.
-	quietTime = 2 * time.Second
-	// quietPatience bounds the wait for that.
-	quietPatience = 2 * time.Minute
-)
-
-// ErrStillDeleting means that an undo is written, but that Kubernetes goes on deleting the objects.
-var ErrStillDeleting = errors.New("objects are still being deleted; stop kube-controller-manager or wait until it is done, and run the command again")
 
 // UndoOptions select the changes with To < revision <= Until.
 type UndoOptions struct {
@@ -40,6 +25,8 @@ type UndoOptions struct {
 	Judge func(*Change) Verdict
 	// AllowExposedKeys accepts that users might read keys from a backup that they never had access to.
 	AllowExposedKeys bool
+	// Resumes means that an earlier run was interrupted. The stand-ins that controllers have made since are no later writes.
+	Resumes bool
 	// NamesAll makes the tallies name every key.
 	NamesAll bool
 }
@@ -49,26 +36,31 @@ type Undo struct {
 	*rewrite.Plan
 	// CreatedLater counts the keys that come back although they did not exist at To.
 	CreatedLater int64
+	// Passing counts the objects without an owner that do not come back, because they existed neither at To nor when
+	// the Deletion began. FirstPassing is the key of one.
+	Passing      int64
+	FirstPassing []byte
 
-	s       *Source
-	opts    UndoOptions
-	leases  liveLeases
-	outside outside
-	// stopsDeletion means that the plan brings back a namespace or a definition that is still being deleted.
-	stopsDeletion bool
+	s        *Source
+	opts     UndoOptions
+	leases   liveLeases
+	outside  outside
+	removals removals
+	// repair has no keys unless the plan stops a deletion that is going on.
+	repair repair
 }
 
 // PlanUndo compares the keys as they should be with those at Until and at present. A key goes back unless it was
 // written after Until. Errors: ErrNotKept.
 func (s *Source) PlanUndo(ctx context.Context, opts UndoOptions) (*Undo, error) {
-	return s.plan(ctx, opts, 0)
+	return s.plan(ctx, opts, nil)
 }
 
-// plan is PlanUndo. Unless repairAfter is 0, it takes only what Kubernetes has deleted after that revision.
-func (s *Source) plan(ctx context.Context, opts UndoOptions, repairAfter int64) (*Undo, error) {
+// plan is PlanUndo. With a repair, it takes only the keys that this covers.
+func (s *Source) plan(ctx context.Context, opts UndoOptions, only *repair) (*Undo, error) {
 	newSorter := func() rewrite.Sorter { return s.newSorter() }
-	u := &Undo{Plan: rewrite.NewPlan(newSorter, opts.NamesAll), s: s, opts: opts, leases: liveLeases{s: s}, outside: outside{}}
-	m := &merge{Undo: u, repairAfter: repairAfter, undeleted: undeleted{s: s, checkReaders: !opts.AllowExposedKeys}}
+	u := &Undo{Plan: rewrite.NewPlan(newSorter, opts.NamesAll), s: s, opts: opts, leases: liveLeases{s: s}, outside: outside{}, repair: repair{after: s.Revision()}}
+	m := &merge{Undo: u, only: only, undeleted: undeleted{s: s, checkReaders: !opts.AllowExposedKeys}}
 	if err := m.run(ctx); err != nil {
 		_ = u.Close() // Only scratch space is at stake.
 		return nil, err
@@ -106,46 +98,8 @@ func (u *Undo) Write(ctx context.Context) (rewrite.Result, error) {
 		}
 	}
 	done, err := w.Write(ctx, u.Plan)
-	if err != nil || !u.stopsDeletion {
+	if err != nil || len(u.repair.keys.Selectors) == 0 {
 		return done, err
 	}
-	// The controller that was emptying the namespace finishes its pass, and deletes some of what has come back.
-	s.cfg.Warn("A deletion was still going on. Waiting until Kubernetes has stopped, to bring back what it deletes meanwhile.")
-	later, err := s.awaitQuiet(ctx)
-	if err != nil {
-		return done, err
-	}
-	repair, err := later.plan(ctx, u.opts, s.Revision())
-	if err != nil {
-		return done, err
-	}
-	defer repair.Close()
-	w.Spares = nil
-	return w.Write(ctx, repair.Plan)
-}
-
-// awaitQuiet returns the source at a moment when no key has been deleted for a while. Errors: ErrStillDeleting.
-func (s *Source) awaitQuiet(ctx context.Context) (*Source, error) {
-	last, err := s.later(ctx)
-	for waited := time.Duration(0); err == nil && waited < quietPatience; waited += quietTime {
-		waits.Sleep(ctx, quietTime)
-		after := last.Revision()
-		if last, err = s.later(ctx); err != nil {
-			break
-		}
-		err = last.watch(ctx, ChangesOptions{After: after, UpTo: last.Revision()}, func(c Change) error {
-			if c.IsDelete() || kube.IsBeingDeleted(c.Value) {
-				return errEnough
-			}
-			return nil
-		})
-		if !errors.Is(err, errEnough) {
-			return last, err
-		}
-		err = nil
-	}
-	if err == nil {
-		err = fmt.Errorf("after %v, %w", quietPatience, ErrStillDeleting)
-	}
-	return nil, err
+	return u.writeRepair(ctx, w, done)
 }
