@@ -18,14 +18,14 @@ type foreignAnswer string
 
 func (a foreignAnswer) Error() string { return "the answer is not S3's: " + string(a) }
 
-// checkedTransport turns foreign answers into errors. The client would take any XML or HTML for an
-// empty listing, and any success for a stored object.
-type checkedTransport struct {
+// checkedClient turns foreign answers into errors. The SDK would take any XML or HTML for an empty
+// listing, and any success for a stored object. It follows no redirection, so data goes to no other server.
+type checkedClient struct {
 	next   http.RoundTripper
 	bucket string
 }
 
-func (t checkedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t checkedClient) Do(r *http.Request) (*http.Response, error) {
 	response, err := t.next.RoundTrip(r)
 	if err != nil || response.StatusCode/100 != 2 {
 		return response, err
@@ -49,7 +49,7 @@ func (t checkedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-func (t checkedTransport) checkListing(response *http.Response) error {
+func (t checkedClient) checkListing(response *http.Response) error {
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxListingBytes))
 	if err != nil {
 		return err

@@ -55,13 +55,18 @@ func (l *lock) testConditions(matched bool) error {
 	return nil
 }
 
+// condition is the headers of a conditional write. The zero value always holds.
+type condition struct{ ifMatch, ifNoneMatch *string }
+
+var ifAbsent = condition{ifNoneMatch: new("*")}
+
 // condition requires an ETag, or that there is no object if it is empty.
-func (l *lock) condition(etag string) headers {
+func (l *lock) condition(etag string) condition {
 	switch {
 	case etag == "":
 		return ifAbsent
 	case l.content.BareETag:
-		return headers{"If-Match": etag}
+		return condition{ifMatch: &etag}
 	}
-	return headers{"If-Match": `"` + etag + `"`}
+	return condition{ifMatch: new(`"` + etag + `"`)}
 }

@@ -6,84 +6,73 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/smithy-go"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
+	endpoints "github.com/aws/smithy-go/endpoints"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/pasted"
 )
 
 const (
-	instanceOrigin  = "instance metadata"
-	credentialsHint = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_PROFILE or a role"
+	instanceOrigin, containerOrigin, profileOrigin = "instance metadata", "the container's role", "the AWS profile"
+	// retrieveTimeout is what the SDK gives a credential_process.
+	retrieveTimeout = time.Minute
 )
 
-// credentialSource is the one source of credentials in use. The client makes one call at a time.
+// origins names the sources of credentials other than a profile.
+var origins = map[aws.CredentialSource]string{
+	aws.CredentialSourceEnvVars: "AWS_ACCESS_KEY_ID", aws.CredentialSourceEnvVarsSTSWebIDToken: "AWS_WEB_IDENTITY_TOKEN_FILE",
+	aws.CredentialSourceHTTP: containerOrigin, aws.CredentialSourceIMDS: instanceOrigin,
+}
+
+// credentialSource gives the failures of the SDK's credential provider a kind, and keeps secrets out of
+// errors.
 type credentialSource struct {
-	credentials.Expiry
 	provider aws.CredentialsProvider
 	origin   string
 	// last is nil until the source has worked.
 	last atomic.Pointer[aws.Credentials]
-	// During the last retrieval, a service was unreachable, or it answered that it is overloaded.
-	unreachable, overloaded atomic.Bool
 }
 
-// findCredentials takes the first source that is configured. If that fails, it does not try the next,
-// which would act under another identity.
-func findCredentials(c *settings, region string, transport http.RoundTripper) (_ *credentialSource, err error) {
-	s := new(credentialSource)
-	p := providers{settings: c, region: cmp.Or(region, "us-east-1"), remote: serviceClient{s, &http.Client{Transport: transport}}, source: s}
-	switch {
-	case cmp.Or(envKeyID(), envSecret()) != "":
-		s.origin = "AWS_ACCESS_KEY_ID"
-		s.provider, err = envKeys()
-	case env("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		s.origin = "AWS_WEB_IDENTITY_TOKEN_FILE"
-		s.provider, err = p.webIdentity(env("AWS_WEB_IDENTITY_TOKEN_FILE"), cmp.Or(env("AWS_ROLE_ARN"), c.profile["role_arn"]), env("AWS_ROLE_SESSION_NAME"))
-	case hasCredentials(c.profile):
-		s.origin = fmt.Sprintf("profile %q", c.name)
-		s.provider, err = p.ofProfile(c.name, c.profile, 0)
-	case env("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
-		s.origin = "the container's role"
-		s.provider, err = p.container()
-	default:
-		s.origin = instanceOrigin
-		s.provider, err = p.instance()
+// credentialSource returns the source that the SDK has chosen. It refuses keys that the SDK has skipped,
+// because the next source would act under another identity.
+func (c *settings) credentialSource() (*credentialSource, error) {
+	s := &credentialSource{provider: c.Credentials, origin: profileOrigin}
+	if chain := c.Credentials.(aws.CredentialProviderSource).ProviderSources(); len(chain) > 0 {
+		s.origin = cmp.Or(origins[chain[0]], profileOrigin)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", archive.ErrDenied, err)
+	switch {
+	case env("AWS_ACCESS_KEY_ID")+env("AWS_SECRET_ACCESS_KEY") != "" && !c.env.Credentials.HasKeys():
+		return nil, fmt.Errorf("%w: set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither", archive.ErrDenied)
+	case slices.Contains(c.profile.names, "aws_access_key_id") && (s.origin == instanceOrigin || s.origin == containerOrigin):
+		return nil, fmt.Errorf("%w: AWS's shared files have keys that cannot be used; give both, below the exact name of the profile", archive.ErrDenied)
 	}
 	return s, nil
 }
 
-// serviceClient sends the requests of a source, and notes failures that a retry may cure. The SDK's
-// errors do not always keep their cause.
-type serviceClient struct {
-	source *credentialSource
-	client *http.Client
-}
-
-func (c serviceClient) Do(r *http.Request) (*http.Response, error) {
-	response, err := c.client.Do(r)
-	untrusted := new(tls.CertificateVerificationError)
-	switch {
-	case err == nil && isTransientStatus(response.StatusCode):
-		c.source.overloaded.Store(true)
-	case err != nil && !errors.As(err, &untrusted) && !errors.Is(err, errNotLocal):
-		c.source.unreachable.Store(true)
+// Retrieve returns the keys without the blanks around them. Errors: *credentialError.
+func (s *credentialSource) Retrieve(ctx context.Context) (aws.Credentials, error) {
+	ctx, cancel := context.WithTimeout(ctx, retrieveTimeout)
+	defer cancel()
+	keys, err := s.provider.Retrieve(ctx)
+	if err != nil {
+		return keys, s.failure(err)
 	}
-	return response, err
+	for _, key := range []*string{&keys.AccessKeyID, &keys.SecretAccessKey, &keys.SessionToken} {
+		if *key = strings.TrimSpace(*key); strings.ContainsAny(*key, "\r\n") {
+			return aws.Credentials{}, s.failure(errors.New("a key or the session token has a line break inside"))
+		}
+	}
+	s.last.Store(&keys)
+	return keys, nil
 }
-
-// transientCodes are the errors that STS sends with status 400 although a retry may succeed.
-var transientCodes = []string{"Throttling", "ThrottlingException", "RequestLimitExceeded", "IDPCommunicationError", "ServiceUnavailable"}
 
 // credentialError is the failure of a source. Its kind is ErrDenied or ErrUnavailable.
 type credentialError struct {
@@ -93,61 +82,27 @@ type credentialError struct {
 
 func (e *credentialError) Error() string { return e.text }
 
-func (s *credentialSource) cached() *credentials.Credentials { return credentials.New(s) }
-
-func (s *credentialSource) IsExpired() bool {
-	last := s.last.Load()
-	return last == nil || last.CanExpire && s.Expiry.IsExpired()
-}
-
-func (s *credentialSource) Retrieve() (credentials.Value, error) {
-	return s.RetrieveWithCredContext(&credentials.CredContext{})
-}
-
-func (s *credentialSource) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	ctx, cancel := context.WithTimeout(cmp.Or(cc.Context, context.Background()), retrieveTimeout)
-	defer cancel()
-	s.unreachable.Store(false)
-	s.overloaded.Store(false)
-	keys, err := s.provider.Retrieve(ctx)
-	if err == nil {
-		keys, err = cleanKeys(keys)
-	}
-	if err != nil {
-		return credentials.Value{}, s.failure(err)
-	}
-	s.last.Store(&keys)
-	s.SetExpiration(keys.Expires, credentials.DefaultExpiryWindow)
-	return credentials.Value{
-		AccessKeyID: keys.AccessKeyID, SecretAccessKey: keys.SecretAccessKey, SessionToken: keys.SessionToken, SignerType: credentials.SignatureV4,
-	}, nil
-}
-
 // failure is an outage if the source has worked before, or if its service has one. A machine without
 // instance metadata has no credentials.
 func (s *credentialSource) failure(err error) error {
 	failed := &credentialError{archive.ErrDenied, fmt.Sprintf("no credentials from %s: %v", s.origin, err)}
-	var answer smithy.APIError
-	throttled := errors.As(err, &answer) && slices.Contains(transientCodes, answer.ErrorCode())
-	if s.last.Load() != nil || throttled || s.overloaded.Load() || s.unreachable.Load() && s.origin != instanceOrigin {
+	if errors.As(err, new(*processcreds.ProviderError)) {
+		// The rest quotes what the command has printed.
+		failed.text, _, _ = strings.Cut(failed.text, " of process output")
+	}
+	answer := responseOf(err)
+	overloaded := isTransientStatus(answer.status) || slices.Contains(transientCodes, answer.code)
+	unreachable := retry.RetryableConnectionError{}.IsErrorRetryable(err).Bool() && !errors.As(err, new(*tls.CertificateVerificationError))
+	if s.last.Load() != nil || overloaded || unreachable && s.origin != instanceOrigin {
 		failed.kind = archive.ErrUnavailable
 	} else if s.origin == instanceOrigin {
-		failed.text += "; " + credentialsHint
+		failed.text = "there are no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, AWS_PROFILE or a role (" + failed.text + ")"
 	}
 	return failed
 }
 
-// cleanKeys removes the blanks around keys, and refuses those that no request could carry.
-func cleanKeys(keys aws.Credentials) (aws.Credentials, error) {
-	keys.AccessKeyID, keys.SecretAccessKey, keys.SessionToken = pasted.Trim(keys.AccessKeyID), pasted.Trim(keys.SecretAccessKey), pasted.Trim(keys.SessionToken)
-	switch {
-	case !keys.HasKeys():
-		return keys, errors.New("it has no keys")
-	case strings.ContainsFunc(keys.AccessKeyID+keys.SecretAccessKey, func(c rune) bool { return c < ' ' || c == 0x7f }) || !isToken(keys.SessionToken):
-		return keys, errors.New("a key or the session token has a line break or another blank inside")
-	}
-	return keys, nil
-}
+// transientCodes are the errors that STS sends with status 400 although a retry may succeed.
+var transientCodes = []string{"Throttling", "ThrottlingException", "RequestLimitExceeded", "IDPCommunicationError", "ServiceUnavailable"}
 
 // redact removes the credentials from what a server or a proxy has answered.
 func (s *credentialSource) redact(text string) string {
@@ -159,4 +114,25 @@ func (s *credentialSource) redact(text string) string {
 		}
 	}
 	return text
+}
+
+// redirectSTS makes the client of a credential provider use the endpoint for all services. The SDK
+// creates that client before it has read the endpoint, and would send to Amazon a token that is meant
+// for the user's own server. The SDK also applies the options of a provider once without a client.
+func redirectSTS[Client any](client Client, c *settings) Client {
+	if old, ok := any(client).(*sts.Client); ok {
+		return any(sts.New(old.Options(), sts.WithEndpointResolverV2(stsResolver{c}))).(Client)
+	}
+	return client
+}
+
+type stsResolver struct{ settings *settings }
+
+func (r stsResolver) ResolveEndpoint(ctx context.Context, p sts.EndpointParameters) (endpoints.Endpoint, error) {
+	c := r.settings
+	given := cmp.Or(strings.TrimSpace(aws.ToString(p.Endpoint)), env("AWS_ENDPOINT_URL"), c.profile.keys["sts.endpoint_url"], c.shared.BaseEndpoint)
+	if given != "" && !c.ignoresEndpoints() {
+		p.Endpoint, p.UseFIPS, p.UseDualStack = &given, nil, nil
+	}
+	return sts.NewDefaultEndpointResolverV2().ResolveEndpoint(ctx, p)
 }

@@ -7,13 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/minio/minio-go/v7"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awsmiddleware "github.com/aws/aws-sdk-go-v2/aws/middleware"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 )
@@ -64,28 +65,30 @@ type seenLock struct {
 }
 
 func (s *store) readLock(ctx context.Context) (seen seenLock, _ error) {
-	body, info, header, err := s.client.GetObject(ctx, s.bucket, s.prefix+lockName, minio.GetObjectOptions{})
+	out, err := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.bucket, Key: s.key(lockName)})
 	if isMissing(err) {
 		return seen, nil
 	} else if err != nil {
 		return seen, err
 	}
-	defer body.Close()
-	content, err := io.ReadAll(io.LimitReader(body, 4<<10))
+	defer out.Body.Close()
+	content, err := io.ReadAll(io.LimitReader(out.Body, 4<<10))
 	if err != nil {
 		return seen, err
 	}
 	_ = json.Unmarshal(content, &seen.lockContent) // Other content expires like a lock.
-	now, err := http.ParseTime(header.Get("Date"))
-	if err != nil {
+	now, ok := awsmiddleware.GetServerTime(out.ResultMetadata)
+	if !ok {
 		now = time.Now()
 	}
-	seen.etag, seen.age = strongETag(info.ETag), now.Sub(info.LastModified)
+	seen.etag, seen.age = bareETag(out.ETag), now.Sub(aws.ToTime(out.LastModified))
 	return seen, nil
 }
 
-// strongETag undoes the mark of a proxy that may compress. The client has removed the outer quotes.
-func strongETag(etag string) string { return strings.TrimPrefix(etag, `W/"`) }
+// bareETag removes the quotes, and the mark of a proxy that may compress.
+func bareETag(etag *string) string {
+	return strings.Trim(strings.TrimPrefix(aws.ToString(etag), "W/"), `"`)
+}
 
 func (s *store) busy(seen seenLock) error {
 	return fmt.Errorf("%s: %w (it runs on %.100q; if it has crashed, its lock expires within %v)", s, archive.ErrBusy, seen.Host, lockTTL)
@@ -126,21 +129,21 @@ func (l *lock) giveUp(cause error) {
 		l.store.opener.abandon(l.content.Owner)
 	case l.release() != nil && l.store.ctx.Err() == nil && time.Since(l.renewed) < renewInterval:
 		// No conditional write succeeds on this server. The lock is too young to be another's.
-		_ = l.put(l.store.ctx, nil) // It expires otherwise.
+		_ = l.put(l.store.ctx, condition{}) // It expires otherwise.
 	}
 }
 
 // put writes the lock. If the server limits the writes to a key, it waits for its turn once.
-func (l *lock) put(ctx context.Context, condition headers) error {
+func (l *lock) put(ctx context.Context, when condition) error {
 	l.content.Writes++
 	content, _ := json.Marshal(l.content) // It cannot fail.
 	sent := time.Now()
-	etag, err := l.store.put(ctx, lockName, content, condition)
+	etag, err := l.store.put(ctx, lockName, content, when)
 	if isThrottled(err) && sleep(ctx, throttledPause) {
-		etag, err = l.store.put(ctx, lockName, content, condition)
+		etag, err = l.store.put(ctx, lockName, content, when)
 	}
 	if err == nil {
-		l.etag, l.renewed = strongETag(etag), sent
+		l.etag, l.renewed = etag, sent
 	}
 	return err
 }

@@ -8,10 +8,10 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"net/http"
-	"net/url"
 	"time"
 
-	"github.com/minio/minio-go/v7"
+	"github.com/aws/smithy-go"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
@@ -63,19 +63,37 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// response is what a server has said about a failure.
+type response struct {
+	status int
+	// code and message are empty unless the body is an error of S3. region is the bucket's, if it is named.
+	code, message, region string
+}
+
 // responseOf is zero unless the server answered.
-func responseOf(err error) (r minio.ErrorResponse) {
-	errors.As(err, &r)
+func responseOf(err error) (r response) {
+	if answer, ok := errors.AsType[interface {
+		error
+		HTTPStatusCode() int
+	}](err); ok {
+		r.status = answer.HTTPStatusCode()
+	}
+	if answer, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
+		r.region = answer.Response.Header.Get("X-Amz-Bucket-Region")
+	}
+	if answer, ok := errors.AsType[smithy.APIError](err); ok {
+		r.code, r.message = answer.ErrorCode(), answer.ErrorMessage()
+	}
 	return r
 }
 
-func isMissing(err error) bool { return responseOf(err).Code == minio.NoSuchKey }
+func isMissing(err error) bool { return responseOf(err).code == "NoSuchKey" }
 
-func failedCondition(err error) bool {
-	return responseOf(err).StatusCode == http.StatusPreconditionFailed
-}
+func isAborted(err error) bool { return responseOf(err).code == "NoSuchUpload" }
 
-func isThrottled(err error) bool { return responseOf(err).StatusCode == http.StatusTooManyRequests }
+func failedCondition(err error) bool { return responseOf(err).status == http.StatusPreconditionFailed }
+
+func isThrottled(err error) bool { return responseOf(err).status == http.StatusTooManyRequests }
 
 func isTransientStatus(code int) bool {
 	return code == http.StatusRequestTimeout || code == http.StatusTooManyRequests || code >= 500 && code != http.StatusNotImplemented
@@ -87,41 +105,54 @@ func kindOf(err error) error {
 		return archive.ErrBusy
 	} else if failed := new(credentialError); errors.As(err, &failed) {
 		return failed.kind
-	} else if untrusted := new(tls.CertificateVerificationError); errors.As(err, &untrusted) || errors.Is(err, http.ErrSchemeMismatch) ||
+	} else if errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError)) ||
 		errors.Is(err, errRightConditionFails) {
 		return nil
 	}
 	r := responseOf(err)
-	switch r.Code {
-	case minio.NoSuchBucket:
+	switch r.code {
+	case "NoSuchBucket":
 		return archive.ErrNoBucket
-	case minio.NoSuchKey:
+	case "NoSuchKey":
 		return fs.ErrNotExist
 	case "InvalidObjectState": // It is archived, which must affect no other backup.
 		return archive.ErrDamaged
 	case "ExpiredToken", "InvalidToken", "AccessDenied":
 		return archive.ErrDenied
-	case "", "RequestTimeout", "SlowDown", "InternalError", "ConditionalRequestConflict", "OperationAborted", "BadDigest":
+	case "RequestTimeout", "SlowDown", "InternalError", "ConditionalRequestConflict", "OperationAborted", "BadDigest":
 		return archive.ErrUnavailable
 	}
-	switch code := r.StatusCode; {
+	switch code := r.status; {
 	case code == http.StatusUnauthorized, code == http.StatusForbidden:
 		return archive.ErrDenied
-	case isTransientStatus(code):
+	case isTransientStatus(code), code/100 == 2: // The body of a success may break off.
+		return archive.ErrUnavailable
+	case code == 0 && !isUnsent(err):
 		return archive.ErrUnavailable
 	}
 	return nil
 }
 
+// isUnsent reports whether the SDK has refused to form a request, as it does for an invalid region.
+func isUnsent(err error) bool {
+	return errors.As(err, new(*smithy.OperationError)) && !errors.As(err, new(*smithyhttp.RequestSendError)) &&
+		!errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled)
+}
+
+// explain returns the error that the user sees: what failed, why, and what to do.
 func (s *store) explain(kind error, operation, name string, err error) error {
 	if kind == archive.ErrBusy {
 		return err
 	}
 	cause, r := err.Error(), responseOf(err)
-	if failed := new(url.Error); r.Code != "" {
-		cause = r.Code + ": " + r.Message
-	} else if errors.As(err, &failed) && err == error(failed) {
-		cause = failed.Err.Error()
+	if failed, ok := errors.AsType[*credentialError](err); ok {
+		cause = failed.text
+	} else if unsent, ok := errors.AsType[*smithyhttp.RequestSendError](err); ok {
+		cause = unsent.Err.Error()
+	} else if r.code != "" {
+		cause = r.code + ": " + r.message
+	} else if r.status >= 300 {
+		cause = fmt.Sprint("status ", r.status, " ", http.StatusText(r.status))
 	}
 	text := fmt.Sprintf("cannot %s s3://%s/%s%s at %s: %.500s", operation, s.bucket, s.prefix, name, s.endpoint, s.credentials.redact(cause))
 	switch untrusted := new(tls.CertificateVerificationError); {
@@ -133,19 +164,19 @@ func (s *store) explain(kind error, operation, name string, err error) error {
 		text += "; restore the object from its archive storage class first"
 	case kind == archive.ErrNoBucket:
 		text += "; check its name and AWS_ENDPOINT_URL_S3, or create it"
-	case kind == archive.ErrDenied && r.Code != "":
+	case kind == archive.ErrDenied && r.status != 0:
 		text += "; check the credentials from " + s.credentials.origin + " and their permissions"
-		if operation == "write" && s.encryption == nil {
+		if operation == "write" && s.encryption.method == "" {
 			text += ", and set AWS_S3_SSE if the bucket demands an encryption header"
 		}
-	case r.StatusCode == http.StatusRequestEntityTooLarge, r.Code == "EntityTooLarge":
+	case r.status == http.StatusRequestEntityTooLarge, r.code == "EntityTooLarge":
 		text += "; lower AWS_S3_PART_SIZE, or raise the limit of the proxy before the server"
 	case errors.As(err, &untrusted):
 		text += "; set AWS_CA_BUNDLE to trust a private CA"
-	case r.StatusCode == http.StatusNotImplemented:
-		text += "; the server must support conditional writes"
-	case kind == nil && r.Region != "":
-		text += fmt.Sprintf("; the bucket is in region %.50q, so check AWS_REGION", r.Region)
+	case r.status == http.StatusNotImplemented:
+		text += "; the server must support conditional writes, and any encryption that AWS_S3_SSE asks for"
+	case kind == nil && r.region != "":
+		text += fmt.Sprintf("; the bucket is in region %.50q, so check AWS_REGION", r.region)
 	}
 	if kind == nil {
 		return errors.New(text)

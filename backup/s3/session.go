@@ -9,7 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/minio/minio-go/v7"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 )
@@ -66,21 +67,24 @@ func (w *session) keep(ctx context.Context) {
 func (w *session) abortPredecessors() error {
 	s := w.store
 	var found []multipart
-	for page := (minio.ListMultipartUploadsResult{IsTruncated: true}); page.IsTruncated; {
-		key, id := page.NextKeyMarker, page.NextUploadIDMarker
+	input := &s3.ListMultipartUploadsInput{Bucket: &s.bucket, Prefix: &s.prefix}
+	for more := true; more; {
+		var page *s3.ListMultipartUploadsOutput
 		err := s.retry("list the uploads of", "", func(ctx context.Context) (err error) {
-			page, err = s.client.ListMultipartUploads(ctx, s.bucket, s.prefix, key, id, "", 1000)
+			page, err = s.client.ListMultipartUploads(ctx, input)
 			return err
 		})
-		if err != nil || page.IsTruncated && page.NextKeyMarker == key && page.NextUploadIDMarker == id {
-			page.IsTruncated = false // Backups work without this permission.
+		if err != nil {
+			break // Backups work without this permission.
 		}
 		for _, u := range page.Uploads {
 			// SeaweedFS does not escape these keys, so a prefix may come back altered.
-			if strings.Count(u.Key, "/") == strings.Count(s.prefix, "/") && strings.HasSuffix(u.Key, ".hbk") {
-				found = append(found, multipart{path.Base(u.Key), u.UploadID})
+			if key := aws.ToString(u.Key); strings.Count(key, "/") == strings.Count(s.prefix, "/") && strings.HasSuffix(key, ".hbk") {
+				found = append(found, multipart{path.Base(key), aws.ToString(u.UploadId)})
 			}
 		}
+		more = aws.ToBool(page.IsTruncated) && (differ(page.NextKeyMarker, input.KeyMarker) || differ(page.NextUploadIdMarker, input.UploadIdMarker))
+		input.KeyMarker, input.UploadIdMarker = page.NextKeyMarker, page.NextUploadIdMarker
 	}
 	if len(found) == 0 {
 		return s.ctx.Err()
@@ -101,7 +105,7 @@ func (w *session) abort(uploads ...multipart) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), cleanupTimeout)
 	defer cancel()
 	w.abandoned = slices.DeleteFunc(append(w.abandoned, uploads...), func(u multipart) bool {
-		err := s.client.AbortMultipartUpload(ctx, s.bucket, s.prefix+u.name, u.id)
+		_, err := s.client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &s.bucket, Key: s.key(u.name), UploadId: &u.id})
 		return err == nil || kindOf(err) != archive.ErrUnavailable
 	})
 }
@@ -115,7 +119,7 @@ func (w *session) Delete(name string) error {
 	return s.retry("delete", name, func(ctx context.Context) error {
 		err := w.lock.renew(ctx, renewInterval)
 		if err == nil {
-			err = s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
+			_, err = s.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &s.bucket, Key: s.key(name)})
 		}
 		if isMissing(err) {
 			return nil

@@ -5,13 +5,15 @@ package s3
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
 
-	"github.com/minio/minio-go/v7"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 )
@@ -22,16 +24,15 @@ const readers = 16
 // store is the objects directly under one prefix.
 type store struct {
 	ctx            context.Context
-	client         *minio.Core
+	client         *s3.Client
 	credentials    *credentialSource
 	bucket, prefix string
 	// endpoint has no credentials.
 	endpoint string
 	// attempts is 0 if the retries of a request are bounded by time.
-	attempts int
-	parts    partSizes
-	// encryption is nil unless the server is asked to encrypt.
-	encryption headers
+	attempts   int
+	parts      partSizes
+	encryption encryption
 	opener     *Opener
 }
 
@@ -71,7 +72,7 @@ func (o *Opener) Open(ctx context.Context, url string) (archive.Store, error) {
 		return nil, err
 	}
 	s := &store{ctx: ctx, bucket: bucket, prefix: prefix, opener: o}
-	if err := s.configure(nil); err != nil {
+	if err := s.configure(); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -81,28 +82,41 @@ func (s *store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"
 
 func (s *store) List() ([]archive.Object, error) { return s.ListAfter("") }
 
-func (s *store) ListAfter(text string) (objects []archive.Object, _ error) {
-	// A retry continues after the last object.
-	opts := minio.ListObjectsOptions{Prefix: s.prefix, FetchOwner: new(false)}
+func (s *store) key(name string) *string { return new(s.prefix + name) }
+
+// differ reports whether two fields of the SDK differ. A missing one is empty.
+func differ(a, b *string) bool { return aws.ToString(a) != aws.ToString(b) }
+
+func (s *store) ListAfter(text string) (objects []archive.Object, err error) {
+	input := &s3.ListObjectsV2Input{Bucket: &s.bucket, Prefix: &s.prefix, Delimiter: new("/")}
 	if text != "" {
-		opts.StartAfter = s.prefix + text
+		input.StartAfter = s.key(text)
 	}
-	err := s.retry("list", "", func(ctx context.Context) error {
-		for o := range s.client.ListObjectsIter(ctx, s.bucket, opts) {
-			if o.Err != nil {
-				return o.Err
-			} else if !strings.HasPrefix(o.Key, s.prefix) && !strings.HasSuffix(o.Key, "/") {
-				return foreignAnswer("it lists keys outside the prefix")
+	for more := true; more && err == nil; {
+		err = s.retry("list", "", func(ctx context.Context) error {
+			page, err := s.client.ListObjectsV2(ctx, input)
+			if err != nil {
+				return err
 			}
-			// Some servers ignore start-after.
-			if name, ok := s.nameOf(o.Key); ok && name > text {
-				if opts.StartAfter = o.Key; strings.HasSuffix(name, ".hbk") {
-					objects = append(objects, archive.Object{Name: name, Size: o.Size})
+			for _, o := range page.Contents {
+				key := aws.ToString(o.Key)
+				if !strings.HasPrefix(key, s.prefix) && !strings.HasSuffix(key, "/") {
+					return foreignAnswer("it lists keys outside the prefix")
+				}
+				// Some servers ignore start-after.
+				if name, ok := s.nameOf(key); ok && name > text && strings.HasSuffix(name, ".hbk") {
+					objects = append(objects, archive.Object{Name: name, Size: aws.ToInt64(o.Size)})
 				}
 			}
-		}
-		return ctx.Err() // The iterator does not report it.
-	})
+			// The SDK's paginator would take such a page for the last one.
+			next := page.NextContinuationToken
+			if more = aws.ToBool(page.IsTruncated); more && (aws.ToString(next) == "" || !differ(next, input.ContinuationToken)) {
+				return foreignAnswer("its listing is incomplete, and has no next page")
+			}
+			input.ContinuationToken = next
+			return nil
+		})
+	}
 	slices.SortFunc(objects, func(a, b archive.Object) int { return strings.Compare(a.Name, b.Name) })
 	return slices.Compact(objects), err
 }
@@ -142,16 +156,17 @@ type reader struct {
 	body io.ReadCloser
 }
 
-func (r *reader) request(ctx context.Context) (err error) {
-	var opts minio.GetObjectOptions
+// request asks for the rest of the section.
+func (r *reader) request(ctx context.Context) error {
 	if r.offset >= r.end {
 		r.body = http.NoBody
 		return nil
-	} else if err := opts.SetRange(r.offset, r.end-1); err != nil {
-		return err
 	}
-	r.body, _, _, err = r.store.client.GetObject(ctx, r.store.bucket, r.store.prefix+r.name, opts)
-	if responseOf(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+	s := r.store
+	out, err := s.client.GetObject(ctx, &s3.GetObjectInput{Bucket: &s.bucket, Key: s.key(r.name), Range: new(fmt.Sprintf("bytes=%d-%d", r.offset, r.end-1))})
+	if err == nil {
+		r.body = out.Body
+	} else if responseOf(err).status == http.StatusRequestedRangeNotSatisfiable {
 		r.body, err = http.NoBody, nil // The object is shorter.
 	}
 	return err

@@ -4,36 +4,53 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"fmt"
 	"net"
 	"net/http"
-	"os"
+	"net/url"
 	"time"
 
-	"github.com/hawser-kv/hawser/backup/pasted"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/smithy-go/middleware"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 )
 
 // maxSilence is how long a connection may transfer nothing.
 const maxSilence = 30 * time.Second
 
-// newTransport returns a transport whose connections close when lifetime ends.
-func newTransport(lifetime context.Context, caFile setting) (http.RoundTripper, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	if caFile.value != "" {
-		pem, err := os.ReadFile(expandHome(caFile.value))
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", caFile.name, err)
+// newCredentialsClient returns the client for the services that issue credentials. It keeps no connection.
+// The SDK adds AWS_CA_BUNDLE to its CAs.
+func newCredentialsClient() *awshttp.BuildableClient {
+	return awshttp.NewBuildableClient().WithTimeout(maxSilence).WithTransportOptions(func(t *http.Transport) {
+		t.TLSClientConfig.RootCAs, _ = x509.SystemCertPool() // Without them, only the bundle counts.
+		t.DisableKeepAlives = true
+		t.Proxy = func(r *http.Request) (*url.URL, error) {
+			if r.URL.Scheme == "http" { // A proxy would see the credentials of the instance or the container.
+				return nil, nil
+			}
+			return http.ProxyFromEnvironment(r)
 		}
-		if config.RootCAs, err = x509.SystemCertPool(); err != nil {
-			config.RootCAs = x509.NewCertPool()
-		}
-		if !config.RootCAs.AppendCertsFromPEM(trimLines(pem)) {
-			return nil, fmt.Errorf("%s: %s has no PEM certificate", caFile.name, caFile.value)
-		}
-	}
+	})
+}
+
+// plainRequests removes what the SDK adds to requests and some servers cannot take: a parameter that
+// names the operation, and a signed Accept-Encoding, which proxies change.
+func plainRequests(stack *middleware.Stack) error {
+	_, _ = stack.Finalize.Remove("DisableAcceptEncodingGzip") // The transport asks for no compression.
+	return stack.Build.Add(middleware.BuildMiddlewareFunc("RemoveOperationID",
+		func(ctx context.Context, in middleware.BuildInput, next middleware.BuildHandler) (middleware.BuildOutput, middleware.Metadata, error) {
+			target := in.Request.(*smithyhttp.Request).URL
+			query := target.Query()
+			query.Del("x-id")
+			target.RawQuery = query.Encode()
+			return next.HandleBuild(ctx, in)
+		}), middleware.After)
+}
+
+// newTransport returns the transport for S3. Its connections close when lifetime ends.
+func newTransport(lifetime context.Context, trusted *x509.CertPool) http.RoundTripper {
 	dialer := &net.Dialer{Timeout: 10 * time.Second}
 	return &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, DisableCompression: true,
+		Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: trusted}, DisableCompression: true,
 		MaxIdleConnsPerHost: readers, IdleConnTimeout: maxSilence / 2,
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := dialer.DialContext(ctx, network, address)
@@ -42,15 +59,7 @@ func newTransport(lifetime context.Context, caFile setting) (http.RoundTripper, 
 			}
 			return impatientConn{conn, context.AfterFunc(lifetime, func() { _ = conn.Close() })}, nil
 		},
-	}, nil
-}
-
-// trimLines undoes the indentation of PEM blocks that were copied out of YAML.
-func trimLines(content []byte) (trimmed []byte) {
-	for _, line := range lineEndPattern.Split(pasted.Decode(string(content)), -1) {
-		trimmed = append(append(trimmed, pasted.Trim(line)...), '\n')
 	}
-	return trimmed
 }
 
 // impatientConn fails after maxSilence, however long a transfer takes.

@@ -6,17 +6,14 @@ import (
 	"crypto/md5"
 	"crypto/sha256"
 	"encoding/base64"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
-	"net/http"
-	"strings"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/encrypt"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 )
@@ -47,43 +44,22 @@ func (p partSizes) next(parts int, sent int64) int {
 	return int(min(sent/1000, 1<<31-1))
 }
 
-// checksums let the server reject altered content. Over TLS the signature need not cover it.
-func (s *store) checksums(content []byte) (md5Base64, sha256Hex string) {
+// contentMD5 lets the server reject altered content. Over TLS the signature does not cover it.
+func contentMD5(content []byte) *string {
 	digest := md5.Sum(content)
-	if strings.HasPrefix(s.endpoint, "http:") {
-		signed := sha256.Sum256(content)
-		sha256Hex = hex.EncodeToString(signed[:])
-	}
-	return base64.StdEncoding.EncodeToString(digest[:]), sha256Hex
+	return new(base64.StdEncoding.EncodeToString(digest[:]))
 }
 
-// headers are added to a write. The client takes arbitrary ones only as an encryption method, and
-// would put an ETag in quotes.
-type headers map[string]string
-
-func (headers) Type() encrypt.Type { return encrypt.S3 }
-
-func (h headers) Marshal(into http.Header) {
-	for name, value := range h {
-		into.Set(name, value)
+// put returns the new ETag, without quotes.
+func (s *store) put(ctx context.Context, name string, content []byte, when condition) (string, error) {
+	out, err := s.client.PutObject(ctx, &s3.PutObjectInput{
+		Bucket: &s.bucket, Key: s.key(name), Body: bytes.NewReader(content), ContentMD5: contentMD5(content),
+		IfMatch: when.ifMatch, IfNoneMatch: when.ifNoneMatch, ServerSideEncryption: s.encryption.method, SSEKMSKeyId: s.encryption.kmsKey,
+	})
+	if err != nil {
+		return "", err
 	}
-}
-
-var ifAbsent = headers{"If-None-Match": "*"}
-
-func putOptions(all ...headers) minio.PutObjectOptions {
-	merged := make(headers)
-	for _, h := range all {
-		maps.Copy(merged, h)
-	}
-	return minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: merged} // No chunked signatures.
-}
-
-// put returns the new ETag.
-func (s *store) put(ctx context.Context, name string, content []byte, condition headers) (string, error) {
-	digest, signed := s.checksums(content)
-	info, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(content), int64(len(content)), digest, signed, putOptions(condition, s.encryption))
-	return info.ETag, err
+	return bareETag(out.ETag), nil
 }
 
 // upload sends one part while the next is filled. A file that fits in one part is a single request.
@@ -93,7 +69,7 @@ type upload struct {
 	multipart
 	filling, sending []byte
 	// parts are those that were sent, or are being sent. sent is their size.
-	parts []minio.CompletePart
+	parts []types.CompletedPart
 	sent  int64
 	// tail is the end of the parts.
 	tail []byte
@@ -133,23 +109,22 @@ func (u *upload) sendPart() error {
 		return fmt.Errorf("%s is too large for %d parts; raise AWS_S3_PART_SIZE", u.name, maxParts)
 	}
 	if u.id == "" {
-		err := s.retry("write", u.name, func(ctx context.Context) (err error) {
-			u.id, err = s.client.NewMultipartUpload(ctx, s.bucket, s.prefix+u.name, putOptions(s.encryption))
-			return err
-		})
-		if err != nil {
+		if err := s.retry("write", u.name, u.begin); err != nil {
 			return err
 		}
 	}
 	u.tail, u.sent = u.lastBytes(), u.sent+int64(len(u.filling))
 	u.filling, u.sending = u.sending[:0], u.filling
-	u.parts, u.result = append(u.parts, minio.CompletePart{PartNumber: len(u.parts) + 1}), make(chan error, 1)
-	go func(part *minio.CompletePart, content []byte, result chan<- error) {
-		opts := minio.PutObjectPartOptions{DisableContentSha256: true}
-		opts.Md5Base64, opts.Sha256Hex = s.checksums(content)
+	u.parts, u.result = append(u.parts, types.CompletedPart{PartNumber: new(int32(len(u.parts) + 1))}), make(chan error, 1)
+	go func(part *types.CompletedPart, content []byte, result chan<- error) {
+		digest := contentMD5(content)
 		result <- s.retry("write", u.name, func(ctx context.Context) error {
-			done, err := s.client.PutObjectPart(ctx, s.bucket, s.prefix+u.name, u.id, part.PartNumber, bytes.NewReader(content), int64(len(content)), opts)
-			if part.ETag = done.ETag; responseOf(err).Code == minio.NoSuchUpload {
+			out, err := s.client.UploadPart(ctx, &s3.UploadPartInput{
+				Bucket: &s.bucket, Key: s.key(u.name), UploadId: &u.id, PartNumber: part.PartNumber, Body: bytes.NewReader(content), ContentMD5: digest,
+			})
+			if err == nil {
+				part.ETag = out.ETag
+			} else if isAborted(err) {
 				if lost := u.session.lock.check(ctx); lost != nil {
 					return lost // The next holder has aborted the upload.
 				}
@@ -158,6 +133,32 @@ func (u *upload) sendPart() error {
 		})
 	}(&u.parts[len(u.parts)-1], u.sending, u.result)
 	return nil
+}
+
+// begin creates the multipart upload.
+func (u *upload) begin(ctx context.Context) error {
+	s := u.session.store
+	out, err := s.client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
+		Bucket: &s.bucket, Key: s.key(u.name), ServerSideEncryption: s.encryption.method, SSEKMSKeyId: s.encryption.kmsKey,
+	})
+	if err != nil {
+		return err
+	} else if u.id = aws.ToString(out.UploadId); u.id == "" {
+		return foreignAnswer("it begins an upload without an ID")
+	}
+	return nil
+}
+
+// complete joins the parts, unless the object exists.
+func (u *upload) complete(ctx context.Context) error {
+	s := u.session.store
+	out, err := s.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
+		Bucket: &s.bucket, Key: s.key(u.name), UploadId: &u.id, MultipartUpload: &types.CompletedMultipartUpload{Parts: u.parts}, IfNoneMatch: ifAbsent.ifNoneMatch,
+	})
+	if err == nil && out.Bucket == nil && out.ETag == nil {
+		return foreignAnswer("it confirms an upload without a result")
+	}
+	return err
 }
 
 // lastBytes returns the end of all that was written.
@@ -187,9 +188,9 @@ func (u *upload) Commit(name string) error {
 		} else if u.id == "" {
 			_, err = s.put(ctx, name, u.filling, ifAbsent)
 		} else {
-			_, err = s.client.CompleteMultipartUpload(ctx, s.bucket, s.prefix+name, u.id, u.parts, putOptions(ifAbsent))
+			err = u.complete(ctx)
 		}
-		if failedCondition(err) || responseOf(err).Code == minio.NoSuchUpload {
+		if failedCondition(err) || isAborted(err) {
 			refusal = err
 			return nil
 		}

@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -59,7 +60,7 @@ func TestConfiguration(t *testing.T) {
 		"no-credentials": func(p place) {
 			p.dropKeys()
 			p.server.Intercept(p, func(_ http.ResponseWriter, r *http.Request, _ http.Handler) { p.Errorf("a request for %s", r.URL) })
-			_, err := s3.Open(p.Context(), p.url)
+			_, err := p.restore()
 			wantError(p, err, archive.ErrDenied, "there are no credentials")
 		},
 		"profile": func(p place) {
@@ -91,7 +92,7 @@ func TestConfiguration(t *testing.T) {
 		},
 		"process-that-hangs": func(p place) {
 			p.dropKeys()
-			p.Setenv("AWS_CONFIG_FILE", p.file("[default]\ncredential_process = sleep 50"))
+			p.Setenv("AWS_CONFIG_FILE", p.file("[default]\ncredential_process = exec sleep 50 2>&-"))
 			ctx, cancel := context.WithTimeout(p.Context(), 200*time.Millisecond)
 			defer cancel()
 			store, result := must(s3.Open(ctx, p.url))(p), make(chan error, 1)
@@ -135,16 +136,20 @@ func TestConfiguration(t *testing.T) {
 			must(write(d, nil, 2, 0))(p)
 			check(p, d.Close())
 			p.wantVersions(1)
+			p.Setenv("AWS_ENDPOINT_URL_S3", strings.Replace(p.server.Endpoint, "http:", "https:", 1))
+			if _, err := p.restore(); err == nil || errors.Is(err, archive.ErrUnavailable) {
+				p.Errorf("TLS to a server without it: %v", err)
+			}
 		},
 		"invalid": func(p place) {
 			for _, c := range [][3]string{
 				{"AWS_ENDPOINT_URL_S3", strings.Replace(p.server.Endpoint, "//", "//id:"+s3server.SecretKey+"@", 1), "without credentials"},
 				{"AWS_ENDPOINT_URL_S3", strings.TrimPrefix(p.server.Endpoint, "http://"), "must have the form"},
 				{"AWS_SECRET_ACCESS_KEY", "", "set both"},
-				{"AWS_PROFILE", "absent", "no such profile"},
-				{"AWS_SHARED_CREDENTIALS_FILE", p.file("[default]\n" + s3server.SecretKey), "is not a valid"},
-				{"AWS_CA_BUNDLE", p.file("text"), "no PEM certificate"},
-				{"AWS_MAX_ATTEMPTS", "0", "above zero"},
+				{"AWS_PROFILE", "absent", "absent"},
+				{"AWS_SHARED_CREDENTIALS_FILE", p.file("\ufeff[default]\n" + s3server.SecretKey), "byte order mark"},
+				{"AWS_CA_BUNDLE", p.file("text"), "CA bundle"},
+				{"AWS_MAX_ATTEMPTS", "many", "AWS_MAX_ATTEMPTS"},
 				{"AWS_S3_FORCE_PATH_STYLE", "perhaps", "true or false"},
 			} {
 				p.Run(c[0], func(t *testing.T) {

@@ -3,7 +3,10 @@ package s3
 import (
 	"context"
 	"errors"
+	"io"
+	"net/http"
 	"runtime"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,7 +16,7 @@ import (
 )
 
 func TestOnlyWithARealServer(t *testing.T) {
-	runAll(t, s3server.Start(t), map[string]func(place){"lock-expiry": lockLastsAsLongAsItsHolder, "memory": largeFileNeedsLittleMemory})
+	runAll(t, s3server.Start(t), map[string]func(place){"lock-expiry": lockLastsAsLongAsItsHolder, "memory": largeFileNeedsLittleMemory, "silence": silentConnectionIsReplaced})
 }
 
 func lockLastsAsLongAsItsHolder(p place) {
@@ -36,6 +39,24 @@ func lockLastsAsLongAsItsHolder(p place) {
 	if crash(); !lockWithin(3 * time.Minute) {
 		p.Error("the lock of a crashed writer does not expire")
 	}
+}
+
+func silentConnectionIsReplaced(p place) {
+	var stalled atomic.Bool
+	p.server.Intercept(p, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		if !r.URL.Query().Has("partNumber") || stalled.Swap(true) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		_, _ = io.Copy(io.Discard, r.Body)
+		select {
+		case <-r.Context().Done():
+		case <-time.After(3 * time.Minute):
+			p.Error("the client waits for ever")
+		}
+	})
+	must(write(p.lock(), nil, 2, 9))(p)
+	p.wantVersions(10)
 }
 
 func largeFileNeedsLittleMemory(p place) {

@@ -11,8 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/s3"
@@ -59,15 +60,16 @@ type place struct {
 	prefix string
 	url    string
 	// raw is another user of the bucket.
-	raw *minio.Core
+	raw *sdk.Client
 }
 
 // runAll runs tests one after another on one server. They share the environment of the process.
 func runAll(t *testing.T, server *s3server.Server, tests map[string]func(place)) {
 	server.Setenv(t)
-	raw := must(minio.NewCore(strings.TrimPrefix(server.Endpoint, "http://"), &minio.Options{
-		Creds: credentials.NewStaticV4(s3server.AccessKey, s3server.SecretKey, ""), Region: "us-east-1", MaxRetries: 1,
-	}))(t)
+	raw := sdk.New(sdk.Options{
+		BaseEndpoint: &server.Endpoint, UsePathStyle: true, Region: "us-east-1", Retryer: aws.NopRetryer{},
+		Credentials: credentials.NewStaticCredentialsProvider(s3server.AccessKey, s3server.SecretKey, ""),
+	})
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			t.Cleanup(func() { server.SetDown(false) })
@@ -88,24 +90,24 @@ func (p place) lock() *archive.Dir {
 	return d
 }
 
+var bucket = new(s3server.Bucket)
+
 func (p place) get(name string) []byte {
-	body, _, _, err := p.raw.GetObject(p.Context(), s3server.Bucket, p.prefix+name, minio.GetObjectOptions{})
-	check(p, err)
+	body := must(p.raw.GetObject(p.Context(), &sdk.GetObjectInput{Bucket: bucket, Key: new(p.prefix + name)}))(p).Body
 	defer body.Close()
 	return must(io.ReadAll(body))(p)
 }
 
 func (p place) put(name string, content []byte) {
-	opts := minio.PutObjectOptions{DisableContentSha256: true}
-	must(p.raw.PutObject(p.Context(), s3server.Bucket, p.prefix+name, bytes.NewReader(content), int64(len(content)), "", "", opts))(p)
+	must(p.raw.PutObject(p.Context(), &sdk.PutObjectInput{Bucket: bucket, Key: new(p.prefix + name), Body: bytes.NewReader(content)}))(p)
 }
 
 func (p place) remove(name string) {
-	check(p, p.raw.RemoveObject(p.Context(), s3server.Bucket, p.prefix+name, minio.RemoveObjectOptions{}))
+	must(p.raw.DeleteObject(p.Context(), &sdk.DeleteObjectInput{Bucket: bucket, Key: new(p.prefix + name)}))(p)
 }
 
 func (p place) unfinishedUploads() int {
-	return len(must(p.raw.ListMultipartUploads(p.Context(), s3server.Bucket, p.prefix, "", "", "", 1000))(p).Uploads)
+	return len(must(p.raw.ListMultipartUploads(p.Context(), &sdk.ListMultipartUploadsInput{Bucket: bucket, Prefix: &p.prefix}))(p).Uploads)
 }
 
 // largeFile values of a megabyte make a file of three parts.

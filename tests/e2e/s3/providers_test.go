@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"crypto/sha1"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -32,6 +33,7 @@ func TestProviders(t *testing.T) {
 	runAll(t, s3server.Any(t), map[string]func(place){
 		"bare-etags": bareETags, "no-right-condition": noRightCondition, "failed-release": failedRelease, "one-write-a-second": oneWriteASecond,
 		"foreign-answers": foreignAnswers, "encryption-and-part-size": encryptionAndPartSize, "list-after": listAfter,
+		"plain-requests": plainRequests, "redirection": redirection,
 	})
 }
 
@@ -147,6 +149,7 @@ func foreignAnswers(p place) {
 		"<ListAllMyBucketsResult><Buckets><Bucket><Name>backups</Name></Bucket></Buckets></ListAllMyBucketsResult>",
 		"<ListBucketResult><Name>other</Name></ListBucketResult>",
 		"<ListBucketResult><Contents><Key>elsewhere</Key></Contents></ListBucketResult>",
+		"<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>",
 	} {
 		stop := p.server.Intercept(p, func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { _, _ = io.WriteString(w, body) })
 		_, err := seed.Choose(p.Context())
@@ -164,6 +167,52 @@ func foreignAnswers(p place) {
 	_, err := write(d, nil, 2, 0)
 	wantError(p, err, archive.ErrUnavailable, "without an ETag")
 	stop()
+	for _, step := range []string{"uploads", "uploadId"} {
+		stop := p.server.Intercept(p, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+			if r.Method != http.MethodPost || !r.URL.Query().Has(step) {
+				next.ServeHTTP(w, r)
+			}
+		})
+		_, err := write(d, nil, 2, 9)
+		wantError(p, err, archive.ErrUnavailable, "is not S3's")
+		stop()
+	}
+}
+
+// plainRequests refuses what the SDK sends by default, and only Amazon is sure to take.
+func plainRequests(p place) {
+	secure := httptest.NewTLSServer(p.server) // The SDK sends trailers only over TLS.
+	p.Cleanup(secure.Close)
+	p.Setenv("AWS_ENDPOINT_URL_S3", secure.URL)
+	p.Setenv("AWS_CA_BUNDLE", p.file(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}))))
+	p.server.Intercept(p, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		text := strings.ToLower(fmt.Sprint(r.URL, r.Header))
+		for _, word := range []string{"checksum", "trailer", "aws-chunked", "streaming-", "accept-encoding", "x-id=", "100-continue"} {
+			if strings.Contains(text, word) {
+				p.Errorf("%s %s has %s", r.Method, r.URL, word)
+			}
+		}
+		if r.Method == http.MethodPut && r.Header.Get("Content-MD5") == "" {
+			p.Errorf("the write of %s has no checksum", r.URL)
+		}
+		next.ServeHTTP(w, r)
+	})
+	d := p.lock()
+	must(write(d, nil, 2, 0))(p)
+	must(write(d, nil, 3, 9))(p)
+	must(d.Prune(time.Now(), ""))(p)
+	p.wantVersions(10)
+}
+
+func redirection(p place) {
+	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { p.Errorf("another server got %s", r.URL) }))
+	defer other.Close()
+	d := p.lock()
+	p.server.Intercept(p, func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		http.Redirect(w, r, other.URL, http.StatusTemporaryRedirect)
+	})
+	_, err := write(d, nil, 2, 0)
+	wantError(p, err, nil, "cannot")
 }
 
 func encryptionAndPartSize(p place) {
@@ -225,22 +274,26 @@ func TestCredentialServices(t *testing.T) {
 	runAll(t, s3server.Fake(t), map[string]func(place){
 		"sts-outage": func(p place) {
 			p.dropKeys()
-			p.Setenv("AWS_ROLE_ARN", "the-role\n")
-			p.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", p.file("web-token\n"))
+			p.Setenv("AWS_ROLE_ARN", "the-role")
+			p.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", p.file("web-token"))
 			for status, body := range map[int]string{http.StatusServiceUnavailable: "<html>", http.StatusBadRequest: throttled} {
 				p.Setenv("AWS_ENDPOINT_URL_STS", p.flaky(p.issuer(), status, body))
 				p.wantAccess()
 			}
 			p.Setenv("AWS_MAX_ATTEMPTS", "1")
-			p.Setenv("AWS_ENDPOINT_URL_STS", p.flaky(p.issuer(), http.StatusServiceUnavailable, ""))
-			if _, err := p.restore(); !errors.Is(err, archive.ErrUnavailable) || errors.Is(err, archive.ErrDenied) {
-				p.Errorf("an outage of STS: %v", err)
+			broken := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+			defer broken.Close()
+			for _, endpoint := range []string{p.flaky(p.issuer(), http.StatusServiceUnavailable, ""), broken.URL} {
+				p.Setenv("AWS_ENDPOINT_URL_STS", endpoint)
+				if _, err := p.restore(); !errors.Is(err, archive.ErrUnavailable) || errors.Is(err, archive.ErrDenied) {
+					p.Errorf("an outage of STS: %v", err)
+				}
 			}
 		},
 		"role-of-a-container": func(p place) {
 			p.dropKeys()
 			p.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", p.flaky(p.issuer(), http.StatusServiceUnavailable, ""))
-			p.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN", "agent-token\n")
+			p.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN", "agent-token")
 			p.wantAccess()
 		},
 		"instance": func(p place) {

@@ -13,7 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/minio/minio-go/v7/pkg/signer"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 
 	"github.com/hawser-kv/hawser/tests/support/child"
 	"github.com/hawser-kv/hawser/tests/support/ports"
@@ -74,7 +75,10 @@ func Start(t testing.TB) *Server {
 		request, _ := http.NewRequest(http.MethodPut, url, strings.NewReader("ready"))
 		if strings.Contains(url, addresses["s3.port"]) {
 			request.Header.Set("X-Amz-Content-Sha256", "UNSIGNED-PAYLOAD")
-			request = signer.SignV4(*request, AccessKey, SecretKey, "", "us-east-1")
+			keys := aws.Credentials{AccessKeyID: AccessKey, SecretAccessKey: SecretKey}
+			if err := v4.NewSigner().SignHTTP(t.Context(), keys, request, "UNSIGNED-PAYLOAD", "s3", "us-east-1", time.Now()); err != nil {
+				t.Fatal(err)
+			}
 		}
 		response, err := client.Do(request)
 		return err == nil && response.Body.Close() == nil && response.StatusCode < 300
