@@ -8,10 +8,9 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"unicode"
 
 	"filippo.io/age"
-
-	"github.com/hawser-kv/hawser/backup/pasted"
 )
 
 // maxRecipients bounds the header that each file has twice.
@@ -33,9 +32,9 @@ func (r Recipients) Empty() bool { return len(r.keys) == 0 }
 // keysOf returns the words of a text that are separated by commas or blanks, without their quotes,
 // and without comments from # to the end of a line.
 func keysOf(text string) (keys []string) {
-	for line := range strings.Lines(strings.ReplaceAll(pasted.Decode(text), "\r", "\n")) {
+	for line := range strings.Lines(strings.ReplaceAll(text, "\r", "\n")) {
 		line, _, _ = strings.Cut(line, "#")
-		keys = append(keys, strings.FieldsFunc(line, func(c rune) bool { return strings.ContainsRune(`,"'`, c) || pasted.IsBlank(c) })...)
+		keys = append(keys, strings.FieldsFunc(line, func(c rune) bool { return strings.ContainsRune(`,"'`, c) || unicode.IsSpace(c) })...)
 	}
 	return keys
 }

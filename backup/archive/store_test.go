@@ -301,7 +301,7 @@ func TestKeysAreNotEchoed(t *testing.T) {
 
 func TestPastedKeys(t *testing.T) {
 	key := must(age.GenerateX25519Identity())(t)
-	for _, format := range []string{"  %s \n", "\ufeff# note\r\n%s\r\n", "# note\r\t%s\u00a0# note", `"%s"`} {
+	for _, format := range []string{"  %s \n", "# note\r\n%s\r\n", "# note\r\t%s\u00a0# note", `"%s"`} {
 		l := archive.Location{Store: newBucket().Store(nil)}
 		l.Recipients = must(archive.ParseRecipients(fmt.Sprintf(format, key.Recipient())))(t)
 		l.Identities = must(archive.ParseIdentities(fmt.Sprintf(format, key)))(t)

@@ -6,12 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"strings"
 	"time"
+	"unicode"
 
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/pasted"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 )
@@ -80,12 +81,14 @@ func (s Seed) choosingFlag() string {
 	return ""
 }
 
+func isInvisible(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }
+
 // checkEmptyStart returns nil if a location without a backup is to give an empty cluster.
 func (s Seed) checkEmptyStart(store archive.Store, empty error) error {
 	if flag := s.choosingFlag(); flag != "" {
 		return fmt.Errorf("%s: %w", flag, empty)
 	}
-	if name := store.String(); path.Ext(name) == ".hbk" || pasted.Trim(name) != name {
+	if name := store.String(); path.Ext(name) == ".hbk" || strings.TrimFunc(name, isInvisible) != name {
 		return fmt.Errorf("%w; --restore-from takes the location of backups, without a file's name or a final blank", empty)
 	}
 	if !s.AllowEmpty {

@@ -88,9 +88,9 @@ func TestFilesThatEtcdStartsWith(t *testing.T) {
 		{input: "client-transport-security:\n\u00a0\u00a0\u00a0\u00a0client-cert-auth: true", err: "less protected"},
 
 		{input: "# nothing\n", warning: "is empty"},
-		{input: "socket-options:\n\treuse-port: true", err: "line 2 is indented with a tab"},
-		{input: "name:\u00a0a\ndata-dir: d", err: "line 1 has a non-breaking space"},
-		{input: "```yaml\nname: a\n```", err: "line 1 is a Markdown code fence"},
+		{input: "socket-options:\n\treuse-port: true", err: "line 2"},
+		{input: "name:\u00a0a\ndata-dir: d", err: "line 2"},
+		{input: "```yaml\nname: a\n```", err: "cannot start any token"},
 		{input: "&a {<<: *a}", err: "too large"},
 	} {
 		c, warnings, err := loadFile(t, tc.input)

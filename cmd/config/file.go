@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -25,26 +24,13 @@ const (
 
 var errExpansion = errors.New("too large with its aliases expanded; check for an alias that refers to itself")
 
-func readBounded(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	content, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
-	if len(content) > maxFileBytes {
-		return nil, fmt.Errorf("%s has more than %d bytes and is not a config file", path, maxFileBytes)
-	}
-	return content, err
-}
-
 // parseFile reads a config file: a YAML mapping (JSON is one) from keys to values. As in
 // etcd, an empty value counts as unset, keys match in any case, the last of two equal keys
 // wins, and only the first document is used.
 func parseFile(l *loader, path string, content []byte) {
 	f := &fileReader{budget: maxExpandedBytes, values: map[string]fileValue{}}
 	if err := f.read(content); err != nil {
-		l.problems = append(l.problems, fmt.Errorf("config file %s: %w%s", path, err, syntaxHint(content)))
+		l.problems = append(l.problems, fmt.Errorf("config file %s: %w", path, err))
 		return
 	}
 	if len(f.values) == 0 && len(f.ignored) == 0 {
@@ -66,28 +52,6 @@ func parseFile(l *loader, path string, content []byte) {
 		}
 	}
 	l.advertiseLocalhost()
-}
-
-// syntaxHint names the first trace of copying and pasting that YAML rejects, or returns "".
-func syntaxHint(content []byte) string {
-	for i, line := range strings.Split(string(content), "\n") {
-		var cause string
-		switch line = strings.TrimLeft(line, " "); {
-		case strings.HasPrefix(line, "#"):
-		case strings.HasPrefix(line, "\t") && !bytes.HasPrefix(content, []byte("{")):
-			cause = "is indented with a tab; use spaces"
-		case strings.Contains(line, "\u00a0"):
-			cause = "has a non-breaking space; use a plain one"
-		case strings.HasPrefix(line, "```"):
-			cause = "is a Markdown code fence; remove it"
-		case strings.HasPrefix(line, "//"):
-			cause = "is a // comment; use #"
-		}
-		if cause != "" {
-			return fmt.Sprintf(" (line %d %s)", i+1, cause)
-		}
-	}
-	return ""
 }
 
 // flagText converts a YAML 1.1 scalar to the syntax of a flag. A duration without a unit

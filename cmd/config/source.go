@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+
+	"github.com/hawser-kv/hawser/internal/textfile"
 )
 
 // envPrefix begins the environment variables that stand for flags.
@@ -163,7 +165,7 @@ func (s *Source) loadFile(l *loader, path string, env map[string]string) {
 	if len(unused) > 0 {
 		l.warnings = append(l.warnings, "ignored because of the config file: "+strings.Join(unused, ", "))
 	}
-	content, err := readBounded(path)
+	content, err := textfile.Read(path, maxFileBytes)
 	if err != nil {
 		l.problems = append(l.problems, fmt.Errorf("config file: %w", err))
 		return

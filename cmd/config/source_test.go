@@ -536,7 +536,7 @@ func TestConfigFileThatCannotBeReadIsAnError(t *testing.T) {
 	for path, want := range map[string]string{
 		filepath.Join(dir, "missing"): "no such file",
 		dir:                           "is a directory",
-		big:                           "not a config file",
+		big:                           "check that it is the right file",
 	} {
 		if _, _, err := load(t, []string{"--config-file", path}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", path, err, want)

@@ -3,16 +3,13 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/pasted"
 	"github.com/hawser-kv/hawser/backup/s3"
+	"github.com/hawser-kv/hawser/internal/textfile"
 )
 
 // maxKeyFileBytes is far above any list of keys.
@@ -56,19 +53,11 @@ func readKeyFile(path string) (string, error) {
 	if strings.Contains(strings.ToUpper(path), "AGE-SECRET-KEY-") {
 		return "", failf(exitUsage, "give the path of a file, not a private key")
 	}
-	file, err := os.Open(path)
+	content, err := textfile.Read(path, maxKeyFileBytes)
 	if err != nil {
 		return "", failf(exitUsage, "%w", err)
 	}
-	defer file.Close()
-	content, err := io.ReadAll(io.LimitReader(file, maxKeyFileBytes+1))
-	if err == nil && len(content) > maxKeyFileBytes {
-		err = fmt.Errorf("%s is too large for a file of keys", path)
-	}
-	if err != nil {
-		return "", failf(exitUsage, "%w", err)
-	}
-	return pasted.Decode(string(content)), nil
+	return string(content), nil
 }
 
 func readIdentities(paths []string) (all archive.Identities, _ error) {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"unicode"
 
-	"github.com/hawser-kv/hawser/backup/pasted"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -64,7 +64,7 @@ var backupSettings = []setting{
 			if s.BackupRecipients = new(""); text == "none" {
 				return nil
 			}
-			text = strings.Join(strings.FieldsFunc(text, func(c rune) bool { return c == ',' || pasted.IsBlank(c) }), ",")
+			text = strings.Join(strings.FieldsFunc(text, func(c rune) bool { return c == ',' || unicode.IsSpace(c) }), ",")
 			s.BackupRecipients = &text
 			if text == "" || (&placementpb.Settings{BackupRecipients: &text}).BackupPolicy().Check() != nil {
 				return unquoted(errors.New("must be none, or age public keys (age1...) separated by commas"))

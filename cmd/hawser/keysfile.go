@@ -6,14 +6,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"unicode"
 	"unicode/utf8"
 
-	textunicode "golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
+	"github.com/hawser-kv/hawser/internal/textfile"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -32,7 +29,7 @@ func (a *app) readKeys(path string, format keyFormat) ([][]byte, error) {
 		defer f.Close()
 		r = f
 	}
-	lines := bufio.NewScanner(decodeUTF16(r))
+	lines := bufio.NewScanner(textfile.NewReader(r))
 	lines.Buffer(nil, maxKeyLine)
 	lines.Split(scanLines)
 	var keys [][]byte
@@ -58,16 +55,6 @@ func (a *app) readKeys(path string, format keyFormat) ([][]byte, error) {
 	return keys, lines.Err()
 }
 
-// decodeUTF16 converts input that has a UTF-16 byte order mark. Other bytes pass unchanged.
-func decodeUTF16(r io.Reader) io.Reader {
-	buffered := bufio.NewReader(r)
-	mark, err := buffered.Peek(2)
-	if err == nil && (string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff") {
-		return transform.NewReader(buffered, textunicode.BOMOverride(transform.Nop))
-	}
-	return buffered
-}
-
 // scanLines splits at LF, CRLF and CR.
 func scanLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
 	i := bytes.IndexAny(data, "\r\n")
@@ -90,8 +77,8 @@ func parseKeyLine(line []byte, format keyFormat) ([]byte, error) {
 	switch {
 	case len(visible) == 0, string(visible) == dosEndOfFile:
 		return nil, nil
-	case looksLikeUTF16(line):
-		return nil, errors.New("looks like UTF-16 without a byte order mark; save the file as UTF-8, or use --hex for binary keys")
+	case bytes.IndexByte(line, 0) >= 0:
+		return nil, errors.New("has a zero byte; save the file as UTF-8, or use --hex for binary keys")
 	case format.isEncoded(), len(visible) == len(line):
 		return format.decode(string(visible))
 	}
@@ -106,16 +93,6 @@ func parseKeyLine(line []byte, format keyFormat) ([]byte, error) {
 }
 
 func isInvisible(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
-
-// looksLikeUTF16 reports whether printable ASCII and zero bytes alternate in a line.
-func looksLikeUTF16(line []byte) bool {
-	for i, b := range line {
-		if b != 0 && (b < ' ' || b > '~') || i > 0 && (b == 0) == (line[i-1] == 0) {
-			return false
-		}
-	}
-	return len(line) >= 4
-}
 
 func decodeHexKey(text []byte) ([]byte, error) {
 	key, err := hex.DecodeString(string(text))

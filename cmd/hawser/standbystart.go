@@ -5,9 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
-	"os"
 	"strings"
 	"time"
 
@@ -15,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/textfile"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -117,14 +115,9 @@ func readSourceFile(path string) ([]byte, error) {
 	if strings.Contains(path, "-----BEGIN") {
 		return nil, errors.New("must be the path of a file, not its content")
 	}
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	content, err := io.ReadAll(io.LimitReader(file, maxSourceFileBytes+1))
-	if err == nil && (len(content) == 0 || len(content) > maxSourceFileBytes) {
-		err = &fs.PathError{Op: "read", Path: path, Err: fmt.Errorf("must have 1 byte to %d KiB", maxSourceFileBytes>>10)}
+	content, err := textfile.Read(path, maxSourceFileBytes)
+	if err == nil && len(content) == 0 {
+		err = fmt.Errorf("%s is empty", path)
 	}
 	return content, err
 }

@@ -3,13 +3,13 @@ package node
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/textfile"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/peernet"
@@ -35,11 +35,14 @@ func seedOf(n *process) datadir.Seed {
 	}
 }
 
+// maxIdentityFileBytes is far above any list of keys.
+const maxIdentityFileBytes = 1 << 20
+
 func readIdentities(path string) (none archive.Identities, _ error) {
 	if path == "" {
 		return none, nil
 	}
-	text, err := os.ReadFile(path)
+	text, err := textfile.Read(path, maxIdentityFileBytes)
 	if err != nil {
 		return none, err
 	}

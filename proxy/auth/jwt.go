@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,8 +18,12 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/internal/textfile"
 	"github.com/hawser-kv/hawser/internal/timing/durations"
 )
+
+// maxPEMBytes is far above any key.
+const maxPEMBytes = 1 << 20
 
 // defaultJWTTTL is etcd's.
 const defaultJWTTTL = 5 * time.Minute
@@ -88,7 +93,12 @@ func newJWT(options map[string]string, now func() time.Time, log *zap.Logger) (*
 			continue
 		}
 		var err error
-		if files[i], err = os.ReadFile(name); err != nil {
+		if strings.HasPrefix(options[optSignMethod], "HS") {
+			files[i], err = os.ReadFile(name) // A shared secret is bytes, not text.
+		} else {
+			files[i], err = textfile.Read(name, maxPEMBytes)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrInvalidOptions, err)
 		}
 	}

@@ -134,6 +134,23 @@ func generate(t *testing.T, method string) crypto.Signer {
 	return key
 }
 
+func TestPEMIsTextAndASharedSecretIsNot(t *testing.T) {
+	_, path := keyFiles(t, generate(t, "EdDSA"))
+	content, err := os.ReadFile(path)
+	marked := append([]byte("\ufeff"), content...)
+	if err := errors.Join(err, os.WriteFile(path, marked, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, method := range []string{"EdDSA", "HS256"} {
+		j, err := newJWT(map[string]string{optSignMethod: method, optPrivateKey: path}, newClock().time, zap.NewNop())
+		if err != nil {
+			t.Fatal(err)
+		} else if method == "HS256" && string(j.sign.([]byte)) != string(marked) {
+			t.Error("the secret has changed")
+		}
+	}
+}
+
 // TestJWTOfEveryMethod: etcd/A4.
 func TestJWTOfEveryMethod(t *testing.T) {
 	rsaKey := generate(t, "RS256")

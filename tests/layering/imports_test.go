@@ -93,6 +93,7 @@ internal/process/invariants                                                !time
 internal/process/starts                                                    !time !net !os
 internal/rewrite                                                           !net !os
 internal/risk                                                              !time !net !os
+internal/textfile                                                          !time !net
 internal/storage/extsort                                                   !time !net !os
 internal/storage/gc    mvcc/keys                                           !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/storage/mismatch                                                  !time !net !os
@@ -195,7 +196,7 @@ proxy/userlimit        proxy/userlimit/internal/ratelimit proto/placementpb     
 proxy/internal/callstats proto/adminpb                                     !net !os
 proxy/traffic          proto/adminpb proxy/internal/callstats              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/inspect          internal/eventlog proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/auth             proto/placementpb                                   !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/auth             internal/textfile proto/placementpb                                   !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/check            internal/storage/gc mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/audit            logfile loglimit mvcc proto/adminpb proto/electionpb proto/lockpb proto/placementpb  !net !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -212,8 +213,7 @@ proxy                  internal/storage/gc internal/deposit/depositrpc internal/
 backup/recovery        placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
 backup/etcdfile        backup/scratch internal/storage/unlinked mvcc proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/archive/memstore backup/archive                                     !net !os
-backup/pasted                                                              !time !net !os
-backup/archive         backup/pasted durable mvcc                          !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+backup/archive         durable mvcc                                        !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/s3              backup/archive                                      !go.etcd.io/raft/v3 !google.golang.org/grpc
 backup/datadir         backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/... space  !net !go.etcd.io/raft/v3
 backup/export          backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
@@ -232,14 +232,14 @@ follow/grpcsource      internal/extension proto/placementpb follow follow/ingest
 
 # cmd knows everybody; its flags and commands know no data
 cmd/version
-cmd/config             logfile                                             !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/config             internal/textfile logfile                                             !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/node               internal/textfile availability loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser/internal/authors proto/adminpb proxy/audit  !net !os
 cmd/hawser/internal/kubeobject internal/kube                               !net !os
 cmd/hawser/internal/valuetext cmd/hawser/internal/kubeobject internal/kube  !net !os
 cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject internal/kube  !net !os
 cmd/hawser/internal/past cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject backup backup/archive backup/online backup/scratch mvcc proto/adminpb proto/placementpb  !net !os
-cmd/hawser             cmd/hawser/internal/... internal/eventlog internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/hawser             internal/textfile cmd/hawser/internal/... internal/eventlog internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # the node as a library
 embed/internal/disk
