@@ -3,12 +3,12 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/daemon"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
@@ -127,7 +127,7 @@ func (a *app) startUnlessSignalled(ctx context.Context, c config.Config, lg *zap
 // serveUntilEnd returns when a signal or a fault has ended the node.
 func (a *app) serveUntilEnd(ctx context.Context, c config.Config, srv server, lg *zap.Logger) error {
 	lg.Info("ready to serve client requests", zap.String("address", srv.ClientAddr()))
-	if err := a.notify("READY=1"); err != nil {
+	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
 		lg.Warn("failed to notify systemd of readiness", zap.Error(err))
 	}
 	select {
@@ -157,7 +157,7 @@ func (a *app) serveUntilEnd(ctx context.Context, c config.Config, srv server, lg
 
 // stop drains and ends the node. Another signal or drainTimeout ends the draining.
 func (a *app) stop(ctx context.Context, srv server, lg *zap.Logger) error {
-	if err := a.notify("STOPPING=1"); err != nil {
+	if _, err := daemon.SdNotify(false, daemon.SdNotifyStopping); err != nil {
 		lg.Warn("failed to notify systemd of shutdown", zap.Error(err))
 	}
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
@@ -180,16 +180,4 @@ func (a *app) stop(ctx context.Context, srv server, lg *zap.Logger) error {
 			}
 		}
 	}
-}
-
-// notify tells the service manager a change of state.
-func (a *app) notify(state string) error {
-	socket := lookupEnv(a.environ, "NOTIFY_SOCKET")
-	if socket == "" {
-		return nil
-	}
-	if err := sdNotify(socket, state); err != nil {
-		return fmt.Errorf("NOTIFY_SOCKET: %w", err)
-	}
-	return nil
 }

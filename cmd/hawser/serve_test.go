@@ -53,6 +53,7 @@ func startServer(t *testing.T, start startFunc, args ...string) *serverRun {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { socket.Close() })
+	t.Setenv("NOTIFY_SOCKET", filepath.Join(dir, "notify"))
 	r := &serverRun{
 		signals: make(chan os.Signal, 2),
 		states:  make(chan string, 8),
@@ -72,7 +73,6 @@ func startServer(t *testing.T, start startFunc, args ...string) *serverRun {
 	}()
 	a := &app{
 		stdin: strings.NewReader(""), stdout: new(bytes.Buffer), stderr: r.stderr,
-		environ: []string{"NOTIFY_SOCKET=" + filepath.Join(dir, "notify")},
 		signals: r.signals, start: start,
 	}
 	go func() { r.code <- a.run(append([]string{"--log-outputs=" + r.log}, args...)) }()
@@ -270,23 +270,6 @@ func TestInvalidConfigurationListsProblemsAndStartsNothing(t *testing.T) {
 	code, _, stderr := execute(t, "", "--max-txn-ops=-1", "--max-wals=x", "--log-format=none")
 	if code != exitUsage || strings.Count(stderr, "\n") != 4 {
 		t.Fatalf("code %d, stderr:\n%s", code, stderr)
-	}
-}
-
-func TestNotifyInTheAbstractNamespace(t *testing.T) {
-	name := "@hawser-test-" + filepath.Base(t.TempDir()) + "-" + t.Name()
-	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: name, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer socket.Close()
-	if err := sdNotify(name, "READY=1"); err != nil {
-		t.Fatal(err)
-	}
-	buf := make([]byte, 64)
-	n, err := socket.Read(buf)
-	if err != nil || string(buf[:n]) != "READY=1" {
-		t.Fatalf("%q, %v", buf[:n], err)
 	}
 }
 
