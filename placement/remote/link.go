@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
@@ -299,8 +300,8 @@ func (l *Link) hear(node uint64, g grpc.BidiStreamingClient[placementpb.Converse
 			return err
 		}
 		for _, b := range resp.Messages {
-			m, err := decodeAnswer(b)
-			if err != nil {
+			m := new(placementpb.FromSequencer)
+			if err := proto.Unmarshal(b, m); err != nil {
 				return fmt.Errorf("a message of the sequencer: %w", err)
 			}
 			messages = append(messages, m)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/loglimit"
@@ -178,8 +179,8 @@ func (s *Server) receive(g grpc.BidiStreamingServer[placementpb.ConverseRequest,
 			return err
 		}
 		for _, b := range req.Messages {
-			m, err := decodeRequest(b)
-			if err != nil {
+			m := new(placementpb.ToSequencer)
+			if err := proto.Unmarshal(b, m); err != nil {
 				return errEncoding
 			}
 			if m.NodeId != c.node || m.ClusterId != s.cfg.ClusterID {

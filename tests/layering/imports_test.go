@@ -168,7 +168,7 @@ placement/membership   durable placement/client placement/meta placement/retry r
 placement/join         internal/feature durable placement/membership placement/retry proto/placementpb   !net/http !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/etcddiscovery   !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement/discovery    placement/membership proto/placementpb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/remote       internal/process/invariants loglimit placement/client proto/placementpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+placement/remote       loglimit placement/client proto/placementpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement              placement/... proto/rangepb proto/placementpb range/keys  !net !google.golang.org/grpc
 
 # keeping a node within its storage space
