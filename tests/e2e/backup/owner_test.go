@@ -33,6 +33,7 @@ func serverOfOrdinaryUser(t *testing.T) (endpoint, home string, uid int) {
 		server.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(uid)}}
 	}
 	t.Cleanup(must(child.Supervise(server))(t).Kill)
+	must(dial(t, endpoint, "").Get(t.Context(), "key"))(t) // It waits for the server, and a command does not.
 	return endpoint, home, uid
 }
 
