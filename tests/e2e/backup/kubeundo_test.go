@@ -47,6 +47,7 @@ func TestKubernetesSeesAnUndo(t *testing.T) {
 		"pattern":     func(p controlPlane) { undoWorkloads(p, "pattern", "--match=/registry/*/pattern/*") },
 		"prefixes":    undoWorkloadsByPrefixes,
 		"definition":  undoADefinition,
+		"services":    undoManyServices,
 		"revision":    undoTheLastDelete,
 		"terminating": undoWhileTerminating,
 	})
@@ -124,6 +125,35 @@ func undoWorkloadsByPrefixes(p controlPlane) {
 		selection = append(selection, "--prefix=/registry/"+resource+"/prefixes/")
 	}
 	undoWorkloads(p, "prefixes", selection...)
+}
+
+// undoManyServices gives the controllers many chances to be quicker than the undo.
+func undoManyServices(p controlPlane) {
+	const namespace, services = "many", 20
+	serve := func() error {
+		ready := 0
+		for _, slice := range p.get(collection("endpointslices", namespace)).Items {
+			for _, e := range slice.Endpoints {
+				if e.Conditions.Ready {
+					ready++
+				}
+			}
+		}
+		if ready != services {
+			return fmt.Errorf("%d of %d endpoints are ready", ready, services)
+		}
+		return nil
+	}
+	p.addNamespace(namespace)
+	for i := range services {
+		p.addService(namespace, fmt.Sprint("s", i), 1)
+	}
+	eventually(p.t, serve)
+	before := p.inventory(namespace)
+	p.deleteNamespace(namespace)
+	p.fromAfar().undo("--namespace="+namespace, before.to())
+	p.wantBack(before)
+	check(p.t, serve())
 }
 
 // undoADefinition brings back a definition, its custom resources, and the ConfigMap that one of them owned.

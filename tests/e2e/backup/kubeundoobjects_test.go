@@ -42,6 +42,18 @@ func (p controlPlane) addNamespace(name string) {
 	p.awaitStatus(http.StatusOK, collection("configmaps", name)+"/kube-root-ca.crt")
 }
 
+// workload returns a Deployment or a StatefulSet, with more fields of its spec.
+func workload(name string, replicas int, more string) string {
+	return fmt.Sprintf(`{"metadata": {"name": %q}, "spec": {"replicas": %d, "selector": {"matchLabels": {"app": %[1]q}},
+			"template": {"metadata": {"labels": {"app": %[1]q}}, "spec": {"containers": [{"name": "c", "image": "none"}]}}%[3]s}}`, name, replicas, more)
+}
+
+// addService adds a Deployment and a Service for its pods.
+func (p controlPlane) addService(namespace, name string, replicas int) {
+	p.create(collection("deployments", namespace), "%s", workload(name, replicas, ""))
+	p.create(collection("services", namespace), `{"metadata": {"name": %q}, "spec": {"selector": {"app": %[1]q}, "ports": [{"port": 80}]}}`, name)
+}
+
 // What addWorkloads leads to.
 const workloadPods, workloadClaims, workloadEndpoints = 7, 4, 3
 
@@ -54,17 +66,12 @@ func (p controlPlane) addWorkloads(namespace string) {
 		return fmt.Sprintf(`{"metadata": {"name": "%s-%d"}, "spec": {%s, "capacity": {"storage": "1Gi"},
 			"persistentVolumeReclaimPolicy": "Retain", "csi": {"driver": "none.example.com", "volumeHandle": "%[1]s-%[2]d"}}}`, namespace, i, storage)
 	})
-	workload := func(name string, replicas int, more string) string {
-		return fmt.Sprintf(`{"metadata": {"name": %q}, "spec": {"replicas": %d, "selector": {"matchLabels": {"app": %[1]q}},
-			"template": {"metadata": {"labels": {"app": %[1]q}}, "spec": {"containers": [{"name": "c", "image": "none"}]}}%[3]s}}`, name, replicas, more)
-	}
 	for name, whenDeleted := range map[string]string{"db": "Delete", "queue": "Retain"} {
 		p.create(collection("statefulsets", namespace), "%s", workload(name, workloadClaims/2, fmt.Sprintf(`,
 			"persistentVolumeClaimRetentionPolicy": {"whenDeleted": %q},
 			"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {%s, "resources": {"requests": {"storage": "1Gi"}}}}]`, whenDeleted, storage)))
 	}
-	p.create(collection("deployments", namespace), "%s", workload("web", workloadEndpoints, ""))
-	p.create(collection("services", namespace), `{"metadata": {"name": "web"}, "spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}}`)
+	p.addService(namespace, "web", workloadEndpoints)
 	eventually(p.t, func() error { return p.workloadsRun(namespace) })
 }
 

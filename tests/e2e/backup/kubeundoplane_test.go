@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -20,6 +21,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/support/delay"
 	"github.com/hawser-kv/hawser/tests/support/processes"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -32,11 +34,22 @@ type controlPlane struct {
 	store      *clientv3.Client
 	server     *apiServer
 	kubeconfig string
+	// endpoints are those of hawser commands.
+	endpoints []string
 }
 
 // in returns the control plane for a subtest.
 func (p controlPlane) in(t *testing.T) controlPlane {
 	p.t = t
+	return p
+}
+
+// fromAfar returns the control plane for commands that are slower than the controllers, as on an operator's laptop.
+func (p controlPlane) fromAfar() controlPlane {
+	l, member := must(net.Listen("tcp", "127.0.0.1:0"))(p.t), p.endpoints[0]
+	p.t.Cleanup(func() { _ = l.Close() })
+	go delay.Forward(p.t.Context(), l, func() (net.Conn, error) { return net.Dial("tcp", member) }, 100*time.Millisecond)
+	p.endpoints = []string{l.Addr().String()}
 	return p
 }
 
@@ -46,7 +59,7 @@ func startControlPlane(t *testing.T, binary string, widgetGroups ...string) cont
 	location := t.TempDir()
 	p := controlPlane{t: t, server: newAPIServer(t, binary), kubeconfig: filepath.Join(t.TempDir(), "kubeconfig")}
 	p.cluster = processes.Run(t, processes.Options{Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t), Flags: []string{"--backup-allowed-urls", location}})
-	p.store = p.cluster.Client(t)
+	p.store, p.endpoints = p.cluster.Client(t), clientAddresses(p.cluster)
 	p.mustRun("range", "split", "/registry/namespaces/", "/registry/rolebindings/shop/b15")
 	p.mustRun("cluster", "set", "backup-url="+location, "backup-interval=5s")
 
@@ -54,7 +67,7 @@ func startControlPlane(t *testing.T, binary string, widgetGroups ...string) cont
 	p.encryptSecrets(false)
 	s.flags = []string{"--etcd-compaction-interval", "0", "--delete-collection-workers", strconv.Itoa(kubeWorkers),
 		"--encryption-provider-config", "encryption.json", "--encryption-provider-config-automatic-reload"}
-	s.start(clientAddresses(p.cluster)...)
+	s.start(p.endpoints...)
 	transport := s.client.Transport.(*http.Transport)
 	transport.DisableKeepAlives, transport.MaxIdleConnsPerHost = false, 2*kubeWorkers
 	for _, group := range widgetGroups {
@@ -136,7 +149,7 @@ type kubeResource struct {
 		Allowed bool
 	}
 	Data      json.RawMessage
-	Endpoints []struct{}
+	Endpoints []struct{ Conditions struct{ Ready bool } }
 	Items     []kubeResource
 }
 
@@ -228,7 +241,7 @@ func (p controlPlane) compactBackedUp() {
 func (p controlPlane) run(args ...string) (string, int) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), hangLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, compat.HawserBinary(p.t), append(args, "--endpoints", strings.Join(clientAddresses(p.cluster), ","))...)
+	cmd := exec.CommandContext(ctx, compat.HawserBinary(p.t), append(args, "--endpoints", strings.Join(p.endpoints, ","))...)
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil {
 		p.t.Fatal(err)
