@@ -117,6 +117,7 @@ func undoWorkloads(p controlPlane, namespace string, selection ...string) {
 	p.undo(append(selection, before.to())...)
 	p.wantBack(before)
 	check(p.t, p.workloadsRun(namespace))
+	p.wantServiceToFollow(namespace)
 }
 
 func undoWorkloadsByPrefixes(p controlPlane) {
@@ -124,36 +125,22 @@ func undoWorkloadsByPrefixes(p controlPlane) {
 	for _, resource := range []string{"controllerrevisions", "deployments", "persistentvolumeclaims", "pods", "replicasets", "statefulsets"} {
 		selection = append(selection, "--prefix=/registry/"+resource+"/prefixes/")
 	}
-	undoWorkloads(p, "prefixes", selection...)
+	undoWorkloads(p.fromAfar(), "prefixes", selection...)
 }
 
 // undoManyServices gives the controllers many chances to be quicker than the undo.
 func undoManyServices(p controlPlane) {
 	const namespace, services = "many", 20
-	serve := func() error {
-		ready := 0
-		for _, slice := range p.get(collection("endpointslices", namespace)).Items {
-			for _, e := range slice.Endpoints {
-				if e.Conditions.Ready {
-					ready++
-				}
-			}
-		}
-		if ready != services {
-			return fmt.Errorf("%d of %d endpoints are ready", ready, services)
-		}
-		return nil
-	}
 	p.addNamespace(namespace)
 	for i := range services {
 		p.addService(namespace, fmt.Sprint("s", i), 1)
 	}
-	eventually(p.t, serve)
+	eventually(p.t, func() error { return p.serves(namespace, services) })
 	before := p.inventory(namespace)
 	p.deleteNamespace(namespace)
-	p.fromAfar().undo("--namespace="+namespace, before.to())
+	p.undo("--namespace="+namespace, before.to())
 	p.wantBack(before)
-	check(p.t, serve())
+	check(p.t, p.serves(namespace, services))
 }
 
 // undoADefinition brings back a definition, its custom resources, and the ConfigMap that one of them owned.
@@ -208,6 +195,7 @@ func undoWhileTerminating(p controlPlane) {
 	p.undo("--namespace="+namespace, before.to())
 	p.wantBack(before)
 	check(p.t, p.workloadsRun(namespace))
+	p.wantServiceToFollow(namespace)
 }
 
 // undoEncryptedSecrets needs consent, because the command cannot see the owners of the Secrets, or whether

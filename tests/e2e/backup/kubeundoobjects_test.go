@@ -96,6 +96,29 @@ func (p controlPlane) workloadsRun(namespace string) error {
 	return nil
 }
 
+// serves checks the number of ready endpoints in a namespace's EndpointSlices.
+func (p controlPlane) serves(namespace string, want int) error {
+	ready := 0
+	for _, slice := range p.get(collection("endpointslices", namespace)).Items {
+		for _, e := range slice.Endpoints {
+			if e.Conditions.Ready {
+				ready++
+			}
+		}
+	}
+	if ready != want {
+		return fmt.Errorf("%s has %d ready endpoints, want %d", namespace, ready, want)
+	}
+	return nil
+}
+
+// wantServiceToFollow scales the Deployment of addWorkloads, to see that the controllers still look after it.
+func (p controlPlane) wantServiceToFollow(namespace string) {
+	must(p.request(http.MethodPut, collection("deployments", namespace)+"/web/scale",
+		fmt.Sprintf(`{"metadata": {"name": "web"}, "spec": {"replicas": %d}}`, workloadEndpoints+1)))(p.t)
+	eventually(p.t, func() error { return p.serves(namespace, workloadEndpoints+1) })
+}
+
 // addWidgets adds custom resources, of which one owns the ConfigMap owned.
 func (p controlPlane) addWidgets(namespace, group string) {
 	var last kubeResource
