@@ -103,7 +103,7 @@ func newWrites(ctx context.Context) (*errgroup.Group, context.Context) {
 }
 
 // writeObject carries out one step. An object with another UID is deleted first, so that Kubernetes collects
-// its dependents.
+// its dependents. If a controller keeps replacing it, it is overwritten.
 func (w *Writer) writeObject(ctx context.Context, s Step) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -111,20 +111,26 @@ func (w *Writer) writeObject(ctx context.Context, s Step) error {
 		return err
 	}
 	defer w.advance(1)
-	for attempt, hadStandIn := 1, false; ; attempt++ {
+	w.orphans.expectBeside(&s)
+	var standIn []byte
+	for attempt := 1; ; attempt++ {
 		if s.object.supplants && attempt < supplantAttempts {
-			deleted, err := w.transact(ctx, []Step{{Action: Delete, Key: s.Key, Seen: s.Seen}})
+			deleted, err := w.transact(ctx, []Step{{Action: Delete, Key: s.Key, Seen: s.Seen, object: s.object}})
 			if err != nil {
 				return err
 			} else if deleted.applied[0] {
-				s.Seen = 0
+				s.Seen, s.object.standIn = 0, 0
 			}
 		}
 		conflicts, err := w.commit(ctx, []Step{s})
 		if err != nil || len(conflicts) == 0 {
+			if s.object.standIn != 0 {
+				w.orphans.overwrote(standIn, s.Value)
+			}
 			return err
 		}
 		found, _, err := w.get(ctx, s.Key)
+		s.object.standIn = 0
 		switch {
 		case err != nil:
 			return err
@@ -139,10 +145,10 @@ func (w *Writer) writeObject(ctx context.Context, s Step) error {
 			s.Seen = found.ModRevision
 			continue
 		case w.isStandIn(found, &s):
-			if !hadStandIn {
+			if standIn == nil {
 				w.result.StandIns++
 			}
-			s.Seen, s.object.supplants, hadStandIn = found.ModRevision, true, true
+			s.Seen, s.object.supplants, s.object.standIn, standIn = found.ModRevision, true, found.CreateRevision, found.Value
 			continue
 		}
 		w.objectConflict(s.Key)

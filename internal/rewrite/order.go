@@ -33,6 +33,9 @@ type objectMark struct {
 	supplants bool
 	// isEnding means that the present object is being deleted. The rest of its deletion is no conflict.
 	isEnding bool
+	// standIn, unless 0, is the create revision of a controller's object that has the key. It replaces Seen as the
+	// guard, because the status of a new object changes faster than a distant writer can follow.
+	standIn int64
 }
 
 // name is the hash of a UID, a namespace or a custom kind, by which objects refer to each other.

@@ -51,6 +51,9 @@ func unguarded(s *Step) *pb.RequestOp {
 
 func guarded(s *Step) *pb.RequestOp {
 	unchanged := &pb.Compare{Key: s.Key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: s.Seen}}
+	if created := s.object.standIn; created != 0 {
+		unchanged.Target, unchanged.TargetUnion = pb.Compare_CREATE, &pb.Compare_CreateRevision{CreateRevision: created}
+	}
 	return nested(&pb.TxnRequest{Compare: []*pb.Compare{unchanged}, Success: []*pb.RequestOp{unguarded(s)}})
 }
 

@@ -54,6 +54,7 @@ type Writer struct {
 	result Result
 	// conflicts has the keys of the objects that the result counts as such.
 	conflicts map[string]bool
+	orphans   orphans
 }
 
 // Result is what a Writer has done, also after an error.
@@ -80,13 +81,16 @@ func (r *Result) wrote(first, last int64) {
 // Write carries out the steps that write: Kubernetes' objects in waves, after all other keys in key order.
 // The result includes that of earlier plans.
 func (w *Writer) Write(ctx context.Context, p *Plan) (Result, error) {
-	w.plan, w.done = p, 0
+	w.plan, w.done, w.orphans = p, 0, orphans{}
 	p.objects.markOwners()
 	objects := &waves{objects: &p.objects, sorter: p.newSorter(), settles: map[uint32]bool{}}
 	defer objects.sorter.Close()
 	err := w.writeKeys(ctx, objects)
 	if err == nil {
 		err = w.writeObjects(ctx, objects)
+	}
+	if err == nil {
+		err = w.deleteOrphans(ctx)
 	}
 	return w.result, err
 }

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -37,6 +39,8 @@ type store struct {
 	txns         int
 	// controller, unless nil, acts on each write.
 	controller func(write)
+	// afterRead, unless nil, acts on each read.
+	afterRead func()
 }
 
 type write struct {
@@ -71,8 +75,16 @@ func (s *store) Range(_ context.Context, r *pb.RangeRequest, _ ...grpc.CallOptio
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: s.revision}}
-	if kv := s.keys[string(r.Key)]; kv != nil {
-		found.Kvs = append(found.Kvs, kv)
+	for _, key := range slices.Sorted(maps.Keys(s.keys)) {
+		if key == string(r.Key) || key > string(r.Key) && key < string(r.RangeEnd) {
+			found.Kvs = append(found.Kvs, s.keys[key])
+		}
+	}
+	if found.More = r.Limit > 0 && len(found.Kvs) > int(r.Limit); found.More {
+		found.Kvs = found.Kvs[:r.Limit]
+	}
+	if s.afterRead != nil {
+		s.afterRead()
 	}
 	return found, nil
 }
@@ -105,7 +117,14 @@ func (s *store) Txn(_ context.Context, txn *pb.TxnRequest, _ ...grpc.CallOption)
 }
 
 func (s *store) apply(txn *pb.TxnRequest) *pb.TxnResponse {
-	done := &pb.TxnResponse{Succeeded: len(txn.Compare) == 0 || s.keys[string(txn.Compare[0].Key)].GetModRevision() == txn.Compare[0].GetModRevision()}
+	done := &pb.TxnResponse{Succeeded: true}
+	for _, c := range txn.Compare {
+		if kv := s.keys[string(c.Key)]; c.Target == pb.Compare_CREATE {
+			done.Succeeded = kv.GetCreateRevision() == c.GetCreateRevision()
+		} else {
+			done.Succeeded = kv.GetModRevision() == c.GetModRevision()
+		}
+	}
 	for _, op := range txn.Success {
 		switch {
 		case !done.Succeeded:
@@ -287,6 +306,46 @@ func TestOriginalsReplaceOnlyTheStandInsOfControllers(t *testing.T) {
 		}
 		if done.Tally[rewrite.Conflict].Count != 2 || done.StandIns != 2 || s.keys[keyOf(pod)].CreateRevision != s.keys[keyOf(pod)].ModRevision {
 			t.Errorf("the result is %+v, and the Pod %v", done, s.keys[keyOf(pod)])
+		}
+	})
+}
+
+func TestAStandInThatWinsEveryRaceLeavesNoDependents(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, deployment := newStore(1), object("Deployment", "a", "d")
+		set := object("ReplicaSet", "a", "r", deployment)
+		other, standIn, pods := object("Pod", "a", "other"), set, []string(nil)
+		s.put(keyOf(other), kubevalue.Protobuf(other, ""))
+		s.controller = func(w write) {
+			if w.key != keyOf(deployment) && (w.key != keyOf(set) || w.value != nil) {
+				return
+			}
+			for _, key := range pods { // The garbage collector has seen their owner's delete.
+				s.put(key, nil)
+			}
+			standIn.UID, pods = standIn.UID+"-new", nil
+			s.put(keyOf(set), kubevalue.Protobuf(standIn, ""))
+			for i := range 600 {
+				pod := object("Pod", "a", fmt.Sprint(standIn.UID, i), standIn)
+				s.put(keyOf(pod), kubevalue.Protobuf(pod, ""))
+				pods = append(pods, keyOf(pod))
+			}
+		}
+		values := valuesOf(deployment, set, object("Pod", "a", "p", set))
+		s.afterRead = func() { // The status of each new object keeps changing.
+			for _, key := range append(pods, keyOf(set)) {
+				if kv := s.keys[key]; kv != nil && !bytes.Equal(kv.Value, values[key]) {
+					s.put(key, kv.Value)
+				}
+			}
+		}
+		done := s.rewrite(t, values)
+		maps.Copy(values, valuesOf(other))
+		if !maps.EqualFunc(s.keys, values, func(kv *mvccpb.KeyValue, value []byte) bool { return bytes.Equal(kv.Value, value) }) {
+			t.Errorf("%d keys are left, and the ReplicaSet is %q", len(s.keys), s.keys[keyOf(set)].GetValue())
+		}
+		if done.Tally[rewrite.Create].Count != 3 || done.Tally.Writes() != 3 {
+			t.Errorf("the result is %+v", done)
 		}
 	})
 }
