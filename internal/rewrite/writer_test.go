@@ -268,7 +268,7 @@ func TestControllersGetNoTimeAndTheCollectorDoes(t *testing.T) {
 		done := s.rewrite(t, valuesOf(deployment, set, replicas, claim, pod, ownPod, cycle, object("Loop", "a", "y", cycle)))
 		between := func(a, b kube.Object) time.Duration { return s.written(keyOf(b)).at.Sub(s.written(keyOf(a)).at) }
 		if done.Revisions != 8 || between(claim, set) < 0 || between(deployment, replicas) > 5*time.Millisecond || between(replicas, pod) < 100*time.Millisecond {
-			t.Errorf("%d revisions, in the order %q", done.Revisions, s.writes)
+			t.Errorf("%d revisions, in the order %v", done.Revisions, s.writes)
 		}
 	})
 }
@@ -358,7 +358,7 @@ func TestAnObjectWithAnotherUIDIsDeletedFirst(t *testing.T) {
 		s.put(keyOf(old), kubevalue.Protobuf(recreated, ""))
 		done := s.rewrite(t, valuesOf(old))
 		if len(s.writes) != 2 || s.writes[0].value != nil || done.Tally[rewrite.Change].Count != 1 || done.Tally.Writes() != 1 {
-			t.Errorf("%q gives %+v", s.writes, done)
+			t.Errorf("%v gives %+v", s.writes, done)
 		}
 	})
 }
