@@ -213,21 +213,21 @@ mutants: ## the CPU time, up to MUTANT_CPU, until random seeds catch each wrong 
 mutants-sample: ## the same for the required mutants and one of each rule
 	go run ./tests/mutants -sample -cpu $(MUTANT_CPU)
 
-# The commits that count as released. docs/upgrade.md gives their numbers.
-RELEASES := 904331f 23f513a 740263f 483ed28 e0529a7 05564a2 2975f40 0397d25
+# The commit of the latest release, with which a cluster upgrades and rolls back. docs/upgrade.md gives its number.
+RELEASE := 0397d25
 
 .PHONY: upgrade
-upgrade: build $(RELEASES:%=bin/releases/%/hawser) ## rolling upgrade from earlier releases, and rollback, under load
+upgrade: build bin/releases/$(RELEASE)/hawser ## rolling upgrade from the latest release, and rollback, under load
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
 		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/e2e/upgrade/...
 
 .PHONY: upgrade-latest
-upgrade-latest: build bin/releases/$(lastword $(RELEASES))/hawser ## one rolling upgrade of three nodes from the latest release
+upgrade-latest: build bin/releases/$(RELEASE)/hawser ## a rolling upgrade of three nodes from the latest release, rollbacks, and mixed starts
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
-		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) -run '^TestRollingUpgrade$$/^$(lastword $(RELEASES))-3$$' $(TESTFLAGS) ./tests/e2e/upgrade
+		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) -run '^Test(RollingUpgrade|Rollback|MixedStart.*)$$' -skip '^TestRollingUpgrade$$/5' $(TESTFLAGS) ./tests/e2e/upgrade
 
 .PHONY: many-members
-many-members: build bin/releases/483ed28/hawser ## under load: grow to thirty members, kill two and shrink; upgrade and roll back twelve; 100,000 watchers (needs iproute2)
+many-members: build bin/releases/$(RELEASE)/hawser ## under load: grow to thirty members, kill two and shrink; upgrade and roll back twelve; 100,000 watchers (needs iproute2)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases HAWSER_MANY_MEMBERS=1 \
 		go test -count=1 -v -p 1 -timeout $(LONG_TIMEOUT) -run '^Test(ThirtyMembers|ThirtyStarved|TwelveMembers|ManyWatchers)' $(TESTFLAGS) ./tests/bench/{kube,traffic} ./tests/e2e/upgrade ./tests/e2e/crash
 
@@ -373,7 +373,7 @@ failover: bench-failover
 
 # Builds the latest release and prints its path.
 .PHONY: latest-release
-latest-release: bin/releases/$(lastword $(RELEASES))/hawser
+latest-release: bin/releases/$(RELEASE)/hawser
 	@echo $<
 
 ##@ Checks and generated code
@@ -423,7 +423,7 @@ dist-test: PLATFORMS = $(shell go env GOOS)/$(shell go env GOARCH)
 dist-test: dist ## unpack this platform's packages and image outside the checkout and serve a put (needs bubblewrap)
 	HAWSER_DIST=$(CURDIR)/dist go test -count=1 -run '^TestDist' $(TESTFLAGS) ./cmd/hawser
 
-GUEST_RELEASE := bin/releases/$(lastword $(RELEASES))/src
+GUEST_RELEASE := bin/releases/$(RELEASE)/src
 
 .PHONY: guest guest-stages
 guest: PLATFORMS = linux/amd64
@@ -442,11 +442,11 @@ bin/guest/disk.img: tests/packaging/guest/build
 # The release is packaged by its own Makefile, with this checkout's tools.
 $(GUEST_RELEASE)/dist/SHA256SUMS: | $(GUEST_RELEASE) $(DIST_TOOLS)
 	mkdir -p $(GUEST_RELEASE)/bin && ln -sfn $(TOOLS) $(GUEST_RELEASE)/bin/tools
-	$(MAKE) -C $(GUEST_RELEASE) dist PLATFORMS=linux/amd64 COMMIT=$(lastword $(RELEASES))
+	$(MAKE) -C $(GUEST_RELEASE) dist PLATFORMS=linux/amd64 COMMIT=$(RELEASE)
 
 # Suites that run side by side must not build or install the same file.
 .PHONY: release-programs
-release-programs: test-servers $(RELEASES:%=bin/releases/%/hawser)
+release-programs: test-servers bin/releases/$(RELEASE)/hawser
 	go build -o bin/ ./tests/support/churn/churn ./tests/support/delay/delay
 	.ci/program KUBE_APISERVER kube-apiserver kubernetes-server kube
 	.ci/program HAWSER_WEED weed 'seaweedfs>=4.18'

@@ -7,7 +7,6 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -37,10 +36,7 @@ func (a *Admin) Status(t *background.Task) (*adminpb.FollowStatus, error) {
 
 func (a *Admin) update(t *background.Task, edit func(*draft) error) (*adminpb.FollowStatus, error) {
 	after, err := update(t, a.cfg.Cluster, edit)
-	var upgrade *placementpb.UpgradeError
 	switch {
-	case errors.As(err, &upgrade):
-		return nil, refuse("following needs cluster version %d: %v", feature.Following.Since(), err)
 	case errors.Is(err, ingest.ErrNotEmpty):
 		return nil, errNotEmpty
 	case errors.Is(err, ingest.ErrIncomplete):

@@ -10,7 +10,6 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -53,9 +52,6 @@ func (g *tenantTarget) probe(t *background.Task, a *Admin, state *placementpb.Fo
 // force opens the tenant with the keys of its checkpoint or, with consent, with its newest keys if that is
 // compacted. It can be repeated after an interruption.
 func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
-	if !feature.ForcedMoves.In(g.Version()) {
-		return nil, refuse("%s", feature.ForcedMoves.Refusal())
-	}
 	current, err := a.cfg.Cluster.Read(t)
 	if err != nil {
 		return nil, err

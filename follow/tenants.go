@@ -12,7 +12,6 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/movestate"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -187,8 +186,6 @@ func (m *Tenants) Admin(t *background.Task, name string) (*Admin, error) {
 		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_NOT_FOUND, Message: fmt.Sprintf("tenant %.80q does not exist", name)}
 	case tenant.Removing:
 		return nil, refuse("tenant %q is being removed", name)
-	case !feature.TenantMoves.In(m.node.Version()):
-		return nil, refuse("%s", feature.TenantMoves.Refusal())
 	case cluster.State.ReadOnly():
 		return nil, refuse("this cluster is itself a follower or fenced; see `hawser follow status`")
 	}

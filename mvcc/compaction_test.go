@@ -62,7 +62,6 @@ func newCompactionTest(t testing.TB, seed uint64) *compactionTest {
 	// Windows of 40 or 80 events, or one of all.
 	h.opts = Options{Counts: counts.Options{RunKeys: 8}, CompactionWindow: int(seed%3) * 40}
 	h.opts.IndexComplete = func() int64 { return h.rev - int64(seed%4)*10 }
-	h.opts.StoresCountHistory = func() bool { return true }
 	h.db, h.s = openStore(t, h.fs, h.opts)
 	t.Cleanup(func() {
 		if err := h.db.Close(); err != nil {

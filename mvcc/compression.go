@@ -36,7 +36,6 @@ var compressionBuffers = sync.Pool{New: func() any { return new([]byte) }}
 const maxPooledBytes = 256 << 10
 
 // Compress makes AppendEffects and Apply store the large values of effs in compressed form.
-// Only nodes at cluster version 3 can read that.
 func Compress(effs []Effect) {
 	for i := range effs {
 		if e := &effs[i]; len(e.Value) >= MinCompressedBytes && e.compressed == nil {

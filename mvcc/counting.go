@@ -26,19 +26,15 @@ const (
 // liveCounts is the count index with its looks at the keys. The index is ahead of the engine by
 // what is staged and not committed.
 type liveCounts struct {
-	index         *counts.Index
-	db            *pebble.DB
-	reader        *reader
-	storesHistory func() bool // may be nil
+	index  *counts.Index
+	db     *pebble.DB
+	reader *reader
 
 	maintaining sync.Mutex
 	effects     atomic.Int64 // applied since the last look, while runs wait for a split
 }
 
-// StoresHistory is for counts.Index.SetHost.
-func (c *liveCounts) StoresHistory() bool { return c.storesHistory != nil && c.storesHistory() }
-
-// load reads the count index. It counts a bounded number of keys for corrupt rows, and all keys if the rows are of an earlier release.
+// load reads the count index. It counts a bounded number of keys for corrupt rows, and all keys if there are no rows.
 func (c *liveCounts) load(opts counts.Options, mismatches mismatchReporter) error {
 	x, _, err := counts.Load(c.db, c.reader.forgotten.Load(), opts)
 	if pebble.IsCorruptionError(err) {

@@ -240,8 +240,6 @@ func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
 				ranges:  []*skewedRange{{start: "a", end: "z", applied: 1}},
 				used:    map[int64]bool{},
 			}
-			// The cluster version may rise on the way.
-			s.opts.StoresCountHistory = func() bool { return len(s.used) >= []int{0, 0, 20, 1000}[seed%4] }
 			s.opts.Counts.HistoryBytes = []int64{0, 0, 1, 1, 1500}[seed%5]
 			s.opts.OnMismatch = func(m mismatch.Report) {
 				if !s.damaged && m.Kind != mismatch.Deletion {

@@ -40,9 +40,6 @@ type Env struct {
 	// Progress is told of the work of a transaction while it is done, in bytes. That includes what
 	// no Budget bounds: the operations themselves, and the values that ignore_value keeps. May be nil.
 	Progress func(bytes int64)
-	// Imports allows the transactions of an import (R18), which otherwise get ErrFutureRev. Before cluster
-	// version 5, a server may pass one on unchecked.
-	Imports bool
 }
 
 // operationBytes is the work of a compare or an operation beside its values: a look into the engine

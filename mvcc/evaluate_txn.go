@@ -20,10 +20,7 @@ import (
 // state before (etcd/T6, etcd/T7); then the operations, each on what those before it left.
 func evaluateTxn(v View, txn *pb.TxnRequest, env Env) (*Result, error) {
 	e := evaluator{base: v, env: env, result: &Result{}}
-	var imports bool
-	if _, e.imported, imports = importmark.Of(txn); imports && !env.Imports {
-		return nil, ErrFutureRev
-	}
+	_, e.imported, _ = importmark.Of(txn)
 	var few [8]bool
 	path, err := e.compareAll(few[:0], txn)
 	if err != nil {

@@ -64,9 +64,7 @@ func decodeHeadValue(value []byte) (at Place, row []byte, err error) {
 // headRows knows whether the store has head rows. A store without large values has none, and pays
 // nothing for them.
 type headRows struct {
-	db *pebble.DB
-	// allowed may be nil.
-	allowed  func() bool
+	db       *pebble.DB
 	exist    atomic.Bool
 	starting sync.Mutex
 }
@@ -79,8 +77,6 @@ func (h *headRows) wanted(rowBytes int) (bool, error) {
 		return false, nil
 	case h.exist.Load():
 		return true, nil
-	case h.allowed == nil || !h.allowed():
-		return false, nil
 	}
 	h.starting.Lock()
 	defer h.starting.Unlock()

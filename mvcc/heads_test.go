@@ -61,7 +61,7 @@ func coldHistory(t *testing.T) (h *history, reads *atomic.Int64) {
 		}
 		return nil
 	}))
-	db, s := openStore(t, fs, Options{SeparatesValues: func() bool { return true }})
+	db, s := openSeparatingStore(t, fs, Options{})
 	t.Cleanup(func() { must(t, db.Close()) })
 	h = &history{t: t, s: s, rev: 1, env: Env{Compacted: -1, Current: 1}}
 	for i := range 100 + 2*maxHeadSteps {
@@ -151,8 +151,7 @@ func TestPrefetchSparesTheEvaluationItsReads(t *testing.T) {
 }
 
 func TestHeadRowsBeginWithTheFirstSeparatedValue(t *testing.T) {
-	separates := false
-	db, s := openStore(t, vfs.NewMem(), Options{SeparatesValues: func() bool { return separates }})
+	db, s := openSeparatingStore(t, vfs.NewMem(), Options{})
 	defer func() { must(t, db.Close()) }()
 	h := &history{t: t, s: s, rev: 1, env: Env{Compacted: -1, Current: 1}}
 	check := func(wantFormat byte, wantRows int) {
@@ -163,8 +162,19 @@ func TestHeadRowsBeginWithTheFirstSeparatedValue(t *testing.T) {
 		}
 	}
 	large := strings.Repeat("v", LargeRowBytes)
+	// A value of cluster version 1 has no head row.
 	h.put("old", large)
-	separates = true
+	lower, upper := VersionSpan(nil, nil)
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	must(t, err)
+	for ok := it.First(); ok; ok = it.Next() {
+		if IsHeadKey(it.Key()) {
+			must(t, db.Delete(it.Key(), nil))
+		}
+	}
+	must(t, it.Close())
+	must(t, db.Set(storeFormatKey, []byte{storeFormat}, nil))
+	s.reader.heads.exist.Store(false)
 	h.put("small", "v")
 	check(storeFormat, 0)
 	h.put("new", large)
@@ -180,7 +190,7 @@ func TestHeadRowsBeginWithTheFirstSeparatedValue(t *testing.T) {
 	if n, err := s.Garbage(); n != 0 || err != nil {
 		t.Errorf("%d versions are garbage, %v", n, err)
 	}
-	_, err := Open(db, Options{})
+	_, err = Open(db, Options{})
 	must(t, err)
 	check(storeFormatHeads, 2)
 }

@@ -27,7 +27,7 @@ func TestImportedKeysCountFromTheirArrival(t *testing.T) {
 			if step == 0 || step > 100 || rng.IntN(2) == 0 {
 				req, c.Version = &Request{Put: &pb.PutRequest{Key: key}}, 1
 			}
-			res, err := Evaluate(s.Latest(), req, Env{Imports: true})
+			res, err := Evaluate(s.Latest(), req, Env{})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -42,7 +42,7 @@ func TestImportedKeysCountFromTheirArrival(t *testing.T) {
 			if kv, err := s.Latest().Get(key); err != nil || kv.GetVersion() != c.Version || kv != nil && (kv.CreateRevision != c.CreateRevision || importmark.SourceOf(kv) != c.ModRevision) {
 				t.Fatalf("%+v has left %v, %v", c, kv, err)
 			}
-			if res, err := Evaluate(s.Latest(), req, Env{Imports: true}); err != nil || res.Changes() {
+			if res, err := Evaluate(s.Latest(), req, Env{}); err != nil || res.Changes() {
 				t.Fatalf("a repeat of %+v: %+v, %v", c, res, err)
 			}
 		}
@@ -84,7 +84,7 @@ func TestRangesUseSourceRevisionsOnlyIfAsked(t *testing.T) {
 	for i := range changes {
 		changes[i] = importmark.Change{Key: fmt.Appendf(nil, "%05d", i), Value: []byte("v"), CreateRevision: 1, ModRevision: int64(keys - i), Version: 2}
 	}
-	res, err := Evaluate(s.Latest(), &Request{Txn: importmark.Target{SourceRevisions: true}.Txn(changes)}, Env{Imports: true})
+	res, err := Evaluate(s.Latest(), &Request{Txn: importmark.Target{SourceRevisions: true}.Txn(changes)}, Env{})
 	must(t, err)
 	applied(t, s, keys+1, res.Effects...)
 	for name, env := range map[string]Env{"in memory": {}, "ranked": {Spill: &sortingSpill{free: 1 << 30}}, "staged": {Spill: new(sortingSpill)}} {

@@ -41,7 +41,7 @@ func TestInvariantsFindDamage(t *testing.T) {
 	} {
 		for _, leader := range []bool{false, true} {
 			h := newHistory(t)
-			_, h.s = openStore(t, vfs.NewMem(), Options{Counts: counts.Options{RunKeys: 8}, SeparatesValues: func() bool { return true }})
+			_, h.s = openSeparatingStore(t, vfs.NewMem(), Options{Counts: counts.Options{RunKeys: 8}})
 			for i := range 6 {
 				h.put(fmt.Sprint("k", i), strings.Repeat("v", LargeRowBytes))
 			}

@@ -37,12 +37,21 @@ func testEngineOptions(t testing.TB, fs vfs.FS) *pebble.Options {
 // openStore opens an engine on fs and the store in it; both are closed with the test.
 func openStore(t testing.TB, fs vfs.FS, opts Options) (*pebble.DB, *Store) {
 	t.Helper()
+	return openStoreIn(t, testEngineOptions(t, fs), opts)
+}
+
+// openSeparatingStore is openStore with an engine that keeps large values in blob files.
+func openSeparatingStore(t testing.TB, fs vfs.FS, opts Options) (*pebble.DB, *Store) {
+	t.Helper()
 	engine := testEngineOptions(t, fs)
-	if opts.SeparatesValues != nil {
-		engine.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
-			return pebble.ValueSeparationPolicy{Enabled: opts.SeparatesValues(), MinimumSize: LargeRowBytes, MaxBlobReferenceDepth: 10, TargetGarbageRatio: 0.3}
-		}
+	engine.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
+		return pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: LargeRowBytes, MaxBlobReferenceDepth: 10, TargetGarbageRatio: 0.3}
 	}
+	return openStoreIn(t, engine, opts)
+}
+
+func openStoreIn(t testing.TB, engine *pebble.Options, opts Options) (*pebble.DB, *Store) {
+	t.Helper()
 	db, err := pebble.Open("db", engine)
 	if err != nil {
 		t.Fatal(err)
@@ -285,9 +294,12 @@ type storeUnderTest struct {
 }
 
 func (u *storeUnderTest) open() {
-	u.db, u.s = openStore(u.t, u.fs, Options{Counts: cmp.Or(u.counts, counts.Options{RunKeys: 8}), RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30,
-		SeparatesValues: func() bool { return u.separates },
-		OnMismatch:      func(m mismatch.Report) { u.t.Errorf("%+v", m) }})
+	open := openStore
+	if u.separates {
+		open = openSeparatingStore
+	}
+	u.db, u.s = open(u.t, u.fs, Options{Counts: cmp.Or(u.counts, counts.Options{RunKeys: 8}), RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30,
+		OnMismatch: func(m mismatch.Report) { u.t.Errorf("%+v", m) }})
 }
 
 func (u *storeUnderTest) view() View { return u.overlay.Over(u.s.Latest()) }

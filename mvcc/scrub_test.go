@@ -54,12 +54,12 @@ func derivedKey(i int) []byte { return fmt.Appendf(nil, "k%03d", i) }
 func newDerivedStore(t *testing.T) *derivedStore {
 	d := &derivedStore{}
 	d.opts = Options{
-		Counts: counts.Options{RunKeys: 16}, RecentBytes: 4 << 20, SeparatesValues: func() bool { return true },
+		Counts: counts.Options{RunKeys: 16}, RecentBytes: 4 << 20,
 		OnMismatch: func(m mismatch.Report) { d.mismatches = append(d.mismatches, m) },
 		// Its tests plant damage, and expect the mismatches.
 		DamagedForTesting: true,
 	}
-	db, s := openStore(t, vfs.NewMem(), d.opts)
+	db, s := openSeparatingStore(t, vfs.NewMem(), d.opts)
 	d.history = &history{t: t, s: s, rev: 1, env: Env{Compacted: -1, Current: 1}}
 	t.Cleanup(func() { d.must(db.Close()) })
 	for i := range 2 * derivedKeys {

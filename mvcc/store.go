@@ -43,12 +43,6 @@ type Options struct {
 	// CompactionWindow is how many events a compaction puts in order at a time,
 	// each some 150 bytes of memory; 0 means DefaultCompactionWindow.
 	CompactionWindow int
-	// SeparatesValues reports whether the engine keeps large values in blob files. From then on
-	// the store writes head rows, which releases before cluster version 2 cannot read. May be nil.
-	SeparatesValues func() bool
-	// StoresCountHistory reports whether the rows of the counts may hold their history, which releases
-	// before cluster version 6 cannot read. May be nil.
-	StoresCountHistory func() bool
 	// IndexComplete returns the revision up to which no key will get another event, except by a
 	// Replacement that has not begun. GC.BeginPass calls it. May be nil.
 	IndexComplete func() int64
@@ -116,7 +110,6 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	s.counts.db, s.counts.reader = db, &s.reader
 	s.compaction.reader, s.compaction.counts, s.GC = &s.reader, &s.counts, &s.compaction
 	s.leases.s = s
-	s.counts.storesHistory = opts.StoresCountHistory
 	s.compaction.indexComplete = opts.IndexComplete
 	s.compaction.done.Store(&gc.Thresholds{})
 	s.compaction.windowEvents = cmp.Or(max(opts.CompactionWindow, 0), DefaultCompactionWindow)
@@ -127,7 +120,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if err := CheckIndexComplete(db); err != nil {
 		return nil, err
 	}
-	s.reader.heads.db, s.reader.heads.allowed = db, opts.SeparatesValues
+	s.reader.heads.db = db
 	s.reader.heads.exist.Store(format >= storeFormatHeads)
 	if err := s.reader.loadThresholds(); err != nil {
 		return nil, err

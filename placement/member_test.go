@@ -77,8 +77,9 @@ func newMetaGroup(t *testing.T, voters int) *metaGroup {
 		n.must(b.Close())
 		var err error
 		nd.svc, err = placement.Open(nd.db, placement.Config{
-			Sequencer: sequencer.Config{Bootstrap: meta.NewBootstrap(7, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})},
-			Wake:      func() {}, // run drives everybody
+			Sequencer: sequencer.Config{NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
+				Bootstrap: meta.NewBootstrap(7, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})},
+			Wake: func() {}, // run drives everybody
 		})
 		n.must(err)
 		log, err := raftlog.Load(nd.db, keys.MetaGroupID)

@@ -277,6 +277,13 @@ func (s *Service) ClusterID() uint64 {
 	return s.mu.state.ClusterID
 }
 
+// Version is the cluster version as far as this node has applied the meta log.
+func (s *Service) Version() placementpb.Version {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.state.Version()
+}
+
 // FollowState is the follow state as far as this node has applied the meta log, or nil.
 func (s *Service) FollowState() *placementpb.FollowState {
 	s.mu.Lock()

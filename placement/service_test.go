@@ -106,8 +106,9 @@ func open(t testing.TB, db *pebble.DB, term, session uint64, boundaries ...strin
 	n := &testNode{t: t, ranges: func(uint64, *placementpb.FromSequencer) {}}
 	var err error
 	n.svc, err = placement.Open(db, placement.Config{
-		Sequencer: sequencer.Config{Bootstrap: meta.NewBootstrap(7, keys, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})},
-		Wake:      func() { n.woken.Add(1) },
+		Sequencer: sequencer.Config{NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
+			Bootstrap: meta.NewBootstrap(7, keys, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})},
+		Wake: func() { n.woken.Add(1) },
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -173,7 +173,8 @@ func newSim(t *testing.T, seed uint64) *sim {
 	for id := range simVoters {
 		s.voters = append(s.voters, &simVoter{
 			id: id + 1, state: meta.New(), links: map[uint64]*simLink{},
-			seq: sequencer.New(sequencer.Config{Bootstrap: b, MinBoundStep: 4, MaxBoundStep: 64, WakeTicks: 3, SplitTicks: 8}),
+			seq: sequencer.New(sequencer.Config{NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
+				Bootstrap: b, MinBoundStep: 4, MaxBoundStep: 64, WakeTicks: 3, SplitTicks: 8}),
 		})
 	}
 	s.elect(s.voters[0], 0)

@@ -97,7 +97,7 @@ func TestGrantsAndQueriesAreAnsweredWhileAPlannerStepIsBlocked(t *testing.T) {
 		}
 	}
 	group.run(t)
-	send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 2, StoredVersion: 2}}})
+	send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 7, StoredVersion: 7}}})
 	send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Register{Register: &placementpb.Register{RangeId: 1, Epoch: 1, Term: 1}}})
 	group.member.Tick()
 	group.run(t)

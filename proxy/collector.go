@@ -66,7 +66,7 @@ var (
 	descRetries         = desc("hawser_router_retries_total", "Internal retries by kind: read, write, transaction, room (waited for response memory) or unavailable (waited for a range).", "kind")
 	descRecuts          = desc("hawser_router_transaction_recuts_total", "Times that a multi-range transaction found a range split before latching it, and continued with the new ranges.")
 	descDeposits        = desc("hawser_router_deposits_total", "Deposits: large effects of a multi-range transaction that were sent to their range instead of through the sequencer.")
-	descFallbacks       = desc("hawser_router_deposit_fallbacks_total", "Large effects that went through the sequencer, by reason: the deposit failed, had a timeout or met an unavailable range, or none was sent (too-large, delete, cluster-version).", "reason")
+	descFallbacks       = desc("hawser_router_deposit_fallbacks_total", "Large effects that went through the sequencer, by reason: the deposit failed, had a timeout or met an unavailable range, or none was sent (too-large, delete).", "reason")
 	descDepositsRefused = desc("hawser_router_deposits_rejected_total", "Deposits whose transaction was rejected, because a link was full or too little time was left.")
 	descRereads         = desc("hawser_router_rereads_total", "Writes that changed nothing and were served as reads.")
 	descResponseBytes   = desc("hawser_responses_held_bytes", "Memory held by large responses that are not yet sent.")
@@ -194,7 +194,6 @@ func (c *collector) collectRouter(ch chan<- prometheus.Metric) {
 	counter(descFallbacks, f.Unavailable, "unavailable")
 	counter(descFallbacks, f.TooLarge, "too-large")
 	counter(descFallbacks, f.Delete, "delete")
-	counter(descFallbacks, f.ClusterVersion, "cluster-version")
 }
 
 func (c *collector) collectStats(ch chan<- prometheus.Metric, gauge func(*prometheus.Desc, float64, ...string), size int64) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/departure"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -21,14 +20,9 @@ type departureServer struct {
 	standby *standby.Gate
 }
 
-var errDepartureVersion = feature.TenantMoves.Err()
-
 func (s departureServer) step(ctx context.Context, action placementpb.TenantChange_Action, t *placementpb.Tenant) error {
 	if _, err := s.guard.adminOrTenant(ctx); err != nil {
 		return toGRPC(err)
-	}
-	if !s.guard.personalPermits() { // both came with cluster version 5
-		return errDepartureVersion
 	}
 	return toGRPC(s.Change(ctx, &placementpb.TenantChange{Action: action, Tenant: t}))
 }

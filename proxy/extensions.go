@@ -13,13 +13,11 @@ type authExtensions struct {
 	floors       Floors
 	moves        *Moves
 	legacy       *hold.Legacy
-	permits      extension.PersonalPermits
 	secretTokens auth.SecretTokens
 }
 
 func authExtensionsOf(a Auth, tokens auth.Tokens) (x authExtensions) {
 	x.floors, _ = a.(Floors)
-	x.permits, _ = a.(extension.PersonalPermits)
 	x.secretTokens, _ = tokens.(auth.SecretTokens)
 	if server, ok := a.(extension.MoveGates[Moves]); ok {
 		x.moves = server.Moves()
@@ -28,10 +26,6 @@ func authExtensionsOf(a Auth, tokens auth.Tokens) (x authExtensions) {
 		x.legacy = server.LegacyStandbys()
 	}
 	return x
-}
-
-func (x *authExtensions) personalPermits() bool {
-	return x.permits != nil && x.permits.PersonalPermits()
 }
 
 // extensions are the same for the parts of a Config.

@@ -92,7 +92,6 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 		k.History = &remote.History{}
 	}
 	cfg.Ranges.Descriptor, cfg.Ranges.Lookup, cfg.Ranges.After = k.Descriptor, k.lookup, cfg.Router.After
-	cfg.Ranges.Version = cfg.Router.Version
 	k.Ranges = remote.New(cfg.Ranges)
 
 	cfg.Watch.History, cfg.Watch.Logger = k.History, cfg.Logger

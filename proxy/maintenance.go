@@ -35,7 +35,6 @@ type maintenanceServer struct {
 	// requestTimeout bounds what asks the sequencer.
 	requestTimeout time.Duration
 	logger         *zap.Logger
-	clusterVersion VersionGate
 	admission      *admission.Controller
 	gate           gate
 	snapshotTurns  snapshotTurns
@@ -192,5 +191,5 @@ func (s *maintenanceServer) Downgrade(ctx context.Context, _ *pb.DowngradeReques
 	if _, err := s.guard.admin(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
-	return nil, downgradeError(s.clusterVersion)
+	return nil, errDowngrade
 }

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -209,9 +208,6 @@ func etcdMemberError(result *placementpb.MemberResult) error {
 }
 
 func memberError(result *placementpb.MemberResult) error {
-	if result.Reason == placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION {
-		return toGRPC(&placementpb.UpgradeError{Version: feature.MemberChanges.Since(), Blockers: result.Blockers})
-	}
 	if result.Message != "" { // about a range, which etcd has no error for
 		return status.Errorf(codes.Unavailable, "%s: %s", rpctypes.ErrorDesc(rpctypes.ErrGRPCUnhealthy), result.Message)
 	}

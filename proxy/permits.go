@@ -18,7 +18,7 @@ func sameAccess(v, earlier AuthView, user string) bool {
 // plain permit instead. shared says that the request names a lease or a past revision: for a caller
 // outside the tenants, each new tenant takes some of these.
 func (g *Guard) permit(c *caller, shared bool) uint64 {
-	if g.personalPermits() && !c.unshared {
+	if !c.unshared {
 		return permit.Personal(c.view.Permit(), c.User, shared && c.space.ID() == 0)
 	}
 	return c.view.Permit()

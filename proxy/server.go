@@ -94,7 +94,6 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	cfg.Members = gatedMembers(&cfg)
 	s := &Server{cfg: cfg, metrics: cfg.Metrics, stop: make(chan struct{}), draining: make(chan struct{})}
 	s.httpLog = cfg.Logger.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(c, time.Minute, httpLinesPerMinute, 0)
@@ -240,7 +239,7 @@ func (s *Server) register() (*etcdServices, error) {
 		maintenance: &maintenanceServer{
 			fallback: c.Fallback, admission: c.Admission, readiness: c.Readiness, gate: admit, inspector: c.Inspector, policy: c.Policy, ext: ext,
 			hdr: hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
-			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, clusterVersion: c.ClusterVersion, isLearner: c.Members.IsLearner,
+			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, isLearner: c.Members.IsLearner,
 		},
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
 	}

@@ -9,10 +9,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -21,10 +18,6 @@ import (
 )
 
 // This file has the guard's rules for the leases of tenants (R15). Ids are stored ones.
-
-var errTenantLeaseID = status.Errorf(codes.InvalidArgument,
-	"hawser: a tenant's lease id is between 1 and %d below cluster version %d; give 0 to have one chosen, or run `hawser upgrade finish`",
-	placementpb.TenantLeaseIDs-1, feature.WideLeaseIDs.Since())
 
 // inOwnBlock reports whether the id alone shows that a lease, if it exists, is of the caller's tenant.
 func (c *caller) inOwnBlock(id int64) bool {
@@ -105,9 +98,6 @@ func (c *caller) newLeaseID() int64 {
 func (g *Guard) addLeaseSecret(ctx context.Context, r *router.Router, c *caller) error {
 	if err := c.mayChangeTenant(); err != nil {
 		return g.count(err)
-	}
-	if !g.personalPermits() { // both came with cluster version 5
-		return errTenantLeaseID
 	}
 	_, err := r.ChangeAuth(ctx, c.User, &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: leaseowner.AddSecret(c.space.Tenant())}})
 	return err

@@ -31,13 +31,6 @@ func (c *Config) incarnation() uint64 {
 	return c.ClusterVersion.Incarnation()
 }
 
-// downgradeError answers every action of etcd's Downgrade call with what is possible instead.
-func downgradeError(v VersionGate) error {
-	const prefix = "hawser: the Downgrade call is not supported: "
-	if v == nil || v.Current() <= placementpb.Version1 || v.Current() < v.Supported() {
-		return status.Error(codes.Unimplemented, prefix+"until the cluster version is raised, roll back by restarting one member "+
-			"at a time with the earlier release; 'hawser upgrade status' shows which members can (see docs/upgrade.md)")
-	}
-	return status.Errorf(codes.Unimplemented, prefix+"the cluster version is %d and cannot be lowered, so releases that do not support it "+
-		"can only run on data from before 'hawser upgrade finish' (see docs/upgrade.md)", v.Current())
-}
+// errDowngrade answers every action of etcd's Downgrade call with what is possible instead.
+var errDowngrade = status.Error(codes.Unimplemented, "hawser: the Downgrade call is not supported: to roll back, restart one member "+
+	"at a time with a release that supports the cluster version, which 'hawser upgrade status' shows (see docs/upgrade.md)")

@@ -100,7 +100,7 @@ func createDurably(path string) error {
 
 // leaveOthers makes the data that of a cluster of this node alone, unless its cluster is alive.
 func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error {
-	members, err := storedMembers(stopped)
+	members, err := StoredMembers(stopped)
 	if err != nil {
 		return err
 	}
@@ -156,8 +156,8 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 	return nil
 }
 
-// storedMembers returns the newest member list in a stopped node's data.
-func storedMembers(s *engine.Stopped) (*placementpb.NodeList, error) {
+// StoredMembers returns the newest member list in a stopped node's data.
+func StoredMembers(s *engine.Stopped) (*placementpb.NodeList, error) {
 	f, _, err := membership.ReadFounding(s.DB, s.Identity.NodeID)
 	if errors.As(err, new(*meta.CorruptError)) {
 		return nil, fmt.Errorf("%s: %w: %w", s.Dir(), raftlog.ErrCorrupt, err)

@@ -18,10 +18,8 @@ type MarkWriter struct {
 	Engine *engine.Engine
 	Tick   time.Duration
 	Grid   beat.Grid
-	// Wanted is false on a lone node, which needs no marks, and at a cluster version without them.
+	// Wanted is false on a lone node, which needs no marks, and before the first cut.
 	Wanted func() bool
-	// UsersWanted, unless nil, asks for the auth mark alone while Wanted is false.
-	UsersWanted func() bool
 }
 
 // Start starts the task. It writes once more when the group stops.
@@ -40,8 +38,6 @@ func (w MarkWriter) Start(g *background.Group) {
 					ranges, err = w.Marks.Store(w.Engine.DB)
 					return err
 				})
-			} else if w.UsersWanted != nil && w.UsersWanted() {
-				_ = w.Engine.Fault.Write(func() error { return w.Marks.StoreUsers(w.Engine.DB) }) // As above.
 			}
 		}
 	})

@@ -179,7 +179,7 @@ func (j *restoreJob) read(ctx context.Context, space scratch.Space) (*backup.Res
 
 // fill loads the data into a new engine, writes the rows of the founder and completes it.
 func (j *restoreJob) fill(ctx context.Context, e *engine.Engine, r *backup.Restore) error {
-	store, err := mvcc.Open(e.DB, mvcc.Options{SeparatesValues: e.SeparatesValues})
+	store, err := mvcc.Open(e.DB, mvcc.Options{})
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -97,8 +96,6 @@ func (l *leaseIDs) of(ctx context.Context, key []byte, saved, ttl int64) (lease,
 
 func (l *leaseIDs) fetchSecret(ctx context.Context, t *placementpb.Tenant) error {
 	resp, err := call(ctx, l.cluster, adminpb.NewTenantsClient(l.cluster.Conn).SetTenant, &adminpb.SetTenantRequest{Name: t.Name, NeedLeaseSecret: true})
-	if t.LeaseSecret = resp.GetLeaseSecret(); err == nil && len(t.LeaseSecret) == 0 {
-		return status.Errorf(codes.FailedPrecondition, "tenant %q: %s", t.Name, feature.WideLeaseIDs.Refusal())
-	}
+	t.LeaseSecret = resp.GetLeaseSecret()
 	return err
 }

@@ -61,7 +61,7 @@ func TestProvenTransactionIsKeptBesideASplitOrMerge(t *testing.T) {
 				s := survivorAt(t, 1, cluster, before, x, y)
 				commands := []*command{
 					{Command: &placementpb.MetaCommand_ClusterVersion{ClusterVersion: &placementpb.ClusterVersion{
-						Version: uint32(placementpb.Version2), TokenSecret: make([]byte, placementpb.TokenSecretBytes)}}},
+						Version: uint32(placementpb.MinVersion), TokenSecret: make([]byte, placementpb.TokenSecretBytes)}}},
 					{Command: &placementpb.MetaCommand_RaiseBound{RaiseBound: &placementpb.RaiseBound{Bound: 100}}},
 					{Command: &placementpb.MetaCommand_Activate{Activate: &placementpb.Activate{RangeIds: []uint64{x.RangeId}}}},
 					{Command: &placementpb.MetaCommand_Transaction{Transaction: txn}},

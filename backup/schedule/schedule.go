@@ -65,7 +65,7 @@ type Config struct {
 	Access   Access
 	Progress *Progress
 	Policy   func() placementpb.BackupPolicy
-	// Leads reports whether this node is the sequencer's, at cluster version 3 or later.
+	// Leads reports whether this node is the sequencer's.
 	Leads func() bool
 	// Date converts a time of this server to the date on which the cluster agrees. nil: the wall clock.
 	Date func(time.Time) time.Time

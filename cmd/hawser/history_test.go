@@ -15,9 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/timing/revtime"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -149,16 +147,6 @@ func TestTimesSurviveARestartAndGoIntoBackups(t *testing.T) {
 	r.compact()
 	r.undo("k", "--to", at, "--backups", dir)
 	r.wantValues("k", map[string]string{"k": "good"})
-}
-
-func TestOnlyTimesNeedClusterVersion7(t *testing.T) {
-	r := newUndoRig(t, testcluster.Options{Tune: func(c *node.CoreConfig) { c.MaxVersion = placementpb.Version6 }})
-	good := r.put("k", "good")
-	r.put("k", "bad")
-	r.expect(0, `\n3 +- +put`, "history", "k")
-	r.expect(exitNotFound, "give a revision.*cluster version 7", "undo", "k", "--to", "1s")
-	r.undo("k", "--to", good)
-	r.wantValues("", map[string]string{"k": "good"})
 }
 
 // enableAuth adds root, the user "app" who writes /app/ and reads /shared/, and the tenant of user "t".

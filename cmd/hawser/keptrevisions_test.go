@@ -13,9 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/kube"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/kubevalue"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -112,41 +110,31 @@ func (r *undoRig) watchRegistry() clientv3.WatchChan {
 func (r *undoRig) address() string { return r.node.Inside().ClientAddr() }
 
 func TestAnImportShowsNoWatcherObjectsUnderOneRevision(t *testing.T) {
-	for _, version := range []placementpb.Version{placementpb.Version5, 0} {
-		t.Run(fmt.Sprint("cluster version at most ", version), func(t *testing.T) {
-			t.Parallel()
-			source, file := copyRig(t, "source", testcluster.Options{}), filepath.Join(t.TempDir(), "etcd.db")
-			source.churn("a", 300)
-			objects := source.modRevisions(registry)
-			source.expect(0, "", "snapshot", "save", file)
-			root := copyRig(t, "host", testcluster.Options{Tune: func(c *node.CoreConfig) { c.MaxVersion = version }})
-			testcluster.Wait(t, func() string { return "the cluster version" }, func() bool {
-				v := root.node.Inside().Core().Version
-				return v.Current() == v.Supported()
-			})
-			for _, user := range []string{"root", "t"} {
-				root.check(root.client.UserAdd(t.Context(), user, "secret"))
-			}
-			root.check(root.client.UserGrantRole(t.Context(), "root", "root"))
-			root.check(root.client.AuthEnable(t.Context()))
-			root = root.as("root")
-			root.expect(0, "", "tenant", "create", "team", "--prefix", "/t/", "--users", "t")
-			root.expect(0, "", "tenant", "import", "team", "--snapshot", file)
-			tenant, stored := root.as("t"), root.modRevisions("/t/"+registry)
-			if len(slices.Compact(slices.Sorted(maps.Values(stored)))) == len(stored) {
-				t.Fatal("the import has written one object at a time, so this test shows nothing")
-			}
-			if version == 0 {
-				tenant.wantModRevisions(objects)
-			}
-			if tenant.resumeAfter(registry, objects, stored) == 0 {
-				t.Error("no watcher could continue")
-			}
-			// The keys that a removal leaves show the revisions of the import's transactions.
-			root.expect(0, "", "tenant", "remove", "team")
-			root.resumeAfter("/t/"+registry, objects, stored)
-		})
+	t.Parallel()
+	source, file := copyRig(t, "source", testcluster.Options{}), filepath.Join(t.TempDir(), "etcd.db")
+	source.churn("a", 300)
+	objects := source.modRevisions(registry)
+	source.expect(0, "", "snapshot", "save", file)
+	root := copyRig(t, "host", testcluster.Options{})
+	for _, user := range []string{"root", "t"} {
+		root.check(root.client.UserAdd(t.Context(), user, "secret"))
 	}
+	root.check(root.client.UserGrantRole(t.Context(), "root", "root"))
+	root.check(root.client.AuthEnable(t.Context()))
+	root = root.as("root")
+	root.expect(0, "", "tenant", "create", "team", "--prefix", "/t/", "--users", "t")
+	root.expect(0, "", "tenant", "import", "team", "--snapshot", file)
+	tenant, stored := root.as("t"), root.modRevisions("/t/"+registry)
+	if len(slices.Compact(slices.Sorted(maps.Values(stored)))) == len(stored) {
+		t.Fatal("the import has written one object at a time, so this test shows nothing")
+	}
+	tenant.wantModRevisions(objects)
+	if tenant.resumeAfter(registry, objects, stored) == 0 {
+		t.Error("no watcher could continue")
+	}
+	// The keys that a removal leaves show the revisions of the import's transactions.
+	root.expect(0, "", "tenant", "remove", "team")
+	root.resumeAfter("/t/"+registry, objects, stored)
 }
 
 func TestMovesKeepTheRevisionsOfObjects(t *testing.T) {

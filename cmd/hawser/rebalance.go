@@ -38,7 +38,7 @@ func (a *app) rebalanceCommand() *cobra.Command {
 		Long: `The planner balances the cluster by itself. This command balances it more closely,
 and waits for the result. It also works while the planner is off.
 
-The first rebalance after an upgrade to cluster version 4 turns copysets on for good, which
+The first rebalance of a cluster from release 0.4.0 or earlier turns copysets on for good, which
 may copy about half of all replicas. Use --dry-run to see the plan first.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -191,9 +191,6 @@ func (t *tenantCommands) show(ctx context.Context, name string, change func(*adm
 	if err != nil {
 		return err
 	}
-	if err := checkHistoryQuota(&t.history, resp.Tenants); err != nil {
-		return err
-	}
 	if t.format == outputJSON {
 		return writeJSON(t.stdout, map[string][]tenantJSON{"tenants": tenantsJSON(resp.Tenants)})
 	}

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -14,7 +13,7 @@ import (
 func startWithUsers(t *testing.T, keys ...string) (asRoot []string) {
 	t.Helper()
 	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }})
-	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
+	testcluster.Wait(t, func() string { return "the first cut" }, func() bool { return n.Inside().Core().Version.Known() })
 	c, ctx := n.Client(), t.Context()
 	check := func(_ any, err error) {
 		t.Helper()

@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -32,14 +31,6 @@ unless a backup or a standby still holds that history.`,
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "compact every tenant")
 	return cmd
-}
-
-// checkHistoryQuota fails if a server has ignored a history quota, as those up to release 0.5.0 do.
-func checkHistoryQuota(asked *adminpb.HistoryQuota, changed []*adminpb.Tenant) error {
-	if asked.Bytes == nil && asked.Refuse == nil || len(changed) == 0 || changed[0].HistoryQuota != nil {
-		return nil
-	}
-	return failf(exitPrecondition, "the server has applied everything but the history quota; %s", feature.HistoryQuotas.Refusal())
 }
 
 // historyAction names what happens above a history quota.

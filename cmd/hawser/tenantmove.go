@@ -7,14 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/tenantimport"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // tenantMoveCommands returns the commands of `follow`, for a tenant.
@@ -33,7 +29,7 @@ if it finds an error, and 0 if it finds only warnings.`
 	start.Use, start.Short = "follow NAME --source ENDPOINTS", "Begin to move a running etcd into an empty tenant"
 	start.Long = `Copy the source's keys and leases into the tenant, and keep them current until "hawser tenant promote".
 The source is etcd 3.4 to 3.7, Hawser, or a tenant of another cluster. Its users are not copied.
-This cluster's revision rises above the source's, and below cluster version 6 by a billion more.
+This cluster's revision rises above the source's.
 
 With --forward, the requests of the tenant's users go to the source, so clients can move one at a time.
 Otherwise the tenant is closed until the promotion.
@@ -138,9 +134,6 @@ func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts
 	case *adminpb.GetFollowStatusRequest:
 		method = adminpb.TenantMoves_GetMoveStatus_FullMethodName
 	case *adminpb.PromoteRequest:
-		if err := c.checkForce(ctx, r); err != nil {
-			return err
-		}
 		method, move.Promote = adminpb.TenantMoves_PromoteMove_FullMethodName, r
 	case *adminpb.StopFollowingRequest:
 		method, move.Discard = adminpb.TenantMoves_StopMove_FullMethodName, c.discard
@@ -148,21 +141,6 @@ func (c moveConn) Invoke(ctx context.Context, method string, req, resp any, opts
 		return fmt.Errorf("a tenant has no call %s", strings.TrimPrefix(method, "/"))
 	}
 	return c.ClientConnInterface.Invoke(ctx, method, move, resp, opts...)
-}
-
-// checkForce keeps a forced promotion from a server of release 0.6.0, which would begin an ordinary one.
-func (c moveConn) checkForce(ctx context.Context, r *adminpb.PromoteRequest) error {
-	if !r.Force {
-		return nil
-	}
-	versions, err := adminpb.NewAdminClient(c.ClientConnInterface).UpgradeStatus(ctx, &adminpb.UpgradeStatusRequest{})
-	if err != nil {
-		return err
-	}
-	if !feature.ForcedMoves.In(placementpb.Version(min(versions.ClusterVersion, versions.TargetVersion))) {
-		return status.Errorf(codes.FailedPrecondition, "%s", feature.ForcedMoves.Refusal())
-	}
-	return nil
 }
 
 func tenantPromotedText(p *promotionJSON) string {

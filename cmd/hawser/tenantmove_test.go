@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -16,7 +15,7 @@ func TestTenantMoveCommands(t *testing.T) {
 	}
 	source := testcluster.StartCluster(t, 1, testcluster.Options{}).Nodes[0]
 	n := testcluster.StartCluster(t, 1, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}).Nodes[0]
-	testcluster.Wait(t, func() string { return "cluster version 6" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version6 })
+	testcluster.Wait(t, func() string { return "the first cut" }, func() bool { return n.Inside().Core().Version.Known() })
 	c, ctx := n.Client(), t.Context()
 	failed := func(_ any, err error) error { return err }
 	if err := errors.Join(

@@ -16,7 +16,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/past"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -53,7 +52,7 @@ func (r *undoRig) check(_ any, err error) {
 // awaitTimes returns once revisions are dated.
 func (r *undoRig) awaitTimes() {
 	testcluster.Wait(r.t, func() string { return "times of revisions" }, func() bool {
-		return feature.RevisionTimes.In(r.node.Inside().Core().Version.Current())
+		return r.node.Inside().Core().Version.Known()
 	})
 }
 

@@ -3,7 +3,6 @@ package node
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -15,9 +14,8 @@ import (
 type authCopy struct {
 	c *auth.Copy
 	proxy.Floors
-	legacy  *hold.Legacy
-	version func() placementpb.Version
-	moves   *proxy.Moves
+	legacy *hold.Legacy
+	moves  *proxy.Moves
 }
 
 // Moves returns the gates of the tenants that are moving in.
@@ -25,9 +23,6 @@ func (a authCopy) Moves() *proxy.Moves { return a.moves }
 
 // LegacyStandbys returns what takes holds for the standbys of earlier releases.
 func (a authCopy) LegacyStandbys() *hold.Legacy { return a.legacy }
-
-// PersonalPermits reports whether every sequencer and range leader knows them (R9).
-func (a authCopy) PersonalPermits() bool { return feature.PersonalPermits.In(a.version()) }
 
 // View returns the newest state.
 func (a authCopy) View() proxy.AuthView { return authView{a.c.View()} }
@@ -106,6 +101,6 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		c.Version.SignTokens(signed.UseSecret)
 	}
 	c.Auth.Ended = tokens.End
-	var state fullAuth = authCopy{c.Auth, &c.Floors, legacyStandbysOf(c), c.Version.Current, &c.gates.Moves}
+	var state fullAuth = authCopy{c.Auth, &c.Floors, legacyStandbysOf(c), &c.gates.Moves}
 	return proxy.NewGuard(state, tokens, certNames)
 }

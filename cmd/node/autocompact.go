@@ -6,7 +6,6 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/feature"
 	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -58,10 +57,10 @@ type autoCompactor struct {
 	f *Frontend
 }
 
-// compact compacts at a revision. Beside tenants, and from cluster version 5, it stops at the last change
+// compact compacts at a revision. Beside tenants, it stops at the last change
 // of the keys outside them (R15).
 func (a autoCompactor) compact(revision int64, done func(error)) (cancel func()) {
-	if a.f.tenants().Len() == 0 || !feature.TenantHistory.In(a.f.Version.Current()) {
+	if a.f.tenants().Len() == 0 {
 		return a.compactAt(revision, done)
 	}
 	a.g.Go(func(t *background.Task) {

@@ -14,7 +14,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/schedule"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -81,7 +80,7 @@ func startBackups(c *Core, g *background.Group) {
 	schedule.Start(g, schedule.Config{
 		NodeID: c.NodeID, Access: *c.cfg.Backups, Progress: &c.BackupProgress, Policy: c.backupPolicy, Logger: c.log,
 		Holds: c.Holds, HighestFloor: c.highestFloor, SpaceIsShort: c.reclaimer.Urgent, Date: c.clock.Date,
-		Leads: func() bool { return c.Meta.Leader() == c.NodeID && feature.ScheduledBackups.In(c.Version.Current()) },
+		Leads: func() bool { return c.Meta.Leader() == c.NodeID && c.Version.Known() },
 		Report: func(r *placementpb.BackupReport) {
 			c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_BackupReport{BackupReport: r}})
 		},
@@ -108,7 +107,7 @@ var (
 	descBackupSuccess  = prometheus.NewDesc("hawser_backup_last_success_timestamp_seconds",
 		"Unix time at which the last successful scheduled backup began, or 0.", nil, nil)
 	descBackupRevision = prometheus.NewDesc("hawser_backup_revision", "Revision of the last successful scheduled backup, or 0.", nil, nil)
-	descBackupFailing  = prometheus.NewDesc("hawser_backup_failing", "1 if the last scheduled backup or its pruning failed, or while the cluster version is below 3.", nil, nil)
+	descBackupFailing  = prometheus.NewDesc("hawser_backup_failing", "1 if the last scheduled backup or its pruning failed.", nil, nil)
 )
 
 // backupCollector exports a node's copy of the progress, so the age keeps growing without a quorum.
@@ -150,7 +149,7 @@ func (c *backupCollector) Collect(metrics chan<- prometheus.Metric) {
 	gauge(descBackupInterval, policy.Interval.Seconds())
 	gauge(descBackupSuccess, float64(state.SuccessUnixMs)/1000)
 	gauge(descBackupRevision, float64(state.Revision))
-	if version := c.front.Version.Current(); state.Error != "" || version != 0 && !feature.ScheduledBackups.In(version) {
+	if state.Error != "" {
 		gauge(descBackupFailing, 1)
 	} else {
 		gauge(descBackupFailing, 0)

@@ -5,19 +5,15 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
 )
 
-// newClusterClock needs f.Version.
 func newClusterClock(f *Frontend) *clusterclock.Clock {
-	version := presumedVersion(f.Version.Version)
 	return clusterclock.New(clusterclock.Config{
 		NodeID: f.NodeID, Now: f.cfg.Now, Logger: f.log,
 		Members: func() []*placementpb.Node { return f.Members.Known() },
-		Enabled: func() bool { return feature.ClusterClock.In(version()) },
 	})
 }
 

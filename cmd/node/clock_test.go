@@ -15,8 +15,8 @@ func TestClockSkewGaugeIsSecondsAheadOfTheDate(t *testing.T) {
 	now := time.Unix(1_800_000_000, 0)
 	clock := clusterclock.New(clusterclock.Config{
 		NodeID: 1, Logger: zap.NewNop(),
-		Now:     func() time.Time { return now },
-		Enabled: func() bool { return true },
+		Now: func() time.Time { return now },
+
 		Members: func() []*placementpb.Node {
 			return []*placementpb.Node{{NodeId: 2, Role: placementpb.MemberRole_MEMBER_ROLE_VOTER}}
 		},

@@ -23,7 +23,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/capacity/machine"
 	"github.com/hawser-kv/hawser/internal/capacity/monitor"
-	"github.com/hawser-kv/hawser/internal/feature"
+	"github.com/hawser-kv/hawser/internal/migrate"
 	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
@@ -161,9 +161,6 @@ type CoreConfig struct {
 	ScrubInterval time.Duration
 	// ScrubPartBytes is how much the scrub compares at one revision. 0: 4 MiB.
 	ScrubPartBytes int
-	// MaxVersion is the highest cluster version that the node supports. Tests lower it to
-	// act as an earlier release. 0: placementpb.MaxVersion.
-	MaxVersion placementpb.Version
 	// Random gives a new data directory its name, and makes token secrets. nil: the system's source of chance.
 	Random io.Reader
 	// Registry takes what the node measures of its own work. nil: nothing is
@@ -265,7 +262,6 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 	if cfg.Random == nil {
 		cfg.Random = rand.Reader
 	}
-	cfg.Engine.ClusterVersion = uint32(min(cmp.Or(placementpb.Version(cfg.Engine.ClusterVersion), cfg.MaxVersion), cfg.MaxVersion))
 	cfg.Engine.Logger = cfg.Logger
 	var m *measures
 	if cfg.Registry != nil {
@@ -294,8 +290,9 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 }
 
 func (c *Core) open() (err error) {
-	c.cfg.MVCC.SeparatesValues = c.engine.SeparatesValues
-	c.cfg.MVCC.StoresCountHistory = func() bool { return feature.CountHistory.In(placementpb.Version(c.engine.ClusterVersion())) }
+	if err := migrate.Run(c.engine, c.DB, c.log); err != nil {
+		return fmt.Errorf("%s: %w", c.engine.Dir(), err)
+	}
 	c.cfg.MVCC.IndexComplete = c.Integrity.Compactions.Complete
 	c.cfg.MVCC.FiltersExceedCache = c.engine.FiltersExceedCache
 	observer := c.cfg.MVCC.OnMismatch

@@ -13,7 +13,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
@@ -108,7 +107,6 @@ func loadMarks(c *Core) {
 func markWriterOf(c *Core) datadir.MarkWriter {
 	return datadir.MarkWriter{
 		Marks: &c.marks, Engine: c.engine, Tick: c.cfg.Store.TickInterval, Grid: c.cfg.Store.Grid,
-		Wanted:      func() bool { return feature.RecoveryMarks.In(c.Version.Current()) && len(c.Members.Known()) > 1 },
-		UsersWanted: func() bool { return len(c.Members.Known()) > 1 },
+		Wanted: func() bool { return c.Version.Known() && len(c.Members.Known()) > 1 },
 	}
 }

@@ -27,7 +27,6 @@ type (
 		proxy.Floors
 		extension.LegacyStandbys
 		extension.MoveGates[proxy.Moves]
-		extension.PersonalPermits
 	}
 	fullStorage interface {
 		proxy.Storage

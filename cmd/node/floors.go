@@ -3,18 +3,14 @@ package node
 import (
 	"context"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// floorsOf returns the floors that move GC thresholds (R15): none below cluster version 5.
+// floorsOf returns the floors that move GC thresholds (R15).
 func floorsOf(f *Frontend) func() gc.Thresholds {
 	tenants := func() *placementpb.TenantSet { return f.Auth.View().Tenants() }
 	return func() gc.Thresholds {
-		if !feature.TenantHistory.In(f.Version.Current()) {
-			return gc.Thresholds{}
-		}
 		return f.Floors.ByKey(tenants)
 	}
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/follow/preflight"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -148,7 +147,6 @@ func (c followChecker) cluster() preflight.Cluster {
 		own.SampleToken, _ = c.process.tokens.Assign(sampleUser, 1) // There is none without a private key.
 	}
 	own.Tenant, own.Revision = c.tenant != nil, c.front.Router.LocalRevision()
-	own.Renumbers = !feature.SourceRevisions.In(c.front.Version.Current())
 	for _, q := range policy.GetQuotas() {
 		if own.Tenant && !bytes.HasPrefix(c.front.tenants().ByName(*c.tenant).GetPrefix(), q.Prefix) {
 			continue

@@ -18,7 +18,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/eventlog"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -104,7 +103,6 @@ func (c *CoreConfig) ensureDefaults() {
 	}
 	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
 	c.Store.TickInterval = cmp.Or(c.Store.TickInterval, config.DefaultHeartbeatInterval)
-	c.MaxVersion = cmp.Or(c.MaxVersion, placementpb.MaxVersion)
 	c.Router.ElectionTimeout = cmp.Or(c.Router.ElectionTimeout, c.electionTimeout())
 	if c.monitor == nil {
 		c.monitor, c.cpuTime = new(monitor.Monitor), func() time.Duration { return 0 }
@@ -128,7 +126,7 @@ func newFrontend(cfg CoreConfig, clusterID, nodeID uint64, dir membership.Direct
 	f.Standby = newStandbyGate(f)
 	f.Meta.contact = new(contact.Tracker)
 	f.Version.Version = membership.NewVersion(membership.VersionConfig{
-		Supported: cfg.MaxVersion, Directory: dir, Logger: f.log,
+		Directory: dir, Logger: f.log,
 		Send: func(m *placementpb.ToSequencer) { f.Client.Send(m) },
 	})
 	f.clock = newClusterClock(f)
@@ -154,7 +152,7 @@ func (f *Frontend) followMeta() {
 func (f *Frontend) openSession(cc client.Config) (err error) {
 	cc.ClusterID, cc.NodeID = f.ClusterID, f.NodeID
 	cc.Clock = f.clock
-	cc.MaxVersion, cc.StoredVersion = f.Version.Supported(), f.Version.Stored
+	cc.StoredVersion, cc.Unmigrated = f.Version.Stored, f.warnOfUnmigratedSequencer
 	if f.Client, err = client.New(cc); err != nil {
 		return err
 	}
@@ -167,7 +165,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	kc.Ranges.ClusterID, kc.Ranges.NodeID, kc.Ranges.Conn = f.ClusterID, f.NodeID, f.conn
 	kc.Ranges.SilentAfter, kc.Ranges.Home = f.cfg.electionTimeout(), f.Meta.Leader
 	kc.Router, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Router, f.cfg.Watch, f.paceCuts, f.log
-	kc.Router.Sequencer, kc.Router.Leases, kc.Router.Version = f.Client, f.Client, f.Version.Current
+	kc.Router.Sequencer, kc.Router.Leases = f.Client, f.Client
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
 	kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.Router.Slack, f.cfg.pacer
 	kc.Router.Floors, kc.Watch.Floors = floorsOf(f), floorsOf(f)
@@ -189,7 +187,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
 	f.cfg.pacer.Count(f.Router.Pending)
 	f.Follow = ingest.New(ingest.Config{
-		Sequencer: f.Client, Router: f.Router, Version: f.Version.Current, BatchChanges: f.cfg.Follow.BatchChanges,
+		Sequencer: f.Client, Router: f.Router, BatchChanges: f.cfg.Follow.BatchChanges,
 		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
 	})
 	f.FollowAdmin = follow.NewAdmin(f.followConfig())
@@ -212,21 +210,12 @@ func (f *Frontend) conn(nodeID uint64) (grpc.ClientConnInterface, error) {
 }
 
 // AwaitSequencer returns when the sequencer has answered. Its first cut, which says whether
-// authentication is on, has arrived by then. A standalone proxy also waits while the cluster version
-// is 1: a member that has just started may admit it, but after the next failover none would.
+// authentication is on, has arrived by then.
 func (f *Frontend) AwaitSequencer(t *background.Task) error {
 	revision, err := membership.AwaitSequencer(t, f.Client)
 	if err == nil {
 		f.Router.Saw(revision)
 		f.Meta.contact.Heard()
-	}
-	for first := true; err == nil && f.Members.List().Get(f.NodeID) == nil && f.Version.Current() == placementpb.Version1; first = false {
-		if first {
-			f.log.Warn("waiting for the cluster version to rise", zap.Error(membership.ErrProxyVersion))
-		}
-		if !t.Sleep(askAgainAfter) {
-			return t.Context().Err()
-		}
 	}
 	return err
 }
@@ -237,7 +226,6 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	if err := f.Auth.Cut(cut); err != nil {
 		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
 	}
-	f.Version.WarnOfWeakTokens(f.Auth.View().Enabled())
 	f.Alarms.Cut(cut)
 	f.Policy.Cut(cut)
 	f.Holds.Cut(cut) // before the floors (R17)
@@ -268,7 +256,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 
 // paceCuts tells the sequencer how soon this node needs its cuts.
 func (f *Frontend) paceCuts(relaxed bool) (sent bool) {
-	if !feature.PacedCuts.In(f.Version.Current()) {
+	if !f.Version.Known() {
 		return false
 	}
 	f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_CutPace{CutPace: &placementpb.CutPace{Relaxed: relaxed}}})
@@ -277,7 +265,7 @@ func (f *Frontend) paceCuts(relaxed bool) (sent bool) {
 
 // canScopeCuts reports whether the cluster is one in which nodes may get partial cuts.
 func (f *Frontend) canScopeCuts() bool {
-	return feature.PartialCuts.In(f.Version.Current()) && len(f.Members.Known()) > placementpb.MaxMetaVoters
+	return f.Version.Known() && len(f.Members.Known()) > placementpb.MaxMetaVoters
 }
 
 func (f *Frontend) scopeCuts(scope *placementpb.CutScope) {

@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -17,7 +16,7 @@ func newHolds(f *Frontend) *hold.Copy {
 	return hold.NewCopy(hold.Config{
 		Logger: f.log, HighestFloor: f.highestFloor,
 		Possible: func() bool {
-			return feature.Holds.In(f.Version.Current()) && f.Auth.View().Tenants().Len() > 0 && f.backupPolicy().Hold > 0
+			return f.Auth.View().Tenants().Len() > 0 && f.backupPolicy().Hold > 0
 		},
 		Send: func(r *placementpb.HoldRequest) {
 			f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Hold{Hold: r}})
@@ -28,7 +27,7 @@ func newHolds(f *Frontend) *hold.Copy {
 func (f *Frontend) highestFloor() int64 { return f.Floors.Floor(f.Auth.View().Tenants(), nil, nil) }
 
 func legacyStandbysOf(f *Frontend) *hold.Legacy {
-	return hold.NewLegacy(f.Holds, func() bool { return feature.Holds.In(f.Version.Current()) })
+	return hold.NewLegacy(f.Holds, f.Version.Known)
 }
 
 // floorsAt implements proxy.BackupSource.Floors.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -19,7 +18,7 @@ import (
 // wireIntegrity connects the monitor.
 func wireIntegrity(c *Core) {
 	c.Integrity.Connect(integrity.Config{
-		ClusterID: c.ClusterID, ElectionTimeout: c.cfg.electionTimeout(), Version: c.Version.Current,
+		ClusterID: c.ClusterID, ElectionTimeout: c.cfg.electionTimeout(), HasCut: c.Version.Known,
 		Store: c.MVCC, Ranges: c.Ranges, Compactor: c.Compactor, Routes: c.Cluster.Ranges, Frontier: c.Frontier,
 		CompleteFor: c.Frontier.CompleteFor, AwaitRemoval: c.Compactor.Await,
 		FeedLost: c.Cluster.Feeds.Lost, EndWatchers: c.Watch.Damaged, Alarms: c.Alarms,
@@ -90,7 +89,7 @@ func checkClientOf(f *Frontend) *check.Client {
 func periodicCheckOf(c *Core) check.Periodic {
 	return check.Periodic{
 		Checker: checkClientOf(c.Frontend).Checker(c.log), Rest: c.cfg.CorruptCheckTime,
-		Leads: func() bool { return c.Meta.Leader() == c.NodeID && feature.ReplicaChecks.In(c.Version.Current()) },
+		Leads: func() bool { return c.Meta.Leader() == c.NodeID && c.Version.Known() },
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/migrate"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -35,17 +36,12 @@ const askRetries = 2
 // Discover implements placementpb.NodesServer.
 func (s nodesServer) Discover(_ context.Context, r *placementpb.DiscoverRequest) (*placementpb.DiscoverResponse, error) {
 	c := s.core
-	if current, supported := c.Version.Current(), discoveredVersion(r.MaxVersion); supported < current {
+	if current, supported := c.Version.Current(), placementpb.Version(r.MaxVersion); supported < current {
 		// With this code, the caller's --force-new-cluster check still counts this member as running.
 		return nil, status.Errorf(codes.Unimplemented,
 			"the cluster version is %d, and the joining node's release supports only %d: upgrade that node", current, supported)
 	}
 	return &placementpb.DiscoverResponse{ClusterId: c.ClusterID, Members: c.Members.List(), StoredVersion: c.engine.ClusterVersion()}, nil
-}
-
-// discoveredVersion reads a version field of Discover, which releases of version 2 leave out.
-func discoveredVersion(field uint32) placementpb.Version {
-	return max(placementpb.Version(field), placementpb.Version2)
 }
 
 // configureJoin prepares a node without data to join the running cluster that its flags name.
@@ -59,9 +55,12 @@ func (n *Node) configureJoin(ctx context.Context, cluster config.Cluster, cc *Co
 	if err != nil {
 		return err
 	}
+	if migrate.Needed(found.StoredVersion) {
+		return membership.OlderPeerError{Peer: "of --initial-cluster"}
+	}
 	cc.Engine.MustExist = false
 	// The node can roll back as far as the others, and replacing members does not raise the version.
-	cc.Engine.ClusterVersion = uint32(discoveredVersion(found.StoredVersion))
+	cc.Engine.ClusterVersion = found.StoredVersion
 	if added, err := membership.CheckJoin(found.DiscoverResponse, found.Self, cluster.ID); !added {
 		return err
 	}

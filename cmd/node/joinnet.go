@@ -13,7 +13,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/migrate"
 	"github.com/hawser-kv/hawser/placement/join"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
@@ -32,16 +34,28 @@ type joinNetwork struct {
 func newJoinNetwork(n *process) joinNetwork { return joinNetwork{n, new(peernet.SlowPeers)} }
 
 func (j joinNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
-	return callJoins(j, urls, 1, r, placementpb.JoinsClient.Probe, done)
+	return callJoins(j, urls, 1, func(ctx context.Context, conn *grpc.ClientConn) (*placementpb.JoinStatus, error) {
+		return placementpb.NewJoinsClient(conn).Probe(ctx, r)
+	}, done)
 }
 
+// Join first asks for the member's version, so that an older cluster adds no member that cannot run in it.
 func (j joinNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) func() {
-	return callJoins(j, urls, joinProbes, r, placementpb.JoinsClient.Join, done)
+	return callJoins(j, urls, joinProbes, func(ctx context.Context, conn *grpc.ClientConn) (*placementpb.JoinResponse, error) {
+		stored, err := storedVersionAt(ctx, conn)
+		if err != nil {
+			return nil, err
+		}
+		if migrate.Needed(stored) {
+			return &placementpb.JoinResponse{Refusal: membership.OlderPeerError{Peer: urls[0]}.Error(), Incompatible: true}, nil
+		}
+		return placementpb.NewJoinsClient(conn).Join(ctx, r)
+	}, done)
 }
 
 // callJoins makes a request on a new connection, within so many timeouts of a dial.
-func callJoins[Request, Response any](j joinNetwork, urls []string, dials time.Duration, r Request,
-	method func(placementpb.JoinsClient, context.Context, Request, ...grpc.CallOption) (Response, error), done func(Response, error),
+func callJoins[Response any](j joinNetwork, urls []string, dials time.Duration,
+	request func(context.Context, *grpc.ClientConn) (Response, error), done func(Response, error),
 ) func() {
 	ctx, cfg, cancel := limitRequest(context.Background(), j.n.peerNetwork(), j.slow, urls, dials)
 	network := peernet.New(cfg)
@@ -60,7 +74,7 @@ func callJoins[Request, Response any](j joinNetwork, urls []string, dials time.D
 			return resp, err
 		}
 		defer conn.Close()
-		switch resp, err = method(placementpb.NewJoinsClient(conn), ctx, r); {
+		switch resp, err = request(ctx, conn); {
 		case status.Code(err) == codes.Unimplemented && servesClients(ctx, conn):
 			err = errors.New("it is a client URL; --join takes peer URLs, usually with port 2380")
 		case status.Code(err) == codes.Unimplemented:

@@ -2,7 +2,6 @@ package node
 
 import (
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/remote"
@@ -39,13 +38,8 @@ func wireLeaders(c *Core) {
 			incoming, _ := c.Cluster.Descriptor(rangeID).Move()
 			return incoming.GetLearner()
 		},
-		FastOn: func() []uint64 {
-			if !feature.FastRangeReports.In(c.Version.Current()) {
-				return nil
-			}
-			return c.Meta.VoterNodes()
-		},
-		Unfit: func() bool { return unfitToLead(c) }, Logger: c.log,
+		FastOn: func() []uint64 { return c.Meta.VoterNodes() },
+		Unfit:  func() bool { return unfitToLead(c) }, Logger: c.log,
 	})
 }
 

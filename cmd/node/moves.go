@@ -23,7 +23,7 @@ import (
 func newMoves(f *Frontend) *follow.Tenants {
 	return follow.NewTenants(f.followConfig(), &follow.TenantNode{
 		Sequencer: f.Client, Router: f.Router, Admission: f.Keyspace.Admission, Quotas: f.Policy.Gate,
-		Users: f.Auth.View, Policy: f.Policy.Current, Version: f.Version.Current,
+		Users: f.Auth.View, Policy: f.Policy.Current,
 		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
 		MinTTL:   cmp.Or(f.cfg.Sequencer.Leases.MinTTL, LeaseConfig(time.Second).MinTTL),
 	})

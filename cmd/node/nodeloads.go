@@ -26,7 +26,7 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 		CatchingUp: behind, LaggingRanges: lagging, Unreported: unreportedReplicaSets(c),
 		StalledReplicas: stalledReplicas(c), CorruptReplicas: c.Ranges.Eraser.Corrupt(), Fence: c.Placement.Fence(),
 		Leads: leads, DiskUsed: uint64(used), DiskFree: free, DiskReserve: c.engine.ReserveBytes(), Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c),
-		MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.engine.ClusterVersion(), Scrub: c.Integrity.Scrub.Summary.Load(),
+		MaxVersion: uint32(placementpb.MaxVersion), StoredVersion: c.engine.ClusterVersion(), Scrub: c.Integrity.Scrub.Summary.Load(),
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
@@ -63,10 +62,6 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 	p := &peering{n: n, core: c, others: newLinkedNodes(c.NodeID, c.founding.MetaVoters()), successor: newSuccessorCheck()}
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	network, cluster := n.peerNetwork(), c.Version // a copy, because wiring writes the field while the network runs
-	presumed := presumedVersion(cluster.Version)
-	network.Quiet = func() bool { return feature.QuietLinks.In(presumed()) }
-	network.RelaysProxies = func() bool { return feature.RelayedProxies.In(presumed()) }
 	p.transport = transport.New(transport.Config{
 		ClusterID: c.ClusterID, NodeID: c.NodeID,
 		Receive:        p.receive,
@@ -78,7 +73,7 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 		SnapshotRate:   n.cfg.SnapshotRateBytes,
 		Background:     n.budget,
 		MaxQueuedBytes: int(n.memory.PeerQueue),
-		Network:        network,
+		Network:        n.peerNetwork(),
 		ControlMethods: controlMethods,
 		ControlGroup:   func(group uint64) bool { return group == keys.MetaGroupID },
 		Congested:      n.monitor.LinkFull,
@@ -130,7 +125,7 @@ func (p *peering) sendSnapshot(o *host.OutgoingSnapshot) {
 			time.Sleep(min(pause, firstRepeatPause))
 		case <-ctx.Done():
 		}
-		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Paused: &o.Paused, Announce: feature.UrgentSnapshots.In(p.core.Version.Current())}
+		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Paused: &o.Paused}
 		urgency.Repair = !o.IsMove(int(p.core.Members.List().GetHeader().GetReplicas()))
 		err := p.transport.SendSnapshotWith(ctx, node, urgency, o.Next)
 		if p.repeats.ended(to, time.Now()) {
@@ -231,7 +226,7 @@ func (p *peering) begin(ctx context.Context) error {
 	placementremote.NewServer(placementremote.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, ReceiveAll: c.Placement.ReceiveAll, Pacer: c.cfg.pacer, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
-		Proxy:  func(id uint64) error { return c.Members.AdmitProxy(id, c.Version.Version) },
+		Proxy:  c.Members.AdmitProxy,
 	}).Register(p.server)
 	p.n.metrics.Registry().MustRegister(memberCollector{c.NodeID, c.Members.View}, peerCollector{c.NodeID, p.transport}, sequencerCollector{c.Placement})
 	c.Members.Observe(p.followMembers)

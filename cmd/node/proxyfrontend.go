@@ -30,7 +30,7 @@ func OpenProxyFrontend(cfg CoreConfig, id ProxyIdentity, peers *Peers) (*Fronten
 	err := f.openSession(client.Config{
 		FirstSession: 1, Link: peers.Sequencer(nil), Cut: f.serveCut,
 		Outdated: func() {
-			f.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: upgrade the proxy", cfg.MaxVersion))
+			f.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: upgrade the proxy", placementpb.MaxVersion))
 		},
 		Range: func(uint64, *placementpb.FromSequencer) {}, NewSession: func(_, _ uint64) {},
 	})

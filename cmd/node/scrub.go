@@ -4,7 +4,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/range/integrity"
@@ -18,7 +17,7 @@ func startScrub(g *background.Group, c *Core) {
 		if err != nil {
 			return nil, err
 		}
-		return checker.Scrub(t, check.Part{Span: span, NodeID: c.NodeID, Alone: !feature.ReplicaChecks.In(c.Version.Current())})
+		return checker.Scrub(t, check.Part{Span: span, NodeID: c.NodeID})
 	})
 }
 

@@ -8,7 +8,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/inspect"
@@ -139,7 +138,7 @@ func (n *monitoredNode) Compaction() uint64 {
 
 func (n *monitoredNode) Session() ([2]uint64, bool) {
 	epoch, session, ok := n.c.Client.Session()
-	return [2]uint64{epoch, session}, ok && feature.Planner.In(n.c.Version.Current())
+	return [2]uint64{epoch, session}, ok && n.c.Version.Known()
 }
 
 // Report sends the sequencer the figures of some ranges, and the state of the store.

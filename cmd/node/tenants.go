@@ -40,7 +40,7 @@ func startRetention(g *background.Group, c *Core) {
 	history := c.Policy.History
 	task := retention.Task{
 		Floors: &c.Floors, Timeout: c.cfg.Router.RequestTimeout, Date: c.clock.Date, Logger: c.log,
-		Tenants: c.tenants, Revision: c.Frontier.Revision, Version: c.Version.Current, LastChanges: history.LastChanges,
+		Tenants: c.tenants, Revision: c.Frontier.Revision, LastChanges: history.LastChanges,
 		Window: c.cfg.AutoCompactionWindow, Compact: autoCompactor{g, c.Frontend}.compact,
 		Leads: func() bool { return c.Meta.Leader() == c.NodeID },
 		Raise: func(floors []*placementpb.Floor, done func(error)) func() {

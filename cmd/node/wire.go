@@ -9,7 +9,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/catchup"
 	"github.com/hawser-kv/hawser/placement/client"
@@ -122,10 +121,12 @@ func (c *Core) wirePlacement() (err error) {
 			return err
 		}
 	}
+	unmigrated := c.Placement.ClusterID() != 0 && c.Placement.Version() < placementpb.MinVersion
 	c.Admission = membership.NewAdmission(membership.AdmissionConfig{
 		ClusterID: c.ClusterID, Founding: c.founding, Members: c.Members.View, Recorded: func() meta.Nodes { return recorded().Nodes },
 		MetaVoters: func() []uint64 { return c.Frontend.Meta.VoterNodes() }, ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
-		HasQuorum: func() bool { return hearsSequencer(c.Frontend) },
+		HasQuorum: func() bool { return hearsSequencer(c.Frontend) }, StoredVersion: c.engine.ClusterVersion(),
+		Unmigrated: func() bool { return unmigrated && !c.Frontend.Version.Known() },
 	})
 	c.followMeta()
 	c.Frontend.Meta.transfer = c.Placement.Transfer
@@ -147,7 +148,7 @@ func (c *Core) wirePlacement() (err error) {
 		SessionReused: func() { endOlderCopy(c, first) },
 		Outdated: func() {
 			c.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: "+
-				"upgrade this node, and keep its data directory", c.cfg.MaxVersion))
+				"upgrade this node, and keep its data directory", placementpb.MaxVersion))
 		},
 		MetaReplica: c.founding.MetaReplica(c.NodeID), MetaTerm: c.Meta.Term,
 		Range:      func(id uint64, m *placementpb.FromSequencer) { c.Ranges.FromSequencer(id, m) },
@@ -171,8 +172,6 @@ func (c *Core) hostConfig() host.Config {
 	hc.Limits.TickMillis = int(c.cfg.Store.TickInterval.Milliseconds())
 	hc.Limits.HoldTicks = ticksOf(c.cfg.Router.RequestTimeout/5*4, c.cfg.Store.TickInterval)
 	hc.Prefetchers = c.cfg.machine.Prefetchers()
-	hc.Imports = func() bool { return feature.Imports.In(c.Version.Current()) }
-	hc.Compresses = func() bool { return feature.CompressedValues.In(c.Version.Current()) }
 	if c.cfg.MaxLogBytes == 0 {
 		hc.NodeLogLimit = func(used uint64) uint64 {
 			return c.Store.Disk().NodeLogLimit(used, uint64(c.cfg.machine.RaftLogBytes()))
@@ -196,7 +195,6 @@ func (c *Core) hostConfig() host.Config {
 		hc.SpaceElsewhere = func(id uint64) bool { return c.Leaders != nil && c.Leaders.HasTaker(id) }
 		hc.Snapshots = &host.SnapshotConfig{
 			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
-			Version:    presumedVersion(c.Version.Version),
 			CatchingUp: func() bool { return c.catchUp.State().Behind },
 			Installing: c.installing,
 			Patching:   func(span rangepb.Span) func() { return c.Integrity.Compactions.Patching(span) },

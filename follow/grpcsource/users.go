@@ -50,7 +50,7 @@ func (m *member) backupUsers(ctx context.Context) (load.Auth, error) {
 	}
 	state.Configuration = nil
 	if len(state.Tenants) == 0 && state.Header != nil {
-		state.Header.LastTenant = 0 // Former tenants must not make the follower need cluster version 4.
+		state.Header.LastTenant = 0 // The source's former tenants are not the follower's.
 	}
 	users := load.Auth{State: state, Revision: state.GetHeader().GetRevision(), At: first.Header.Revision}
 	return users, m.checkHeader(&pb.ResponseHeader{ClusterId: first.Header.ClusterId})

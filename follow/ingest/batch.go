@@ -10,7 +10,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -78,12 +77,6 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 				e.CreateRevision = v.CreateRevision
 			}
 			if v.Origin != importmark.Ordinary {
-				if !feature.Imports.In(b.w.cluster.cfg.Version()) {
-					return errImportNeedsUpgrade
-				}
-				if v.SourceRevision != 0 && !feature.SourceRevisions.In(b.w.cluster.cfg.Version()) {
-					return fmt.Errorf("the source has imported keys: %s", feature.SourceRevisions.Refusal())
-				}
 				e.Origin, e.SourceRevision = importmark.Over(old.number != 0), v.SourceRevision
 			}
 			now = head{v.CreateRevision, v.Number, v.Lease}
@@ -99,8 +92,6 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 	}
 	return nil
 }
-
-var errImportNeedsUpgrade = errors.New("the source has imported keys; " + feature.Imports.Refusal())
 
 // ErrTooLarge matches the error of a revision that exceeds the limit of a write.
 var ErrTooLarge = mvcc.ErrTooLarge

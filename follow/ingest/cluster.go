@@ -17,7 +17,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -49,7 +48,6 @@ var errStale = errors.New("the ranges have changed")
 // Sequencer is the node's session with the sequencer: *client.Client.
 type Sequencer interface {
 	Follow(*placementpb.FollowRequest, func(*placementpb.FollowResult, error)) (withdraw func())
-	Upgrade(placementpb.Version, func(*placementpb.UpgradeResult, error)) (withdraw func())
 	NewOwner() *placementpb.TxnID
 }
 
@@ -57,8 +55,6 @@ type Sequencer interface {
 type Config struct {
 	Sequencer Sequencer
 	Router    *router.Router
-	// Version returns the cluster version as the node knows it.
-	Version func() placementpb.Version
 	// LowSpace reports whether the node's disk is too full for puts.
 	LowSpace func() bool
 	// BatchChanges bounds the changes in an entry of several revisions. 0 means 4,096.
@@ -113,21 +109,13 @@ func (c *Cluster) Notify(s *background.Signal) {
 
 // Read returns the current status. It is linearizable.
 func (c *Cluster) Read(t *background.Task) (Status, error) {
-	if !feature.Following.In(c.cfg.Version()) {
-		// There is no state yet, and the sequencer may be too old to answer.
-		p, err := read(t, c.cfg.Router, nil, func(p router.Point, _ mvcc.View) (router.Point, error) { return p, nil })
-		if err != nil || !feature.Following.In(c.cfg.Version()) {
-			return Status{Revision: p.Revision, Compacted: p.Compacted}, err
-		}
-	}
 	res, err := c.ask(t, &placementpb.FollowRequest{})
 	return statusOf(res), err
 }
 
 // Change replaces the state, if that still has next.Version. After entering a read-only mode, the
 // status has the final revision. With ErrConflict it has the current state; if an answer was lost, that
-// state may be a later change of this one. The cluster version is raised first, which may fail with
-// *placementpb.UpgradeError.
+// state may be a later change of this one.
 func (c *Cluster) Change(t *background.Task, next *placementpb.FollowState) (Status, error) {
 	return c.change(t, &placementpb.FollowChange{State: proto.CloneOf(next)})
 }
@@ -155,32 +143,10 @@ func (c *Cluster) change(t *background.Task, change *placementpb.FollowChange) (
 	if change.State == nil {
 		return Status{}, ErrInvalid
 	}
-	if err := c.raiseVersion(t); err != nil {
-		return Status{}, err
-	}
 	id := c.cfg.Sequencer.NewOwner()
 	change.State.ChangeId = fmt.Appendf(nil, "%x.%x.%x", id.NodeId, id.Session, id.Number)
 	res, err := c.ask(t, &placementpb.FollowRequest{Change: change})
 	return statusOf(res), err
-}
-
-// raiseVersion uses a request that a sequencer of the previous release answers too.
-func (c *Cluster) raiseVersion(t *background.Task) error {
-	if feature.Following.In(c.cfg.Version()) {
-		return nil
-	}
-	res, err := repeat(t, func(done func(*placementpb.UpgradeResult, error)) func() {
-		return c.cfg.Sequencer.Upgrade(feature.Following.Since(), done)
-	})
-	switch {
-	case err != nil:
-		return err
-	case len(res.Blockers) > 0:
-		return &placementpb.UpgradeError{Version: feature.Following.Since(), Blockers: res.Blockers}
-	case res.Refused:
-		return errors.New(feature.Following.Refusal())
-	}
-	return nil
 }
 
 // View reads spans, which ascend, at the current revision. eval may run again, and must not wait. After
@@ -227,11 +193,6 @@ func (c *Cluster) ask(t *background.Task, r *placementpb.FollowRequest) (*placem
 		return res, router.ErrNoSpace
 	case placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION:
 		return res, mvcc.ErrFutureRev
-	case placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION:
-		if r.Ingest != nil {
-			return res, fmt.Errorf("the source's tenants need cluster version %d, and their %s", feature.Tenants.Since(), feature.ReadOnlyUsers.Refusal())
-		}
-		return res, &placementpb.UpgradeError{Version: feature.Following.Since(), Blockers: res.Blockers}
 	}
 	return res, ErrInvalid
 }

@@ -264,7 +264,7 @@ func TestOneRequestForManyRevisionsAndRanges(t *testing.T) {
 		_, h := f.source(100)
 		n := core(f.single(testcluster.Options{Splits: []string{"k10", "k20", "k30"}}))
 		var requests int
-		c := ingest.New(ingest.Config{Sequencer: countingSession{n.Client, &requests}, Router: n.Router, Version: n.Version.Current, LowSpace: n.LowSpace})
+		c := ingest.New(ingest.Config{Sequencer: countingSession{n.Client, &requests}, Router: n.Router, LowSpace: n.LowSpace})
 		w, _, err := c.TakeOver(f.task, &placementpb.FollowState{Mode: following})
 		f.must(err)
 		requests = 0

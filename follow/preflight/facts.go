@@ -28,8 +28,6 @@ type Cluster struct {
 	// Tenant is set if the follower is one of its tenants. Quotas then has only that tenant's.
 	Tenant   bool
 	Revision int64
-	// Renumbers is set if its version makes a move give new mod revisions.
-	Renumbers bool
 	// OpenURL is an address at which clients need no certificate, or empty.
 	OpenURL string
 	// CertificateUsers is --client-cert-auth.

@@ -8,18 +8,12 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 )
 
-// renumberingJump is how far a move that gives new mod revisions goes beyond the source's revision.
-const renumberingJump = 1_000_000_000
-
 // checkTarget has the checks for a follower that is a tenant (R19), in place of those of a cluster's users and settings.
 func (r *report) checkTarget() {
 	if r.Status == nil {
 		r.add(note, "users-not-copied", "clients must log in as users of the tenant, each of which can read all its keys", "")
 	}
 	jump := r.Source.Revision - r.Cluster.Revision
-	if r.Cluster.Renumbers && r.Status == nil {
-		jump += renumberingJump
-	}
 	if jump > cutover.MaxJump {
 		r.add(warning, "revision-jump", fmt.Sprintf("this cluster's revision jumps by about %d; a forced promotion from before "+
 			"the jump must add that to --bump-revision, or the revisions of all tenants go backwards", jump), "Take a backup after the load, and let any standbys catch up.")

@@ -19,8 +19,6 @@ import (
 
 // Extensions for package proxy.
 type (
-	// PersonalPermits is an Auth that knows whether the cluster has them (R9).
-	PersonalPermits interface{ PersonalPermits() bool }
 	// LegacyStandbys is an Auth that takes holds for the standbys of releases up to 0.5.0.
 	LegacyStandbys interface{ LegacyStandbys() *hold.Legacy }
 	// MoveGates is an Auth that has the gates of the tenants that move in (R19).

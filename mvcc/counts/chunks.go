@@ -34,7 +34,7 @@ type chunks struct {
 // reach reports whether the chunks have what a count at rev needs.
 func (c chunks) reach(rev int64) bool { return c.current && c.from <= rev && c.first < c.next }
 
-func (x *Index) storesHistory() bool { return x.host != nil && x.host.StoresHistory() }
+func (x *Index) storesHistory() bool { return x.host != nil }
 
 // historyNeverStored reports whether r has history, and has only been written before cluster version 6.
 func (r *run) historyNeverStored() bool { return !r.hasHistoryRow && r.hist.oldest() != 0 }

@@ -17,7 +17,6 @@ import (
 // historyHost stores history, and has no LSM tombstones.
 type historyHost struct{}
 
-func (historyHost) StoresHistory() bool                     { return true }
 func (historyHost) HasTombstones(_, _ []byte, _ int64) bool { return false }
 
 // reopen loads an index that stores history, as after a crash. It returns how many creations and

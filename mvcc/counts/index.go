@@ -53,9 +53,6 @@ type Options struct {
 
 // host tells an Index about its engine.
 type host interface {
-	// StoresHistory reports whether rows may hold history, which releases up to 0.6.0 cannot read.
-	// It is called under the index's locks.
-	StoresHistory() bool
 	// HasTombstones reports whether a scan of [start, end) steps over many more rows than so many keys explain.
 	HasTombstones(start, end []byte, keys int64) bool
 }
@@ -114,7 +111,6 @@ type Index struct {
 		lastID    uint64 // of a stored run
 		// foreignRows says that the engine may have counts that are not those of this index.
 		foreignRows bool
-		hasDecoy    bool
 		// corruptRows says that Load has skipped rows. lostIDs are the runs that they belonged to.
 		corruptRows bool
 		lostIDs     []uint64

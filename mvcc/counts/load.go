@@ -22,27 +22,28 @@ func Load(engine pebble.Reader, forgotten int64, opts Options) (x *Index, replay
 	x = New(opts)
 	x.mu.forgotten = forgotten
 	x.engine, _ = engine.(*pebble.DB)
-	intact, found, err := checkDecoy(engine)
+	stored, err := hasRows(engine, rowsPrefix)
+	var earlier bool
 	var l loader
 	var invalid []span
 	switch {
 	case err != nil:
-	case intact:
+	case stored:
 		err = l.load(engine)
 		if err == nil {
 			invalid, err = loadInvalid(engine)
 		}
-	case !found:
-		err = visit(engine, keys.MVCCMeta(rowsPrefix), func(_, _ []byte) error { found = true; return nil })
+	default:
+		earlier, err = hasRows(engine, checkpointPrefix)
 	}
 	if err != nil && !pebble.IsCorruptionError(err) {
 		return nil, 0, err
 	}
-	if err != nil || !intact {
-		x.mu.foreignRows = found || err != nil
+	if err != nil || !stored {
+		x.mu.foreignRows = earlier || err != nil
 		l.runs, invalid = []*run{{doubt: 1, uncounted: err != nil}}, nil
 	} else {
-		x.mu.foreignRows, x.mu.hasDecoy = false, true
+		x.mu.foreignRows = false
 		x.mu.corruptRows = l.corruption != nil
 		x.mu.lostIDs = l.lostIDs
 		err = l.corruption

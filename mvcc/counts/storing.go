@@ -137,10 +137,7 @@ func (x *Index) stageAllLocked(b *pebble.Batch) (err error) {
 	if x.mu.corruptRows {
 		err = errors.Join(err, x.stageOverCorruptionLocked(b))
 	}
-	if !x.mu.hasDecoy {
-		err = errors.Join(err, stageDecoy(b))
-	}
-	x.mu.foreignRows, x.mu.hasDecoy = false, true
+	x.mu.foreignRows = false
 	for at := (location{}); at.page < len(d.pages) && err == nil; at = d.next(at) {
 		if r := d.at(at); r.id == 0 {
 			err = x.stageTiedLocked(b, at)

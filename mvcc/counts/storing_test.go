@@ -234,22 +234,18 @@ func TestARunKeepsTheHistoryOfItsSlowestKeys(t *testing.T) {
 	}
 }
 
-// An earlier release creates a key and leaves one of these rows. Its own are in tests/e2e/upgrade.
-func TestRowsOfAnEarlierReleaseHaveAllKeysCounted(t *testing.T) {
-	for name, row := range map[string][2]string{
-		"a late change": {"late.\x00\x00\x00\x00\x00\x00\x00\x09", "\x01"},
-		"a snapshot":    {"invalid.\x00\x00", "\x01"},
-		"a checkpoint":  {"floor", "\x01\x0a"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := newStored(t)
-			s.create(2, "a", "b", "c", "d", "e")
-			s.keys.add("f", 9, 1)
-			s.must(s.e.db.Set(keys.MVCCMeta(checkpointPrefix+row[0]), []byte(row[1]), nil))
-			if first, second := s.restart(), s.restart(); first != 1 || second != 0 {
-				t.Errorf("the starts read keys %d and %d times, want 1 and 0", first, second)
-			}
-		})
+// An earlier release has created a key, and has left a row of its own. Its real rows are in tests/e2e/upgrade.
+func TestDiscardHasAllKeysCountedOnce(t *testing.T) {
+	s := newStored(t)
+	s.create(2, "a", "b", "c", "d", "e")
+	s.keys.add("f", 9, 1)
+	s.must(s.e.db.Set(keys.MVCCMeta(checkpointPrefix+"floor"), []byte("\x01\x0a"), nil))
+	s.must(Discard(s.e.db))
+	if first, second := s.restart(), s.restart(); first != 1 || second != 0 {
+		t.Errorf("the starts read keys %d and %d times, want 1 and 0", first, second)
+	}
+	if left, err := hasRows(s.e.db, checkpointPrefix); left || err != nil {
+		t.Errorf("the earlier release's rows are left: %t, %v", left, err)
 	}
 }
 

@@ -52,7 +52,7 @@ type Config struct {
 	Link         Link
 	// Incarnation is the node's: see placementpb.Node. Empty: S does not check it.
 	Incarnation []byte
-	// MaxVersion is the highest cluster version that the node supports, and StoredVersion
+	// StoredVersion returns the cluster version to which the node's data directory is raised. nil: the highest.
 	// returns the one to which its data directory is raised. 0 and nil mean version 1.
 	MaxVersion    placementpb.Version
 	StoredVersion func() uint32
@@ -66,8 +66,11 @@ type Config struct {
 	Refused func()
 	// Removed says that the node was removed from the cluster. May be nil.
 	Removed func()
-	// Outdated says that the cluster version is above MaxVersion. If it is nil, Refused is called.
+	// Outdated says that the cluster version is above placementpb.MaxVersion. If it is nil, Refused is called.
 	Outdated func()
+	// Unmigrated says that an earlier release runs the sequencer below placementpb.MinVersion, as 0.8.0
+	// does at the start of a new cluster. No session begins until that rises. May be nil.
+	Unmigrated func(placementpb.Version)
 	// SessionReused says that the node has used its current session number before. If it is nil,
 	// Refused is called.
 	SessionReused func()
@@ -136,8 +139,6 @@ type Client struct {
 		lastOwner   uint64
 		lastProbe   uint64
 		quorum      quorum
-		// version is the highest cluster version that a cut has named.
-		version placementpb.Version
 		// dismissed is the last session that S ended for a hand-over, 0 for none.
 		dismissed uint64
 		// calls that wait: by number, in the order made.
@@ -227,7 +228,7 @@ func (c *Client) unlockAndSubscribe() {
 	m := &placementpb.ToSequencer{
 		ClusterId: c.cfg.ClusterID, NodeId: c.cfg.NodeID, Session: c.mu.session,
 		Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{
-			MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.cfg.storedVersion(), Epoch: c.mu.epoch,
+			MaxVersion: uint32(placementpb.MaxVersion), StoredVersion: c.cfg.storedVersion(), Epoch: c.mu.epoch,
 			RevokesLeases: c.cfg.LeasesExpired != nil, Incarnation: c.cfg.Incarnation, MetaReplica: c.cfg.MetaReplica}},
 	}
 	c.mu.Unlock()
@@ -254,7 +255,6 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 	c.mu.epoch = m.Epoch
 	current := m.Session == c.mu.session
 	cut := m.GetCut()
-	c.mu.version = max(c.mu.version, cut.GetClusterVersion().Number())
 	switch {
 	case m.GetNode() != nil && m.GetNode().Id == 0:
 		c.mu.Unlock()
@@ -272,6 +272,12 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 			c.cfg.Refused()
 		}
 		return
+	case cut.GetFirst() && current && cut.ClusterVersion != nil && cut.ClusterVersion.Number() < placementpb.MinVersion:
+		c.mu.Unlock()
+		if c.cfg.Unmigrated != nil {
+			c.cfg.Unmigrated(cut.ClusterVersion.Number())
+		}
+		return
 	case cut.GetFirst() && current:
 		c.mu.established = true
 		c.unlockAndEstablish(m.Epoch, m.Session, cut)
@@ -286,6 +292,10 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 		return
 	case newer, m.Body == nil && (current || !c.mu.established):
 		// Another S, or this one does not know the session.
+		c.unlockAndSubscribe()
+		return
+	case current && !c.mu.established && cut.GetClusterVersion().Number() >= placementpb.MinVersion:
+		// The version has risen since the first cut, which was dropped.
 		c.unlockAndSubscribe()
 		return
 	case !current || !c.mu.established && m.GetFencePoll() == nil:

@@ -180,6 +180,23 @@ func TestQueryIsAnsweredAtOnceWhereTheLinkCan(t *testing.T) {
 
 // A node never turns back to an older S, drops what is of an older session or
 // another cluster, and begins a new session with a newer S.
+// Release 0.8.0 sends the first cuts of a new cluster at version 1.
+func TestNoSessionBeginsBelowTheLowestVersion(t *testing.T) {
+	f, c, ev := newTest(t)
+	low, raised := &placementpb.ClusterVersion{Version: 1}, &placementpb.ClusterVersion{Version: uint32(placementpb.MinVersion)}
+	c.Start()
+	f.take()
+	f.say(5, 10, &placementpb.Cut{First: true, Revision: 1, ClusterVersion: low})
+	f.say(5, 10, &placementpb.Cut{Revision: 2})
+	ev.want(t)
+	wantSent(t, f, "")
+	f.say(5, 10, &placementpb.Cut{Revision: 2, ClusterVersion: raised})
+	ev.want(t)
+	wantSent(t, f, "Subscribe/11")
+	f.say(5, 11, &placementpb.Cut{First: true, Revision: 2, ClusterVersion: raised})
+	ev.want(t, "cut 2", "session 5/11")
+}
+
 func TestOldEpochsAndSessionsAreDropped(t *testing.T) {
 	f, c, ev := newTest(t)
 	c.Start()

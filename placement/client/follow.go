@@ -3,7 +3,7 @@ package client
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
 // Follow sends a request about following (R14), which must not change any more. It is sent again
-// when the session changes before the answer. A sequencer of an earlier release does not answer.
+// when the session changes before the answer.
 func (c *Client) Follow(r *placementpb.FollowRequest, done func(*placementpb.FollowResult, error)) (withdraw func()) {
 	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Follow{

@@ -3,7 +3,6 @@ package client
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -104,9 +103,7 @@ func (c *Client) probe(m *placementpb.ToSequencer) {
 	if len(voters) > 0 {
 		c.mu.lastProbe++
 		m.Probe = c.mu.lastProbe
-		if feature.QuorumPanels.In(c.mu.version) {
-			voters = q.panel.choose(q.voters, c.cfg.NodeID, m.Probe)
-		}
+		voters = q.panel.choose(q.voters, c.cfg.NodeID, m.Probe)
 	}
 	c.mu.Unlock()
 	for _, id := range voters {

@@ -3,7 +3,7 @@ package client
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
 // Upgrade asks S to raise the cluster version. It is asked again when the session changes
-// before the answer. A sequencer of an earlier release does not answer.
+// before the answer.
 func (c *Client) Upgrade(version placementpb.Version, done func(*placementpb.UpgradeResult, error)) (withdraw func()) {
 	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Upgrade{
@@ -11,10 +11,10 @@ func (c *Client) Upgrade(version placementpb.Version, done func(*placementpb.Upg
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetUpgrade(), err) })
 }
 
-// storedVersion is for Subscribe; 0 stands for version 1.
+// storedVersion is for Subscribe.
 func (c *Config) storedVersion() uint32 {
 	if c.StoredVersion == nil {
-		return 0
+		return uint32(placementpb.MaxVersion)
 	}
 	return c.StoredVersion()
 }

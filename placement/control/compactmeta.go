@@ -3,7 +3,6 @@ package control
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -20,14 +19,14 @@ import (
 const copyPatience = planner.Minute / 6
 
 // compactsMeta reports whether the meta group of these members is compact.
-func compactsMeta(list *placementpb.NodeList, version placementpb.Version) bool {
+func compactsMeta(list *placementpb.NodeList) bool {
 	voters := 0
 	for _, m := range list.Nodes {
 		if !m.Role.IsLearner() {
 			voters++
 		}
 	}
-	return feature.CompactMetaGroup.In(version) && len(list.Nodes) > planner.MaxMetaVoters && voters >= planner.MaxMetaVoters
+	return len(list.Nodes) > planner.MaxMetaVoters && voters >= planner.MaxMetaVoters
 }
 
 // plannedMeta returns the meta group as the planner is to see it. In a compact group, every started

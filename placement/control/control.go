@@ -7,7 +7,6 @@
 package control
 
 import (
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -98,8 +97,8 @@ func New(cfg Config, cluster Cluster, host Ranges) *Controller {
 	upgrade := &Upgrade{view: v, cluster: cluster}
 	return &Controller{
 		Directory: &Directory{view: v, table: table, reconciler: r},
-		Members:   &Members{view: v, cluster: cluster, reconciler: r, upgrade: upgrade, tasks: tasks, promotionAge: map[uint64]int{}},
-		Operator:  &Operator{view: v, table: table, cluster: cluster, host: host, reconciler: r, scheduler: p, upgrade: upgrade, tasks: tasks},
+		Members:   &Members{view: v, cluster: cluster, reconciler: r, tasks: tasks, promotionAge: map[uint64]int{}},
+		Operator:  &Operator{view: v, table: table, cluster: cluster, host: host, reconciler: r, scheduler: p, tasks: tasks},
 		Upgrade:   upgrade, Presence: presence, Tasks: tasks, view: v, reconciler: r,
 	}
 }
@@ -148,9 +147,6 @@ func (c *Controller) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) M
 		r.restart()
 	}
 	c.Tasks.dispatch()
-	if !feature.MemberChanges.In(records.CommittedVersion) {
-		return MetaStep{}
-	}
 	r.startRanges()
 	c.Members.finishRemovals()
 	return r.nextMetaStep(records.Committed, progress)

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -11,8 +10,7 @@ import (
 
 // copysets reports whether the planner limits the partners of members. A rebalance always does.
 func (v *view) copysets(rebalance bool) bool {
-	records := v.records()
-	return feature.Copysets.In(records.CommittedVersion) && (rebalance || records.Committed.GetHeader().GetSettings().GetCopysets())
+	return rebalance || v.records().Committed.GetHeader().GetSettings().GetCopysets()
 }
 
 // planFor runs the planner, and separates its goals from what is to begin now.

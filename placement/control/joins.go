@@ -3,24 +3,10 @@ package control
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// This file has the changes of members that a node with --join asks for. They need cluster version 3.
-
-// neededVersion returns the cluster version that a request needs.
-func neededVersion(r *placementpb.MemberRequest) placementpb.Version {
-	if r.Action == placementpb.MemberRequest_ACTION_JOIN || r.Action == placementpb.MemberRequest_ACTION_REPLACE {
-		return feature.Joins.Since()
-	}
-	return feature.MemberChanges.Since()
-}
-
-// preventsRollback reports whether a join would raise a data directory. Only an operator may.
-func (c *Members) preventsRollback(except uint64) bool {
-	return !feature.Joins.In(c.view.records().ProposedVersion) && len(c.upgrade.unprepared(feature.Joins.Since(), except)) > 0
-}
+// This file has the changes of members that a node with --join asks for.
 
 // validateJoin adds a learner that promotes itself, unless a member is waiting for the node. An
 // unstarted voter of the meta group is a founder that may have voted, so it must be replaced.
@@ -34,9 +20,6 @@ func (c *Members) validateJoin(r *placementpb.MemberRequest) verdict {
 	}
 	if reason := c.checkPeerURLs(r); reason != 0 {
 		return refusal(reason)
-	}
-	if c.preventsRollback(0) {
-		return refusal(placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION)
 	}
 	v := c.validateAdd(r, roleLearner)
 	if v.member != nil {
@@ -54,8 +37,6 @@ func (c *Members) validateReplace(r *placementpb.MemberRequest, m *placementpb.N
 		return refusal(placementpb.RefusalReason_REFUSAL_REASON_INVALID)
 	case !c.view.member(m.NodeId).Down:
 		return refusal(placementpb.RefusalReason_REFUSAL_REASON_MEMBER_ALIVE)
-	case c.preventsRollback(m.NodeId):
-		return refusal(placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION)
 	case found == nil: // A learner whose promotion had begun has votes, too.
 		return surveyRemoval(m.NodeId)
 	case found.holdings.lost > 0:

@@ -37,7 +37,6 @@ type Members struct {
 	view       *view
 	cluster    Cluster
 	reconciler *reconciler
-	upgrade    *Upgrade
 	tasks      *Tasks
 
 	// promotionAge is the ticks since the last request for each promotion.
@@ -76,21 +75,11 @@ func (c *Members) decide(r *placementpb.MemberRequest, found *findings, live fun
 		c.tasks.survey(v.survey, live, func(found *findings) { c.decide(r, found, live, reply) }, retry)
 	case v.member == nil:
 		answer(v)
+	case quorumRegistered(c.view.meta.Desc, c.proposed()):
+		c.propose(v.member)
+		answer(v)
 	default:
-		var except uint64
-		if v.member.Role.Leaving() {
-			except = r.NodeId
-		}
-		var ok bool
-		switch ok, result.Blockers = c.upgrade.Require(neededVersion(r), except); {
-		case ok && quorumRegistered(c.view.meta.Desc, c.proposed()):
-			c.propose(v.member)
-			answer(v)
-		case len(result.Blockers) > 0:
-			answer(refusal(placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION))
-		default:
-			retry()
-		}
+		retry()
 	}
 }
 
@@ -211,7 +200,7 @@ func (c *Members) validatePromote(r *placementpb.MemberRequest, m *placementpb.N
 		}
 		return verdict{member: withRole(m, roleVoter)}
 	case roleLearner:
-		if c.reconciler.awaitsScan() {
+		if !c.reconciler.counted() {
 			return refusal(placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING)
 		}
 		if !c.view.member(m.NodeId).Heard || !c.reconciler.settled(m) {

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -58,7 +57,6 @@ type Operator struct {
 	host       Ranges
 	reconciler *reconciler
 	scheduler  *scheduler
-	upgrade    *Upgrade
 	tasks      *Tasks
 }
 
@@ -70,13 +68,13 @@ func (o *Operator) Ask(r *placementpb.PlacementRequest, live func() bool, reply 
 }
 
 func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live func() bool, reply func(*placementpb.PlacementResult)) {
-	refuse := func(reason placementpb.RefusalReason, blockers []*placementpb.UpgradeBlocker) {
-		reply(&placementpb.PlacementResult{Id: r.Id, Refused: true, Reason: reason, Blockers: blockers})
+	refuse := func(reason placementpb.RefusalReason) {
+		reply(&placementpb.PlacementResult{Id: r.Id, Refused: true, Reason: reason})
 	}
-	retry := func() { refuse(placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, nil) }
+	retry := func() { refuse(placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING) }
 	switch {
 	case !o.cluster.Permits(r.Permit):
-		refuse(placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, nil)
+		refuse(placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT)
 		return
 	case !o.membersKnown(r.Action == placementpb.PlacementRequest_ACTION_STATUS):
 		retry()
@@ -92,8 +90,8 @@ func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live
 		return
 	}
 	if v.apply != nil {
-		if reason, blockers := o.admit(r); reason != 0 {
-			refuse(reason, blockers)
+		if !o.admits(r) {
+			retry()
 			return
 		}
 		if v.job = v.apply(); v.job != nil {
@@ -117,29 +115,16 @@ func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live
 // must be applied and its ranges counted first, and a new sequencer must know who is alive.
 func (o *Operator) membersKnown(roughly bool) bool {
 	v := o.view
-	return v.meta.Desc != nil && (roughly || v.generation == v.records().Proposed.Generation() && !o.reconciler.awaitsScan() &&
+	return v.meta.Desc != nil && (roughly || v.generation == v.records().Proposed.Generation() && o.reconciler.counted() &&
 		!slices.ContainsFunc(v.members, func(m planner.Member) bool {
 			return !m.Heard && !m.Down && (v.compactMeta || v.meta.Desc.ReplicaOn(m.NodeID) != nil)
 		}))
 }
 
-// admit says why a valid request cannot change anything yet, or returns 0.
-func (o *Operator) admit(r *placementpb.PlacementRequest) (placementpb.RefusalReason, []*placementpb.UpgradeBlocker) {
+// admits reports whether a valid request may change anything yet.
+func (o *Operator) admits(r *placementpb.PlacementRequest) bool {
 	changesMembers := r.Action == placementpb.PlacementRequest_ACTION_SET || r.Action == placementpb.PlacementRequest_ACTION_DRAIN
-	if changesMembers && !quorumRegistered(o.view.meta.Desc, o.view.records().Proposed) {
-		return placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, nil
-	}
-	version := feature.Planner.Since()
-	if r.Settings.HasBackupFields() {
-		version = feature.ScheduledBackups.Since()
-	}
-	switch ok, blockers := o.upgrade.Require(version, 0); {
-	case ok:
-		return 0, nil
-	case len(blockers) > 0:
-		return placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION, blockers
-	}
-	return placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, nil
+	return !changesMembers || quorumRegistered(o.view.meta.Desc, o.view.records().Proposed)
 }
 
 func (o *Operator) rule(r *placementpb.PlacementRequest, found *findings) ruling {

@@ -3,7 +3,6 @@ package control
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -58,11 +57,6 @@ func (r *reconciler) restart() {
 // counted reports whether the ranges were scanned since the members last changed. Until then the
 // layout knows nobody's free space, so no step is chosen.
 func (r *reconciler) counted() bool { return r.unsettled != nil }
-
-// awaitsScan reports whether a scan will make counted true.
-func (r *reconciler) awaitsScan() bool {
-	return !r.counted() && feature.Planner.In(r.view.records().CommittedVersion)
-}
 
 // account changes the members' usage, now and on top of the running scan's result.
 func (r *reconciler) account(change func()) {

@@ -47,7 +47,7 @@ func scanPause(ranges int) planner.Millis { return planner.Millis(ranges/1000) *
 // due reports whether a scan should begin.
 func (r *reconciler) due() bool {
 	if !r.counted() {
-		return r.stale && r.view.meta.Desc != nil && r.awaitsScan()
+		return r.stale && r.view.meta.Desc != nil
 	}
 	return r.stale && len(r.queue) == 0 && r.view.now-r.scanned >= scanPause(len(r.table.rows))
 }

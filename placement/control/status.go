@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -90,9 +89,6 @@ func (s *snapshot) jobs() (jobs jobList) {
 		if job != nil {
 			jobs = append(jobs, job)
 		}
-	}
-	if !feature.Planner.In(s.records().ProposedVersion) {
-		return nil
 	}
 	if s.rebalancing() {
 		add(s.rebalanceJob(s.rebalance.remaining))
@@ -201,9 +197,6 @@ func (v *view) mergeJob(x, y *rangeState) *placementpb.PlacementJob {
 
 // memberJobs lists the members whose replicas still have to change.
 func memberJobs(s *snapshot) (jobs []*placementpb.Job) {
-	if !feature.Planner.In(s.records().CommittedVersion) {
-		return nil
-	}
 	counts := countUnsettled(s)
 	s.metaLayout(s.members).Unsettled(s.plannedMeta(), func(i int) { counts[i]++ })
 	for i, m := range s.members {

@@ -6,7 +6,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// Upgrade raises the cluster version. An attempt has three steps:
+// Upgrade raises the cluster version above placementpb.MinVersion, while the cluster serves. An attempt has three steps:
 //
 //  1. Every member answers a probe. Nothing has changed yet, so an attempt that meets a dead
 //     or old member leaves all nodes able to roll back.
@@ -66,32 +66,28 @@ func (u *Upgrade) tick() {
 	}
 }
 
-// Require raises the cluster version to at least version, if all members but except
-// support it. except is a member that is being removed, or 0.
-//
-// With ok the version is proposed or committed, and entries that need it may follow. Otherwise
-// blockers are the members that prevent it. Without blockers the raise is under way, and the
-// caller refuses its request as NOT_SERVING so that it is repeated.
-func (u *Upgrade) Require(version placementpb.Version, except uint64) (ok bool, blockers []*placementpb.UpgradeBlocker) {
+// attempt takes the next step towards a version, and returns the members that prevent it. Without
+// any, the raise is proposed or under way.
+func (u *Upgrade) attempt(version placementpb.Version) []*placementpb.UpgradeBlocker {
 	if u.view.records().ProposedVersion >= version {
-		return true, nil
+		return nil
 	}
-	old := u.blockers(except, placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE,
+	old := u.blockers(placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE,
 		func(v Support) bool { return v.Lacks(version) })
 	if old = append(old, u.outdatedProxies(version)...); len(old) > 0 {
 		u.step = nil
-		return false, old
+		return old
 	}
-	waiting := u.unprepared(version, except)
+	waiting := u.unprepared(version)
 	if len(waiting) == 0 {
 		u.propose(version)
-		return true, nil
+		return nil
 	}
 	if u.step == nil {
 		u.attempts++
 		u.ask(0)
 	}
-	silent := u.blockers(except, placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_UNREACHABLE,
+	silent := u.blockers(placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_UNREACHABLE,
 		func(v Support) bool { return v.Attempt != u.attempts })
 	switch {
 	case len(silent) > 0:
@@ -100,9 +96,9 @@ func (u *Upgrade) Require(version placementpb.Version, except uint64) (ok bool, 
 		u.ask(version)
 	}
 	if u.age >= u.view.cfg.UpgradeTicks {
-		return false, waiting
+		return waiting
 	}
-	return false, nil
+	return nil
 }
 
 // outdatedProxies returns the standalone proxies that the version would shut out.
@@ -117,37 +113,20 @@ func (u *Upgrade) outdatedProxies(version placementpb.Version) (blockers []*plac
 }
 
 // unprepared returns the members whose data directories are not known to be at the version.
-func (u *Upgrade) unprepared(version placementpb.Version, except uint64) []*placementpb.UpgradeBlocker {
-	return u.blockers(except, placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_NOT_PREPARED,
+func (u *Upgrade) unprepared(version placementpb.Version) []*placementpb.UpgradeBlocker {
+	return u.blockers(placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_NOT_PREPARED,
 		func(v Support) bool { return v.Stored < version })
 }
 
-// exempt returns the members that a removal need not wait for: the one that is removed and, if
-// that one is down, all others that are down, or two lost members would block each other's
-// removal. The rest must be a majority, because an old release stops at the entry that raises
-// the version.
-func (u *Upgrade) exempt(removed uint64) (ids []uint64) {
-	members := u.view.records().Proposed.Nodes
-	for _, m := range members {
-		if m.NodeId == removed || u.view.member(removed).Down && u.view.member(m.NodeId).Down {
-			ids = append(ids, m.NodeId)
-		}
-	}
-	if len(members)-len(ids) < quorum(len(members)) {
-		return nil
-	}
-	return ids
-}
-
-// blockers returns the members that have the obstacle, unless the removal of except exempts them.
-func (u *Upgrade) blockers(except uint64, obstacle placementpb.UpgradeObstacle, has func(Support) bool) (blockers []*placementpb.UpgradeBlocker) {
-	exempt, sessions := u.exempt(except), u.cluster.Sessions()
+// blockers returns the members that have the obstacle.
+func (u *Upgrade) blockers(obstacle placementpb.UpgradeObstacle, has func(Support) bool) (blockers []*placementpb.UpgradeBlocker) {
+	sessions := u.cluster.Sessions()
 	for _, m := range u.view.records().Proposed.Nodes {
 		var support Support
 		if i := slices.IndexFunc(sessions, func(n Session) bool { return n.NodeID == m.NodeId }); i >= 0 {
 			support = sessions[i].Support
 		}
-		if has(support) && !slices.Contains(exempt, m.NodeId) {
+		if has(support) {
 			blockers = append(blockers, &placementpb.UpgradeBlocker{NodeId: m.NodeId, Name: m.Name, Obstacle: obstacle})
 		}
 	}
@@ -170,7 +149,7 @@ func (u *Upgrade) RaiseIfPrepared() {
 }
 
 // prepared reports whether the data directories of a majority are at the version, and the other members
-// have never started. To wait for those would leave a new cluster without a token secret.
+// have never started. A new cluster does not wait for those.
 func (u *Upgrade) prepared(version placementpb.Version) bool {
 	if len(u.view.records().Proposed.Nodes) == 0 {
 		// A node that began alone is not on record before it registers.
@@ -179,7 +158,7 @@ func (u *Upgrade) prepared(version placementpb.Version) bool {
 			!slices.ContainsFunc(sessions, func(n Session) bool { return n.Stored < version })
 	}
 	members, sessions := u.view.records().Proposed, u.cluster.Sessions()
-	unprepared := u.unprepared(version, 0)
+	unprepared := u.unprepared(version)
 	hasStarted := func(b *placementpb.UpgradeBlocker) bool {
 		return members.Get(b.NodeId).Started() ||
 			slices.ContainsFunc(sessions, func(n Session) bool { return n.NodeID == b.NodeId && n.Max != 0 })
@@ -195,7 +174,7 @@ func (u *Upgrade) Ask(r *placementpb.UpgradeRequest) *placementpb.UpgradeResult 
 		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	case version > u.view.records().CommittedVersion:
 		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
-		if _, result.Blockers = u.Require(version, 0); len(result.Blockers) > 0 {
+		if result.Blockers = u.attempt(version); len(result.Blockers) > 0 {
 			result.Reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
 		}
 	}

@@ -110,7 +110,7 @@ func (v *view) overdue(nodeID uint64) bool {
 func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaProgress, presence *Presence, busy bool) (changed bool) {
 	paused := v.paused()
 	v.meta, v.metaBusy = planner.Group{Desc: &rangepb.RangeDescriptor{}}, busy
-	v.compactMeta = compactsMeta(list, v.records().CommittedVersion)
+	v.compactMeta = compactsMeta(list)
 	members := make([]planner.Member, len(list.Nodes))
 	for i, n := range list.Nodes {
 		m := &members[i]

@@ -67,7 +67,7 @@ func Find(t *background.Task, cfg Config) (*Cluster, error) {
 				best = d
 			}
 		}
-		if best != nil && placementpb.Version(best.ClusterVersion) != placementpb.Version1 {
+		if best != nil && (best.ClusterVersion == 0 || placementpb.Version(best.ClusterVersion) >= placementpb.MinVersion) {
 			if failures != nil {
 				cfg.Logger.Warn("some URLs of --join do not answer", zap.Error(failures))
 			}

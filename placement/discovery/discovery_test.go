@@ -50,15 +50,15 @@ func (s servers) config() Config {
 }
 
 func TestFindJoinsOneClusterThatAcceptsProxies(t *testing.T) {
-	v1, v2 := described(7, placementpb.Version1, "x"), described(7, placementpb.Version2, "x")
+	v1, v2 := described(7, 6, "x"), described(7, placementpb.MinVersion, "x")
 	for _, tc := range []struct {
 		servers servers
 		want    string
 	}{
 		{servers{"b": v2}, ""},
 		{servers{"a": v1, "b": v2}, ""},
-		{servers{"a": v1}, "proxies need cluster version 2"},
-		{servers{"a": v2, "b": described(8, placementpb.Version2, "y")}, "two clusters, 7 and 8"},
+		{servers{"a": v1}, "upgrade the members first"},
+		{servers{"a": v2, "b": described(8, placementpb.MinVersion, "y")}, "two clusters, 7 and 8"},
 		{servers{}, "b: refused"},
 	} {
 		run(t, func(t *testing.T, task *background.Task) {
@@ -73,7 +73,7 @@ func TestFindJoinsOneClusterThatAcceptsProxies(t *testing.T) {
 // A cluster that is bootstrapped again with the same flags has the same id, and other incarnations.
 func TestProxyOutlastsAnOutageAndEndsOnceWhenItsClusterIsReplaced(t *testing.T) {
 	run(t, func(t *testing.T, task *background.Task) {
-		s := servers{"a": described(7, placementpb.Version2, "x")}
+		s := servers{"a": described(7, placementpb.MinVersion, "x")}
 		c, err := Find(task, s.config())
 		if err != nil {
 			t.Error(err)
@@ -87,7 +87,7 @@ func TestProxyOutlastsAnOutageAndEndsOnceWhenItsClusterIsReplaced(t *testing.T) 
 		if task.Sleep(10 * time.Minute); failures.Load() != 0 {
 			t.Error("the proxy ends while no member answers")
 		}
-		now.Store(&servers{"a": described(7, placementpb.Version2, "y")})
+		now.Store(&servers{"a": described(7, placementpb.MinVersion, "y")})
 		if task.Sleep(time.Minute); failures.Load() != 1 {
 			t.Errorf("%d failures after the cluster was replaced, want 1", failures.Load())
 		}
@@ -96,7 +96,7 @@ func TestProxyOutlastsAnOutageAndEndsOnceWhenItsClusterIsReplaced(t *testing.T) 
 
 func TestProxyWithoutASequencerUsesItsConnectionsToTheMembers(t *testing.T) {
 	run(t, func(t *testing.T, task *background.Task) {
-		cfg := servers{"a": described(7, placementpb.Version2, "x")}.config()
+		cfg := servers{"a": described(7, placementpb.MinVersion, "x")}.config()
 		var called atomic.Uint64
 		cfg.DescribeMember = func(node uint64, _ Described) { called.Store(node) }
 		c, err := Find(task, cfg)
@@ -123,12 +123,12 @@ func TestProxyOutlastsASecondClusterOfAMinority(t *testing.T) {
 		"restored, after the others' end":    {8, syscall.ECONNREFUSED, false},
 	} {
 		run(t, func(t *testing.T, task *background.Task) {
-			own := described(7, placementpb.Version2, "x")
+			own := described(7, placementpb.MinVersion, "x")
 			own.Members.Nodes = append(own.Members.Nodes, &placementpb.Node{NodeId: 2, PeerUrls: []string{"b"}}, &placementpb.Node{NodeId: 3, PeerUrls: []string{"c"}})
 			c := &Cluster{cfg: servers{}.config(), report: searchReport{log: zap.NewNop()}}
 			c.cfg.DescribeAt = func(urls []string, done Described) {
 				if urls[0] == "a" {
-					done(described(tc.clusterID, placementpb.Version2, "y"), nil)
+					done(described(tc.clusterID, placementpb.MinVersion, "y"), nil)
 				} else {
 					done(nil, errors.New("connect: "+tc.others.Error()))
 				}

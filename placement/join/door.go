@@ -8,7 +8,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -75,11 +74,6 @@ func (d *Door) Join(t *background.Task, r *placementpb.JoinRequest) *placementpb
 			d.Logger.Info("accepted a joining node", zap.Stringer("member-id", placementpb.NodeID(id)), zap.Strings("peer-urls", r.Caller.Node.PeerUrls))
 			return &placementpb.JoinResponse{NodeId: id, Members: members, StoredVersion: d.Cluster.Version.Stored()}
 		}
-		// The sequencer decides, because a restored cluster has version 2 until all its founders have
-		// started, and the candidate may replace the last of them.
-		if version == placementpb.Version2 && (errors.Is(err, errVersion) || errors.Is(err, errUnknownRequest)) {
-			err, incompatible = errVersion, true
-		}
 	}
 	return &placementpb.JoinResponse{Refusal: err.Error(), Incompatible: incompatible}
 }
@@ -138,22 +132,13 @@ func (d *Door) change(t *background.Task, candidate *placementpb.FoundingMember,
 	return result, err
 }
 
-var (
-	errNoQuorum = errors.New("it has no quorum; start the other members, or see `hawser recover plan` if most have lost their data")
-	errVersion  = errors.New(feature.Joins.Refusal())
-	// errUnknownRequest is the answer of a sequencer from before --join.
-	errUnknownRequest = errors.New("the sequencer rejects the request as invalid")
-)
+var errNoQuorum = errors.New("it has no quorum; start the other members, or see `hawser recover plan` if most have lost their data")
 
 func explain(result *placementpb.MemberResult) error {
 	if result.Message != "" {
 		return errors.New(result.Message)
 	}
 	switch result.Reason {
-	case placementpb.RefusalReason_REFUSAL_REASON_INVALID:
-		return errUnknownRequest
-	case placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION:
-		return errVersion
 	case placementpb.RefusalReason_REFUSAL_REASON_TOO_MANY_LEARNERS:
 		return errors.New("the cluster has as many learners as --max-learners allows")
 	case placementpb.RefusalReason_REFUSAL_REASON_PEER_URL_EXISTS:

@@ -49,6 +49,11 @@ type AdmissionConfig struct {
 	MetaVoters func() []uint64
 	// HasQuorum reports whether a sequencer answers this node. It may be nil.
 	HasQuorum func() bool
+	// StoredVersion is the cluster version of this node's data directory.
+	StoredVersion uint32
+	// Unmigrated reports whether this node's own data shows a cluster version below placementpb.MinVersion,
+	// and no sequencer has told it better.
+	Unmigrated func() bool
 	// ElectionTimeout is how long a founder may be silent before it counts as unreachable.
 	ElectionTimeout time.Duration
 	Logger          *zap.Logger
@@ -174,7 +179,7 @@ func (a *Admission) Answer(r *placementpb.IntroduceRequest) (*placementpb.Introd
 	}
 	resp := &placementpb.IntroduceResponse{
 		Other: other, Incarnation: a.incarnation, TakesPart: a.Admitted(),
-		Replicas: uint32(c.Founding.Replication()), Members: c.Members.List(), HasQuorum: a.hasQuorum(),
+		Replicas: uint32(c.Founding.Replication()), Members: c.Members.List(), HasQuorum: a.hasQuorum(), StoredVersion: c.StoredVersion,
 	}
 	if c.MetaVoters != nil {
 		resp.MetaVoters = c.MetaVoters()
@@ -202,6 +207,13 @@ func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error
 		err = otherDirectoryError{node}
 	case foreign:
 		err = rivalError{node}
+	case resp.StoredVersion != 0 && placementpb.Version(resp.StoredVersion) < placementpb.MinVersion:
+		// It gets no message, so it can neither elect this node nor meet a format that it does not know.
+		// A member of a migrated cluster goes on, and the sequencer tells the older one to upgrade.
+		err = OlderPeerError{placementpb.NodeID(node).String()}
+		if c.Unmigrated() || !a.Admitted() && !a.onRecord() {
+			c.Members.Exclude(err)
+		}
 	case here != 0 && there != 0 && here != there:
 		err = ReplicasError{NodeID: node, Here: here, There: there}
 		if resp.TakesPart && !a.Admitted() && !a.onRecord() {

@@ -2,6 +2,8 @@ package membership
 
 import (
 	"fmt"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // RemovedError says that a node was removed from its cluster. The text begins as etcd's.
@@ -50,4 +52,16 @@ type otherDirectoryError struct{ nodeID uint64 }
 
 func (e otherDirectoryError) Error() string {
 	return fmt.Sprintf("node %x has a different data directory than before", e.nodeID)
+}
+
+// OlderPeerError says that a member runs an earlier release on data below placementpb.MinVersion.
+// This release never runs beside such a member.
+type OlderPeerError struct {
+	// Peer names the member, by its ID or its address.
+	Peer string
+}
+
+func (e OlderPeerError) Error() string {
+	return fmt.Sprintf("member %s runs an earlier release below cluster version %d: stop all members, then start each with this release; "+
+		"or, to avoid downtime, first upgrade all to 0.8.0 and run its `hawser upgrade finish`", e.Peer, placementpb.MinVersion)
 }

@@ -2,25 +2,21 @@ package membership
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// ErrProxyVersion is why a cluster that has not finished its first upgrade refuses standalone proxies.
-var ErrProxyVersion = errors.New(feature.Proxies.Refusal())
+// ErrProxyVersion is why a standalone proxy does not serve a cluster whose members have not been migrated.
+var ErrProxyVersion = fmt.Errorf("the cluster version is below %d: upgrade the members first, and the proxies after them", placementpb.MinVersion)
 
 // AdmitProxy returns why a standalone proxy may not talk to the sequencer on this member, or nil.
-func (m *View) AdmitProxy(id uint64, version *Version) error {
-	switch members := m.List(); {
-	case members.Get(id) != nil || members.Removed(id):
+func (m *View) AdmitProxy(id uint64) error {
+	if members := m.List(); members.Get(id) != nil || members.Removed(id) {
 		return errors.New("its id is that of a member; restart the proxy")
-	// Before the first cut, only the data directory tells the version.
-	case version.Current() == placementpb.Version1, !feature.Proxies.In(placementpb.VersionOf(version.Stored())):
-		return ErrProxyVersion
 	}
 	return nil
 }

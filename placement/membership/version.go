@@ -19,8 +19,6 @@ type Directory interface {
 
 // VersionConfig says what a Version works with.
 type VersionConfig struct {
-	// Supported is the highest cluster version that the node supports.
-	Supported placementpb.Version
 	// Directory is nil for a standalone proxy, which takes no part in upgrades.
 	Directory Directory
 	// Send sends the sequencer a message.
@@ -35,14 +33,8 @@ type Version struct {
 	// record is nil before the first cut.
 	record atomic.Pointer[placementpb.ClusterVersion]
 
-	// The rest belongs to the goroutine that delivers cuts.
-
-	// useSecret is nil unless the node issues simple tokens.
+	// useSecret is nil unless the node issues simple tokens. It belongs to the goroutine that delivers cuts.
 	useSecret func(secret []byte)
-	// localSecret signs tokens, for this node alone, until the cluster has a secret.
-	localSecret []byte
-	// hashOnly: tokens are signed with the password hash alone. weak: authentication is on, too.
-	hashOnly, weak bool
 }
 
 // NewVersion returns a version that is unknown until the first cut.
@@ -53,17 +45,20 @@ func (v *Version) Current() placementpb.Version {
 	return placementpb.Version(v.record.Load().GetVersion())
 }
 
+// Known reports whether the first cut has arrived, and with it the state of the cluster.
+func (v *Version) Known() bool { return v.record.Load() != nil }
+
 // Incarnation returns the number that tells this cluster from another restore with the same ID, or 0.
 func (v *Version) Incarnation() uint64 { return v.record.Load().GetIncarnation() }
 
 // Supported returns the highest cluster version that this node supports.
-func (v *Version) Supported() placementpb.Version { return v.cfg.Supported }
+func (v *Version) Supported() placementpb.Version { return placementpb.MaxVersion }
 
 // Stored returns the version to which the data directory is raised. A standalone proxy is ready
 // for every version that it supports.
 func (v *Version) Stored() uint32 {
 	if v.cfg.Directory == nil {
-		return uint32(v.cfg.Supported)
+		return uint32(placementpb.MaxVersion)
 	}
 	return v.cfg.Directory.ClusterVersion()
 }
@@ -71,26 +66,14 @@ func (v *Version) Stored() uint32 {
 // SignTokens calls useSecret with the secret that signs tokens, now and after each change. Call
 // it before the first cut.
 func (v *Version) SignTokens(useSecret func(secret []byte)) {
-	v.useSecret, v.localSecret = useSecret, SecretsFrom(rand.Reader)()
-	useSecret(v.localSecret)
-}
-
-// WarnOfWeakTokens logs once each time authentication is on while tokens lack a secret.
-func (v *Version) WarnOfWeakTokens(authEnabled bool) {
-	weak := v.hashOnly && authEnabled
-	if weak && !v.weak {
-		v.cfg.Logger.Warn("authentication is enabled at cluster version 1, where anyone who knows a user's password hash can forge " +
-			"that user's token; upgrade every member, then run 'hawser upgrade finish'")
-	}
-	v.weak = weak
+	v.useSecret = useSecret
+	useSecret(SecretsFrom(rand.Reader)()) // This node's own, until the first cut brings the cluster's.
 }
 
 // Cut takes the version of a cut, and answers a step of an upgrade.
 func (v *Version) Cut(cut *placementpb.Cut) {
 	if record := cut.ClusterVersion; record != nil {
-		v.take(record, cut)
-	} else if cut.First { // from a sequencer of an earlier release
-		v.take(&placementpb.ClusterVersion{Version: uint32(placementpb.Version1)}, cut)
+		v.take(record)
 	}
 	if step := cut.Upgrade; step != nil && v.cfg.Directory != nil {
 		v.prepare(placementpb.Version(step.Prepare))
@@ -99,33 +82,24 @@ func (v *Version) Cut(cut *placementpb.Cut) {
 	}
 }
 
-func (v *Version) take(record *placementpb.ClusterVersion, cut *placementpb.Cut) {
+func (v *Version) take(record *placementpb.ClusterVersion) {
 	if record.Number() < v.Current() {
 		return // a deposed sequencer's; the version never falls
 	}
 	// The version may have been raised without this member.
 	v.prepare(record.Number())
 	if v.useSecret != nil {
-		secret := record.TokenSecret
-		// Version 1 comes only with first cuts, which list the members, and these cannot change.
-		alone := len(cut.Nodes.GetNodes()) < 2
-		// A new or restored cluster begins with raised directories, and is about to get its secret.
-		starting := placementpb.VersionOf(v.Stored()) > placementpb.Version1
-		if record.Number() == placementpb.Version1 && (alone || starting) {
-			secret = v.localSecret
-		}
-		v.useSecret(secret)
-		v.hashOnly = len(secret) == 0
+		v.useSecret(record.TokenSecret)
 	}
 	if before := v.record.Swap(record); before.GetVersion() != record.Version {
 		v.cfg.Logger.Info("cluster version", zap.Uint32("version", record.Version),
-			zap.Uint32("supported", uint32(v.cfg.Supported)))
+			zap.Uint32("supported", uint32(placementpb.MaxVersion)))
 	}
 }
 
 // prepare raises the data directory. That holds up the cuts for two syncs, once per version.
 func (v *Version) prepare(version placementpb.Version) {
-	if uint32(version) <= v.Stored() || version > v.cfg.Supported {
+	if uint32(version) <= v.Stored() || version > placementpb.MaxVersion {
 		return
 	}
 	if err := v.cfg.Directory.RaiseClusterVersion(uint32(version)); err != nil {

@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -14,17 +13,15 @@ type directoryAt uint32
 func (d directoryAt) ClusterVersion() uint32         { return uint32(d) }
 func (directoryAt) RaiseClusterVersion(uint32) error { return nil }
 
-func TestOnlyAnUnfinishedUpgradeSignsWithoutASecret(t *testing.T) {
-	for directory, wantWeak := range map[directoryAt]bool{1: true, 2: false} {
-		sink, warnings := observer.New(zap.WarnLevel)
-		v := NewVersion(VersionConfig{Supported: placementpb.MaxVersion, Directory: directory, Logger: zap.New(sink)})
-		var secret []byte
-		v.SignTokens(func(s []byte) { secret = s })
-		v.Cut(&placementpb.Cut{First: true, Nodes: &placementpb.NodeList{Nodes: []*placementpb.Node{{NodeId: 1}, {NodeId: 2}}}})
-		v.WarnOfWeakTokens(true)
-		v.WarnOfWeakTokens(true)
-		if (len(secret) == 0) != wantWeak || (warnings.Len() == 1) != wantWeak {
-			t.Errorf("a directory at version %d: a secret of %d bytes, and %d warnings", directory, len(secret), warnings.Len())
-		}
+func TestTokensAlwaysHaveASecret(t *testing.T) {
+	v := NewVersion(VersionConfig{Directory: directoryAt(placementpb.MinVersion), Logger: zap.NewNop()})
+	var secret []byte
+	v.SignTokens(func(s []byte) { secret = s })
+	if len(secret) != placementpb.TokenSecretBytes || v.Known() {
+		t.Errorf("before the first cut, the secret has %d bytes", len(secret))
+	}
+	v.Cut(&placementpb.Cut{First: true, ClusterVersion: &placementpb.ClusterVersion{Version: uint32(placementpb.MinVersion), TokenSecret: []byte("shared")}})
+	if string(secret) != "shared" || !v.Known() {
+		t.Errorf("after the first cut, the secret is %q", secret)
 	}
 }

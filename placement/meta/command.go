@@ -10,22 +10,19 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// formatVersion is the version of commands and rows that this code writes, but for those
-// with what came later: togetherFormat is that of transactions which end several leases,
-// and of decided entries with several revisions.
 const (
+	// formatVersion is the format of rows, except for decided entries with several revisions, which
+	// have togetherFormat.
 	formatVersion  = 1
 	togetherFormat = 2
+	// commandFormat is the format of commands. Earlier ones only have fewer kinds of commands and fields.
+	commandFormat = 8
 )
 
 // EncodeCommand returns the bytes of the command for the meta group's Raft
 // log, with the format filled in.
 func EncodeCommand(cmd *placementpb.MetaCommand) []byte {
-	cmd.Format = formatVersion
-	if len(cmd.GetTransaction().GetRevokes()) > 1 {
-		cmd.Format = togetherFormat
-	}
-	cmd.Format = max(cmd.Format, commandFormats[newestFeature(cmd).Since()])
+	cmd.Format = commandFormat
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
 		// Only a string that is not UTF-8 or a missing required field can
@@ -42,8 +39,8 @@ func DecodeCommand(data []byte) (*placementpb.MetaCommand, error) {
 	if err := proto.Unmarshal(data, cmd); err != nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: err.Error()}
 	}
-	if cmd.Format > seventhVersionFormat {
-		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: seventhVersionFormat}
+	if cmd.Format > commandFormat {
+		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: commandFormat}
 	}
 	if cmd.Format == 0 || cmd.Command == nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: "no format or no command"}

@@ -23,8 +23,6 @@ func TestFastRangesAreStored(t *testing.T) {
 		}
 	}
 	m.must(bootstrap())
-	m.must(setVersion(2, secret))
-	rejects("at version 2", setFast(one))
 	m.must(setVersion(3, secret))
 	rejects("a range twice", setFast(one, one))
 	for _, step := range []struct {

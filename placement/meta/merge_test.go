@@ -90,10 +90,6 @@ func TestMergeThatDoesNotFitIsInvalid(t *testing.T) {
 		"empty": func(*machine) *placementpb.MetaCommand {
 			return &placementpb.MetaCommand{Command: &placementpb.MetaCommand_Merge{Merge: &placementpb.Merge{}}}
 		},
-		"cluster version 1": func(m *machine) *placementpb.MetaCommand {
-			m.state.version.record = nil
-			return m.mergeCommand(1, 2)
-		},
 	} {
 		m := newMergeMachine(t)
 		cmd := command(m)
@@ -122,10 +118,5 @@ func TestPinnedBoundaryIsStoredAndStaysWithItsKey(t *testing.T) {
 	}
 	if _, err := loaded.Apply(99, 0, pin(3)); err == nil {
 		t.Error("a range that was merged away is pinned")
-	}
-	m = newMachine(t)
-	m.must(bootstrap("g"))
-	if _, err := m.state.Apply(99, 0, pin(2)); err == nil {
-		t.Error("a pin is accepted at cluster version 1")
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -145,7 +146,16 @@ func checkRecording(t *testing.T, name string, commands []*placementpb.MetaComma
 		}
 		made := commands[index-1]
 		made.Epoch = 3
-		fmt.Fprintf(&got, "command %x\n", EncodeCommand(made))
+		// Only the format differs, which is now the newest for every command.
+		rewritten, err := DecodeCommand(EncodeCommand(made))
+		if err != nil || rewritten.Format != commandFormat {
+			t.Fatalf("command %d is written as %v: %v", index, rewritten, err)
+		}
+		rewritten.Format = cmd.Format
+		if b, err = (proto.MarshalOptions{Deterministic: true}).Marshal(rewritten); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintf(&got, "command %x\n", b)
 		ch, err := s.Apply(index, 3, cmd)
 		if err != nil {
 			t.Fatal(err)

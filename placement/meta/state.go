@@ -164,9 +164,6 @@ func (s *State) Apply(index, term uint64, cmd *placementpb.MetaCommand) (Changes
 	if _, ok := cmd.Command.(*placementpb.MetaCommand_Bootstrap); !ok && s.ClusterID == 0 {
 		return Changes{}, e.invalid("%T before bootstrap", cmd.Command)
 	}
-	if err := s.checkGate(e, cmd); err != nil {
-		return Changes{}, err
-	}
 	for _, p := range s.parts {
 		if mine, err := p.apply(e, cmd); err != nil {
 			return Changes{}, err

@@ -361,7 +361,7 @@ func TestNewerFormatsAreTold(t *testing.T) {
 			t.Errorf("row %x: %v", key, err)
 		}
 	}
-	cmd, err := proto.Marshal(&placementpb.MetaCommand{Format: seventhVersionFormat + 1})
+	cmd, err := proto.Marshal(&placementpb.MetaCommand{Format: commandFormat + 1})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,11 +16,7 @@ func addTimes(marks ...revtime.Mark) *placementpb.MetaCommand {
 
 func TestTimesAreThinnedInTheirRowsToo(t *testing.T) {
 	m, secret := newMachine(t), bytes.Repeat([]byte{'s'}, placementpb.TokenSecretBytes)
-	m.must(bootstrap(), setVersion(6, secret))
-	if err := m.apply(addTimes(revtime.Mark{UnixMs: 1, Revision: 1})); !errors.Is(err, ErrInvalidCommand) {
-		t.Errorf("at version 6: %v", err)
-	}
-	m.must(setVersion(7, secret))
+	m.must(bootstrap(), setVersion(7, secret))
 	const marks = 1000
 	for i := range int64(marks) {
 		m.must(addTimes(revtime.Mark{UnixMs: 1 + i*10_000, Revision: 1 + i}))

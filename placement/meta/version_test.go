@@ -17,7 +17,7 @@ func setVersion(version uint32, secret []byte) *placementpb.MetaCommand {
 func TestClusterVersionIsStored(t *testing.T) {
 	m := newMachine(t)
 	m.must(bootstrap())
-	if v := m.state.Version(); v != placementpb.Version1 {
+	if v := m.state.Version(); v != 1 {
 		t.Fatalf("version %d without a row", v)
 	}
 	for _, fill := range []byte{'a', 'b'} {
@@ -27,7 +27,7 @@ func TestClusterVersionIsStored(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if loaded.Version() != placementpb.Version2 || !bytes.Equal(loaded.VersionRecord().TokenSecret, secret) {
+		if loaded.Version() != 2 || !bytes.Equal(loaded.VersionRecord().TokenSecret, secret) {
 			t.Errorf("loaded %v", loaded.VersionRecord())
 		}
 	}

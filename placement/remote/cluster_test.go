@@ -131,7 +131,8 @@ func (n *clusterNode) open() {
 		}
 	})
 	bootstrap := meta.NewBootstrap(testCluster, [][]byte{[]byte("m")}, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})
-	if n.svc, err = placement.Open(n.db, placement.Config{Sequencer: sequencer.Config{Bootstrap: bootstrap}, Wake: n.rouse}); err != nil {
+	if n.svc, err = placement.Open(n.db, placement.Config{Sequencer: sequencer.Config{NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
+		Bootstrap: bootstrap}, Wake: n.rouse}); err != nil {
 		n.c.t.Fatal(err)
 	}
 	n.member = placement.NewMember(n.svc, n)

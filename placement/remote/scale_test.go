@@ -169,7 +169,6 @@ func startScaleSequencer(b *testing.B) string {
 func scaleClient(node int, link client.Link) client.Config {
 	cfg := client.Config{
 		ClusterID: testCluster, NodeID: scaleNodeID(node), FirstSession: 1, Link: link,
-		MaxVersion: placementpb.MaxVersion, StoredVersion: func() uint32 { return uint32(placementpb.MaxVersion) },
 		Range: func(uint64, *placementpb.FromSequencer) {}, NewSession: func(_, _ uint64) {}, Cut: func(*placementpb.Cut) {},
 	}
 	if node < scaleVoters {

@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -44,8 +43,6 @@ type Task struct {
 	Timeout time.Duration
 	Logger  *zap.Logger
 
-	// Version returns the cluster version. The remaining fields are used from version 5 on. May be nil.
-	Version func() placementpb.Version
 	// Date converts a time of this server to the date on which the cluster agrees. nil: the wall clock.
 	Date func(time.Time) time.Time
 	// Store sends a timeline to the sequencer.
@@ -111,7 +108,7 @@ func (s *state) step(t *background.Task, tenants *placementpb.TenantSet) (pause 
 		return pause, nil
 	}
 	var err error
-	if s.hasVersion5() && longest > 0 {
+	if longest > 0 {
 		s.store(now, clusterclock.Convert(s.Date, t.Now()), newest, min(shortest/steps, maxSpacing), longest/2)
 		err = s.compactByWindow(t, now, max(floors.Of(nil), compacted, 1))
 	}
@@ -129,8 +126,6 @@ func (s *state) step(t *background.Task, tenants *placementpb.TenantSet) (pause 
 func retentionOf(t *placementpb.Tenant) time.Duration {
 	return time.Duration(t.RetentionSeconds) * time.Second
 }
-
-func (s *state) hasVersion5() bool { return s.Version != nil && feature.Timeline.In(s.Version()) }
 
 // store adds a sample to the meta group's timeline, if one is due.
 func (s *state) store(now time.Duration, wall time.Time, newest int64, spacing, maxGap time.Duration) {
@@ -157,17 +152,12 @@ func (s *state) isDue(t *placementpb.Tenant, now time.Duration) bool {
 	return !ok || now.Truncate(interval) > last.time
 }
 
-// raise compacts up to the cut-offs: from cluster version 5, at the last change before each. follow says
+// raise compacts at the last change before each cut-off. follow says
 // that the cluster's compacted revision is below all floors.
-func (s *state) raise(t *background.Task, now time.Duration, due []history.Cutoff, follow bool) (err error) {
-	changes := make([]history.Change, len(due))
-	for i, c := range due {
-		changes[i].Revision = c.Revision
-	}
-	if s.hasVersion5() {
-		if changes, err = s.LastChanges(t, due); err != nil {
-			return err
-		}
+func (s *state) raise(t *background.Task, now time.Duration, due []history.Cutoff, follow bool) error {
+	changes, err := s.LastChanges(t, due)
+	if err != nil {
+		return err
 	}
 	var floors []*placementpb.Floor
 	for i, c := range changes {

@@ -108,6 +108,7 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 	case *placementpb.MetaCommand_ClusterVersion:
 		s.endOutdatedSessions(c.ClusterVersion.Number())
 		s.version.applied(c.ClusterVersion, &s.changes)
+		s.maybeServe()
 
 	case *placementpb.MetaCommand_Alarm:
 		s.alarms.applied(&p, c.Alarm, &s.changes, &s.speech)

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/access/permit"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/departure"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -155,7 +154,7 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 	if err == nil {
 		r.Change = &placementpb.AuthChange{Change: r.Change.Change, At: s.bound.revision()} // R16
 		// A cluster without tenants logs nothing new.
-		r.Change.Personal = feature.PersonalPermits.In(s.version.proposed.Number()) && (a.proposed.Tenants().Len() > 0 || r.Change.GetTenant() != nil)
+		r.Change.Personal = a.proposed.Tenants().Len() > 0 || r.Change.GetTenant() != nil
 		next, _, err = a.proposed.Apply(r.Change)
 	}
 	switch {

@@ -3,7 +3,6 @@ package sequencer
 import (
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -16,8 +15,8 @@ type backupProgress struct {
 
 // reported proposes what a report changes. Only the sequencer's own node takes backups, so a report
 // of another node is a former sequencer's, and may be older than the state.
-func (b *backupProgress) reported(n *node, r *placementpb.BackupReport, version placementpb.Version, proposals *proposals, self uint64) {
-	if n.id != self || !feature.ScheduledBackups.In(version) || placementpb.CheckBackupURL(r.GetUrl()) != nil {
+func (b *backupProgress) reported(n *node, r *placementpb.BackupReport, proposals *proposals, self uint64) {
+	if n.id != self || placementpb.CheckBackupURL(r.GetUrl()) != nil {
 		return
 	}
 	if next := b.proposed.After(r, n.id); !proto.Equal(next, b.proposed) {

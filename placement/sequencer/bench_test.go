@@ -21,7 +21,8 @@ func benchmarkSequencer(b *testing.B, ranges int) *Sequencer {
 		boundaries = append(boundaries, fmt.Appendf(nil, "%08d", i))
 	}
 	s := New(Config{
-		Bootstrap: meta.NewBootstrap(1, boundaries, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}}),
+		minVersion: 1,
+		Bootstrap:  meta.NewBootstrap(1, boundaries, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}}),
 	})
 	s.SetVoters(true, nil)
 	s.Lead(1, meta.New())

@@ -44,8 +44,10 @@ type Config struct {
 	// version before they are named as blockers. Default 30.
 	UpgradeTicks int
 	// NewSecret returns a new token secret of placementpb.TokenSecretBytes random
-	// bytes. Required if a node supports cluster version 2.
+	// bytes.
 	NewSecret func() []byte
+	// minVersion is the cluster version that the sequencer commits before it serves. Tests of upgrades lower it.
+	minVersion placementpb.Version
 	// Replicas is the most voters that a range gets. The first change of members records it,
 	// and from then on the record counts. Default 5.
 	Replicas int
@@ -85,5 +87,6 @@ func (c *Config) EnsureDefaults() {
 	c.PromoteTicks = cmp.Or(c.PromoteTicks, 600)
 	c.MinRangeMaxBytes = cmp.Or(c.MinRangeMaxBytes, placementpb.MinRangeMaxBytes)
 	c.TickMillis = cmp.Or(c.TickMillis, 100)
+	c.minVersion = cmp.Or(c.minVersion, placementpb.MinVersion)
 	c.Leases.EnsureDefaults()
 }

@@ -3,7 +3,6 @@ package sequencer
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -25,8 +24,11 @@ func (s *Sequencer) MetaReconfigured() { s.control.ReconcileSoon() }
 // for the meta group. busy says that an earlier step is not applied yet. It also removes the marks
 // of ranges that may no longer be fast (R13).
 func (s *Sequencer) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) MetaStep {
+	if !s.version.reached(s.cfg.minVersion) {
+		return MetaStep{}
+	}
 	step := s.control.Reconcile(progress, busy)
-	if len(s.membership.committed) == 0 || len(progress) == 0 || !feature.FastRanges.In(s.version.committed.Number()) {
+	if len(s.membership.committed) == 0 || len(progress) == 0 {
 		return step
 	}
 	s.speech.voters = metaVotersOf(s.membership.committedList(), progress)
@@ -74,7 +76,7 @@ func (s *Sequencer) askMembers(n *node, r *placementpb.MemberRequest) {
 func (s *Sequencer) askPlacement(n *node, r *placementpb.PlacementRequest) {
 	m, send := s.answerLater(n)
 	if r.Action == placementpb.PlacementRequest_ACTION_SET_POLICY {
-		m.Body = &placementpb.FromSequencer_Placement{Placement: s.policy.asked(r, &s.authentication, s.control.Upgrade, &s.proposals)}
+		m.Body = &placementpb.FromSequencer_Placement{Placement: s.policy.asked(r, &s.authentication, &s.proposals)}
 		send()
 		return
 	}

@@ -8,36 +8,29 @@ import (
 
 func TestRebalanceKeepsReplicasInCopysets(t *testing.T) {
 	const nodes = 12
-	for _, version := range []uint32{3, 4} {
-		m := newElasticModel(t, 1, nodes, 3, 48)
-		for node := uint64(1); node <= nodes; node++ {
-			m.sessions[node]++
-			m.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: version, StoredVersion: version}}})
-		}
-		m.tick()
-		m.wantOutcome(outcomeDone, "", m.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE}))
-		m.awaitRest()
-		adopted := m.askPlacement(&placementpb.PlacementRequest{}).Status.Settings.GetCopysets()
-		if adopted != (version == 4) {
-			t.Fatalf("version %d: adopted is %t", version, adopted)
-		}
-		pairs := map[[2]uint64]bool{}
-		for _, d := range m.ranges {
-			for _, x := range d.Replicas {
-				for _, y := range d.Replicas {
-					if x.NodeId < y.NodeId {
-						pairs[[2]uint64{x.NodeId, y.NodeId}] = true
-					}
+	m := newElasticModel(t, 1, nodes, 3, 48)
+	m.tick()
+	m.wantOutcome(outcomeDone, "", m.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE}))
+	m.awaitRest()
+	if !m.askPlacement(&placementpb.PlacementRequest{}).Status.Settings.GetCopysets() {
+		t.Fatal("the rebalance has not adopted copysets")
+	}
+	pairs := map[[2]uint64]bool{}
+	for _, d := range m.ranges {
+		for _, x := range d.Replicas {
+			for _, y := range d.Replicas {
+				if x.NodeId < y.NodeId {
+					pairs[[2]uint64{x.NodeId, y.NodeId}] = true
 				}
 			}
 		}
-		if adopted && len(pairs) > 5*nodes/2 {
-			t.Errorf("%d pairs of nodes share a range", len(pairs))
-		}
-		for node := uint64(1); node <= nodes; node++ {
-			if n, mean := m.replicasOn(node), 3*len(m.ranges)/nodes; n < mean-2 || n > mean+2 {
-				t.Errorf("node %d has %d replicas, and the mean is %d", node, n, mean)
-			}
+	}
+	if len(pairs) > 5*nodes/2 {
+		t.Errorf("%d pairs of nodes share a range", len(pairs))
+	}
+	for node := uint64(1); node <= nodes; node++ {
+		if n, mean := m.replicasOn(node), 3*len(m.ranges)/nodes; n < mean-2 || n > mean+2 {
+			t.Errorf("node %d has %d replicas, and the mean is %d", node, n, mean)
 		}
 	}
 }

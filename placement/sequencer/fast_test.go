@@ -22,7 +22,7 @@ type fastCluster struct {
 	heard       []*placementpb.FromSequencer
 }
 
-func newFastCluster(t *testing.T, version placementpb.Version, replicas int) *fastCluster {
+func newFastCluster(t *testing.T, replicas int) *fastCluster {
 	var voters []*rangepb.Replica
 	for id := range uint64(replicas) {
 		voters = append(voters, &rangepb.Replica{NodeId: id + 1, ReplicaId: id + 1})
@@ -33,8 +33,6 @@ func newFastCluster(t *testing.T, version placementpb.Version, replicas int) *fa
 		return bytes.Repeat([]byte{1}, placementpb.TokenSecretBytes)
 	}})}
 	c.lead()
-	clusterHost{c.seq}.ProposeVersion(version)
-	c.commit()
 	c.subscribe(1, c.term)
 	c.reconcile()
 	c.register(1, 5)
@@ -82,7 +80,7 @@ func (c *fastCluster) send(node uint64, m *placementpb.ToSequencer) {
 
 func (c *fastCluster) subscribe(node, epoch uint64) {
 	c.session++
-	c.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: uint32(max(3, c.state.Version())), Epoch: epoch}}})
+	c.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: uint32(placementpb.MaxVersion), Epoch: epoch}}})
 }
 
 func (c *fastCluster) register(node, term uint64) {
@@ -104,7 +102,7 @@ func (c *fastCluster) grantsAtOnce(node, term uint64, leases ...int64) bool {
 
 // marked returns a cluster whose range is fast in term 5.
 func marked(t *testing.T) *fastCluster {
-	c := newFastCluster(t, placementpb.Version3, 3)
+	c := newFastCluster(t, 3)
 	for range 2 {
 		if c.grantsAtOnce(1, 5) {
 			t.Fatal("a mark is used before it is committed")
@@ -117,15 +115,14 @@ func marked(t *testing.T) *fastCluster {
 }
 
 func TestSomeRangesAreNeverFast(t *testing.T) {
-	remote := newFastCluster(t, placementpb.Version3, 3)
+	remote := newFastCluster(t, 3)
 	remote.subscribe(2, remote.term)
 	remote.register(2, 6)
 	for name, tc := range map[string]struct {
 		*fastCluster
 		node, term uint64
 	}{
-		"below version 3":     {newFastCluster(t, placementpb.Version2, 3), 1, 5},
-		"with other voters":   {newFastCluster(t, placementpb.Version3, 2), 1, 5},
+		"with other voters":   {newFastCluster(t, 2), 1, 5},
 		"led on another node": {remote, 2, 6},
 	} {
 		tc.grantsAtOnce(tc.node, tc.term)

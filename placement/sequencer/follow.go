@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -181,14 +180,6 @@ func (f *following) change(n *node, id uint64, c *placementpb.FollowChange) {
 	}
 	if reason := f.judgeChange(c); reason != 0 {
 		f.refuseForGood(n, id, reason)
-		return
-	}
-	if ok, blockers := s.control.Upgrade.Require(feature.Following.Since(), 0); !ok {
-		r := &placementpb.FollowResult{Id: id, Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, Blockers: blockers}
-		if len(blockers) > 0 {
-			r.Reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
-		}
-		s.speech.reply(n, f.message(n, r), 0, 0)
 		return
 	}
 	next := proto.CloneOf(c.State)

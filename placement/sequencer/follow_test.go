@@ -28,7 +28,7 @@ func newFollowWorld(t testing.TB) followWorld {
 
 func (w followWorld) resubscribe() {
 	for id := uint64(1); id <= 3; id++ {
-		w.send(id, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 3, StoredVersion: 3}}})
+		w.send(id, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 7, StoredVersion: 7}}})
 	}
 	w.register(1)
 	w.register(2)
@@ -227,11 +227,4 @@ func TestIngestWaitsForReportsAndMerges(t *testing.T) {
 	w.answer(1, 2, 3)
 	w.wantReason("a merged range", w.ingest(after+1, 2), "STALE_EPOCH")
 	w.wantReason("a gap", w.ingest(after+5, 3), "INVALID")
-}
-
-func TestFollowingNeedsVersion3(t *testing.T) {
-	w := followWorld{newMergeWorld(t)}
-	if res := w.ask(w.changeTo(modeFenced)); len(res.Blockers) != 3 || w.state.Follow() != nil {
-		t.Fatalf("with members of version 2: %v", res)
-	}
 }

@@ -1,7 +1,6 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -22,7 +21,7 @@ func newHolds(s *Sequencer, stored *placementpb.Holds) holds {
 // boundMillis returns the time for which a hold outlives its owner's progress, or 0 if there can be none.
 func (h *holds) boundMillis() int64 {
 	s := h.s
-	if !feature.Holds.In(s.version.committed.Number()) || s.authentication.proposed.Tenants().Len() == 0 {
+	if s.authentication.proposed.Tenants().Len() == 0 {
 		return 0
 	}
 	return s.membership.committedHeader.GetSettings().BackupPolicy().Hold.Milliseconds()

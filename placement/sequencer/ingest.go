@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -18,23 +17,6 @@ import (
 // maxUnreported bounds a range's decided entries beside which it gets an ingest. A leader delays
 // its reports under write pressure, and so slows the writer.
 const maxUnreported = 2
-
-// versionForUsers returns the lowest cluster version at which every member enforces a source's auth state, or 0.
-func versionForUsers(users *auth.State) (lowest placementpb.Version) {
-	if users.Tenants().Len() == 0 {
-		return 0
-	}
-	if slices.ContainsFunc(users.Tenants().All(), func(t *placementpb.Tenant) bool { return len(t.LeaseSecret) > 0 || t.Departure != nil }) {
-		return feature.WideLeaseIDs.Since()
-	}
-	lowest = feature.Tenants.Since()
-	users.Users(func(u *auth.User) {
-		if u.ReadOnly {
-			lowest = feature.ReadOnlyUsers.Since()
-		}
-	})
-	return lowest
-}
 
 // ingest proposes what the writer has taken from the source, as one entry (R14).
 func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
@@ -53,8 +35,6 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 		var err error
 		if users, err = auth.FromSnapshot(in.Auth); err != nil {
 			reason = placementpb.RefusalReason_REFUSAL_REASON_INVALID
-		} else if s.version.proposed.Number() < versionForUsers(users) {
-			reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
 		}
 	}
 	if reason == 0 && !f.activate(in.Participants) {
@@ -74,9 +54,7 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 	cmd.State = f.loadState(in, floored)
 	if users != nil {
 		cmd.Auth = users.Snapshot()
-		if feature.TenantHistory.In(s.version.proposed.Number()) {
-			cmd.FormerFloors = tenantfloors.Vanished(s.authentication.proposed.Tenants(), users.Tenants(), f.revision)
-		}
+		cmd.FormerFloors = tenantfloors.Vanished(s.authentication.proposed.Tenants(), users.Tenants(), f.revision)
 		for _, left := range cmd.FormerFloors {
 			delete(s.floors.proposed, left.Tenant)
 		}
@@ -129,7 +107,7 @@ func (f *following) takeFloors(list []*placementpb.Floor, cmd *placementpb.Follo
 			left = append(left, floor)
 		}
 	}
-	if !feature.TenantHistory.In(s.version.proposed.Number()) || set.Highest() > s.bound.revision() || !s.floors.former.HasRoom(len(left)) {
+	if set.Highest() > s.bound.revision() || !s.floors.former.HasRoom(len(left)) {
 		return false
 	}
 	if risen := slices.DeleteFunc(set.Current.List(), func(floor *placementpb.Floor) bool { return s.judgeFloor(floor) != 0 }); len(risen) > 0 {
@@ -177,8 +155,6 @@ func (f *following) judgeIngest(in *placementpb.Ingest) placementpb.RefusalReaso
 	case in.Through != 0 && in.After != f.revision, in.Through > math.MaxInt64/2, slices.ContainsFunc(in.Leases, badLease),
 		len(in.Floors) > 0 && in.Auth != nil, in.IncompleteUntil != 0 && f.committed.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING:
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
-	case !feature.WideLeaseIDs.In(s.version.proposed.Number()) && slices.ContainsFunc(in.Leases, func(l *placementpb.MetaLease) bool { return l.Tenant != 0 }):
-		return placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
 	case in.Compact > max(f.revision, in.Through):
 		return placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION
 	case s.alarms.noSpace && len(in.Participants) > 0 && !in.Frees:
@@ -241,10 +217,8 @@ func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCo
 		}
 	}
 	var presumed leaseowner.Records
-	if feature.WideLeaseIDs.In(f.s.version.proposed.Number()) {
-		for _, u := range in.LeaseUses {
-			presumed.Set(u.Lease, leaseowner.Presumed(f.s.authentication.proposed.Tenants(), u.Lease, u.Prefix))
-		}
+	for _, u := range in.LeaseUses {
+		presumed.Set(u.Lease, leaseowner.Presumed(f.s.authentication.proposed.Tenants(), u.Lease, u.Prefix))
 	}
 	for _, p := range in.Participants {
 		for _, id := range p.Leases {

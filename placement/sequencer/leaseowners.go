@@ -1,7 +1,6 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -12,7 +11,6 @@ import (
 type leaseOwners struct {
 	policy  *policy
 	users   *authentication
-	version *clusterVersion
 	owner   map[int64]uint64
 	records leaseowner.Records
 	// count and ofTenant count the leases that have a user, by user and by tenant.
@@ -27,8 +25,6 @@ func (o *leaseOwners) judge(q *placementpb.LeaseGrant) placementpb.RefusalReason
 		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
 	case o.fenced(leaseowner.Of(q.Lease, q.Tenant)): // its server finds the fence (R20)
 		return placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE
-	case q.Tenant != 0 && !feature.WideLeaseIDs.In(o.version.proposed.Number()): // a restored cluster, which is about to raise it
-		return placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
 	}
 	return 0
 }

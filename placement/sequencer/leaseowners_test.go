@@ -30,7 +30,4 @@ func TestLeaseSecretMakesItsUsersPermitsStale(t *testing.T) {
 	if a.permits(permit.Personal(before, "outsider", true)) {
 		t.Error("the permit of another user's request that names a lease holds")
 	}
-	if got := versionForUsers(a.committed); got != placementpb.Version5 {
-		t.Errorf("a follower needs cluster version %d", got)
-	}
 }

@@ -62,8 +62,8 @@ func (g *leasing) init(s *Sequencer) {
 		table: lease.NewTable(s.cfg.Leases), speech: &s.speech, proposals: &s.proposals, directory: &s.directory, sessions: &s.sessions, alarms: &s.alarms, bound: &s.bound,
 		closed: map[int64]closing{}, renewals: map[int64][]*leaseAsker{}, gone: map[int64]uint64{},
 		former: map[uint64]formerRange{}, down: func(nodeID uint64) bool { return s.control.Down(nodeID) },
-		proxies: proxyCloses{version: &s.version, silenceMillis: int64(s.cfg.ElectionTicks) * s.cfg.TickMillis},
-		owners:  leaseOwners{policy: &s.policy, users: &s.authentication, version: &s.version, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}},
+		proxies: proxyCloses{silenceMillis: int64(s.cfg.ElectionTicks) * s.cfg.TickMillis},
+		owners:  leaseOwners{policy: &s.policy, users: &s.authentication, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}},
 	}
 	g.table.Spared = g.owners.spared
 }

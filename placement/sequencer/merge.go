@@ -3,7 +3,6 @@ package sequencer
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -60,7 +59,7 @@ func sameNodes(a, b *rangepb.RangeDescriptor) bool {
 // startMerge begins to merge x with its right neighbour, and reports whether it did. The
 // attempt ends by itself, in a merge or a thaw.
 func (s *Sequencer) startMerge(x *ledger) bool {
-	if s.phase != serving || !feature.Planner.In(s.version.committed.Number()) || len(x.desc.End) == 0 || !x.mergeable() {
+	if s.phase != serving || len(x.desc.End) == 0 || !x.mergeable() {
 		return false
 	}
 	y := s.directory.lookup(x.desc.End)

@@ -53,7 +53,7 @@ func (w *mergeWorld) lead() {
 }
 
 func (w *mergeWorld) subscribe(node uint64) *placementpb.Cut {
-	w.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 2, StoredVersion: 2}}})
+	w.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 7, StoredVersion: 7}}})
 	return lastHeard(w, (*placementpb.FromSequencer).GetCut)
 }
 

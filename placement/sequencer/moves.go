@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/movestate"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -65,8 +64,7 @@ func (m *moves) change(n *node, r *placementpb.FollowRequest) placementpb.Refusa
 	s, old, next := m.s, m.committed[r.Tenant], proto.CloneOf(r.Change.State)
 	t := s.authentication.proposed.Tenants().ByID(r.Tenant)
 	switch {
-	case t == nil || next == nil || len(next.Detail) > placementpb.MaxFollowDetailBytes,
-		s.following.readOnly() || !feature.TenantMoves.In(s.version.proposed.Number()):
+	case t == nil || next == nil || len(next.Detail) > placementpb.MaxFollowDetailBytes, s.following.readOnly():
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	case next.Version != old.GetVersion():
 		return placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT
@@ -78,7 +76,7 @@ func (m *moves) change(n *node, r *placementpb.FollowRequest) placementpb.Refusa
 	c.Tenant.Cutover, next.Cutover = next.Cutover, nil
 	forced := r.Change.Bump > 0
 	switch {
-	case forced && (next.ReadOnly() || !old.ReadOnly() || !feature.ForcedMoves.In(s.version.proposed.Number())):
+	case forced && (next.ReadOnly() || !old.ReadOnly()):
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	case !old.ReadOnly() && next.ReadOnly():
 		c.Action, c.NextAttempt, next.BumpedTo = placementpb.TenantChange_ACTION_BEGIN_IMPORT, next.Version, 0

@@ -3,9 +3,7 @@ package sequencer
 import (
 	"errors"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -26,7 +24,7 @@ func (p *policy) fill(cut *placementpb.Cut, after uint64) {
 }
 
 // asked proposes an operator's change, if it is valid.
-func (p *policy) asked(r *placementpb.PlacementRequest, users *authentication, upgrade *control.Upgrade, proposals *proposals) *placementpb.PlacementResult {
+func (p *policy) asked(r *placementpb.PlacementRequest, users *authentication, proposals *proposals) *placementpb.PlacementResult {
 	result := &placementpb.PlacementResult{Id: r.Id}
 	if !users.permits(r.Permit) {
 		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT
@@ -37,13 +35,6 @@ func (p *policy) asked(r *placementpb.PlacementRequest, users *authentication, u
 		result.Outcome, result.Message = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_INVALID, err.Error()
 		if errors.As(err, new(meta.NotFoundError)) {
 			result.Outcome = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_NOT_FOUND
-		}
-		return result
-	}
-	if ok, blockers := upgrade.Require(feature.Policies.Since(), 0); !ok {
-		result.Refused, result.Reason, result.Blockers = true, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, blockers
-		if len(blockers) > 0 {
-			result.Reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
 		}
 		return result
 	}

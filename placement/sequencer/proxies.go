@@ -3,7 +3,6 @@ package sequencer
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -17,7 +16,7 @@ import (
 // revoke leases.
 func (s *Sequencer) isProxy(n *node) bool {
 	members := s.membership.proposedList()
-	return feature.Proxies.In(s.version.committed.Number()) && !n.revokes && members.Get(n.id) == nil && !members.Removed(n.id)
+	return !n.revokes && members.Get(n.id) == nil && !members.Removed(n.id)
 }
 
 // DropProxies ends the sessions of the proxies that are not connected, so that none of their

@@ -28,7 +28,7 @@ func newWithProxy() *withProxy {
 	s.settle()
 	for _, id := range []uint64{1, proxyID} {
 		s.from(id, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{
-			Subscribe: &placementpb.Subscribe{MaxVersion: 2, StoredVersion: 2, RevokesLeases: id == 1}}})
+			Subscribe: &placementpb.Subscribe{MaxVersion: 7, StoredVersion: 7, RevokesLeases: id == 1}}})
 	}
 	s.from(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Register{Register: &placementpb.Register{RangeId: 1, Epoch: 1, Term: 1}}})
 	return s

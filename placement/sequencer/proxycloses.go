@@ -3,7 +3,6 @@ package sequencer
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -14,14 +13,13 @@ const heartbeatsPerSilence = 4
 // proxyCloses finds the closes (R8) of standalone proxies that have died without ending their
 // streams. Proxies otherwise get no heartbeats, and a revoke normally ends before the first is due.
 type proxyCloses struct {
-	version *clusterVersion
 	// silenceMillis is the election timeout.
 	silenceMillis int64
 }
 
 // watches reports whether the closes of a node end with its silence.
 func (p proxyCloses) watches(n *node) bool {
-	return n != nil && !n.revokes && feature.WideWrites.In(p.version.committed.Number())
+	return n != nil && !n.revokes
 }
 
 // abandoned reports whether the proxy that closed a lease has been silent since, for an election

@@ -8,30 +8,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// A member of cluster version 4 ignores the mark, and would let the user write after a promotion.
-func TestFollowerNeedsVersion5ForReadOnlyUsers(t *testing.T) {
-	withTenant := func(readOnly bool) *auth.State {
-		a := newAuthentication(auth.New())
-		for _, line := range []string{"add-user root", "grant-role root root", "add-user u p000", "enable"} {
-			a.commit(authtext.MustParse(line), 0)
-		}
-		a.commit(&placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: &placementpb.TenantChange{
-			Action: placementpb.TenantChange_ACTION_CREATE, Users: []string{"u"}, ReadOnlyUsers: []string{"u"}, SetReadOnly: readOnly,
-			Tenant: &placementpb.Tenant{Id: 1, Name: "t", Prefix: []byte("t"), Created: 1, RetentionSeconds: 1},
-		}}}, 0)
-		return a.committed
-	}
-	if none, writers := versionForUsers(auth.New()), versionForUsers(withTenant(false)); none != 0 || writers != placementpb.Version4 {
-		t.Errorf("no tenant needs version %d, and one with only writers %d", none, writers)
-	}
-
-	w := newFollowWorld(t)
-	w.ask(w.changeTo(modeFollowing))
-	w.seq.version.proposed = &placementpb.ClusterVersion{Version: 4}
-	in := &placementpb.Ingest{Writer: w.state.Follow().Writer, Auth: withTenant(true).Snapshot()}
-	w.wantReason("a read-only user", w.ask(&placementpb.FollowRequest{Ingest: in}), "CLUSTER_VERSION")
-}
-
 // Releases up to 0.5.0 know only the fields tenant and roles.
 func TestEarlierReleasesGiveAReadOnlyUserNoAccess(t *testing.T) {
 	a := newAuthentication(auth.New())

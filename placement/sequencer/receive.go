@@ -120,11 +120,11 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 	case *placementpb.ToSequencer_Hold:
 		s.holds.asked(b.Hold)
 	case *placementpb.ToSequencer_Timeline:
-		s.timeline.reported(b.Timeline, s.version.committed.Number(), &s.proposals)
+		s.timeline.reported(b.Timeline, &s.proposals)
 	case *placementpb.ToSequencer_Times:
 		s.times.asked(n, b.Times)
 	case *placementpb.ToSequencer_BackupReport:
-		s.backup.reported(n, b.BackupReport, s.version.committed.Number(), &s.proposals, s.speech.voters.self)
+		s.backup.reported(n, b.BackupReport, &s.proposals, s.speech.voters.self)
 	case *placementpb.ToSequencer_Follow:
 		s.following.asked(n, b.Follow)
 	default:
@@ -230,8 +230,8 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 		return
 	}
 	n.support, n.incarnation = support, incarnation
-	s.control.Upgrade.RaiseIfPrepared()
 	n.revokes = m.GetSubscribe().GetRevokesLeases()
+	s.control.Upgrade.RaiseIfPrepared()
 	s.heard(n)
 	s.sessions.setReplica(n, m.GetSubscribe().GetMetaReplica())
 	s.closeRanges(n)

@@ -3,6 +3,7 @@ package sequencer
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -103,7 +104,7 @@ func (m *elasticModel) send(node uint64, msg *placementpb.ToSequencer) {
 
 func (m *elasticModel) subscribe(node uint64) {
 	m.sessions[node]++
-	m.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 2, StoredVersion: 2}}})
+	m.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 7, StoredVersion: 7}}})
 }
 
 func (m *elasticModel) progress(d *rangepb.RangeDescriptor) (all []*rangepb.ReplicaProgress) {
@@ -129,8 +130,13 @@ func (m *elasticModel) settle() {
 	for {
 		if m.seq.ReconcileDue() {
 			if c := m.seq.Reconcile(m.progress(m.metaGroup), false).Change; c != nil {
-				m.metaGroup.NextReplicaId = max(m.metaGroup.NextReplicaId, c.ReplicaId) // members draw these ids
-				m.metaGroup = m.after(m.metaGroup, c)
+				if c.Kind == rangepb.ReplicaChange_KIND_ADD_LEARNER && m.metaGroup.ReplicaOn(c.NodeId) == nil {
+					// A member has one replica ID for good, with which it may return to the group.
+					m.metaGroup = proto.CloneOf(m.metaGroup)
+					m.metaGroup.Replicas = append(m.metaGroup.Replicas, &rangepb.Replica{NodeId: c.NodeId, ReplicaId: c.ReplicaId, Learner: true})
+				} else {
+					m.metaGroup = m.after(m.metaGroup, c)
+				}
 				m.seq.MetaReconfigured()
 			}
 		}
@@ -242,6 +248,11 @@ func (m *elasticModel) split(decided *placementpb.Decided) {
 }
 
 func (m *elasticModel) tick() {
+	for _, id := range slices.Sorted(maps.Keys(m.sessions)) {
+		if !m.down[id] { // Only this shows that a member outside the meta group is alive.
+			m.send(id, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_HeartbeatAck{HeartbeatAck: &placementpb.HeartbeatAck{}}})
+		}
+	}
 	m.seq.Tick()
 	m.settle()
 	for m.slowTasks && m.beginTask() && m.rng.IntN(2) == 0 {

@@ -1,7 +1,6 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -130,7 +129,7 @@ func (s *Sequencer) report(r *placementpb.Report) {
 		// Nothing that S says of the range rests on the report, so its outbox
 		// does not wait for it.
 		s.proposals.report(x, r.MetaIndex)
-		if d.entry.GetTxn().GetOwner() == nil || !feature.SharedTransactions.In(s.version.committed.Number()) {
+		if d.entry.GetTxn().GetOwner() == nil {
 			s.proposals.flushReports()
 		}
 		return

@@ -24,10 +24,10 @@ func TestLaterRestoresBeginAtHigherRevisions(t *testing.T) {
 func TestPendingBumpSurvivesAFailoverAfterAnyEntry(t *testing.T) {
 	const now = bumpEpochUnixMs + 100_000_000_000
 	for _, handsOver := range []bool{false, true} {
-		for applied := range 4 {
+		for applied := range 5 {
 			state := bootstrapped(0, meta.NewBootstrap(1, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}}))
 			state.Bound, state.Compacted, state.BumpPending = 10, 10, true
-			s := New(Config{UnixMillis: func() int64 { return now }})
+			s := New(Config{UnixMillis: func() int64 { return now }, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) }})
 			var index uint64
 			var log []*placementpb.MetaCommand
 			apply := func(term uint64, limit int) {

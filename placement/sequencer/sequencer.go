@@ -164,8 +164,12 @@ func (s *Sequencer) Lead(term uint64, st *meta.State) {
 	s.start()
 }
 
-// start proposes the first raise of the bound, or does without it (R14). A pending bump comes first.
+// start proposes the first raise of the bound, or does without it (R14). The cluster version of a new,
+// restored or migrated cluster comes first, and then a pending bump.
 func (s *Sequencer) start() {
+	if s.version.proposed.Number() < s.cfg.minVersion {
+		s.version.raise(s.cfg.minVersion, s.cfg.NewSecret, &s.proposals)
+	}
 	if s.bump.pending {
 		s.bump.propose()
 		return
@@ -218,10 +222,10 @@ func (s *Sequencer) load(st *meta.State) {
 	s.fence, s.fast.inherited = fenceOf(st), st.FastRanges() != nil
 }
 
-// maybeServe begins to grant and answer once the first raise of the bound is applied (R2), the
-// fence is lifted (R13) and no bump is pending.
+// maybeServe begins to grant and answer once the cluster version and the first raise of the bound are
+// applied (R2), the fence is lifted (R13) and no bump is pending.
 func (s *Sequencer) maybeServe() {
-	if s.phase != starting || s.bump.pending || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
+	if s.phase != starting || !s.version.reached(s.cfg.minVersion) || s.bump.pending || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
 		return
 	}
 	s.phase = serving

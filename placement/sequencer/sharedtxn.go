@@ -6,7 +6,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// From cluster version 5, transactions that arrive together share a meta entry (R7). Each becomes a
+// Transactions that arrive together share a meta entry (R7). Each becomes a
 // step with its own revision and owner, so a range has one decided entry and one report for them all.
 
 // Limits of a shared entry: its effects, and its ranges, which are searched linearly.

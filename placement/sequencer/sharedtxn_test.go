@@ -16,8 +16,8 @@ type sharingCluster struct {
 	owners uint64
 }
 
-func newSharingCluster(t *testing.T, version placementpb.Version) *sharingCluster {
-	c := &sharingCluster{fastCluster: newFastCluster(t, version, 2)}
+func newSharingCluster(t *testing.T) *sharingCluster {
+	c := &sharingCluster{fastCluster: newFastCluster(t, 2)}
 	c.seq.SetVoters(true, nil)
 	c.seq.proposals.raise(c.seq.bound.raise(10_000))
 	c.commit()
@@ -78,37 +78,38 @@ func (c *sharingCluster) told() (all []string) {
 
 func TestRequestsOfOneTurnShareEntries(t *testing.T) {
 	for name, tc := range map[string]struct {
-		requests           func(*sharingCluster)
-		version4, version5 int
+		requests func(*sharingCluster)
+		entries  int
 	}{
-		"transactions":       {func(c *sharingCluster) { c.txn(1); c.txn(2, 1); c.txn(3, 1, 2) }, 3, 1},
-		"around a grant":     {func(c *sharingCluster) { c.txn(1); c.put(); c.txn(2); c.txn(3) }, 3, 2},
-		"too large":          {func(c *sharingCluster) { c.txn(1); c.txn(maxSharedBytes); c.txn(1) }, 3, 3},
-		"around a lease":     {func(c *sharingCluster) { c.txn(1); c.lease(3); c.txn(2); c.lease(4) }, 3, 2},
-		"with a new lease":   {func(c *sharingCluster) { c.txn(1); c.lease(3); c.txn(2, 3) }, 3, 3},
-		"leases and pairs":   {func(c *sharingCluster) { c.put(1); c.lease(3); c.put(2); c.lease(4) }, 2, 2},
-		"a new lease's pair": {func(c *sharingCluster) { c.put(1); c.lease(3); c.put(3) }, 3, 3},
+		"transactions":       {func(c *sharingCluster) { c.txn(1); c.txn(2, 1); c.txn(3, 1, 2) }, 1},
+		"around a grant":     {func(c *sharingCluster) { c.txn(1); c.put(); c.txn(2); c.txn(3) }, 2},
+		"too large":          {func(c *sharingCluster) { c.txn(1); c.txn(maxSharedBytes); c.txn(1) }, 3},
+		"around a lease":     {func(c *sharingCluster) { c.txn(1); c.lease(3); c.txn(2); c.lease(4) }, 2},
+		"with a new lease":   {func(c *sharingCluster) { c.txn(1); c.lease(3); c.txn(2, 3) }, 3},
+		"leases and pairs":   {func(c *sharingCluster) { c.put(1); c.lease(3); c.put(2); c.lease(4) }, 2},
+		"a new lease's pair": {func(c *sharingCluster) { c.put(1); c.lease(3); c.put(3) }, 3},
 		"too many": {func(c *sharingCluster) {
 			for range maxJoined + 2 {
 				c.txn(1)
 			}
-		}, maxJoined + 2, 2},
+		}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			run := func(version placementpb.Version, entries int) []string {
-				c := newSharingCluster(t, version)
+			run := func(separately bool) []string {
+				c := newSharingCluster(t)
 				c.lease(1)
 				c.lease(2)
 				c.turn()
+				c.seq.cfg.ProposeAtCut = !separately // An entry that has left takes no more requests.
 				if tc.requests(c); len(c.told()) > 0 {
 					t.Errorf("told before the commit: %v", c.told())
 				}
-				if got := c.turn(); got != entries || len(c.seq.owners) > 0 {
-					t.Errorf("version %d: %d entries, want %d; %d owners are left", version, got, entries, len(c.seq.owners))
+				if got := c.turn(); !separately && got != tc.entries || len(c.seq.owners) > 0 {
+					t.Errorf("%d entries, want %d; %d owners are left", got, tc.entries, len(c.seq.owners))
 				}
 				return c.told()
 			}
-			if plain, shared := run(placementpb.Version4, tc.version4), run(placementpb.Version5, tc.version5); len(plain) == 0 || !slices.Equal(plain, shared) {
+			if plain, shared := run(true), run(false); len(plain) == 0 || !slices.Equal(plain, shared) {
 				t.Errorf("told %v, but with shared entries %v", plain, shared)
 			}
 		})
@@ -123,7 +124,7 @@ func TestReportsShareAnEntry(t *testing.T) {
 				Deactivate: &placementpb.Deactivate{RangeId: 1, Term: 5, Resolved: c.seq.bound.revision()}}})
 		},
 	} {
-		c, entries := newSharingCluster(t, placementpb.Version5), 0
+		c, entries := newSharingCluster(t), 0
 		for range maxReports + 2 {
 			c.txn(1)
 			c.turn()

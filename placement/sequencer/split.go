@@ -3,7 +3,6 @@ package sequencer
 import (
 	"bytes"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -12,7 +11,7 @@ import (
 // a sleeping one is made active and woken, and the request waits.
 func (s *Sequencer) askSplit(n *node, q *placementpb.SplitRequest) {
 	r := &splitRequest{node: n, session: n.session, id: q.Id, key: q.Key}
-	r.automatic = q.Automatic && feature.Planner.In(s.version.committed.Number())
+	r.automatic = q.Automatic
 	if !q.Automatic && !s.authentication.permits(q.Permit) {
 		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, 0)
 		return
@@ -71,7 +70,7 @@ func (s *Sequencer) split(x *ledger, r *splitRequest) {
 // boundaryExists refuses a split at the start of x. If an operator asks for a boundary that the
 // planner chose, it is pinned first, and the answer waits for that entry.
 func (s *Sequencer) boundaryExists(x *ledger, r *splitRequest) {
-	if !r.automatic && x.desc.AutomaticStart && !x.startPinned && feature.Planner.In(s.version.committed.Number()) {
+	if !r.automatic && x.desc.AutomaticStart && !x.startPinned {
 		x.startPinned = true
 		s.control.Directory.Put(x.forControl())
 		s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_PinBoundary{

@@ -6,8 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
 	tenantfloors "github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -18,38 +16,15 @@ import (
 // completeTenantChange returns the change to propose. A new tenant gets the next id to which no lease or floor
 // belongs. Creating or dropping a tenant compacts its prefix at the newest revision, unless that is unused.
 func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placementpb.AuthChange, error) {
-	if !feature.Tenants.In(s.version.proposed.Number()) {
-		return nil, &placementpb.AuthError{
-			Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT,
-			Message: feature.Tenants.Refusal(),
-		}
-	}
-	if c.GetTenant().GetHistory() != nil && !feature.HistoryQuotas.In(s.version.proposed.Number()) {
-		return nil, &placementpb.AuthError{
-			Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT,
-			Message: feature.HistoryQuotas.Refusal(),
-		}
-	}
-	if c.SetReadOnly && !feature.ReadOnlyUsers.In(s.version.proposed.Number()) {
-		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: feature.ReadOnlyUsers.Refusal()}
-	}
-	if departure.IsStep(c) && !feature.TenantMoves.In(s.version.proposed.Number()) {
-		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: feature.TenantMoves.Refusal()}
-	}
 	c = proto.CloneOf(c)
 	c.Floor = nil
 	if c.Tenant != nil {
 		c.Tenant.LeaseSecret = nil
-		c.Tenant.SourceRevisions = c.Tenant.SourceRevisions && feature.SourceRevisions.In(s.version.proposed.Number())
 	}
 	if addsLeaseSecret(c) || isImportStep(c) {
-		if !feature.WideLeaseIDs.In(s.version.proposed.Number()) {
-			return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "imports and " + feature.WideLeaseIDs.Refusal()}
-		}
 		c.Tenant.LeaseSecret, c.Tenant.Created = s.cfg.NewSecret()[:leaseid.SecretBytes], s.bound.revision() // each step takes what it needs
 	}
-	if t := s.authentication.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil &&
-		c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL && feature.TenantHistory.In(s.version.proposed.Number()) {
+	if t := s.authentication.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL {
 		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: s.bound.revision()}
 		if c.Unused {
 			c.Floor.Revision = max(s.floors.proposed.Of(t), 1)
@@ -141,10 +116,6 @@ func (s *Sequencer) movesFloors(c *placementpb.CompactRequest) bool {
 func (s *Sequencer) raiseFloors(n *node, c *placementpb.CompactRequest) {
 	refuse := func(reason placementpb.RefusalReason) {
 		s.speech.refuseCompact(n, c, reason, s.bound.revision(), s.speech.rounds.needed(), s.proposals.newest)
-	}
-	if !feature.Tenants.In(s.version.proposed.Number()) { // a restored cluster, which is about to raise it
-		refuse(placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING)
-		return
 	}
 	if c.Retention == nil && s.leasing.owners.fenced(c.Tenant) { // its answer would have a revision from after the fence (R20)
 		refuse(placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT)

@@ -1,7 +1,6 @@
 package sequencer
 
 import (
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -10,8 +9,8 @@ import (
 type timeline struct{ proposed, committed *placementpb.Timeline }
 
 // reported proposes a timeline. One whose clock is behind was begun before the task knew the stored one.
-func (l *timeline) reported(r *placementpb.Timeline, version placementpb.Version, proposals *proposals) {
-	if !feature.Timeline.In(version) || len(r.GetSamples()) == 0 || r.ClockMs < l.proposed.GetClockMs() {
+func (l *timeline) reported(r *placementpb.Timeline, proposals *proposals) {
+	if len(r.GetSamples()) == 0 || r.ClockMs < l.proposed.GetClockMs() {
 		return
 	}
 	l.proposed = r

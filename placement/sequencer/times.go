@@ -4,7 +4,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/timing/revtime"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -41,9 +40,6 @@ func (t *revisionTimes) tick() {
 // flush samples R, and proposes the marks that are not stored yet.
 func (t *revisionTimes) flush() {
 	now := t.observe()
-	if !feature.RevisionTimes.In(t.s.version.committed.Number()) {
-		return
-	}
 	marks := t.sampler.Take(now.UnixMs)
 	if len(marks) == 0 {
 		return

@@ -3,7 +3,6 @@ package sequencer
 import (
 	"cmp"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -52,10 +51,7 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 		revision = first + count - 1
 		s.proposals.raise(raise)
 	}
-	var p *proposal
-	if feature.SharedTransactions.In(s.version.committed.Number()) {
-		p = s.proposals.entryFor(t, &s.directory)
-	}
+	p := s.proposals.entryFor(t, &s.directory)
 	if p != nil {
 		p.share(revision)
 	} else {

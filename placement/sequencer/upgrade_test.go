@@ -35,7 +35,12 @@ type upgradeCluster struct {
 
 func upgraded() *upgradeNode { return &upgradeNode{max: 2, stored: 1} }
 
+// newUpgradeCluster returns a cluster that serves at any version, so that low ones can stand for a later upgrade.
 func newUpgradeCluster(t *testing.T, nodes ...*upgradeNode) *upgradeCluster {
+	return newClusterServingAt(t, 1, nodes...)
+}
+
+func newClusterServingAt(t *testing.T, minVersion placementpb.Version, nodes ...*upgradeNode) *upgradeCluster {
 	b := meta.NewBootstrap(7, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})
 	for i := range nodes {
 		if len(nodes) > 1 {
@@ -46,7 +51,7 @@ func newUpgradeCluster(t *testing.T, nodes ...*upgradeNode) *upgradeCluster {
 		}
 	}
 	var secrets byte
-	c := &upgradeCluster{t: t, state: meta.New(), nodes: nodes, seq: New(Config{Bootstrap: b, NewSecret: func() []byte {
+	c := &upgradeCluster{t: t, state: meta.New(), nodes: nodes, seq: New(Config{Bootstrap: b, minVersion: minVersion, NewSecret: func() []byte {
 		secrets++
 		return bytes.Repeat([]byte{secrets}, placementpb.TokenSecretBytes)
 	}})}
@@ -75,7 +80,7 @@ func (c *upgradeCluster) subscribe(id uint64) {
 	n := c.nodes[id-1]
 	n.session++
 	c.send(id, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{
-		Subscribe: &placementpb.Subscribe{MaxVersion: n.max, StoredVersion: n.stored}}})
+		Subscribe: &placementpb.Subscribe{MaxVersion: n.max, StoredVersion: n.stored, RevokesLeases: id == 1 || c.state.Nodes().Get(id) != nil}}})
 	c.settle()
 }
 
@@ -119,17 +124,17 @@ func (c *upgradeCluster) deliver(id uint64, m *placementpb.FromSequencer) {
 	}
 }
 
-// require repeats Upgrade.Require once a tick, and returns "ok" or the blockers.
-func (c *upgradeCluster) require(except uint64) string { return c.raise(placementpb.Version2, except) }
+func (c *upgradeCluster) require() string { return c.raise(2) }
 
-func (c *upgradeCluster) raise(version placementpb.Version, except uint64) string {
+// raise repeats the request once a tick, and returns "ok" or the blockers.
+func (c *upgradeCluster) raise(version placementpb.Version) string {
 	for range 100 {
-		ok, blockers := c.seq.control.Upgrade.Require(version, except)
+		result := c.seq.control.Upgrade.Ask(&placementpb.UpgradeRequest{Version: uint32(version)})
 		c.settle()
-		if ok {
+		if !result.Refused {
 			return "ok"
 		}
-		if len(blockers) > 0 {
+		if blockers := result.Blockers; len(blockers) > 0 {
 			var names []string
 			for _, b := range blockers {
 				names = append(names, b.Name+" "+strings.TrimPrefix(b.Obstacle.String(), "UPGRADE_OBSTACLE_"))
@@ -157,17 +162,14 @@ func TestRequireVersion(t *testing.T) {
 	for _, tc := range []struct {
 		name          string
 		others        []*upgradeNode
-		except        uint64
 		answer, after string
 	}{
-		{"all support it", []*upgradeNode{upgraded(), upgraded()}, 0, "ok", "2 [2 2 2]"},
-		{"alone", nil, 0, "ok", "2 [2]"},
-		{"old releases", []*upgradeNode{{}, {}}, 0, "n2 OLD_RELEASE, n3 OLD_RELEASE", "1 [1 1 1]"},
-		{"a dead member", []*upgradeNode{upgraded(), {down: true}}, 0, "n3 UNREACHABLE", "1 [1 1 1]"},
-		{"a dead member is removed", []*upgradeNode{upgraded(), {down: true}}, 3, "ok", "2 [2 2 1]"},
-		{"another is old", []*upgradeNode{{}, {down: true}}, 3, "n2 OLD_RELEASE", "1 [1 1 1]"},
-		{"the quorum needs the removed member", []*upgradeNode{{}}, 2, "n2 OLD_RELEASE", "1 [1 1]"},
-		{"a disk fails", []*upgradeNode{upgraded(), {max: 2, readOnly: true}}, 0, "n3 NOT_PREPARED", "1 [2 2 1]"},
+		{"all support it", []*upgradeNode{upgraded(), upgraded()}, "ok", "2 [2 2 2]"},
+		{"alone", nil, "ok", "2 [2]"},
+		{"old releases", []*upgradeNode{{}, {}}, "n2 OLD_RELEASE, n3 OLD_RELEASE", "1 [1 1 1]"},
+		{"a dead member", []*upgradeNode{upgraded(), {down: true}}, "n3 UNREACHABLE", "1 [1 1 1]"},
+		{"another is old", []*upgradeNode{{}, {down: true}}, "n2 OLD_RELEASE", "1 [1 1 1]"},
+		{"a disk fails", []*upgradeNode{upgraded(), {max: 2, readOnly: true}}, "n3 NOT_PREPARED", "1 [2 2 1]"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			c := newUpgradeCluster(t, append([]*upgradeNode{upgraded()}, tc.others...)...)
@@ -179,7 +181,7 @@ func TestRequireVersion(t *testing.T) {
 			if v := c.state.Version(); v != 1 {
 				t.Fatalf("the version rose to %d unasked", v)
 			}
-			if got := c.require(tc.except); got != tc.answer {
+			if got := c.require(); got != tc.answer {
 				t.Errorf("answer %q, want %q", got, tc.answer)
 			}
 			c.want(tc.after)
@@ -191,12 +193,12 @@ func TestRequireVersion(t *testing.T) {
 func TestSupportMustBeFresh(t *testing.T) {
 	c := newUpgradeCluster(t, upgraded(), upgraded(), upgraded())
 	c.nodes[2].down = true
-	if got := c.require(0); got != "n3 UNREACHABLE" {
+	if got := c.require(); got != "n3 UNREACHABLE" {
 		t.Errorf("answer %q", got)
 	}
 	c.nodes[2].down, c.nodes[2].max = false, 0
 	c.subscribe(3)
-	if got := c.require(0); got != "n3 OLD_RELEASE" {
+	if got := c.require(); got != "n3 OLD_RELEASE" {
 		t.Errorf("answer %q", got)
 	}
 	c.want("1 [1 1 1]")
@@ -204,7 +206,7 @@ func TestSupportMustBeFresh(t *testing.T) {
 
 func TestAbandonedUpgradeChangesNothing(t *testing.T) {
 	c := newUpgradeCluster(t, upgraded(), upgraded(), upgraded())
-	c.seq.control.Upgrade.Require(placementpb.Version2, 0)
+	c.seq.control.Upgrade.Ask(&placementpb.UpgradeRequest{Version: 2})
 	for range 100 {
 		c.settle()
 		c.seq.Tick()
@@ -236,8 +238,7 @@ func TestUpgradeRequestEndsBehindTheCut(t *testing.T) {
 }
 
 func TestOldReleaseGetsNoSessionAfterTheRaise(t *testing.T) {
-	c := newUpgradeCluster(t, upgraded(), upgraded(), &upgradeNode{down: true})
-	c.require(3)
+	c := newClusterServingAt(t, placementpb.MinVersion, current(), current(), &upgradeNode{max: 6, stored: 6, down: true})
 	old := c.nodes[2]
 	old.down = false
 	c.subscribe(3)
@@ -248,10 +249,7 @@ func TestOldReleaseGetsNoSessionAfterTheRaise(t *testing.T) {
 
 func TestTokenSecretIsRotatedAndOutlivesTheSequencer(t *testing.T) {
 	c := newUpgradeCluster(t, upgraded(), upgraded())
-	c.seq.version.rotateSecret(c.seq.cfg.NewSecret, &c.seq.proposals)
-	c.settle()
-	c.want("1 [1 1]")
-	c.require(0)
+	c.require()
 	first := c.nodes[1].told.TokenSecret
 	c.seq.version.rotateSecret(c.seq.cfg.NewSecret, &c.seq.proposals)
 	c.settle()
@@ -263,5 +261,28 @@ func TestTokenSecretIsRotatedAndOutlivesTheSequencer(t *testing.T) {
 	c.lead()
 	if !bytes.Equal(c.nodes[1].told.GetTokenSecret(), second) {
 		t.Error("the next sequencer has another secret")
+	}
+}
+
+func current() *upgradeNode {
+	return &upgradeNode{max: uint32(placementpb.MaxVersion), stored: uint32(placementpb.MinVersion)}
+}
+
+// The sequencer needs no member's consent, and keeps the token secret.
+func TestSequencerCommitsTheVersionBeforeItServes(t *testing.T) {
+	for from := range uint32(6) {
+		c := newUpgradeCluster(t, &upgradeNode{max: from + 1, stored: from + 1}, &upgradeNode{max: from + 1, stored: from + 1})
+		secret := c.state.VersionRecord().GetTokenSecret()
+		c.nodes[0], c.nodes[1].down = current(), true
+		c.seq.cfg.minVersion, c.term = placementpb.MinVersion, c.term+1
+		c.seq.Lead(c.term, c.state)
+		out := c.seq.Ready()
+		if got := out.Proposals[0].GetClusterVersion(); got.Number() != placementpb.MinVersion || c.seq.Serving() {
+			t.Fatalf("from version %d, the first entry is %v", from+1, out.Proposals[0])
+		}
+		c.lead() // That entry is lost, so the successor proposes it again.
+		if told := c.nodes[0].told; told.Number() != placementpb.MinVersion || secret != nil && !bytes.Equal(told.TokenSecret, secret) {
+			t.Errorf("from version %d, the first cut has version %d, or another secret", from+1, told.Number())
+		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -22,17 +21,17 @@ type clusterVersion struct {
 	changed, stepChanged uint64
 }
 
+// reached reports whether a version, or a higher one, is committed.
+func (v *clusterVersion) reached(version placementpb.Version) bool {
+	return v.committed.Number() >= version
+}
+
 // fill puts the version and the step into a first cut, and into another if they changed after the number.
-// Version 1 is stated too: a first cut without a version comes from an earlier release.
 func (v *clusterVersion) fill(cut *placementpb.Cut, after uint64, step *placementpb.UpgradeStep) {
 	if cut.First || v.stepChanged > after {
 		cut.Upgrade = step
 	}
-	switch {
-	case !cut.First && v.changed <= after:
-	case v.committed == nil:
-		cut.ClusterVersion = &placementpb.ClusterVersion{Version: uint32(placementpb.Version1)}
-	default:
+	if cut.First || v.changed > after {
 		cut.ClusterVersion = v.committed
 	}
 }
@@ -64,12 +63,9 @@ func (v *clusterVersion) raise(version placementpb.Version, newSecret func() []b
 	v.propose(&placementpb.ClusterVersion{Version: uint32(version), TokenSecret: secret, Incarnation: incarnation}, proposals)
 }
 
-// rotateSecret proposes a new token secret. Below version 2 there is none to replace.
-// Every node with a session or a meta replica learns the new one.
+// rotateSecret proposes a new token secret. Every node with a session or a meta replica learns the new one.
 func (v *clusterVersion) rotateSecret(newSecret func() []byte, proposals *proposals) {
-	if current := v.proposed.Number(); feature.TokenSecret.In(current) {
-		v.propose(&placementpb.ClusterVersion{Version: uint32(current), TokenSecret: newSecret(), Incarnation: v.proposed.Incarnation}, proposals)
-	}
+	v.propose(&placementpb.ClusterVersion{Version: v.proposed.Version, TokenSecret: newSecret(), Incarnation: v.proposed.Incarnation}, proposals)
 }
 
 func (v *clusterVersion) propose(record *placementpb.ClusterVersion, proposals *proposals) {

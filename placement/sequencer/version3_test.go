@@ -29,13 +29,11 @@ func TestRaiseToVersion3(t *testing.T) {
 		{"from 2", 2, storedAt(2), 3, "ok", "3 [3 3 3]"},
 		{"an old member", 2, &upgradeNode{max: 2, stored: 2}, 3, "n3 OLD_RELEASE", "2 [2 2 2]"},
 		{"a disk fails", 2, &upgradeNode{max: 3, stored: 2, readOnly: true}, 3, "n3 NOT_PREPARED", "2 [3 3 2]"},
-		{"a membership change at 1", 1, storedAt(1), 2, "ok", "2 [2 2 2]"},
-		{"a membership change at 2", 2, storedAt(2), 2, "ok", "2 [2 2 2]"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			c := newUpgradeCluster(t, storedAt(tc.stored), storedAt(tc.stored), tc.third)
-			secret := c.nodes[1].told.TokenSecret
-			if got := c.raise(tc.version, 0); got != tc.answer {
+			secret := c.nodes[1].told.GetTokenSecret()
+			if got := c.raise(tc.version); got != tc.answer {
 				t.Errorf("answer %q, want %q", got, tc.answer)
 			}
 			c.lead()
@@ -52,7 +50,7 @@ func TestOldProxyBlocksTheRaiseOrIsRefused(t *testing.T) {
 	proxy := &upgradeNode{max: 2, stored: 2}
 	c.nodes = append(c.nodes, proxy)
 	c.subscribe(3)
-	_, blockers := c.seq.control.Upgrade.Require(placementpb.Version3, 0)
+	blockers := c.seq.control.Upgrade.Ask(&placementpb.UpgradeRequest{Version: 3}).Blockers
 	if err := (&placementpb.UpgradeError{Version: 3, Blockers: blockers}); !strings.Contains(err.Error(), "standalone proxy 3 runs an older release") {
 		t.Errorf("got %q", err)
 	}

@@ -125,6 +125,8 @@ type IntroduceResponse struct {
 	// meta_voters are the nodes that vote in the meta group, as the replica of the node that is asked
 	// has it. Releases before it was added leave it out.
 	MetaVoters []uint64 `protobuf:"fixed64,5,rep,packed,name=meta_voters,json=metaVoters,proto3" json:"meta_voters,omitempty"`
+	// stored_version is the cluster version of that node's data directory. Releases up to 0.8.0 leave it out.
+	StoredVersion uint32 `protobuf:"varint,6,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
 	// members as the node that is asked knows them. Releases up to 0.5.0 send them only if they have changed.
 	Members *NodeList `protobuf:"bytes,70,opt,name=members,proto3" json:"members,omitempty"`
 	// has_quorum: a sequencer answers the node that is asked. Releases up to 0.5.0 leave it out.
@@ -196,6 +198,13 @@ func (x *IntroduceResponse) GetMetaVoters() []uint64 {
 		return x.MetaVoters
 	}
 	return nil
+}
+
+func (x *IntroduceResponse) GetStoredVersion() uint32 {
+	if x != nil {
+		return x.StoredVersion
+	}
+	return 0
 }
 
 func (x *IntroduceResponse) GetMembers() *NodeList {
@@ -765,7 +774,7 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x02to\x18\x04 \x01(\x04R\x02to\x126\n" +
 	"\amembers\x18F \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\x12\x1d\n" +
 	"\n" +
-	"has_quorum\x18G \x01(\bR\thasQuorum\"\xfe\x01\n" +
+	"has_quorum\x18G \x01(\bR\thasQuorum\"\xa5\x02\n" +
 	"\x11IntroduceResponse\x12\x14\n" +
 	"\x05other\x18\x01 \x01(\bR\x05other\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12\x1d\n" +
@@ -773,7 +782,8 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"takes_part\x18\x03 \x01(\bR\ttakesPart\x12\x1a\n" +
 	"\breplicas\x18\x04 \x01(\rR\breplicas\x12\x1f\n" +
 	"\vmeta_voters\x18\x05 \x03(\x06R\n" +
-	"metaVoters\x126\n" +
+	"metaVoters\x12%\n" +
+	"\x0estored_version\x18\x06 \x01(\rR\rstoredVersion\x126\n" +
 	"\amembers\x18F \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\x12\x1d\n" +
 	"\n" +
 	"has_quorum\x18G \x01(\bR\thasQuorum\"2\n" +

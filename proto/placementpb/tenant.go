@@ -20,9 +20,6 @@ const (
 	MaxRetentionSeconds     = 366 * 24 * 60 * 60
 )
 
-// TenantsNeedUpgrade is the message for a change of tenants below cluster version 4.
-const TenantsNeedUpgrade = "tenants need cluster version 4: upgrade every member, then run `hawser upgrade finish`"
-
 // Each tenant has a block of stored lease ids. A lease in it is the tenant's, unless it records another (R15):
 //
 //	0 | 1 | tenant id (22 bits) | id within the tenant (40 bits)

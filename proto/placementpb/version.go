@@ -12,32 +12,20 @@ import (
 type Version uint32
 
 const (
-	// Version1 is the version of a cluster that has none on record.
-	Version1 Version = 1
-	// Version2 allows membership changes, and signs simple tokens with a cluster secret.
-	Version2 Version = 2
-	// Version3 allows the protocol rules that save round trips: grants without a confirmation
-	// round, and transactions that latch all their ranges at once. It also allows compressed values.
-	Version3 Version = 3
-	// Version4 allows tenants, the setting that turns fast ranges off, and the mark of an urgent snapshot.
-	Version4 Version = 4
-	// Version5 lets each tenant's compaction remove its history.
-	Version5 Version = 5
-	// Version6 allows the formats and protocol rules of release 0.7.0.
-	Version6 Version = 6
-	// Version7 allows the formats and protocol rules of release 0.8.0.
-	Version7 Version = 7
-	// MaxVersion is the highest version that this release supports.
-	MaxVersion = Version7
+	// MinVersion is the lowest version at which this release serves. It migrates older data.
+	MinVersion Version = 7
+	// MaxVersion is the highest version that this release supports. A format or a protocol rule that
+	// an earlier release does not know needs a new one, and is used only once the cluster has that.
+	MaxVersion Version = 7
 )
 
 // TokenSecretBytes is the length of ClusterVersion.TokenSecret.
 const TokenSecretBytes = 32
 
 // VersionOf reads a version field of a message, which earlier releases leave out.
-func VersionOf(field uint32) Version { return max(Version(field), Version1) }
+func VersionOf(field uint32) Version { return max(Version(field), 1) }
 
-// Number returns the version; that of nil is Version1.
+// Number returns the version; a cluster without a record has version 1.
 func (v *ClusterVersion) Number() Version { return VersionOf(v.GetVersion()) }
 
 // UpgradeError names the members that keep the cluster from rising to a version.

@@ -1,19 +1,15 @@
 package admin
 
 import (
-	"context"
 	"fmt"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // staleBackupMargin is added to three intervals, to allow for a full backup. The alert has the same.
 const staleBackupMargin = 10 * time.Minute
-
-var errBackupsNeedUpgrade = feature.ScheduledBackups.Err()
 
 // BackupProgress is a Placement that follows scheduled backups.
 type BackupProgress interface {
@@ -46,12 +42,6 @@ func (v *clusterView) backupProblems() []*adminpb.Problem {
 			Kind: "backup-failing", NodeId: b.NodeId, Command: "hawser cluster get backup-url",
 			Message: fmt.Sprintf("The scheduled backup has failed on node %s: %s", v.nodeLabel(b.NodeId), b.Error),
 		}}
-	case b != nil && v.version != 0 && !feature.ScheduledBackups.In(v.version):
-		return []*adminpb.Problem{{
-			Kind: "backup-stale", Command: "hawser upgrade status",
-			Message: fmt.Sprintf("Scheduled backups wait for cluster version %d, which a restored cluster reaches once a majority of its members has started.",
-				feature.ScheduledBackups.Since()),
-		}}
 	case age > 3*v.nodes.GetHeader().GetSettings().BackupPolicy().Interval+staleBackupMargin:
 		return []*adminpb.Problem{{
 			Kind: "backup-stale", Command: "hawser cluster get backup-url",
@@ -61,19 +51,11 @@ func (v *clusterView) backupProblems() []*adminpb.Problem {
 	return nil
 }
 
-// takeBackupSettings copies the given settings of scheduled backups into a request. It rejects them
-// if the sequencer runs a release that would store them unread.
-func (s *plannerService) takeBackupSettings(ctx context.Context, given *adminpb.ClusterSettings, into *placementpb.Settings) error {
+// takeBackupSettings copies the given settings of scheduled backups into a request.
+func takeBackupSettings(given *adminpb.ClusterSettings, into *placementpb.Settings) {
 	into.BackupUrl, into.BackupRecipients = given.BackupUrl, given.BackupRecipients
 	into.BackupIntervalMs, into.BackupFullIntervalMs = given.BackupIntervalMs, given.BackupFullIntervalMs
 	into.BackupRetentionMs, into.BackupHoldMs = given.BackupRetentionMs, given.BackupHoldMs
-	if !into.HasBackupFields() || s.clusterVersion == nil || feature.ScheduledBackups.In(s.clusterVersion.Current()) {
-		return nil
-	}
-	if load := s.loads(ctx)[s.leader()]; load != nil && !feature.ScheduledBackups.In(placementpb.VersionOf(load.MaxVersion)) {
-		return errBackupsNeedUpgrade
-	}
-	return nil
 }
 
 func showBackupSettings(p placementpb.BackupPolicy, into *adminpb.ClusterSettings) {

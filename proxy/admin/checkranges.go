@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -69,9 +68,6 @@ func (s *checkService) spansToCheck(ctx context.Context, ids []uint64) (spans []
 	dir, err := s.directory()
 	if err != nil {
 		return nil, err
-	}
-	if s.clusterVersion != nil && !feature.ReplicaChecks.In(s.clusterVersion.Current()) {
-		return nil, feature.ReplicaChecks.Err()
 	}
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(ids))) {
 		d := dir.ByID(id)

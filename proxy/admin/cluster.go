@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -62,9 +61,9 @@ func (s *cluster) nodeList() *placementpb.NodeList {
 	return s.placement.Nodes()
 }
 
-// hasPlanner reports whether the cluster is known to run the planner.
+// hasPlanner reports whether this server has ever reached the sequencer, which runs the planner.
 func (s *cluster) hasPlanner() bool {
-	return s.placement != nil && (s.clusterVersion == nil || feature.Planner.In(s.clusterVersion.Current()))
+	return s.placement != nil && (s.clusterVersion == nil || s.clusterVersion.Current() != 0)
 }
 
 // halfDeadline bounds a call whose answer is optional, so that there is time to respond without it.

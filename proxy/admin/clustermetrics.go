@@ -34,7 +34,7 @@ var (
 	descJobs             = desc("hawser_cluster_jobs", "Unfinished jobs.", "kind")
 	descJobsBlocked      = desc("hawser_cluster_jobs_blocked", "Planner jobs that cannot make progress.")
 	descJobBytes         = desc("hawser_cluster_job_remaining_bytes", "Bytes that jobs still have to copy. A move also counts in the job that it is part of.", "kind")
-	descPlannerEnabled   = desc("hawser_cluster_planner_enabled", "1 if the planner repairs, splits and balances ranges. 0 with planner=off and at cluster version 1.")
+	descPlannerEnabled   = desc("hawser_cluster_planner_enabled", "1 if the planner repairs, splits and balances ranges. 0 with planner=off.")
 )
 
 // clusterCollector exports the cluster's status. Only the sequencer's node does, so that each
@@ -89,7 +89,7 @@ func (v *clusterView) metrics() (all []prometheus.Metric) {
 	gauge(descUnavailable, float64(st.UnavailableRanges))
 	gauge(descUnderReplicated, float64(st.UnderReplicatedRanges))
 	gauge(descFailuresSurvived, float64(st.FailuresSurvived))
-	gauge(descPlannerEnabled, bit(st.Settings.GetPlanner() && v.version != placementpb.Version1))
+	gauge(descPlannerEnabled, bit(st.Settings.GetPlanner()))
 	if st.FailuresWanted != nil {
 		gauge(descFailuresWanted, float64(*st.FailuresWanted))
 	}

@@ -23,7 +23,7 @@ type clusterView struct {
 	metaVoters []uint64
 	alarms     []*pb.AlarmMember
 	// version is the cluster's, and supported the highest of this server.
-	version, supported placementpb.Version
+	version placementpb.Version
 	// loads has the nodes that answered.
 	loads     map[uint64]*placementpb.NodeLoad
 	quorum    bool
@@ -107,7 +107,7 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 		v.sequencer = s.leader()
 	}
 	if s.clusterVersion != nil {
-		v.version, v.supported = s.clusterVersion.Current(), s.clusterVersion.Supported()
+		v.version = s.clusterVersion.Current()
 	}
 	return &v, nil
 }
@@ -123,7 +123,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 		resp.Bytes, resp.Imbalance = &v.planner.Bytes, new(imbalance(resp.Nodes))
 		resp.Bottleneck = bottleneckOf(v.planner.Bottleneck)
 	}
-	if v.quorum && v.memberJobs != nil && (v.planner != nil || v.version == placementpb.Version1) {
+	if v.quorum && v.memberJobs != nil && v.planner != nil {
 		resp.Jobs = new(uint64(len(v.memberJobs.Jobs) + len(v.planner.GetJobs())))
 	}
 	r := v.replication()
@@ -156,10 +156,6 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 			"So is whether the nodes that answer have caught up. A range counts as available if most of its voters answer.",
 			"Members, ranges and settings are the last that this server has seen. If it is cut off, the other nodes may be working.",
 		}
-	case v.version == placementpb.Version1 && v.isStarting():
-		resp.Unknown = []string{"Sizes and balance are unknown, and ranges are not repaired, until each initial member has started once."}
-	case v.version == placementpb.Version1:
-		resp.Unknown = []string{"Sizes and balance are unknown until the cluster version is 2."}
 	case resp.Jobs == nil:
 		resp.Unknown = []string{"The sequencer did not report sizes or jobs in time."}
 	}

@@ -14,7 +14,7 @@ import (
 // healthyView has nodes 1 to n, and ranges 1, 2 and so on with voters on the given nodes.
 func healthyView(n, replicas int, ranges ...[]uint64) *clusterView {
 	v := &clusterView{
-		nodes: &placementpb.NodeList{}, loads: map[uint64]*placementpb.NodeLoad{}, quorum: true, version: placementpb.Version2,
+		nodes: &placementpb.NodeList{}, loads: map[uint64]*placementpb.NodeLoad{}, quorum: true, version: placementpb.MinVersion,
 		planner: &placementpb.PlacementStatus{Replicas: uint32(replicas)}, memberJobs: &placementpb.MemberResult{},
 	}
 	for id := uint64(1); id <= uint64(n); id++ {
@@ -134,41 +134,6 @@ func TestStatusAdvisesNoCommandThatWouldBeRefused(t *testing.T) {
 	delete(v.loads, 2)
 	want("another replica is down", command(v, "node-down", 1), "hawser range describe 1")
 	want("the node holds no lost range", command(v, "node-down", 4), "etcdctl member remove 4")
-
-	v = healthyView(3, 3, []uint64{1, 2, 3})
-	v.version, v.supported = placementpb.Version1, placementpb.Version3
-	for _, load := range v.loads {
-		load.MaxVersion = uint32(v.supported)
-	}
-	want("all members are upgraded", command(v, "upgrade-unfinished", 0), "hawser upgrade finish")
-	v.loads[3].MaxVersion--
-	want("a member is not upgraded", command(v, "upgrade-unfinished", 0), "hawser upgrade status")
-	delete(v.loads, 3)
-	want("a member is down", command(v, "upgrade-unfinished", 0), "hawser upgrade status")
-}
-
-func TestStartingClusterIsNoUnfinishedUpgrade(t *testing.T) {
-	v := healthyView(3, 3, []uint64{1, 2, 3})
-	v.version = placementpb.Version1
-	want := func(when, kinds string) {
-		t.Helper()
-		var got []string
-		for _, p := range v.status().Problems {
-			got = append(got, p.Kind)
-		}
-		if fmt.Sprint(got) != kinds {
-			t.Errorf("%s: %v, want %s", when, got, kinds)
-		}
-	}
-	want("old directories", "[upgrade-unfinished]")
-	for _, load := range v.loads {
-		load.StoredVersion = uint32(placementpb.MaxVersion)
-	}
-	want("new directories", "[]")
-	delete(v.loads, 3)
-	want("an unknown directory", "[node-down ranges-under-replicated upgrade-unfinished]")
-	v.nodes.Get(3).Incarnation = nil
-	want("a member is late", "[node-not-started ranges-under-replicated]")
 }
 
 func TestImbalanceLeavesOutDrainingNodes(t *testing.T) {

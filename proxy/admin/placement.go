@@ -10,17 +10,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/capacity/rangesize"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-var (
-	errNoPlacement  = status.Error(codes.Unimplemented, "hawser: this server cannot reach the planner")
-	errNeedsUpgrade = feature.Planner.Err()
-)
+var errNoPlacement = status.Error(codes.Unimplemented, "hawser: this server cannot reach the planner")
 
 // outcomeCodes are the gRPC codes of the outcomes that reject a request.
 var outcomeCodes = map[placementpb.PlacementOutcome]codes.Code{
@@ -32,25 +28,13 @@ var outcomeCodes = map[placementpb.PlacementOutcome]codes.Code{
 // plannerService starts and lists the planner's jobs, and changes its settings.
 type plannerService struct{ *cluster }
 
-// sequencerIsOld reports whether the sequencer runs a release that ignores placement requests.
-func (s *plannerService) sequencerIsOld(ctx context.Context) bool {
-	if s.hasPlanner() {
-		return false
-	}
-	load := s.loads(ctx)[s.leader()]
-	return load != nil && !feature.Planner.In(placementpb.VersionOf(load.MaxVersion))
-}
-
 // askPlanner sends one request for root. Its error is a gRPC status, and includes every outcome
 // that rejects the request.
 func (s *plannerService) askPlanner(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
 	var result *placementpb.PlacementResult
 	err := s.access.AsRoot(ctx, func(permit uint64) (err error) {
-		switch {
-		case s.placement == nil:
+		if s.placement == nil {
 			return errNoPlacement
-		case s.sequencerIsOld(ctx):
-			return errNeedsUpgrade
 		}
 		r.Permit = permit
 		asking, cancel := context.WithTimeout(ctx, s.requestTimeout)
@@ -64,18 +48,12 @@ func (s *plannerService) askPlanner(ctx context.Context, r *placementpb.Placemen
 	if err != nil {
 		return nil, s.access.Status(err)
 	}
-	if len(result.Blockers) > 0 && r.Settings.HasBackupFields() {
-		return nil, &placementpb.UpgradeError{Version: feature.ScheduledBackups.Since(), Blockers: result.Blockers}
-	}
 	return result, s.placementError(result)
 }
 
 func (s *cluster) placementError(result *placementpb.PlacementResult) error {
-	if result.Reason == placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION && len(result.Blockers) == 0 {
-		return errNeedsUpgrade
-	}
 	if result.Refused {
-		return s.members.Refusal(&placementpb.MemberResult{Reason: result.Reason, Blockers: result.Blockers})
+		return s.members.Refusal(&placementpb.MemberResult{Reason: result.Reason})
 	}
 	if code, rejected := outcomeCodes[result.Outcome]; rejected {
 		return status.Error(code, "hawser: "+result.Message)
@@ -191,15 +169,13 @@ func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettings
 	if given.Planner != nil {
 		settings.PlannerOff = new(!*given.Planner)
 	}
-	if err := s.takeFastRanges(given, settings); err != nil {
-		return nil, err
+	if given.FastRanges != nil {
+		settings.FastRangesOff = new(!*given.FastRanges)
 	}
 	if err := s.takeTenantDefaults(given.TenantDefaults, settings); err != nil {
 		return nil, err
 	}
-	if err := s.takeBackupSettings(ctx, given, settings); err != nil {
-		return nil, err
-	}
+	takeBackupSettings(given, settings)
 	if err := s.checkReplicaTarget(ctx, replicas, r.AllowSingleCopy); err != nil {
 		return nil, err
 	}
@@ -225,21 +201,6 @@ func takeReplicas(given *adminpb.ClusterSettings, into *placementpb.Settings) (u
 	}
 	into.AskedReplicas = given.Replicas
 	return given.GetReplicas(), nil
-}
-
-// takeFastRanges copies the setting into a request. Below cluster version 4 it can only be on,
-// because a sequencer of an earlier release would store it unread.
-func (s *plannerService) takeFastRanges(given *adminpb.ClusterSettings, into *placementpb.Settings) error {
-	switch {
-	case given.FastRanges == nil:
-	case s.clusterVersion == nil || feature.FastRangesSetting.In(s.clusterVersion.Current()):
-		into.FastRangesOff = new(!*given.FastRanges)
-	case s.clusterVersion.Current() == 0:
-		return status.Error(codes.Unavailable, "hawser: this server has not reached the sequencer yet")
-	case !*given.FastRanges:
-		return feature.FastRangesSetting.Err()
-	}
-	return nil
 }
 
 // lastKnownSettings returns the settings by a node's own list of the members.

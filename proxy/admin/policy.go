@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -35,9 +34,6 @@ type policyService struct {
 func (s *policyService) change(ctx context.Context, c *placementpb.PolicyChange) error {
 	if err := s.planner.access.CheckRoot(ctx); err != nil {
 		return err
-	}
-	if v := s.planner.clusterVersion; v != nil && v.Current() != 0 && !feature.Policies.In(v.Current()) {
-		return feature.Policies.Err()
 	}
 	_, err := s.planner.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET_POLICY, Policy: c})
 	return err

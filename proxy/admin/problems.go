@@ -64,11 +64,6 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 			Kind: "planner-off", Message: "The planner is off, so ranges are not repaired, split or balanced.", Command: "hawser cluster set planner=on",
 		})
 	}
-	if v.version == placementpb.Version1 && !v.isStarting() {
-		found = append(found, &adminpb.Problem{
-			Kind: "upgrade-unfinished", Message: "The cluster version is 1, so ranges are not repaired, split or balanced.", Command: v.upgradeCommand(),
-		})
-	}
 	slices.SortStableFunc(found, func(a, b *adminpb.Problem) int { return cmp.Compare(urgency(b), urgency(a)) })
 	return found
 }
@@ -86,31 +81,6 @@ func (v *clusterView) dependsOnDrained() bool {
 		}
 	}
 	return v.quorum && draining > 0 && others <= len(v.metaVoters)/2
-}
-
-// isStarting reports whether the cluster version will rise without an upgrade, as it does in a new or
-// restored cluster once a majority has started.
-func (v *clusterView) isStarting() bool {
-	for _, n := range v.nodes.GetNodes() {
-		load := v.loads[n.NodeId]
-		if load == nil && n.Started() || load != nil && placementpb.VersionOf(load.StoredVersion) == placementpb.Version1 {
-			return false
-		}
-	}
-	return len(v.loads) > 0
-}
-
-// upgradeCommand returns the command that finishes an upgrade or, if that would be refused, the one
-// that shows why.
-func (v *clusterView) upgradeCommand() string {
-	blocks := func(n *placementpb.Node) bool {
-		load := v.loads[n.NodeId]
-		return load == nil || placementpb.VersionOf(load.MaxVersion) < v.supported
-	}
-	if !v.quorum || slices.ContainsFunc(v.nodes.GetNodes(), blocks) {
-		return "hawser upgrade status"
-	}
-	return "hawser upgrade finish"
 }
 
 func outageProblem(o availability.Outage) *adminpb.Problem {

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -18,19 +17,7 @@ import (
 // This file has the cluster settings for new tenants. They are copied at a creation, so changing
 // them leaves the existing tenants alone.
 
-// require returns an error unless the cluster version is known to allow the feature.
-func (s *cluster) require(f feature.Feature) error {
-	switch {
-	case s.clusterVersion == nil || f.In(s.clusterVersion.Current()):
-		return nil
-	case s.clusterVersion.Current() == 0:
-		return status.Error(codes.Unavailable, "hawser: this server has not reached the sequencer yet")
-	}
-	return f.Err()
-}
-
-// takeTenantDefaults copies the defaults into a request. Below cluster version 5 they can only have the
-// values that they have anyway.
+// takeTenantDefaults copies the defaults into a request.
 func (s *plannerService) takeTenantDefaults(d *adminpb.TenantDefaults, into *placementpb.Settings) error {
 	bounds := []int64{d.GetQuotaBytes(), d.GetQuotaKeys(), d.GetRequestsPerSecond(), d.GetBytesPerSecond(), d.GetWatchers(), d.GetLeases(), d.GetHistoryBytes()}
 	switch retention := d.GetRetentionSeconds(); {
@@ -40,13 +27,6 @@ func (s *plannerService) takeTenantDefaults(d *adminpb.TenantDefaults, into *pla
 		return status.Errorf(codes.InvalidArgument, "hawser: a tenant's bounds must not be negative or above %d", int64(placementpb.MaxPolicyValue))
 	case retention < 0 || retention > placementpb.MaxRetentionSeconds:
 		return status.Error(codes.InvalidArgument, "hawser: tenant-retention must be between a second and 366 days")
-	}
-	if err := s.require(feature.TenantDefaults); err != nil {
-		if status.Code(err) == codes.FailedPrecondition && slices.Max(bounds) == 0 &&
-			cmp.Or(d.GetRetentionSeconds(), placementpb.DefaultRetentionSeconds) == placementpb.DefaultRetentionSeconds {
-			return nil
-		}
-		return err
 	}
 	into.TenantDefaults = &placementpb.TenantDefaults{
 		QuotaBytes: d.QuotaBytes, QuotaKeys: d.QuotaKeys, RequestsPerSecond: d.RequestsPerSecond, BytesPerSecond: d.BytesPerSecond,
@@ -65,9 +45,8 @@ func tenantDefaults(stored *placementpb.TenantDefaults) *adminpb.TenantDefaults 
 }
 
 // withDefaults returns a copy of a request with the defaults for what it leaves out, and the quota for its prefix or nil.
-// A server that does not know the cluster version yet asks for them too.
 func (s *tenantService) withDefaults(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantRequest, *placementpb.PrefixQuota, error) {
-	if s.c.placement == nil || status.Code(s.c.require(feature.TenantDefaults)) == codes.FailedPrecondition {
+	if s.c.placement == nil {
 		return r, nil, nil
 	}
 	current, err := s.quotas.planner.askPlanner(ctx, &placementpb.PlacementRequest{})
@@ -75,7 +54,7 @@ func (s *tenantService) withDefaults(ctx context.Context, r *adminpb.CreateTenan
 		return nil, nil, err
 	}
 	stored := current.Status.GetSettings().GetTenantDefaults()
-	if stored == nil { // always so below cluster version 5
+	if stored == nil {
 		return r, nil, nil
 	}
 	d := tenantDefaults(stored)

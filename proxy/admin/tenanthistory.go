@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -94,15 +93,16 @@ func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTe
 	return &adminpb.CompactTenantsResponse{}, s.c.access.Status(err)
 }
 
-// newestFloors returns the floors that discard all history of tenants. From cluster version 5 these are
-// their last changes, so that an idle tenant's watch still resumes. Before, space follows the lowest floor.
+// newestFloors returns the floors that discard all history of tenants. These are their last changes, so that
+// an idle tenant's watch still resumes.
 // incomplete names the tenants whose last change may be later.
 func (s *tenantService) newestFloors(t *background.Task, tenants []*placementpb.Tenant, newest int64) (floors []*placementpb.Floor, incomplete []string, err error) {
-	cutoffs, changes := make([]history.Cutoff, len(tenants)), make([]history.Change, len(tenants))
+	cutoffs := make([]history.Cutoff, len(tenants))
 	for i, tenant := range tenants {
-		cutoffs[i], changes[i].Revision = history.Cutoff{Tenant: tenant, Revision: newest, Enough: math.MaxInt64}, newest
+		cutoffs[i] = history.Cutoff{Tenant: tenant, Revision: newest, Enough: math.MaxInt64}
 	}
-	for again := s.c.clusterVersion != nil && feature.TenantHistory.In(s.c.clusterVersion.Current()); again; {
+	var changes []history.Change
+	for again := true; again; {
 		changes, err = s.c.history.LastChanges(t, cutoffs)
 		again = errors.Is(err, history.ErrNoAnswer) && t.Sleep(retryPause)
 	}

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -9,7 +8,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -28,7 +26,7 @@ func checkJump(r *adminpb.StepImportRequest, revision int64) error {
 
 // StepImport takes one step of a tenant's import (R18). The sequencer judges the attempt, and this server the contents.
 func (s *tenantService) StepImport(ctx context.Context, r *adminpb.StepImportRequest) (*adminpb.StepImportResponse, error) {
-	if err := cmp.Or(s.mayManageTenants(ctx), s.c.require(feature.Imports)); err != nil {
+	if err := s.mayManageTenants(ctx); err != nil {
 		return nil, err
 	}
 	var t *placementpb.Tenant

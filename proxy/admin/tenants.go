@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -65,16 +64,6 @@ func (s *tenantService) changeTenant(ctx context.Context, c *placementpb.TenantC
 	if err := s.mayManageTenants(ctx); err != nil {
 		return err
 	}
-	// The sequencer checks this too, unless it is of an earlier release.
-	if v := s.c.clusterVersion; v != nil && v.Current() != 0 && !feature.Tenants.In(v.Current()) {
-		return feature.Tenants.Err()
-	}
-	if v := s.c.clusterVersion; c.Tenant.History != nil && v != nil && v.Current() != 0 && !feature.HistoryQuotas.In(v.Current()) {
-		return feature.HistoryQuotas.Err()
-	}
-	if err := s.c.require(feature.ReadOnlyUsers); c.SetReadOnly && err != nil {
-		return err
-	}
 	return s.c.access.Status(s.tenants.Change(ctx, c))
 }
 
@@ -125,9 +114,6 @@ func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantReque
 
 // leaseSecret gives a tenant a secret, unless it has one, and returns it.
 func (s *tenantService) leaseSecret(ctx context.Context, name string) (*adminpb.SetTenantResponse, error) {
-	if err := cmp.Or(s.mayManageTenants(ctx), s.c.require(feature.WideLeaseIDs)); err != nil {
-		return nil, err
-	}
 	if err := s.changeTenant(ctx, leaseowner.AddSecret(&placementpb.Tenant{Name: name})); err != nil {
 		return nil, err
 	}

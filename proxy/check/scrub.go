@@ -14,10 +14,8 @@ import (
 // Part is some keys that the scrub checks.
 type Part struct {
 	Span rangepb.Span
-	// NodeID is the node that asks, and has a replica of the keys.
+	// NodeID is the node that asks, and has a replica of the keys. A learner is checked alone.
 	NodeID uint64
-	// Alone leaves the other replicas out. A learner is always checked alone.
-	Alone bool
 }
 
 var errMoved = errors.New("this node no longer has a replica of the range")
@@ -68,7 +66,7 @@ func (s *scope) span(d *rangepb.RangeDescriptor) rangepb.Span {
 }
 
 func (s *scope) replicas(d *rangepb.RangeDescriptor) ([]*rangepb.Replica, error) {
-	if s.part == nil || !s.part.Alone && d.HasVoterOn(s.part.NodeID) {
+	if s.part == nil || d.HasVoterOn(s.part.NodeID) {
 		return d.Voters(), nil
 	}
 	if own := d.ReplicaOn(s.part.NodeID); own != nil {

@@ -36,19 +36,17 @@ func TestScrubTellsThoseThatTookPart(t *testing.T) {
 	for _, c := range []struct {
 		round string
 		old   uint64
-		alone bool
 		want  string
 	}{
 		{round: "aaa", want: "1:true 2:true 3:true"},
 		{round: "aa-", want: "1:false 2:false"},
 		{round: "?aa", want: "1:false 2:false 3:false"},
 		{round: "aaa", old: 2, want: "1:false 3:false"},
-		{round: "abc", alone: true, want: "1:true"},
 	} {
 		s := &recording{scripted: scripted{rounds: []string{c.round}, boundaries: []string{"m"}}, old: c.old}
 		checker := Checker{Nodes: blockingNodes{t.Context(), s}, Logger: zap.NewNop()}
 		background.Run(t.Context(), func(task *background.Task) {
-			end, err := checker.Scrub(task, Part{Span: rangepb.Span{Start: []byte("c"), End: []byte("x")}, NodeID: 1, Alone: c.alone})
+			end, err := checker.Scrub(task, Part{Span: rangepb.Span{Start: []byte("c"), End: []byte("x")}, NodeID: 1})
 			if got := strings.Join(s.verdicts, " "); err != nil || string(end) != "m" || got != c.want {
 				t.Errorf("%+v: %s up to %q, %v", c, got, end, err)
 			}

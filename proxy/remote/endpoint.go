@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -128,7 +127,7 @@ func (c *contact) latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans [
 	m := &rangepb.LatchRequest{
 		ClusterId: c.r.cfg.ClusterID, RangeId: rangeID, Epoch: epoch,
 		Owner: rangewire.OwnerOf(owner), Spans: rangewire.LatchSpansOf(spans),
-		WantHeads: c.r.cfg.Version != nil && feature.LatchStreams.In(c.r.cfg.Version()),
+		WantHeads: true,
 	}
 	call := &leaderCall{rangeID: rangeID}
 	c.calls.Add(1)

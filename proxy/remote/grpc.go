@@ -44,17 +44,6 @@ func (p *grpcPeer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteRespon
 	return p.writes.add(m, writeBytes(m), done)
 }
 
-// Latch implements Peer. A node that can be asked for heads also has the stream of latches.
-func (p *grpcPeer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
-	if m.GetWantHeads() {
-		return p.streamLatch(m, done)
-	}
-	out := &rangepb.LatchResponse{}
-	return p.start(func(ctx context.Context, conn grpc.ClientConnInterface) error {
-		return sendOnce(ctx, conn, rangepb.Ranges_Latch_FullMethodName, m, out)
-	}, func(err error) { done(out, err) })
-}
-
 // Call implements Peer.
 func (p *grpcPeer) Call(method string, in, out proto.Message, done func(error)) (cancel func()) {
 	return p.start(func(ctx context.Context, conn grpc.ClientConnInterface) error {

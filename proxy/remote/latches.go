@@ -14,9 +14,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangewire"
 )
 
-// streamLatch requests a latch on the node's stream of latches. If it is cancelled after it has left,
+// Latch requests a latch on the node's stream of latches. If it is cancelled after it has left,
 // a release follows it there.
-func (p *grpcPeer) streamLatch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
+func (p *grpcPeer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
 	size := proto.Size(m)
 	return p.latches.add(&rangepb.NumberedLatch{Latch: m}, size, func(out *rangepb.LatchResponse, err error) {
 		if errors.Is(err, context.Canceled) && !errors.Is(err, ErrNotSent) {

@@ -13,9 +13,8 @@ import (
 )
 
 // latchingRanges returns a server without replicas whose only range is led by n.
-func latchingRanges(t *testing.T, n *node, version placementpb.Version) *Ranges {
+func latchingRanges(t *testing.T, n *node) *Ranges {
 	cfg := newLayout([]string{""}, []uint64{2}).config(wire{2: n})
-	cfg.Version = func() placementpb.Version { return version }
 	return newRanges(t, cfg)
 }
 
@@ -38,18 +37,16 @@ func TestALatchBringsTheHeadsOfAFewKeys(t *testing.T) {
 		many = append(many, fmt.Sprint("c", i))
 	}
 	for name, c := range map[string]struct {
-		version placementpb.Version
 		keys    []string
 		brought bool
 	}{
-		"the most keys":  {placementpb.Version7, many[:16], true},
-		"one more":       {placementpb.Version7, many, false},
-		"an old cluster": {placementpb.Version6, many[:2], false},
+		"the most keys": {many[:16], true},
+		"one more":      {many, false},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			store, last := storeAfter(t, putOf("a", "1"), putOf("a", "2"))
 			n := &node{t: t, store: store, latch: func(done func(rangepb.LatchAnswer)) { done(rangepb.LatchAnswer{Term: 1, Resolved: last}) }}
-			r, spans := latchingRanges(t, n, c.version), pointSpans(c.keys...)
+			r, spans := latchingRanges(t, n), pointSpans(c.keys...)
 			a := <-startLatch(r, 1, spans)
 			must(t, a.Err)
 			reads := n.reads.Load()
@@ -75,7 +72,7 @@ func TestABrokenStreamReleasesOnlyTheLatchesThatItHasNotAnswered(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		asked := make(chan func(rangepb.LatchAnswer), 3)
 		n := &node{t: t, unlatched: make(chan uint64, 9), latch: func(done func(rangepb.LatchAnswer)) { asked <- done }}
-		r, span := latchingRanges(t, n, placementpb.Version7), []mvcc.Access{{Start: []byte("a"), End: []byte("b")}}
+		r, span := latchingRanges(t, n), []mvcc.Access{{Start: []byte("a"), End: []byte("b")}}
 		given := startLatch(r, 1, span)
 		(<-asked)(rangepb.LatchAnswer{Term: 1})
 		must(t, (<-given).Err)
@@ -95,7 +92,7 @@ func TestACancelledLatchIsReleasedOnItsStream(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		asked := make(chan func(rangepb.LatchAnswer), 1)
 		n := &node{t: t, unlatched: make(chan uint64, 9), latch: func(done func(rangepb.LatchAnswer)) { asked <- done }}
-		peer := latchingRanges(t, n, placementpb.Version7).dialGRPC(2)
+		peer := latchingRanges(t, n).dialGRPC(2)
 		defer peer.Close()
 		m := &rangepb.LatchRequest{ClusterId: cluster, RangeId: 1, Epoch: 1, Owner: &rangepb.Owner{NodeId: 1, Number: 1}, WantHeads: true}
 		failed := make(chan error, 1)

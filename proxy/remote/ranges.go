@@ -68,8 +68,6 @@ type Config struct {
 	// Conn returns the gRPC connection to a node. It does not block; the error says why there
 	// is none now. Not needed with Dial.
 	Conn func(nodeID uint64) (grpc.ClientConnInterface, error)
-	// Version returns the cluster version. nil allows no feature.
-	Version func() placementpb.Version
 	// Pacer gives the senders on those connections their turns. May be nil.
 	Pacer *batching.Pacer
 	// Dial returns a new way to a node. It does not block. nil: gRPC over Conn.

@@ -16,7 +16,7 @@ var errNoTimeLeft = clientError(&rangepb.Error{Kind: rangepb.Busy, Err: errors.N
 // attempts, and the holders of its latches, may each wait at a leader. The caller holds o.mu.
 func (o *write) startDeadline() {
 	cfg := &o.r.cfg
-	if o.revoke != nil || o.size < int64(cfg.DepositBytes) || !cfg.deposits() {
+	if o.revoke != nil || o.size < int64(cfg.DepositBytes) || cfg.Deposit == nil {
 		return
 	}
 	left := cfg.RequestTimeout - min(cfg.ElectionTimeout, cfg.RequestTimeout/2)/2

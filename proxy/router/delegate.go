@@ -4,7 +4,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/stages"
@@ -28,15 +27,6 @@ type Peers interface {
 	// DelegateRevoke has the sequencer's node revoke a lease. If that is this node, or unknown,
 	// the error is of kind Dropped.
 	DelegateRevoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) (withdraw func())
-}
-
-// peers returns Config.Peers once every node understands delegation and latches that do not
-// wait, and nil until then.
-func (r *Router) peers() Peers {
-	if r.cfg.Version == nil || !feature.Delegation.In(r.cfg.Version()) {
-		return nil
-	}
-	return r.cfg.Peers
 }
 
 func rangeIDs(pieces []rangepb.Piece) []uint64 {
@@ -67,7 +57,7 @@ func (d *Directory) rangesOfKeys(spans []mvcc.Access) []uint64 {
 // delegate sends a transaction to another node if that leads all of its ranges, and reports
 // whether it did. A write is delegated once at most.
 func (o *write) delegate() bool {
-	peers := o.r.peers()
+	peers := o.r.cfg.Peers
 	if peers == nil || o.kept || o.strict || o.wide || !singleKeys(o.spans) {
 		return false
 	}
@@ -85,7 +75,7 @@ func (o *write) delegate() bool {
 
 // delegateRevoke sends a revoke to the sequencer's node, and reports whether it tried to.
 func (o *write) delegateRevoke() bool {
-	peers, rv := o.r.peers(), o.revoke
+	peers, rv := o.r.cfg.Peers, o.revoke
 	if peers == nil || o.kept || rv.expired || rv.check != nil {
 		return false
 	}
@@ -119,7 +109,7 @@ type delegatedGet struct {
 // readerOf returns the node to which a get is delegated, and its range. The node is 0 if the request
 // is another kind of read, or if this node has the range.
 func (r *Router) readerOf(req *mvcc.Request) (node, rangeID uint64) {
-	peers, dir := r.peers(), r.dir.Load()
+	peers, dir := r.cfg.Peers, r.dir.Load()
 	if peers == nil || dir == nil || req.Range == nil || req.Range.Serializable || len(req.Range.RangeEnd) > 0 {
 		return 0, 0
 	}

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -40,7 +39,7 @@ type depositing struct {
 type depositCounters struct {
 	sent, rejected atomic.Uint64
 	// The fallbacks, by reason.
-	failed, timeout, unavailable, tooLarge, deletes, clusterVersion atomic.Uint64
+	failed, timeout, unavailable, tooLarge, deletes atomic.Uint64
 }
 
 func (c *depositCounters) fill(s *Stats) {
@@ -52,12 +51,6 @@ func (c *depositCounters) fill(s *Stats) {
 	f.Unavailable = c.unavailable.Load()
 	f.TooLarge = c.tooLarge.Load()
 	f.Delete = c.deletes.Load()
-	f.ClusterVersion = c.clusterVersion.Load()
-}
-
-// deposits reports whether transactions may use deposits.
-func (c *Config) deposits() bool {
-	return c.Deposit != nil && c.Version != nil && feature.Deposits.In(c.Version())
 }
 
 // depositors returns the indexes of the participants whose effects are to be deposited. It counts
@@ -71,8 +64,6 @@ func (r *Router) depositors(commit *placementpb.TxnCommit) (indexes []int) {
 	for i, p := range commit.Participants {
 		switch size := len(p.Effects); {
 		case size < cfg.DepositBytes:
-		case !cfg.deposits():
-			counts.clusterVersion.Add(1)
 		case len(commit.Revokes) > 0 || mvcc.MayHaveSpan(p.Effects):
 			counts.deletes.Add(1)
 		case size > maxDepositBytes:

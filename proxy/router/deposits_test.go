@@ -31,7 +31,6 @@ func TestADepositThatDoesNotSucceed(t *testing.T) {
 			w.sendCut()
 			cfg := &w.router.cfg
 			cfg.DepositBytes, cfg.RequestTimeout = 1, time.Second
-			cfg.Version = func() placementpb.Version { return 6 }
 			cfg.Deposit = func(_ *depositpb.DepositRequest, done func(error)) func() {
 				if c.answer == nil {
 					return func() { done(errors.New("cancelled")) }
@@ -63,7 +62,7 @@ func depositCounts(r *Router) string {
 	s := r.Stats()
 	f := s.DepositFallbacks
 	fallbacks := map[string]uint64{
-		"failed": f.Failed, "timeout": f.Timeout, "unavailable": f.Unavailable, "too-large": f.TooLarge, "delete": f.Delete, "cluster-version": f.ClusterVersion,
+		"failed": f.Failed, "timeout": f.Timeout, "unavailable": f.Unavailable, "too-large": f.TooLarge, "delete": f.Delete,
 	}
 	maps.DeleteFunc(fallbacks, func(_ string, n uint64) bool { return n == 0 })
 	return fmt.Sprintf("%d sent, %d rejected, %v", s.Deposits, s.RejectedDeposits, fallbacks)
@@ -111,9 +110,7 @@ func TestLargeEffectsWithoutADepositAreCounted(t *testing.T) {
 	revoke := commitOf(100)
 	revoke.Revokes = []int64{1}
 	deposits := len(w.router.depositors(commitOf(100))) + len(w.router.depositors(revoke)) + len(w.router.depositors(commitOf(maxDepositBytes+1)))
-	w.router.cfg.Version = func() placementpb.Version { return 5 }
-	deposits += len(w.router.depositors(commitOf(100)))
-	if got := depositCounts(w.router); deposits != 1 || got != "0 sent, 0 rejected, map[cluster-version:1 delete:1 too-large:1]" {
+	if got := depositCounts(w.router); deposits != 1 || got != "0 sent, 0 rejected, map[delete:1 too-large:1]" {
 		t.Errorf("%d deposits, and counted %s", deposits, got)
 	}
 }
@@ -125,7 +122,6 @@ func TestALargeTransactionIsRejectedBeforeItsWaitForALatchTimesOut(t *testing.T)
 		w.sendCut()
 		cfg := &w.router.cfg
 		cfg.DepositBytes, cfg.RequestTimeout = 1, 7*time.Second
-		cfg.Version = func() placementpb.Version { return 6 }
 		cfg.Deposit = func(*depositpb.DepositRequest, func(error)) func() { panic("a deposit without its latch") }
 		first, second := w.ranges[w.dir[0].RangeId], w.ranges[w.dir[1].RangeId]
 		second.latches[1<<40] = []mvcc.Access{{Start: []byte("z"), Write: true}}
@@ -150,7 +146,6 @@ func depositWorld(t *testing.T) *world {
 	w.sendCut()
 	cfg := &w.router.cfg
 	cfg.DepositBytes, cfg.RequestTimeout = 1, 7*time.Second
-	cfg.Version = func() placementpb.Version { return 6 }
 	cfg.Deposit = func(_ *depositpb.DepositRequest, done func(error)) func() {
 		w.post("deposit", func() { done(errors.New("the latch has ended")) })
 		return func() {}

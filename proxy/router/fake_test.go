@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand"
@@ -89,6 +90,8 @@ type fakeRange struct {
 	queue   []func()
 	waiting []waiting
 	latches map[uint64][]mvcc.Access
+	// owners are those of the latches that are given or wait, by number.
+	owners  map[uint64]*placementpb.TxnID
 	blocked []func() // writes and latches that wait for a latch or for the log
 }
 
@@ -125,7 +128,7 @@ func newWorld(t testing.TB, seed int64, boundaries ...string) *world {
 		d := &rangepb.RangeDescriptor{RangeId: w.nextID, Epoch: 1, Start: []byte(start), End: []byte(b)}
 		w.dir = append(w.dir, d)
 		w.last[d.RangeId] = 1
-		w.ranges[d.RangeId] = &fakeRange{id: d.RangeId, desc: d, resolved: 1, latches: map[uint64][]mvcc.Access{}}
+		w.ranges[d.RangeId] = &fakeRange{id: d.RangeId, desc: d, resolved: 1, latches: map[uint64][]mvcc.Access{}, owners: map[uint64]*placementpb.TxnID{}}
 		start = b
 	}
 	for _, b := range boundaries {
@@ -333,23 +336,41 @@ func (w fakeRanges) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.R
 func (w fakeRanges) Latch(id, epoch uint64, owner *placementpb.TxnID, spans []mvcc.Access, done func(rangepb.LatchAnswer)) {
 	w.interrupted()
 	fr := w.ranges[id]
+	refuse := func(kind rangepb.ErrorKind) {
+		delete(fr.owners, owner.Number)
+		done(rangepb.LatchAnswer{Err: &rangepb.Error{Kind: kind, RangeID: id}})
+	}
 	var try func()
 	try = func() {
+		blocked := w.closed[id] || len(fr.queue) > 0 || fr.latched(spans)
 		switch {
-		case w.chance(w.refuseLatch):
-			done(rangepb.LatchAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped, RangeID: id}})
-			return
+		case w.chance(w.refuseLatch), fr.owners[owner.Number] == nil: // The owner may have withdrawn it.
+			refuse(rangepb.Dropped)
 		case fr.desc.Epoch != epoch || w.descriptor(id).Epoch != epoch:
-			done(rangepb.LatchAnswer{Err: &rangepb.Error{Kind: rangepb.Stale, RangeID: id}})
-			return
-		case w.closed[id] || len(fr.queue) > 0 || fr.latched(spans):
+			refuse(rangepb.Stale)
+		case blocked && owner.Holds && fr.hasOlder(owner):
+			refuse(rangepb.Dropped)
+		case blocked:
 			fr.blocked = append(fr.blocked, try)
-			return
+		default:
+			fr.latches[owner.Number] = spans
+			w.post("latched", func() { done(rangepb.LatchAnswer{Term: 1, Session: 1, Resolved: fr.resolved}) })
 		}
-		fr.latches[owner.Number] = spans
-		w.post("latched", func() { done(rangepb.LatchAnswer{Term: 1, Session: 1, Resolved: fr.resolved}) })
 	}
-	w.post("latch", try)
+	w.post("latch", func() {
+		fr.owners[owner.Number] = owner
+		try()
+	})
+}
+
+// hasOlder reports whether an owner with an age, which is older than this one, has or awaits a latch (R7).
+func (fr *fakeRange) hasOlder(owner *placementpb.TxnID) bool {
+	for _, other := range fr.owners { // in any order
+		if other.Age != 0 && (owner.Age == 0 || cmp.Or(cmp.Compare(other.Age, owner.Age), cmp.Compare(other.Number, owner.Number)) < 0) {
+			return true
+		}
+	}
+	return false
 }
 
 func (w fakeRanges) Unlatch(id uint64, owner *placementpb.TxnID) {
@@ -360,6 +381,7 @@ func (w fakeRanges) Unlatch(id uint64, owner *placementpb.TxnID) {
 func (w *world) unlatch(id, owner uint64) {
 	fr := w.ranges[id]
 	delete(fr.latches, owner)
+	delete(fr.owners, owner)
 	w.wake(fr)
 }
 
@@ -518,6 +540,7 @@ func (w fakeSequencer) Commit(txn *placementpb.TxnCommit, done func(*placementpb
 			w.append(fr, func() {
 				w.apply(fr, rev, effs)
 				delete(fr.latches, owner)
+				delete(fr.owners, owner)
 			})
 		}
 		if lost { // on the way back
@@ -563,7 +586,7 @@ func (w *world) split(key []byte, done func(*placementpb.SplitResult, error)) {
 	fr := w.ranges[left.RangeId]
 	// The right range exists for S at once, on the node when the left one has
 	// applied the split.
-	rr := &fakeRange{id: right.RangeId, desc: &rangepb.RangeDescriptor{RangeId: right.RangeId}, latches: map[uint64][]mvcc.Access{}}
+	rr := &fakeRange{id: right.RangeId, desc: &rangepb.RangeDescriptor{RangeId: right.RangeId}, latches: map[uint64][]mvcc.Access{}, owners: map[uint64]*placementpb.TxnID{}}
 	w.ranges[right.RangeId] = rr
 	w.append(fr, func() {
 		w.boundary(key)
@@ -577,6 +600,7 @@ func (w *world) split(key []byte, done func(*placementpb.SplitResult, error)) {
 		for owner, spans := range fr.latches {
 			if slices.ContainsFunc(spans, func(s mvcc.Access) bool { return s.End == nil || bytes.Compare(s.End, key) > 0 }) {
 				delete(fr.latches, owner) // the keys move, and the latch with them
+				delete(fr.owners, owner)
 			}
 		}
 		fr.resolved, rr.resolved = max(fr.resolved, s), s

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -62,7 +61,7 @@ func (o *write) coordinate() {
 	if o.coordinated++; o.coordinated == 1 {
 		o.age = o.r.answered.Load() + 1
 	}
-	if peers := o.r.peers(); peers != nil && !o.ordered && len(parts) > 1 {
+	if peers := o.r.cfg.Peers; peers != nil && !o.ordered && len(parts) > 1 {
 		// On this node key order costs no round trip, and a conflict no second attempt.
 		if _, here := peers.CommonLeader(rangeIDs(pieces)); !here {
 			o.ordered = true
@@ -358,9 +357,7 @@ func (m *multi) evaluateLatched() (steps [][]mvcc.Effect, err error) {
 		if steps[i], err = mvcc.CutSpans(v, steps[i], starts); err != nil {
 			return nil, err
 		}
-		if version := m.o.r.cfg.Version; version != nil && feature.CompressedValues.In(version()) {
-			mvcc.Compress(steps[i])
-		}
+		mvcc.Compress(steps[i])
 	}
 	if m.result != nil {
 		m.result.Effects = steps[0]

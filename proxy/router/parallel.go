@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/txn"
@@ -17,7 +16,7 @@ const orderedAttempts = 8
 // usesAge reports whether an attempt over so many ranges waits for its latches in parallel (R7).
 func (o *write) usesAge(ranges int) bool {
 	cfg := &o.r.cfg
-	return ranges > 1 && (ranges > cfg.WideRanges || o.coordinated > orderedAttempts) && cfg.Version != nil && feature.WideWrites.In(cfg.Version())
+	return ranges > 1 && (ranges > cfg.WideRanges || o.coordinated > orderedAttempts)
 }
 
 // latchAll requests the latches of all participants at once, without waiting for any (R7).

@@ -1,10 +1,6 @@
 package router
 
 import (
-	"bytes"
-
-	"github.com/hawser-kv/hawser/internal/feature"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -34,23 +30,14 @@ func (p *probe) send() {
 	default:
 		owner := r.cfg.Sequencer.NewOwner()
 		owner.System = true // a full queue is no outage, and must not hold expiries back
-		r.cfg.Ranges.Latch(d.RangeId, d.Epoch, owner, r.probeSpans(d), func(l rangepb.LatchAnswer) {
+		// A latch of nothing conflicts with nothing, and is given once the leader's log is applied.
+		r.cfg.Ranges.Latch(d.RangeId, d.Epoch, owner, nil, func(l rangepb.LatchAnswer) {
 			if l.Err == nil {
 				r.cfg.Ranges.Unlatch(d.RangeId, owner)
 			}
 			p.answered(l.Err)
 		})
 	}
-}
-
-// probeSpans returns what a probe latches. A latch of nothing conflicts with nothing, and is given
-// once the leader's log is applied. Older releases reject it, so they are asked for one key.
-func (r *Router) probeSpans(d *rangepb.RangeDescriptor) []mvcc.Access {
-	if r.cfg.Version != nil && feature.EmptyLatches.In(r.cfg.Version()) {
-		return nil
-	}
-	start := append([]byte{}, d.Start...)
-	return []mvcc.Access{{Start: start, End: append(bytes.Clone(start), 0)}}
 }
 
 func (p *probe) answered(err error) {

@@ -23,7 +23,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -43,10 +42,8 @@ type Config struct {
 	// ReadLatest calls read, perhaps again, with a view that is the newest state of all pieces. It fails
 	// unless this node has resolved them. May be nil.
 	ReadLatest func(pieces []rangepb.Piece, read func(mvcc.View) error) error
-	// Peers takes requests that another node can run in fewer round trips, from cluster version 3
-	// on. Version returns that version. With either nil, every request runs here.
-	Peers   Peers
-	Version func() placementpb.Version
+	// Peers takes requests that another node can run in fewer round trips. If it is nil, every request runs here.
+	Peers Peers
 	// Defer sends the sequencer a deferral of splits and merges. It may be nil, and may lose the message.
 	Defer func(*placementpb.Deferral)
 	// Fenced reports whether the cluster is fenced or follows another. Other nodes then read for
@@ -103,10 +100,10 @@ type Config struct {
 	// watcher of the last waits for all before. One request may bring as many as there
 	// are ranges. Lease expiries wait only at twice as many. 0: 128.
 	MaxPendingSpans int
-	// WideRanges is how many ranges a write may latch one by one, from cluster version 5 on. Key order
+	// WideRanges is how many ranges a write may latch one by one. Key order
 	// costs a round trip for each, but no conflict makes it begin again. 0: 16.
 	WideRanges int
-	// Deposit sends a transaction's effects to the leader of a range, from cluster version 6 on. It does not
+	// Deposit sends a transaction's effects to the leader of a range. It does not
 	// block. nil: all effects pass through the sequencer.
 	Deposit func(m *depositpb.DepositRequest, done func(error)) (cancel func())
 	// DepositBytes is the size from which a range's effects are deposited. That costs the transaction a
@@ -337,7 +334,7 @@ type Stats struct {
 	Deposits, RejectedDeposits uint64
 	// DepositFallbacks are large effects that went to the sequencer instead. Their deposit failed, had no answer
 	// in time, or was given up because a range of the transaction is unavailable. For the other reasons none was sent.
-	DepositFallbacks struct{ Failed, Timeout, Unavailable, TooLarge, Delete, ClusterVersion uint64 }
+	DepositFallbacks struct{ Failed, Timeout, Unavailable, TooLarge, Delete uint64 }
 }
 
 type counters struct {
@@ -481,5 +478,5 @@ func (r *Router) sawRevision(rev int64) {
 }
 
 func (r *Router) env(share *Share) mvcc.Env {
-	return mvcc.Env{Response: share, Spill: share.spill(), SpanKeys: r.cfg.SpanKeys, Imports: r.cfg.Version != nil && feature.Imports.In(r.cfg.Version())}
+	return mvcc.Env{Response: share, Spill: share.spill(), SpanKeys: r.cfg.SpanKeys}
 }

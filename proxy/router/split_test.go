@@ -3,6 +3,7 @@ package router
 import (
 	"errors"
 	"fmt"
+	"math"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -36,6 +37,7 @@ func TestSplitsAheadOfATransactionDoNotRestartIt(t *testing.T) {
 	for _, order := range []string{"cut first", "cut last"} {
 		t.Run(order, func(t *testing.T) {
 			w := wideWorld(t, ranges)
+			w.router.cfg.WideRanges = math.MaxInt // It latches in key order.
 			o := w.start(deleteAll)
 			for i := range ranges {
 				// The latch of range i is on its way, those before it are held.
@@ -86,6 +88,7 @@ func TestTransactionsAndSplitsBothGoOn(t *testing.T) {
 	const ranges = 30
 	for seed := range int64(20) {
 		w := wideWorld(t, ranges)
+		w.router.cfg.WideRanges = math.MaxInt // They latch in key order.
 		w.rnd.Seed(seed)
 		splits := 0
 		var split func()

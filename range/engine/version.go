@@ -1,6 +1,10 @@
 package engine
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
 
 // These formats are dataFormat with one more meaning: the directory may hold what a cluster
 // version allows, so releases that do not support that version must not open it.
@@ -25,7 +29,16 @@ func formatFor(clusterVersion uint32) int {
 // setFormat notes the format that the directory durably has.
 func (e *Engine) setFormat(format int) {
 	e.raised.Store(format >= raisedFormat)
-	e.clusterVersion.Store(uint32(max(format, dataFormat) - dataFormat + 1))
+	e.clusterVersion.Store(versionOf(format))
+}
+
+// versionOf is the inverse of formatFor.
+func versionOf(format int) uint32 { return uint32(max(format, dataFormat) - dataFormat + 1) }
+
+// StoredVersion returns the cluster version of a data directory, without opening or locking it.
+func StoredVersion(fs vfs.FS, dir string) (uint32, error) {
+	id, err := readIdentity(fs, dir)
+	return versionOf(id.Format), err
 }
 
 // ClusterVersion returns the cluster version to which the data directory is raised. Safe for

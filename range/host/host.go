@@ -46,8 +46,6 @@ type Config struct {
 	Pressure func() int
 	// AdmitWrite gives each write to post, now or later, or refuses it. It must not block. May be nil.
 	AdmitWrite func(rangeID uint64, w *replica.Write, post func(uint64, *replica.Write))
-	// Compresses and Imports are those of replica.Config.
-	Compresses, Imports func() bool
 	// Meta is the member of the meta group, which the store drives beside the replicas.
 	Meta store.Member
 	// Measures takes what the ranges do. nil: nothing is measured, and no clock is

@@ -118,8 +118,6 @@ func (h *Host) replicaConfig(id uint64) replica.Config {
 		RangeID: id, NodeID: h.cfg.NodeID, DB: h.cfg.DB, MVCC: h.cfg.MVCC, Readers: h.Readers,
 		Link: h.cfg.Link, Events: h.cfg.Events, Logger: h.log, Limits: h.cfg.Limits,
 		ElectionTicks: h.cfg.ElectionTicks, Seed: h.cfg.Seed, LogBudget: h.logBudget, Began: h.began, Merges: h.merges, Silent: h.cfg.Silent, Pressure: h.cfg.Pressure,
-		Compresses:     h.cfg.Compresses,
-		Imports:        h.cfg.Imports,
 		SpaceElsewhere: h.cfg.SpaceElsewhere, SlackTicks: h.Store.SlackTicks, Worker: h.Store,
 		Carrier: h.Snapshots.Carrier(), KeepEntries: h.cfg.KeepEntries, MaxLogBytes: h.cfg.MaxLogBytes, LogLimit: h.cfg.LogLimit, Home: h.cfg.Home,
 		FencePolls: h.fencePolls.Load, LinkAllows: h.flow.Allows,

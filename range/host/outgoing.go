@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/snapshot"
@@ -135,7 +134,6 @@ func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error)
 			h.DiskBytes = o.s.diskBytes(h.Span)
 		}
 		o.source.ChunkBytes = o.ChunkBytes
-		o.source.SpanFloors = o.s.cfg.allows(feature.TenantHistory)
 		endScan := o.s.cfg.Engine.BeginScan()
 		o.endScan = &endScan
 	}

@@ -10,7 +10,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -56,9 +55,7 @@ func newOvertaking(h *Host) *overtaking {
 	return o
 }
 
-func (o *overtaking) enabled() bool {
-	return o.h.Eraser.cfg != nil && o.h.Snapshots.cfg.allows(feature.OvertakingSnapshots)
-}
+func (o *overtaking) enabled() bool { return o.h.Eraser.cfg != nil }
 
 func (o *overtaking) electionTicks() int {
 	const raftDefault = 10

@@ -5,14 +5,12 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/snapshot"
 )
@@ -103,19 +101,7 @@ func TestNothingIsClippedWithoutNeed(t *testing.T) {
 	if err := c.urgently(later[:len(later)-1]); !errors.Is(err, snapshot.ErrStream) {
 		t.Errorf("a part of a snapshot: %v", err)
 	}
-	c.Snapshots.cfg.Version = func() placementpb.Version { return placementpb.Version4 }
-	if err := c.urgently(later); !errors.Is(err, snapshot.ErrOverlap) {
-		t.Errorf("in a new directory beside a founder of an earlier release: %v", err)
-	}
 	c.wantHeld(whole, false)
-
-	fs := vfs.NewMem()
-	e, err := engine.Open(engine.Config{FS: fs, Dir: "data", ClusterVersion: 4, NewIDs: func() (uint64, uint64) { return 1, 2 }})
-	must(t, err)
-	must(t, e.Close())
-	if err := connect(openReceiver(t, fs, whole)).urgently(later); !errors.Is(err, snapshot.ErrOverlap) {
-		t.Errorf("at cluster version 4: %v", err)
-	}
 }
 
 // The left range's leader has not applied the split either. Its snapshot arrives clipped, and is passed on so.

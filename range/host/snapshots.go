@@ -8,7 +8,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -42,13 +41,6 @@ type SnapshotConfig struct {
 	Background func(func())
 	// CatchingUp reports that the node is not ready for clients, so it receives without rests. May be nil.
 	CatchingUp func() bool
-	// Version returns the cluster version, which may be below the Engine's. Default: the Engine's.
-	Version func() placementpb.Version
-}
-
-// allows reports whether both the data directory and the other members allow a feature.
-func (c *SnapshotConfig) allows(f feature.Feature) bool {
-	return f.In(placementpb.Version(c.Engine.ClusterVersion())) && (c.Version == nil || f.In(c.Version()))
 }
 
 // Snapshots are those on their way from and to this node. It is what the groups are given

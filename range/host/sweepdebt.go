@@ -7,10 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
 	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -56,14 +54,10 @@ func (d *sweepDebt) load(db pebble.Reader) bool {
 	return d.bytes > 0
 }
 
-func allowsSweepRecords(e *engine.Engine) bool {
-	return feature.SweepRecords.In(placementpb.Version(e.ClusterVersion()))
-}
-
-// needsRecord reports true once, as soon as the row may be written. A start without the row would sweep
+// needsRecord reports true once. A start without the row would sweep
 // the whole indexes of a node that has only merged ranges, or never had some of them.
-func (d *sweepDebt) needsRecord(e *engine.Engine) bool {
-	return !d.recorded.Load() && allowsSweepRecords(e) && !d.recorded.Swap(true)
+func (d *sweepDebt) needsRecord() bool {
+	return !d.recorded.Load() && !d.recorded.Swap(true)
 }
 
 func (d *sweepDebt) record(e *engine.Engine) {
@@ -72,11 +66,8 @@ func (d *sweepDebt) record(e *engine.Engine) {
 	_ = d.storeLocked(e) // without the row, the next start sweeps
 }
 
-// storeLocked writes the row, unless an older release can open the directory.
+// storeLocked writes the row.
 func (d *sweepDebt) storeLocked(e *engine.Engine) error {
-	if !allowsSweepRecords(e) {
-		return nil
-	}
 	return e.Fault.Write(func() error { return e.DB.Set(sweptKey, binary.AppendUvarint(nil, d.bytes), pebble.NoSync) })
 }
 

@@ -12,18 +12,16 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
-func TestNoSweepIsRecordedWhileARollbackIsPossible(t *testing.T) {
-	for version, want := range map[uint32]bool{5: false, 6: true} {
-		e, err := engine.Open(engine.Config{FS: vfs.NewMem(), Dir: "data", ClusterVersion: version, NewIDs: func() (uint64, uint64) { return 1, 2 }})
-		must(t, err)
-		var debt sweepDebt
-		debt.beginPass(e.DB)
-		must(t, debt.endPass(e))
-		if got := !debt.load(e.DB); got != want {
-			t.Errorf("cluster version %d: recorded is %t, want %t", version, got, want)
-		}
-		must(t, e.Close())
+func TestSweepIsRecorded(t *testing.T) {
+	e, err := engine.Open(engine.Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 1, 2 }})
+	must(t, err)
+	var debt sweepDebt
+	debt.beginPass(e.DB)
+	must(t, debt.endPass(e))
+	if debt.load(e.DB) {
+		t.Error("a start after the sweep finds debt")
 	}
+	must(t, e.Close())
 }
 
 // fillKiB creates n incompressible keys of 1 KiB.

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -38,7 +37,7 @@ type Compactions struct {
 func (c *Compactions) Complete() int64 { return c.completeByKey().Lowest(nil, nil) }
 
 // CompleteByKey returns the revision of each key up to which this node will write no more versions
-// or events, unless a snapshot comes. It is 0 for keys that are being patched. Below cluster version 5, all keys get the lowest.
+// or events, unless a snapshot comes. It is 0 for keys that are being patched.
 func (c *Compactions) CompleteByKey() gc.Thresholds {
 	bounds := []gc.Thresholds{c.completeByKey()}
 	c.patched.Lock()
@@ -46,11 +45,7 @@ func (c *Compactions) CompleteByKey() gc.Thresholds {
 		bounds = append(bounds, gc.Within(span.Start, span.End, 0, gc.Unbounded))
 	}
 	c.patched.Unlock()
-	complete := gc.Min(bounds...)
-	if !feature.TenantHistory.In(c.cfg.Version()) {
-		return gc.Uniform(complete.Lowest(nil, nil))
-	}
-	return complete
+	return gc.Min(bounds...)
 }
 
 // completeByKey goes by the local replicas, not by the frontier, which other nodes' feeds move too.

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/timing/turn"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -171,8 +170,8 @@ func (h *Hasher) admit(clusterID uint64) error {
 	if err := h.cfg.checkCluster(clusterID); err != nil {
 		return err
 	}
-	if !feature.ReplicaChecks.In(h.cfg.Version()) {
-		return status.Errorf(codes.Aborted, "the node is not at cluster version %d yet", feature.ReplicaChecks.Since())
+	if !h.cfg.HasCut() {
+		return status.Error(codes.Aborted, "the node has not reached the sequencer yet")
 	}
 	return nil
 }

@@ -8,9 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -31,20 +29,11 @@ type Index struct {
 	wake, restored background.Signal
 }
 
-// mayRebuild is false while an earlier release could open the directory, since it would not
-// notice an interrupted rebuild.
-func (x *Index) mayRebuild() bool {
-	return feature.IndexRebuilds.In(placementpb.Version(x.engine.ClusterVersion()))
-}
-
 // Rebuilt reports whether the index was rebuilt at this start or since.
 func (x *Index) Rebuilt() bool { return x.rebuilt.Load() }
 
 // Suspect has the index checked, by the next start if need be.
 func (x *Index) Suspect() {
-	if !x.mayRebuild() {
-		return
-	}
 	defer x.wake.Notify()
 	if x.suspected.Swap(true) {
 		return
@@ -75,7 +64,7 @@ func (x *Index) OpenStore(opts mvcc.Options) (*mvcc.Store, error) {
 		return nil, err
 	}
 	store, err := mvcc.Open(db, opts)
-	if !host.IsDamage(err) || !x.mayRebuild() || x.beyondRepair.Load() {
+	if !host.IsDamage(err) || x.beyondRepair.Load() {
 		return store, err
 	}
 	if err := x.repair(); err != nil {

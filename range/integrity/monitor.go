@@ -74,8 +74,8 @@ type Config struct {
 	CompleteFor func(rangeID uint64, span rangepb.Span, resolved int64) int64
 	// AwaitRemoval is compactor.Compactor.Await. If it is nil, all keys are awaited.
 	AwaitRemoval func(want gc.Thresholds, done func(error)) (cancel func())
-	// Version returns the cluster version.
-	Version func() placementpb.Version
+	// HasCut reports whether the node has had its first cut.
+	HasCut func() bool
 	// FeedLost has another node feed the watchers of a range. EndWatchers ends those of a span.
 	FeedLost    func(*rangepb.RangeDescriptor)
 	EndWatchers func(start, end []byte)

@@ -165,7 +165,7 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 // caller returns the member that has sent a hello. A standalone proxy has no ID, and may only probe
 // and be relayed.
 func (n *Network) caller(h hello) (*peer, error) {
-	if h.From == 0 && (h.Purpose == purposeProxyProbe || h.Purpose == purposeRelay) && n.cfg.RelaysProxies != nil && n.cfg.RelaysProxies() {
+	if h.From == 0 && (h.Purpose == purposeProxyProbe || h.Purpose == purposeRelay) {
 		return &peer{ctx: n.ctx}, nil
 	}
 	return n.peer(h.From)

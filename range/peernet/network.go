@@ -42,13 +42,6 @@ type Config struct {
 	Slack func() time.Duration
 	// Meter is the node's monitor of its load. Default: one that finds none.
 	Meter meter
-	// Quiet reports whether all members answer what a probe asks about. Until then, every peer is
-	// probed on each tick. It must not block. Default: never.
-	Quiet func() bool
-	// RelaysProxies reports whether this node answers the probes of standalone proxies, and relays
-	// them. All members must be able to, or a proxy would take those that cannot for cut off. It must
-	// not block. Default: never.
-	RelaysProxies func() bool
 	// ClientTLS returns the TLS settings for https peers. It is called at most once. Default:
 	// the system's roots and no client certificate.
 	ClientTLS func() (*tls.Config, error)
@@ -81,9 +74,6 @@ func (c *Config) ensureDefaults() {
 	}
 	if c.Meter == nil {
 		c.Meter = new(monitor.Monitor)
-	}
-	if c.Quiet == nil {
-		c.Quiet = func() bool { return false }
 	}
 	if c.ElectionTimeout == 0 {
 		c.ElectionTimeout = time.Second

@@ -46,7 +46,6 @@ func (n *Network) keepRoutes() {
 		}
 		var changes []route.Change
 		if excused > n.cfg.Slack() { // bounded, also if large writes never end
-			n.table.Quiet = n.cfg.Quiet()
 			for id, p := range n.peers {
 				n.table.Observe(id, p.activity.take())
 			}
@@ -211,9 +210,6 @@ func (n *Network) answerProbes(from *peer, conn net.Conn) error {
 		sought, err := readIDs[uint8](reader)
 		if err != nil {
 			return err
-		}
-		if from.id == 0 && !n.cfg.RelaysProxies() {
-			return refusedStranger
 		}
 		n.mu.Lock()
 		ids, probeNow := n.table.Asked(sought)

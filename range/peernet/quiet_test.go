@@ -7,13 +7,11 @@ import (
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
-func beQuiet(cfg *Config) { cfg.Quiet = func() bool { return true } }
-
 func TestQuietStreamsSurviveCuts(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		t.Run(fmt.Sprint("TLS=", secure), func(t *testing.T) {
 			t.Parallel()
-			c := newCluster(t, secure, beQuiet).join()
+			c := newCluster(t, secure, nil).join()
 			c.awaitRoute(1, 2, direct)
 			progress := pump(t, dial(t, c.nodes[1].Network, 2))
 			progress()
@@ -30,7 +28,7 @@ func TestQuietStreamsSurviveCuts(t *testing.T) {
 }
 
 func TestCutOfAnIdleLinkIsFoundByItsFirstUse(t *testing.T) {
-	c := newCluster(t, false, beQuiet).join()
+	c := newCluster(t, false, nil).join()
 	conn := dial(t, c.nodes[1].Network, 2)
 	until(t, "the probes to end", func() bool {
 		n := c.nodes[1]
@@ -44,11 +42,7 @@ func TestCutOfAnIdleLinkIsFoundByItsFirstUse(t *testing.T) {
 }
 
 func TestNodeStartsBehindACutAmongQuietPeers(t *testing.T) {
-	c := newCluster(t, true, func(cfg *Config) {
-		if cfg.NodeID != 1 {
-			beQuiet(cfg)
-		}
-	})
+	c := newCluster(t, true, nil)
 	c.cut(1, 2)
 	mustEcho(t, dial(t, c.join().nodes[1].Network, 2))
 }

@@ -191,7 +191,7 @@ func TestStreamOutlastsAPeerThatDoesNotRead(t *testing.T) {
 }
 
 func TestSecureStreamSurvivesADroppedConnection(t *testing.T) {
-	c := newCluster(t, true, beQuiet).join()
+	c := newCluster(t, true, nil).join()
 	conn := dial(t, c.nodes[1].Network, 2)
 	progress := pump(t, conn)
 	progress()

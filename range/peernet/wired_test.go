@@ -105,8 +105,6 @@ type wired struct {
 	streams []net.Listener
 	// cut refuses connections between nodes 1 and 2.
 	cut bool
-	// probing makes the nodes probe on each tick, instead of being quiet.
-	probing bool
 	// election2 is the election timeout of node 2, if it differs.
 	election2 time.Duration
 }
@@ -122,7 +120,6 @@ func (w *wired) start(t *testing.T, members uint64) *wired {
 	for id := range members + 1 {
 		cfg := Config{ClusterID: 0xc1, NodeID: id, ElectionTimeout: testElection, Proxy: noProxy}
 		cfg.Dial = func(_ context.Context, _, address string) (net.Conn, error) { return w.connect(id, address) }
-		cfg.Quiet = func() bool { return !w.probing }
 		if id == 2 && w.election2 != 0 {
 			cfg.ElectionTimeout = w.election2
 		}

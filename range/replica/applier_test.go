@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/shortage"
@@ -144,6 +145,10 @@ func (a *appliedRange) rows() string {
 		a.t.Fatal(err)
 	}
 	for ok := it.First(); ok; ok = it.Next() {
+		// A node stores the history of its key counts in parts that follow its own batches.
+		if bytes.HasPrefix(it.Key(), mvcckeys.MVCCMeta("runs.c")) || bytes.HasPrefix(it.Key(), mvcckeys.MVCCMeta("runs.h")) {
+			continue
+		}
 		fmt.Fprintf(&b, "%x=%x\n", it.Key(), it.Value())
 	}
 	if err := errors.Join(it.Error(), it.Close()); err != nil {

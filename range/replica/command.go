@@ -94,8 +94,8 @@ type entryHeader struct {
 //	  resolve  nothing
 //	  txn      meta index | length (4, big endian) | effects
 //	  split    meta index | length (4, big endian) | DecidedSplit
-//	  merge    meta index | length (4, big endian) | Merge; needs cluster version 2
-//	  deposit  length (4, big endian) | deposit.Deposit; needs cluster version 6
+//	  merge    meta index | length (4, big endian) | Merge
+//	  deposit  length (4, big endian) | deposit.Deposit
 //	  discard  the same
 //
 // Numbers without a width are varints. The number of commands is not

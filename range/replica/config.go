@@ -39,10 +39,6 @@ type Config struct {
 	// LinkAllows reports whether the node's link can carry the copies of a write now. If not, it has the
 	// replica flushed again soon. waited says that it has refused this write before. It must not block. Default: always.
 	LinkAllows func(desc *rangepb.RangeDescriptor, bytes int, waited bool) bool
-	// Compresses reports whether the cluster version allows compressed values. It must not block. May be nil.
-	Compresses func() bool
-	// Imports is the same for mvcc.Env.Imports.
-	Imports func() bool
 	// Home returns the sequencer's node, or 0. Its replica is the first to campaign. It must not
 	// block. May be nil.
 	Home func() uint64

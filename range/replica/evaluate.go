@@ -71,7 +71,7 @@ func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
 	}
 	allowed := mvcc.Budget{Rows: int64(l.limits.MaxEvaluationRows), Bytes: int64(l.limits.MaxEvaluationBytes), Deletes: int64(l.limits.MaxDeletedKeys), Counts: maxCounts}
 	l.budget = allowed
-	res, err := mvcc.Evaluate(view, q.write.Req, mvcc.Env{Budget: &l.budget, Progress: l.progress, Imports: l.imports != nil && l.imports()})
+	res, err := mvcc.Evaluate(view, q.write.Req, mvcc.Env{Budget: &l.budget, Progress: l.progress})
 	l.work.spent(&allowed, &l.budget)
 	switch {
 	case errors.Is(err, mvcc.ErrTooWide):
@@ -88,9 +88,7 @@ func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
 	default:
 		q.result = res
 		l.work.expect(mvcc.EffectsWeight(res.Effects))
-		if l.compresses != nil && l.compresses() {
-			mvcc.Compress(res.Effects)
-		}
+		mvcc.Compress(res.Effects)
 	}
 	return q.result != nil
 }

@@ -27,8 +27,6 @@ type leader struct {
 	latest mvcc.View
 	// spaceElsewhere is Config.SpaceElsewhere.
 	spaceElsewhere func(rangeID uint64) bool
-	// compresses and imports are those of Config.
-	compresses, imports func() bool
 
 	requests *requests
 	election *election
@@ -113,7 +111,7 @@ func newLeader(cfg *Config, log *zap.Logger, group *raftgroup.Group, state range
 		link: cfg.Link, state: state, latest: cfg.MVCC.Latest(), requests: newRequests(cfg.RangeID),
 		election: e, transfer: transfer{election: e},
 		hold:           hold{throttle: throttle{pressure: cfg.Pressure}, linkAllows: cfg.LinkAllows, slackTicks: cfg.SlackTicks},
-		spaceElsewhere: cfg.SpaceElsewhere, compresses: cfg.Compresses, imports: cfg.Imports,
+		spaceElsewhere: cfg.SpaceElsewhere,
 	}
 	l.work = work{worker: cfg.Worker, rangeID: cfg.RangeID}
 	l.progress = l.work.progress

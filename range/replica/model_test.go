@@ -163,7 +163,8 @@ func newWorld(t *testing.T, nodes int, seed int64, dieAt int) *world {
 		ids = append(ids, id)
 		replicas = append(replicas, &rangepb.Replica{NodeId: id, ReplicaId: id})
 	}
-	w.seq = sequencer.New(sequencer.Config{MinBoundStep: 8, WakeTicks: 2,
+	w.seq = sequencer.New(sequencer.Config{NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
+		MinBoundStep: 8, WakeTicks: 2,
 		Bootstrap: meta.NewBootstrap(77, [][]byte{[]byte("g"), []byte("p")}, replicas)})
 	w.elect()
 	for _, id := range ids {

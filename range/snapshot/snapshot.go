@@ -61,7 +61,7 @@ type Header struct {
 	HasData bool
 	// Floor is the revision from which on the versions are complete.
 	Floor int64
-	// Floors, if set, replaces Floor with a revision for each key. It needs cluster version 5.
+	// Floors, if set, replaces Floor with a revision for each key.
 	Floors *gc.Thresholds
 	// Epoch is the range's. The receiver takes it from the descriptor, which comes before the
 	// versions; it is 0 until then.

@@ -23,8 +23,6 @@ import (
 type Source struct {
 	// ChunkBytes is the size at which a chunk is closed, at least 2; 0: 256 KiB.
 	ChunkBytes int
-	// SpanFloors lets the header have a floor for each key. It needs cluster version 5.
-	SpanFloors bool
 
 	header *Header
 	floors gc.Thresholds // 0 outside the span
@@ -124,7 +122,7 @@ func (s *Source) Next(dst []byte) (chunk []byte, last bool, err error) {
 	seal := func(b []byte) []byte { s.sum.seal(&b, base); return b }
 	if !s.began {
 		s.began = true
-		if h := s.header; s.SpanFloors && s.floors.Lowest(h.Span.Start, h.Span.End) < h.Floor {
+		if h := s.header; s.floors.Lowest(h.Span.Start, h.Span.End) < h.Floor {
 			h.Floors = &s.floors
 		}
 		b, err := s.header.append(append(dst, chunkHeader))

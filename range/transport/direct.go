@@ -80,7 +80,7 @@ func (d *Direct) SetCluster(id uint64) {
 	defer d.mu.Unlock()
 	if d.routes == nil && d.conns != nil {
 		cfg := d.cfg.Network
-		cfg.ClusterID, cfg.Quiet = id, func() bool { return true }
+		cfg.ClusterID = id
 		d.routes = peernet.New(cfg)
 	}
 }

@@ -15,8 +15,7 @@ import (
 )
 
 func TestProxyCallsAMemberThroughAnother(t *testing.T) {
-	relaying := func(c *Config) { c.Network.RelaysProxies = func() bool { return true } }
-	a, b := newHost(t, testCluster, 1, relaying), newHost(t, testCluster, 2, relaying)
+	a, b := newHost(t, testCluster, 1, nil), newHost(t, testCluster, 2, nil)
 	urls := map[uint64][]string{1: {"http://" + a.addr}, 2: {"http://" + b.addr}}
 	setPeers(t, a, urls)
 	setPeers(t, b, urls)

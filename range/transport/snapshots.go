@@ -122,7 +122,7 @@ func (t *Transport) SendSnapshotWith(ctx context.Context, node uint64, u Urgency
 		return answer(s, err)
 	}
 	paused := cmp.Or(u.Paused, new(atomic.Bool))
-	for sent, last := 0, false; !last; {
+	for sent, last, announced := 0, false, false; !last; {
 		paused.Store(true)
 		room, began := chunkBuffers.Get(0), time.Now()
 		if *room, last, err = next(*room); err != nil {
@@ -134,8 +134,8 @@ func (t *Transport) SendSnapshotWith(ctx context.Context, node uint64, u Urgency
 		}
 		paused.Store(false)
 		sent += len(chunk)
-		if u.Announce && u.now() {
-			u.Announce = false
+		if !announced && u.now() { // An empty chunk tells the receiver.
+			announced = true
 			if err := s.SendMsg(&message{mem.SliceBuffer(nil)}); err != nil {
 				return answer(s, err)
 			}

@@ -288,7 +288,7 @@ func TestUrgentSnapshotGoesFirst(t *testing.T) {
 		return sent
 	}
 	running, queued := make(chan struct{}), make(chan struct{})
-	first := send(Urgency{Begun: running, Announce: true})
+	first := send(Urgency{Begun: running})
 	until(t, "the first snapshot arrives", func() bool { return len(taken()) == 1 })
 	for len(a.sending) < cap(a.sending) {
 		a.sending <- struct{}{}
@@ -296,7 +296,7 @@ func TestUrgentSnapshotGoesFirst(t *testing.T) {
 	for len(b.receiving) < cap(b.receiving) {
 		b.receiving <- struct{}{}
 	}
-	second := send(Urgency{Begun: queued, Announce: true})
+	second := send(Urgency{Begun: queued})
 	for _, s := range []struct {
 		urgent chan struct{}
 		sent   <-chan error

@@ -18,8 +18,6 @@ type Urgency struct {
 	Demanded <-chan struct{}
 	// Repair says that the range lacks a replica. The snapshot then keeps its rate on a busy machine, and moves yield to it.
 	Repair bool
-	// Announce allows the empty chunk that tells the receiver. It needs cluster version 4.
-	Announce bool
 	// Paused, unless it is nil, is set while the sender reads a chunk or waits for its turn.
 	Paused *atomic.Bool
 }

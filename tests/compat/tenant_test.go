@@ -124,7 +124,7 @@ func (s *tenantServer) Start(t testing.TB) Server {
 		}
 	}
 	s.node = testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost, c.QuotaBackendBytes = 4, 2<<30 }})
-	testcluster.Wait(t, func() string { return "cluster version 4" }, func() bool { return s.node.Inside().Core().Version.Current() >= placementpb.Version4 })
+	testcluster.Wait(t, func() string { return "the first cut" }, func() bool { return s.node.Inside().Core().Version.Known() })
 	ctx, setup := t.Context(), s.node.Client()
 	for _, user := range []string{"root", "tenant", "neighbour"} {
 		must(setup.UserAdd(ctx, user, "secret"))

@@ -88,7 +88,6 @@ func TestClusterRecoversFromReusedAddresses(t *testing.T) {
 	}
 	t.Parallel()
 	c, names := startNamedCluster(t, 3)
-	awaitVersion2(t, c.Nodes)
 	p := testcluster.StartProxy(t, testcluster.Options{Configure: func(c *config.Config) { c.ElectionTimeout = time.Second }}, c.PeerURL(0))
 	proxy := p.Client()
 	foreign := testcluster.StartCluster(t, 2, testcluster.Options{})

@@ -179,7 +179,6 @@ func TestHeavyWritesRestAtTheMemberThatReceivesThem(t *testing.T) {
 		},
 	})
 	n := &authNode{Node: cluster.Nodes[(slices.Index(cluster.Nodes, cluster.Leader())+1)%3], t: t}
-	awaitVersion4(t, n.Node)
 	must(t)(n.Client().UserAdd(t.Context(), "root", "pw root"))
 	must(t)(n.Client().UserGrantRole(t.Context(), "root", "root"))
 	must(t)(n.Client().AuthEnable(t.Context()))

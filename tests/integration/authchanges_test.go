@@ -15,19 +15,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
-
-func startAtVersion(t *testing.T, version placementpb.Version, opt testcluster.Options) *authNode {
-	t.Helper()
-	opt.Tune = func(c *node.CoreConfig) { c.MaxVersion = version }
-	n := startWithAuth(t, opt)
-	testcluster.Wait(t, func() string { return "the cluster version" }, func() bool { return n.Inside().Core().Version.Current() == version })
-	return n
-}
 
 func withJWTs(t *testing.T) testcluster.Options {
 	key := filepath.Join(t.TempDir(), "key")
@@ -37,7 +27,7 @@ func withJWTs(t *testing.T) testcluster.Options {
 
 func TestJWTOutlivesTheChangesOfNeighbours(t *testing.T) {
 	t.Parallel()
-	n, ctx := startAtVersion(t, placementpb.Version5, withJWTs(t)), t.Context()
+	n, ctx := startWithAuth(t, withJWTs(t)), t.Context()
 	conn := n.Client().ActiveConnection()
 	want := func(when string, token context.Context, wanted error) {
 		t.Helper()
@@ -71,50 +61,38 @@ func TestJWTOutlivesTheChangesOfNeighbours(t *testing.T) {
 	want("after the last tenant", root, rpctypes.ErrGRPCAuthOldRevision)
 }
 
-func TestEveryChangeEndsJWTsBeforeVersion5(t *testing.T) {
-	t.Parallel()
-	n := startAtVersion(t, placementpb.Version4, withJWTs(t))
-	a := withToken(t, n.addTenant("a", "/a/"))
-	n.addTenant("b", "/b/")
-	if _, err := pb.NewKVClient(n.Client().ActiveConnection()).Range(a, &pb.RangeRequest{Key: []byte("k")}); !errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) {
-		t.Error(err)
-	}
-}
-
 func TestChangesOfOthersRestartNoRequest(t *testing.T) {
 	t.Parallel()
-	for version, restarts := range map[placementpb.Version]bool{placementpb.Version4: true, placementpb.Version5: false} {
-		n, ctx := startAtVersion(t, version, testcluster.Options{Splits: []string{"/a/m", "m"}}), t.Context()
-		n.permit(clientv3.PermReadWrite, "a", "{")
-		var clients sync.WaitGroup
-		working, stop := context.WithCancel(ctx)
-		for _, c := range []*clientv3.Client{n.addTenant("a", "/a/"), n.as("u"), n.as("root")} {
-			for _, op := range []clientv3.Op{
-				clientv3.OpPut("k", "v"), clientv3.OpGet("k"), clientv3.OpGet("k", clientv3.WithSerializable()),
-				clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut("b", "v"), clientv3.OpPut("z", "v")}, nil),
-			} {
-				clients.Go(func() {
-					for working.Err() == nil {
-						if _, err := c.Do(ctx, op); err != nil {
-							t.Error(err)
-							return
-						}
+	n, ctx := startWithAuth(t, testcluster.Options{Splits: []string{"/a/m", "m"}}), t.Context()
+	n.permit(clientv3.PermReadWrite, "a", "{")
+	var clients sync.WaitGroup
+	working, stop := context.WithCancel(ctx)
+	for _, c := range []*clientv3.Client{n.addTenant("a", "/a/"), n.as("u"), n.as("root")} {
+		for _, op := range []clientv3.Op{
+			clientv3.OpPut("k", "v"), clientv3.OpGet("k"), clientv3.OpGet("k", clientv3.WithSerializable()),
+			clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut("b", "v"), clientv3.OpPut("z", "v")}, nil),
+		} {
+			clients.Go(func() {
+				for working.Err() == nil {
+					if _, err := c.Do(ctx, op); err != nil {
+						t.Error(err)
+						return
 					}
-				})
-			}
+				}
+			})
 		}
-		for i := range 10 {
-			name := fmt.Sprint("other", i)
-			n.addTenant(name, "/"+name+"/")
-			must(t)(n.root.RoleAdd(ctx, name))
-			must(t)(n.root.RoleGrantPermission(ctx, name, "k", "", clientv3.PermissionType(clientv3.PermRead)))
-			must(t)(n.root.UserDelete(ctx, name))
-		}
-		stop()
-		clients.Wait()
-		metrics := exchangeHTTP(t, "http://"+n.Inside().ClientAddr()+"/metrics", "")
-		if got := !strings.Contains(metrics, "\nhawser_auth_rechecks_total 0\n"); got != restarts {
-			t.Errorf("at cluster version %d, requests have begun again: %t", version, got)
-		}
+	}
+	for i := range 10 {
+		name := fmt.Sprint("other", i)
+		n.addTenant(name, "/"+name+"/")
+		must(t)(n.root.RoleAdd(ctx, name))
+		must(t)(n.root.RoleGrantPermission(ctx, name, "k", "", clientv3.PermissionType(clientv3.PermRead)))
+		must(t)(n.root.UserDelete(ctx, name))
+	}
+	stop()
+	clients.Wait()
+	metrics := exchangeHTTP(t, "http://"+n.Inside().ClientAddr()+"/metrics", "")
+	if !strings.Contains(metrics, "\nhawser_auth_rechecks_total 0\n") {
+		t.Error("requests have begun again")
 	}
 }

@@ -12,37 +12,31 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
-func TestValuesAreCompressedFromClusterVersion3(t *testing.T) {
+func TestValuesAreCompressed(t *testing.T) {
 	t.Parallel()
 	value := strings.Repeat("compressible ", 1000)
-	for version, wantRaw := range map[placementpb.Version]int{placementpb.Version2: 3, placementpb.Version3: 0} {
-		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
-			c := testcluster.StartCluster(t, 3, testcluster.Options{Tune: func(cfg *node.CoreConfig) {
-				cfg.MaxVersion, cfg.Boundaries = version, [][]byte{[]byte("b")}
-			}})
-			awaitVersion(t, c.Nodes, version)
-			ctx, client := t.Context(), c.Nodes[0].Client()
-			must(t)(client.Put(ctx, "a", value))
-			must(t)(client.Txn(ctx).Then(clientv3.OpPut("a", value), clientv3.OpPut("c", value)).Commit())
-			for _, n := range c.Nodes {
-				watch := n.Client().Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(1), clientv3.WithPrevKV())
-				var events []*clientv3.Event
-				for len(events) < 3 {
-					events = append(events, deadline.Receive(t, watch).Events...)
-				}
-				if string(events[1].PrevKv.Value) != value || string(events[2].Kv.Value) != value {
-					t.Errorf("events differ from the writes")
-				}
-				if raw, all := rawVersions(t, n.Inside().Core().DB, value); all != 3 || raw != wantRaw {
-					t.Errorf("%d of %d versions are stored raw", raw, all)
-				}
-			}
-		})
+	c := testcluster.StartCluster(t, 3, testcluster.Options{Tune: func(cfg *node.CoreConfig) {
+		cfg.Boundaries = [][]byte{[]byte("b")}
+	}})
+	ctx, client := t.Context(), c.Nodes[0].Client()
+	must(t)(client.Put(ctx, "a", value))
+	must(t)(client.Txn(ctx).Then(clientv3.OpPut("a", value), clientv3.OpPut("c", value)).Commit())
+	for _, n := range c.Nodes {
+		watch := n.Client().Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(1), clientv3.WithPrevKV())
+		var events []*clientv3.Event
+		for len(events) < 3 {
+			events = append(events, deadline.Receive(t, watch).Events...)
+		}
+		if string(events[1].PrevKv.Value) != value || string(events[2].Kv.Value) != value {
+			t.Errorf("events differ from the writes")
+		}
+		if raw, all := rawVersions(t, n.Inside().Core().DB, value); all != 3 || raw != 0 {
+			t.Errorf("%d of %d versions are stored raw", raw, all)
+		}
 	}
 }
 

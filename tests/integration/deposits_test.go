@@ -11,7 +11,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -25,11 +24,10 @@ func TestEveryMemberDepositsLargeValues(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for i, n := range c.Nodes {
-		core, client, value := n.Inside().Core(), n.Client(), testcluster.Incompressible(16<<10+i)
+		client, value := n.Client(), testcluster.Incompressible(16<<10+i)
 		left, right := fmt.Sprint("a", i), fmt.Sprint("z", i)
-		// The cluster version may still be rising, and a leader may move.
+		// A leader may move.
 		for deposited := false; !deposited; {
-			active := feature.Deposits.In(core.Version.Current())
 			put, err := client.Txn(ctx).Then(clientv3.OpPut(left, string(value)), clientv3.OpPut(right, string(value)), clientv3.OpDelete("b", clientv3.WithPrefix())).Commit()
 			if err != nil {
 				t.Fatalf("member %d has deposited nothing: %v", i, err)
@@ -38,7 +36,7 @@ func TestEveryMemberDepositsLargeValues(t *testing.T) {
 			if err != nil || len(got.Kvs) != 1 || !bytes.Equal(got.Kvs[0].Value, value) || got.Kvs[0].ModRevision != put.Header.Revision {
 				t.Fatalf("member %d does not read the value of revision %d: %v", i, put.Header.Revision, err)
 			}
-			deposited = active && loggedAsReference(t, n, right, put.Header.Revision)
+			deposited = loggedAsReference(t, n, right, put.Header.Revision)
 		}
 	}
 }

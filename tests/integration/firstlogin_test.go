@@ -7,7 +7,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -24,7 +23,6 @@ func TestTokensHaveASecretBeforeEveryFounderHasStarted(t *testing.T) {
 	if c.accepts(0, c.tokenOfHash()) {
 		t.Fatal("a token that is signed with the password hash alone is accepted")
 	}
-	awaitVersion(t, c.Nodes[:2], placementpb.MaxVersion)
 	token := c.login(0, "u")
 	late.Restart()
 	if !c.accepts(1, token) || !c.accepts(2, token) {

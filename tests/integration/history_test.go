@@ -12,18 +12,12 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // promptRemoval shortens the delay of GC thresholds.
 func promptRemoval(c *node.CoreConfig) { c.Compactor.DelayTicks = 2 }
-
-func awaitVersion5(t *testing.T, n *testcluster.Node) {
-	t.Helper()
-	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
-}
 
 // overwrite puts a key several times, and returns the last revision.
 func overwrite(t *testing.T, c *clientv3.Client, key string, times int) (revision int64) {
@@ -56,7 +50,6 @@ func TestATenantThatCompactsDoesNotFillTheDisk(t *testing.T) {
 	for _, physical := range []bool{false, true} {
 		t.Run(fmt.Sprint("physical=", physical), func(t *testing.T) {
 			n := startForTenants(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost, c.QuotaBackendBytes = 4, quota }})
-			awaitVersion5(t, n.Node)
 			busy, idle, ctx := n.addTenant("busy", "/busy/"), n.addTenant("idle", "/idle/"), t.Context()
 			first := revisionOfPut(t, idle, "k")
 			overwrite(t, idle, "k", 2)
@@ -83,7 +76,6 @@ func TestALostRangeHoldsOnlyItsOwnGarbage(t *testing.T) {
 	t.Parallel()
 	e, holders, _ := startWithThreeReplicas(t)
 	survivor := holders[2]
-	awaitVersion5(t, survivor)
 	if !e.rangeOf("b").HasVoterOn(idOf(survivor)) {
 		e.move("b", holders[1], survivor)
 	}
@@ -118,7 +110,6 @@ func TestALostRangeHoldsOnlyItsOwnGarbage(t *testing.T) {
 func TestARemovedTenantLeavesNoHistory(t *testing.T) {
 	t.Parallel()
 	n := startForTenants(t, testcluster.Options{FS: vfs.NewMem(), Tune: promptRemoval})
-	awaitVersion5(t, n.Node)
 	o, ctx := outcome{t: t}, t.Context()
 	outside := revisionOfPut(t, n.root, "/c")
 	last := overwrite(t, n.addTenant("a", "/a/"), "k", 10)
@@ -148,7 +139,6 @@ func TestTenantsKeepTheirHistoryOnANewReplica(t *testing.T) {
 		Tune: promptRemoval, Configure: func(c *config.Config) { c.BcryptCost, c.Replicas = 4, 3 },
 	})}
 	n, ctx := &authNode{Node: e.Nodes[0], t: t}, t.Context()
-	awaitVersion5(t, n.Node)
 	must(t)(n.Client().UserAdd(ctx, "root", "pw root"))
 	must(t)(n.Client().UserGrantRole(ctx, "root", "root"))
 	must(t)(n.Client().AuthEnable(ctx))

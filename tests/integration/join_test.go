@@ -447,15 +447,6 @@ func newSinglePod(t *testing.T, opt testcluster.Options, peerURLs ...string) *po
 	return s
 }
 
-func TestJoinNeedsClusterVersion3(t *testing.T) {
-	t.Parallel()
-	s := newSinglePod(t, testcluster.Options{Tune: func(c *node.CoreConfig) { c.MaxVersion = placementpb.Version2 }})
-	s.start(0)
-	if err := s.launch(1)(false); err == nil || !strings.Contains(err.Error(), "hawser upgrade finish") {
-		t.Fatal(err)
-	}
-}
-
 func TestJoinChecksTheCertificate(t *testing.T) {
 	t.Parallel()
 	ca := certificates.NewAuthority(t)

@@ -56,7 +56,6 @@ func TestStandaloneProxy(t *testing.T) {
 	t.Parallel()
 	cheap := testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}
 	e := startElastic(t, 3, cheap)
-	awaitVersion2(t, e.Nodes)
 	p := testcluster.StartProxy(t, cheap, e.PeerURL(0))
 	c, ctx := p.Client(), t.Context()
 
@@ -177,7 +176,6 @@ func TestStandaloneProxy(t *testing.T) {
 func TestProxyFollowsMembers(t *testing.T) {
 	t.Parallel()
 	e := startElastic(t, 2, testcluster.Options{})
-	awaitVersion2(t, e.Nodes)
 	p := testcluster.StartProxy(t, testcluster.Options{}, e.PeerURL(0))
 	c, ctx := p.Client(), t.Context()
 	watch := c.Watch(ctx, "w", clientv3.WithRev(1))
@@ -206,7 +204,6 @@ func TestProxyReadsSerializablyBehindALostWrite(t *testing.T) {
 	}
 	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 2 }})
-	awaitVersion2(t, e.Nodes)
 	p := testcluster.StartProxy(t, testcluster.Options{}, e.PeerURL(0))
 	c, ctx := p.Client(), t.Context()
 	before, err := c.Put(ctx, "a", "first")
@@ -255,13 +252,11 @@ func TestProxyExplainsWhyItCannotJoin(t *testing.T) {
 		t.Skip("a long run")
 	}
 	t.Parallel()
-	old := startAtVersion1(t, 2)
 	one, other := startElastic(t, 2, testcluster.Options{}), startElastic(t, 2, testcluster.Options{})
 	for want, seeds := range map[string][]string{
-		"hawser upgrade finish": {old.PeerURL(0)},
-		"no member answers":     {one.PeerURL(7)},
-		"this is a client URL":  {"http://" + one.Nodes[0].Inside().ClientAddr()},
-		"two clusters":          {one.PeerURL(0), other.PeerURL(0)},
+		"no member answers":    {one.PeerURL(7)},
+		"this is a client URL": {"http://" + one.Nodes[0].Inside().ClientAddr()},
+		"two clusters":         {one.PeerURL(0), other.PeerURL(0)},
 	} {
 		if _, err := testcluster.TryProxy(t, impatient, seeds...); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("joining at %v: %v, want %q", seeds, err, want)
@@ -270,7 +265,6 @@ func TestProxyExplainsWhyItCannotJoin(t *testing.T) {
 
 	// One dead seed does not matter. A cluster that is made anew ends the proxy, even if it is
 	// back, with the same ids, before the proxy looks for it.
-	awaitVersion2(t, one.Nodes)
 	slow := testcluster.Options{Configure: func(c *config.Config) { c.ElectionTimeout = 4 * time.Second }}
 	p := testcluster.StartProxy(t, slow, one.PeerURL(7), one.PeerURL(0))
 	one.Each(func(n *testcluster.Node) { n.Kill(); n.Lose() })

@@ -97,7 +97,6 @@ func TestProtectedMembersAdmitOnlyTrustedProxies(t *testing.T) {
 func TestProxyIsCutOffWhenLoginsBegin(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost, c.AcceptProxies = 4, false }})
-	awaitVersion2(t, cluster.Nodes)
 	sink, logs := observer.New(zap.WarnLevel)
 	proxied := testcluster.StartProxy(t, testcluster.Options{Logger: zap.New(sink)}, cluster.PeerURL(0)).Client()
 	must(t)(proxied.Put(t.Context(), "key", "public"))

@@ -16,7 +16,6 @@ func TestPutFitsRightAfterACompaction(t *testing.T) {
 	for round := range 3 {
 		t.Run(fmt.Sprint(round), func(t *testing.T) {
 			n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.QuotaBackendBytes = 8 * mib }})
-			awaitVersion5(t, n)
 			c, ctx := n.Client(), t.Context()
 			for range 8 {
 				must(t)(c.Put(ctx, "k", value))

@@ -13,7 +13,6 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -117,21 +116,19 @@ func TestDistrustedCountIsRebuilt(t *testing.T) {
 
 func TestScrubOfASingleNodeWakesNoRange(t *testing.T) {
 	t.Parallel()
-	for _, version := range []placementpb.Version{placementpb.Version1, placementpb.MaxVersion} {
-		opts := frequentScrub
-		opts.Tune = func(c *node.CoreConfig) { c.Limits.IdleTicks, c.MaxVersion = 3, version }
-		n := testcluster.Start(t, opts)
-		testcluster.Wait(t, func() string { return "the right count" }, miscount(t, n))
-		core := n.Inside().Core()
-		testcluster.Wait(t, func() string { return "the range to quiesce" }, func() bool { return len(core.Ranges.Loaded()) == 0 })
-		since := time.Now().UnixMilli()
-		testcluster.Wait(t, func() string { return "a pass" }, func() bool {
-			if ids := core.Ranges.Loaded(); len(ids) > 0 {
-				t.Fatalf("ranges %v are awake", ids)
-			}
-			return core.Integrity.Scrub.Summary.Load().GetOldestUnixMs() > since
-		})
-	}
+	opts := frequentScrub
+	opts.Tune = func(c *node.CoreConfig) { c.Limits.IdleTicks = 3 }
+	n := testcluster.Start(t, opts)
+	testcluster.Wait(t, func() string { return "the right count" }, miscount(t, n))
+	core := n.Inside().Core()
+	testcluster.Wait(t, func() string { return "the range to quiesce" }, func() bool { return len(core.Ranges.Loaded()) == 0 })
+	since := time.Now().UnixMilli()
+	testcluster.Wait(t, func() string { return "a pass" }, func() bool {
+		if ids := core.Ranges.Loaded(); len(ids) > 0 {
+			t.Fatalf("ranges %v are awake", ids)
+		}
+		return core.Integrity.Scrub.Summary.Load().GetOldestUnixMs() > since
+	})
 }
 
 func TestRescueDisarmsTheAlarm(t *testing.T) {

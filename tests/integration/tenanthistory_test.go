@@ -11,9 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -41,14 +39,6 @@ func TestIdleTenantKeepsItsWatch(t *testing.T) {
 	if r := deadline.Receive(t, watch); len(r.Events) != 1 || r.Events[0].Kv.ModRevision != next {
 		t.Errorf("the watch from revision %d got %v, %v", last+1, r.Events, r.Err())
 	}
-}
-
-func TestHistoryQuotaNeedsVersion5(t *testing.T) {
-	t.Parallel()
-	n := startForTenants(t, testcluster.Options{FS: vfs.NewMem(), Tune: func(c *node.CoreConfig) { c.MaxVersion = placementpb.Version4 }})
-	n.addTenant("a", "/a/")
-	outcome{t: t}.of(n.tenants().SetTenant(t.Context(), &adminpb.SetTenantRequest{Name: "a", HistoryQuota: &adminpb.HistoryQuota{Bytes: new(int64(1))}})).
-		is(errors.New("need cluster version 5"))
 }
 
 const megabyte = 1_000_000

@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -80,7 +79,7 @@ func useLease(t *testing.T, c *clientv3.Client, id clientv3.LeaseID, events clie
 
 func TestTenantsAndRootShareEveryLeaseID(t *testing.T) {
 	t.Parallel()
-	n, ctx := startAtVersion(t, placementpb.Version5, testcluster.Options{FS: vfs.NewMem()}), t.Context()
+	n, ctx := startWithAuth(t, testcluster.Options{FS: vfs.NewMem()}), t.Context()
 	a, b := n.addTenant("a", "/a/"), n.addTenant("b", "/b/")
 	// These are from before the tenant's secret.
 	events := a.Watch(ctx, "k", clientv3.WithPrevKV(), clientv3.WithCreatedNotify())
@@ -108,7 +107,7 @@ func TestTenantsAndRootShareEveryLeaseID(t *testing.T) {
 
 func TestWideLeaseIsOnlyItsOwners(t *testing.T) {
 	t.Parallel()
-	n, ctx, o := startAtVersion(t, placementpb.Version5, testcluster.Options{FS: vfs.NewMem()}), t.Context(), outcome{t: t}
+	n, ctx, o := startWithAuth(t, testcluster.Options{FS: vfs.NewMem()}), t.Context(), outcome{t: t}
 	n.permit(clientv3.PermReadWrite, "\x00", "\x00")
 	a, b, u := n.addRiskyTenant("a", "/a/"), n.addRiskyTenant("b", "/b/"), n.as("u")
 	rejected := func(c *clientv3.Client, id clientv3.LeaseID, want error) {
@@ -141,11 +140,4 @@ func TestWideLeaseIsOnlyItsOwners(t *testing.T) {
 	}
 	n.removeTenant("b", true)
 	must(t)(a.Revoke(ctx, stray))
-}
-
-func TestWideLeaseIDsNeedVersion5(t *testing.T) {
-	t.Parallel()
-	a := startAtVersion(t, placementpb.Version4, testcluster.Options{FS: vfs.NewMem()}).addTenant("a", "/a/")
-	must(t)(grantWithID(t.Context(), a, placementpb.TenantLeaseIDs-1))
-	outcome{t: t}.of(grantWithID(t.Context(), a, timestampID)).is(errors.New("below cluster version 5"))
 }

@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"errors"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -9,14 +8,13 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 func TestReadOnlyUserChangesNothingOfItsTenant(t *testing.T) {
 	t.Parallel()
-	n := startAtVersion(t, placementpb.Version5, testcluster.Options{FS: vfs.NewMem()})
+	n := startWithAuth(t, testcluster.Options{FS: vfs.NewMem()})
 	o, ctx := outcome{t: t}, t.Context()
 	a, u := n.addTenant("a", "/a/"), n.as("u")
 	must(t)(n.tenants().SetTenant(ctx, &adminpb.SetTenantRequest{Name: "a", ReadOnlyUsers: []string{"u"}, SetReadOnly: true}))
@@ -45,16 +43,4 @@ func TestReadOnlyUserChangesNothingOfItsTenant(t *testing.T) {
 	must(t)(n.tenants().SetTenant(ctx, &adminpb.SetTenantRequest{Name: "a", Users: []string{"a"}, SetUsers: true}))
 	must(t)(n.tenants().SetTenant(ctx, &adminpb.SetTenantRequest{Name: "a", Users: []string{"a", "u"}, SetUsers: true}))
 	must(t)(u.Put(ctx, "k", "v"))
-}
-
-func TestReadOnlyUsersAndDefaultsNeedVersion5(t *testing.T) {
-	t.Parallel()
-	n := startAtVersion(t, placementpb.Version4, testcluster.Options{FS: vfs.NewMem()})
-	o, ctx, needs := outcome{t: t}, t.Context(), errors.New("need cluster version 5")
-	set := func(d *adminpb.TenantDefaults) outcome {
-		return o.of(adminpb.NewAdminClient(n.root.ActiveConnection()).SetSettings(ctx, &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{TenantDefaults: d}}))
-	}
-	o.of(n.tenants().CreateTenant(ctx, &adminpb.CreateTenantRequest{Name: "a", Prefix: []byte("/a/"), ReadOnlyUsers: []string{"u"}})).is(needs)
-	set(&adminpb.TenantDefaults{Leases: new(int64(1))}).is(needs)
-	set(&adminpb.TenantDefaults{Leases: new(int64(0))}).is(nil)
 }

@@ -25,7 +25,6 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
@@ -34,15 +33,9 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
-func awaitVersion4(t *testing.T, n *testcluster.Node) {
-	t.Helper()
-	testcluster.Wait(t, func() string { return "cluster version 4" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version4 })
-}
-
 func startForTenants(t *testing.T, opt testcluster.Options) *authNode {
 	t.Helper()
 	n := startWithAuth(t, opt)
-	awaitVersion4(t, n.Node)
 	return n
 }
 
@@ -111,8 +104,6 @@ func TestTenantLifeCycleErrors(t *testing.T) {
 	create := func(c adminpb.TenantsClient, name, prefix string, users ...string) outcome {
 		return o.of(c.CreateTenant(ctx, &adminpb.CreateTenantRequest{Name: name, Prefix: []byte(prefix), Users: users}))
 	}
-	old := startWithAuth(t, testcluster.Options{FS: vfs.NewMem(), Tune: func(c *node.CoreConfig) { c.MaxVersion = placementpb.Version3 }})
-	create(old.tenants(), "a", "/a/").is(errors.New("tenants need cluster version 4"))
 
 	n := startForTenants(t, testcluster.Options{FS: vfs.NewMem()})
 	n.addTenant("a", "/a/")
@@ -309,7 +300,6 @@ func TestTenantsOnAStandaloneProxy(t *testing.T) {
 	cheap := testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}
 	cluster := testcluster.StartCluster(t, 3, cheap)
 	n, ctx := &authNode{Node: cluster.Nodes[0], t: t}, t.Context()
-	awaitVersion4(t, n.Node)
 	must(t)(n.Client().UserAdd(ctx, "root", "pw root"))
 	must(t)(n.Client().UserGrantRole(ctx, "root", "root"))
 	must(t)(n.Client().AuthEnable(ctx))

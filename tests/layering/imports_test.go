@@ -85,8 +85,8 @@ internal/deposit       durable proto/placementpb proto/rangepb range/keys  !time
 internal/deposit/depositrpc internal/deposit proto/depositpb               !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 internal/eventlog      durable proto/adminpb proto/placementpb proto/rangepb range/keys  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 internal/extension     mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os
-internal/feature       proto/placementpb                                   !time !net !os
 internal/kube                                                              !time !net !os !k8s.io !sigs.k8s.io
+internal/migrate       mvcc/counts proto/placementpb                       !time !net !os
 internal/process/fatal                                                     !net
 internal/process/inprocess
 internal/process/invariants                                                !time !net
@@ -134,7 +134,7 @@ range/internal/flow    proto/rangepb                                       !net 
 range/replica          stages range/internal/flow range/internal/clip durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
 range/engine           loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc mvcc/keys space  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
-range/host             range/internal/flow internal/feature durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/... space  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
+range/host             range/internal/flow durable range/store range/engine range/replica range/raftgroup range/raftlog range/snapshot range/keys range/shortage mvcc mvcc/keys proto/... space  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/metagroup        range/raftgroup range/replica range/shortage range/store  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/remote           mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -152,20 +152,20 @@ range/materialiser     mvcc range/shortage                                  !net
 placement/auth         proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/auth/authtext placement/auth proto/placementpb                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/lease        internal/process/invariants -                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/meta         internal/feature internal/tenancy/floors durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-placement/control      internal/capacity/load internal/feature space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/sequencer    internal/tenancy/hold internal/tenancy/floors internal/feature placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/meta         internal/tenancy/floors durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
+placement/control      internal/capacity/load space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/sequencer    internal/tenancy/hold internal/tenancy/floors placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/contact      -  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/catchup      internal/extension placement/contact placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/expiry       -  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/autocompact  mvcc                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/retention    internal/tenancy/history internal/storage/gc internal/tenancy/floors internal/feature mvcc proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/retention    internal/tenancy/history internal/storage/gc internal/tenancy/floors mvcc proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/planner      proto/rangepb proto/placementpb                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/client       internal/feature proto/placementpb                  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/client       proto/placementpb                  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/retry        proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/leaders      placement/planner proto/rangepb proto/placementpb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/membership   durable placement/client placement/meta placement/retry range/keys proto/rangepb proto/placementpb  !os !go.etcd.io/raft/v3
-placement/join         internal/feature durable placement/membership placement/retry proto/placementpb   !net/http !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/join         durable placement/membership placement/retry proto/placementpb   !net/http !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/etcddiscovery   !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement/discovery    placement/membership proto/placementpb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/remote       loglimit placement/client proto/placementpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -190,7 +190,7 @@ proxy/internal/largejson proxy/internal/spill                              !time
 proxy/internal/spill   backup/scratch proxy/internal/fairshare             !time !net !go.etcd.io/raft/v3
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/remote           internal/extension proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/router           proto/depositpb internal/deposit internal/storage/gc internal/extension internal/codec/kvcodec internal/feature proxy/internal/spill proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/router           proto/depositpb internal/deposit internal/storage/gc internal/extension internal/codec/kvcodec proxy/internal/spill proxy/internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/tenant           proxy/internal/spill mvcc proto/placementpb         !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/userlimit        proxy/userlimit/internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/internal/callstats proto/adminpb                                     !net !os
@@ -223,10 +223,10 @@ backup                 internal/storage/gc proto/rangepb backup/... mvcc placeme
 backup/tenantimport    backup/... mvcc placement/auth proto/adminpb proto/placementpb  !os !go.etcd.io/raft/v3
 
 # following another cluster
-follow/ingest          internal/feature mvcc proxy/router proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/load            internal/storage/gc internal/tenancy/floors backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-follow/internal/tenantcopy internal/tenancy/bulkload internal/feature backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
-follow                 internal/extension internal/feature backup/scratch follow/internal/tenantcopy placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/internal/tenantcopy internal/tenancy/bulkload backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
+follow                 internal/extension backup/scratch follow/internal/tenantcopy placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load internal/tenancy/cutover proto/adminpb  !net !os !google.golang.org/grpc
 follow/grpcsource      internal/extension proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
@@ -430,7 +430,7 @@ func TestThePictureRefusesWhatItShould(t *testing.T) {
 		{"tests/compat", module + "/cmd/node", false},
 		{"mvcc", module + "/internal/timing/doubling", false},
 		{"mvcc", module + "/internal/timing/turn", true},
-		{"mvcc", module + "/internal/feature", true},
+		{"mvcc", module + "/internal/migrate", true},
 		{"nowhere", "fmt", true},
 	} {
 		if _, bad := violations(rules, tc.pkg, tc.imported); bad != tc.bad {

@@ -31,11 +31,6 @@ var depositMutants = []mutant{
 		edits:  []edit{{"range/replica/sequencer.go", "l.requests.unlatched = l.proposals.deposits.Owners()", ""}},
 	},
 	{
-		name: "deposit-at-any-version", rule: "R7",
-		change: "A coordinator makes deposits while members of an earlier release may run.",
-		edits:  []edit{{"proxy/router/deposits.go", "feature.Deposits.In(", "feature.Delegation.In("}},
-	},
-	{
 		name: "span-deletion-deposited", rule: "R7",
 		change: "Effects with a span deletion are deposited too, so a replica that applies them in one batch with earlier writes miscounts.",
 		edits: []edit{

@@ -11,7 +11,7 @@ var historyMutants = []mutant{
 	{
 		name: "lost-range-holds-all-garbage", rule: "R9", test: &unitTest{"./tests/simulation", "TestLaggingReplicaKeepsOnlyItsOwnHistory"},
 		change: "All keys of a node wait for its least complete replica.",
-		edits:  []edit{{"range/integrity/compactions.go", "if !feature.TenantHistory.In(c.cfg.Version()) {", "if !feature.TenantHistory.In(0) {"}},
+		edits:  []edit{{"range/integrity/compactions.go", "Unlock()\n\treturn gc.Min(bounds...)", "Unlock()\n\treturn gc.Uniform(gc.Min(bounds...).Lowest(nil, nil))"}},
 	},
 	{
 		name: "scan-ignores-threshold", rule: "R9",
@@ -31,7 +31,7 @@ var historyMutants = []mutant{
 	{
 		name: "snapshot-takes-highest-floor", rule: "R15", test: &unitTest{"./tests/simulation", "TestSnapshotCarriesEachTenantsThreshold"},
 		change: "A range's snapshot compacts all its tenants at the highest GC threshold.",
-		edits:  []edit{{"range/snapshot/source.go", "s.SpanFloors && ", "false && "}},
+		edits:  []edit{{"range/snapshot/source.go", "h := s.header; s.floors", "h := s.header; false && s.floors"}},
 	},
 	{
 		name: "floors-remove-nothing", rule: "R15",

@@ -5,12 +5,12 @@ var retentionMutants = []mutant{
 	{
 		name: "retention-passes-last-change", rule: "R15",
 		change: "Retention compacts an idle tenant at the cluster's revision.",
-		edits:  []edit{{"placement/retention/task.go", "\tif s.hasVersion5() {\n", "\tif false {\n"}},
+		edits:  []edit{{"placement/retention/task.go", "Revision: c.Revision})", "Revision: due[i].Revision})"}},
 	},
 	{
 		name: "auto-compaction-passes-last-change", rule: "R15",
 		change: "Beside tenants, auto-compaction compacts the idle keys outside them at the cluster's revision.",
-		edits:  []edit{{"cmd/node/autocompact.go", "a.f.tenants().Len() == 0 ||", "true ||"}},
+		edits:  []edit{{"cmd/node/autocompact.go", "a.f.tenants().Len() == 0 {", "true {"}},
 		test:   &unitTest{"./tests/simulation", "TestRetentionStopsAtEachTenantsLastChange"},
 	},
 	{

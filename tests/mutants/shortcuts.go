@@ -67,9 +67,9 @@ var shortcutMutants = []mutant{
 	},
 	{
 		name: "stale-counts-after-rollback", rule: shortcutRule,
-		change: "A second upgrade trusts the counts of the first, although an earlier release has crashed in between.",
-		edits:  []edit{{"mvcc/counts/decoy.go", "rows == len(decoyRows) && same == rows", "same == len(decoyRows)"}},
-		test:   &unitTest{"./mvcc/counts", "TestRowsOfAnEarlierReleaseHaveAllKeysCounted"},
+		change: "A migration trusts the stored counts, although an earlier release may have run since they were written.",
+		edits:  []edit{{"internal/migrate/migrate.go", `"discard the key counts", 5,`, `"discard the key counts", 1,`}},
+		test:   &unitTest{"./internal/migrate", "TestEveryVersionEndsAtTheLowestThatRuns"},
 	},
 	{
 		name: "skip-ignores-revision", rule: shortcutRule,

@@ -36,11 +36,6 @@ var version4Mutants = []mutant{
 		edits:  []edit{{"placement/sequencer/renewals.go", "REFUSAL_REASON_LEASE_CLOSED", "REFUSAL_REASON_LEASE_NOT_FOUND"}},
 	},
 	{
-		name: "meta-compacts-before-upgrade", rule: "R12",
-		change: "Members lose their meta replicas and get heartbeats at cluster version 3.",
-		edits:  []edit{{"placement/control/compactmeta.go", "feature.CompactMetaGroup.In(", "feature.FastRanges.In("}},
-	},
-	{
 		name: "old-change-follows-snapshot", rule: "R12",
 		change: "A replica applies a waiting configuration change on top of a later snapshot's configuration.",
 		edits:  []edit{{"range/raftgroup/apply.go", "usable := entries\n\t\tif g.restoring != nil {", "usable := entries\n\t\tif false {"}},
@@ -93,27 +88,5 @@ var version4Mutants = []mutant{
 		edits: []edit{{"placement/auth/tenants.go", "n.tenants, rows.DroppedTenants = placementpb.NewTenantSet(all), []uint64{old.Id}",
 			"n.tenants, rows.DroppedTenants = placementpb.NewTenantSet(all), []uint64{old.Id}; n.lastTenant = 0; " +
 				"for _, o := range all { n.lastTenant = max(n.lastTenant, o.Id) }; rows.Header = n.header()"}},
-	},
-	{
-		name: "tenant-before-upgrade", rule: "R15",
-		change: "The sequencer proposes a tenant below cluster version 4.",
-		edits: []edit{{"placement/sequencer/tenants.go", "if !feature.Tenants.In(s.version.proposed.Number()) {\n\t\treturn nil, &placementpb.AuthError{",
-			"if false {\n\t\treturn nil, &placementpb.AuthError{"}},
-	},
-	{
-		name: "scope-before-upgrade", rule: "R6",
-		change: "A node names a scope at cluster version 3.",
-		edits:  []edit{{"cmd/node/frontend.go", "feature.PartialCuts.In(", "feature.FastRanges.In("}},
-	},
-	{
-		name: "empty-probe-before-upgrade", rule: "promise 3",
-		change: "A probe latches no keys below cluster version 4, which earlier releases reject.",
-		edits:  []edit{{"proxy/router/probe.go", "feature.EmptyLatches.In(", "feature.Planner.In("}},
-	},
-	{
-		name: "copysets-before-upgrade", rule: "R12",
-		change: "A rebalance records the setting copysets at cluster version 3.",
-		edits:  []edit{{"placement/control/copysets.go", "feature.Copysets.In(", "feature.FastRanges.In("}},
-		test:   &unitTest{"./placement/sequencer", "TestRebalanceKeepsReplicasInCopysets"},
 	},
 }

@@ -155,8 +155,6 @@ func (a *auditor) said(p *peers, m *placementpb.ToSequencer) {
 	case *placementpb.ToSequencer_TxnCommit:
 		a.checkLatches(body.TxnCommit)
 		a.deposits.commit(a.w, body.TxnCommit)
-	case *placementpb.ToSequencer_CutScope:
-		a.needsVersion4(p.n, m)
 	}
 }
 
@@ -164,16 +162,6 @@ func (a *auditor) said(p *peers, m *placementpb.ToSequencer) {
 func (a *auditor) checkResolved(n *simNode, rangeID uint64, revision int64) {
 	if resolved, ok := n.core.Ranges.Readers.Resolved(rangeID); ok && resolved < revision {
 		a.w.failed(fmt.Errorf("node %d reports revision %d of range %d, and has resolved only %d", n.index, revision, rangeID, resolved))
-	}
-}
-
-// needsVersion4 checks that a server sends a message only once the cluster version allows it. a may be nil.
-func (a *auditor) needsVersion4(from *simNode, m fmt.Stringer) {
-	if a == nil {
-		return
-	}
-	if version := from.front().Version.Current(); version < placementpb.Version4 {
-		a.w.failed(fmt.Errorf("a message of cluster version 4 is sent at version %d: %v", version, m))
 	}
 }
 
@@ -223,10 +211,8 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 	}
 	a.checkConfirmation(s, to, m)
 	a.w.failedIf(s.audit.cuts.sent(to, m))
-	if cut := m.GetCut(); m.GetHeartbeat() != nil || cut.GetPartial() || cut.GetScope() != nil || len(cut.GetFloors()) > 0 {
-		if version := s.n.core.Version.Stored(); version < uint32(placementpb.Version4) {
-			a.w.failed(fmt.Errorf("a message of cluster version 4 is sent at version %d: %v", version, m))
-		}
+	if cut := m.GetCut(); cut.GetFirst() && cut.ClusterVersion.Number() < placementpb.MinVersion {
+		a.w.failed(fmt.Errorf("the sequencer serves at cluster version %d", cut.ClusterVersion.Number()))
 	}
 	switch body := m.Body.(type) {
 	case *placementpb.FromSequencer_Cut:

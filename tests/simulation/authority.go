@@ -72,7 +72,7 @@ func (w *world) changeAuthority() {
 	switch {
 	case w.outage == nil:
 		line = a.draw(w)
-	case len(a.first) == 0 && n.front().Version.Current() >= placementpb.Version5:
+	case len(a.first) == 0:
 		line = [...]string{"add-user bystander p000", "delete-user bystander"}[w.rng.IntN(2)]
 	default:
 		return
@@ -217,9 +217,7 @@ func (c *simClient) send(op *history.Op, req *mvcc.Request) {
 		}
 		n.tokens[c.as.user] = c.as.password
 	}
-	if c.as.permit = v.Permit(); n.front().Version.Current() >= placementpb.Version5 {
-		c.as.permit = permit.Personal(c.as.permit, c.as.user, false)
-	}
+	c.as.permit = permit.Personal(v.Permit(), c.as.user, false)
 	passed := *req
 	passed.Permit = c.as.permit
 	leave := c.enter(n, &passed, func(res *mvcc.Result, err error) {

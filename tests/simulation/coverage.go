@@ -28,13 +28,12 @@ const (
 	useTenant      use = "a tenant's read"
 	useImport      use = "a request for imported keys"
 	useFollower    use = "a read while following"
-	useOldVersion  use = "a request below the newest cluster version"
 	useLostMembers use = "a request during an outage"
 )
 
 var uses = []use{
 	usePut, useGet, useList, useDelete, useTxn, useWatch, useLease, useLargeValue,
-	useUser, useFill, useQuota, useTenant, useImport, useFollower, useOldVersion, useLostMembers,
+	useUser, useFill, useQuota, useTenant, useImport, useFollower, useLostMembers,
 }
 
 // role is what a server is to the key of a request.
@@ -134,7 +133,6 @@ func (n *simNode) servedRequest(c *simClient, op *history.Op) {
 	note(useQuota, put != nil && w.opt.PrefixKeys > 0)
 	note(useImport, isGuestKey(key))
 	note(useFollower, w.following.copying())
-	note(useOldVersion, w.opt.MaxVersion != 0 && n.front().Version.Current() <= w.opt.MaxVersion)
 	note(useLostMembers, w.outage != nil)
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -35,9 +34,6 @@ func (a *depositAudit) writing(n *simNode, key []byte) error {
 	id := depositID{group, deposit.Owner{Node: number(0), Session: number(1), Number: number(2)}}
 	if _, known := a.decided[id]; !known {
 		a.decided[id] = false
-	}
-	if stored := placementpb.Version(n.core.Version.Stored()); !feature.Deposits.In(stored) {
-		return fmt.Errorf("node %d stores a deposit in a directory of cluster version %d", n.index, stored)
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/process/invariants"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // Case names a run. The seed draws the features, and the sizes and rates that go with them.
@@ -283,7 +282,7 @@ func (d drawing) cluster(o *Options) {
 
 func (d drawing) operations(o *Options) {
 	o.Sizes, o.Diverge, o.Backups, o.Outage = d.has(autoSplits), d.has(divergence), d.has(backupSchedule), d.has(lastingOutage)
-	o.LateFounder, o.Upgrade = d.has(lateFounder), d.has(upgrade)
+	o.LateFounder = d.has(lateFounder)
 	if d.has(moves) {
 		o.Moves = 30
 	}
@@ -313,13 +312,7 @@ func (d drawing) operations(o *Options) {
 		o.Steps = smallSteps
 	}
 	if d.has(oldVersion) {
-		switch o.MaxVersion = oneOf(d.Case, "version", placementpb.Version2, placementpb.Version3, placementpb.Version4); {
-		case o.Follow && d.has(tenantUse): // The source has tenants.
-			o.MaxVersion = placementpb.Version4
-		case o.Follow || o.Backups:
-			o.MaxVersion = max(o.MaxVersion, placementpb.Version3)
-		}
-		o.MaxVersion = oneOf(d.Case, "latest release", o.MaxVersion, o.MaxVersion, placementpb.Version5)
+		o.StoredVersion = oneOf[uint32](d.Case, "version", 1, 2, 3, 4, 5, 6)
 	}
 	if d.has(longOutage) { // as many seeds for each order of magnitude
 		o.OutageLasts = time.Duration(float64(longestOutage) * math.Pow(1000, -d.rng("outage length").Float64()))

@@ -74,7 +74,7 @@ func TestContradictoryCasesAreRejected(t *testing.T) {
 		{With: []Feature{"typo"}},
 		{Without: []Feature{"typo"}},
 		{With: []Feature{singleNode, proxies}},
-		{With: []Feature{upgrade}, Without: []Feature{oldVersion}},
+		{With: []Feature{zoneLoss}, Without: []Feature{manyNodes}},
 	} {
 		if _, err := c.Options(); err == nil {
 			t.Errorf("%s is accepted", c.Command())

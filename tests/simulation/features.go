@@ -22,8 +22,7 @@ const (
 	memberChanges  Feature = "member-changes"
 	recoveries     Feature = "recoveries"
 	backupSchedule Feature = "backups"
-	oldVersion     Feature = "old-version" // the cluster starts at an earlier cluster version
-	upgrade        Feature = "upgrade"
+	oldVersion     Feature = "old-version" // each data directory is migrated at its first start
 	spareNodes     Feature = "spare-nodes" // three replicas on more than three nodes
 	noSpares       Feature = "no-spares"   // every node has every range
 	fiveVoters     Feature = "five-voters"
@@ -124,13 +123,13 @@ var featureRules = []featureRule{
 
 	{feature: longRun, percent: 1, long: true, local: true},
 	{feature: followSource, percent: 2, long: true, needs: []Feature{leaseUse}, excludes: []Feature{joins, ballast, recoveries, rehearsing, divergence}},
-	{feature: tenantSource, percent: 0.5, needs: []Feature{followSource}, excludes: []Feature{authUse, oldVersion}},
+	{feature: tenantSource, percent: 0.5, needs: []Feature{followSource}, excludes: []Feature{authUse}},
 	{feature: lateFounder, percent: 0.5, needs: []Feature{lastingOutage}, excludes: []Feature{
-		joins, followSource, moves, memberChanges, recoveries, rehearsing, oldVersion, spareNodes, longOutage,
+		joins, followSource, moves, memberChanges, recoveries, rehearsing, spareNodes, longOutage,
 	}},
 	{feature: divergence, percent: 4, needs: []Feature{moves}, excludes: []Feature{recoveries, rehearsing, backupSchedule, memberChanges, autoSplits}},
 	{feature: hotRange, percent: 0.3, long: true, needs: []Feature{autoSplits}, excludes: []Feature{
-		followSource, splits, balancer, rests, prefixQuotas, authUse, lowMemory, writePressure, memberChanges, recoveries, oldVersion,
+		followSource, splits, balancer, rests, prefixQuotas, authUse, lowMemory, writePressure, memberChanges, recoveries,
 	}},
 	{feature: lostRanges, percent: 6, needs: []Feature{lastingOutage, spareNodes, splits}, excludes: []Feature{joins, followSource, lateFounder, wipes}},
 	{feature: autoSplits, percent: 10, needs: []Feature{moves}, excludes: []Feature{ballast}},
@@ -141,7 +140,6 @@ var featureRules = []featureRule{
 	{feature: longOutage, percent: 0.05, needs: []Feature{lastingOutage}, excludes: []Feature{backupSchedule, divergence}},
 	{feature: backupSchedule, percent: 6},
 	{feature: oldVersion, percent: 8, excludes: []Feature{joins}},
-	{feature: upgrade, percent: 8, needs: []Feature{oldVersion}},
 	{feature: zoneLoss, percent: 3, long: true, needs: []Feature{manyNodes}},
 	{feature: halfWorking, percent: 1.5, long: true, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
 	{feature: wipedFounders, percent: 1, long: true, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
@@ -152,7 +150,7 @@ var featureRules = []featureRule{
 	{feature: leaseUse, percent: 50, local: true},
 	{feature: authUse, percent: 20, local: true},
 	{feature: tenantUse, percent: 12, needs: []Feature{authUse}, excludes: []Feature{longOutage}, local: true},
-	{feature: tenantMoves, percent: 1, long: true, needs: []Feature{tenantUse}, excludes: []Feature{oldVersion, lateFounder, wipes, thirtyNodes, rehearsing}},
+	{feature: tenantMoves, percent: 1, long: true, needs: []Feature{tenantUse}, excludes: []Feature{lateFounder, wipes, thirtyNodes, rehearsing}},
 	{feature: liveMove, percent: 1, needs: []Feature{tenantMoves}},
 	{feature: sharedStreams, percent: 40, local: true},
 	{feature: prefixQuotas, percent: 15},
@@ -192,7 +190,7 @@ var featureRules = []featureRule{
 	{feature: heldFollowers, percent: 50, fault: true},
 	{feature: readErrors, percent: 15, fault: true, excludes: []Feature{divergence, rehearsing}},
 	{feature: wipes, percent: 10, fault: true, excludes: []Feature{
-		joins, followSource, lateFounder, moves, memberChanges, recoveries, rehearsing, backupSchedule, upgrade, longOutage, halfWorking, zoneLoss, wipedFounders,
+		joins, followSource, lateFounder, moves, memberChanges, recoveries, rehearsing, backupSchedule, longOutage, halfWorking, zoneLoss, wipedFounders,
 	}},
 	{feature: lossyNetwork, percent: 40, fault: true},
 	{feature: partitions, percent: 50, fault: true},

@@ -21,7 +21,7 @@ func (w *world) unknown() (errs []string) {
 // finishOperations lets the current change of replicas, members or the version end, and the last repair
 // of counts, without faults.
 func (w *world) finishOperations() error {
-	for _, finish := range []func() error{w.pods.finish, w.mover.finish, w.operator.finish, w.upgrader.finish, w.damager.finish} {
+	for _, finish := range []func() error{w.pods.finish, w.mover.finish, w.operator.finish, w.damager.finish} {
 		if err := finish(); err != nil {
 			return err
 		}
@@ -31,7 +31,7 @@ func (w *world) finishOperations() error {
 
 // finish ends all requests, reads the truth to its end and closes the node.
 func (w *world) finish() error {
-	if w.clustered() && !w.opt.Faults && !w.opt.Outage && !w.opt.attrition.any() && !w.opt.Upgrade && !(w.opt.Twin && w.stats.Crashes > 0) && w.stats.Unknown > w.left {
+	if w.clustered() && !w.opt.Faults && !w.opt.Outage && !w.opt.attrition.any() && !(w.opt.Twin && w.stats.Crashes > 0) && w.stats.Unknown > w.left {
 		return fmt.Errorf("nothing has failed, and the fate of %d requests is not known: %q", w.stats.Unknown-w.left, w.unknown())
 	}
 	if err := w.finishOperations(); err != nil {
@@ -43,9 +43,6 @@ func (w *world) finish() error {
 		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0 && w.following == nil && w.guest == nil &&
 		(w.sightings.elections == 0 || w.stats.SlowDisks+w.net.stats.late+w.stats.Sightings[silentStream]+w.stats.Sightings[slowMinority] == 0)
 	idle := func() bool {
-		for _, c := range w.clients {
-			c.timeOutIfTooWide()
-		}
 		if w.stats.TurnedAway < w.stats.Wiped || !w.proxiesIdle() {
 			return false
 		}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/history"
@@ -32,7 +31,6 @@ type liveness struct {
 	// needed has the snapshots that a quorum has waited for, by range and node.
 	needed  map[[2]uint64][]*transfer
 	watches map[*simWatch]*watchGoal
-	wide    wideWrites
 	// since is when the checks began, and next when they run again.
 	since, next time.Duration
 	// slowLeader: the slow node has led a group. Transactions that conflict then each wait for the slow
@@ -50,7 +48,7 @@ type watchGoal struct {
 func newLiveness(o *outage) *liveness {
 	return &liveness{
 		o: o, excused: map[[2]string]time.Duration{}, needed: map[[2]uint64][]*transfer{}, watches: map[*simWatch]*watchGoal{},
-		wide: wideWrites{}, since: max(o.w.time.now, o.began+outageNoticed),
+		since: max(o.w.time.now, o.began+outageNoticed),
 	}
 }
 
@@ -74,9 +72,6 @@ func (l *liveness) check() {
 		}
 	}
 	for _, c := range w.clients {
-		if l.covers(c) && c.node.front().Version.Current() < placementpb.Version5 {
-			l.wide.observe(c.op, directory, w.time.now)
-		}
 		w.failedIf(l.checkRequest(c))
 		for _, wt := range c.watches {
 			w.failedIf(l.checkWatch(wt))
@@ -139,17 +134,15 @@ func (l *liveness) available(d *rangepb.RangeDescriptor) bool {
 	return current >= quorum
 }
 
-// catchesUp reports whether a voter gets an urgent snapshot of a range. Below cluster version 5, one that
-// has missed a split first needs the left half, whose snapshot need not be urgent, and which may be lost.
+// catchesUp reports whether a voter gets an urgent snapshot of a range.
 func (l *liveness) catchesUp(n *simNode, d *rangepb.RangeDescriptor, needed bool) bool {
-	w, left := l.o.w, n.awaitedLeftHalves(d)
+	w := l.o.w
 	if needed && len(n.leftHalves(d)) > 0 {
 		w.stats.Sightings[survivorMissedSplit]++
 	}
 	for _, from := range w.nodes {
 		for _, t := range from.transfers {
-			own := t.out.Group == d.RangeId
-			if t.to != n || !t.alive() || t.chunks == 0 || !(own && t.out.IsUrgent() || slices.Contains(left, t.out.Group)) {
+			if t.to != n || !t.alive() || t.chunks == 0 || t.out.Group != d.RangeId || !t.out.IsUrgent() {
 				continue
 			}
 			if at := [2]uint64{t.out.Group, n.id()}; needed && !slices.Contains(l.needed[at], t) {
@@ -161,7 +154,7 @@ func (l *liveness) catchesUp(n *simNode, d *rangepb.RangeDescriptor, needed bool
 			return true
 		}
 	}
-	return l.o.anyLost(left)
+	return false
 }
 
 // countAttempts counts the transfers to one replica, except for those declined within an election timeout of the
@@ -182,14 +175,6 @@ func (n *simNode) leftHalves(d *rangepb.RangeDescriptor) []uint64 {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(spans)), func(id uint64) bool {
 		return id == d.RangeId || !spans[id].Overlaps(d.Span())
 	})
-}
-
-// awaitedLeftHalves returns the leftHalves that keep d from the node: none from cluster version 5.
-func (n *simNode) awaitedLeftHalves(d *rangepb.RangeDescriptor) []uint64 {
-	if n.core.Version.Current() >= placementpb.Version5 {
-		return nil
-	}
-	return n.leftHalves(d)
 }
 
 // anyLost reports whether one of the ranges has no quorum.
@@ -243,7 +228,7 @@ func (l *liveness) covers(c *simClient) bool {
 func (l *liveness) checkRequest(c *simClient) error {
 	w := l.o.w
 	if c.op == nil || l.slowLeader || w.time.now < c.began+promisedWithin || !l.covers(c) ||
-		w.time.now <= l.deadline(max(c.began, l.wide.lastRestart(c.op)), spansOf(c.op)...) {
+		w.time.now <= l.deadline(c.began, spansOf(c.op)...) {
 		return nil
 	}
 	return l.overdue(c.node, fmt.Sprint("answer to ", c.op))

@@ -85,7 +85,7 @@ func (n *simNode) config() node.CoreConfig {
 		Engine: engine.Config{
 			// The memtables count towards the cache: a smaller one would keep no block.
 			FS: n.disk.fs(), Dir: "data", CacheBytes: 32 << 20,
-			NewIDs: n.newIDs(),
+			NewIDs: n.newIDs(), ClusterVersion: w.opt.StoredVersion,
 			Tune: func(o *pebble.Options) {
 				// What the engine does by itself must not depend on its own goroutines'
 				// timing: the world calls for its flushes and compactions (compactEngine).
@@ -124,7 +124,6 @@ func (n *simNode) config() node.CoreConfig {
 		QuotaBytes:     w.opt.QuotaBytes,
 		Founding:       n.founding(),
 		Replicas:       w.opt.Replicas,
-		MaxVersion:     w.maxVersion(n),
 		Boundaries:     w.opt.Boundaries,
 		Connect:        n.connect,
 		Compactor:      compactor.Config{BatchLimit: w.compactorBatch(), DelayTicks: w.removalDelayTicks()},

@@ -215,7 +215,6 @@ func (w *world) member(id uint64) *simNode {
 // join starts the next node on an empty disk.
 func (w *world) join(n *simNode, members *placementpb.NodeList) {
 	n.joined = members
-	w.upgrader.equip(n)
 	w.nodes = append(w.nodes, n)
 	for _, other := range slices.Concat(w.nodes[:n.index], w.proxies) {
 		w.newStream(other.index, n.index).reconnectLater()

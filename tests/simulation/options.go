@@ -3,8 +3,6 @@ package simulation
 import (
 	"io"
 	"time"
-
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // Options say what a world does.
@@ -151,10 +149,8 @@ type Options struct {
 	Auth bool
 	// AutoCompaction is the window of periodic auto-compaction; 0: none.
 	AutoCompaction time.Duration
-	// MaxVersion is the cluster version; 0: the newest.
-	MaxVersion placementpb.Version
-	// Upgrade raises it to the newest during the run.
-	Upgrade bool
+	// StoredVersion is the cluster version in whose format data directories are made; 0: the newest.
+	StoredVersion uint32
 	// BoundStep is the least by which the sequencer raises its bound; 0: the default.
 	BoundStep int64
 	// HeavyRate is that of sequencer.Config.

@@ -89,7 +89,7 @@ func (o *outage) recover() error {
 func (w *world) whole() bool {
 	return w.stats.TurnedAway >= w.stats.Wiped && w.sequencer() != nil && w.deposal == nil && w.straggler == nil && w.time.now >= w.troubledUntil &&
 		!slices.ContainsFunc(slices.Concat(w.remaining(), w.proxies), func(n *simNode) bool {
-			return !n.held && !(n.proxy != nil && w.refusesProxies()) &&
+			return !n.held &&
 				(!n.up() || n.slowUntil > w.time.now || n.behind() || n.front().Router.Directory() == nil)
 		})
 }
@@ -229,7 +229,7 @@ func (o *outage) probe() error {
 	w := o.w
 	var probers []*prober
 	for _, n := range slices.Concat(w.remaining(), w.proxies) {
-		if !o.isLost(n) && (n.proxy == nil || n.proxy.ready && !w.refusesProxies()) {
+		if !o.isLost(n) && (n.proxy == nil || n.proxy.ready) {
 			probers = append(probers, newProber(o, n))
 		}
 	}

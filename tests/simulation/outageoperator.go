@@ -45,9 +45,6 @@ func (o *outage) promote() error {
 	if _, lost := o.divideKeys(); len(lost) == 0 || op == nil || op.doing != "" || w.pods != nil || len(w.remaining()) >= maxMembers {
 		return nil
 	}
-	if slices.ContainsFunc(o.directory(), o.awaitsLostLeftHalf) { // only below cluster version 5
-		return nil
-	}
 	w.stats.Sightings[promotionInOutage]++
 	defer func(lenient bool) { op.lenient = lenient }(op.lenient)
 	op.lenient, w.restsUntil = true, w.time.now+time.Hour              // as in etcd, the strict check rejects additions now
@@ -59,12 +56,6 @@ func (o *outage) promote() error {
 	}
 	op.add(true)
 	return w.stepUntil("the promotion of a learner", time.Minute+2*promisedWithin, func() bool { return op.doing == "" })
-}
-
-// awaitsLostLeftHalf reports whether a range's quorum needs a voter that has missed the split from a lost range.
-func (o *outage) awaitsLostLeftHalf(d *rangepb.RangeDescriptor) bool {
-	live, quorum := o.liveVoters(d)
-	return len(live) >= quorum && len(slices.DeleteFunc(live, func(n *simNode) bool { return o.anyLost(n.awaitedLeftHalves(d)) })) < quorum
 }
 
 func (o *outage) checkReports() error {

@@ -212,9 +212,6 @@ func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, 
 
 // Latch implements remote.Peer.
 func (p *peer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
-	if len(m.Spans) == 0 {
-		p.to.w.auditor.needsVersion4(p.from.n, m)
-	}
 	out := &rangepb.LatchResponse{}
 	return p.call(m, func(err error) { done(out, err) }, func(x *exchange) {
 		server := p.to.core.Remote

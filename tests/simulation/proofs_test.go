@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -21,6 +23,9 @@ func TestRecoveryAfterManyFailovers(t *testing.T) {
 		w.pass(t, tickInterval)
 	}
 	w.pass(t, time.Second)
+	for _, n := range holders { // Marks are written without a sync, so the first crash could take the last one along.
+		must(t, n.core.DB.LogData(nil, pebble.Sync))
+	}
 	w.dropRaft(func(group uint64, _, _ int) bool { return group == 2 })
 	for failover := range 12 {
 		old := w.sequencer()

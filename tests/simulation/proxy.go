@@ -185,7 +185,7 @@ func (n *simNode) describe(member *simNode, done discovery.Described) {
 // admits reports whether a member and a proxy accept each other.
 func (n *simNode) admits(proxy *simNode) bool {
 	c, p := n.core, proxy.proxy
-	return proxy.knows(n) && c.Admission.Admitted() && c.Members.AdmitProxy(p.id, c.Version.Version) == nil &&
+	return proxy.knows(n) && c.Admission.Admitted() && c.Members.AdmitProxy(p.id) == nil &&
 		p.cluster.Owns(p.front.Members.List(), &placementpb.MemberDescription{ClusterId: c.ClusterID, Members: c.Members.ForProxy()})
 }
 
@@ -258,19 +258,11 @@ func (n *simNode) closeProxy() {
 // proxiesIdle reports whether all proxies serve, and have answered what they were asked.
 func (w *world) proxiesIdle() bool {
 	for _, n := range w.proxies {
-		if n.asked > 0 || !n.proxy.ready && !w.refusesProxies() {
+		if n.asked > 0 || !n.proxy.ready {
 			return false
 		}
 	}
 	return true
-}
-
-// refusesProxies reports whether the cluster stays at version 1, because a member has lost its
-// disk before the version was raised. A node that is held down is not awaited.
-func (w *world) refusesProxies() bool {
-	return w.stats.Wiped > 0 && !slices.ContainsFunc(w.remaining(), func(n *simNode) bool {
-		return !n.held && (n.down || n.core.Version.Current() != placementpb.Version1)
-	})
 }
 
 // finishProxies waits until the proxies know the current members, and the sequencer has forgotten

@@ -32,10 +32,8 @@ func TestSequencerForgetsCrashedProxies(t *testing.T) {
 	}
 }
 
-// Members admit a proxy before their first cut has told them the version. It then waits for the raise,
-// which needs only a majority of the founders.
-func TestProxyDoesNotServeAtVersion1(t *testing.T) {
-	admitted := 0
+// Members admit a proxy before there is a sequencer. It then serves with only a majority of the founders.
+func TestProxyServesBeforeAllFoundersHaveStarted(t *testing.T) {
 	for seed := range uint64(8) {
 		c, err := newCalm(seed, 3)
 		if err != nil {
@@ -48,20 +46,14 @@ func TestProxyDoesNotServeAtVersion1(t *testing.T) {
 		c.failedIf(c.pass(10 * time.Second))
 		c.net.heal()
 		c.failedIf(c.until("a proxy that serves", time.Minute, func() bool {
-			if !n.down && n.front().Version.Current() == placementpb.Version1 {
-				admitted++
-			}
 			return n.proxy.ready
 		}))
-		if n.front().Version.Current() == placementpb.Version1 {
-			t.Errorf("seed %d: the proxy serves at version 1", seed)
+		if v := n.front().Version.Current(); v < placementpb.MinVersion {
+			t.Errorf("seed %d: the proxy serves at version %d", seed, v)
 		}
 		c.failedIf(c.nodes[0].release())
 		if c.failedIf(c.close()); c.fail != nil {
 			t.Fatalf("seed %d: %v", seed, c.fail)
 		}
-	}
-	if admitted == 0 {
-		t.Error("no proxy was admitted at version 1")
 	}
 }

@@ -62,7 +62,7 @@ func (n *simNode) checkReadiness() error {
 		ranges = dir.All()
 		lacking = slices.IndexFunc(ranges, func(d *rangepb.RangeDescriptor) bool {
 			return d.HasVoterOn(n.id()) && !c.Ranges.Have(d.Span()) && !c.Ranges.Damaged.Has(d.RangeId) &&
-				(w.outage == nil || w.outage.hasQuorum(d) && !w.outage.live.waitsRightly(d.Span()) && !n.missedSplitOf(d))
+				(w.outage == nil || w.outage.hasQuorum(d) && !w.outage.live.waitsRightly(d.Span()))
 		})
 	}
 	if n.wronglyReady++; lacking < 0 || c.NodeLoad().CatchingUp {
@@ -72,11 +72,4 @@ func (n *simNode) checkReadiness() error {
 		return fmt.Errorf("node %d has been ready for %d ticks without its replica of %v", n.index, n.wronglyReady, ranges[lacking])
 	}
 	return nil
-}
-
-// missedSplitOf reports whether a range waits for the node's replica of an unavailable range.
-func (n *simNode) missedSplitOf(d *rangepb.RangeDescriptor) bool {
-	return slices.ContainsFunc(n.awaitedLeftHalves(d), func(id uint64) bool {
-		return n.w.outage.live.waitsRightly(n.core.Ranges.Readers.Known(id).Span())
-	})
 }

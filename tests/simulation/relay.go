@@ -1,10 +1,8 @@
 package simulation
 
 import (
-	"cmp"
 	"time"
 
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
@@ -67,7 +65,6 @@ func (r *relays) tick(n *simNode) {
 	if !n.up() {
 		return
 	}
-	state.table.Quiet = cmp.Or(n.core.Version.Current(), placementpb.Version(n.core.Version.Stored())) >= placementpb.Version4
 	for peer, a := range state.activity {
 		state.table.Observe(uint64(peer+1), a)
 	}

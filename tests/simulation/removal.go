@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // This file checks the removal of history (R9, R15).
@@ -34,8 +33,6 @@ func (w *world) keptForTheTruth() int64 {
 	}
 	return gc.Unbounded
 }
-
-func (n *simNode) hasSpanThresholds() bool { return n.core.Version.Current() >= placementpb.Version5 }
 
 // checkThresholds checks that the node answers no read just below the GC threshold of a span.
 func (n *simNode) checkThresholds() error {
@@ -98,10 +95,7 @@ func (w *world) checkRemoval(sequencer *simNode) error {
 			return fmt.Errorf("node %d is down, or its compaction does not end", n.index)
 		}
 		for _, key := range keys {
-			floor := max(compacted, 0)
-			if sequencer.hasSpanThresholds() {
-				floor = max(floor, sequencer.core.Floors.Floor(tenants, key, keySpan(key).End))
-			}
+			floor := max(compacted, 0, sequencer.core.Floors.Floor(tenants, key, keySpan(key).End))
 			if removed := n.core.MVCC.GC.Removed().At(key); removed != floor {
 				return fmt.Errorf("node %d has removed the history of %q up to %d, and its floor is %d", n.index, key, removed, floor)
 			}
@@ -122,7 +116,7 @@ func (w *world) highestThresholds() (highest gc.Thresholds) {
 // compaction, whatever the other ranges do.
 func (o *outage) collect() error {
 	for _, n := range o.w.remaining() {
-		if o.isLost(n) || n == o.slow || !n.up() || !n.hasSpanThresholds() {
+		if o.isLost(n) || n == o.slow || !n.up() {
 			continue
 		}
 		c, compacted := n.core, n.core.Compactor.Wanted()

@@ -113,7 +113,7 @@ func TestSeedReplaysExactly(t *testing.T) {
 		{singleNode, aimed, crashes, splits, leaseUse, authUse, largeValues, writePressure, crowd, lowMemory, lsmCompactions, idleNodes},
 		append(faults, lastingOutage, moves, merges, proxies, leaseUse, shortLogs, slowSnapshots, transfers, readErrors),
 		append(faults, largeValues, writePressure, crowd, lowMemory, lsmCompactions, idleNodes, authUse, balancer, rests, wipes, ballast),
-		append(faults, memberChanges, upgrade, blackouts, plannedStops, absences, fullDisks, slowDisks, brokenStreams),
+		append(faults, memberChanges, oldVersion, blackouts, plannedStops, absences, fullDisks, slowDisks, brokenStreams),
 		append(faults, autoSplits, backupSchedule, recoveries, slowPlanning),
 		append(faults, followSource, splits),
 		append(faults, twins, proxies),

@@ -29,7 +29,7 @@ func (o *outage) stallBusyRange() error {
 	if err := o.recover(); err != nil {
 		return err
 	}
-	off := w.sequencer().core.Version.Current() >= placementpb.Version4 && w.rng.IntN(2) == 0
+	off := w.rng.IntN(2) == 0
 	if off {
 		if err := w.setUntilDone(&placementpb.PlacementRequest{
 			Action: placementpb.PlacementRequest_ACTION_SET, Settings: &placementpb.Settings{FastRangesOff: new(true)},

@@ -250,7 +250,7 @@ func (l *landlord) finish() error {
 	if err != nil {
 		return fmt.Errorf("the tenants' history is not compacted: %w", err)
 	}
-	if brief != nil && l.w.opt.MaxVersion == 0 && floors.Of(brief) > max(l.lastChange(brief), l.asked[brief.Id], brief.Created) {
+	if brief != nil && floors.Of(brief) > max(l.lastChange(brief), l.asked[brief.Id], brief.Created) {
 		return fmt.Errorf("the retention has compacted tenant %s at %d, past its last change at %d (R15)", brief.Name, floors.Of(brief), l.lastChange(brief))
 	}
 	return nil

@@ -56,8 +56,6 @@ type world struct {
 	outage    *outage
 	// stalledGroup is a range whose Raft messages are all lost, or 0.
 	stalledGroup uint64
-	// upgrader is nil unless the cluster is upgraded.
-	upgrader *upgrader
 	// lastRequest is when a client last began one.
 	lastRequest time.Duration
 	// restsUntil is when the clients go on.
@@ -171,9 +169,6 @@ func newWorld(opt Options) (*world, error) {
 	if opt.Moves > 0 {
 		w.mover = newMover(w)
 	}
-	if opt.Upgrade {
-		w.upgrader = newUpgrader(w)
-	}
 	for _, n := range w.nodes {
 		if err := n.start(); err != nil {
 			return nil, err
@@ -183,7 +178,7 @@ func newWorld(opt Options) (*world, error) {
 	if w.pods == nil {
 		w.addProxies()
 	}
-	w.checker.calm = !opt.Faults && !opt.Outage && w.operator == nil && !opt.Upgrade && opt.Network.Lost+opt.Network.Broken == 0
+	w.checker.calm = !opt.Faults && !opt.Outage && w.operator == nil && opt.Network.Lost+opt.Network.Broken == 0
 	for i := range opt.Clients {
 		w.clients = append(w.clients, newClient(w, i))
 	}

@@ -2,7 +2,6 @@ package tenantcopy
 
 import (
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -43,10 +42,8 @@ func (c *Copy) jumps(closed *placementpb.Tenant, revision int64) bool {
 
 // keepsRevisions reports whether a load keeps the source's mod revisions. A copy that is complete stays as it is.
 func (c *Copy) keepsRevisions(closed *placementpb.Tenant) bool {
-	if copied, _ := c.Checkpoint(); copied > 0 {
-		return closed.SourceRevisions
-	}
-	return feature.SourceRevisions.In(c.node.Version())
+	copied, _ := c.Checkpoint()
+	return copied <= 0 || closed.SourceRevisions
 }
 
 // raiseCeiling marks the import as loading, with a ceiling above a revision of the source.

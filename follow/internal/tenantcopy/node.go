@@ -58,10 +58,9 @@ type Node struct {
 	Router    *router.Router
 	Admission *admission.Controller
 	Quotas    *prefixquota.Gate
-	// Users, Policy and Version return the node's copies of the cluster's state.
-	Users   func() *auth.View
-	Policy  func() *placementpb.Policy
-	Version func() placementpb.Version
+	// Users and Policy return the node's copies of the cluster's state.
+	Users  func() *auth.View
+	Policy func() *placementpb.Policy
 	// LowSpace reports whether the node's disk is too full for puts.
 	LowSpace func() bool
 	// MinTTL is that to which the sequencer raises a shorter one.
@@ -74,7 +73,7 @@ type Node struct {
 
 // State returns the access to a tenant's follow state.
 func (n *Node) State(tenant uint64) *ingest.Cluster {
-	return ingest.New(ingest.Config{Sequencer: ofTenant{n.Sequencer, tenant}, Router: n.Router, Version: n.Version, LowSpace: n.LowSpace})
+	return ingest.New(ingest.Config{Sequencer: ofTenant{n.Sequencer, tenant}, Router: n.Router, LowSpace: n.LowSpace})
 }
 
 // ofTenant directs the requests about following to a tenant's state.

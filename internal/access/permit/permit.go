@@ -24,7 +24,7 @@ func subjectOf(user string) uint64 {
 }
 
 // Personal returns the permit of a user's request that was allowed under a plain one. With tenants set, it also
-// becomes stale when a tenant is created, removed or given a lease secret. It needs cluster version 5.
+// becomes stale when a tenant is created, removed or given a lease secret.
 func Personal(plain uint64, user string, tenants bool) uint64 {
 	if plain == 0 || plain>>revisionBits != 0 {
 		return plain

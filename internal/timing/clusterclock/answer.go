@@ -27,9 +27,6 @@ type wallSample struct {
 
 // Note takes a server's question on the sequencer's node, and moves the date if a majority has moved.
 func (c *Clock) Note(nodeID uint64, question *placementpb.ClockReading) {
-	if !c.cfg.Enabled() {
-		return
-	}
 	voters := c.voters()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -36,12 +36,10 @@ type Config struct {
 	Now func() time.Time
 	// Members must not block.
 	Members func() []*placementpb.Node
-	// Enabled reports whether all members keep these times. Earlier releases use their wall clocks.
-	Enabled func() bool
 	Logger  *zap.Logger
 }
 
-// Clock is one server's view of the cluster's time. Until it is enabled and a sequencer has answered, there
+// Clock is one server's view of the cluster's time. Until a sequencer has answered, there
 // is no steady time, and the date is that of its wall clock. It is safe for concurrent use.
 type Clock struct {
 	cfg     Config
@@ -78,18 +76,10 @@ func (c *Clock) uptime(now time.Time) time.Duration { return now.Sub(c.started) 
 // wallAtStart returns when this server started, by its wall clock as that is set now.
 func (c *Clock) wallAtStart(now time.Time) time.Time { return now.Round(0).Add(-c.uptime(now)) }
 
-// current returns the agreement in force, or nil.
-func (c *Clock) current() *agreement {
-	if !c.cfg.Enabled() {
-		return nil
-	}
-	return c.agreed.Load()
-}
-
 // Steady returns the steady time at a reading of the server's own clock, or zeros if there is none.
 // Only times of the same origin can be compared.
 func (c *Clock) Steady(now time.Time) (origin int64, elapsed time.Duration) {
-	a := c.current()
+	a := c.agreed.Load()
 	if a == nil {
 		return 0, 0
 	}
@@ -112,7 +102,7 @@ func (c *Clock) Now() time.Time { return c.Date(c.cfg.Now()) }
 func (c *Clock) Skew() time.Duration { return c.skew(c.cfg.Now()) }
 
 func (c *Clock) skew(now time.Time) time.Duration {
-	a := c.current()
+	a := c.agreed.Load()
 	if a == nil {
 		return 0
 	}
@@ -125,7 +115,7 @@ func (c *Clock) skew(now time.Time) time.Duration {
 
 func (c *Clock) reading(now time.Time, asked int64) *placementpb.ClockReading {
 	r := &placementpb.ClockReading{Asked: asked, Wall: now.UnixNano()}
-	if a := c.current(); a != nil {
+	if a := c.agreed.Load(); a != nil {
 		r.Origin = a.origin
 		r.Elapsed = int64(a.elapsed + c.uptime(now))
 		r.Date = a.date.Add(c.uptime(now)).UnixNano()
@@ -137,9 +127,6 @@ func (c *Clock) reading(now time.Time, asked int64) *placementpb.ClockReading {
 func (c *Clock) Ask(newSession bool) *placementpb.ClockReading {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.cfg.Enabled() {
-		c.agreed.Store(nil) // It may have been enabled until it learned the cluster version.
-	}
 	now := c.cfg.Now()
 	if !newSession && c.uptime(now) < c.mu.nextAsk {
 		return nil
@@ -149,10 +136,10 @@ func (c *Clock) Ask(newSession bool) *placementpb.ClockReading {
 }
 
 // Learn takes the answer to a question. It was read between the question and now, and the server corrects
-// only a belief that contradicts this. So a slow answer does no harm. A sequencer that is not enabled
-// answers without an origin.
+// only a belief that contradicts this. So a slow answer does no harm. An answer without an origin
+// says nothing.
 func (c *Clock) Learn(answer *placementpb.ClockReading) {
-	if answer.Origin == 0 || !c.cfg.Enabled() {
+	if answer.Origin == 0 {
 		return
 	}
 	c.mu.Lock()

@@ -17,8 +17,6 @@ type cluster struct {
 	members []*placementpb.Node
 	skews   []time.Duration
 	clocks  []*Clock
-	// disabled is the number of servers, from the first, that know of a low cluster version.
-	disabled int
 }
 
 var epoch = time.Unix(1_800_000_000, 0)
@@ -43,7 +41,6 @@ func (c *cluster) restart(i int) {
 		NodeID: uint64(i), Logger: zap.NewNop(),
 		Now:     func() time.Time { return c.now(i) },
 		Members: func() []*placementpb.Node { return c.members },
-		Enabled: func() bool { return i >= c.disabled },
 	})
 }
 
@@ -131,21 +128,4 @@ func TestExpiryWaitsOutAJump(t *testing.T) {
 			}
 		}
 	}
-}
-
-func TestWallClocksCountUntilTheVersionRises(t *testing.T) {
-	c := newCluster(t, 3, 6*time.Minute, 0, 0, 0)
-	c.round(0, 0) // before anyone knows the version
-	c.disabled = 3
-	c.restart(3) // a proxy that still does not
-	c.settle(0)
-	for i, clock := range c.clocks {
-		if origin, _ := clock.Steady(c.now(i)); origin != 0 || !clock.Now().Equal(c.now(i)) {
-			t.Errorf("server %d has the origin %d and the date %v", i, origin, clock.Now())
-		}
-	}
-	c.skews[0] = 0
-	c.disabled = 0
-	c.settle(0)
-	c.want(0, 0)
 }

@@ -19,7 +19,7 @@ import (
 const rowFormat = 2
 
 // Rows seals the descriptor of a clipped replica. The format is all that marks it, so the mark
-// travels in snapshots, and releases that would misread the log reject it. It needs cluster version 5.
+// travels in snapshots, and releases that would misread the log reject it.
 var Rows = durable.Rows{Format: rowFormat, BigEndian: true}
 
 // Row returns the engine row of a clipped descriptor.

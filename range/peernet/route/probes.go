@@ -39,9 +39,6 @@ func (t *Table) Sought() []uint64 { return t.search.sought }
 // Asked takes a probe, and returns its answer. The driver must probe the peers in probeNow at once,
 // so that the answer to the next probe can list them.
 func (t *Table) Asked(sought []uint64) (reaches, probeNow []uint64) {
-	if !t.Quiet {
-		return t.Reachable(), nil
-	}
 	for _, id := range sought {
 		p := t.find(id)
 		if p == nil {
@@ -61,7 +58,7 @@ func (t *Table) Asked(sought []uint64) (reaches, probeNow []uint64) {
 func (t *Table) plan() {
 	var relayed, lacking []uint64
 	for _, p := range t.peers {
-		p.due = !t.Quiet || p.route.Kind != Direct || p.silent >= doubtTicks || p.wanted > 0
+		p.due = p.route.Kind != Direct || p.silent >= doubtTicks || p.wanted > 0
 		p.wanted = max(p.wanted-1, 0)
 	}
 	for _, p := range t.peers {
@@ -78,7 +75,7 @@ func (t *Table) plan() {
 			lacking = append(lacking, p.id)
 		}
 	}
-	if slices.ContainsFunc(t.peers, func(p *peer) bool { return p.lacksRelay }) && t.askNextTurn() || !t.Quiet {
+	if slices.ContainsFunc(t.peers, func(p *peer) bool { return p.lacksRelay }) && t.askNextTurn() {
 		relayed = append(relayed, lacking...)
 	}
 	t.search.sought = relayed[:min(len(relayed), MaxSought)]

@@ -8,9 +8,6 @@ import (
 // quietMesh returns a mesh of quiet tables that have found each other.
 func quietMesh(seed uint64, nodes int) *mesh {
 	m := newMesh(seed, nodes)
-	for _, table := range m.tables {
-		table.Quiet = true
-	}
 	m.run(TicksPerElection)
 	m.probes = 0
 	return m
@@ -129,16 +126,6 @@ func TestFailedRelayIsReplaced(t *testing.T) {
 			t.Fatalf("seed %d: route %+v after the failure of %d", seed, r, first)
 		}
 	}
-}
-
-// A node that starts does not know yet that the others are quiet.
-func TestQuietPeersRelayForOneThatIsNot(t *testing.T) {
-	m := quietMesh(1, 5)
-	m.cut[[2]uint64{1, 2}] = true
-	m.tables[1] = &Table{Self: 1}
-	m.tables[1].SetPeers([]uint64{2, 3, 4, 5})
-	m.run(TicksPerElection / 2)
-	m.want(t, 1, 2, Route{Relayed, 3})
 }
 
 func TestQuietRoutesConverge(t *testing.T) {

@@ -61,9 +61,6 @@ type Change struct {
 
 // Table holds the routes of one node. The zero value has no peers.
 type Table struct {
-	// Quiet may be set once every peer answers what a probe asks about. Until then, each tick probes
-	// all peers.
-	Quiet bool
 	// Self is this node's ID. It makes nodes ask different peers for a relay.
 	Self uint64
 
@@ -129,7 +126,7 @@ func (t *Table) Disconnected(id uint64) {
 // Tunnelled records that a peer has connected through a relay. A quiet table may have sent it
 // nothing lately, and takes the same route without waiting for silence.
 func (t *Table) Tunnelled(id, via uint64) {
-	if p := t.find(id); p != nil && t.Quiet && p.route.Kind != Relayed && p.answered > freshTicks {
+	if p := t.find(id); p != nil && p.route.Kind != Relayed && p.answered > freshTicks {
 		p.silent, p.tunnel = max(p.silent, downTicks), via
 	}
 }
@@ -157,7 +154,7 @@ func (t *Table) Route(id uint64) Route {
 // Tick advances time and returns the routes that changed.
 func (t *Table) Tick() []Change {
 	for _, p := range t.peers {
-		if t.Quiet && p.route.Kind == Direct && p.up() {
+		if p.route.Kind == Direct && p.up() {
 			p.listen()
 		} else {
 			p.silent = min(p.silent+1, lostTicks)
@@ -197,7 +194,7 @@ func (t *Table) choose(p *peer) Route {
 	case tunnel != nil && tunnel.up():
 		return Route{Kind: Relayed, Via: tunnel.id}
 	// A quiet table has asked only since the link fell silent, so no offer is older than that.
-	case p.offered == confirmTicks, t.Quiet && relay != 0 && p.silent < lostTicks:
+	case p.offered == confirmTicks, relay != 0 && p.silent < lostTicks:
 		return Route{Kind: Relayed, Via: relay}
 	}
 	return Route{}

@@ -76,19 +76,6 @@ func (m *mesh) want(t *testing.T, from, to uint64, want Route) {
 	}
 }
 
-func TestCutLinkIsRelayedWithinHalfAnElection(t *testing.T) {
-	for seed := range uint64(12) {
-		m := newMesh(seed, 3)
-		m.run(5)
-		m.cut[[2]uint64{1, 2}] = true
-		if changes := m.run(TicksPerElection / 2); len(changes) != 2 {
-			t.Fatalf("seed %d: changes %+v", seed, changes)
-		}
-		m.want(t, 1, 2, Route{Relayed, 3})
-		m.want(t, 2, 1, Route{Relayed, 3})
-	}
-}
-
 func TestFlappingLinkStaysRelayed(t *testing.T) {
 	m := newMesh(1, 3)
 	m.cut[[2]uint64{1, 2}] = true
@@ -109,6 +96,7 @@ func TestFlappingLinkStaysRelayed(t *testing.T) {
 func TestStartAndDeathOfAPeerCauseNoRelay(t *testing.T) {
 	for seed := range uint64(24) {
 		m := newMesh(seed, 4)
+		m.talks = everyone
 		changes := m.run(5)
 		for _, other := range m.ids {
 			m.cut[[2]uint64{1, other}] = true
@@ -132,14 +120,6 @@ func TestRemovedRelayIsDroppedAtOnce(t *testing.T) {
 	m.tables[1].SetPeers([]uint64{2})
 	m.run(1)
 	m.want(t, 1, 2, Route{})
-}
-
-// After any sequence of cuts, every pair with a path of at most two links has a working route
-// within one election timeout.
-func TestRoutesConverge(t *testing.T) {
-	for seed := range uint64(100) {
-		newMesh(seed, 3+int(seed%3)).converge(t, seed, TicksPerElection)
-	}
 }
 
 // converge cuts and heals links, and checks the routes when they have had some ticks.

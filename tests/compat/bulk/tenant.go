@@ -79,7 +79,7 @@ func (r *run) createTenants() {
 	auth := pb.NewAuthClient(conn)
 	r.retry(func(ctx context.Context) error {
 		st, err := r.admin().ClusterStatus(ctx, &adminpb.ClusterStatusRequest{})
-		if err == nil && st.ClusterVersion < uint32(placementpb.Version5) {
+		if err == nil && st.ClusterVersion < uint32(placementpb.MinVersion) {
 			err = fmt.Errorf("the cluster version is %d", st.ClusterVersion)
 		}
 		return err

@@ -17,7 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -40,7 +39,7 @@ func eachHandover(t *testing.T, test func(t *testing.T, way string)) {
 
 func beginHandover(t *testing.T, n *testcluster.Node, way string) *handover {
 	ctx, c := t.Context(), n.Client()
-	testcluster.Wait(t, func() string { return "cluster version 4" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version4 })
+	testcluster.Wait(t, func() string { return "the first cut" }, func() bool { return n.Inside().Core().Version.Known() })
 	for _, user := range []string{"root", "old", "new", "neighbour"} {
 		must(c.UserAdd(ctx, user, user))(t)
 		must(c.RoleAdd(ctx, user))(t)

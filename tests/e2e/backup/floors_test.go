@@ -18,7 +18,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -272,7 +271,7 @@ func TestEtcdKeepsAsMuchHistoryAsAllKeysHave(t *testing.T) {
 	}
 	must(n.Client().UserGrantRole(t.Context(), "root", "root"))(t)
 	must(n.Client().AuthEnable(t.Context()))(t)
-	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
+	testcluster.Wait(t, func() string { return "the first cut" }, func() bool { return n.Inside().Core().Version.Known() })
 	w := &withTenants{Node: n, t: t, root: dial(t, address(n), "root")}
 	w.create("a")
 	inEtcd := func() *clientv3.Client {

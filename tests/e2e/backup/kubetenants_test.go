@@ -15,7 +15,6 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 	"github.com/hawser-kv/hawser/tests/support/ports"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -41,7 +40,7 @@ func TestKubernetesAsThreeTenants(t *testing.T) {
 		c.BcryptCost, c.AutoCompactionMode, c.AutoCompactionWindow = 4, config.Periodic, 10*time.Second
 	}}).Nodes
 	core, setup := nodes[0].Inside().Core(), nodes[0].Client()
-	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return core.Version.Current() >= placementpb.Version5 })
+	testcluster.Wait(t, func() string { return "the first cut" }, func() bool { return core.Version.Known() })
 	must(setup.UserAdd(ctx, "root", "root"))(t)
 	must(setup.UserGrantRole(ctx, "root", "root"))(t)
 	must(setup.AuthEnable(ctx))(t)

@@ -33,9 +33,6 @@ func startWithProxy(t *testing.T, replicas int) (*testcluster.Cluster, *testclus
 		quickElections(c)
 		c.Replicas, c.BcryptCost = replicas, 4
 	}})
-	testcluster.Wait(t, func() string { return "a cluster version that accepts proxies" }, func() bool {
-		return !slices.ContainsFunc(cluster.Nodes, func(n *testcluster.Node) bool { return n.Inside().Core().Version.Current() < placementpb.Version2 })
-	})
 	return cluster, testcluster.StartProxy(t, testcluster.Options{Configure: quickElections}, cluster.PeerURL(0), cluster.PeerURL(1), cluster.PeerURL(2))
 }
 

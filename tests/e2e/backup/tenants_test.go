@@ -16,7 +16,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -34,7 +33,7 @@ func startWithTenants(t *testing.T) *withTenants {
 
 func addTenants(t *testing.T, n *testcluster.Node) *withTenants {
 	ctx := t.Context()
-	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
+	testcluster.Wait(t, func() string { return "the first cut" }, func() bool { return n.Inside().Core().Version.Known() })
 	c := n.Client()
 	for _, user := range []string{"root", "a", "b"} {
 		must(c.UserAdd(ctx, user, user))(t)

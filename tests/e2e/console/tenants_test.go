@@ -8,14 +8,13 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
 // startWithATenant returns a node that exports the metrics of a tenant, and of a move into another.
 func startWithATenant(t *testing.T) *testcluster.Node {
 	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }})
-	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
+	testcluster.Wait(t, func() string { return "the first cut" }, func() bool { return n.Inside().Core().Version.Known() })
 	ctx, c := t.Context(), n.Client()
 	must(t)(c.UserAdd(ctx, "alice", "secret"))
 	must(t)(c.UserAdd(ctx, "root", "secret"))

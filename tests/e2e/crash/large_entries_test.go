@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -295,37 +293,4 @@ func TestLargeEffectsOnALeaderCauseNoElection(t *testing.T) {
 			}
 		})
 	}
-}
-
-// Release 23f513a cannot replicate the expiry of this lease, and retries forever. No member can start
-// serving until the sequencer's node is upgraded, so the test restarts all before it waits for any.
-func TestUpgradeFreesAClusterStuckOnALargeEntry(t *testing.T) {
-	releases := os.Getenv("HAWSER_RELEASES")
-	if !fullSize || releases == "" {
-		t.Skip("needs HAWSER_FULL_SIZE and HAWSER_RELEASES")
-	}
-	binary := filepath.Join(t.TempDir(), "hawser")
-	install := func(target string) {
-		_ = os.Remove(binary) // absent at first
-		if err := os.Symlink(target, binary); err != nil {
-			t.Fatal(err)
-		}
-	}
-	install(filepath.Join(releases, "23f513a", "hawser"))
-	c := startLargeEntries(t, binary)
-	awaitExpiry := c.startExpiry(500)
-	testcluster.Wait(t, func() string { return "an oversized frame" }, func() bool {
-		return slices.ContainsFunc(c.Members, func(m *processes.Member) bool { return strings.Contains(m.Log(8<<10), "a frame of") })
-	})
-	install(compat.HawserBinary(t))
-	for _, m := range c.Members {
-		m.Kill()
-		if err := m.Start(); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := c.Await(within(t), c.Members...); err != nil {
-		t.Fatal(err)
-	}
-	awaitExpiry()
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
@@ -44,7 +43,7 @@ func eachHandover(t *testing.T, test func(*handover)) {
 			} else {
 				s := r.hawser(1, nil)
 				n := s.cluster.Nodes[0]
-				r.await("cluster version 4", func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version4 })
+				r.await("the first cut", func() bool { return n.Inside().Core().Version.Known() })
 				source, h.root, h.loseSource = s.settings(), s.Client, n.Kill
 			}
 			for _, user := range []string{"root", "old", "new", "neighbour", "newcomer"} {

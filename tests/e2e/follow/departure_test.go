@@ -21,7 +21,6 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -53,7 +52,7 @@ func (r rig) departing(nodes int) departing {
 	})}
 	s.use(s.cluster.Nodes[0].Client())
 	for _, n := range s.cluster.Nodes {
-		r.await("cluster version 5", func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
+		r.await("the first cut", func() bool { return n.Inside().Core().Version.Known() })
 	}
 	s.enableUsers("alice", "alice-reader", "bob", "bob-reader")
 	for _, name := range []string{"alice", "bob"} {

@@ -15,7 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -35,7 +34,7 @@ func newTenantPair(t *testing.T) *tenantPair {
 	p := &tenantPair{serving: newServing(t)}
 	start := func() *node.Node {
 		n := testcluster.StartCluster(p, 1, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}).Nodes[0].Inside()
-		p.await("cluster version 5", func() bool { return n.Core().Version.Current() >= placementpb.Version5 })
+		p.await("the first cut", func() bool { return n.Core().Version.Known() })
 		return n
 	}
 	p.source, p.standby = start(), start()

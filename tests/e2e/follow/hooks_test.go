@@ -14,7 +14,6 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -56,8 +55,6 @@ type hooks struct {
 	exchange func(*load.Snapshot) (*load.Snapshot, error)
 	// storageVersion, unless empty, is the one that the source seems to have.
 	storageVersion string
-	// maxVersion, unless 0, is the highest cluster version of an arrival.
-	maxVersion placementpb.Version
 }
 
 func (h *hooks) at(point string, f func(*background.Task) error) { h.pending.Store(point, f) }

@@ -26,7 +26,6 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/processes"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -204,7 +203,7 @@ func TestNoTenantTakesASharedCluster(t *testing.T) {
 
 	// A source that gets its first tenant during the move.
 	later := r.hawser(1, nil)
-	r.await("cluster version 6", func() bool { return later.cluster.Nodes[0].Inside().Core().Version.Current() >= placementpb.Version6 })
+	r.await("the first cut", func() bool { return later.cluster.Nodes[0].Inside().Core().Version.Known() })
 	later.enableUsers()
 	asRoot.Endpoints = later.settings().Endpoints
 	r.must(nil, a.start(asRoot, true))
@@ -219,7 +218,7 @@ func TestAMoveThatCopiesNothingNoticesTenantsAtItsSource(t *testing.T) {
 		t.Run(phase, func(t *testing.T) {
 			r, h := longMove(t), new(hooks)
 			source, a := r.hawser(1, nil), r.arrival(1, h)
-			r.await("cluster version 6", func() bool { return source.cluster.Nodes[0].Inside().Core().Version.Current() >= placementpb.Version6 })
+			r.await("the first cut", func() bool { return source.cluster.Nodes[0].Inside().Core().Version.Known() })
 			source.enableUsers()
 			r.must(source.Put(r.ctx, "large", strings.Repeat("v", 2000)))
 			r.must(adminpb.NewQuotasClient(a.root.ActiveConnection()).SetQuota(r.ctx, &adminpb.SetQuotaRequest{Prefix: []byte("a/"), Bytes: new(int64(1000))}))
@@ -241,7 +240,7 @@ func TestAMoveThatCopiesNothingNoticesTenantsAtItsSource(t *testing.T) {
 func TestAMoveNeverReachesTheKeysOfANewTenantAtItsSource(t *testing.T) {
 	r, h := newRig(t), new(hooks)
 	source, a := r.hawser(1, nil), r.arrival(1, h)
-	r.await("cluster version 6", func() bool { return source.cluster.Nodes[0].Inside().Core().Version.Current() >= placementpb.Version6 })
+	r.await("the first cut", func() bool { return source.cluster.Nodes[0].Inside().Core().Version.Known() })
 	source.enableUsers()
 	r.must(nil, a.start(&adminpb.FollowSource{Endpoints: source.settings().Endpoints, Login: "root", Password: "secret"}, true))
 	a.awaitRevision(0)

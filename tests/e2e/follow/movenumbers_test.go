@@ -16,7 +16,6 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	recipe "go.etcd.io/etcd/client/v3/experimental/recipes"
 	"go.etcd.io/etcd/client/v3/naming/endpoints"
-	"google.golang.org/grpc/codes"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
@@ -25,9 +24,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/backup/tenantimport"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/ports"
 	"github.com/hawser-kv/hawser/tests/support/processes"
@@ -304,31 +301,4 @@ func TestRecipesRunAcrossAMoveAndARestart(t *testing.T) {
 	if !slices.Equal(dequeued, queued) {
 		t.Errorf("the queue has given %q, want %q", dequeued, queued)
 	}
-}
-
-func TestMoveInBelowVersion6GivesNewModRevisions(t *testing.T) {
-	r := newRig(t)
-	etcd, a := r.etcd(processes.Options{}), r.arrival(1, &hooks{maxVersion: placementpb.Version5})
-	r.must(etcd.Put(r.ctx, "old", ""))
-	r.must(nil, a.start(etcd.settings(), true))
-	// A second load must leave the unchanged key above the ceiling.
-	a.awaitRevision(2)
-	a.cluster.Nodes[0].Kill()
-	r.must(etcd.Compact(r.ctx, r.write(etcd.Client, 1, 20)))
-	r.must(etcd.Put(r.ctx, "k/1", ""))
-	a.cluster.Nodes[0].Restart()
-	a.use(a.cluster.Nodes[0])
-	a.awaitRevision(4)
-	cache := r.watching(a.user, "k/", clientv3.WithPrefix())
-	_, err := a.force()
-	r.wantError(err, codes.FailedPrecondition, "cluster version 6")
-	p := a.promote()
-	if got := r.nextOf(cache); got.CompactRevision != p.BumpedTo {
-		t.Errorf("a watcher whose client may cache mod revisions got %v", got)
-	}
-	got, err := a.root.Get(r.ctx, "a/old")
-	if r.must(got, err); got.Kvs[0].ModRevision < 1e9 || importmark.SourceOf(got.Kvs[0]) != 0 {
-		t.Errorf("the key is stored as %v", got)
-	}
-	r.must(a.user.Get(r.ctx, "old", clientv3.WithMaxModRev(got.Kvs[0].ModRevision)))
 }

@@ -44,7 +44,7 @@ func (r rig) arrival(nodes int, h *hooks, settings ...func(*config.Config)) *arr
 		},
 		Tune: func(c *node.CoreConfig) {
 			if h != nil {
-				c.Follow.Dial, c.MaxVersion = h.around(c.Follow.Dial), h.maxVersion
+				c.Follow.Dial = h.around(c.Follow.Dial)
 			}
 		},
 	})}

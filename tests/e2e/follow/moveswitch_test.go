@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/processes"
 )
 
@@ -63,7 +62,7 @@ func TestMoveInThatAStandbyFinishedStaysFinished(t *testing.T) {
 		to.use(to.loginAs("root"))
 		to.promote()
 	}
-	r.await("cluster version 5", func() bool { return second.cluster.Nodes[0].Inside().Core().Version.Current() >= placementpb.Version5 })
+	r.await("the first cut", func() bool { return second.cluster.Nodes[0].Inside().Core().Version.Known() })
 	r.must(nil, a.start(etcd.settings(), true))
 	a.awaitRevision(r.write(a.user, 1, 10))
 	handOver(first, second)

@@ -17,7 +17,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/tenantimport"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -25,7 +24,7 @@ func TestStandbyKeepsTenants(t *testing.T) {
 	s := newServing(t)
 	start := func() string {
 		n := testcluster.StartCluster(s, 1, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}).Nodes[0].Inside()
-		s.await("cluster version 5", func() bool { return n.Core().Version.Current() >= placementpb.Version5 })
+		s.await("the first cut", func() bool { return n.Core().Version.Known() })
 		return n.ClientAddr()
 	}
 	as := func(user, address string) *clientv3.Client {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 )
 
@@ -15,11 +14,11 @@ import (
 const backupsDir = "backups"
 
 func (f fixture) backUp(t *testing.T, binary, dir, endpoint string) {
-	if f.version < placementpb.Version2 {
+	if f.version < 2 {
 		return
 	}
 	args := []string{"backup", "create", filepath.Join(dir, backupsDir)}
-	if f.version >= placementpb.Version3 {
+	if f.version >= 3 {
 		args = append(args, "--recipients-file", filepath.Join("testdata", "recipients.txt"))
 	}
 	if out, code := command(t, binary, append(args, asRoot(endpoint)...)...); code != 0 {
@@ -32,7 +31,7 @@ var notInABackup = regexp.MustCompile(`(?m) in cluster \w+|^range .*\n`)
 
 func TestBackupsOfEarlierReleasesRestore(t *testing.T) {
 	for _, f := range fixtures {
-		if f.version < placementpb.Version2 {
+		if f.version < 2 {
 			continue
 		}
 		t.Run(f.name(), func(t *testing.T) {
@@ -40,7 +39,7 @@ func TestBackupsOfEarlierReleasesRestore(t *testing.T) {
 			check(t, err)
 			binary, backups, dir := compat.HawserBinary(t), filepath.Join(unpack(t, f.file(".zip")), backupsDir), t.TempDir()
 			for _, args := range [][]string{{"backup", "verify", backups}, {"backup", "restore", backups, "--bump-revision", "0", "--data-dir", filepath.Join(dir, "n1")}} {
-				if f.version >= placementpb.Version3 {
+				if f.version >= 3 {
 					args = append(args, "--identity-file", filepath.Join("testdata", "identity.txt"))
 				}
 				if out, code := command(t, binary, args...); code != 0 {

@@ -50,6 +50,8 @@ var fixtures = []fixture{
 	{"e0529a7", 1, true, 4, ""}, {"e0529a7", 3, true, 4, ""}, {"05564a2", 1, true, 5, ""}, {"05564a2", 3, true, 5, ""},
 	{"2975f40", 1, true, 6, ""}, {"2975f40", 3, true, 6, ""},
 	{"0397d25", 1, true, 7, ""}, {"0397d25", 3, true, 7, ""}, {"0397d25", 3, true, 6, "2975f40"},
+	// From version 4 on, two of seven members have no meta replica.
+	{"483ed28", 7, true, 3, ""}, {"2975f40", 7, true, 6, ""},
 }
 
 // unpack returns a directory with the contents of an archive.
@@ -95,30 +97,13 @@ const (
 func TestDataOfEarlierReleasesOpens(t *testing.T) {
 	for _, f := range fixtures {
 		t.Run(f.name(), func(t *testing.T) {
-			want, err := os.ReadFile(f.file(".txt"))
-			check(t, err)
 			dir := unpack(t, f.file(".zip"))
-			verify := func(s *servers) {
-				t.Helper()
-				for _, endpoint := range s.endpoints {
-					if got := f.describe(t, endpoint); got != string(want) {
-						t.Fatalf("%s answers\n%s\nthe release answered\n%s", endpoint, got, want)
-					}
-				}
-			}
-
 			s := f.start(t, compat.HawserBinary(t), dir)
-			verify(s)
-			testcluster.Wait(t, func() string { return "all members to answer" }, func() bool {
-				out, _ := hawser(t, s.endpoints[0], "upgrade", "status")
-				return strings.Contains(out, upgradedAt(f.version))
-			})
-			if out, code := hawser(t, s.endpoints[0], "upgrade", "finish"); code != 0 || !strings.Contains(out, raisedFrom(f.version)) {
-				t.Fatalf("upgrade finish: exit code %d: %s", code, out)
-			}
+			f.verify(t, s)
+			awaitMigrated(t, s.endpoints[0])
 			s.stop(syscall.SIGTERM)
 			s = f.start(t, compat.HawserBinary(t), dir)
-			verify(s)
+			f.verify(t, s)
 			f.verifyVersion3(t, s.endpoints[0])
 
 			c := f.root(t, s.endpoints[0])
@@ -136,6 +121,18 @@ func TestDataOfEarlierReleasesOpens(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// verify checks that each server gives the release's answers.
+func (f fixture) verify(t *testing.T, s *servers) {
+	t.Helper()
+	want, err := os.ReadFile(f.file(".txt"))
+	check(t, err)
+	for _, endpoint := range s.endpoints {
+		if got := f.describe(t, endpoint); got != string(want) {
+			t.Fatalf("%s answers\n%s\nthe release answered\n%s", endpoint, got, want)
+		}
 	}
 }
 
@@ -167,7 +164,7 @@ func TestWriteFixtures(t *testing.T) {
 
 // writeVersion2 writes what needs cluster version 2.
 func (f fixture) writeVersion2(t *testing.T, c *clientv3.Client) {
-	if f.version < placementpb.Version2 {
+	if f.version < 2 {
 		return
 	}
 	ctx, admin := t.Context(), adminpb.NewAdminClient(c.ActiveConnection())
@@ -187,7 +184,7 @@ func (f fixture) writeVersion2(t *testing.T, c *clientv3.Client) {
 
 // writeVersion3 writes what needs cluster version 3.
 func (f fixture) writeVersion3(t *testing.T, binary, endpoint string) {
-	if f.version < placementpb.Version3 {
+	if f.version < 3 {
 		return
 	}
 	for _, args := range [][]string{{"quota", "set", "/app/", "--keys", "4321"}, {"limit", "set", "app", "--watchers", "765"}} {
@@ -201,7 +198,7 @@ const tenantUser, tenantPassword = "team", "of the team"
 
 // writeVersion4 creates a tenant with a key.
 func (f fixture) writeVersion4(t *testing.T, binary, endpoint string) {
-	if f.version < placementpb.Version4 {
+	if f.version < 4 {
 		return
 	}
 	must(t)(f.root(t, endpoint).UserAdd(t.Context(), tenantUser, tenantPassword))
@@ -214,7 +211,7 @@ func (f fixture) writeVersion4(t *testing.T, binary, endpoint string) {
 // verifyVersion3 checks what writeVersion3 wrote.
 func (f fixture) verifyVersion3(t *testing.T, endpoint string) {
 	t.Helper()
-	if f.version < placementpb.Version3 {
+	if f.version < 3 {
 		return
 	}
 	for kind, want := range map[string]string{"quota": "4321", "limit": "765"} {
@@ -330,7 +327,7 @@ func (f fixture) describe(t *testing.T, endpoint string) string {
 		_, err := app.Get(ctx, key)
 		fmt.Fprintf(&b, "app reads %s: %v\n", key, err)
 	}
-	if f.version >= placementpb.Version4 {
+	if f.version >= 4 {
 		own, err := connect(t, tenantUser, tenantPassword, endpoint).Get(ctx, "", clientv3.WithPrefix())
 		check(t, err)
 		for _, kv := range own.Kvs {
@@ -344,23 +341,14 @@ func (f fixture) describe(t *testing.T, endpoint string) string {
 type servers struct {
 	endpoints []string
 	processes []*exec.Cmd
+	// log has the output of all.
+	log *os.File
 }
 
-// start starts the nodes in dir and waits until they serve. Peer URLs are part of the data, so
-// they name sockets relative to dir.
-func (f fixture) start(t *testing.T, binary, dir string) *servers {
-	return f.startAt(t, binary, dir, func() string { return ports.Loopback(t) })
-}
-
-// startAt is start with the client addresses that a function returns.
-func (f fixture) startAt(t *testing.T, binary, dir string, address func() string) *servers {
-	var members []string
-	for i := range f.nodes {
-		members = append(members, fmt.Sprintf("n%d=unix://peer%d:0", i+1, i+1))
-	}
-	s := &servers{}
+func newServers(t *testing.T) *servers {
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	check(t, err)
+	s := &servers{log: log}
 	t.Cleanup(func() {
 		s.stop(syscall.SIGKILL)
 		_ = log.Close()
@@ -368,28 +356,70 @@ func (f fixture) startAt(t *testing.T, binary, dir string, address func() string
 			t.Logf("log of the servers:\n%s", text)
 		}
 	})
-	for _, member := range members {
-		name, peerURL, _ := strings.Cut(member, "=")
-		clientURL := "http://" + address()
-		args := []string{"--data-dir", name, "--listen-client-urls", clientURL, "--advertise-client-urls", clientURL}
-		if f.leasesAndAuth {
-			args = append(args, "--bcrypt-cost", "4")
-		}
-		if f.nodes > 1 {
-			args = append(args, "--name", name, "--initial-cluster", strings.Join(members, ","),
-				"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL)
-		}
-		cmd := exec.Command(binary, args...)
-		cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, []string{}, log, log
-		check(t, child.Start(cmd))
-		s.endpoints, s.processes = append(s.endpoints, clientURL), append(s.processes, cmd)
+	return s
+}
+
+// start starts the nodes in dir and waits until they serve.
+func (f fixture) start(t *testing.T, binary, dir string) *servers {
+	return f.startAt(t, binary, dir, func() string { return ports.Loopback(t) })
+}
+
+// startAt is start with the client addresses that a function returns.
+func (f fixture) startAt(t *testing.T, binary, dir string, address func() string) *servers {
+	s := newServers(t)
+	for n := 1; n <= f.nodes; n++ {
+		s.launch(t, binary, dir, f.flags(n), address())
 	}
+	s.await(t)
+	return s
+}
+
+// flags returns those of the node with a number from 1. Peer URLs are part of the data, so they name
+// sockets relative to the fixture's directory.
+func (f fixture) flags(n int) []string {
+	name := fmt.Sprint("n", n)
+	args := []string{"--data-dir", name}
+	if f.leasesAndAuth {
+		args = append(args, "--bcrypt-cost", "4")
+	}
+	if f.nodes == 1 {
+		return args
+	}
+	var members []string
+	for i := 1; i <= f.nodes; i++ {
+		members = append(members, fmt.Sprintf("n%d=%s", i, peerURL(i)))
+	}
+	return append(args, "--name", name, "--initial-cluster", strings.Join(members, ","),
+		"--listen-peer-urls", peerURL(n), "--initial-advertise-peer-urls", peerURL(n))
+}
+
+func peerURL(n int) string { return fmt.Sprintf("unix://peer%d:0", n) }
+
+// launch starts a server in dir.
+func (s *servers) launch(t *testing.T, binary, dir string, flags []string, address string) {
+	clientURL := "http://" + address
+	cmd := exec.Command(binary, append(flags, "--listen-client-urls", clientURL, "--advertise-client-urls", clientURL)...)
+	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = dir, []string{}, s.log, s.log
+	check(t, child.Start(cmd))
+	s.endpoints, s.processes = append(s.endpoints, clientURL), append(s.processes, cmd)
+}
+
+// await waits until all serve.
+func (s *servers) await(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	for _, endpoint := range s.endpoints {
 		must(t)(connect(t, "", "", endpoint).AuthStatus(ctx))
 	}
-	return s
+}
+
+// awaitLog waits until one has logged a text.
+func (s *servers) awaitLog(t *testing.T, text string) {
+	t.Helper()
+	testcluster.Wait(t, func() string { return "the message " + text }, func() bool {
+		log, err := os.ReadFile(s.log.Name())
+		return err == nil && strings.Contains(string(log), text)
+	})
 }
 
 func (s *servers) stop(signal syscall.Signal) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,6 +24,8 @@ type followerFixture struct {
 	commit string
 	// intoTenant means that the copy is a tenant in mid-move. Otherwise it is a standby.
 	intoTenant bool
+	// renumbers means that the move began at cluster version 5, and so gives the keys new mod revisions.
+	renumbers bool
 	// source is the source's address. It is fixed, because the copy has stored it.
 	source string
 }
@@ -30,6 +33,9 @@ type followerFixture struct {
 var followerFixtures = []followerFixture{
 	{commit: "0397d25", source: "127.0.8.1:12379"},
 	{commit: "0397d25", source: "127.0.8.2:12379", intoTenant: true},
+	{commit: "483ed28", source: "127.0.8.3:12379"},
+	{commit: "2975f40", source: "127.0.8.4:12379"},
+	{commit: "05564a2", source: "127.0.8.5:12379", intoTenant: true, renumbers: true},
 }
 
 func (f followerFixture) name() string {
@@ -62,7 +68,12 @@ func TestFollowersOfEarlierReleasesResume(t *testing.T) {
 			}
 			succeed(t, follower.endpoints[0], promote...)
 			source.stop(syscall.SIGKILL)
-			if got := describeCopy(t, c); got != atSource {
+			got := describeCopy(t, c)
+			if f.renumbers {
+				mod := regexp.MustCompile(` mod=\d+`)
+				got, atSource = mod.ReplaceAllString(got, ""), mod.ReplaceAllString(atSource, "")
+			}
+			if got != atSource {
 				t.Errorf("the promoted copy answers\n%s\nits source answered\n%s", got, atSource)
 			}
 			must(t)(c.KeepAliveOnce(t.Context(), fixtureLease))

@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/child"
 	"github.com/hawser-kv/hawser/tests/support/ports"
@@ -20,6 +21,9 @@ import (
 
 func TestForceNewClusterOnDataOfEarlierReleases(t *testing.T) {
 	for _, f := range fixtures {
+		if f.nodes > placementpb.AutoReplicas {
+			continue // No member has all ranges.
+		}
 		answers, err := os.ReadFile(f.file(".txt"))
 		check(t, err)
 		_, want, _ := strings.Cut(string(answers), "get at 0: ")

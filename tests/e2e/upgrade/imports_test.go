@@ -6,26 +6,46 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/processes"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
-// importedModRevision is the mod revision that the key b of startImported has had at its source.
+// importedModRevision is the mod revision that the key b of the imported tenant has had at its source.
 const importedModRevision = 3
 
-// startImported starts a cluster of this release with the imported tenant a, and returns its endpoint.
-func startImported(t *testing.T) string {
-	n := testcluster.StartCluster(t, 1, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}).Nodes[0]
-	testcluster.Wait(t, func() string { return "cluster version 6" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version6 })
-	ctx, c, endpoint := t.Context(), n.Client(), n.Inside().ClientAddr()
+// lossyCopies is a cluster with the imported tenant a, and what release 0.6.0 has made of it: a standby, that
+// standby's snapshot, and a backup. They have the tenant's row, which says that it keeps source
+// revisions, and its versions without them.
+var lossyCopies = followerFixture{commit: "05564a2", source: "127.0.8.6:12379"}
+
+const (
+	lossyCopiesFile = "testdata/05564a2-imported.zip"
+	lossySnapshot   = "snapshot"
+)
+
+// TestWriteImportFixture writes the fixture if it is missing.
+func TestWriteImportFixture(t *testing.T) {
+	if _, err := os.Stat(lossyCopiesFile); err == nil {
+		return
+	}
+	old, importer := releasedBinary(t, lossyCopies.commit), releasedBinary(t, latestRelease)
+	ctx, dir, node := t.Context(), testcluster.Dir(t), fixture{nodes: 1, leasesAndAuth: true}
+	sourceDir, standbyDir := filepath.Join(dir, "source"), filepath.Join(dir, "follower")
+	check(t, errors.Join(os.Mkdir(sourceDir, 0o700), os.Mkdir(standbyDir, 0o700)))
+	source, standby := node.startAt(t, importer, sourceDir, func() string { return lossyCopies.source }), node.start(t, old, standbyDir)
+	run := func(binary string, s *servers, args ...string) {
+		if out, code := command(t, binary, append(args, asRoot(s.endpoints[0])...)...); code != 0 {
+			t.Fatalf("%s: exit code %d: %s", args[:2], code, out)
+		}
+	}
+	c := connect(t, "", "", source.endpoints[0])
 	for _, key := range []string{"a", "b", "c"} {
 		must(t)(c.Put(ctx, key, "v"))
 	}
@@ -35,9 +55,15 @@ func startImported(t *testing.T) string {
 	}
 	must(t)(c.UserGrantRole(ctx, "root", "root"))
 	must(t)(c.AuthEnable(ctx))
-	succeed(t, endpoint, "tenant", "create", "a", "--prefix", "a/", "--users", "a")
-	succeed(t, endpoint, "tenant", "import", "a", "--snapshot", snapshot)
-	return endpoint
+	run(importer, source, "tenant", "create", "a", "--prefix", "a/", "--users", "a")
+	run(importer, source, "tenant", "import", "a", "--snapshot", snapshot)
+	run(old, source, "backup", "create", filepath.Join(dir, backupsDir))
+	_, _ = command(t, old, "follow", "start", "--endpoints", standby.endpoints[0], "--source", lossyCopies.source, "--source-user", "root:"+rootPassword)
+	standby.awaitLog(t, "following the source") // The command may fail once the standby has the users.
+	check(t, os.Rename(saveSnapshot(t, connect(t, "root", rootPassword, standby.endpoints[0])), filepath.Join(dir, lossySnapshot)))
+	standby.stop(syscall.SIGTERM)
+	source.stop(syscall.SIGTERM)
+	pack(t, dir, lossyCopiesFile)
 }
 
 // saveSnapshot returns the path of a client's snapshot.
@@ -79,55 +105,30 @@ func wantNoWrongCompare(t *testing.T, endpoint string) {
 	}
 }
 
-// Release 0.6.0 copies the tenant's row, which says that it keeps source revisions, and its versions without them.
 func TestStandbyOfAnEarlierReleaseLacksSourceRevisions(t *testing.T) {
-	old, link := releasedBinary(t, version5Release.commit), filepath.Join(t.TempDir(), "hawser")
-	ctx, source := t.Context(), startImported(t)
-	check(t, os.Symlink(old, link))
-	cluster := processes.Run(t, processes.Options{Binary: link, Dir: t.TempDir(), Members: 1})
-	standby := cluster.Members[0]
-	await := func(what string, done func() bool) {
-		t.Helper()
-		testcluster.Wait(t, func() string { return what + ":\n" + standby.Log(4<<10) }, done)
-	}
-	follows := func(times int) func() bool {
-		return func() bool { return strings.Count(standby.Log(1<<20), "following the source") >= times }
-	}
-	await("the start of following", func() bool {
-		_, code := command(t, old, "follow", "start", "--endpoints", standby.Client, "--source", source, "--source-user", "root:"+rootPassword)
-		return code == 0 || follows(1)()
-	})
-	await("the load", follows(1))
-	saved := saveSnapshot(t, connect(t, "root", rootPassword, standby.Client))
-
-	check(t, standby.Terminate(ctx))
-	check(t, os.Remove(link))
-	check(t, os.Symlink(compat.HawserBinary(t), link))
-	check(t, standby.Start())
-	await("the upgraded standby", follows(2))
-	succeed(t, standby.Client, "upgrade", "finish")
-	if out, code := hawser(t, standby.Client, "follow", "promote"); code == 0 || !strings.Contains(out, `tenant "a"`) || !strings.Contains(out, "from an empty cluster") {
+	ctx, dir := t.Context(), unpack(t, lossyCopiesFile)
+	sources, standbys := lossyCopies.start(t, compat.HawserBinary(t), dir)
+	source, standby := sources.endpoints[0], standbys.endpoints[0]
+	standbys.awaitLog(t, "following the source")
+	if out, code := hawser(t, standby, "follow", "promote"); code == 0 || !strings.Contains(out, `tenant "a"`) || !strings.Contains(out, "from an empty cluster") {
 		t.Errorf("the promotion: exit code %d: %s", code, out)
 	} else {
 		must(t)(connect(t, "a", rootPassword, source).Put(ctx, "c", "the source is still the writer"))
 		succeed(t, source, "follow", "fence")
-		succeed(t, standby.Client, "follow", "stop")
-		succeed(t, standby.Client, "follow", "promote", "--force")
+		succeed(t, standby, "follow", "stop")
+		succeed(t, standby, "follow", "promote", "--force")
 	}
-	wantNoWrongCompare(t, standby.Client)
-	wantLossReported(t, "snapshot", "restore", saved)
+	wantNoWrongCompare(t, standby)
+	wantLossReported(t, "snapshot", "restore", filepath.Join(dir, lossySnapshot))
 }
 
 func TestBackupByAnEarlierReleaseLacksSourceRevisions(t *testing.T) {
-	old, source := releasedBinary(t, version5Release.commit), startImported(t)
-	backups := filepath.Join(t.TempDir(), backupsDir)
-	if out, code := command(t, old, append([]string{"backup", "create", backups}, asRoot(source)...)...); code != 0 {
-		t.Fatalf("backup create: exit code %d: %s", code, out)
-	}
-	wantLossReported(t, "backup", "restore", backups, "--bump-revision", "0")
+	dir := unpack(t, lossyCopiesFile)
+	wantLossReported(t, "backup", "restore", filepath.Join(dir, backupsDir), "--bump-revision", "0")
 
 	whole := filepath.Join(t.TempDir(), backupsDir)
-	succeed(t, source, "backup", "create", whole)
+	source, _ := lossyCopies.start(t, compat.HawserBinary(t), dir)
+	succeed(t, source.endpoints[0], "backup", "create", whole)
 	if out, code := command(t, compat.HawserBinary(t), "backup", "restore", whole, "--data-dir", filepath.Join(t.TempDir(), "data")); code != 0 || strings.Contains(out, "0.6.0") {
 		t.Errorf("the restore of this release's backup: exit code %d: %s", code, out)
 	}

@@ -13,49 +13,14 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
-	"github.com/hawser-kv/hawser/tests/support/ports"
 	"github.com/hawser-kv/hawser/tests/support/processes"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
-// release is one from which clusters upgrade node by node.
-type release struct {
-	commit string
-	// version is the highest cluster version that it supports.
-	version placementpb.Version
-}
-
-var (
-	version1Release = release{"23f513a", placementpb.Version1}
-	version2Release = release{"740263f", placementpb.Version2}
-	version3Release = release{"483ed28", placementpb.Version3}
-	version4Release = release{"e0529a7", placementpb.Version4}
-	version5Release = release{"05564a2", placementpb.Version5}
-	version6Release = release{"2975f40", placementpb.Version6}
-	version7Release = release{"0397d25", placementpb.Version7}
-	releases        = []release{version1Release, version2Release, version3Release, version4Release, version5Release, version6Release, version7Release}
-)
-
-// raisedFrom is what `hawser upgrade finish` prints.
-func raisedFrom(v placementpb.Version) string {
-	if v == placementpb.MaxVersion {
-		return fmt.Sprintf("already %d", v)
-	}
-	return fmt.Sprintf("from %d to %d", v, placementpb.MaxVersion)
-}
-
-// upgradedAt is what `hawser upgrade status` prints once all members run this release.
-func upgradedAt(v placementpb.Version) string {
-	if v == placementpb.MaxVersion {
-		return "nothing to finish"
-	}
-	return fmt.Sprintf("The cluster version is %d. Run", v)
-}
+// latestRelease is the commit of the release from which clusters upgrade node by node.
+const latestRelease = "0397d25"
 
 // rolling is a cluster under load whose members start whichever binary is installed.
 type rolling struct {
@@ -130,113 +95,67 @@ func (r *rolling) expect(code int, text string, args ...string) {
 }
 
 func TestRollingUpgrade(t *testing.T) {
-	for _, from := range releases {
-		rollingUpgrade(t, from)
-	}
-}
-
-func rollingUpgrade(t *testing.T, from release) {
-	for _, members := range []int{3, 5} { // of five members of 23f513a, two hold no ranges
-		t.Run(fmt.Sprint(from.commit, "-", members), func(t *testing.T) {
-			old, current := releasedBinary(t, from.commit), compat.HawserBinary(t)
+	for _, members := range []int{3, 5} {
+		t.Run(fmt.Sprint(members), func(t *testing.T) {
+			old, current := releasedBinary(t, latestRelease), compat.HawserBinary(t)
 			r := startRolling(t, old, members)
 			first, last := r.Members[0], r.Members[members-1]
 			r.replace(first, current)
-			for _, sequencer := range []*processes.Member{last, first} {
-				r.lead(sequencer)
-				if from.version < placementpb.MaxVersion {
-					r.expect(7, `("`+last.Name+`") runs an older release`, "upgrade", "finish")
-				}
-			}
+			r.lead(last)
+			r.lead(first)
 			for _, m := range r.Members[1:] {
 				r.replace(m, current)
 			}
-			r.expect(0, upgradedAt(from.version), "upgrade", "status")
-			r.expect(0, raisedFrom(from.version), "upgrade", "finish")
+			r.expect(0, "nothing to finish", "upgrade", "status")
+			r.expect(0, "already 7", "upgrade", "finish")
 			r.load.progress()
-			if from.version == placementpb.MaxVersion { // the earlier release still opens the data
-				r.load.verify(r.endpoints)
-				return
-			}
-
-			check(t, last.Terminate(t.Context()))
-			r.install(old)
-			check(t, last.Start())
-			testcluster.Wait(t, func() string { return "the earlier release to exit" }, func() bool { return !last.Running() })
-			if log := last.Log(1000); !strings.Contains(log, "newer release") {
-				t.Errorf("the earlier release does not say why it exits:\n%s", log)
-			}
-			r.replace(last, current)
 			r.load.verify(r.endpoints)
 		})
 	}
 }
 
-// Every member runs this release and leads for a while, so each has written what it writes.
-func TestRollbackBeforeTheVersionIsRaised(t *testing.T) {
-	for _, to := range releases {
-		t.Run(to.commit, func(t *testing.T) { rollBack(t, to) })
+// Every member runs this release and leads for a while, so each has written what it writes. A cluster
+// that this release has founded can go back too.
+func TestRollback(t *testing.T) {
+	for _, founder := range []string{"earlier", "current"} {
+		t.Run(founder, func(t *testing.T) {
+			old, current := releasedBinary(t, latestRelease), compat.HawserBinary(t)
+			r := startRolling(t, map[string]string{"earlier": old, "current": current}[founder], 3)
+			// replaceAll kills one member, and stops the others.
+			replaceAll := func(binary string) {
+				for i, m := range slices.Backward(r.Members) {
+					if i == 1 {
+						m.Kill()
+					}
+					r.replace(m, binary)
+					r.lead(m)
+				}
+				for _, endpoint := range r.endpoints {
+					compareCounts(t, connect(t, "root", rootPassword, endpoint), "/app/")
+				}
+			}
+			replaceAll(current)
+			r.expect(0, "", "range", "split", "/app/data/2/2")
+			root := connect(t, "root", rootPassword, r.endpoints...)
+			must(t)(root.UserAdd(t.Context(), "added", "while upgraded"))
+			must(t)(root.UserGrantRole(t.Context(), "added", "app"))
+			must(t)(root.RoleGrantPermission(t.Context(), "app", "/granted", "", clientv3.PermissionType(clientv3.PermRead)))
+
+			replaceAll(old)
+			must(t)(connect(t, "added", "while upgraded", r.endpoints...).Get(t.Context(), "/granted"))
+			replaceAll(current)
+			r.load.verify(r.endpoints)
+		})
 	}
 }
 
-func rollBack(t *testing.T, to release) {
-	old, current := releasedBinary(t, to.commit), compat.HawserBinary(t)
-	r := startRolling(t, old, 3)
-	for _, m := range r.Members {
-		r.replace(m, current)
-		r.lead(m)
-	}
-	r.expect(0, "", "range", "split", "/app/data/2/2")
-	root := connect(t, "root", rootPassword, r.endpoints...)
-	must(t)(root.UserAdd(t.Context(), "added", "while upgraded"))
-	// These two rows have dates, which the release does not know.
-	must(t)(root.UserGrantRole(t.Context(), "added", "app"))
-	must(t)(root.RoleGrantPermission(t.Context(), "app", "/dated", "", clientv3.PermissionType(clientv3.PermRead)))
-
-	// A refused finish must leave every member able to roll back.
-	r.lead(r.Members[0])
-	r.Members[2].Kill()
-	if to.version < placementpb.MaxVersion {
-		r.expect(7, `("n3") does not answer`, "upgrade", "finish")
-	}
-	for _, m := range slices.Backward(r.Members) {
-		r.replace(m, old)
-	}
-	must(t)(connect(t, "added", "while upgraded", r.endpoints...).Get(t.Context(), "/dated"))
-
-	// The cluster can still be upgraded afterwards.
-	for _, m := range r.Members {
-		r.replace(m, current)
-	}
-	r.expect(0, raisedFrom(to.version), "upgrade", "finish")
-	r.load.progress()
-	r.load.verify(r.endpoints)
-}
-
-// A member that is lost before its upgrade must not block the version that its removal needs.
-func TestRemovingALostMemberRaisesTheVersion(t *testing.T) {
-	old, current := releasedBinary(t, version1Release.commit), compat.HawserBinary(t)
-	r := startRolling(t, old, 3)
-	r.replace(r.Members[0], current)
-	r.replace(r.Members[1], current)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	root := connect(t, "root", rootPassword, r.endpoints[0])
-	for _, sequencer := range []*processes.Member{r.Members[2], r.Members[0]} {
-		r.lead(sequencer)
-		if _, err := root.MemberAddAsLearner(ctx, []string{"http://" + ports.Loopback(t)}); status.Code(err) != codes.FailedPrecondition {
-			t.Errorf("adding a member beside an earlier release, with the sequencer on %s: %v", sequencer.Name, err)
-		}
-	}
-	r.expect(0, "The cluster version is 1.", "upgrade", "status")
-
-	members, err := root.MemberList(ctx)
+// compareCounts compares a member's count of a prefix with its keys.
+func compareCounts(t *testing.T, c *clientv3.Client, prefix string) {
+	t.Helper()
+	keys, err := c.Get(t.Context(), prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
 	check(t, err)
-	lost := members.Members[slices.IndexFunc(members.Members, func(m *pb.Member) bool { return m.Name == "n3" })]
-	r.Members[2].Kill()
-	r.load.progress()
-	must(t)(root.MemberRemove(ctx, lost.ID))
-	r.expect(0, "The cluster version is 2.", "upgrade", "status")
-	r.load.progress()
-	r.load.verify(r.endpoints[:2])
+	counted, err := c.Get(t.Context(), prefix, clientv3.WithPrefix(), clientv3.WithCountOnly(), clientv3.WithRev(keys.Header.Revision))
+	if check(t, err); int(counted.Count) != len(keys.Kvs) {
+		t.Errorf("%s counts %d of %d keys under %s", c.Endpoints(), counted.Count, len(keys.Kvs), prefix)
+	}
 }

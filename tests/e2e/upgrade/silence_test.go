@@ -20,7 +20,7 @@ import (
 )
 
 // TestDroppedConnectionsAreReplaced silences the connections of three members and a proxy, one at a
-// time, while n1 runs this release or an earlier one. Each session must move to a new connection,
+// time, while n1 runs this release or the one before. Each session must move to a new connection,
 // which it can do only before gRPC's keepalive ends it.
 func TestDroppedConnectionsAreReplaced(t *testing.T) {
 	t.Run("this release", func(t *testing.T) {
@@ -31,7 +31,7 @@ func TestDroppedConnectionsAreReplaced(t *testing.T) {
 		}
 		c.dropEach(conns)
 	})
-	for _, commit := range []string{"740263f", "483ed28", "e0529a7", "05564a2", "2975f40"} {
+	for _, commit := range []string{latestRelease} {
 		t.Run(commit, func(t *testing.T) {
 			c := startSilenceable(t, releasedBinary(t, commit))
 			status, err := c.clients[0].Status(deadline.Context(t), c.Members[0].ClientURL())

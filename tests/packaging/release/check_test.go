@@ -191,14 +191,14 @@ func TestInterruptedRunStopsItsSuiteAndResumes(t *testing.T) {
 	c.check(true, "good pass, slow pass", "slow", "RELEASE_SUITES=good slow")
 }
 
-func TestManualNumbersEveryRelease(t *testing.T) {
-	_, releases, _ := strings.Cut(read(t, "../../../Makefile"), "\nRELEASES := ")
-	releases, _, _ = strings.Cut(releases, "\n")
+func TestManualNumbersTheLatestRelease(t *testing.T) {
+	_, release, _ := strings.Cut(read(t, "../../../Makefile"), "\nRELEASE := ")
+	release, _, _ = strings.Cut(release, "\n")
 	var numbered []string
 	for _, m := range regexp.MustCompile("(?m)^\\| \\d+\\.\\d+\\.\\d+ \\| `(\\w+)` \\|").FindAllStringSubmatch(read(t, "../../../docs/upgrade.md"), -1) {
 		numbered = append(numbered, m[1])
 	}
-	if got := strings.Join(numbered, " "); got != releases || got == "" {
-		t.Errorf("docs/upgrade.md numbers the commits %q, and the Makefile's RELEASES are %q", got, releases)
+	if got := strings.Join(numbered, " "); release == "" || !strings.HasSuffix(got, " "+release) {
+		t.Errorf("docs/upgrade.md numbers the commits %q, and the Makefile's RELEASE is %q", got, release)
 	}
 }

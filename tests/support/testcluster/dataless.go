@@ -97,7 +97,6 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, opt DatalessOptions) {
 	var err error
 	p.client, err = placementclient.New(placementclient.Config{
 		ClusterID: p.core.ClusterID, NodeID: datalessID, FirstSession: 1, Link: p.core.Placement,
-		MaxVersion: placementpb.MaxVersion, StoredVersion: func() uint32 { return uint32(placementpb.MaxVersion) },
 		Range:      func(uint64, *placementpb.FromSequencer) {}, // it has none
 		NewSession: func(_, _ uint64) {},
 		Cut: func(c *placementpb.Cut) {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/internal/feature"
 	"github.com/hawser-kv/hawser/internal/timing/durations"
 	"github.com/hawser-kv/hawser/internal/timing/timestamps"
 )
@@ -138,7 +137,7 @@ func (s *Source) resolve(ctx context.Context, m Moment, bounds func(time.Time) (
 		earliest, latest = bounds(at)
 	}
 	if earliest == 0 && len(s.cluster.Marks) == 0 {
-		return Resolved{}, fmt.Errorf("%w: no revision is known for %s, so give a revision; %s", ErrNotKept, m.text, feature.RevisionTimes.Refusal())
+		return Resolved{}, fmt.Errorf("%w: no revision is known for %s, so give a revision", ErrNotKept, m.text)
 	}
 	if latest == 0 {
 		latest = present

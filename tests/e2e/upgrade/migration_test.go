@@ -1,0 +1,190 @@
+package upgrade
+
+import (
+	"context"
+	"crypto/sha256"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/support/ports"
+	"github.com/hawser-kv/hawser/tests/support/testcluster"
+)
+
+// oldClusters are the fixtures of several nodes that need a migration.
+func oldClusters() []fixture {
+	return slices.DeleteFunc(slices.Clone(fixtures), func(f fixture) bool { return f.nodes == 1 || f.version >= placementpb.MinVersion })
+}
+
+// awaitMigrated waits until all members say that they and the cluster are at this release's version.
+func awaitMigrated(t *testing.T, endpoint string) {
+	t.Helper()
+	var out string
+	testcluster.Wait(t, func() string { return "the migration:\n" + out }, func() bool {
+		out, _ = hawser(t, endpoint, "upgrade", "status", "-o", "json")
+		members := strings.Count(out, `"data_version"`)
+		return strings.Contains(out, `"cluster_version": 7`) && members > 0 && strings.Count(out, `"data_version": 7`) == members
+	})
+}
+
+// launchAllBut starts the nodes of a fixture but one, and waits until they serve.
+func (f fixture) launchAllBut(t *testing.T, absent int, binary, dir string) *servers {
+	s := newServers(t)
+	for n := 1; n <= f.nodes; n++ {
+		if n != absent {
+			s.launch(t, binary, dir, f.flags(n), ports.Loopback(t))
+		}
+	}
+	s.await(t)
+	return s
+}
+
+// wantRefusal runs this release in dir, and requires that it fails with a text.
+func wantRefusal(t *testing.T, dir, text string, args ...string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	clientURL := "http://" + ports.Loopback(t)
+	cmd := exec.CommandContext(ctx, compat.HawserBinary(t), append(args, "--listen-client-urls", clientURL)...)
+	cmd.Dir, cmd.Env = dir, []string{}
+	if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(string(out), text) {
+		t.Fatalf("%s, want exit code 1 and %q:\n%s", cmd.ProcessState, text, out)
+	}
+}
+
+// digests returns the hash of each file in a directory.
+func digests(t *testing.T, dir string) map[string][sha256.Size]byte {
+	found := map[string][sha256.Size]byte{}
+	check(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		found[path] = sha256.Sum256(content)
+		return err
+	}))
+	return found
+}
+
+func TestMemberThatMissesTheMigrationReturns(t *testing.T) {
+	for i, f := range oldClusters() {
+		t.Run(f.name(), func(t *testing.T) {
+			dir, absent := unpack(t, f.file(".zip")), 1+i%f.nodes
+			s := f.launchAllBut(t, absent, compat.HawserBinary(t), dir)
+			f.verify(t, s)
+			// A value that is compressed, and a transaction over all ranges, in formats that the absent member lacked.
+			c, large := f.root(t, s.endpoints[0]), strings.Repeat("while absent ", 10_000)
+			must(t)(c.Txn(t.Context()).Then(clientv3.OpPut("+first", large), clientv3.OpPut("~last", large)).Commit())
+
+			s.launch(t, compat.HawserBinary(t), dir, f.flags(absent), ports.Loopback(t))
+			s.await(t)
+			f.verify(t, s)
+			awaitMigrated(t, s.endpoints[0])
+			got, err := f.root(t, s.endpoints[f.nodes-1]).Get(t.Context(), "~last")
+			if check(t, err); len(got.Kvs) != 1 || string(got.Kvs[0].Value) != large {
+				t.Errorf("the returned member has %d keys of the write that it missed", len(got.Kvs))
+			}
+		})
+	}
+}
+
+// The latest release runs the fixtures at their old versions. One member alone tries this release.
+func TestMixedStartBelowVersion7ChangesNothing(t *testing.T) {
+	for _, f := range oldClusters() {
+		t.Run(f.name(), func(t *testing.T) {
+			old, dir := releasedBinary(t, latestRelease), unpack(t, f.file(".zip"))
+			s := f.launchAllBut(t, 1, old, dir)
+			before := digests(t, filepath.Join(dir, "n1"))
+			wantRefusal(t, dir, "stop all members, then start each with this release", f.flags(1)...)
+			if after := digests(t, filepath.Join(dir, "n1")); !maps.Equal(before, after) {
+				t.Errorf("the data directory has changed from\n%x\nto\n%x", before, after)
+			}
+			s.launch(t, old, dir, f.flags(1), ports.Loopback(t))
+			s.await(t)
+			f.verify(t, s)
+		})
+	}
+}
+
+// version6Cluster has three members.
+var version6Cluster = fixture{"2975f40", 3, true, 6, ""}
+
+func TestMixedStartOfNewServersBelowVersion7(t *testing.T) {
+	f := version6Cluster
+	dir := unpack(t, f.file(".zip"))
+	s := newServers(t)
+	for n := 1; n <= f.nodes; n++ {
+		s.launch(t, releasedBinary(t, latestRelease), dir, append(f.flags(n), "--initial-cluster-token", "own", "--accept-joins", "--accept-proxies"), ports.Loopback(t))
+	}
+	s.await(t)
+	joiner := []string{"--initial-cluster-token", "own", "--name", "n4", "--data-dir", "n4", "--listen-peer-urls", peerURL(4), "--initial-advertise-peer-urls", peerURL(4)}
+	wantRefusal(t, dir, "stop all members", append(joiner, "--join", peerURL(1))...)
+	wantRefusal(t, dir, "upgrade the members first", "proxy", "--join", peerURL(1), "--heartbeat-interval", "10", "--election-timeout", "100")
+	members, err := f.root(t, s.endpoints[0]).MemberList(t.Context())
+	if check(t, err); len(members.Members) != f.nodes {
+		t.Errorf("the members are %v", members.Members)
+	}
+}
+
+// A member that starts first cannot know what the others will run. It must not raise their version.
+func TestMixedStartAfterAMemberHasMigrated(t *testing.T) {
+	f := version6Cluster
+	old, current, dir := releasedBinary(t, latestRelease), compat.HawserBinary(t), unpack(t, f.file(".zip"))
+	first := newServers(t)
+	first.launch(t, current, dir, f.flags(1), ports.Loopback(t))
+	first.awaitLog(t, "migrated the data directory")
+	s := f.launchAllBut(t, 1, old, dir)
+	first.awaitLog(t, "stop all members")
+	if err := first.processes[0].Wait(); err == nil {
+		t.Error("the member has exited with 0")
+	}
+	status, err := adminpb.NewAdminClient(f.root(t, s.endpoints[0]).ActiveConnection()).UpgradeStatus(t.Context(), &adminpb.UpgradeStatusRequest{})
+	if check(t, err); status.ClusterVersion != uint32(f.version) {
+		t.Errorf("the cluster version is %d", status.ClusterVersion)
+	}
+	s.stop(syscall.SIGTERM)
+	f.verify(t, f.start(t, current, dir))
+}
+
+// The member that has missed the migration comes back with the latest release, which follows the raise.
+func TestMixedStartAfterTheClusterHasMigrated(t *testing.T) {
+	f := version6Cluster
+	old, dir := releasedBinary(t, latestRelease), unpack(t, f.file(".zip"))
+	s := f.launchAllBut(t, 3, compat.HawserBinary(t), dir)
+	s.launch(t, old, dir, f.flags(3), ports.Loopback(t))
+	s.await(t)
+	f.verify(t, s)
+	awaitMigrated(t, s.endpoints[0])
+}
+
+// A sequencer of the latest release begins at version 1, and raises that once a majority has subscribed.
+func TestMixedStartOfANewCluster(t *testing.T) {
+	old, current := releasedBinary(t, latestRelease), compat.HawserBinary(t)
+	for _, earlier := range []int{1, 2} {
+		f, dir, s := fixture{nodes: 3}, testcluster.Dir(t), newServers(t)
+		for n := 1; n <= f.nodes; n++ {
+			if n <= earlier {
+				s.launch(t, old, dir, f.flags(n), ports.Loopback(t))
+			} else { // It is slow to stand for election, so that the earlier release gets the sequencer.
+				s.launch(t, current, dir, append(f.flags(n), "--election-timeout", "10000"), ports.Loopback(t))
+			}
+		}
+		s.await(t)
+		for _, endpoint := range s.endpoints {
+			must(t)(connect(t, "", "", endpoint).Put(t.Context(), "key", endpoint))
+		}
+		awaitMigrated(t, s.endpoints[0])
+		s.stop(syscall.SIGKILL)
+	}
+}
