@@ -205,7 +205,7 @@ func public(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.As(err, new(node.RemovedError)):
+	case node.WasRemoved(err):
 		return fmt.Errorf("%w: %w", ErrMemberRemoved, err)
 	}
 	return fmt.Errorf("embed: %w", err)

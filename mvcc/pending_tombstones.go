@@ -66,8 +66,3 @@ func (t *PendingTombstones) Above(key, row []byte) (tombstoneKey, tombstone []by
 	t.key = appendVersionSuffix(append(t.key[:0], prefix...), at.Revision, at.Sub)
 	return t.key, tombstoneRow, nil
 }
-
-// Finish does nothing.
-//
-// Deprecated: a deletion may meet any number of keys.
-func (t *PendingTombstones) Finish() error { return nil }

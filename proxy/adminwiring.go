@@ -8,14 +8,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admin"
 )
 
-// Aliases for released names.
-type (
-	// Placement is admin.Placement.
-	Placement = admin.Placement
-	// RangeChecker is admin.RangeChecker.
-	RangeChecker = admin.RangeChecker
-)
-
 // newAdmin returns the admin service for clients.
 func (s *Server) newAdmin() *admin.Service {
 	cfg := s.adminConfig()

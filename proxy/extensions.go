@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"github.com/hawser-kv/hawser/internal/extension"
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -12,7 +11,6 @@ import (
 type authExtensions struct {
 	floors       Floors
 	moves        *Moves
-	legacy       *hold.Legacy
 	secretTokens auth.SecretTokens
 }
 
@@ -21,9 +19,6 @@ func authExtensionsOf(a Auth, tokens auth.Tokens) (x authExtensions) {
 	x.secretTokens, _ = tokens.(auth.SecretTokens)
 	if server, ok := a.(extension.MoveGates[Moves]); ok {
 		x.moves = server.Moves()
-	}
-	if server, ok := a.(extension.LegacyStandbys); ok {
-		x.legacy = server.LegacyStandbys()
 	}
 	return x
 }

@@ -170,7 +170,6 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	if !ok {
 		return errSnapshot
 	}
-	s.holdForLegacyLoad(stream.Context(), &c)
 	return toGRPC(serveSnapshot(storage, stream, newBulkPacer(s.admission), s.logger))
 }
 

@@ -132,11 +132,6 @@ func (s *kvServer) aboveFloors(ctx context.Context, c *caller, req *mvcc.Request
 	if !tenant.NamesRevision(req) {
 		return req, nil
 	}
-	if r := req.Range; r != nil && isProbe(r.Key, r.RangeEnd) {
-		if from, ok := s.guard.legacyStandby(ctx, c); ok && r.Revision < from.Probes(r.Revision) {
-			return nil, mvcc.ErrCompacted
-		}
-	}
 	floor := s.guard.floorsFor(ctx, c)
 	if floor == nil {
 		return req, nil

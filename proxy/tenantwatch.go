@@ -187,7 +187,6 @@ func (g *Guard) confineWatcher(ctx context.Context, c *caller, r *watch.CreateRe
 	r.Start, r.End = c.space.WatchInterval(r.Start, r.End)
 	asked := r.StartRevision
 	r.StartRevision = c.space.WatchStart(r.StartRevision, r.Current)
-	g.noteLegacyWatcher(ctx, c, r)
 	if floor := g.floorsFor(ctx, c); floor != nil {
 		span := (&mvcc.Request{Range: &pb.RangeRequest{Key: r.Start, RangeEnd: r.End}}).Spans()[0]
 		// The floors may be newer than the revision, and a watch from now on is never compacted.

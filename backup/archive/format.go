@@ -20,11 +20,10 @@ import (
 )
 
 const (
-	// fileFormat is the newest format, that of files with source revisions. Others have the oldest one that
-	// suits them, so that earlier releases can read them.
+	// fileFormat is the format that is written. It may have source revisions, and may be encrypted. Of
+	// the earlier ones, a file is encrypted exactly if it has encryptedFormat.
 	fileFormat      = 3
 	encryptedFormat = 2
-	plainFormat     = 1
 	magic           = "HAWSERBK"
 	suffix          = ".hbk"
 

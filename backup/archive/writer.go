@@ -17,15 +17,11 @@ import (
 	"filippo.io/age"
 	"github.com/golang/snappy"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // Writer builds one file, which readers do not see. Finish it with Commit or Discard.
 type Writer struct {
-	// SourceRevisions selects the format that has them. Set it before the first Add, which otherwise accepts
-	// the first of them only until a block is written.
-	SourceRevisions bool
 	// TakesOver makes a full backup its own Summary.TookOver.
 	TakesOver bool
 
@@ -94,12 +90,6 @@ func (w *Writer) Add(v *mvcc.Version) error {
 	if !validVersion(v) {
 		return fmt.Errorf("the version of key %.200q at revision %d is invalid", v.Key, v.Revision)
 	}
-	if v.SourceRevision != 0 && !w.SourceRevisions {
-		if w.file.upload != nil {
-			return importmark.ErrLateSource
-		}
-		w.SourceRevisions = true
-	}
 	w.versions++
 	w.witnesses = w.witnesses.offer(Witness{
 		Key: v.Key, Revision: v.Revision, Sub: v.Sub, Version: v.Number, ValueCRC: crc32.Checksum(v.Value, castagnoli),
@@ -108,16 +98,6 @@ func (w *Writer) Add(v *mvcc.Version) error {
 		return nil
 	}
 	return w.flush()
-}
-
-func (w *Writer) format() uint32 {
-	switch {
-	case w.SourceRevisions:
-		return fileFormat
-	case w.dir.location.Recipients.Empty():
-		return plainFormat
-	}
-	return encryptedFormat
 }
 
 // begin starts the upload.
@@ -129,7 +109,7 @@ func (w *Writer) begin() (err error) {
 		return err
 	}
 	recipients := w.dir.location.Recipients
-	preamble := binary.BigEndian.AppendUint32([]byte(magic), w.format())
+	preamble := binary.BigEndian.AppendUint32([]byte(magic), fileFormat)
 	_, err = w.file.Write(binary.BigEndian.AppendUint32(preamble, crc32.Checksum(preamble, castagnoli)))
 	if err == nil && !recipients.Empty() {
 		// age writes its header in small pieces, and does not wrap every error.

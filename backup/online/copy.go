@@ -47,16 +47,11 @@ func newIncrement(w *archive.Writer, clusterID uint64, after int64) *increment {
 
 // fetchIncrement returns the changes since parent. The caller commits or discards them.
 func fetchIncrement(ctx context.Context, c Cluster, dir *archive.Dir, parent *archive.Head, progress func(*archive.Writer)) (*increment, error) {
-	var in *increment
-	err := inOldestFormat(func(sourceRevisions bool) error {
-		in = newIncrement(dir.NewIncrement(parent), parent.File.ClusterID, parent.File.Revision)
-		in.SourceRevisions = sourceRevisions
-		err := in.fetch(ctx, c, progress)
-		if err != nil {
-			in.Discard()
-		}
-		return err
-	})
+	in := newIncrement(dir.NewIncrement(parent), parent.File.ClusterID, parent.File.Revision)
+	err := in.fetch(ctx, c, progress)
+	if err != nil {
+		in.Discard()
+	}
 	return in, err
 }
 

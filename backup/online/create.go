@@ -153,8 +153,7 @@ type job struct {
 	serverDate, dateRead time.Time
 }
 
-// readDate learns the date from the server, because that dates the files. Releases up to 0.6.0 tell it only
-// to tenants.
+// readDate learns the date from the server, because that dates the files.
 func (j *job) readDate(ctx context.Context) error {
 	info, err := call(ctx, j.cluster, adminpb.NewAdminClient(j.cluster.Conn).ServerInfo, &adminpb.ServerInfoRequest{})
 	if err != nil {
@@ -280,10 +279,6 @@ func (j *job) commit(ctx context.Context, in *increment) error {
 }
 
 func (j *job) addFull(ctx context.Context, s Succession, reason Reason) error {
-	return inOldestFormat(func(sourceRevisions bool) error { return j.writeFull(ctx, s, reason, sourceRevisions) })
-}
-
-func (j *job) writeFull(ctx context.Context, s Succession, reason Reason, sourceRevisions bool) error {
 	full := draft{Writer: j.dir.NewWriter()}
 	defer full.Discard()
 	full.TakesOver = j.TakeOver
@@ -296,8 +291,6 @@ func (j *job) writeFull(ctx context.Context, s Succession, reason Reason, source
 	j.cluster.hold(ctx, 0)
 	err = j.cluster.stream(ctx, 0, func(h *adminpb.BackupHeader) (err error) {
 		full.header, state.Auth = h, h.Auth
-		full.SourceRevisions = sourceRevisions || expectsSourceRevisions(h)
-		next.SourceRevisions = full.SourceRevisions
 		later = startCatchUp(ctx, j.cluster, newIncrement(next, h.ClusterId, h.Revision), j.Interval)
 		state.Leases, state.LeaseTenants, err = j.cluster.leases(ctx, archive.State{}, nil)
 		return err

@@ -197,7 +197,7 @@ func call[Req, Resp any](ctx context.Context, t Target, rpc func(context.Context
 	return bulkload.Call(ctx, bulkload.Client{Timeout: t.Timeout, Transient: isTransient}, rpc, req)
 }
 
-// isTransient includes ErrFutureRev, the answer of a leader that has not heard of cluster version 5 yet.
+// isTransient includes ErrFutureRev, the answer of a leader of release 0.8.0 that has had no cut yet.
 func isTransient(err error) bool {
 	code, known := status.Code(err), rpctypes.Error(err)
 	return code == codes.Unavailable || code == codes.DeadlineExceeded || known == rpctypes.ErrTooManyRequests || known == rpctypes.ErrFutureRev

@@ -106,16 +106,6 @@ func backupDuration(name string, canBeOff bool, field func(*adminpb.ClusterSetti
 	}}
 }
 
-// checkKnowsBackups fails if a server has ignored the settings of backups among args.
-func checkKnowsBackups(args []string, answer *adminpb.ClusterSettings) error {
-	for _, arg := range args {
-		if strings.HasPrefix(arg, "backup-") && (answer == nil || answer.BackupUrl == nil) {
-			return failf(exitFailed, "the server runs a release without scheduled backups, and has ignored their settings; upgrade it")
-		}
-	}
-	return nil
-}
-
 // backupStatusJSON is a part of `cluster status`.
 type backupStatusJSON struct {
 	URL        string  `json:"url"`

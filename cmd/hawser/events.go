@@ -9,9 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -60,22 +57,13 @@ type (
 	}
 )
 
-// listEvents is ListEvents, with a clear error from a server that lacks it.
-func (a *admin) listEvents(ctx context.Context, r *adminpb.ListEventsRequest, opts ...grpc.CallOption) (*adminpb.ListEventsResponse, error) {
-	resp, err := adminpb.NewEventsClient(a.conn).ListEvents(ctx, r, opts...)
-	if status.Code(err) == codes.Unimplemented {
-		return nil, status.Errorf(codes.FailedPrecondition, "%s runs a release without events; ask an upgraded server", a.endpoint)
-	}
-	return resp, err
-}
-
 func (a *app) clusterEvents(ctx context.Context, conn *connection, r *adminpb.ListEventsRequest, format outputFormat) error {
 	srv, err := conn.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, srv.listEvents, r)
+	resp, err := call(ctx, srv, adminpb.NewEventsClient(srv.conn).ListEvents, r)
 	if err != nil {
 		return err
 	}

@@ -138,7 +138,7 @@ func (a *app) serveUntilEnd(ctx context.Context, c config.Config, srv server, lg
 		if fault == nil {
 			fault = errors.New("the node stopped unexpectedly")
 		}
-		if errors.As(fault, new(node.RemovedError)) {
+		if node.WasRemoved(fault) {
 			if len(c.Join) > 0 {
 				return a.idleAfterRemoval(ctx, c, srv, lg)
 			}
@@ -168,7 +168,7 @@ func (a *app) stop(ctx context.Context, srv server, lg *zap.Logger) error {
 	for {
 		select {
 		case err := <-done:
-			if err != nil && !errors.As(err, new(node.RemovedError)) {
+			if err != nil && !node.WasRemoved(err) {
 				lg.Error("failed to stop cleanly", zap.Error(err))
 				return failf(exitFailed, "stop: %w", err)
 			}

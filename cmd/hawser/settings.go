@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,7 +111,7 @@ type (
 
 func settingsOf(s *adminpb.ClusterSettings) settingsJSON {
 	j := settingsJSON{RangeMaxBytes: s.GetRangeMaxBytes(), MergeAfterMs: s.GetMergeAfterMs(), RepairAfterMs: s.GetRepairAfterMs(), Planner: s.GetPlanner()}
-	j.FastRanges = s == nil || s.FastRanges == nil || *s.FastRanges // earlier releases cannot turn them off
+	j.FastRanges = s == nil || s.FastRanges == nil || *s.FastRanges
 	j.backupSettingsJSON = backupSettingsOf(s)
 	j.tenantSettingsJSON = tenantSettingsOf(s.GetTenantDefaults())
 	if s.GetReplicas() != 0 {
@@ -171,12 +170,6 @@ func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
 				resp, err := call(cmd.Context(), srv, srv.SetSettings, &adminpb.SetSettingsRequest{Settings: settings, AllowSingleCopy: allowSingleCopy})
 				if exit := (*exitError)(nil); errors.As(err, &exit) && exit.code == exitNoAnswer {
 					err = fmt.Errorf("%w; the settings may still have changed; check with \"hawser cluster get\"", err)
-				}
-				if err == nil {
-					err = cmp.Or(checkKnowsBackups(args, resp.Settings), checkKnowsTenantDefaults(settings, resp.Settings))
-				}
-				if err == nil && settings.FastRanges != nil && !*settings.FastRanges && settingsOf(resp.Settings).FastRanges {
-					err = failf(exitFailed, "the server runs a release without the setting fast-ranges, and has ignored it; upgrade it")
 				}
 				if err == nil && settings.Replicas != nil && !noWait {
 					err = a.finishReplicas(cmd.Context(), srv)

@@ -180,9 +180,6 @@ func (t *tenantCommands) show(ctx context.Context, name string, change func(*adm
 	}
 	defer closeQuietly(srv.conn)
 	if change != nil {
-		if err := t.checkKnowsReadOnly(ctx, srv); err != nil {
-			return err
-		}
 		if err := change(srv); err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"time"
 
@@ -82,24 +81,4 @@ func tenantSettingsOf(d *adminpb.TenantDefaults) tenantSettingsJSON {
 		d.GetQuotaBytes(), d.GetQuotaKeys(), d.GetRequestsPerSecond(), d.GetBytesPerSecond(), d.GetWatchers(), d.GetLeases(), d.GetHistoryBytes(),
 		cmp.Or(d.GetRetentionSeconds(), placementpb.DefaultRetentionSeconds),
 	}
-}
-
-// checkKnowsTenantDefaults fails if a server of an earlier release has ignored them.
-func checkKnowsTenantDefaults(asked, answer *adminpb.ClusterSettings) error {
-	if answer.GetTenantDefaults() == nil && tenantSettingsOf(asked.TenantDefaults) != tenantSettingsOf(nil) {
-		return failf(exitFailed, "the server runs a release without defaults for tenants, and has ignored them; upgrade it")
-	}
-	return nil
-}
-
-// checkKnowsReadOnly fails before a change if the server would ignore its read-only users, and so let them write.
-func (t *tenantCommands) checkKnowsReadOnly(ctx context.Context, srv *admin) error {
-	if len(t.readOnly) == 0 {
-		return nil
-	}
-	resp, err := call(ctx, srv, srv.GetSettings, &adminpb.GetSettingsRequest{})
-	if err == nil && resp.Settings.GetTenantDefaults() == nil { // both came with the same release
-		return failf(exitPrecondition, "the server runs a release without read-only users; upgrade it")
-	}
-	return err
 }

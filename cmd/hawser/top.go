@@ -8,9 +8,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -30,8 +27,7 @@ is the share of an estimate of the CPU time, which counts scanned keys even if t
 The other figures are per second. All are estimated from samples.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			defaultOrder := !cmd.Flags().Changed("sort")
-			if defaultOrder && format == outputJSON {
+			if !cmd.Flags().Changed("sort") && format == outputJSON {
 				order = "total" // as scripts have always had it
 			}
 			value, known := adminpb.TopRequest_Order_value["ORDER_"+strings.ToUpper(order)]
@@ -47,7 +43,7 @@ The other figures are per second. All are estimated from samples.`,
 				return err
 			}
 			r.Order, r.WindowSeconds = adminpb.TopRequest_Order(value), uint32(window/time.Second)
-			return a.top(cmd.Context(), conn, &r, defaultOrder, format)
+			return a.top(cmd.Context(), conn, &r, format)
 		},
 	}
 	f := cmd.Flags()
@@ -127,33 +123,16 @@ func (t trafficJSON) row(total trafficJSON, name string) []string {
 	}
 }
 
-// topOrTotal is Top, in the order of operations if the server is too old for the order of work.
-func (a *admin) topOrTotal(ctx context.Context, r *adminpb.TopRequest, opts ...grpc.CallOption) (*adminpb.TopResponse, error) {
-	resp, err := a.Top(ctx, r, opts...)
-	if r.Order != adminpb.TopRequest_ORDER_WORK || !strings.Contains(status.Convert(err).Message(), "unknown order") {
-		return resp, err
-	}
-	r = proto.CloneOf(r)
-	r.Order = adminpb.TopRequest_ORDER_TOTAL
-	return a.Top(ctx, r, opts...)
-}
-
-// top prints the lists. defaultOrder says that the user has chosen none, so an earlier release's will do.
-func (a *app) top(ctx context.Context, conn *connection, r *adminpb.TopRequest, defaultOrder bool, format outputFormat) error {
+// top prints the lists.
+func (a *app) top(ctx context.Context, conn *connection, r *adminpb.TopRequest, format outputFormat) error {
 	srv, err := conn.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer closeQuietly(srv.conn)
-	resp, err := call(ctx, srv, srv.topOrTotal, r)
+	resp, err := call(ctx, srv, srv.Top, r)
 	if err != nil {
 		return err
-	}
-	if r.Order == adminpb.TopRequest_ORDER_WORK && resp.Calls == nil {
-		if !defaultOrder {
-			return failf(exitFailed, "%s runs a release that cannot sort by work; ask an upgraded server, or choose another --sort", srv.endpoint)
-		}
-		fmt.Fprintln(a.stderr, "Warning: this server's release does not estimate work, so the lists are sorted by operations.")
 	}
 	out := topJSON{
 		WindowSeconds: r.WindowSeconds, Total: trafficOf(resp.Total), Servers: a.warnOfServers(resp.Servers),

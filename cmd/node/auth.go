@@ -3,7 +3,6 @@ package node
 import (
 	"slices"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -14,15 +13,11 @@ import (
 type authCopy struct {
 	c *auth.Copy
 	proxy.Floors
-	legacy *hold.Legacy
-	moves  *proxy.Moves
+	moves *proxy.Moves
 }
 
 // Moves returns the gates of the tenants that are moving in.
 func (a authCopy) Moves() *proxy.Moves { return a.moves }
-
-// LegacyStandbys returns what takes holds for the standbys of earlier releases.
-func (a authCopy) LegacyStandbys() *hold.Legacy { return a.legacy }
 
 // View returns the newest state.
 func (a authCopy) View() proxy.AuthView { return authView{a.c.View()} }
@@ -101,6 +96,6 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		c.Version.SignTokens(signed.UseSecret)
 	}
 	c.Auth.Ended = tokens.End
-	var state fullAuth = authCopy{c.Auth, &c.Floors, legacyStandbysOf(c), &c.gates.Moves}
+	var state fullAuth = authCopy{c.Auth, &c.Floors, &c.gates.Moves}
 	return proxy.NewGuard(state, tokens, certNames)
 }

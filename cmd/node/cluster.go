@@ -41,7 +41,6 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 		},
 		Admission: c.cfg.Requests, History: &x.history, Deletions: c.MVCC, Deposits: c.Deposits.Submit, Damaged: c.Ranges.Damaged.Has,
 	})
-	c.copyFrontend()
 	x.Keyspace = c.Keyspace
 	return x, err
 }

@@ -27,10 +27,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
-	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/placement/catchup"
-	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/expiry"
 	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/placement/membership"
@@ -174,18 +172,6 @@ type CoreConfig struct {
 // Start; a simulation drives its parts from one thread instead.
 type Core struct {
 	*Frontend
-	// These repeat the Frontend's fields, because released code may name them in a literal.
-	ClusterID, NodeID uint64
-	Client            *client.Client
-	Auth              *auth.Copy
-	Alarms            *alarms
-	Version           clusterVersion
-	Meta              metaStatus
-	Members           *members
-	Frontier          *watch.Frontier
-	Watch             *watch.Service
-	Router            *router.Router
-
 	DB   *pebble.DB
 	MVCC *mvcc.Store
 	// Ranges are those of this node. Store drives their replicas.
@@ -277,7 +263,6 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 		Frontend: newFrontend(cfg, e.Identity.ClusterID, e.Identity.NodeID, e),
 		DB:       e.DB, engine: e, measures: m, Integrity: integrity.NewMonitor(e, cfg.Logger),
 	}
-	c.copyFrontend()
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.closeEngine(false))
@@ -316,7 +301,6 @@ func (c *Core) open() (err error) {
 	}
 	loadMarks(c)
 	c.knowMembers(c.incarnation, c.founding.List())
-	c.copyFrontend()
 	switch {
 	case c.cfg.Connect != nil:
 		if c.peers, err = c.cfg.Connect(c); err != nil {

@@ -36,8 +36,6 @@ func (n *process) diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*ad
 	switch err := <-answered; status.Code(err) {
 	case codes.OK:
 		return resp, nil
-	case codes.Unimplemented:
-		return nil, status.Errorf(codes.Unimplemented, "hawser: node %x runs an earlier release; upgrade it", r.NodeId)
 	default:
 		return nil, status.Errorf(codes.Unavailable, "hawser: node %x does not answer: %v", r.NodeId, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
@@ -41,3 +42,6 @@ func olderCopyError(dir string, evidence error) error {
 	return fmt.Errorf("%s: the data directory is an older copy, or its disk has lost synced writes (%w): "+
 		"start the member with its newest directory, or replace it with `etcdctl member remove` and `etcdctl member add`", dir, evidence)
 }
+
+// WasRemoved reports whether a node has ended because its member was removed from the cluster.
+func WasRemoved(err error) bool { return errors.As(err, new(membership.RemovedError)) }

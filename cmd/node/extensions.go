@@ -25,7 +25,6 @@ type (
 	fullAuth interface {
 		proxy.Auth
 		proxy.Floors
-		extension.LegacyStandbys
 		extension.MoveGates[proxy.Moves]
 	}
 	fullStorage interface {

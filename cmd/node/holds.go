@@ -26,10 +26,6 @@ func newHolds(f *Frontend) *hold.Copy {
 
 func (f *Frontend) highestFloor() int64 { return f.Floors.Floor(f.Auth.View().Tenants(), nil, nil) }
 
-func legacyStandbysOf(f *Frontend) *hold.Legacy {
-	return hold.NewLegacy(f.Holds, f.Version.Known)
-}
-
 // floorsAt implements proxy.BackupSource.Floors.
 func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, floors.Set) {
 	tenants := f.Auth.View().Tenants()

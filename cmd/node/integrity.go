@@ -93,7 +93,7 @@ func periodicCheckOf(c *Core) check.Periodic {
 	}
 }
 
-// Checker implements proxy.RangeChecker.
+// Checker implements admin.RangeChecker.
 func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.front).Checker(p.front.log) }
 
 // HashReplica implements placementpb.NodesServer.

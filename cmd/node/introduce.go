@@ -67,12 +67,8 @@ const (
 )
 
 // greet opens a stream to another node. First that is asked who it is: if it takes part with
-// another data directory than the one on record, this node ends. A unary call that is made in steps,
-// such as a latch request, is no more greeted than any other: that would double its round trips.
+// another data directory than the one on record, this node ends.
 func (p *peering) greet(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	if !desc.ClientStreams && !desc.ServerStreams {
-		return open(ctx, desc, conn, method, opts...)
-	}
 	c := p.core
 	if node, ok := p.transport.NodeOf(conn); ok {
 		if err := p.introduceTo(ctx, node, slices.Contains(opts, grpc.WaitForReady(true))); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
 )
@@ -97,7 +98,7 @@ func TestOtherDirectoryOfANodeIsRefused(t *testing.T) {
 		return db.Delete(keys.Node("incarnation"), pebble.Sync) // the next start draws another
 	})
 	_, err := Start(t.Context(), testConfig(disk))
-	var refused BootstrappedError
+	var refused membership.BootstrappedError
 	if !errors.As(err, &refused) || refused.NodeID != n.core.NodeID ||
 		!strings.Contains(err.Error(), fmt.Sprintf("member %x has already been bootstrapped", n.core.NodeID)) {
 		t.Fatalf("the start ended with %v", err)

@@ -52,7 +52,7 @@ type peering struct {
 // controlMethods are the calls between nodes that must not wait behind values.
 var controlMethods = []string{
 	placementpb.Sequencer_Converse_FullMethodName, placementpb.Nodes_Load_FullMethodName, placementpb.Availability_Outages_FullMethodName,
-	rangepb.Ranges_Ping_FullMethodName, rangepb.Ranges_Latch_FullMethodName, rangepb.Latching_Latches_FullMethodName, rangepb.Ranges_Unlatch_FullMethodName,
+	rangepb.Ranges_Ping_FullMethodName, rangepb.Latching_Latches_FullMethodName, rangepb.Ranges_Unlatch_FullMethodName,
 	rangepb.Ranges_Await_FullMethodName, rangepb.Ranges_Prod_FullMethodName, rangepb.Ranges_TransferLeader_FullMethodName,
 }
 

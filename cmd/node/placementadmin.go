@@ -10,7 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// placementAdmin implements proxy.Placement.
+// placementAdmin implements admin.Placement.
 type placementAdmin struct{ front *Frontend }
 
 func (p placementAdmin) Ask(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {

@@ -28,7 +28,6 @@ func wireSpace(c *Core) {
 	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
 	c.Policy.Meter, c.Policy.History.Meter = prefixquota.NewMeter(meteredData{c}), newHistoryMeter(c)
 	c.Policy.Meter.Sizes = meteredData{c}
-	c.copyFrontend()
 	c.reclaimer = reclaim.NewDisk(reclaim.Config{
 		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes, ReserveBytes: c.engine.ReserveBytes(),
 		LogBytes: func() int64 { return c.Ranges.LogBytes() },

@@ -130,7 +130,6 @@ func (c *Core) wirePlacement() (err error) {
 	})
 	c.followMeta()
 	c.Frontend.Meta.transfer = c.Placement.Transfer
-	c.copyFrontend()
 	if c.metaMember, err = c.openMeta(); err != nil {
 		return c.explain(datadir.MetaPart, err)
 	}
@@ -142,7 +141,6 @@ func (c *Core) wirePlacement() (err error) {
 	if c.peers != nil {
 		link = c.peers.Sequencer(c.Placement)
 	}
-	defer c.copyFrontend()
 	return c.openSession(client.Config{
 		FirstSession: first, Link: link, Incarnation: c.incarnation, Refused: c.Members.Refused, Removed: c.Members.Removed,
 		SessionReused: func() { endOlderCopy(c, first) },

@@ -30,7 +30,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -44,7 +43,7 @@ const (
 	plainConnectTimeout  = 5 * time.Second
 	secureConnectTimeout = 20 * time.Second
 	// clientLabel sets a follower's calls apart from those of clients, in the source's metrics.
-	clientLabel = hold.StandbyLabel
+	clientLabel = "hawser-follower"
 )
 
 // Dial returns a connection that uses all endpoints in turn. It connects on first use and does not

@@ -83,8 +83,6 @@ func (s *source) fenceHawser(t *background.Task, r *adminpb.FenceRequest) error 
 func (s *source) hawserFences(ctx context.Context) ([]uint64, error) {
 	st, err := adminpb.NewFollowClient(s.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
 	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return nil, nil
 	case err != nil:
 		return nil, err
 	case st.Stale:

@@ -116,10 +116,7 @@ func (m *member) identifyServer(ctx context.Context) (id follow.Identity, err er
 	m.clusterID.Store(info.ClusterId)
 	id = follow.Identity{ClusterID: info.ClusterId, Version: info.Version, Hawser: true}
 	id.Status, err = adminpb.NewFollowClient(m.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		_, err = m.current(ctx)
-	case id.Status.GetStale():
+	if id.Status.GetStale() {
 		err = errors.New("the member has no quorum")
 	}
 	return id, err

@@ -20,7 +20,6 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/extension"
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -115,9 +114,10 @@ func (m *member) checkHeader(h *pb.ResponseHeader) error {
 	return nil
 }
 
-// asFollower marks calls that a fenced Hawser still serves.
+// asFollower marks calls that a fenced Hawser still serves. The value tells a source of release
+// 0.8.0 that this follower takes its own hold.
 func asFollower(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, hold.CurrentHeader)
+	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, "2")
 }
 
 // call runs the calls of f within a timeout.
@@ -228,17 +228,13 @@ func (s *source) Auth(t *background.Task) (follow.AuthStatus, error) {
 	})
 }
 
-// Hold returns nil for etcd, a tenant, and a Hawser that knows no holds.
+// Hold returns nil for etcd and for a tenant.
 func (s *source) Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error) {
 	if !s.hawser || s.isTenant() {
 		return nil, nil
 	}
 	return call(t, s.member, callTimeout, func(ctx context.Context) (*adminpb.HoldResponse, error) {
-		resp, err := adminpb.NewHoldsClient(s.conn).Hold(ctx, r)
-		if status.Code(err) == codes.Unimplemented {
-			return nil, nil
-		}
-		return resp, err
+		return adminpb.NewHoldsClient(s.conn).Hold(ctx, r)
 	})
 }
 

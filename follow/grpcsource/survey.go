@@ -1,6 +1,7 @@
 package grpcsource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -156,12 +157,7 @@ func (s *survey) askPolicies(ctx context.Context) error {
 	quotas, quotasErr := adminpb.NewQuotasClient(s.conn).ListQuotas(ctx, &adminpb.ListQuotasRequest{})
 	limits, limitsErr := adminpb.NewQuotasClient(s.conn).ListLimits(ctx, &adminpb.ListLimitsRequest{})
 	s.facts.Policies = preflight.Policies{ScheduledBackups: settings.GetSettings().GetBackupUrl() != "", Quotas: quotas.GetQuotas(), Limits: limits.GetLimits()}
-	for _, err := range []error{settingsErr, quotasErr, limitsErr} {
-		if err != nil && status.Code(err) != codes.Unimplemented { // An earlier release has none.
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(settingsErr, quotasErr, limitsErr)
 }
 
 // askTxnOps sends a transaction that only compares, and is one too long for the follower.

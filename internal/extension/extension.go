@@ -9,7 +9,6 @@ import (
 	"context"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
 	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -19,8 +18,6 @@ import (
 
 // Extensions for package proxy.
 type (
-	// LegacyStandbys is an Auth that takes holds for the standbys of releases up to 0.5.0.
-	LegacyStandbys interface{ LegacyStandbys() *hold.Legacy }
 	// MoveGates is an Auth that has the gates of the tenants that move in (R19).
 	MoveGates[Moves any] interface{ Moves() *Moves }
 	// AccessView is an AuthView that can tell that a user and its roles are as in an earlier one.

@@ -68,11 +68,8 @@ func New(cfg Config) *Balancer {
 }
 
 // Start starts the tasks that follow the plan and that give leaders away.
-func (b *Balancer) Start(g *background.Group) { b.StartObserved(g, nil) }
-
-// StartObserved is Start, and tells moved the result of each move of the plan. moved may be nil.
-func (b *Balancer) StartObserved(g *background.Group, moved func(error)) {
-	g.Go(func(t *background.Task) { b.followPlan(t, moved) })
+func (b *Balancer) Start(g *background.Group) {
+	g.Go(b.followPlan)
 	g.Go(b.shed)
 }
 

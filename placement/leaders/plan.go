@@ -15,7 +15,7 @@ import (
 const busyLooks = 5
 
 // followPlan makes the planner's moves one at a time, while this node has the sequencer.
-func (b *Balancer) followPlan(t *background.Task, moved func(error)) {
+func (b *Balancer) followPlan(t *background.Task) {
 	cfg := &b.cfg
 	var plan *planner.Leaders
 	// The plan's time is the sum of the pauses, so a slow survey does not count as calm.
@@ -56,9 +56,6 @@ func (b *Balancer) followPlan(t *background.Task, moved func(error)) {
 		}
 		if err != nil {
 			plan.Kept(m)
-		}
-		if moved != nil {
-			moved(err)
 		}
 		pause = cfg.Plan.Pause
 	}

@@ -3576,11 +3576,9 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x0fREFUSAL_PENDING\x10\x06\x12\x11\n" +
 	"\rREFUSAL_OTHER\x10\a2Z\n" +
 	"\bLatching\x12N\n" +
-	"\aLatches\x12\x1e.hawser.rangepb.LatchesRequest\x1a\x1f.hawser.rangepb.LatchesResponse(\x010\x012\xe2\b\n" +
-	"\x06Ranges\x12D\n" +
-	"\x05Write\x12\x1c.hawser.rangepb.WriteRequest\x1a\x1d.hawser.rangepb.WriteResponse\x12K\n" +
-	"\x06Writes\x12\x1d.hawser.rangepb.WritesRequest\x1a\x1e.hawser.rangepb.WritesResponse(\x010\x01\x12D\n" +
-	"\x05Latch\x12\x1c.hawser.rangepb.LatchRequest\x1a\x1d.hawser.rangepb.LatchResponse\x12J\n" +
+	"\aLatches\x12\x1e.hawser.rangepb.LatchesRequest\x1a\x1f.hawser.rangepb.LatchesResponse(\x010\x012\xd6\a\n" +
+	"\x06Ranges\x12K\n" +
+	"\x06Writes\x12\x1d.hawser.rangepb.WritesRequest\x1a\x1e.hawser.rangepb.WritesResponse(\x010\x01\x12J\n" +
 	"\aUnlatch\x12\x1e.hawser.rangepb.UnlatchRequest\x1a\x1f.hawser.rangepb.UnlatchResponse\x12D\n" +
 	"\x05Await\x12\x1c.hawser.rangepb.AwaitRequest\x1a\x1d.hawser.rangepb.AwaitResponse\x12A\n" +
 	"\x04Read\x12\x1b.hawser.rangepb.ReadRequest\x1a\x1c.hawser.rangepb.ReadResponse\x12A\n" +
@@ -3703,39 +3701,35 @@ var file_proto_rangepb_ranges_proto_depIdxs = []int32{
 	5,  // 40: hawser.rangepb.VersionsRequest.pieces:type_name -> hawser.rangepb.PieceRef
 	3,  // 41: hawser.rangepb.VersionsResponse.failure:type_name -> hawser.rangepb.Failure
 	15, // 42: hawser.rangepb.Latching.Latches:input_type -> hawser.rangepb.LatchesRequest
-	6,  // 43: hawser.rangepb.Ranges.Write:input_type -> hawser.rangepb.WriteRequest
-	8,  // 44: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
-	13, // 45: hawser.rangepb.Ranges.Latch:input_type -> hawser.rangepb.LatchRequest
-	19, // 46: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
-	21, // 47: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
-	24, // 48: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
-	27, // 49: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
-	29, // 50: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
-	31, // 51: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
-	33, // 52: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
-	35, // 53: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
-	37, // 54: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
-	39, // 55: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
-	44, // 56: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
-	46, // 57: hawser.rangepb.Ranges.Versions:input_type -> hawser.rangepb.VersionsRequest
-	17, // 58: hawser.rangepb.Latching.Latches:output_type -> hawser.rangepb.LatchesResponse
-	7,  // 59: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
-	10, // 60: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
-	14, // 61: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
-	20, // 62: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
-	22, // 63: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
-	25, // 64: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
-	28, // 65: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
-	30, // 66: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
-	32, // 67: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
-	34, // 68: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
-	36, // 69: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
-	38, // 70: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
-	40, // 71: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
-	45, // 72: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
-	47, // 73: hawser.rangepb.Ranges.Versions:output_type -> hawser.rangepb.VersionsResponse
-	58, // [58:74] is the sub-list for method output_type
-	42, // [42:58] is the sub-list for method input_type
+	8,  // 43: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
+	19, // 44: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
+	21, // 45: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
+	24, // 46: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
+	27, // 47: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
+	29, // 48: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
+	31, // 49: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
+	33, // 50: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
+	35, // 51: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
+	37, // 52: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
+	39, // 53: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
+	44, // 54: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
+	46, // 55: hawser.rangepb.Ranges.Versions:input_type -> hawser.rangepb.VersionsRequest
+	17, // 56: hawser.rangepb.Latching.Latches:output_type -> hawser.rangepb.LatchesResponse
+	10, // 57: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
+	20, // 58: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
+	22, // 59: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
+	25, // 60: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
+	28, // 61: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
+	30, // 62: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
+	32, // 63: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
+	34, // 64: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
+	36, // 65: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
+	38, // 66: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
+	40, // 67: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
+	45, // 68: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
+	47, // 69: hawser.rangepb.Ranges.Versions:output_type -> hawser.rangepb.VersionsResponse
+	56, // [56:70] is the sub-list for method output_type
+	42, // [42:56] is the sub-list for method input_type
 	42, // [42:42] is the sub-list for extension type_name
 	42, // [42:42] is the sub-list for extension extendee
 	0,  // [0:42] is the sub-list for field type_name

@@ -125,9 +125,7 @@ var Latching_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Ranges_Write_FullMethodName          = "/hawser.rangepb.Ranges/Write"
 	Ranges_Writes_FullMethodName         = "/hawser.rangepb.Ranges/Writes"
-	Ranges_Latch_FullMethodName          = "/hawser.rangepb.Ranges/Latch"
 	Ranges_Unlatch_FullMethodName        = "/hawser.rangepb.Ranges/Unlatch"
 	Ranges_Await_FullMethodName          = "/hawser.rangepb.Ranges/Await"
 	Ranges_Read_FullMethodName           = "/hawser.rangepb.Ranges/Read"
@@ -151,13 +149,9 @@ const (
 // FailedPrecondition for another cluster), or contact was lost. What a range has to say
 // is in the response.
 type RangesClient interface {
-	// Write gives a write to the leader of a range.
-	Write(ctx context.Context, in *WriteRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// Writes is Write for the clients of a node: what comes together travels together. An
+	// Writes gives the writes of a node's clients to the leaders of ranges: what comes together travels together. An
 	// answer comes when it is there.
 	Writes(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WritesRequest, WritesResponse], error)
-	// Latch takes latches on spans of a range for an owner (R7).
-	Latch(ctx context.Context, in *LatchRequest, opts ...grpc.CallOption) (*LatchResponse, error)
 	// Unlatch gives the owner's latch back.
 	Unlatch(ctx context.Context, in *UnlatchRequest, opts ...grpc.CallOption) (*UnlatchResponse, error)
 	// Await answers when the replica has resolved a revision.
@@ -194,16 +188,6 @@ func NewRangesClient(cc grpc.ClientConnInterface) RangesClient {
 	return &rangesClient{cc}
 }
 
-func (c *rangesClient) Write(ctx context.Context, in *WriteRequest, opts ...grpc.CallOption) (*WriteResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(WriteResponse)
-	err := c.cc.Invoke(ctx, Ranges_Write_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *rangesClient) Writes(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WritesRequest, WritesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[0], Ranges_Writes_FullMethodName, cOpts...)
@@ -216,16 +200,6 @@ func (c *rangesClient) Writes(ctx context.Context, opts ...grpc.CallOption) (grp
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Ranges_WritesClient = grpc.BidiStreamingClient[WritesRequest, WritesResponse]
-
-func (c *rangesClient) Latch(ctx context.Context, in *LatchRequest, opts ...grpc.CallOption) (*LatchResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(LatchResponse)
-	err := c.cc.Invoke(ctx, Ranges_Latch_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
 
 func (c *rangesClient) Unlatch(ctx context.Context, in *UnlatchRequest, opts ...grpc.CallOption) (*UnlatchResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -368,13 +342,9 @@ type Ranges_VersionsClient = grpc.ServerStreamingClient[VersionsResponse]
 // FailedPrecondition for another cluster), or contact was lost. What a range has to say
 // is in the response.
 type RangesServer interface {
-	// Write gives a write to the leader of a range.
-	Write(context.Context, *WriteRequest) (*WriteResponse, error)
-	// Writes is Write for the clients of a node: what comes together travels together. An
+	// Writes gives the writes of a node's clients to the leaders of ranges: what comes together travels together. An
 	// answer comes when it is there.
 	Writes(grpc.BidiStreamingServer[WritesRequest, WritesResponse]) error
-	// Latch takes latches on spans of a range for an owner (R7).
-	Latch(context.Context, *LatchRequest) (*LatchResponse, error)
 	// Unlatch gives the owner's latch back.
 	Unlatch(context.Context, *UnlatchRequest) (*UnlatchResponse, error)
 	// Await answers when the replica has resolved a revision.
@@ -411,14 +381,8 @@ type RangesServer interface {
 // pointer dereference when methods are called.
 type UnimplementedRangesServer struct{}
 
-func (UnimplementedRangesServer) Write(context.Context, *WriteRequest) (*WriteResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Write not implemented")
-}
 func (UnimplementedRangesServer) Writes(grpc.BidiStreamingServer[WritesRequest, WritesResponse]) error {
 	return status.Error(codes.Unimplemented, "method Writes not implemented")
-}
-func (UnimplementedRangesServer) Latch(context.Context, *LatchRequest) (*LatchResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Latch not implemented")
 }
 func (UnimplementedRangesServer) Unlatch(context.Context, *UnlatchRequest) (*UnlatchResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Unlatch not implemented")
@@ -477,48 +441,12 @@ func RegisterRangesServer(s grpc.ServiceRegistrar, srv RangesServer) {
 	s.RegisterService(&Ranges_ServiceDesc, srv)
 }
 
-func _Ranges_Write_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(WriteRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(RangesServer).Write(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Ranges_Write_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(RangesServer).Write(ctx, req.(*WriteRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _Ranges_Writes_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(RangesServer).Writes(&grpc.GenericServerStream[WritesRequest, WritesResponse]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Ranges_WritesServer = grpc.BidiStreamingServer[WritesRequest, WritesResponse]
-
-func _Ranges_Latch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(LatchRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(RangesServer).Latch(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Ranges_Latch_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(RangesServer).Latch(ctx, req.(*LatchRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
 
 func _Ranges_Unlatch_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UnlatchRequest)
@@ -725,14 +653,6 @@ var Ranges_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "hawser.rangepb.Ranges",
 	HandlerType: (*RangesServer)(nil),
 	Methods: []grpc.MethodDesc{
-		{
-			MethodName: "Write",
-			Handler:    _Ranges_Write_Handler,
-		},
-		{
-			MethodName: "Latch",
-			Handler:    _Ranges_Latch_Handler,
-		},
 		{
 			MethodName: "Unlatch",
 			Handler:    _Ranges_Unlatch_Handler,

@@ -50,7 +50,7 @@ func (s *upgradeService) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpg
 		return nil, err
 	}
 	if before.ClusterVersion < before.TargetVersion {
-		// The sequencer checks this too, unless it is of an earlier release itself.
+		// The sequencer checks this too, but it takes seconds to give up on a member that is down.
 		if blockers := upgradeBlockers(before); len(blockers) > 0 {
 			return nil, &placementpb.UpgradeError{Version: placementpb.Version(before.TargetVersion), Blockers: blockers}
 		}

@@ -12,9 +12,8 @@ import (
 // SecretTokens are Tokens that are signed with the cluster's secret.
 type SecretTokens interface {
 	Tokens
-	// UseSecret replaces the secret; without one the password hash alone signs tokens, as
-	// cluster version 1 requires. A change retires every token, except those that this node
-	// issued itself under a secret. Calls must not overlap.
+	// UseSecret replaces the secret. A change retires every token, except those that this node
+	// issued itself. Calls must not overlap.
 	UseSecret(secret []byte)
 	// IdentifyOnStream is Identify for a token that was valid when its stream began. It
 	// accepts a retired token, because a client cannot replace the token of an open stream.
@@ -38,7 +37,7 @@ func (s *simple) IdentifyOnStream(token string, revision uint64) (Identity, bool
 
 // retired reports whether a change of the secret has ended the token for new requests.
 func (s *simple) retired(t *simpleToken) bool {
-	return t.secret != s.secret.Load() && (!t.issuedHere || len(t.secret.bytes) == 0)
+	return t.secret != s.secret.Load() && !t.issuedHere
 }
 
 // signingKey returns the key for the tokens of a user with the password hash. It is nil if no
@@ -46,9 +45,6 @@ func (s *simple) retired(t *simpleToken) bool {
 func (s *secret) signingKey(hash []byte) []byte {
 	if _, err := bcrypt.Cost(hash); err != nil || !bcryptBody.Match(hash) {
 		return nil
-	}
-	if len(s.bytes) == 0 {
-		return hash
 	}
 	h := hmac.New(sha256.New, s.bytes)
 	h.Write(hash)

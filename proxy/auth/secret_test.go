@@ -39,17 +39,17 @@ func accepts(s *simple, token string) bool {
 	return ok
 }
 
-func TestSecretRetiresTokensOfTheHashAlone(t *testing.T) {
+func TestNewSecretRetiresTheTokensOfOtherNodes(t *testing.T) {
 	hash := hashOf(t, "pw")
-	a, b := nodeWith(hash, ""), nodeWith(hash, "")
+	a, b := nodeWith(hash, "former"), nodeWith(hash, "former")
 	seen, unseen := issue(t, a), issue(t, a)
 	if !accepts(b, seen) {
-		t.Fatal("without a secret another node's token is refused")
+		t.Fatal("another node's token is refused")
 	}
 	a.UseSecret([]byte("first"))
 	b.UseSecret([]byte("first"))
-	if accepts(a, seen) || accepts(b, seen) || accepts(b, unseen) {
-		t.Error("a token signed with the hash alone is accepted")
+	if accepts(b, seen) || accepts(b, unseen) {
+		t.Error("a token signed with the former secret is accepted")
 	}
 	if _, ok := b.IdentifyOnStream(seen, 5); !ok {
 		t.Error("an open stream lost its token")

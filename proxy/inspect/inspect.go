@@ -153,11 +153,6 @@ func (x *Inspector) Events(ctx context.Context, r *adminpb.ListEventsRequest) (*
 	}
 	r = &adminpb.ListEventsRequest{Limit: cmp.Or(r.Limit, 50), Kinds: slices.Compact(slices.Sorted(slices.Values(r.Kinds)))}
 	members := slices.DeleteFunc(x.gather(ctx, &adminpb.SampleRequest{Events: r}), func(s *adminpb.ServerSample) bool { return s.Server.Proxy })
-	for _, s := range members {
-		if s.Events == nil {
-			s.Server.Error = cmp.Or(s.Server.Error, earlierRelease)
-		}
-	}
 	return eventlog.Merge(members, int(r.Limit)), nil
 }
 
@@ -200,17 +195,12 @@ func (x *Inspector) gather(ctx context.Context, r *adminpb.SampleRequest) []*adm
 	return append(all, slices.CompactFunc(proxies, func(a, b *adminpb.ServerSample) bool { return a.Server.Id == b.Server.Id })...)
 }
 
-const (
-	noAnswer       = "does not answer"
-	earlierRelease = "runs an earlier release; upgrade it"
-)
+const noAnswer = "does not answer"
 
 func answerOf(m *placementpb.Node, err error) *adminpb.ServerAnswer {
 	a := &adminpb.ServerAnswer{Id: m.NodeId, Name: m.Name}
 	switch status.Code(err) {
 	case codes.OK:
-	case codes.Unimplemented:
-		a.Error = earlierRelease
 	case codes.Internal:
 		a.Error = strings.ToValidUTF8(status.Convert(err).Message(), "?")
 	default:

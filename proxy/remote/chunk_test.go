@@ -3,7 +3,6 @@ package remote
 import (
 	"context"
 	"fmt"
-	"math/rand"
 	"sync/atomic"
 	"testing"
 
@@ -17,21 +16,14 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// readTap counts the rows of reads. If old is set, its peer ignores what release 0.6.0 does not know.
+// readTap counts the rows of reads.
 type readTap struct {
 	grpc.ClientConnInterface
-	old  bool
 	rows *atomic.Int64
 }
 
 func (c readTap) Invoke(ctx context.Context, method string, args, reply any, _ ...grpc.CallOption) error {
-	m := proto.CloneOf(args.(*rangepb.ReadRequest))
-	for i, op := range m.Ops {
-		if c.old {
-			m.Ops[i] = &rangepb.ReadOp{Span: op.Span, Limit: op.Limit, KeysOnly: op.KeysOnly, Count: op.Count, Plain: op.Plain}
-		}
-	}
-	err := c.ClientConnInterface.Invoke(ctx, method, m, reply)
+	err := c.ClientConnInterface.Invoke(ctx, method, args, reply)
 	for _, res := range reply.(*rangepb.ReadResponse).Results {
 		if len(res.Rows) > 0 {
 			c.rows.Add(res.Count)
@@ -40,30 +32,15 @@ func (c readTap) Invoke(ctx context.Context, method string, args, reply any, _ .
 	return err
 }
 
-// tapReads puts a readTap on every connection. oldNode may be 0.
-func tapReads(cfg *Config, oldNode uint64) (rows *atomic.Int64) {
+// tapReads puts a readTap on every connection.
+func tapReads(cfg *Config) (rows *atomic.Int64) {
 	rows = new(atomic.Int64)
 	dial := cfg.Conn
 	cfg.Conn = func(id uint64) (grpc.ClientConnInterface, error) {
 		conn, err := dial(id)
-		return readTap{conn, id == oldNode, rows}, err
+		return readTap{conn, rows}, err
 	}
 	return rows
-}
-
-func TestReplicasOfAnEarlierReleaseGiveTheSameAnswers(t *testing.T) {
-	for seed := range int64(6) {
-		rnd := rand.New(rand.NewSource(seed))
-		store, last := newStore(t, rnd)
-		l := newLayout([]string{"", "c", "c1", "h", "m", "p", "x"}, []uint64{2}, []uint64{3})
-		cfg := l.config(wire{2: {t: t, store: store}, 3: {t: t, store: store}})
-		cfg.ChunkBytes = uint32(1 + rnd.Intn(200))
-		tapReads(&cfg, 2)
-		r := newRanges(t, cfg)
-		for range 200 {
-			compareOnce(t, rnd, r, l, store, last)
-		}
-	}
 }
 
 // numberedStore has the keys 00000 and up, a hundred to a revision.
@@ -99,7 +76,7 @@ func numberedStore(t *testing.T, keys, valueBytes int) (_ *mvcc.Store, rev int64
 
 func TestReplicasSendOnlySelectedRows(t *testing.T) {
 	const keys = 50_000
-	store, last := numberedStore(t, keys, 300) // the last range exceeds maxTailBytes
+	store, last := numberedStore(t, keys, 300)
 	all := []byte{0}
 	get := func(r *pb.RangeRequest, before ...*pb.RequestOp) *pb.TxnRequest {
 		proto.Merge(r, &pb.RangeRequest{Key: all, RangeEnd: all})
@@ -139,32 +116,30 @@ func TestReplicasSendOnlySelectedRows(t *testing.T) {
 		res.Finish(last + 1)
 		return res.Txn
 	}
-	for _, oldNode := range []uint64{0, 2} {
-		l := newLayout([]string{"", "02000", "03000"}, []uint64{2}, []uint64{1})
-		cfg := l.config(wire{2: {t: t, store: store}})
-		cfg.Local = &node{t: t, store: store}
-		cfg.ChunkBytes = 64 << 10
-		rows := tapReads(&cfg, oldNode)
-		r := newRanges(t, cfg)
-		for _, c := range cases {
-			rows.Store(0)
-			v, err := r.View(newest, l.pieces(rangepb.Span{}))
-			if err != nil {
-				t.Fatal(err)
-			}
-			local, err := store.View(last)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got, want := answer(v, c.txn), answer(local, c.txn); !proto.Equal(got, want) {
-				t.Errorf("old node %d: %v\ngot  %.500v\nwant %.500v", oldNode, c.txn, got, want)
-			}
-			if c.txn == rareMatches && rows.Load() > keys {
-				t.Errorf("old node %d: %d rows were sent for a filter over %d keys", oldNode, rows.Load(), keys)
-			}
-			if oldNode == 0 && rows.Load() > c.rows {
-				t.Errorf("%v: %d rows were sent, want at most %d", c.txn, rows.Load(), c.rows)
-			}
+	l := newLayout([]string{"", "02000", "03000"}, []uint64{2}, []uint64{1})
+	cfg := l.config(wire{2: {t: t, store: store}})
+	cfg.Local = &node{t: t, store: store}
+	cfg.ChunkBytes = 64 << 10
+	rows := tapReads(&cfg)
+	r := newRanges(t, cfg)
+	for _, c := range cases {
+		rows.Store(0)
+		v, err := r.View(newest, l.pieces(rangepb.Span{}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		local, err := store.View(last)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, want := answer(v, c.txn), answer(local, c.txn); !proto.Equal(got, want) {
+			t.Errorf("%v\ngot  %.500v\nwant %.500v", c.txn, got, want)
+		}
+		if c.txn == rareMatches && rows.Load() > keys {
+			t.Errorf("%d rows were sent for a filter over %d keys", rows.Load(), keys)
+		}
+		if rows.Load() > c.rows {
+			t.Errorf("%v: %d rows were sent, want at most %d", c.txn, rows.Load(), c.rows)
 		}
 	}
 }

@@ -3,7 +3,6 @@ package remote
 import (
 	"context"
 	"errors"
-	"io"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -68,24 +67,6 @@ func (p *grpcPeer) start(call func(context.Context, grpc.ClientConnInterface) er
 		done(errors.Join(ErrNotSent, errClosed))
 	}
 	return cancel
-}
-
-// sendOnce makes a unary call in steps, to tell whether the request has left this node.
-func sendOnce(ctx context.Context, conn grpc.ClientConnInterface, method string, in, out proto.Message) error {
-	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{}, method)
-	if err == nil {
-		err = ctx.Err() // opening the stream may have waited for a connection
-	}
-	if err != nil {
-		return errors.Join(ErrNotSent, err)
-	}
-	if err := stream.SendMsg(in); err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	if err := stream.CloseSend(); err != nil {
-		return err
-	}
-	return stream.RecvMsg(out)
 }
 
 // Invoke implements Peer.

@@ -63,8 +63,6 @@ type Config struct {
 	// QueryWindow returns how long a read of one range waits for others that can share its query. It must
 	// not block. nil: no read waits.
 	QueryWindow func() time.Duration
-	// Congested is ignored. Admission and the range's leader react to a full link.
-	Congested func() bool
 	// RequestTimeout ends a request on the server's side (etcd/X8). 0:
 	// 7 s, etcd's default of 5 s + 2 election timeouts.
 	RequestTimeout time.Duration

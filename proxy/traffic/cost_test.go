@@ -38,15 +38,6 @@ func TestRareScansAmongManyGetsAreNotMissed(t *testing.T) {
 	within(t, "lease calls", got.Clients[2].Traffic.LeaseCalls, 1, 0.001)
 }
 
-func TestWorkOfAnEarlierReleaseIsEstimated(t *testing.T) {
-	r := &adminpb.TopRequest{WindowSeconds: 1, Limit: 10, Order: adminpb.TopRequest_ORDER_WORK}
-	s := newServer()
-	s.do(Write, "key", "new", 1000)
-	old := &adminpb.TopResponse{Clients: []*adminpb.TopEntry{{Address: "old", Traffic: &adminpb.Traffic{Writes: 2, WriteBytes: 2000}}}}
-	got := MergeTop(r, []*adminpb.ServerSample{{Top: s.Top(r, s.now)}, {Top: old}})
-	within(t, "work of twice the writes", got.Clients[0].Traffic.Work, 2*float64(got.Clients[1].Traffic.Work), 0.001)
-}
-
 func TestCallsThatAllFailAreShown(t *testing.T) {
 	s := newServer()
 	for range 25 {

@@ -28,21 +28,14 @@ type rates struct {
 	work, scanned     float64
 }
 
-// ratesOf decodes another server's figures. Releases up to 0.7.0 send no work, so theirs is
-// estimated from the operations and bytes alone.
+// ratesOf decodes another server's figures.
 func ratesOf(t *adminpb.Traffic) rates {
-	r := rates{
+	return rates{
 		operations: [kinds]float64{float64(t.GetReads()), float64(t.GetWrites()), float64(t.GetWatchEvents()), float64(t.GetLeaseCalls())},
 		bytes:      [kinds]float64{float64(t.GetReadBytes()), float64(t.GetWriteBytes()), float64(t.GetWatchBytes())},
 		work:       float64(t.GetWork()),
 		scanned:    float64(t.GetScannedKeys()),
 	}
-	if r.work == 0 {
-		for kind, p := range prices {
-			r.work += r.operations[kind]*float64(p.operation) + r.bytes[kind]*float64(p.byte)
-		}
-	}
-	return r
 }
 
 func (r *rates) add(o rates) {

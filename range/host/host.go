@@ -105,8 +105,6 @@ type Host struct {
 	Eraser *Eraser
 	// Leaders hands over the ranges that this node leads.
 	Leaders Leaders
-	// Waves does nothing.
-	Waves *replica.Waves
 
 	cfg Config
 	log *zap.Logger
@@ -145,7 +143,6 @@ func New(cfg Config) *Host {
 	if cfg.NodeLogLimit != nil {
 		h.logBudget.RowLimit = &cfg.NodeLogLimit
 	}
-	h.Waves = &replica.Waves{}
 	h.History = History{h}
 	h.Leaders = Leaders{h}
 	h.merges = &merges{h: h, stopping: map[uint64]takeover{}}

@@ -83,8 +83,6 @@ type Config struct {
 	UseIndex func(usable bool)
 	// Query asks the sequencer for R and a range's m. It may be nil.
 	Query func(*background.Task, *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error)
-	// ThreadClock is ignored.
-	ThreadClock scrub.ThreadClock
 	// CPUQuota is the cores that the process may use, or 0 if there is no quota.
 	CPUQuota float64
 	// Yield returns the least rest of the scrub after it has worked for a time. Default: none.

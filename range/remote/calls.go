@@ -17,7 +17,7 @@ import (
 // calls done once, inline or on the replica's worker.
 
 // wait blocks until a call has its answer, or its caller leaves.
-func wait[In, Out any](ctx context.Context, start func(In, func(Out)) error, m In, left func()) (out Out, err error) {
+func wait[In, Out any](ctx context.Context, start func(In, func(Out)) error, m In) (out Out, err error) {
 	if err := ctx.Err(); err != nil {
 		return out, status.FromContextError(err).Err()
 	}
@@ -29,9 +29,6 @@ func wait[In, Out any](ctx context.Context, start func(In, func(Out)) error, m I
 	case out = <-answered:
 		return out, nil
 	case <-ctx.Done():
-		if left != nil {
-			left()
-		}
 		return out, status.FromContextError(ctx.Err()).Err()
 	}
 }
@@ -66,16 +63,6 @@ func (s *Server) StartWrite(m *rangepb.WriteRequest, done func(WriteResult)) err
 	return nil
 }
 
-// Write serves one write; older releases send their large writes this way. The write goes on if
-// the caller leaves.
-func (s *Server) Write(ctx context.Context, m *rangepb.WriteRequest) (*rangepb.WriteResponse, error) {
-	result, err := wait(ctx, s.StartWrite, m, nil)
-	if err != nil {
-		return nil, err
-	}
-	return result.Encode()
-}
-
 // StartLatch takes a latch.
 func (s *Server) StartLatch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse)) error {
 	if err := s.check(m.GetClusterId(), m.GetRangeId()); err != nil {
@@ -102,11 +89,6 @@ func (s *Server) StartLatch(m *rangepb.LatchRequest, done func(*rangepb.LatchRes
 // AbandonLatch gives back a latch whose caller has left before the answer.
 func (s *Server) AbandonLatch(m *rangepb.LatchRequest) {
 	s.cfg.Ranges.Unlatch(m.GetRangeId(), rangewire.TxnIDOf(m.GetOwner()))
-}
-
-// Latch takes a latch.
-func (s *Server) Latch(ctx context.Context, m *rangepb.LatchRequest) (*rangepb.LatchResponse, error) {
-	return wait(ctx, s.StartLatch, m, func() { s.AbandonLatch(m) })
 }
 
 // StartAwait waits for a replica to resolve a revision.
@@ -143,7 +125,7 @@ func (s *Server) checkInstalled(rangeID uint64) error {
 
 // Await waits for a replica to resolve a revision.
 func (s *Server) Await(ctx context.Context, m *rangepb.AwaitRequest) (*rangepb.AwaitResponse, error) {
-	return wait(ctx, s.StartAwait, m, nil)
+	return wait(ctx, s.StartAwait, m)
 }
 
 // StartTransfer has the replica here, if it leads a range, hand it over.
@@ -162,5 +144,5 @@ func (s *Server) StartTransfer(m *rangepb.TransferLeaderRequest, done func(*rang
 
 // TransferLeader has the replica here, if it leads a range, hand it over.
 func (s *Server) TransferLeader(ctx context.Context, m *rangepb.TransferLeaderRequest) (*rangepb.TransferLeaderResponse, error) {
-	return wait(ctx, s.StartTransfer, m, nil)
+	return wait(ctx, s.StartTransfer, m)
 }

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -183,7 +185,7 @@ func (s *strict) transfer(id, node uint64, done func(error)) {
 
 // call calls a unary method with a message that is encoded.
 func call(s *Server, method int, encoded []byte) (any, error) {
-	m := rangepb.Ranges_ServiceDesc.Methods[method]
+	m := methods[method]
 	return m.Handler(s, context.Background(), func(in any) error {
 		if err := proto.Unmarshal(encoded, in.(proto.Message)); err != nil {
 			return malformed(err)
@@ -192,8 +194,30 @@ func call(s *Server, method int, encoded []byte) (any, error) {
 	}, nil)
 }
 
+// methods are the unary calls, and the requests that streams carry.
+var methods = append(slices.Clone(rangepb.Ranges_ServiceDesc.Methods),
+	grpc.MethodDesc{MethodName: "Write", Handler: func(s any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+		m := &rangepb.WriteRequest{}
+		if err := decode(m); err != nil {
+			return nil, err
+		}
+		result, err := wait(ctx, s.(*Server).StartWrite, m)
+		if err != nil {
+			return nil, err
+		}
+		return result.Encode()
+	}},
+	grpc.MethodDesc{MethodName: "Latch", Handler: func(s any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+		m := &rangepb.LatchRequest{}
+		if err := decode(m); err != nil {
+			return nil, err
+		}
+		return wait(ctx, s.(*Server).StartLatch, m)
+	}},
+)
+
 func methodOf(t testing.TB, name string) int {
-	for i, m := range rangepb.Ranges_ServiceDesc.Methods {
+	for i, m := range methods {
 		if m.MethodName == name {
 			return i
 		}
@@ -238,7 +262,7 @@ func FuzzServer(f *testing.F) {
 		f.Add(methodOf(f, name), b)
 	}
 	f.Fuzz(func(t *testing.T, method int, encoded []byte) {
-		n := len(rangepb.Ranges_ServiceDesc.Methods)
+		n := len(methods)
 		ranges := newStrict(t)
 		out, err := call(NewServer(Config{ClusterID: cluster, Ranges: ranges, Transfer: ranges.transfer}), (method%n+n)%n, encoded)
 		if err != nil {

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"bytes"
-	"context"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -10,8 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 )
@@ -92,34 +89,5 @@ func TestReadIsBounded(t *testing.T) {
 	rows, err := rangewire.DecodeRows(out.Results[0].Rows)
 	if err != nil || !bytes.Equal(rows[0].Key, []byte("k1")) {
 		t.Errorf("%v, %v", rows, err)
-	}
-}
-
-// slowLatch gives no latch until it is told to.
-type slowLatch struct {
-	*strict
-	asked     chan struct{}
-	unlatched chan uint64
-}
-
-func (s slowLatch) Latch(uint64, uint64, *placementpb.TxnID, []mvcc.Access, func(rangepb.LatchAnswer)) {
-	close(s.asked)
-}
-func (s slowLatch) Unlatch(id uint64, _ *placementpb.TxnID) { s.unlatched <- id }
-
-// Who leaves before the latch is given does not keep it.
-func TestLatchOfWhoHasLeft(t *testing.T) {
-	ranges := slowLatch{newStrict(t), make(chan struct{}), make(chan uint64, 1)}
-	s := NewServer(Config{ClusterID: cluster, Ranges: ranges})
-	ctx, cancel := context.WithCancel(t.Context())
-	go func() {
-		<-ranges.asked
-		cancel()
-	}()
-	if _, err := s.Latch(ctx, requests()["Latch"].(*rangepb.LatchRequest)); status.Code(err) != codes.Canceled {
-		t.Error(err)
-	}
-	if id := <-ranges.unlatched; id != 1 {
-		t.Errorf("range %d", id)
 	}
 }

@@ -48,8 +48,6 @@ type Config struct {
 	// Carrier sends and installs snapshots. nil: there are none, and a replica that lacks
 	// what is cut off the logs of others stays behind.
 	Carrier raftgroup.Carrier
-	// Waves is ignored.
-	Waves *Waves
 	// Logger may be nil.
 	Logger *zap.Logger
 	Limits Limits

@@ -82,10 +82,6 @@ type Config struct {
 	MaxItems int
 	// Pacer gives the workers their turns under Start. May be nil.
 	Pacer *batching.Pacer
-	// Gathers has no effect.
-	//
-	// Deprecated: Pacer makes rounds fuller, whatever their items.
-	Gathers func(item any) bool
 
 	// FreeBytes says how much room the engine's disk has; see LowSpace. Default:
 	// none, and room is never low.

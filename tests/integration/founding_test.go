@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -40,7 +40,7 @@ func TestNodeWithOtherReplicasIsRefused(t *testing.T) {
 	}})
 	odd := startAllButLast(t, c)
 	for range 2 { // the second time with the right flag, and the directory of the first
-		var refused node.ReplicasError
+		var refused membership.ReplicasError
 		if err := odd.TryRestart(); !errors.As(err, &refused) || refused.Here != 3 || refused.There != 5 {
 			t.Fatalf("the start ended with %v", err)
 		}

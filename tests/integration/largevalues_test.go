@@ -131,7 +131,7 @@ func TestLargeValuesAreCountedDefragmentedAndRestored(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "snapshot.db")
 	must(t)(nil, os.WriteFile(path, saved, 0o600))
 	dir := filepath.Join(testcluster.Dir(t), "restored")
-	must(t)(node.Restore(ctx, path, node.RestoreConfig{Config: config.Config{DataDir: dir}}))
+	must(t)(testcluster.Restore(ctx, path, node.RestoreConfig{Config: config.Config{DataDir: dir}}))
 	restored := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.DataDir = dir }})
 	wantObjects(t, restored.Client(), "k", keys/2, keys)
 	if n := headRows(t, restored); n != keys/2 {

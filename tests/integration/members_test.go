@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -103,7 +103,7 @@ func TestNodeThatLostItsDiskDoesNotTakePart(t *testing.T) {
 	testcluster.Wait(t, func() string { return "the end of the majority" }, func() bool { return alone.Meta.Leader() == 0 })
 	term := alone.Meta.Term()
 	for range 2 { // the directory that the first start made changes nothing
-		var refused node.BootstrappedError
+		var refused membership.BootstrappedError
 		if err := lost.TryRestart(); !errors.As(err, &refused) || refused.NodeID != id {
 			t.Fatalf("the start ended with %v", err)
 		}
@@ -154,7 +154,7 @@ func TestOldDataStaysOutOfAClusterMadeAnew(t *testing.T) {
 		}
 	}
 	for range 2 { // nothing comes of trying again
-		var anew node.MadeAnewError
+		var anew membership.MadeAnewError
 		if err := third.TryRestart(); !errors.As(err, &anew) || anew.NodeID == 0 {
 			t.Fatalf("the start ended with %v", err)
 		}
@@ -207,7 +207,7 @@ func TestNodeOutOfReachLeavesAClusterMadeAnew(t *testing.T) {
 	}
 	losers.Each(func(n *testcluster.Node) { n.Kill(); n.Lose() })
 	losers.Each(func(n *testcluster.Node) { n.Restart() })
-	var anew node.MadeAnewError
+	var anew membership.MadeAnewError
 	select {
 	case err := <-third.Err():
 		if !errors.As(err, &anew) {
@@ -234,7 +234,7 @@ func TestOneNodeWithDataRefusesAllThatLostIt(t *testing.T) {
 	losers := &testcluster.Cluster{Nodes: c.Nodes[:2]}
 	losers.Each(func(n *testcluster.Node) { n.Kill(); n.Lose() })
 	losers.Each(func(n *testcluster.Node) {
-		var refused node.BootstrappedError
+		var refused membership.BootstrappedError
 		if err := n.TryRestart(); !errors.As(err, &refused) {
 			t.Errorf("the start ended with %v", err)
 		}

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -82,7 +82,7 @@ func TestDeadMemberIsReplaced(t *testing.T) {
 	e.awaitJobs()
 	e.wantReplicas(3, 0)
 
-	if err := dead.TryRestart(); !errors.As(err, new(node.RemovedError)) {
+	if err := dead.TryRestart(); !errors.As(err, new(membership.RemovedError)) {
 		t.Errorf("the removed node returns: %v", err)
 	}
 	e.Nodes[1].Kill()
@@ -90,7 +90,7 @@ func TestDeadMemberIsReplaced(t *testing.T) {
 
 	fresh.Kill()
 	fresh.Lose()
-	if err := fresh.TryRestart(); !errors.As(err, new(node.BootstrappedError)) {
+	if err := fresh.TryRestart(); !errors.As(err, new(membership.BootstrappedError)) {
 		t.Errorf("the wiped node returns: %v", err)
 	}
 	if _, err := os.Stat(fresh.Dir()); !errors.Is(err, os.ErrNotExist) {

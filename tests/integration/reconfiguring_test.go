@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -89,7 +89,7 @@ func (e *elastic) remove(id uint64) {
 func (e *elastic) retire(n *testcluster.Node) {
 	e.t.Helper()
 	e.remove(idOf(n))
-	if err := deadline.Receive(e.t, n.Inside().Err()); !errors.As(err, new(node.RemovedError)) {
+	if err := deadline.Receive(e.t, n.Inside().Err()); !errors.As(err, new(membership.RemovedError)) {
 		e.t.Fatalf("a removed node ends with %v", err)
 	}
 	n.Abandon()

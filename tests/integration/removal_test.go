@@ -11,7 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
@@ -43,7 +43,7 @@ func TestRemovedNodeStopsWithoutItsFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := removed.Inside().Close(t.Context()); !errors.As(err, new(node.RemovedError)) {
+	if err := removed.Inside().Close(t.Context()); !errors.As(err, new(membership.RemovedError)) {
 		t.Errorf("the removed node ends with %v", err)
 	}
 	if left := files(); len(left) > 0 {

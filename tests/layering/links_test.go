@@ -99,11 +99,11 @@ func TestMarkdownLinksResolve(t *testing.T) {
 	}
 }
 
-// isManualPage reports whether a page is written for users. The two indexes and the page that forwards an old link
-// are left out, because they must lead to the pages for contributors.
+// isManualPage reports whether a page is written for users. The index is left out, because
+// it must lead to the pages for contributors.
 func isManualPage(name string) bool {
 	inManual := path.Dir(name) == "docs" || path.Dir(name) == "docs/reference"
-	return inManual && path.Ext(name) == ".md" && name != "docs/README.md" && name != "docs/revisions.md"
+	return inManual && path.Ext(name) == ".md" && name != "docs/README.md"
 }
 
 func TestManualDoesNotLinkToDesignPages(t *testing.T) {
@@ -136,14 +136,10 @@ func TestBrokenLinksAreFound(t *testing.T) {
 
 // releasedLinks are the pages and headings that released servers, alert rules and manifests name.
 const releasedLinks = `
-audit.md#a-full-or-stalled-disk cli.md#list-and-cancel-jobs corruption.md corruption.md#what-to-do disk-space.md
-disk-space.md#the-disk-is-nearly-full disk-space.md#the-quota-is-exceeded install.md kubernetes.md membership.md
-monitoring.md monitoring.md#outages operations.md#a-disk-stalls operations.md#a-link-between-two-nodes-fails
-operations.md#failures operations.md#no-quorum operations.md#replace-a-node overload.md#find-the-cause
-quotas.md#monitoring recovery.md scaling.md#repair scaling.md#settings scheduled-backups.md
-scheduled-backups.md#monitor-backups security.md#renew-certificates sizing.md#memory standby.md
-standby.md#monitor-a-follower troubleshooting.md#errors-that-clients-see troubleshooting.md#slow-requests-and-shutdown
-upgrade.md
+kubernetes.md monitoring.md monitoring.md#outages operations.md#a-disk-stalls
+operations.md#a-link-between-two-nodes-fails operations.md#failures operations.md#no-quorum operations.md#replace-a-node
+recovery.md security.md#renew-certificates standby.md standby.md#monitor-a-follower
+troubleshooting.md#errors-that-clients-see troubleshooting.md#slow-requests-and-shutdown upgrade.md
 `
 
 func TestReleasedLinksResolve(t *testing.T) {

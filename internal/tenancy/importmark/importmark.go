@@ -16,9 +16,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
 )
 
-// ErrLateSource rejects a source revision for a file that has begun in a format without them.
-var ErrLateSource = errors.New("the file has begun in a format without source revisions")
-
 const (
 	// Field is the number of the mark in every message.
 	Field protowire.Number = 7005

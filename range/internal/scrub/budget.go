@@ -22,14 +22,9 @@ const (
 	messageCost = 300 * time.Microsecond
 )
 
-// ThreadClock is the type of an ignored field.
-type ThreadClock func() (thread int, used time.Duration)
-
 // Budget holds all of a node's background scans together to a share of one core. It is safe for
 // concurrent use.
 type Budget struct {
-	// Clock is ignored.
-	Clock ThreadClock
 	// Quota is the CPU quota in cores. Below one, all shares are of that instead of a core. 0 means none.
 	Quota float64
 	// Yield charges work to the budget of the node, and returns the least rest after it. A Pace requires it.

@@ -311,7 +311,7 @@ func TestOneRevisionWithManyDeletes(t *testing.T) {
 		h := newHawser(t, 1, 0)
 		cfg := h.restoreConfig(0)
 		cfg.RangeBytes = 0
-		if got, want := must(node.RestoreBackup(t.Context(), find(t, dir, archive.Selector{Revision: revision - int64(i)}), cfg))(t).Keys, []int{1, keys}[i]; got != int64(want) {
+		if got, want := must(testcluster.RestoreBackup(t.Context(), find(t, dir, archive.Selector{Revision: revision - int64(i)}), cfg))(t).Keys, []int{1, keys}[i]; got != int64(want) {
 			t.Errorf("%d keys were restored, want %d", got, want)
 		}
 		if got := find(t, dir, archive.Selector{}).File().Versions; got != int64(keys-1) {

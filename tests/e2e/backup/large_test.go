@@ -10,7 +10,6 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
-	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
 )
 
@@ -40,7 +39,7 @@ func TestLargeValuesSurviveASnapshotAndABackup(t *testing.T) {
 	restored := newHawser(t, 1, 0)
 	cfg := restored.restoreConfig(0)
 	cfg.RangeBytes = 0
-	must(node.RestoreBackup(t.Context(), find(t, dir, archive.Selector{}), cfg))(t)
+	must(testcluster.RestoreBackup(t.Context(), find(t, dir, archive.Selector{}), cfg))(t)
 	want := must(c.HashKV(t.Context(), address(n), 0))(t)
 	for _, endpoint := range []string{restoreEtcd(t, path).Endpoint, address(restored.start().Nodes[0])} {
 		c := dial(t, endpoint, "")

@@ -21,6 +21,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/node"
@@ -233,11 +234,11 @@ func TestRecoverCommands(t *testing.T) {
 	if plan := recoverJSON(t, 0, "plan", partial[0], "--allow-empty-spans"); !plan.Ready || plan.Keys != 1 || len(plan.Spans) != 2 || !plan.Spans[1].Lost {
 		t.Errorf("lost spans with consent: %+v", plan)
 	}
-	r := must(node.PlanRecovery(t.Context(), full[:1], recovery.Options{Consent: recovery.Consent{AllowLostWrites: true}}))(t)
+	r := must(datadir.PlanRecovery(t.Context(), full[:1], recovery.Options{Consent: recovery.Consent{AllowLostWrites: true}}))(t)
 	cfg, checks := node.RestoreConfig{}, 0
 	cfg.DataDir, cfg.BumpRevision = target, 1
 	cfg.FreeBytes = func() (uint64, error) { checks++; return 1 << 40 >> (40 * min(checks/3, 1)), nil }
-	if _, err := r.Apply(t.Context(), cfg); !errors.Is(err, scratch.ErrNoSpace) {
+	if _, err := r.Apply(t.Context(), must(cfg.Target())(t)); !errors.Is(err, scratch.ErrNoSpace) {
 		t.Errorf("a disk that fills up: %v", err)
 	}
 	check(t, r.Close())

@@ -15,10 +15,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/tests/support/ports"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -59,7 +59,7 @@ func TestFailedRestoreLeavesNoDirectory(t *testing.T) {
 	} {
 		bad := filepath.Join(t.TempDir(), "bad.db")
 		check(t, os.WriteFile(bad, c.content, 0o600))
-		_, err := node.Restore(t.Context(), bad, cfg)
+		_, err := testcluster.Restore(t.Context(), bad, cfg)
 		wantNoDirectory(t, name, cfg.DataDir, err, c.want)
 	}
 
@@ -71,7 +71,7 @@ func TestFailedRestoreLeavesNoDirectory(t *testing.T) {
 			cancel()
 		}
 	}
-	_, err := node.Restore(ctx, path, interrupted)
+	_, err := testcluster.Restore(ctx, path, interrupted)
 	wantNoDirectory(t, "interrupted", cfg.DataDir, err, context.Canceled)
 
 	// The disk fills up at each check in turn, until the restore needs no further one.
@@ -81,7 +81,7 @@ func TestFailedRestoreLeavesNoDirectory(t *testing.T) {
 			left--
 			return uint64(max(left+1, 0)) << 30, nil
 		}
-		if _, err = node.Restore(t.Context(), path, cfg); err == nil {
+		if _, err = testcluster.Restore(t.Context(), path, cfg); err == nil {
 			if allowed < 3 {
 				t.Errorf("the free space was checked only %d times", allowed)
 			}
@@ -89,7 +89,7 @@ func TestFailedRestoreLeavesNoDirectory(t *testing.T) {
 		}
 		wantNoDirectory(t, "full disk", cfg.DataDir, err, scratch.ErrNoSpace)
 	}
-	if _, err := node.Restore(t.Context(), path, cfg); !errors.Is(err, engine.ErrNotEmpty) || !node.HasData(cfg.DataDir) {
+	if _, err := testcluster.Restore(t.Context(), path, cfg); !errors.Is(err, engine.ErrNotEmpty) || !datadir.HasData(cfg.DataDir) {
 		t.Errorf("a second restore into the directory: %v", err)
 	}
 }
@@ -102,7 +102,7 @@ func TestServerRejectsTheDirectoryOfACrashedRestore(t *testing.T) {
 			check(t, errors.Join(os.RemoveAll(crashed.Dir()), os.CopyFS(crashed.Dir(), os.DirFS(cfg.DataDir))))
 		}
 	}
-	must(node.Restore(t.Context(), smallSnapshot(t, 20), cfg))(t)
+	must(testcluster.Restore(t.Context(), smallSnapshot(t, 20), cfg))(t)
 	wantRejected(t, crashed, engine.ErrRestoreInterrupted.Error())
 }
 
@@ -111,7 +111,7 @@ func TestClusterIDDependsOnTheRestoredData(t *testing.T) {
 	restore := func(member int, path string, bump uint64) uint64 {
 		cfg := h.restoreConfig(member)
 		cfg.BumpRevision = bump
-		return must(node.Restore(t.Context(), path, cfg))(t).ClusterID
+		return must(testcluster.Restore(t.Context(), path, cfg))(t).ClusterID
 	}
 	first, same, otherFile, otherBump := restore(0, one, 0), restore(1, one, 0), restore(2, other, 0), restore(3, one, 5)
 	if same != first || otherFile == first || otherBump == first {

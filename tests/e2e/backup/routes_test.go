@@ -25,11 +25,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/support/etcdtools"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -378,9 +378,9 @@ func TestWhatHawserAcceptsSurvivesEveryRoute(t *testing.T) {
 		}
 
 		// A recovery keeps no history.
-		h, plan := newHawser(t, 1, 0), must(node.PlanRecovery(t.Context(), []string{n.Dir()}, recovery.Options{}))(t)
+		h, plan := newHawser(t, 1, 0), must(datadir.PlanRecovery(t.Context(), []string{n.Dir()}, recovery.Options{}))(t)
 		defer plan.Close()
-		must(plan.Apply(t.Context(), h.restoreConfig(0)))(t)
+		must(plan.Apply(t.Context(), must(h.restoreConfig(0).Target())(t)))(t)
 		c.compacted, c.want.history = -1, nil
 		c.hawser("a recovery", h)
 	})

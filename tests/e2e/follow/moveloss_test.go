@@ -322,7 +322,7 @@ func (a *arrival) wantRestoreAhead(point *archive.Point, b *clientv3.Client) {
 	a.must(lost, err)
 	cfg := node.RestoreConfig{Config: config.Config{DataDir: a.TempDir()}}
 	cfg.BumpRevision = 1e9
-	a.must(node.RestoreBackup(a.ctx, point, cfg))
+	a.must(testcluster.RestoreBackup(a.ctx, point, cfg))
 	restored := testcluster.Start(a, testcluster.Options{Configure: func(c *config.Config) { c.DataDir = cfg.DataDir }})
 	b = a.as("b", restored.Inside().ClientAddr())
 	got, err := b.Get(a.ctx, "k")

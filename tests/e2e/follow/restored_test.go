@@ -221,7 +221,7 @@ func TestAStandbyKeepsWhatAHawserHasLostInASecondRestore(t *testing.T) {
 			cfg := node.RestoreConfig{Config: config.Config{Name: fmt.Sprint("n", i+1), DataDir: n.Dir()}}
 			configure(&cfg.Config)
 			cfg.BumpAtStart = true
-			r.must(node.RestoreBackup(r.ctx, point, cfg))
+			r.must(testcluster.RestoreBackup(r.ctx, point, cfg))
 		}
 		cluster.Each((*testcluster.Node).Restart)
 		r.await("the incarnation", func() bool { return cluster.Nodes[0].Inside().Core().Version.Incarnation() != 0 })
