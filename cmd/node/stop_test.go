@@ -82,7 +82,7 @@ func TestAStopWaitsForEveryReaderOfTheEngine(t *testing.T) {
 		call            func(longCall) error
 	}{
 		"list":       {handler, handler, func(c longCall) error { return errorOf(c.Get(c.ctx, "k", prefix)) }},
-		"get":        {handler, "router.(*serial)", func(c longCall) error { return errorOf(c.Get(c.ctx, "k0005", clientv3.WithRev(2))) }},
+		"get":        {handler, "router.(*Delegated)", func(c longCall) error { return errorOf(c.Get(c.ctx, "k0005", clientv3.WithRev(2))) }},
 		"delete":     {handler, handler, func(c longCall) error { return errorOf(c.Delete(c.ctx, "k", prefix, clientv3.WithPrevKV())) }},
 		"hash":       {"Hash", handler, func(c longCall) error { return errorOf(c.HashKV(c.ctx, c.Endpoints()[0], 0)) }},
 		"watch":      {"proxy/watch.", handler, func(c longCall) error { return new(<-c.Watch(c.ctx, "k", prefix, clientv3.WithRev(2))).Err() }},

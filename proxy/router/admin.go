@@ -75,7 +75,7 @@ func (o *ask[T]) cancel() {
 // Compact forgets the revisions below rev (etcd/C1) and returns the current
 // revision. mvcc.ErrCompacted, mvcc.ErrFutureRev.
 func (r *Router) Compact(ctx context.Context, permit uint64, rev int64) (int64, error) {
-	res, err := waitForSequencer(ctx, r, true, func(_ Exec, done func(*placementpb.CompactResult, error)) func() {
+	res, err := waitForSequencer(ctx, r, true, func(done func(*placementpb.CompactResult, error)) func() {
 		return r.StartCompact(permit, rev, done)
 	})
 	if err != nil {
@@ -116,7 +116,7 @@ func (r *Router) StartCompact(permit uint64, rev int64, done func(*placementpb.C
 // on; nil asks for the auth revision. It returns S's answer, or its refusal as a
 // *placementpb.AuthError.
 func (r *Router) ChangeAuth(ctx context.Context, user string, change *placementpb.AuthChange) (*placementpb.AuthResult, error) {
-	res, err := waitForSequencer(ctx, r, change != nil, func(_ Exec, done func(*placementpb.AuthResult, error)) func() {
+	res, err := waitForSequencer(ctx, r, change != nil, func(done func(*placementpb.AuthResult, error)) func() {
 		o := &ask[*placementpb.AuthResult]{r: r, done: done, idempotent: change == nil,
 			send: func(_ int, f func(*placementpb.AuthResult, error)) func() {
 				return r.cfg.Sequencer.ChangeAuth(user, change, f)

@@ -13,32 +13,21 @@ import (
 var errNoTimeLeft = clientError(&rangepb.Error{Kind: rangepb.Busy, Err: errors.New("router: too little time is left for the write")})
 
 // startDeadline leaves half an election timeout for the commit of a transaction that can have deposits. Its
-// attempts, and the holders of its latches, may each wait at a leader. The caller holds o.mu.
+// attempts, and the holders of its latches, may each wait at a leader. At the deadline the current attempt
+// ends unless its commit has been sent, and no further one begins. Only the first call has an effect.
 func (o *write) startDeadline() {
 	cfg := &o.r.cfg
-	if o.revoke != nil || o.size < int64(cfg.DepositBytes) || cfg.Deposit == nil {
+	if o.stopDeadline != nil || o.size < int64(cfg.DepositBytes) || cfg.Deposit == nil {
 		return
 	}
 	left := cfg.RequestTimeout - min(cfg.ElectionTimeout, cfg.RequestTimeout/2)/2
 	if o.req.Stopwatch != nil {
 		left -= time.Duration(o.req.Stopwatch.Milliseconds()) * time.Millisecond
 	}
-	o.mu.stopDeadline = cfg.After(max(left, 0), func() { o.exec(o.rejectUncommitted) })
-}
-
-// rejectUncommitted ends the current attempt unless its commit has been sent, and allows no further one.
-func (o *write) rejectUncommitted() {
-	if o.r.cfg.Slack() > 0 { // The node itself is slow, and the request gets more time.
-		return
-	}
-	o.mu.Lock()
-	o.mu.late = true
-	deposits := o.mu.depositing
-	o.mu.Unlock()
-	if deposits != nil {
-		deposits.giveUp()
-	}
-	if o.cancelBeforeCommit() && o.leave() {
-		o.done(nil, errNoTimeLeft)
-	}
+	o.stopDeadline = cfg.After(max(left, 0), func() {
+		if cfg.Slack() <= 0 { // Otherwise the node itself is slow, and the request gets more time.
+			o.late.Store(true)
+			o.t.wake()
+		}
+	})
 }

@@ -17,22 +17,21 @@ func isReshaped(err error) bool {
 
 // deferReshaping begins or renews the write's deferral over its participants, if it needs one.
 func (o *write) deferReshaping(parts []txn.Participant) {
-	o.mu.Lock()
-	needed := o.mu.reshaped && !o.mu.ended && o.r.cfg.Defer != nil
-	if needed && o.mu.deferral == 0 {
-		o.mu.deferral = o.r.deferrals.Add(1)
+	c := &o.contention
+	if !c.reshaped || o.r.cfg.Defer == nil {
+		return
 	}
-	id := o.mu.deferral
-	o.mu.Unlock()
-	if needed {
-		o.r.cfg.Defer(&placementpb.Deferral{Id: id, Start: parts[0].Start, End: parts[len(parts)-1].End})
+	if c.deferral == 0 {
+		c.deferral = o.r.deferrals.Add(1)
 	}
+	o.r.cfg.Defer(&placementpb.Deferral{Id: c.deferral, Start: parts[0].Start, End: parts[len(parts)-1].End})
 }
 
 // endTurn lets splits and merges go on that wait for the write.
-func (o *write) endTurn(t *turn, deferral uint64) {
-	o.r.turns.end(t)
-	if deferral != 0 {
-		o.r.cfg.Defer(&placementpb.Deferral{Id: deferral, Over: true})
+func (o *write) endTurn() {
+	o.r.turns.end(o.turn.remove())
+	if c := &o.contention; c.deferral != 0 {
+		o.r.cfg.Defer(&placementpb.Deferral{Id: c.deferral, Over: true})
+		c.deferral = 0
 	}
 }

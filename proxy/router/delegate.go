@@ -2,7 +2,6 @@ package router
 
 import (
 	"slices"
-	"sync"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -54,56 +53,47 @@ func (d *Directory) rangesOfKeys(spans []mvcc.Access) []uint64 {
 	return slices.Compact(ids)
 }
 
-// delegate sends a transaction to another node if that leads all of its ranges, and reports
-// whether it did. A write is delegated once at most.
-func (o *write) delegate() bool {
+// commonLeader returns the other node that leads all ranges of the write, and the first of those ranges.
+// The node is 0 if there is none, or if the write is not to be delegated.
+func (o *write) commonLeader() (node, rangeID uint64) {
 	peers := o.r.cfg.Peers
-	if peers == nil || o.kept || o.strict || o.wide || !singleKeys(o.spans) {
-		return false
+	if peers == nil || o.reach != anyNode || !singleKeys(o.spans) {
+		return 0, 0
 	}
 	ids := o.dir.rangesOfKeys(o.spans)
-	node, here := peers.CommonLeader(ids)
-	if node == 0 || here {
-		return false
+	if node, here := peers.CommonLeader(ids); !here {
+		return node, ids[0]
 	}
+	return 0, 0
+}
+
+// delegate has another node run the write as a transaction.
+func (o *write) delegate(node, rangeID uint64) (*mvcc.Result, error) {
+	o.reach = notDelegated
+	answer := &inbox[written]{t: o.t}
 	o.hold()
-	o.kept = true
-	try := o.call.begin()
-	o.call.made(try, peers.Delegate(node, ids[0], o.req, o.written))
-	return true
+	withdraw := o.r.cfg.Peers.Delegate(node, rangeID, o.req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+		o.letGo()
+		answer.put(written{res, a})
+	})
+	return o.awaitWritten(answer, withdraw)
 }
 
-// delegateRevoke sends a revoke to the sequencer's node, and reports whether it tried to.
-func (o *write) delegateRevoke() bool {
-	peers, rv := o.r.cfg.Peers, o.revoke
-	if peers == nil || o.kept || rv.expired || rv.check != nil {
-		return false
+// delegate has the sequencer's node run the revoke.
+func (rv *revoke) delegate() (Revoked, error) {
+	rv.reach = notDelegated
+	a, err := await(rv.t, func(done func(rangepb.WriteAnswer, error)) func() {
+		return rv.r.cfg.Peers.DelegateRevoke(rv.req.Permit, rv.leases[0], rv.req.Stages, func(a rangepb.WriteAnswer) { done(a, nil) })
+	})
+	switch {
+	case err != nil:
+		return Revoked{}, err
+	case passes(a.Err):
+		return Revoked{}, retry{errChanged}
+	case a.Err != nil:
+		return Revoked{}, clientError(a.Err)
 	}
-	o.kept = true
-	try := o.call.begin()
-	o.call.made(try, peers.DelegateRevoke(o.req.Permit, rv.leases[0], o.req.Stages, func(a rangepb.WriteAnswer) {
-		switch {
-		case a.Err == nil:
-			rv.deletedKeys = a.RevokedKeys
-			o.revoked(a.Revision)
-		case passes(a.Err):
-			o.begin()
-		default:
-			o.finish(nil, clientError(a.Err))
-		}
-	}))
-	return true
-}
-
-// delegatedGet is a linearizable read of one key that another node runs. It falls back to an
-// ordinary read after an error, or if that node is slower than usual (getPatience).
-type delegatedGet struct {
-	mu sync.Mutex
-	// settled: the node has answered, the fallback has begun, or the client has left.
-	settled bool
-	left    bool
-	// cancel ends the fallback.
-	cancel func()
+	return Revoked{Revision: a.Revision, DeletedKeys: a.RevokedKeys}, nil
 }
 
 // readerOf returns the node to which a get is delegated, and its range. The node is 0 if the request
@@ -117,70 +107,39 @@ func (r *Router) readerOf(req *mvcc.Request) (node, rangeID uint64) {
 	return peers.Reader(rangeID), rangeID
 }
 
-// delegateGet starts a delegatedGet.
-func (r *Router) delegateGet(node, id uint64, req *mvcc.Request, done func(*mvcc.Result, error), fallback func() (cancel func())) (cancel func()) {
-	g := &delegatedGet{}
+// delegateGet has another node run a linearizable read of one key. It falls back to an ordinary read
+// after an error, or if that node is slower than usual (getPatience).
+func (r *Router) delegateGet(t *task, node, id uint64, req *mvcc.Request, fallback func() (*mvcc.Result, error)) (*mvcc.Result, error) {
+	answer := &inbox[written]{t: t}
 	began, limit := r.now(), r.patience.limit(r.cfg.RequestTimeout)
 	stop := r.cfg.After(limit, func() {
 		r.patience.expire(r.cfg.After, r.cfg.RequestTimeout/2-limit, slowGet{
-			unsettled:   g.unsettled,
+			unsettled:   func() bool { return !answer.ready() },
 			unavailable: func() bool { return r.outages.affects(id) },
-			fallBack:    func() { g.fallBack(fallback) },
+			fallBack:    func() { answer.put(written{}) },
 		})
 	})
 	withdraw := r.cfg.Peers.Delegate(node, id, req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		stop()
-		if res == nil {
-			g.fallBack(fallback)
-			return
+		if res != nil {
+			r.patience.observe(r.now().Sub(began), limit)
 		}
-		r.patience.observe(r.now().Sub(began), limit)
-		if g.settle() {
-			r.sawRevision(a.Revision)
-			done(res, nil)
-		}
+		answer.put(written{res, a})
 	})
-	return func() {
-		g.leave()
-		stop()
-		withdraw()
+	defer func() {
+		// Only a caller who has left withdraws it. After a fallback, the late answer still tells its latency.
+		if t.err() != nil {
+			stop()
+			withdraw()
+		}
+	}()
+	w, err := answer.only()
+	switch {
+	case err != nil:
+		return nil, err
+	case w.res == nil:
+		return fallback()
 	}
-}
-
-func (g *delegatedGet) unsettled() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return !g.settled
-}
-
-// settle reports whether the caller is the first to settle the read.
-func (g *delegatedGet) settle() (first bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	first, g.settled = !g.settled, true
-	return first
-}
-
-func (g *delegatedGet) fallBack(start func() (cancel func())) {
-	if !g.settle() {
-		return
-	}
-	cancel := start()
-	g.mu.Lock()
-	left := g.left
-	g.cancel = cancel
-	g.mu.Unlock()
-	if left {
-		cancel()
-	}
-}
-
-func (g *delegatedGet) leave() {
-	g.mu.Lock()
-	g.settled, g.left = true, true
-	cancel := g.cancel
-	g.mu.Unlock()
-	if cancel != nil {
-		cancel()
-	}
+	r.sawRevision(w.Revision)
+	return w.res, nil
 }

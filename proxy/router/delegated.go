@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"errors"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -23,10 +24,11 @@ type Delegated struct {
 	r *Router
 
 	mu sync.Mutex
-	// running has a *delegation for each request.
-	running  list.List
-	draining bool
-	drained  []func()
+	// running counts the requests, and transactions has the *write of each that Drain can hand back.
+	running      int64
+	transactions list.List
+	draining     bool
+	drained      []func()
 }
 
 // Delegated returns the router's side for other nodes.
@@ -43,15 +45,47 @@ func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.Write
 		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Busy, Err: errHeld}})
 		return
 	}
-	d.run(done, func(x *delegation, end func(*mvcc.Result, error)) func() {
+	d.start(done, func(t *task, share *Share) (*mvcc.Result, error) {
 		if req.Range != nil {
-			return r.startQuery(req, x.share, true, x.exec, end)
+			return r.query(t, req, share, true)
 		}
-		x.write = d.newWrite(req, x.share, x.exec, end)
-		x.write.begin()
-		x.checkLeadership()
-		return x.write.cancel
+		return d.transact(d.newWrite(t, req, share))
 	})
+}
+
+// transact runs a transaction, and hands it back before its commit if this node drains, or no longer leads
+// its ranges. The sender soon gives up on a node that has lost them, and its client would not learn the outcome.
+func (d *Delegated) transact(o *write) (*mvcc.Result, error) {
+	d.mu.Lock()
+	o.recalled.Store(d.draining)
+	place := d.transactions.PushBack(o)
+	d.mu.Unlock()
+	defer func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.transactions.Remove(place)
+	}()
+	var ended atomic.Bool
+	defer ended.Store(true)
+	var checkLeadership func()
+	checkLeadership = func() {
+		switch {
+		case ended.Load():
+		case d.fits(d.r.dir.Load(), o.req):
+			d.r.cfg.After(nudgeAfter, checkLeadership)
+		default:
+			o.recall()
+		}
+	}
+	stop := d.r.cfg.After(nudgeAfter, checkLeadership)
+	defer stop()
+	return o.repeat(o.attempt)
+}
+
+// recall hands a delegated write back to its sender, unless it has sent its commit.
+func (o *write) recall() {
+	o.recalled.Store(true)
+	o.t.wake()
 }
 
 func (d *Delegated) fits(dir *Directory, req *mvcc.Request) bool {
@@ -70,169 +104,112 @@ func (d *Delegated) fits(dir *Directory, req *mvcc.Request) bool {
 // AnswerNoEffect answers a write in which the local leader found nothing to change (R4). If it
 // cannot, the answer is a plain NoEffect, and the sender reads for itself.
 func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
-	d.run(func(res *mvcc.Result, a rangepb.WriteAnswer) {
+	d.start(func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		if isTooWide(a.Err) || passes(a.Err) {
 			a = rangepb.WriteAnswer{NoEffect: true}
 		}
 		done(res, a)
-	}, func(x *delegation, end func(*mvcc.Result, error)) func() {
-		o := d.newWrite(req, x.share, x.exec, end)
-		o.asRead()
-		return o.cancel
+	}, func(t *task, share *Share) (*mvcc.Result, error) {
+		o := d.newWrite(t, req, share)
+		res, err := o.asRead()
+		switch e := outageOf(err); {
+		case e != nil:
+			return nil, e
+		case errors.Is(err, errChanged):
+			return o.repeat(o.attempt)
+		}
+		return res, err
 	})
 }
 
 // Revoke revokes a lease. The answer's revision is that of RevokeAt.
 func (d *Delegated) Revoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) {
-	rv := &revoke{leases: []int64{lease}}
-	d.run(func(_ *mvcc.Result, a rangepb.WriteAnswer) {
-		if a.Err == nil && rv.revision != 0 {
-			a.Revision, a.RevokedKeys = rv.revision, rv.deletedKeys
+	var revoked Revoked
+	d.start(func(_ *mvcc.Result, a rangepb.WriteAnswer) {
+		if a.Err == nil && revoked.Revision != 0 {
+			a.Revision, a.RevokedKeys = revoked.Revision, revoked.DeletedKeys
 		}
 		done(a)
-	}, func(x *delegation, end func(*mvcc.Result, error)) func() {
-		o, cancel := d.r.Leasing().newRevoke(rv, permit, x.exec, func(err error) { end(nil, err) })
-		o.kept, o.delegated, o.req.Stages = true, true, timing
-		o.begin()
-		return cancel
+	}, func(t *task, _ *Share) (_ *mvcc.Result, err error) {
+		rv := d.r.Leasing().newRevoke(permit, lease)
+		rv.origin.delegated, rv.reach, rv.req.Stages = true, notDelegated, timing
+		revoked, err = rv.run(t)
+		return nil, err
 	})
 }
 
-func (d *Delegated) newWrite(req *mvcc.Request, share *Share, exec Exec, done func(*mvcc.Result, error)) *write {
-	return &write{r: d.r, req: req, share: share, exec: exec, done: done, spans: req.Spans(), size: requestBytes(req), kept: true, delegated: true}
+func (d *Delegated) newWrite(t *task, req *mvcc.Request, share *Share) *write {
+	return &write{r: d.r, t: t, req: req, share: share, spans: req.Spans(), size: requestBytes(req), origin: origin{delegated: true}, reach: notDelegated}
 }
 
 // Drain refuses further requests and hands back the transactions that have not sent their commit,
 // so that their senders run them. It calls done when the current requests have ended.
 func (d *Delegated) Drain(done func()) {
+	var writes []*write
 	d.mu.Lock()
 	d.draining = true
-	for e := d.running.Front(); e != nil; e = e.Next() {
-		e.Value.(*delegation).handBack()
+	for e := d.transactions.Front(); e != nil; e = e.Next() {
+		writes = append(writes, e.Value.(*write))
 	}
-	idle := d.running.Len() == 0
+	idle := d.running == 0
 	if !idle {
 		d.drained = append(d.drained, done)
 	}
 	d.mu.Unlock()
+	for _, o := range writes {
+		o.recall()
+	}
 	if idle {
 		done()
 	}
 }
 
-// stop aborts the current requests and refuses further ones.
-func (d *Delegated) stop() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.draining = true
-	for e := d.running.Front(); e != nil; e = e.Next() {
-		e.Value.(*delegation).abort(ErrStopped)
-	}
-}
-
-// delegation is one request of another node. Only its executor touches it.
-type delegation struct {
-	of     *Delegated
-	place  *list.Element
-	serial serial
-	share  *Share
-	done   func(*mvcc.Result, rangepb.WriteAnswer)
-	// write and stopCheck are set if the request is a transaction.
-	write     *write
-	stopCheck func()
-
-	cancel, stopTimer func()
-	ended             bool
-}
-
-// run runs one request, for RequestTimeout and the slack at most.
-func (d *Delegated) run(done func(*mvcc.Result, rangepb.WriteAnswer), start func(*delegation, func(*mvcc.Result, error)) (cancel func())) {
+// start runs a request apart from the caller, for RequestTimeout and the slack at most, and answers the sender.
+func (d *Delegated) start(done func(*mvcc.Result, rangepb.WriteAnswer), request func(*task, *Share) (*mvcc.Result, error)) {
 	cfg := &d.r.cfg
-	x := &delegation{of: d, serial: serial{spawn: cfg.Go}, done: done}
-	d.mu.Lock()
-	if d.draining || int64(d.running.Len()) >= cfg.MaxPending {
-		d.mu.Unlock()
+	if !d.enter() {
 		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped}})
 		return
 	}
-	defer d.mu.Unlock() // so that an abort is queued behind the start
-	x.place, x.share = d.running.PushBack(x), cfg.Responses.NewShare()
-	x.exec(func() {
-		x.stopTimer = cfg.After(cfg.RequestTimeout, x.timedOut)
-		x.cancel = start(x, func(res *mvcc.Result, err error) { x.exec(func() { x.end(res, err) }) })
-	})
-}
-
-// exec is the request's Exec. What comes after the end is dropped.
-func (x *delegation) exec(f func()) {
-	x.serial.exec(func() {
-		if !x.ended {
-			f()
-		}
-	})
-}
-
-// timedOut aborts the request, after the slack if there is any.
-func (x *delegation) timedOut() {
-	cfg := &x.of.r.cfg
-	if slack := cfg.Slack(); slack > 0 {
-		x.exec(func() { x.stopTimer = cfg.After(slack, func() { x.abort(ErrTimeout) }) })
-		return
-	}
-	x.abort(ErrTimeout)
-}
-
-func (x *delegation) abort(err error) {
-	x.exec(func() {
-		x.cancel()
-		x.end(nil, err)
-	})
-}
-
-// checkLeadership regularly hands the transaction back unless this node still leads its ranges. The
-// sender soon gives up on a node that has lost them, and its client would not learn the outcome.
-func (x *delegation) checkLeadership() {
-	r := x.of.r
-	x.stopCheck = r.cfg.After(nudgeAfter, func() {
-		x.exec(func() {
-			if !x.of.fits(r.dir.Load(), x.write.req) {
-				x.handBack()
+	d.r.coroutines.newTask(cfg.Go, func(t *task) {
+		defer d.leave()
+		t.leaveWorker()
+		share := cfg.Responses.NewShare()
+		defer share.Release()
+		stop := cfg.After(cfg.RequestTimeout, func() {
+			if slack := cfg.Slack(); slack > 0 {
+				cfg.After(slack, func() { t.end(ErrTimeout) })
+			} else {
+				t.end(ErrTimeout)
 			}
-			x.checkLeadership()
 		})
-	})
-}
-
-func (x *delegation) handBack() {
-	x.exec(func() {
-		if x.write != nil && x.write.cancelBeforeCommit() {
-			x.cancel()
-			x.end(nil, &rangepb.Error{Kind: rangepb.Dropped})
+		res, err := request(t, share)
+		stop()
+		t.leaveWorker() // done encodes the answer
+		// Nothing counts a large response on its way to the sender, which can read this one for itself.
+		if res != nil && !res.Changes() && (share.Large() || cfg.Fenced != nil && cfg.Fenced()) {
+			res, err = nil, mvcc.ErrTooWide
 		}
-	})
+		done(d.answer(res, err))
+	}).wake()
 }
 
-// end answers the sender, and releases what the request holds.
-func (x *delegation) end(res *mvcc.Result, err error) {
-	d := x.of
-	x.ended = true
-	x.stopTimer()
-	if x.write != nil {
-		x.stopCheck()
+// enter counts a request, unless this node takes no more.
+func (d *Delegated) enter() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.draining || d.r.isStopped() || d.running >= d.r.cfg.MaxPending {
+		return false
 	}
-	if res != nil && !res.Changes() && x.share.Large() {
-		// Nothing counts a response on its way to the sender, which can read this one for itself.
-		res, err = nil, mvcc.ErrTooWide
-	}
-	if fenced := d.r.cfg.Fenced; res != nil && !res.Changes() && fenced != nil && fenced() {
-		res, err = nil, mvcc.ErrTooWide
-	}
-	x.done(d.answer(res, err))
-	x.share.Release()
+	d.running++
+	return true
+}
 
+// leave ends the count of a request. The last one ends a drain.
+func (d *Delegated) leave() {
 	var drained []func()
 	d.mu.Lock()
-	if d.running.Remove(x.place); d.running.Len() == 0 {
+	if d.running--; d.running == 0 {
 		drained, d.drained = d.drained, nil
 	}
 	d.mu.Unlock()
@@ -269,40 +246,4 @@ func (d *Delegated) answer(res *mvcc.Result, err error) (*mvcc.Result, rangepb.W
 		}
 	}
 	return nil, rangepb.WriteAnswer{Err: err}
-}
-
-// serial is an Exec for a request without a goroutine of its own. It runs one function at a
-// time, in order.
-type serial struct {
-	spawn func(func())
-
-	mu      sync.Mutex
-	queue   []func()
-	running bool
-}
-
-func (s *serial) exec(f func()) {
-	s.mu.Lock()
-	s.queue = append(s.queue, f)
-	idle := !s.running
-	s.running = true
-	s.mu.Unlock()
-	if idle {
-		s.spawn(s.drain)
-	}
-}
-
-func (s *serial) drain() {
-	for {
-		s.mu.Lock()
-		queue := s.queue
-		s.queue, s.running = nil, len(queue) > 0
-		s.mu.Unlock()
-		if len(queue) == 0 {
-			return
-		}
-		for _, f := range queue {
-			f()
-		}
-	}
 }

@@ -2,7 +2,6 @@ package router
 
 import (
 	"errors"
-	"sync"
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
@@ -20,20 +19,9 @@ const depositTimeouts = 3
 // and would then be sent twice.
 const maxDepositBytes = 8 << 20
 
-// depositing replaces the large effects of a commit with references, so that they bypass the sequencer's
-// node (R7). After a failure, or too long a wait, the commit keeps those effects, unless overload was the cause.
-type depositing struct {
-	r      *Router
-	commit *placementpb.TxnCommit
-	// then is called once, when the commit no longer changes. If overloaded is set, it must not be sent.
-	then func(overloaded bool)
-
-	mu sync.Mutex
-	// Of the deposits that were sent, open have no answer and failed have an error. cleanups run at the end.
-	sent, open, failed int
-	cleanups           []func()
-	ended, overloaded  bool
-}
+// errDepositsHeldUp rejects a transaction whose deposits wait for a full link. Its effects must not go
+// through the sequencer instead.
+var errDepositsHeldUp = clientError(&rangepb.Error{Kind: rangepb.Busy, Err: deposit.ErrLinkFull})
 
 // depositCounters are the counters of Stats that concern deposits.
 type depositCounters struct {
@@ -75,94 +63,79 @@ func (r *Router) depositors(commit *placementpb.TxnCommit) (indexes []int) {
 	return indexes
 }
 
-// start sends the deposits of some participants. pieces are the latched keys of all of them.
-func (d *depositing) start(indexes []int, pieces []rangepb.Piece) {
-	d.sent, d.open = len(indexes), len(indexes)
-	counts := &d.r.counters.deposits
-	counts.sent.Add(uint64(d.sent))
-	d.atEnd(d.r.cfg.After(depositTimeouts*d.r.cfg.ElectionTimeout, func() { d.endAs(&counts.timeout) }))
-	owner := deposit.OwnerOf(d.commit.Owner)
+// deposit replaces the large effects of a commit with references, so that they bypass the sequencer's
+// node (R7). After a failure, or too long a wait, the commit keeps those effects. After an error it must
+// not be sent: the caller has left, or there is an overload.
+func (x *transaction) deposit(commit *placementpb.TxnCommit) error {
+	indexes := x.r.depositors(commit)
+	if len(indexes) == 0 {
+		return x.t.err()
+	}
+	tooLate := func() error {
+		if x.late.Load() {
+			return errDepositsHeldUp
+		}
+		return nil
+	}
+	err := x.t.unless(tooLate, func() error { return x.r.deposit(x.t, commit, indexes, x.pieces) })
+	if errors.Is(err, errDepositsHeldUp) {
+		x.r.counters.deposits.rejected.Add(uint64(len(indexes)))
+		return err
+	}
+	if err = x.t.err(); err != nil {
+		x.abort()
+	}
+	return err
+}
+
+// depositAnswer is the answer to the deposit of the participant with an index. If giveUp is set, it ends the
+// wait instead, and that is the counter for the deposits without an answer.
+type depositAnswer struct {
+	index  int
+	err    error
+	giveUp *atomic.Uint64
+}
+
+// deposit sends the deposits of some participants, and waits for them. pieces are the latched keys of all.
+func (r *Router) deposit(t *task, commit *placementpb.TxnCommit, indexes []int, pieces []rangepb.Piece) error {
+	counts, owner := &r.counters.deposits, deposit.OwnerOf(commit.Owner)
+	counts.sent.Add(uint64(len(indexes)))
+	answers := &inbox[depositAnswer]{t: t}
+	stop := r.cfg.After(depositTimeouts*r.cfg.ElectionTimeout, func() { answers.put(depositAnswer{giveUp: &counts.timeout}) })
+	defer stop()
 	for _, i := range indexes {
-		p, reference := d.commit.Participants[i], deposit.Reference{Owner: owner, Span: pieces[i].Span()}
-		call := d.r.outages.begin(p.RangeId, 0, func() { d.endAs(&counts.unavailable) })
+		p := commit.Participants[i]
+		call := r.outages.begin(p.RangeId, 0, func() { answers.put(depositAnswer{giveUp: &counts.unavailable}) })
 		request := &depositpb.DepositRequest{
 			RangeId: p.RangeId, Term: p.Term, Session: p.Session, Effects: p.Effects,
 			OwnerNode: owner.Node, OwnerSession: owner.Session, OwnerNumber: owner.Number,
 		}
-		d.atEnd(d.r.cfg.Deposit(request, func(err error) {
+		cancel := r.cfg.Deposit(request, func(err error) {
 			if err != nil {
 				err = &rangepb.Error{Kind: rangepb.Dropped, RangeID: p.RangeId, Err: err}
 			}
-			d.r.outages.end(call, err)
-			d.answered(p, reference, err)
-		}))
+			r.outages.end(call, err)
+			answers.put(depositAnswer{index: i, err: err})
+		})
+		defer cancel()
 	}
-}
-
-// answered takes the answer to one deposit, and ends the wait if no other matters.
-func (d *depositing) answered(p *placementpb.Participant, reference deposit.Reference, err error) {
-	if errors.Is(err, deposit.ErrLinkFull) {
-		d.giveUp()
-		return
+	var failed uint64
+	for open := uint64(len(indexes)); open > 0; open-- {
+		switch a, err := answers.next(); {
+		case err != nil:
+			return err
+		case errors.Is(a.err, deposit.ErrLinkFull):
+			return errDepositsHeldUp
+		case a.giveUp != nil:
+			a.giveUp.Add(open)
+			counts.failed.Add(failed)
+			return nil
+		case a.err != nil:
+			failed++
+		default:
+			commit.Participants[a.index].Effects = deposit.Reference{Owner: owner, Span: pieces[a.index].Span()}.Encode()
+		}
 	}
-	d.mu.Lock()
-	if err == nil && !d.ended {
-		p.Effects = reference.Encode()
-	}
-	if err != nil {
-		d.failed++
-	}
-	d.open--
-	last := d.open == 0
-	d.mu.Unlock()
-	if last {
-		d.endAs(&d.r.counters.deposits.failed)
-	}
-}
-
-// giveUp ends the wait, and fails the transaction as overloaded.
-func (d *depositing) giveUp() {
-	d.mu.Lock()
-	d.overloaded = true
-	d.mu.Unlock()
-	d.end()
-}
-
-// atEnd has f called at the end, or now if that has come.
-func (d *depositing) atEnd(f func()) {
-	d.mu.Lock()
-	ended := d.ended
-	if !ended {
-		d.cleanups = append(d.cleanups, f)
-	}
-	d.mu.Unlock()
-	if ended {
-		f()
-	}
-}
-
-// end stops waiting for an attempt that is cancelled or overloaded, which is no fallback.
-func (d *depositing) end() { d.endAs(nil) }
-
-// endAs stops waiting. Only its first call has an effect. unanswered is the counter of fallbacks for the
-// deposits without an answer, or nil if the commit will not be sent.
-func (d *depositing) endAs(unanswered *atomic.Uint64) {
-	d.mu.Lock()
-	ended, cleanups, overloaded := d.ended, d.cleanups, d.overloaded
-	open, failed := d.open, d.failed
-	d.ended, d.cleanups = true, nil
-	d.mu.Unlock()
-	if ended {
-		return
-	}
-	if counts := &d.r.counters.deposits; overloaded {
-		counts.rejected.Add(uint64(d.sent))
-	} else if unanswered != nil {
-		counts.failed.Add(uint64(failed))
-		unanswered.Add(uint64(open))
-	}
-	for _, f := range cleanups {
-		f()
-	}
-	d.then(overloaded)
+	counts.failed.Add(failed)
+	return nil
 }

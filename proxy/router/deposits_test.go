@@ -69,19 +69,10 @@ func depositCounts(r *Router) string {
 }
 
 func TestFallbacksOfUnansweredDepositsAreCounted(t *testing.T) {
-	for want, end := range map[string]func(*world, *depositing){
-		"2 sent, 0 rejected, map[timeout:1]": func(w *world, d *depositing) {
-			for !d.ended && w.step() {
-				continue
-			}
-		},
-		"2 sent, 0 rejected, map[unavailable:1]": func(w *world, d *depositing) {
-			w.refuseLatch = 100
-			for !d.ended && w.step() {
-				continue
-			}
-		},
-		"2 sent, 0 rejected, map[]": func(_ *world, d *depositing) { d.end() },
+	for want, disturb := range map[string]func(w *world, leave func()){
+		"2 sent, 0 rejected, map[timeout:1]":     func(*world, func()) {},
+		"2 sent, 0 rejected, map[unavailable:1]": func(w *world, _ func()) { w.refuseLatch = 100 },
+		"2 sent, 0 rejected, map[]":              func(_ *world, leave func()) { leave() },
 	} {
 		w := depositWorld(t)
 		w.router.cfg.Deposit = func(m *depositpb.DepositRequest, done func(error)) func() {
@@ -92,9 +83,14 @@ func TestFallbacksOfUnansweredDepositsAreCounted(t *testing.T) {
 			return func() { done(errors.New("cancelled")) }
 		}
 		commit := &placementpb.TxnCommit{Participants: []*placementpb.Participant{{RangeId: 1}, {RangeId: 2}}}
-		d := &depositing{r: w.router, commit: commit, then: func(bool) {}}
-		d.start([]int{0, 1}, make([]rangepb.Piece, 2))
-		end(w, d)
+		ended := false
+		disturb(w, start(w.router, w.exec, func(t *task) (struct{}, error) {
+			defer func() { ended = true }()
+			return struct{}{}, w.router.deposit(t, commit, []int{0, 1}, make([]rangepb.Piece, 2))
+		}, func(struct{}, error) {}))
+		for !ended && w.step() {
+			continue
+		}
 		if got := depositCounts(w.router); got != want {
 			t.Errorf("counted %s, want %s", got, want)
 		}

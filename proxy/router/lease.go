@@ -129,7 +129,7 @@ func (l Leasing) Listed(ctx context.Context) (*placementpb.LeaseListed, error) {
 	if l.r.cfg.Leases == nil {
 		return nil, ErrNoLeases
 	}
-	return waitForSequencer(ctx, l.r, false, func(_ Exec, done func(*placementpb.LeaseListed, error)) func() {
+	return waitForSequencer(ctx, l.r, false, func(done func(*placementpb.LeaseListed, error)) func() {
 		o := &ask[*placementpb.LeaseListed]{r: l.r, done: done, idempotent: true,
 			send: func(_ int, f func(*placementpb.LeaseListed, error)) func() { return l.r.cfg.Leases.ListLeases(f) }}
 		o.start()
@@ -142,7 +142,7 @@ func (l Leasing) ask(ctx context.Context, isWrite bool, send func(func(*placemen
 	if l.r.cfg.Leases == nil {
 		return nil, ErrNoLeases
 	}
-	a, err := waitForSequencer(ctx, l.r, isWrite, func(_ Exec, done func(*placementpb.LeaseAnswer, error)) func() {
+	a, err := waitForSequencer(ctx, l.r, isWrite, func(done func(*placementpb.LeaseAnswer, error)) func() {
 		o := &ask[*placementpb.LeaseAnswer]{r: l.r, done: done, idempotent: !isWrite,
 			send: func(_ int, f func(*placementpb.LeaseAnswer, error)) func() { return send(f) }}
 		o.start()

@@ -2,237 +2,120 @@ package router
 
 import (
 	"errors"
-	"sync"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/stages"
 )
 
-// localRead is a serializable read: served from the newest revision that is
+// errSilent ends the wait of a serializable read for the sequencer or a range.
+var errSilent = errors.New("router: no answer in time for a serializable read")
+
+// readSerializable serves a read from the newest revision that is
 // complete on this node, without the sequencer S (R5).
 //
 // A member of etcd never answers below what it answered before. So while the
 // complete revision lags behind that, S is asked as for a linearizable read;
 // only when S stays silent the older state is served: it is what the read
 // allows, and goes on without S. What cannot be served here goes to S, too.
-type localRead struct {
-	r    *Router
-	plan readPlan
-	exec Exec
-	done func(error)
-
-	mu struct {
-		sync.Mutex
-		ended bool
-		// fromS is the read through S that may end this one, if any.
-		fromS *read
-		// served: the local state was tried; S has the last word.
-		served bool
-		// waited: S or a range was silent for serializableWait.
-		waited bool
-		// evaluating: the read through S has its view.
-		evaluating bool
-		stop       func()
+func (r *Router) readSerializable(t *task, plan *readPlan) error {
+	p, ok := r.localPoint(plan.spans)
+	if !ok {
+		return r.readLinearizable(t, plan)
 	}
-}
-
-func (o *localRead) start() {
-	p, ok := o.r.localPoint(o.plan.spans)
-	switch {
-	case !ok:
-		o.askS(false)
-	case p.Revision >= o.r.answered.Load():
-		o.exec(o.serve)
-	default:
-		o.askS(true)
-	}
-}
-
-func (o *localRead) cancel() {
-	o.mu.Lock()
-	o.mu.ended = true
-	rd, stop := o.mu.fromS, o.mu.stop
-	o.mu.Unlock()
-	if stop != nil {
-		stop()
-	}
-	if rd != nil {
-		rd.cancel()
-	}
-}
-
-func (o *localRead) finish(err error) {
-	o.mu.Lock()
-	ended, stop := o.mu.ended, o.mu.stop
-	o.mu.ended = true
-	o.mu.Unlock()
-	if ended {
-		return
-	}
-	if stop != nil {
-		stop()
-	}
-	o.done(err)
-}
-
-// askS reads through S; with a bound, not longer than serializableWait.
-func (o *localRead) askS(bounded bool) {
-	rd := &read{
-		r: o.r, spans: o.plan.spans, rev: o.plan.rev, permit: o.plan.permit, exec: o.exec, noView: o.plan.noView,
-		share: o.plan.share, eval: o.plan.eval, timing: o.plan.timing, gated: o.plan.gated || bounded,
-	}
-	if bounded {
-		// Only the wait is bounded: a long evaluation would be done twice.
-		rd.eval = func(p Point, v mvcc.OpenView, pieces []rangepb.Piece) error {
-			o.setEvaluating(true)
-			defer o.setEvaluating(false)
-			return o.plan.eval(p, v, pieces)
-		}
-	}
-	rd.done = func(err error) {
-		if e := outageOf(err); e != nil && bounded {
-			if e.current {
-				o.silent()
-			} else { // the range may have recovered since it was last probed
-				o.r.suspend(e, nil, &rd.call, func() { o.askAgain(rd) }, func(error) { o.silent() })
+	// S is asked at most once for a short time.
+	for ask, asked := p.Revision < r.answered.Load(), false; ; {
+		if ask && !asked {
+			if err := r.readBriefly(t, *plan); !errors.Is(err, errSilent) {
+				return err
 			}
-			return
+			asked = true
 		}
-		o.mu.Lock()
-		counts := o.mu.fromS == rd
-		o.mu.fromS = nil
-		o.mu.Unlock()
-		if counts {
-			o.finish(err)
+		if err := t.offload(); err != nil {
+			return err
 		}
-	}
-	o.mu.Lock()
-	if o.mu.ended {
-		o.mu.Unlock()
-		return
-	}
-	o.mu.fromS = rd
-	if bounded {
-		o.mu.stop = o.r.cfg.After(serializableWait, o.silent)
-	}
-	o.mu.Unlock()
-	rd.begin()
-}
-
-// askAgain replaces a bounded read through the sequencer that has met an outage, which is over.
-func (o *localRead) askAgain(old *read) {
-	o.mu.Lock()
-	current, stop := o.mu.fromS == old, o.mu.stop
-	o.mu.Unlock()
-	if current {
-		stop()
-		o.askS(true)
-	}
-}
-
-func (o *localRead) setEvaluating(is bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.mu.evaluating = is
-}
-
-// silent gives up on S.
-func (o *localRead) silent() {
-	o.mu.Lock()
-	rd := o.mu.fromS
-	if o.mu.ended || o.mu.served || rd == nil {
-		o.mu.Unlock()
-		return
-	}
-	if o.mu.evaluating {
-		o.mu.stop = o.r.cfg.After(serializableWait, o.silent)
-		o.mu.Unlock()
-		return
-	}
-	o.mu.fromS = nil // from here only serve ends the request
-	o.mu.waited = true
-	o.mu.Unlock()
-	rd.cancel()
-	o.exec(o.serve)
-}
-
-// serve runs on Exec's goroutine.
-func (o *localRead) serve() {
-	o.mu.Lock()
-	skip := o.mu.ended || o.mu.served
-	o.mu.served = true
-	o.mu.Unlock()
-	if skip {
-		return
-	}
-	o.tryHere()
-}
-
-func (o *localRead) tryHere() {
-	err := o.evaluate(nil)
-	if c := o.r.ext.confirmer; c != nil && passes(err) {
-		// The frontier of a range without a feed includes writes in flight.
-		o.mu.Lock()
-		waited := o.mu.waited
-		o.mu.served = waited
-		o.mu.Unlock()
-		if !waited {
-			o.askS(true)
-			return
-		}
-		err = o.evaluate(c)
-	}
-	switch {
-	case errors.Is(err, errAskAgain), passes(err): // a piece on another node is refused only when it is read
-		o.askS(false)
-	case errors.Is(err, errNoRoom):
-		o.plan.timing.Enter(stages.Queue)
-		o.r.whenRoom(o.plan.share, func(err error) {
-			if err != nil {
-				o.finish(err)
-				return
+		err := r.readHere(plan, nil)
+		if c := r.ext.confirmer; c != nil && passes(err) {
+			// The frontier of a range without a feed includes writes in flight.
+			if ask = true; !asked {
+				continue
 			}
-			o.exec(o.tryHere)
+			err = r.readHere(plan, c)
+		}
+		if errors.Is(err, errAskAgain) || passes(err) { // a piece on another node is refused only when it is read
+			return r.readLinearizable(t, plan)
+		}
+		if !errors.Is(err, errNoRoom) {
+			return err
+		}
+		plan.timing.Enter(stages.Queue)
+		if err := r.waitForRoom(t, plan.share); err != nil {
+			return err
+		}
+	}
+}
+
+// readBriefly is a linearizable read that fails with errSilent after serializableWait, or if a range is
+// unavailable. Only its waits are bounded: a long evaluation would be done twice.
+func (r *Router) readBriefly(t *task, plan readPlan) error {
+	plan.gated = true
+	for {
+		over, stop := r.alarm(t, serializableWait)
+		silent := func() error {
+			if over.Load() {
+				return errSilent
+			}
+			return nil
+		}
+		recovered := false
+		err := t.unless(silent, func() error {
+			err := r.readLinearizable(t, &plan)
+			e := outageOf(err)
+			if e == nil {
+				return err
+			}
+			// The range may have recovered since it was last probed.
+			recovered = !e.current && r.suspend(t, e, nil) == nil
+			return errSilent
 		})
-	default:
-		o.finish(err)
+		if stop(); !recovered {
+			return err
+		}
 	}
 }
 
-// evaluate serves the read; errAskAgain when this node cannot. With c it reads an older state if
+// readHere serves the read; errAskAgain when this node cannot. With c it reads an older state if
 // remote replicas are behind the frontier. Without it, a newer one if they are ahead.
-func (o *localRead) evaluate(c Confirmer) error {
-	o.plan.timing.Enter(stages.Read)
-	p, ok := o.r.localPoint(o.plan.spans)
-	dir := o.r.dir.Load()
+func (r *Router) readHere(plan *readPlan, c Confirmer) error {
+	plan.timing.Enter(stages.Read)
+	p, ok := r.localPoint(plan.spans)
+	dir := r.dir.Load()
 	if !ok || dir == nil {
 		return errAskAgain
 	}
 	var err error
-	pieces := dir.Pieces(o.plan.spans)
+	pieces := dir.Pieces(plan.spans)
 	if c != nil {
 		if p.Revision, err = c.Confirm(p.Revision, pieces); err != nil || p.Revision < max(p.Compacted, 1) {
 			return errAskAgain
 		}
-	} else if a := o.r.ext.advancer; a != nil && p.Revision < o.r.answered.Load() {
+	} else if a := r.ext.advancer; a != nil && p.Revision < r.answered.Load() {
 		if p.Revision, err = a.Advance(p.Revision, pieces); err != nil {
 			return errAskAgain
 		}
 	}
-	if p.At, err = p.resolve(o.plan.rev); err != nil {
+	if p.At, err = p.resolve(plan.rev); err != nil {
 		return err
 	}
-	v, err := o.r.cfg.Ranges.View(p.At, pieces)
+	v, err := r.cfg.Ranges.View(p.At, pieces)
 	if err != nil {
 		return errAskAgain
 	}
 	defer v.Close()
-	prefetch(v, o.plan.spans)
-	o.plan.share.again()
-	err = o.plan.eval(p, v, pieces)
+	prefetch(v, plan.spans)
+	plan.share.again()
+	err = plan.eval(p, v, pieces)
 	if err == nil {
-		o.r.sawRevision(p.Revision)
+		r.sawRevision(p.Revision)
 	}
 	return err
 }

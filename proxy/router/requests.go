@@ -24,7 +24,7 @@ import (
 // until done returns.
 func (r *Router) Start(req *mvcc.Request, exec Exec, done func(*mvcc.Result, error)) (cancel func()) {
 	share := r.cfg.Responses.NewShare()
-	leave := r.start(req, share, false, exec, func(res *mvcc.Result, err error) {
+	leave := start(r, exec, func(t *task) (*mvcc.Result, error) { return r.do(t, req, share, false) }, func(res *mvcc.Result, err error) {
 		done(res, err)
 		share.Release()
 	})
@@ -45,30 +45,24 @@ type clientWrite struct {
 // Milliseconds implements mvcc.Request.Stopwatch.
 func (o *clientWrite) Milliseconds() int64 { return max(o.r.cfg.Now().Sub(o.began).Milliseconds(), 0) }
 
-func (o *clientWrite) abandon() {
-	o.abandoned.Store(true)
-	o.cancel()
-}
-
-// start begins a request. If gated, it ends with an *outage instead of waiting for an unavailable range.
-func (r *Router) start(req *mvcc.Request, share *Share, gated bool, exec Exec, done func(*mvcc.Result, error)) (cancel func()) {
+// do performs a request. If gated, it ends with an *outage instead of waiting for an unavailable range.
+func (r *Router) do(t *task, req *mvcc.Request, share *Share, gated bool) (*mvcc.Result, error) {
 	if !req.IsReadOnly() {
-		o := &clientWrite{write: write{r: r, share: share, gated: gated, exec: exec, done: done}, request: *req}
+		o := &clientWrite{write: write{r: r, t: t, share: share, origin: origin{gated: gated}}, request: *req}
 		o.req, o.request.Abandoned = &o.request, &o.abandoned
 		if r.cfg.Now != nil {
 			o.began, o.request.Stopwatch = r.cfg.Now(), o
 		}
-		o.start()
-		return o.abandon
+		return o.run()
 	}
 	if node, id := r.readerOf(req); node != 0 {
-		return r.delegateGet(node, id, req, done, func() func() { return r.startQuery(req, share, gated, exec, done) })
+		return r.delegateGet(t, node, id, req, func() (*mvcc.Result, error) { return r.query(t, req, share, gated) })
 	}
-	return r.startQuery(req, share, gated, exec, done)
+	return r.query(t, req, share, gated)
 }
 
-// startQuery begins a request that only reads, on this node.
-func (r *Router) startQuery(req *mvcc.Request, share *Share, gated bool, exec Exec, done func(*mvcc.Result, error)) (cancel func()) {
+// query performs a request that only reads, on this node.
+func (r *Router) query(t *task, req *mvcc.Request, share *Share, gated bool) (*mvcc.Result, error) {
 	res := new(mvcc.Result)
 	var plan readPlan
 	if req.Range != nil {
@@ -77,13 +71,10 @@ func (r *Router) startQuery(req *mvcc.Request, share *Share, gated bool, exec Ex
 		plan = r.planTxn(req, share, res)
 	}
 	plan.timing, plan.gated = req.Stages, gated
-	return r.startRead(plan, exec, func(err error) {
-		if err != nil {
-			done(nil, err)
-			return
-		}
-		done(res, nil)
-	})
+	if err := r.read(t, &plan); err != nil {
+		return nil, err
+	}
+	return res, nil
 }
 
 // DoShared runs a request and waits for it; see Start. The errors are those of mvcc
@@ -110,9 +101,7 @@ func (r *Router) DoSpilling(ctx context.Context, req *mvcc.Request, t translator
 		req.Stages = timing
 		defer timing.Leave()
 	}
-	res, err := wait(ctx, r, !req.IsReadOnly(), func(exec Exec, done func(*mvcc.Result, error)) func() {
-		return r.start(req, share, isGated(ctx), exec, done)
-	})
+	res, err := block(ctx, r, !req.IsReadOnly(), func(t *task) (*mvcc.Result, error) { return r.do(t, req, share, isGated(ctx)) })
 	if err != nil {
 		share.Release()
 		return nil, nil, err
@@ -299,42 +288,15 @@ func (r *Router) hashKV(ctx context.Context, permit uint64, rev int64, serializa
 	return h, err
 }
 
-// readPlan is a read of several spans at one revision.
-type readPlan struct {
-	spans        []mvcc.Access
-	rev          int64
-	permit       uint64
-	serializable bool
-	noView       bool
-	// gated: see read.
-	gated bool
-	// share is what eval counts the response in, empty at each try. nil: it holds
-	// little.
-	share *Share
-	eval  func(Point, mvcc.OpenView, []rangepb.Piece) error
-	// timing may be nil.
-	timing *stages.Record
-}
-
-// startRead begins a read. eval runs through exec, again when the read starts
-// again.
+// startRead begins a read for a caller who does not wait. eval runs through exec.
 func (r *Router) startRead(plan readPlan, exec Exec, done func(error)) (cancel func()) {
-	if plan.serializable && r.cfg.Frontier != nil {
-		o := &localRead{r: r, plan: plan, exec: exec, done: done}
-		o.start()
-		return o.cancel
-	}
-	o := &read{r: r, spans: plan.spans, rev: plan.rev, permit: plan.permit, exec: exec, noView: plan.noView, gated: plan.gated, share: plan.share, eval: plan.eval, timing: plan.timing, done: done}
-	o.begin()
-	return o.cancel
+	return start(r, exec, func(t *task) (struct{}, error) { return struct{}{}, r.read(t, &plan) }, func(_ struct{}, err error) { done(err) })
 }
 
 // readAt runs a read and waits for it; eval runs on this goroutine.
 func (r *Router) readAt(ctx context.Context, plan readPlan) error {
 	plan.timing, plan.gated = stages.From(ctx), plan.gated || isGated(ctx)
 	defer plan.timing.Leave()
-	_, err := wait(ctx, r, false, func(exec Exec, done func(struct{}, error)) func() {
-		return r.startRead(plan, exec, func(err error) { done(struct{}{}, err) })
-	})
+	_, err := block(ctx, r, false, func(t *task) (struct{}, error) { return struct{}{}, r.read(t, &plan) })
 	return err
 }

@@ -428,6 +428,14 @@ func (s *Share) ReleaseAfter(ctx context.Context) {
 // Release gives back what the share holds, for good. It may be called again.
 func (s *Share) Release() { s.of.giveUp(s, true, nil) }
 
+// waitForRoom waits for whenRoom.
+func (r *Router) waitForRoom(t *task, s *Share) error {
+	return awaitErr(t, func(done func(error)) func() {
+		r.whenRoom(s, done)
+		return nil
+	})
+}
+
 // whenRoom calls f when a share that found no room was given some for another try,
 // or with ErrTooManyRequests if that takes half the time of a request. A response that can
 // spill then gets a last try instead.

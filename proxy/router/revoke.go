@@ -17,9 +17,9 @@ import (
 
 // revoke is the end of a lease, or of several that have expired, as a write (R8):
 //
-//	begin ──► close the leases ──► find their keys ──► latch them ──► commit ──► done
-//	  ▲            with S             by their spans       │
-//	  └────── open them, and again ◄──── something was split, or has no leader
+//	attempt ──► close the leases ──► find their keys ──► latch them ──► commit ──► result
+//	  ▲              with S             by their spans       │
+//	  └──────── open them, and again ◄──── something was split, or has no leader
 //
 // While it is closed S grants nothing that names a lease, so the keys that are found are
 // all that can be attached to it until it is gone, and only they are latched.
@@ -28,19 +28,13 @@ import (
 // wrong with one holds up all of them, so they are left to be revoked one by one if they
 // take long, or if one of their ranges is unavailable.
 type revoke struct {
-	// leases of which S has closed none, or all since the first attempt; guarded by
-	// write.mu, as owner.
-	leases  []int64
-	expired bool
+	write
+	// leases of which S has closed none, or all since the first attempt.
+	leases []int64
 	// check, if any, says whether a lease with these keys may end. Of one lease only.
 	check func(keys [][]byte) error
 	// owner has closed the leases, if it is not nil.
 	owner *placementpb.TxnID
-	// ends are the leases that have keys.
-	ends []leaseEnd
-	// revision and deletedKeys are those of Revoked, once the revoke has succeeded.
-	revision    int64
-	deletedKeys bool
 }
 
 // Revoked describes the end of a lease.
@@ -73,45 +67,30 @@ var ErrManyKeys = fmt.Errorf("%w: they have many keys", ErrApart)
 
 // StartRevoke begins the end of a lease; see Start. mvcc.ErrLeaseNotFound, ErrStalePermit.
 func (l Leasing) StartRevoke(permit uint64, lease int64, exec Exec, done func(error)) (cancel func()) {
-	o, leave := l.newRevoke(&revoke{leases: []int64{lease}}, permit, exec, done)
-	o.begin()
-	return leave
+	return start(l.r, exec, l.newRevoke(permit, lease).run, func(_ Revoked, err error) { done(err) })
 }
 
 // StartExpired begins the end of leases, of which it leaves out those that S does not count
 // as expired; see Start. ErrApart, if they are several.
 func (l Leasing) StartExpired(leases []int64, exec Exec, done func(error)) (cancel func()) {
-	stop := func() {}
-	o, cancel := l.newRevoke(&revoke{leases: leases, expired: true}, placementpb.Unchecked, exec, func(err error) {
-		stop()
+	rv := l.newRevoke(placementpb.Unchecked, leases...)
+	rv.origin.expiry = true
+	return start(l.r, exec, func(t *task) (Revoked, error) {
+		if len(leases) > 1 {
+			stop := l.r.cfg.After(togetherFor, func() { t.end(ErrApart) })
+			defer stop()
+		}
+		return rv.run(t)
+	}, func(_ Revoked, err error) {
 		if outageOf(err) != nil {
 			err = ErrApart
 		}
 		done(err)
 	})
-	if len(leases) > 1 {
-		stop = l.r.cfg.After(togetherFor, func() {
-			if o.leave() {
-				o.share.Release()
-				done(ErrApart)
-			}
-		})
-	}
-	o.begin()
-	return cancel
 }
 
-func (l Leasing) newRevoke(rv *revoke, permit uint64, exec Exec, done func(error)) (o *write, cancel func()) {
-	share := l.r.cfg.Responses.NewShare()
-	o = &write{r: l.r, req: &mvcc.Request{Permit: permit}, share: share, exec: exec, revoke: rv, size: 512 * int64(len(rv.leases))}
-	o.done = func(_ *mvcc.Result, err error) {
-		share.Release()
-		done(err)
-	}
-	return o, func() {
-		o.cancel()
-		share.Release()
-	}
+func (l Leasing) newRevoke(permit uint64, leases ...int64) *revoke {
+	return &revoke{write: write{r: l.r, req: &mvcc.Request{Permit: permit}, size: 512 * int64(len(leases))}, leases: leases}
 }
 
 // Revoke ends a lease and deletes the keys that are attached to it, in one revision
@@ -126,124 +105,151 @@ func (l Leasing) Revoke(ctx context.Context, permit uint64, lease int64, check f
 func (l Leasing) RevokeAt(ctx context.Context, permit uint64, lease int64, check func(keys [][]byte) error) (Revoked, error) {
 	timing := stages.From(ctx)
 	defer timing.Leave()
-	return wait(ctx, l.r, true, func(exec Exec, done func(Revoked, error)) func() {
-		rv := &revoke{leases: []int64{lease}, check: check}
-		o, leave := l.newRevoke(rv, permit, exec, func(err error) { done(Revoked{rv.revision, rv.deletedKeys}, err) })
-		o.req.Stages, o.gated = timing, isGated(ctx)
-		o.begin()
-		return leave
+	rv := l.newRevoke(permit, lease)
+	rv.check, rv.req.Stages, rv.origin.gated = check, timing, isGated(ctx)
+	return block(ctx, l.r, true, rv.run)
+}
+
+// run ends the leases.
+func (rv *revoke) run(t *task) (revoked Revoked, err error) {
+	rv.t, rv.share = t, rv.r.cfg.Responses.NewShare()
+	defer rv.share.Release()
+	_, err = rv.repeat(func() (_ *mvcc.Result, err error) {
+		revoked, err = rv.attempt()
+		return nil, err
 	})
+	rv.r.sawRevision(revoked.Revision)
+	return revoked, err
 }
 
-// revoked ends a revoke that has succeeded.
-func (o *write) revoked(revision int64) {
-	o.revoke.revision = revision
-	o.r.sawRevision(revision)
-	o.finish(nil, nil)
-}
-
-// newOwner returns who holds the latches of an attempt: of a revoke the one that has
-// closed the leases.
-func (o *write) newOwner() *placementpb.TxnID {
-	if o.revoke == nil {
-		return o.r.cfg.Sequencer.NewOwner()
+// attempt closes the leases and ends them. If that fails they are opened again, unless the session
+// that has closed them is over.
+func (rv *revoke) attempt() (Revoked, error) {
+	if rv.r.cfg.Peers != nil && rv.reach == anyNode && !rv.origin.expiry && rv.check == nil {
+		return rv.delegate()
 	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.revoke.owner
+	spans, err := rv.closeLeases()
+	if err != nil || rv.owner == nil {
+		return Revoked{}, err
+	}
+	revoked, err := rv.endLeases(spans)
+	if err != nil && !errors.Is(err, ErrUnknownFate) {
+		rv.openLeases() // S ignores it if the commit came before
+	}
+	return revoked, err
 }
 
-// closeLeases begins an attempt of a revoke.
-func (o *write) closeLeases() {
-	owner := o.r.cfg.Sequencer.NewOwner()
-	o.mu.Lock()
-	leases := o.revoke.leases
-	o.mu.Unlock()
-	try := o.call.begin()
-	withdraw := o.r.cfg.Leases.CloseLeases(leases, owner, o.revoke.expired, func(a *placementpb.LeaseAnswer, err error) {
+// closeLeases closes the leases under a new owner, and returns the spans where they are used. It sets
+// no owner if there is nothing left to do.
+func (rv *revoke) closeLeases() ([]*placementpb.LeaseSpan, error) {
+	owner, leases := rv.r.cfg.Sequencer.NewOwner(), rv.leases
+	closedBy := func(a *placementpb.LeaseAnswer) []int64 {
 		switch {
-		case err != nil: // nothing was revoked
-			o.again(err)
-			return
-		case a.Refused && a.Reason == placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND:
-			o.finish(nil, mvcc.ErrLeaseNotFound)
-			return
-		case a.Reason == placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY:
-			o.finish(nil, ErrReadOnly)
-			return
 		case a.Refused:
-			o.again(nil)
-			return
-		case len(leases) > 1 && len(a.Closed) == 0:
-			o.finish(nil, nil) // all are gone, or somebody else revokes them
-			return
+			return nil
+		case len(leases) > 1:
+			return a.Closed
 		}
-		o.mu.Lock()
-		o.revoke.owner = owner
-		if len(leases) > 1 {
-			o.revoke.leases = a.Closed
+		return leases
+	}
+	answer := &inbox[result[*placementpb.LeaseAnswer]]{t: rv.t}
+	withdraw := rv.r.cfg.Leases.CloseLeases(leases, owner, rv.origin.expiry, func(a *placementpb.LeaseAnswer, err error) {
+		if !answer.put(result[*placementpb.LeaseAnswer]{a, err}) && err == nil && len(closedBy(a)) > 0 { // The caller has left.
+			rv.r.cfg.Leases.OpenLeases(closedBy(a), owner)
 		}
-		left := o.mu.ended
-		o.mu.Unlock()
-		if left {
-			o.openLeases()
-			return
-		}
-		o.findKeys(a.Spans)
 	})
-	o.call.made(try, withdraw)
+	res, err := answer.only()
+	switch a := res.value; {
+	case err != nil:
+		withdraw()
+		return nil, err
+	case res.err != nil: // nothing was revoked
+		return nil, retry{res.err}
+	case a.Refused && a.Reason == placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND:
+		return nil, mvcc.ErrLeaseNotFound
+	case a.Reason == placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY:
+		return nil, ErrReadOnly
+	case a.Refused:
+		return nil, retry{}
+	case len(closedBy(a)) == 0: // all are gone, or somebody else revokes them
+		return nil, nil
+	default:
+		rv.owner, rv.leases = owner, closedBy(a)
+		return a.Spans, nil
+	}
 }
 
-// openLeases ends what closeLeases began, if nothing was committed.
-func (o *write) openLeases() {
-	if o.revoke == nil {
-		return
-	}
-	o.mu.Lock()
-	owner, leases := o.revoke.owner, o.revoke.leases
-	o.revoke.owner = nil
-	o.mu.Unlock()
-	if owner != nil {
-		o.r.cfg.Leases.OpenLeases(leases, owner)
+// openLeases ends what closeLeases began. It may be called again.
+func (rv *revoke) openLeases() {
+	if owner := rv.owner; owner != nil {
+		rv.owner = nil
+		rv.r.cfg.Leases.OpenLeases(rv.leases, owner)
 	}
 }
 
-// findKeys looks for the keys of leases that are closed, in the spans where they are used.
+// endLeases deletes the keys of the closed leases in a transaction that also ends the leases.
+func (rv *revoke) endLeases(spans []*placementpb.LeaseSpan) (Revoked, error) {
+	ends, err := rv.findKeys(spans)
+	if err != nil {
+		return Revoked{}, err
+	}
+	if len(ends) == 0 {
+		return rv.commitWithoutKeys()
+	}
+	rv.dir = rv.r.dir.Load()
+	rv.spans = rv.dir.keyAccesses(allKeys(ends), rv.r.cfg.SpanKeys)
+	if len(ends) > 1 && len(rv.dir.cut(rv.spans)) > 1 {
+		rv.origin.gated = true // Some of the leases may not need a range that turns out to be unavailable.
+	}
+	x := rv.newTransaction(rv.owner)
+	x.revoke = rv
+	revision, err := x.run(func(v mvcc.View) (steps [][]mvcc.Effect, err error) {
+		steps = make([][]mvcc.Effect, len(ends))
+		for i, e := range ends {
+			if steps[i], err = mvcc.EvaluateRevokeWithin(v, e.lease, e.keys, rv.r.cfg.SpanKeys, rv.spans); err != nil {
+				return nil, err
+			}
+		}
+		return steps, nil
+	})
+	if errors.Is(err, errNoEffect) { // its keys were deleted, or attached elsewhere, before the latch
+		return rv.commitWithoutKeys()
+	}
+	return Revoked{Revision: revision, DeletedKeys: err == nil}, err
+}
+
+// findKeys looks for the keys of the closed leases, in the spans where they are used.
 // Nothing is granted for them any more, so what a query says now has all that was.
-func (o *write) findKeys(spans []*placementpb.LeaseSpan) {
-	o.revoke.ends = nil
+func (rv *revoke) findKeys(spans []*placementpb.LeaseSpan) (ends []leaseEnd, err error) {
 	if len(spans) == 0 {
-		o.commitRevoke()
-		return
+		return nil, nil
 	}
-	var ends []leaseEnd
-	rd := &read{r: o.r, spans: leaseAccesses(spans), permit: o.req.Permit, exec: o.exec, noView: true}
-	rd.eval = func(_ Point, _ mvcc.OpenView, pieces []rangepb.Piece) (err error) {
-		ends, err = o.r.Leasing().ends(o.revoke.leases, pieces)
+	err = rv.read(readPlan{spans: leaseAccesses(spans), noView: true, eval: func(_ Point, _ mvcc.OpenView, pieces []rangepb.Piece) (err error) {
+		ends, err = rv.r.Leasing().ends(rv.leases, pieces)
 		return err
+	}})
+	if err == nil && rv.check != nil {
+		err = rv.check(allKeys(ends))
 	}
-	rd.done = func(err error) {
-		if err == nil && o.revoke.check != nil {
-			err = o.revoke.check(allKeys(ends))
-		}
-		if err != nil {
-			o.openLeases()
-			o.finish(nil, err)
-			return
-		}
-		o.revoke.ends = ends
-		if len(ends) == 0 {
-			o.commitRevoke()
-			return
-		}
-		o.dir = o.r.dir.Load()
-		o.spans = o.dir.keyAccesses(allKeys(ends), o.r.cfg.SpanKeys)
-		if len(ends) > 1 && len(o.dir.cut(o.spans)) > 1 {
-			o.gated = true // Some of the leases may not need a range that turns out to be unavailable.
-		}
-		o.coordinate()
+	return ends, err
+}
+
+// commitWithoutKeys ends closed leases to which nothing is attached.
+func (rv *revoke) commitWithoutKeys() (Revoked, error) {
+	rv.req.Stages.Enter(stages.Replication)
+	commit := &placementpb.TxnCommit{Owner: rv.owner, Revokes: rv.leases, Permit: rv.req.Permit, Frees: true}
+	res, err := await(rv.t, func(done func(*placementpb.TxnResult, error)) func() { return rv.r.cfg.Sequencer.Commit(commit, done) })
+	switch {
+	case err != nil && rv.t.err() != nil:
+		return Revoked{}, rv.t.err()
+	case err != nil:
+		return Revoked{}, fmt.Errorf("%w (%w)", ErrUnknownFate, err)
+	case res.Refused && res.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:
+		return Revoked{}, ErrStalePermit
+	case res.Refused:
+		return Revoked{}, retry{&txn.RefusedError{Reason: res.Reason}}
 	}
-	o.startRead(rd)
+	return Revoked{Revision: res.Revision}, nil
 }
 
 // allKeys returns the keys of leases, ascending. None has two.
@@ -282,17 +288,6 @@ func (l Leasing) ends(leases []int64, pieces []rangepb.Piece) (ends []leaseEnd, 
 	return ends, err
 }
 
-// evaluate returns the effects of the end of each lease that has keys, within the latched spans.
-func (rv *revoke) evaluate(v mvcc.View, spanKeys int64, latched []mvcc.Access) (steps [][]mvcc.Effect, err error) {
-	steps = make([][]mvcc.Effect, len(rv.ends))
-	for i, e := range rv.ends {
-		if steps[i], err = mvcc.EvaluateRevokeWithin(v, e.lease, e.keys, spanKeys, latched); err != nil {
-			return nil, err
-		}
-	}
-	return steps, nil
-}
-
 func leaseAccesses(spans []*placementpb.LeaseSpan) []mvcc.Access {
 	out := make([]mvcc.Access, len(spans))
 	for i, s := range spans {
@@ -325,61 +320,4 @@ func (d *Directory) keyAccesses(keys [][]byte, few int64) (out []mvcc.Access) {
 		}
 	}
 	return out
-}
-
-// commitRevoke ends leases to which nothing is attached.
-func (o *write) commitRevoke() {
-	o.req.Stages.Enter(stages.Replication)
-	owner := o.newOwner()
-	if owner == nil {
-		return // the write was left meanwhile, and the leases are open
-	}
-	try := o.call.begin()
-	withdraw := o.r.cfg.Sequencer.Commit(&placementpb.TxnCommit{Owner: owner, Revokes: o.revoke.leases, Permit: o.req.Permit, Frees: true}, func(res *placementpb.TxnResult, err error) {
-		switch {
-		case err != nil:
-			o.finish(nil, fmt.Errorf("%w (%w)", ErrUnknownFate, err))
-		case res.Refused:
-			o.openLeases()
-			if res.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
-				o.finish(nil, ErrStalePermit)
-				return
-			}
-			o.again(&txn.RefusedError{Reason: res.Reason})
-		default:
-			o.revoked(res.Revision)
-		}
-	})
-	o.call.made(try, withdraw)
-}
-
-func isStalePermit(err error) bool {
-	reason, ok := txn.IsRefusal(err)
-	return ok && reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT
-}
-
-// revokeEnded goes on after an attempt with keys.
-func (o *write) revokeEnded(out txn.Outcome) {
-	switch out.Verdict {
-	case txn.Committed:
-		o.revoke.deletedKeys = true
-		o.revoked(out.Revision)
-	case txn.NothingToDo: // its keys were deleted, or attached elsewhere, before the latch
-		o.commitRevoke()
-	case txn.Unknown:
-		o.finish(nil, fmt.Errorf("%w (%w)", ErrUnknownFate, out.Err))
-	default:
-		o.openLeases()
-		switch {
-		case errors.Is(out.Err, errManySpans):
-			o.waitForSpans()
-		case isStalePermit(out.Err):
-			o.finish(nil, ErrStalePermit)
-		case out.Verdict == txn.Again:
-			o.r.counters.transactionRetries.Add(1)
-			o.again(out.Err)
-		default:
-			o.finish(nil, clientError(out.Err))
-		}
-	}
 }

@@ -3,11 +3,12 @@
 // range is split, has no leader, or the sequencer S is silent (revisions.md R4,
 // R5, R7, R11).
 //
-// The core is a set of small state machines driven by callbacks: it starts no
-// goroutine, never blocks and takes time only through Config.After, so the
-// simulation runs it from one thread. The blocking façade for the gRPC handlers
-// (wait.go) puts a goroutine's wait around it; what may take long (evaluating a
-// read, finishing a response) runs there, not on the ranges' workers.
+// A request is a sequential function that waits only through its task (task.go). For a gRPC handler
+// that runs on the handler's goroutine. For all others it is a coroutine that the answers resume, and it
+// takes time only through Config.After, so the simulation runs it from one thread. What may take long
+// (evaluating a read, finishing a response) never runs on the ranges' workers.
+//
+// Begin with write.go, transaction.go, revoke.go and read.go.
 //
 // What is tried again is only what proves that nothing was applied. Anything
 // else reaches the client as Unavailable, as in etcd.
@@ -53,7 +54,7 @@ type Config struct {
 	NewHashSorter func() mvcc.Sorter
 	// Floors returns revisions that no GC threshold is above, apart from the compacted revision. May be nil.
 	Floors func() gc.Thresholds
-	// Go runs f apart from its caller, never inline, for the requests of other nodes. nil: on the router's goroutines.
+	// Go runs f apart from its caller, never inline, for the requests of other nodes. nil: on a new goroutine.
 	Go func(f func())
 	// After calls f once, d from now, unless stopped before. nil:
 	// time.AfterFunc.
@@ -127,6 +128,9 @@ const (
 
 // EnsureDefaults fills what is zero.
 func (c *Config) EnsureDefaults() {
+	if c.Go == nil {
+		c.Go = func(f func()) { go f() }
+	}
 	if c.After == nil {
 		c.After = func(d time.Duration, f func()) func() {
 			t := time.AfterFunc(d, f)
@@ -237,7 +241,10 @@ type Router struct {
 	queries   sharedQueries
 	outages   outages
 
-	waiters waiterPool
+	// callers has the *caller of finished requests, and callersMade spreads them over stopped.
+	callers     sync.Pool
+	callersMade atomic.Uint64
+	coroutines  coroutines
 	// stopped are closed by Stop. Requests wait on one of several: a channel that
 	// all of them share is a lock that all of them meet.
 	stopped  [16]chan struct{}
@@ -256,10 +263,6 @@ type Router struct {
 
 // New returns a router. It serves when the first cut has come.
 func New(cfg Config) (*Router, error) {
-	pool := &runners{next: make(chan func())}
-	if cfg.Go == nil {
-		cfg.Go = pool.run
-	}
 	cfg.EnsureDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -270,7 +273,6 @@ func New(cfg Config) (*Router, error) {
 	for i := range r.stopped {
 		r.stopped[i] = make(chan struct{})
 	}
-	r.waiters.stopped, pool.stopped = r.stopped[:], r.stopped[0]
 	return r, nil
 }
 
@@ -281,7 +283,7 @@ func (r *Router) Stop() {
 		for _, c := range r.stopped {
 			close(c)
 		}
-		r.delegated.stop()
+		r.coroutines.stop()
 	})
 }
 
@@ -396,6 +398,13 @@ func (r *Router) learn(hints []*rangepb.RangeDescriptor) {
 	wake()
 }
 
+// learnFrom is learn for an error that may be a range's.
+func (r *Router) learnFrom(err error) {
+	if re, ok := errors.AsType[*rangepb.Error](err); ok {
+		r.learn(re.Descriptors)
+	}
+}
+
 // publishLocked makes d the directory of new attempts and returns what to call
 // without the lock.
 func (r *Router) publishLocked(d *Directory) (wake func()) {
@@ -427,6 +436,19 @@ type directoryWait struct {
 	stop  func()
 	// elem is the place in onDirectory, nil once woken. Guarded by Router.mu.
 	elem *list.Element
+}
+
+// backOff waits until the directory is another than seen, or for the backoff of the attempt.
+func (r *Router) backOff(t *task, seen *Directory, attempt int) error {
+	return r.awaitDirectory(t, attempt, func(d *Directory) bool { return d != seen })
+}
+
+// awaitDirectory waits for retryWhen.
+func (r *Router) awaitDirectory(t *task, attempt int, newer func(*Directory) bool) error {
+	return awaitErr(t, func(done func(error)) func() {
+		r.retryWhen(newer, attempt, func() { done(nil) })
+		return nil
+	})
 }
 
 // retryLater calls f when the directory is another than seen, at once if it is

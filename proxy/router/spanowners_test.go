@@ -22,7 +22,8 @@ func TestPendingSpansOfOneClientLeaveRoomForAnother(t *testing.T) {
 		o, share := &op{}, cfg.Responses.NewShare()
 		share.client, share.identified = fairshare.Client{Principal: principal}, true
 		req := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}}
-		w.router.start(req, share, false, func(f func()) { f() }, func(_ *mvcc.Result, err error) { o.done, o.err = true, err })
+		request := func(t *task) (*mvcc.Result, error) { return w.router.do(t, req, share, false) }
+		start(w.router, func(f func()) { f() }, request, func(_ *mvcc.Result, err error) { o.done, o.err = true, err })
 		for w.run(o); len(w.events) > 0; {
 			w.step()
 		}

@@ -61,7 +61,7 @@ func (r *Router) roomForSpans(underWay int64, most int) bool {
 // maxPendingSpans returns how many pending deletions make the write wait. An expiry has a higher
 // limit than clients, so it gets its turn first. A client that has caused few of them comes next.
 func (o *write) maxPendingSpans() int {
-	if o.isExpiry() {
+	if o.origin.expiry {
 		return 2 * o.r.cfg.MaxPendingSpans
 	}
 	most := o.r.cfg.MaxPendingSpans
@@ -71,25 +71,29 @@ func (o *write) maxPendingSpans() int {
 	return most
 }
 
-// waitForSpans starts over, without latches meanwhile, when fewer deletions of spans are
-// pending.
-func (o *write) waitForSpans() {
-	o.mu.Lock()
-	ended := o.mu.ended
-	o.mu.Unlock()
-	switch {
-	case ended:
-	case o.waited >= o.r.cfg.RequestTimeout/2:
-		o.finish(nil, fmt.Errorf("%w (%w)", ErrTooManyRequests, errManySpans))
-	default:
+// takeSpans is Router.takeSpans with the write's limit, and records whose deletions they are.
+func (o *write) takeSpans(steps [][]mvcc.Effect) (n int64, err error) {
+	if !deletesSpans(steps) { // it need not ask who its client is
+		return 0, nil
+	}
+	if n, err = o.r.takeSpans(steps, o.maxPendingSpans()); err == nil {
+		o.r.spanOwners.add(o.principal(), n, o.r.cfg.MaxPendingSpans)
+	}
+	return n, err
+}
+
+// waitForSpans waits until fewer deletions of spans are pending, for half the request timeout in all.
+func (o *write) waitForSpans() error {
+	for o.waited < o.r.cfg.RequestTimeout/2 {
 		o.req.Stages.Enter(stages.Queue)
 		o.waited += spansPause
-		o.r.cfg.After(spansPause, func() {
-			if o.r.roomForSpans(o.r.spansUnderWay.Load(), o.maxPendingSpans()) {
-				o.begin()
-				return
-			}
-			o.waitForSpans()
-		})
+		over, _ := o.r.alarm(o.t, spansPause)
+		if err := o.t.wait(over.Load); err != nil {
+			return err
+		}
+		if o.r.roomForSpans(o.r.spansUnderWay.Load(), o.maxPendingSpans()) {
+			return nil
+		}
 	}
+	return fmt.Errorf("%w (%w)", ErrTooManyRequests, errManySpans)
 }

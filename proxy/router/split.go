@@ -32,7 +32,7 @@ func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, ri
 	if ctx.Err() == nil {
 		r.cfg.Ranges.PrepareSplit(key)
 	}
-	res, err := waitForSequencer(ctx, r, true, func(_ Exec, done func(*placementpb.SplitResult, error)) func() {
+	res, err := waitForSequencer(ctx, r, true, func(done func(*placementpb.SplitResult, error)) func() {
 		return r.startSplit(permit, key, done)
 	})
 	if err != nil {

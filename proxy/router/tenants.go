@@ -12,7 +12,7 @@ func (r *Router) CompactTenant(ctx context.Context, permit, tenant uint64, rev i
 	if tenant == 0 {
 		return r.Compact(ctx, permit, rev)
 	}
-	res, err := waitForSequencer(ctx, r, true, func(_ Exec, done func(*placementpb.CompactResult, error)) func() {
+	res, err := waitForSequencer(ctx, r, true, func(done func(*placementpb.CompactResult, error)) func() {
 		return r.StartCompactTenants(&placementpb.CompactRequest{Permit: permit, Tenant: tenant, Revision: rev}, done)
 	})
 	if err != nil {

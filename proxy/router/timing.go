@@ -8,7 +8,7 @@ import (
 
 // waitForSequencer is wait for a request that the sequencer serves alone. One that changes
 // something waits for the meta log.
-func waitForSequencer[T any](ctx context.Context, r *Router, isWrite bool, start func(Exec, func(T, error)) (cancel func())) (T, error) {
+func waitForSequencer[T any](ctx context.Context, r *Router, isWrite bool, start func(func(T, error)) (cancel func())) (T, error) {
 	timing := stages.From(ctx)
 	if isWrite {
 		timing.Enter(stages.Replication)

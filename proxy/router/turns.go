@@ -100,6 +100,41 @@ func (x *turn) touches(d *rangepb.RangeDescriptor) bool {
 	return false
 }
 
+// writeTurn holds the turn of a write. The answer that sends the write back takes it, on the range's
+// worker, because the next split may begin before the write's task runs.
+type writeTurn struct {
+	mu   sync.Mutex
+	turn *turn
+	// closed: the write has ended, so a late answer takes no turn.
+	closed bool
+}
+
+// takeTurnAfter makes the splits to come wait until the write is done, if err says that one has sent it back.
+func (o *write) takeTurnAfter(err error, spans []mvcc.Access) {
+	if err == nil || !isSentBack(err) {
+		return
+	}
+	o.turn.mu.Lock()
+	defer o.turn.mu.Unlock()
+	if o.turn.turn == nil && !o.turn.closed {
+		o.turn.turn = o.r.turns.take(spans)
+	}
+}
+
+// remove returns the turn, or nil, for the caller to end.
+func (w *writeTurn) remove() (x *turn) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	x, w.turn = w.turn, nil
+	return x
+}
+
+func (w *writeTurn) close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.closed = true
+}
+
 // isSentBack reports whether err says that a range is not the one named: a split
 // came before the request.
 func isSentBack(err error) bool {

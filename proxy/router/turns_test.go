@@ -93,8 +93,7 @@ func (w *world) ask(kind string, client, n int, ended func(error)) {
 	key := fmt.Sprintf("t%d", client)
 	switch kind {
 	case "put":
-		o := &write{r: w.router, req: put(key, fmt.Sprint(n)), exec: w.exec, done: func(_ *mvcc.Result, err error) { ended(err) }}
-		o.start()
+		w.router.Start(put(key, fmt.Sprint(n)), w.exec, func(_ *mvcc.Result, err error) { ended(err) })
 	case "get":
 		w.router.startRead(readPlan{spans: []mvcc.Access{{Start: []byte("t")}}, eval: func(Point, mvcc.OpenView, []rangepb.Piece) error { return nil }}, w.exec, ended)
 	default:
@@ -102,8 +101,7 @@ func (w *world) ask(kind string, client, n int, ended func(error)) {
 			{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Appendf(nil, "A%d", client), Value: fmt.Append(nil, n)}}},
 			{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key), Value: fmt.Append(nil, n)}}},
 		}}}
-		o := &write{r: w.router, req: req, exec: w.exec, done: func(_ *mvcc.Result, err error) { ended(err) }}
-		o.start()
+		w.router.Start(req, w.exec, func(_ *mvcc.Result, err error) { ended(err) })
 	}
 }
 

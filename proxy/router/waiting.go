@@ -117,18 +117,10 @@ func resume(all []*waitingRequest) {
 	}
 }
 
-// suspend makes a request wait for the end of an outage without the memory of its response, and
-// then calls again or fail. call withdraws the wait when the client leaves.
-func (r *Router) suspend(e *outage, share *Share, call *sequencerCall, again func(), fail func(error)) {
+// suspend waits for the end of an outage, without the memory of the request's response.
+func (r *Router) suspend(t *task, e *outage, share *Share) error {
 	share.empty()
-	try := call.begin()
-	call.made(try, r.outages.wait(e, fairshare.Client{}, func(err error) {
-		if err != nil {
-			fail(err)
-		} else {
-			again()
-		}
-	}))
+	return awaitErr(t, func(done func(error)) func() { return r.outages.wait(e, fairshare.Client{}, done) })
 }
 
 // empty gives back what a share was given for its next try. The share may be nil.
@@ -137,32 +129,6 @@ func (s *Share) empty() {
 		s.room = smallResponseBytes
 		s.of.giveUp(s, false, nil)
 	}
-}
-
-// unavailable ends an attempt of a write that needs an unavailable range. It holds no latch,
-// and gives up its turn and its leases.
-func (o *write) unavailable(e *outage) {
-	o.mu.Lock()
-	turn, deferral := o.mu.turn, o.mu.deferral
-	o.mu.turn, o.mu.deferral = nil, 0
-	o.mu.Unlock()
-	o.endTurn(turn, deferral)
-	o.openLeases()
-	if o.delegated || o.gated {
-		o.finish(nil, e)
-		return
-	}
-	o.r.suspend(e, o.share, &o.call, o.begin, func(err error) { o.finish(nil, err) })
-}
-
-// unavailable is the same for an attempt of a read, which is not being evaluated and never will be.
-func (o *read) unavailable(e *outage) {
-	if o.gated {
-		o.finish(e)
-		return
-	}
-	o.endTurn()
-	o.r.suspend(e, o.share, &o.call, o.begin, o.finish)
 }
 
 type gatedKey struct{}
@@ -213,7 +179,7 @@ func (r *Router) awaitRecovery(ctx context.Context, isWrite bool, e *outage, beg
 	defer timing.Leave()
 	bounded, cancel := context.WithTimeout(ctx, left)
 	defer cancel()
-	_, err := wait(bounded, r, isWrite, func(_ Exec, done func(struct{}, error)) func() {
+	_, err := wait(bounded, r, isWrite, func(done func(struct{}, error)) func() {
 		return r.outages.wait(e, r.cfg.Responses.clientOf(ctx), func(err error) { done(struct{}{}, err) })
 	})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {

@@ -3,7 +3,8 @@ package router
 import (
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,86 +16,321 @@ import (
 	"github.com/hawser-kv/hawser/stages"
 )
 
-// write is one request that may change something:
+// write is one request that may change something. It makes attempts until one has a result:
 //
 //	            ┌── all spans in one range ──► the range's leader ──┐
-//	begin ──────┤                                                   ├──► done
-//	  ▲         └── several ranges ──► coordinator (proxy/txn) ─────┤
+//	attempt ────┤                                                   ├──► result
+//	  ▲         └── several ranges ──► a transaction (R7) ──────────┤
 //	  │                                                             │ changes nothing
 //	  └──────── would change something now ◄── read at R (R4) ◄─────┘
 //
-// A write in one range that reads too much for the leader's worker takes the
-// coordinator's way, too.
-//
-// A stale epoch, a missing leader or a refusal of the sequencer (S) that proves that nothing was
-// applied leads back to begin, with the newer directory or after a backoff.
+// A revoke is a write with attempts of its own (revoke.go).
 type write struct {
 	r   *Router
+	t   *task
 	req *mvcc.Request
 	// share is what the response holds, if it is evaluated here.
 	share *Share
-	exec  Exec
-	// done is called once, unless the write is cancelled.
-	done func(*mvcc.Result, error)
-
 	spans []mvcc.Access
 	// size of the request in memory, in bytes.
-	size int64
-	// checked: the explicit revisions of the transaction were held against
-	// point; strict: one of them is out of bounds or negative, so the
-	// evaluation must see point (it runs here, under latches).
-	checked, strict bool
-	point           Point
-	// waited is how long it has waited for the deletions of spans before it.
-	waited time.Duration
-	// revoke is set instead of req if the write is the end of leases.
-	revoke *revoke
-	// wide: a leader found that it reads too much to be evaluated on its worker,
-	// so that is done here, too.
-	wide bool
-	// kept: it is not delegated to another node, or not again. delegated: it came from one.
-	kept, delegated bool
-	// gated: it ends with an *outage instead of waiting for an unavailable range. See Router.Gated.
-	gated bool
-	// ordered: it has tried to latch all ranges without waiting, and waits for them from now on.
-	ordered bool
-	// coordinated counts its attempts as a transaction, and age is the newest revision that this
-	// node had answered at the first, plus one.
-	coordinated int
-	age         int64
-	// call is the write to one range, the commit or the closing of leases that is under way.
-	call sequencerCall
+	size   int64
+	origin origin
 
-	mu struct {
-		sync.Mutex
-		ended   bool
-		attempt int
-		// multi or read is what the try under way waits for, if anything.
-		multi *multi
-		read  *read
-		// turn is taken when a split has sent the write back.
-		turn *turn
-		// reshaped: a split or merge has made it start over. deferral is the id of its deferral, or 0.
-		reshaped bool
-		deferral uint64
-		// stopDeadline is nil unless the write has a deadline, and late is set once that has passed.
-		stopDeadline func()
-		late         bool
-		// depositing is the latest wait for deposits, or nil.
-		depositing *depositing
-	}
-	dir *Directory
+	// dir is the directory of the current attempt.
+	dir   *Directory
+	reach reach
+	// point has the sequencer's bounds for the explicit revisions of the request. It is zero until they are checked.
+	point Point
+	// waited is how long it has waited for the deletions of spans before it.
+	waited     time.Duration
+	contention contention
+	turn       writeTurn
+	// stopDeadline is nil unless the write has a deadline, and late is set once that has passed.
+	stopDeadline func()
+	late         atomic.Bool
+	// recalled is set when a delegated write is to return to its sender.
+	recalled atomic.Bool
 }
 
-// start begins a write of keys. It bounds the held bytes in place of admission, if the write has not passed that.
-func (o *write) start() {
+// origin says whose write it is.
+type origin struct {
+	// gated: it ends with an *outage instead of waiting for an unavailable range. See Router.Gated.
+	gated bool
+	// delegated: it came from another node, which makes any retry.
+	delegated bool
+	// expiry: it is the end of expired leases, which clients must not hold up.
+	expiry bool
+}
+
+// reach says who may evaluate a write. It only narrows.
+type reach int
+
+const (
+	// anyNode allows the range's leader, or a node to which the write is delegated.
+	anyNode reach = iota
+	// notDelegated allows the range's leader. A write is delegated once at most.
+	notDelegated
+	// onlyHere is for a write that reads too much for a leader's worker, or for another node.
+	onlyHere
+)
+
+// retry is the error of an attempt that has provably applied nothing, for a reason that passes. No other
+// attempt of a write is repeated.
+type retry struct{ cause error }
+
+func (e retry) Error() string { return fmt.Sprint("router: try again: ", e.cause) }
+func (e retry) Unwrap() error { return e.cause }
+
+// errChanged is the cause of a retry that needs no pause, because the next attempt takes another way.
+var errChanged = errors.New("router: the write takes another way")
+
+// run performs a write of keys. It bounds the held bytes in place of admission, if the write has not passed that.
+func (o *write) run() (*mvcc.Result, error) {
 	if class := o.req.Class(); class.Client == (mvcc.Client{}) && !o.r.hasRoomForClass(class) {
-		o.finish(nil, fmt.Errorf("%w (%w)", ErrTooManyRequests, errHeld))
-		return
+		return nil, fmt.Errorf("%w (%w)", ErrTooManyRequests, errHeld)
 	}
-	o.spans = o.req.Spans()
-	o.size = requestBytes(o.req)
-	o.begin()
+	o.spans, o.size = o.req.Spans(), requestBytes(o.req)
+	return o.repeat(o.attempt)
+}
+
+// repeat makes attempts until one ends with anything but a retry.
+func (o *write) repeat(attempt func() (*mvcc.Result, error)) (res *mvcc.Result, err error) {
+	defer o.end()
+	for n := 1; ; n++ {
+		o.req.Stages.Enter(stages.Queue)
+		if err = o.route(); err == nil {
+			res, err = attempt()
+		}
+		again, ok := err.(retry) //nolint:errorlint // only the attempt itself can say so
+		if !ok {
+			return res, err
+		}
+		if err := o.pause(again.cause, n); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// route takes the newest directory for an attempt, which must not need a range that is known to be unavailable.
+func (o *write) route() error {
+	if err := o.t.err(); err != nil {
+		return err
+	}
+	if o.dir = o.r.dir.Load(); o.dir == nil {
+		return retry{}
+	}
+	if e := o.r.outages.ofWrite(o.dir, o.spans, o.size); e != nil {
+		return retry{e}
+	}
+	return nil
+}
+
+// pause waits until the cause of a retry may have passed. The write holds no latch and no lease meanwhile.
+func (o *write) pause(cause error, attempt int) error {
+	switch e := outageOf(cause); {
+	case errors.Is(cause, errChanged):
+		return nil
+	case errors.Is(cause, errManySpans):
+		return o.waitForSpans()
+	case e != nil:
+		o.endTurn()
+		if o.origin.delegated || o.origin.gated {
+			return e
+		}
+		return o.r.suspend(o.t, e, o.share)
+	}
+	o.req.Stages.Enter(stages.Queue)
+	o.r.learnFrom(cause)
+	if o.origin.delegated {
+		// The sender retries. A request that lingered here would share this node's fate.
+		return &rangepb.Error{Kind: rangepb.Dropped}
+	}
+	o.takeTurnAfter(cause, o.spans)
+	o.contention.reshaped = o.contention.reshaped || isReshaped(cause)
+	return o.r.backOff(o.t, o.dir, attempt)
+}
+
+// end gives back what the write has kept between its attempts.
+func (o *write) end() {
+	if o.stopDeadline != nil {
+		o.stopDeadline()
+	}
+	o.turn.close()
+	o.endTurn()
+}
+
+// attempt chooses the way of a write of keys, and takes it.
+func (o *write) attempt() (*mvcc.Result, error) {
+	revs := explicitRevisions(o.req.Txn, nil)
+	if len(revs) > 0 && o.point.Revision == 0 {
+		return nil, o.askForBounds()
+	}
+	if len(o.spans) == 0 { // a transaction of no operation but nested ones
+		return o.asRead()
+	}
+	// A revision that is out of bounds or negative matters only in the branch that is taken. The
+	// evaluation finds that branch, so it must see the bounds.
+	outOfBounds := slices.ContainsFunc(revs, func(rev int64) bool { return rev < 0 || o.point.allows(rev) != nil })
+	if outOfBounds || o.reach == onlyHere {
+		return o.transact()
+	}
+	if d, single := o.dir.within(o.spans); single { // no span of a request is empty
+		return o.writeOne(d)
+	}
+	if node, rangeID := o.commonLeader(); node != 0 {
+		return o.delegate(node, rangeID)
+	}
+	return o.transact()
+}
+
+// askForBounds asks the sequencer for the bounds of explicit revisions (etcd/T6), and has the write start
+// over. Revisions in bounds stay so: one that is not in the future never is again, and a compaction
+// meanwhile may be ordered after this request. So the range's leader can evaluate the transaction.
+func (o *write) askForBounds() error {
+	err := o.read(readPlan{noView: true, eval: func(p Point, _ mvcc.OpenView, _ []rangepb.Piece) error {
+		o.point = p
+		return nil
+	}})
+	if err != nil {
+		return err
+	}
+	return retry{errChanged}
+}
+
+// written is the answer of a range's leader, or of a node that has run a delegated request.
+type written struct {
+	res *mvcc.Result
+	rangepb.WriteAnswer
+}
+
+// writeOne gives the write to the leader of its only range (R4).
+func (o *write) writeOne(d *rangepb.RangeDescriptor) (*mvcc.Result, error) {
+	answer := &inbox[written]{t: o.t}
+	o.hold()
+	call := o.r.outages.begin(d.RangeId, o.size, nil)
+	withdraw := o.r.cfg.Ranges.Write(d.RangeId, d.Epoch, o.req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+		o.r.outages.end(call, a.Err)
+		o.letGo()
+		o.takeTurnAfter(a.Err, o.spans)
+		answer.put(written{res, a})
+	})
+	return o.awaitWritten(answer, withdraw)
+}
+
+// awaitWritten waits for the answer of whoever evaluates the write, and acts on it.
+func (o *write) awaitWritten(answer *inbox[written], withdraw func()) (*mvcc.Result, error) {
+	switch w, err := answer.only(); {
+	case err != nil:
+		if o.req.Abandoned != nil {
+			o.req.Abandoned.Store(true)
+		}
+		withdraw()
+		return nil, err
+	case w.NoEffect && w.res != nil:
+		o.r.sawRevision(w.Revision)
+		return w.res, nil
+	case w.NoEffect || isEvaluationError(w.Err):
+		return o.asRead()
+	case w.Err == nil:
+		if w.Revision <= 0 || w.res == nil {
+			panic(fmt.Sprintf("router: write answered with revision %d, result %v", w.Revision, w.res))
+		}
+		return o.finishAt(w.res, w.Revision)
+	case isTooWide(w.Err):
+		o.reach = onlyHere
+		return nil, retry{errChanged}
+	case passes(w.Err):
+		o.r.counters.writeRetries.Add(1)
+		return nil, retry{w.Err}
+	default:
+		return nil, clientError(w.Err)
+	}
+}
+
+// transact evaluates the write on this node under latches, and has the sequencer decide it (R7).
+func (o *write) transact() (*mvcc.Result, error) {
+	o.startDeadline()
+	var res *mvcc.Result
+	var steps [][]mvcc.Effect
+	x := o.newTransaction(o.r.cfg.Sequencer.NewOwner())
+	rev, err := x.run(func(v mvcc.View) (_ [][]mvcc.Effect, err error) {
+		if o.point.Revision == 0 { // no explicit revisions
+			res, err = mvcc.Evaluate(v, o.req, o.env())
+		} else {
+			res, err = evaluate(o.point, v, o.req, o.env())
+		}
+		if err == nil {
+			steps = [][]mvcc.Effect{res.Effects}
+		}
+		return steps, err
+	})
+	switch {
+	case errors.Is(err, errNoEffect):
+		return o.asRead()
+	case errors.Is(err, mvcc.ErrLeaseNotFound):
+		// If a put keeps that lease without naming it, the key is about to go. The sequencer's
+		// word on both at one revision decides.
+		return o.asRead()
+	case err != nil:
+		return nil, err
+	}
+	res.Effects = steps[0] // as they were committed
+	return o.finishAt(res, rev)
+}
+
+// finishAt completes the response of a write that was applied at rev.
+func (o *write) finishAt(res *mvcc.Result, rev int64) (*mvcc.Result, error) {
+	if err := o.t.offload(); err != nil {
+		return nil, err
+	}
+	res.Finish(rev)
+	o.r.sawRevision(rev)
+	return res, nil
+}
+
+// asRead answers what changed nothing, or was refused, as a read at R of all
+// its ranges (R4). If it would change something there, it is a write again.
+func (o *write) asRead() (res *mvcc.Result, err error) {
+	o.r.counters.rereads.Add(1)
+	err = o.read(readPlan{
+		spans: o.spans, share: o.share, leases: namedLeases(o.req),
+		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) (err error) {
+			env := o.env()
+			env.LeaseExists = p.leaseExists
+			if res, err = evaluate(p, v, o.req, env); err == nil && len(res.Effects) == 0 {
+				res.Finish(p.Revision)
+			}
+			return err
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	if len(res.Effects) > 0 {
+		o.point = Point{} // R has moved: a revision may be in bounds now
+		return nil, retry{errChanged}
+	}
+	return res, nil
+}
+
+// read runs a read for the write. If that needs an unavailable range, the write waits instead.
+func (o *write) read(plan readPlan) error {
+	plan.permit, plan.timing, plan.gated = o.req.Permit, o.req.Stages, true
+	err := o.r.readLinearizable(o.t, &plan)
+	if e := outageOf(err); e != nil {
+		e.bytes = o.size
+		return retry{e}
+	}
+	return err
+}
+
+// env is what the write is evaluated with on this node.
+func (o *write) env() mvcc.Env {
+	env := o.r.env(o.share)
+	if o.origin.delegated {
+		env.Budget = new(delegatedBudget)
+	}
+	return env
 }
 
 // requestBytes is about what a request takes in memory.
@@ -120,201 +356,19 @@ func (r *Router) hasRoomForClass(c mvcc.Class) bool {
 
 // hold counts the write as held until letGo. An expiry does not count, because the sequencer paces those.
 func (o *write) hold() {
-	if !o.isExpiry() {
+	if !o.origin.expiry {
 		o.r.held.Add(o.size)
 	}
 }
 
 // letGo ends a hold.
 func (o *write) letGo() {
-	if !o.isExpiry() {
+	if !o.origin.expiry {
 		o.r.held.Add(-o.size)
 	}
 }
 
-func (o *write) isExpiry() bool { return o.revoke != nil && o.revoke.expired }
-
 var errHeld = errors.New("router: the ranges hold too many writes")
-
-// endLocked marks the write as ended, and reports whether it was under way.
-func (o *write) endLocked() (underWay bool) {
-	underWay, o.mu.ended = !o.mu.ended, true
-	if underWay && o.mu.stopDeadline != nil {
-		o.mu.stopDeadline()
-	}
-	return underWay
-}
-
-func (o *write) cancel() { o.leave() }
-
-// leave leaves the write. What was sent goes on; latches are given back. It reports
-// whether the write was under way: then done is not called any more.
-func (o *write) leave() (underWay bool) {
-	o.mu.Lock()
-	underWay = o.endLocked()
-	m, rd, turn, deferral := o.mu.multi, o.mu.read, o.mu.turn, o.mu.deferral
-	o.mu.deferral = 0
-	o.mu.Unlock()
-	o.openLeases() // S ignores it if the commit came before
-	o.endTurn(turn, deferral)
-	if rd != nil {
-		rd.cancel()
-	}
-	if m != nil {
-		m.cancel()
-	}
-	o.call.abandon()
-	return underWay
-}
-
-func (o *write) finish(res *mvcc.Result, err error) {
-	o.mu.Lock()
-	if !o.endLocked() {
-		o.mu.Unlock()
-		return
-	}
-	turn, deferral := o.mu.turn, o.mu.deferral
-	o.mu.deferral = 0
-	o.mu.Unlock()
-	o.endTurn(turn, deferral)
-	o.done(res, err)
-}
-
-// finishAt gives the response of a write that was applied at rev.
-func (o *write) finishAt(res *mvcc.Result, rev int64) {
-	o.exec(func() {
-		res.Finish(rev)
-		o.r.sawRevision(rev)
-		o.finish(res, nil)
-	})
-}
-
-func (o *write) begin() {
-	o.mu.Lock()
-	if o.mu.ended {
-		o.mu.Unlock()
-		return
-	}
-	o.mu.attempt++
-	o.mu.multi, o.mu.read = nil, nil
-	o.dir = o.r.dir.Load()
-	o.mu.Unlock()
-	o.req.Stages.Enter(stages.Queue)
-
-	if o.dir == nil {
-		o.again(nil)
-		return
-	}
-	if e := o.r.outages.ofWrite(o.dir, o.spans, o.size); e != nil {
-		o.unavailable(e)
-		return
-	}
-	if o.revoke != nil {
-		if !o.delegateRevoke() {
-			o.closeLeases()
-		}
-		return
-	}
-	if !o.checked {
-		if revs := explicitRevisions(o.req.Txn, nil); len(revs) > 0 {
-			o.checkRevisions(revs)
-			return
-		}
-		o.checked = true
-	}
-	d, single := o.dir.within(o.spans) // no span of a request is empty
-	switch {
-	case len(o.spans) == 0: // a transaction of no operation but nested ones
-		o.asRead()
-	case single && !o.strict && !o.wide:
-		o.hold()
-		try, call := o.call.begin(), o.r.outages.begin(d.RangeId, o.size, nil)
-		o.call.made(try, o.r.cfg.Ranges.Write(d.RangeId, d.Epoch, o.req, func(res *mvcc.Result, w rangepb.WriteAnswer) {
-			o.r.outages.end(call, w.Err)
-			o.written(res, w)
-		}))
-	case !o.delegate():
-		o.coordinate()
-	}
-}
-
-// env is what the write is evaluated with on this node.
-func (o *write) env() mvcc.Env {
-	env := o.r.env(o.share)
-	if o.delegated {
-		env.Budget = new(delegatedBudget)
-	}
-	return env
-}
-
-// again starts over, with the newer directory or after a backoff.
-func (o *write) again(err error) {
-	o.req.Stages.Enter(stages.Queue)
-	var re *rangepb.Error
-	if errors.As(err, &re) {
-		o.r.learn(re.Descriptors)
-	}
-	if o.delegated {
-		// The sender retries. A request that lingered here would share this node's fate.
-		o.finish(nil, &rangepb.Error{Kind: rangepb.Dropped})
-		return
-	}
-	if isSentBack(err) {
-		o.takeTurn()
-	}
-	o.mu.Lock()
-	attempt := o.mu.attempt
-	o.mu.reshaped = o.mu.reshaped || isReshaped(err)
-	o.mu.Unlock()
-	o.r.retryLater(o.dir, attempt, o.begin)
-}
-
-// takeTurn makes the splits to come wait until the write is done: one has sent it
-// back.
-func (o *write) takeTurn() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.mu.turn == nil && !o.mu.ended {
-		o.mu.turn = o.r.turns.take(o.spans)
-	}
-}
-
-// waitForRoom starts over when there is room for the response.
-func (o *write) waitForRoom() {
-	o.req.Stages.Enter(stages.Queue)
-	o.r.whenRoom(o.share, func(err error) {
-		if err != nil {
-			o.finish(nil, err)
-			return
-		}
-		o.begin()
-	})
-}
-
-// written takes the answer of the range's leader; on the range's worker.
-func (o *write) written(res *mvcc.Result, w rangepb.WriteAnswer) {
-	o.letGo()
-	switch {
-	case w.NoEffect && res != nil:
-		o.r.sawRevision(w.Revision)
-		o.finish(res, nil)
-	case w.NoEffect || isEvaluationError(w.Err):
-		o.asRead()
-	case w.Err == nil:
-		if w.Revision <= 0 || res == nil {
-			panic(fmt.Sprintf("router: write answered with revision %d, result %v", w.Revision, res))
-		}
-		o.finishAt(res, w.Revision)
-	case isTooWide(w.Err):
-		o.wide = true
-		o.begin()
-	case passes(w.Err):
-		o.r.counters.writeRetries.Add(1)
-		o.again(w.Err)
-	default:
-		o.finish(nil, clientError(w.Err))
-	}
-}
 
 func isTooWide(err error) bool {
 	var re *rangepb.Error
@@ -331,10 +385,17 @@ func isEvaluationError(err error) bool {
 	return false
 }
 
-// clientError turns an error of a range that ends a write into the router's.
+// clientError turns an error of a range, or a refusal of the sequencer, that ends a write into the router's.
 func clientError(err error) error {
-	if reason, _ := txn.IsRefusal(err); reason == placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY {
+	switch reason, _ := txn.IsRefusal(err); reason {
+	case placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY:
 		return ErrReadOnly
+	case placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND:
+		return fmt.Errorf("%w (%w)", mvcc.ErrLeaseNotFound, err)
+	case placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE:
+		return fmt.Errorf("%w (%w)", ErrNoSpace, err)
+	case placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:
+		return fmt.Errorf("%w (%w)", ErrStalePermit, err)
 	}
 	var re *rangepb.Error
 	if !errors.As(err, &re) {
@@ -355,94 +416,6 @@ func clientError(err error) error {
 		return fmt.Errorf("%w (%w)", ErrStopped, err)
 	}
 	return err
-}
-
-// asRead answers what changed nothing, or was refused, as a read at R of all
-// its ranges (R4). If it would change something there, it is a write again.
-func (o *write) asRead() {
-	o.r.counters.rereads.Add(1)
-	var res *mvcc.Result
-	wouldChange := false
-	rd := &read{
-		r: o.r, spans: o.spans, permit: o.req.Permit, exec: o.exec, share: o.share, leases: namedLeases(o.req),
-		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) error {
-			env := o.env()
-			env.LeaseExists = p.leaseExists
-			var err error
-			res, err = evaluate(p, v, o.req, env)
-			if err != nil {
-				return err
-			}
-			if wouldChange = len(res.Effects) > 0; !wouldChange {
-				res.Finish(p.Revision)
-			}
-			return nil
-		},
-	}
-	rd.done = func(err error) {
-		switch {
-		case err != nil:
-			o.finish(nil, err)
-		case wouldChange:
-			o.checked = false // R has moved: a revision may be in bounds now
-			o.begin()
-		default:
-			o.finish(res, nil)
-		}
-	}
-	o.startRead(rd)
-}
-
-// startRead runs a read for the write. If that needs an unavailable range, the write waits instead.
-func (o *write) startRead(rd *read) {
-	done := rd.done
-	rd.gated, rd.done = true, func(err error) {
-		if e := outageOf(err); e != nil {
-			e.bytes = o.size
-			o.unavailable(e)
-		} else {
-			done(err)
-		}
-	}
-	o.mu.Lock()
-	if o.mu.ended {
-		o.mu.Unlock()
-		return
-	}
-	o.mu.multi, o.mu.read = nil, rd
-	o.mu.Unlock()
-	rd.timing = o.req.Stages
-	rd.begin()
-}
-
-// checkRevisions asks S for the bounds of the explicit revisions (etcd/T6). In
-// bounds they stay so (a revision that is not in the future never is again, and
-// a compaction meanwhile may be ordered after this request), so the range's
-// leader can evaluate the transaction. Out of bounds they matter only in the
-// branch that is taken, which the evaluation finds.
-func (o *write) checkRevisions(revs []int64) {
-	rd := &read{
-		r: o.r, permit: o.req.Permit, exec: o.exec, noView: true,
-		eval: func(p Point, _ mvcc.OpenView, _ []rangepb.Piece) error {
-			o.point = p
-			o.strict = false
-			for _, rev := range revs {
-				if rev < 0 || p.allows(rev) != nil {
-					o.strict = true
-				}
-			}
-			return nil
-		},
-	}
-	rd.done = func(err error) {
-		if err != nil {
-			o.finish(nil, err)
-			return
-		}
-		o.checked = true
-		o.begin()
-	}
-	o.startRead(rd)
 }
 
 // explicitRevisions appends the revisions that ranges of the transaction ask

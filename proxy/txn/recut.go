@@ -15,30 +15,18 @@ import (
 // already is such a case; the attempt begins again.
 var errMisfit = errors.New("txn: newer ranges do not fit")
 
-// Recut takes the answer to ActRecut: the ranges, in key order, that hold now
-// what the refused participant and those after it covered. They may be the same
-// ones again. If they do not cover exactly the same accesses, or lie before what
-// is latched, the attempt ends with Again.
-func (c *Coordinator) Recut(parts []Participant) []Action {
-	if c.cancelled {
-		return nil
-	}
-	c.expect(stateRecutting, "Recut")
+// CheckRecut checks that newer participants can take the place of parts[index:], while the latches of those
+// before stay. They must cover exactly the same accesses, and lie after what is latched. They may be the
+// same ones again.
+func CheckRecut(parts []Participant, index int, newer []Participant) error {
 	var last *Participant
-	if c.next > 0 {
-		last = &c.parts[c.next-1]
+	if index > 0 {
+		last = &parts[index-1]
 	}
-	err := checkOrder(last, parts)
-	if err == nil {
-		err = checkSameAccesses(c.parts[c.next:], parts)
+	if err := checkOrder(last, newer); err != nil {
+		return err
 	}
-	if err != nil {
-		return c.end(c.unlatch(c.next), Outcome{Verdict: Again, Err: err})
-	}
-	// A new array: the driver may still hold participants of the old one.
-	c.parts = slices.Concat(c.parts[:c.next], parts)
-	c.state = stateLatching
-	return []Action{c.latchNext()}
+	return checkSameAccesses(parts[index:], newer)
 }
 
 // checkOrder checks that participants come one after the other, the first after

@@ -107,7 +107,7 @@ var availabilityMutants = []mutant{
 	{
 		name: "queued-transactions-latch", rule: "promise 3",
 		change: "Transactions that were queued when a range was lost take their other latches in turn.",
-		edits:  []edit{{"proxy/router/multi.go", "if r.outages.refusesLatches(p.RangeID) {", "if false {"}},
+		edits:  []edit{{"proxy/router/latches.go", "if r.outages.refusesLatches(p.RangeID) {", "if false {"}},
 	},
 	{
 		name: "fence-not-named", rule: "promise 4",

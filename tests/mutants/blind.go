@@ -34,12 +34,12 @@ var blindMutants = []mutant{
 	{
 		name: "read-awaits-first-mark", rule: "R5",
 		change: "A read over several ranges waits in each for the m of the first range instead of its own.",
-		edits:  []edit{{"proxy/router/read.go", "min(o.point.At, a.Marks[i])", "min(o.point.At, a.Marks[0])"}},
+		edits:  []edit{{"proxy/router/read.go", "min(point.At, a.Marks[i])", "min(point.At, a.Marks[0])"}},
 	},
 	{
 		name: "unknown-commit-retried", rule: "R7",
 		change: "The coordinator repeats a transaction whose commit was sent and never answered, so it can be applied twice.",
-		edits:  []edit{{"proxy/txn/coordinator.go", "Outcome{Verdict: Unknown, Err: err}", "Outcome{Verdict: Again, Err: err}"}},
+		edits:  []edit{{"proxy/router/transaction.go", `fmt.Errorf("%w (%w)", ErrUnknownFate, d.err)`, "retry{d.err}"}},
 	},
 	{
 		name: "frontier-jumps-to-newest-cut", rule: "R6",

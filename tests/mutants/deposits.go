@@ -10,7 +10,7 @@ var depositMutants = []mutant{
 	{
 		name: "failed-deposit-referred-to", rule: "R7",
 		change: "A commit refers to a deposit that has failed.",
-		edits:  []edit{{"proxy/router/deposits.go", "if err == nil && !d.ended {", "if !d.ended {"}},
+		edits:  []edit{{"proxy/router/deposits.go", "case a.err != nil:", "case false:"}},
 	},
 	{
 		name: "deposit-not-stored", rule: "R7",
@@ -41,7 +41,7 @@ var depositMutants = []mutant{
 	{
 		name: "sent-commit-rejected", rule: "R7",
 		change: "A transaction is rejected at its deadline although its commit has been sent.",
-		edits:  []edit{{"proxy/router/deadline.go", "if o.cancelBeforeCommit() && o.leave() {", "if o.cancelBeforeCommit(); o.leave() {"}},
+		edits:  []edit{{"proxy/router/transaction.go", "switch d, err := decision.only(); {", "x.t.interruption = x.calledOff\n\tswitch d, err := decision.only(); {"}},
 		test:   &unitTest{"./proxy/router", "TestASentCommitIsNotRejectedAtTheDeadline"},
 	},
 	{

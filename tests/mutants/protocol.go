@@ -65,7 +65,7 @@ var protocolMutants = []mutant{
 	{
 		name: "read-one-revision-early", rule: "R5",
 		change: "A read waits for the revision before m.",
-		edits:  []edit{{"proxy/router/read.go", "min(o.point.At, a.Marks[i])", "min(o.point.At, max(a.Marks[i]-1, 1))"}},
+		edits:  []edit{{"proxy/router/read.go", "min(point.At, a.Marks[i])", "min(point.At, max(a.Marks[i]-1, 1))"}},
 	},
 	{
 		name: "query-ignores-epoch", rule: "R5",

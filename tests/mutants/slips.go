@@ -45,7 +45,7 @@ var slipMutants = []mutant{
 	{
 		name: "revoke-ends-without-commit", rule: "R8",
 		change: "A revoke whose keys have all gone before its latch reports success without ending the lease.",
-		edits:  []edit{{"proxy/router/revoke.go", "before the latch\n\t\to.commitRevoke()", "before the latch\n\t\to.revoked(0)"}},
+		edits:  []edit{{"proxy/router/revoke.go", "before the latch\n\t\treturn rv.commitWithoutKeys()", "before the latch\n\t\treturn Revoked{}, nil"}},
 	},
 	{
 		name: "feed-chunk-claims-resolved", rule: "R6",

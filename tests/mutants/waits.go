@@ -17,7 +17,7 @@ var waitMutants = []mutant{
 	{
 		name: "expiry-shares-queue", rule: "promise 1",
 		change: "A queue that clients have filled rejects the latches of lease expiries.",
-		edits:  []edit{{"proxy/router/multi.go", "System: m.o.isExpiry()", "System: false"}},
+		edits:  []edit{{"proxy/router/latches.go", "System: x.origin.expiry", "System: false"}},
 		test:   &unitTest{"./tests/simulation", "TestLeaseExpiresInAFullQueue"},
 	},
 	{
@@ -29,7 +29,7 @@ var waitMutants = []mutant{
 	{
 		name: "wide-write-latches-in-order", rule: "promise 1",
 		change: "After a conflict, a write over a thousand ranges latches them one by one.",
-		edits:  []edit{{"proxy/router/multi.go", "if o.usesAge(len(parts)) {", "if false {"}},
+		edits:  []edit{{"proxy/router/latches.go", "if n > 1 && (n > x.r.cfg.WideRanges || c.attempts > orderedAttempts) {", "if false {"}},
 		test:   &unitTest{"./tests/simulation", "TestWideWritesCommitBesideWriters"},
 	},
 	{

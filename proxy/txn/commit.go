@@ -1,0 +1,125 @@
+// Package txn has the pure parts of a transaction over several ranges (revisions.md R7): its
+// participants, the commit that divides its effects over them, and the sequencer's refusals. The router
+// coordinates the transaction.
+package txn
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// Participant is a range that the transaction reads or writes.
+type Participant struct {
+	RangeID uint64
+	Epoch   uint64
+	// Start and End bound the range's span, End nil: to the end of the
+	// keyspace.
+	Start, End []byte
+	// Spans are what the transaction touches in it.
+	Spans []mvcc.Access
+
+	// Term and Session come with the latch and go into the commit: the sequencer accepts
+	// it only while the range is open under them (R7).
+	Term, Session uint64
+}
+
+func (p *Participant) span() rangepb.Span { return rangepb.Span{Start: p.Start, End: p.End} }
+
+// String prints the participant as r7@3.
+func (p *Participant) String() string { return fmt.Sprintf("r%d@%d", p.RangeID, p.Epoch) }
+
+// Commit divides effects over the participants, which are in key order and do not overlap. Each step
+// has effects, and gets the next revision after the step before.
+func Commit(owner *placementpb.TxnID, parts []Participant, steps [][]mvcc.Effect) *placementpb.TxnCommit {
+	if err := checkOrder(nil, parts); err != nil {
+		panic(err.Error())
+	}
+	msg := &placementpb.TxnCommit{Owner: owner, Frees: true}
+	for i := range parts {
+		p := &parts[i]
+		msg.Participants = append(msg.Participants, &placementpb.Participant{RangeId: p.RangeID, Epoch: p.Epoch, Term: p.Term, Session: p.Session})
+	}
+	own := make([][]mvcc.Effect, len(parts))
+	for at, effects := range steps {
+		msg.Frees = msg.Frees && mvcc.OnlyDelete(effects)
+		for _, e := range effects {
+			i := partOf(parts, e.Key)
+			own[i] = append(own[i], e)
+		}
+		for i, part := range msg.Participants {
+			switch {
+			case len(own[i]) == 0:
+				continue
+			case len(steps) == 1:
+				part.Effects, part.Leases = mvcc.AppendEffects(nil, own[i]), leasesOf(own[i])
+			default:
+				part.Steps = append(part.Steps, &placementpb.Step{Revision: int64(at + 1), Effects: mvcc.AppendEffects(nil, own[i])})
+			}
+			own[i] = own[i][:0]
+		}
+	}
+	return msg
+}
+
+// leasesOf returns the leases that effects attach keys to, each once.
+func leasesOf(effects []mvcc.Effect) (leases []int64) {
+	seen := make(map[int64]bool)
+	for i := range effects {
+		if id := effects[i].Lease; id != 0 && !seen[id] {
+			seen[id] = true
+			leases = append(leases, id)
+		}
+	}
+	return leases
+}
+
+// partOf returns the participant that holds key. An effect outside all of them
+// means that the evaluation wrote what was not latched.
+func partOf(parts []Participant, key []byte) int {
+	// The last that does not start after the key.
+	i, found := slices.BinarySearchFunc(parts, key, func(p Participant, key []byte) int { return bytes.Compare(p.Start, key) })
+	if !found {
+		i--
+	}
+	if i >= 0 && parts[i].span().Contains(key) {
+		return i
+	}
+	panic(fmt.Sprintf("txn: effect on key %q outside the participants %v", key, parts))
+}
+
+// RefusedError is the sequencer's refusal of a transaction: nothing was applied.
+type RefusedError struct{ Reason placementpb.RefusalReason }
+
+func (e *RefusedError) Error() string {
+	return "transaction refused by the sequencer: " + e.Reason.String()
+}
+
+// Passes reports whether another attempt may succeed. Any other refusal is for the client.
+func (e *RefusedError) Passes() bool {
+	switch e.Reason {
+	case placementpb.RefusalReason_REFUSAL_REASON_NOT_REGISTERED,
+		placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH,
+		placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_RANGE,
+		placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING,
+		placementpb.RefusalReason_REFUSAL_REASON_ABORTED,
+		placementpb.RefusalReason_REFUSAL_REASON_BUSY,
+		placementpb.RefusalReason_REFUSAL_REASON_LEASE_CLOSED:
+		return true
+	}
+	return false
+}
+
+// IsRefusal returns the reason that the sequencer gave when err is its refusal.
+func IsRefusal(err error) (placementpb.RefusalReason, bool) {
+	var r *RefusedError
+	if errors.As(err, &r) {
+		return r.Reason, true
+	}
+	return placementpb.RefusalReason_REFUSAL_REASON_UNSPECIFIED, false
+}
