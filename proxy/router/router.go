@@ -73,7 +73,7 @@ type Config struct {
 	// ElectionTimeout is how long a range may serve nothing before it counts as unavailable. 0: 1 s.
 	ElectionTimeout time.Duration
 	// MaxPending bounds the requests that other nodes have delegated to this one. Those of
-	// clients are bounded by admission. 0: 20,000.
+	// clients are bounded by admission. 0: 8,192.
 	MaxPending int64
 	// MaxHeldBytes bounds the writes that ranges and S hold, in bytes of
 	// requests: what they were sent and have not answered, though its client
@@ -150,7 +150,7 @@ func (c *Config) EnsureDefaults() {
 		c.ElectionTimeout = time.Second
 	}
 	if c.MaxPending == 0 {
-		c.MaxPending = 20_000
+		c.MaxPending = 8192 // Each keeps a stack while it waits.
 	}
 	if c.SpanKeys == 0 {
 		c.SpanKeys = 4096

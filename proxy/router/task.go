@@ -25,6 +25,7 @@ type thread interface {
 	// nothing. An error ends the task.
 	park() error
 	// wake may be called from anywhere, but not under a lock: it may run the task up to its next wait.
+	// Its caller must not be locked to its thread, because Go then refuses to resume a coroutine.
 	wake()
 	// leaveWorker returns on a goroutine that may take its time, or when the task ends.
 	leaveWorker()
