@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"regexp"
 	"strings"
 	"time"
 
@@ -119,7 +120,10 @@ func (c *connection) open(ctx context.Context, opts ...grpc.DialOption) (*admin,
 	return c.openFirst(ctx, c.endpoints, opts...)
 }
 
-// openFirst logs in at the first of some endpoints that answers.
+// oldRelease matches the numbers of the releases before 0.8.0.
+var oldRelease = regexp.MustCompile(`^v?0\.[1-7]\.`)
+
+// openFirst logs in at the first of some endpoints that answers. It refuses a server before release 0.8.0.
 func (c *connection) openFirst(ctx context.Context, endpoints []string, opts ...grpc.DialOption) (*admin, error) {
 	var silent []string
 	problem := "no server answers; check --endpoints and the TLS flags"
@@ -153,6 +157,11 @@ func (c *connection) openFirst(ctx context.Context, endpoints []string, opts ...
 			var info *adminpb.ServerInfoResponse
 			info, err = a.ServerInfo(probe, &adminpb.ServerInfoRequest{})
 			a.nodeID, a.ofTenant = info.GetNodeId(), info.GetOfTenant()
+			if release := info.GetVersion(); oldRelease.MatchString(release) {
+				cancel()
+				closeQuietly(conn)
+				return nil, failf(exitNotHawser, "%s runs release %.40q, which would ignore parts of a request; use that release's own command until you have upgraded", endpoint, release)
+			}
 		} else if reached.Addr != nil {
 			problem = "a server is up, but logging in with a password needs a quorum; " +
 				"start the nodes that are down, use a client certificate, or raise --dial-timeout"

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/internal/migrate"
+	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -22,7 +23,7 @@ import (
 // This file keeps a node away from members that run an earlier release on data which it would
 // migrate. A member of this release migrates before it answers, so only those others state an old version.
 
-// refuseOlderPeers asks each other member once, if the data directory needs a migration, and fails if
+// refuseOlderPeers asks each other member, if the data directory needs a migration, and fails if
 // an older one answers. It only reads the directory. A member that is down is left to the admission.
 func (n *Node) refuseOlderPeers(ctx context.Context) error {
 	c := &n.cfg
@@ -49,9 +50,12 @@ func (n *Node) refuseOlderPeers(ctx context.Context) error {
 			continue
 		}
 		asking.Go(func() {
-			found, err := n.askPeer(ctx, m.PeerUrls)
-			if status.Code(err) == codes.Unimplemented || found.GetClusterId() == stopped.Identity.ClusterID && migrate.Needed(found.StoredVersion) {
-				older[i] = membership.OlderPeerError{Peer: fmt.Sprintf("%s (%q)", placementpb.NodeID(m.NodeId), m.Name)}
+			peer := fmt.Sprintf("%s (%q)", placementpb.NodeID(m.NodeId), m.Name)
+			switch found, err := n.askPeerPatiently(ctx, m.PeerUrls); {
+			case status.Code(err) == codes.Unimplemented || found.GetClusterId() == stopped.Identity.ClusterID && migrate.Needed(found.StoredVersion):
+				older[i] = membership.OlderPeerError{Peer: peer}
+			case err != nil:
+				n.log.Warn("a member does not answer, and is taken to be stopped", zap.String("member", peer), zap.Error(err))
 			}
 		})
 	}
@@ -60,6 +64,20 @@ func (n *Node) refuseOlderPeers(ctx context.Context) error {
 		return fmt.Errorf("%w; the data directory is unchanged", err)
 	}
 	return ctx.Err()
+}
+
+// migrationAsks is how often a silent member is asked, an election timeout apart. The network or the names of a new
+// container may not work at once, and a migration cannot be undone.
+const migrationAsks = 4
+
+// askPeerPatiently is askPeer, repeated while the member does not answer.
+func (n *Node) askPeerPatiently(ctx context.Context, urls []string) (*placementpb.DiscoverResponse, error) {
+	for asks := 1; ; asks++ {
+		found, err := n.askPeer(ctx, urls)
+		if err == nil || status.Code(err) == codes.Unimplemented || asks == migrationAsks || !waits.Sleep(ctx, n.cfg.ElectionTimeout) {
+			return found, err
+		}
+	}
 }
 
 // storedVersionAt asks a member for the cluster version of its data directory. Every release states

@@ -107,7 +107,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: The planner is off or the upgrade is unfinished, so nothing is repaired or split.
+          summary: The planner is off, so nothing is repaired or split.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#settings
   - name: hawser-sequencer
     rules:

@@ -198,7 +198,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: hawser, instance: n1, severity: warning}
             exp_annotations:
-              summary: The planner is off or the upgrade is unfinished, so nothing is repaired or split.
+              summary: The planner is off, so nothing is repaired or split.
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#settings
   - interval: 1m
     input_series:

@@ -53,8 +53,6 @@ type Config struct {
 	// Incarnation is the node's: see placementpb.Node. Empty: S does not check it.
 	Incarnation []byte
 	// StoredVersion returns the cluster version to which the node's data directory is raised. nil: the highest.
-	// returns the one to which its data directory is raised. 0 and nil mean version 1.
-	MaxVersion    placementpb.Version
 	StoredVersion func() uint32
 	// MetaReplica is this node's replica of the meta group, 0 if it has none. MetaTerm
 	// returns the newest term that the replica has seen, before its vote in that term

@@ -109,7 +109,7 @@ type AdminClient interface {
 	// CancelJob cancels a job of the planner.
 	CancelJob(ctx context.Context, in *CancelJobRequest, opts ...grpc.CallOption) (*CancelJobResponse, error)
 	// CheckRanges compares the replicas of ranges by hash, and has corrupt ones replaced. It ends
-	// with its stream. NotFound: no such range. FailedPrecondition: the cluster version is 1.
+	// with its stream. NotFound: no such range.
 	CheckRanges(ctx context.Context, in *CheckRangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CheckRangesResponse], error)
 	// Usage returns the keys and bytes under a prefix. Like Top and HeatMap, it needs no quorum,
 	// and names the servers that do not answer. InvalidArgument: a field is above its limit.
@@ -472,7 +472,7 @@ type AdminServer interface {
 	// CancelJob cancels a job of the planner.
 	CancelJob(context.Context, *CancelJobRequest) (*CancelJobResponse, error)
 	// CheckRanges compares the replicas of ranges by hash, and has corrupt ones replaced. It ends
-	// with its stream. NotFound: no such range. FailedPrecondition: the cluster version is 1.
+	// with its stream. NotFound: no such range.
 	CheckRanges(*CheckRangesRequest, grpc.ServerStreamingServer[CheckRangesResponse]) error
 	// Usage returns the keys and bytes under a prefix. Like Top and HeatMap, it needs no quorum,
 	// and names the servers that do not answer. InvalidArgument: a field is above its limit.

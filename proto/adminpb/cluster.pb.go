@@ -87,9 +87,8 @@ type ClusterSettings struct {
 	MergeAfterMs  *uint64 `protobuf:"varint,3,opt,name=merge_after_ms,json=mergeAfterMs,proto3,oneof" json:"merge_after_ms,omitempty"`
 	RepairAfterMs *uint64 `protobuf:"varint,4,opt,name=repair_after_ms,json=repairAfterMs,proto3,oneof" json:"repair_after_ms,omitempty"`
 	Planner       *bool   `protobuf:"varint,5,opt,name=planner,proto3,oneof" json:"planner,omitempty"`
-	// fast_ranges can be false from cluster version 4. Earlier releases leave it out.
-	FastRanges *bool `protobuf:"varint,6,opt,name=fast_ranges,json=fastRanges,proto3,oneof" json:"fast_ranges,omitempty"`
-	// The settings of scheduled backups need cluster version 3. backup_url is empty for off.
+	FastRanges    *bool   `protobuf:"varint,6,opt,name=fast_ranges,json=fastRanges,proto3,oneof" json:"fast_ranges,omitempty"`
+	// backup_url is empty for off.
 	BackupUrl            *string `protobuf:"bytes,10,opt,name=backup_url,json=backupUrl,proto3,oneof" json:"backup_url,omitempty"`
 	BackupIntervalMs     *uint64 `protobuf:"varint,11,opt,name=backup_interval_ms,json=backupIntervalMs,proto3,oneof" json:"backup_interval_ms,omitempty"`
 	BackupFullIntervalMs *uint64 `protobuf:"varint,12,opt,name=backup_full_interval_ms,json=backupFullIntervalMs,proto3,oneof" json:"backup_full_interval_ms,omitempty"`
@@ -97,11 +96,10 @@ type ClusterSettings struct {
 	BackupRetentionMs *uint64 `protobuf:"varint,13,opt,name=backup_retention_ms,json=backupRetentionMs,proto3,oneof" json:"backup_retention_ms,omitempty"`
 	BackupHoldMs      *uint64 `protobuf:"varint,14,opt,name=backup_hold_ms,json=backupHoldMs,proto3,oneof" json:"backup_hold_ms,omitempty"`
 	// backup_recipients are age public keys, separated by commas.
-	BackupRecipients *string `protobuf:"bytes,15,opt,name=backup_recipients,json=backupRecipients,proto3,oneof" json:"backup_recipients,omitempty"`
-	// tenant_defaults can be set from cluster version 5.
-	TenantDefaults *TenantDefaults `protobuf:"bytes,80,opt,name=tenant_defaults,json=tenantDefaults,proto3" json:"tenant_defaults,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	BackupRecipients *string         `protobuf:"bytes,15,opt,name=backup_recipients,json=backupRecipients,proto3,oneof" json:"backup_recipients,omitempty"`
+	TenantDefaults   *TenantDefaults `protobuf:"bytes,80,opt,name=tenant_defaults,json=tenantDefaults,proto3" json:"tenant_defaults,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ClusterSettings) Reset() {

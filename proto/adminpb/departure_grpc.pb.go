@@ -29,7 +29,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TenantDepartures is served beside Tenants, under the same rules. It needs cluster version 5. The tenant's own
+// TenantDepartures is served beside Tenants, under the same rules. The tenant's own
 // part is Follow.GetFollowStatus and Follow.Fence, which concern only the tenant if one of its users calls them.
 type TenantDeparturesClient interface {
 	// AllowMove gives or revokes the consent that a new fence of the tenant needs.
@@ -70,7 +70,7 @@ func (c *tenantDeparturesClient) Unfence(ctx context.Context, in *UnfenceRequest
 // All implementations must embed UnimplementedTenantDeparturesServer
 // for forward compatibility.
 //
-// TenantDepartures is served beside Tenants, under the same rules. It needs cluster version 5. The tenant's own
+// TenantDepartures is served beside Tenants, under the same rules. The tenant's own
 // part is Follow.GetFollowStatus and Follow.Fence, which concern only the tenant if one of its users calls them.
 type TenantDeparturesServer interface {
 	// AllowMove gives or revokes the consent that a new fence of the tenant needs.

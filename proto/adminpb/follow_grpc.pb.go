@@ -32,7 +32,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Follow is served beside Admin, under the same rules. Changes need cluster version 3.
+// Follow is served beside Admin, under the same rules.
 // InvalidArgument: the request is malformed. FailedPrecondition: the state of this cluster or of
 // the source does not allow it, which includes a source that is unreachable or rejects the login.
 // It is also the code of a risk that the request does not accept. Both change nothing.
@@ -113,7 +113,7 @@ func (c *followClient) Fence(ctx context.Context, in *FenceRequest, opts ...grpc
 // All implementations must embed UnimplementedFollowServer
 // for forward compatibility.
 //
-// Follow is served beside Admin, under the same rules. Changes need cluster version 3.
+// Follow is served beside Admin, under the same rules.
 // InvalidArgument: the request is malformed. FailedPrecondition: the state of this cluster or of
 // the source does not allow it, which includes a source that is unreachable or rejects the login.
 // It is also the code of a risk that the request does not accept. Both change nothing.

@@ -32,7 +32,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TenantMoves is Follow and Preflight for one tenant. Its calls need root, a quorum and cluster version 5.
+// TenantMoves is Follow and Preflight for one tenant. Its calls need root and a quorum.
 // The revisions in a status are the source's, except for the promotion's bumped_to.
 type TenantMovesClient interface {
 	// StartMove closes an empty tenant and begins to fill it. During a move it replaces the settings.
@@ -107,7 +107,7 @@ func (c *tenantMovesClient) CheckMove(ctx context.Context, in *MoveRequest, opts
 // All implementations must embed UnimplementedTenantMovesServer
 // for forward compatibility.
 //
-// TenantMoves is Follow and Preflight for one tenant. Its calls need root, a quorum and cluster version 5.
+// TenantMoves is Follow and Preflight for one tenant. Its calls need root and a quorum.
 // The revisions in a status are the source's, except for the promotion's bumped_to.
 type TenantMovesServer interface {
 	// StartMove closes an empty tenant and begins to fill it. During a move it replaces the settings.

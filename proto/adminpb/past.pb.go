@@ -101,7 +101,7 @@ type DescribePastResponse struct {
 	// from which they can be watched.
 	OldestState  int64 `protobuf:"varint,3,opt,name=oldest_state,json=oldestState,proto3" json:"oldest_state,omitempty"`
 	OldestChange int64 `protobuf:"varint,4,opt,name=oldest_change,json=oldestChange,proto3" json:"oldest_change,omitempty"`
-	// marks are as in hawser.placementpb.RevisionTimes. They are empty below cluster version 7.
+	// marks are as in hawser.placementpb.RevisionTimes.
 	Marks []byte `protobuf:"bytes,5,opt,name=marks,proto3" json:"marks,omitempty"`
 	// unix_ms is the cluster's date.
 	UnixMs int64 `protobuf:"varint,6,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`

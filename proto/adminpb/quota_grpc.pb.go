@@ -33,7 +33,7 @@ const (
 //
 // Quotas is served beside Admin, under the same rules.
 type QuotasClient interface {
-	// SetQuota and SetLimit need cluster version 3. InvalidArgument: a value is out of bounds, or the
+	// SetQuota and SetLimit fail with InvalidArgument if a value is out of bounds, or the
 	// prefix overlaps another quota. NotFound: no such user, or nothing to remove.
 	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*SetQuotaResponse, error)
 	SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error)
@@ -96,7 +96,7 @@ func (c *quotasClient) ListLimits(ctx context.Context, in *ListLimitsRequest, op
 //
 // Quotas is served beside Admin, under the same rules.
 type QuotasServer interface {
-	// SetQuota and SetLimit need cluster version 3. InvalidArgument: a value is out of bounds, or the
+	// SetQuota and SetLimit fail with InvalidArgument if a value is out of bounds, or the
 	// prefix overlaps another quota. NotFound: no such user, or nothing to remove.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
 	SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error)

@@ -446,7 +446,7 @@ func (x *Tenant) GetImporting() bool {
 	return false
 }
 
-// HistoryQuota bounds a tenant's history. Setting it needs cluster version 5.
+// HistoryQuota bounds a tenant's history.
 type HistoryQuota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// bytes is 0 for no bound.
@@ -667,7 +667,7 @@ type CreateTenantRequest struct {
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Prefix []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Users  []string               `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
-	// read_only_users belong to the tenant too, and may only read. They need cluster version 5.
+	// read_only_users belong to the tenant too, and may only read.
 	ReadOnlyUsers []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
 	// retention_seconds is 0, and a bound is absent, for the default in the cluster settings.
 	RetentionSeconds int64         `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`

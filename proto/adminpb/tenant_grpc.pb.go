@@ -31,7 +31,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Tenants is served beside Admin, under the same rules. Changes need cluster version 4 and
+// Tenants is served beside Admin, under the same rules. Changes need
 // authentication. InvalidArgument: a value is out of bounds. NotFound: no such tenant or user.
 // FailedPrecondition: the change conflicts with a tenant, a user or the state of the cluster, or it has
 // risks that the request does not accept.
@@ -96,7 +96,7 @@ func (c *tenantsClient) ListTenants(ctx context.Context, in *ListTenantsRequest,
 // All implementations must embed UnimplementedTenantsServer
 // for forward compatibility.
 //
-// Tenants is served beside Admin, under the same rules. Changes need cluster version 4 and
+// Tenants is served beside Admin, under the same rules. Changes need
 // authentication. InvalidArgument: a value is out of bounds. NotFound: no such tenant or user.
 // FailedPrecondition: the change conflicts with a tenant, a user or the state of the cluster, or it has
 // risks that the request does not accept.
@@ -366,7 +366,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TenantImports is served beside Tenants, under the same rules. It needs cluster version 5.
+// TenantImports is served beside Tenants, under the same rules.
 type TenantImportsClient interface {
 	// StepImport takes one step of an import (R18). The caller writes the leases and keys between LOAD and END.
 	StepImport(ctx context.Context, in *StepImportRequest, opts ...grpc.CallOption) (*StepImportResponse, error)
@@ -394,7 +394,7 @@ func (c *tenantImportsClient) StepImport(ctx context.Context, in *StepImportRequ
 // All implementations must embed UnimplementedTenantImportsServer
 // for forward compatibility.
 //
-// TenantImports is served beside Tenants, under the same rules. It needs cluster version 5.
+// TenantImports is served beside Tenants, under the same rules.
 type TenantImportsServer interface {
 	// StepImport takes one step of an import (R18). The caller writes the leases and keys between LOAD and END.
 	StepImport(context.Context, *StepImportRequest) (*StepImportResponse, error)

@@ -72,12 +72,6 @@ func (s *Settings) BackupPolicy() BackupPolicy {
 	}
 }
 
-// HasBackupFields reports whether any setting of scheduled backups is present.
-func (s *Settings) HasBackupFields() bool {
-	return s != nil && (s.BackupUrl != nil || s.BackupRecipients != nil || s.BackupIntervalMs != nil ||
-		s.BackupFullIntervalMs != nil || s.BackupRetentionMs != nil || s.BackupHoldMs != nil)
-}
-
 // Check says what is wrong with the policy. It never repeats a text, which may be a secret that was
 // pasted by mistake.
 func (p BackupPolicy) Check() error {

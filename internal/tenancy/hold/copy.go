@@ -20,7 +20,7 @@ const (
 
 // Config connects a Copy to its server.
 type Config struct {
-	// Possible reports whether the cluster has holds at all: it has version 5, tenants and a bound.
+	// Possible reports whether the cluster has holds at all: it has tenants and a bound.
 	Possible func() bool
 	// HighestFloor returns the highest floor in the keyspace, or -1.
 	HighestFloor func() int64
