@@ -71,6 +71,9 @@ type half struct {
 	// lack: they are taken as spread evenly over the keys.
 	keys      int64
 	unflushed float64
+	// segments is nil unless samples correct the sizes of the engine. scale makes their sum the engine's.
+	segments []segment
+	scale    float64
 }
 
 // scan is Scan, counted.
@@ -87,12 +90,16 @@ func (h *half) scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue
 	return err
 }
 
+// estimate returns a key near the middle of a span that is too large to be read.
 func (h *half) estimate() ([]byte, error) {
 	var err error
 	if h.keys, err = h.count(h.end); err != nil || h.keys < 2 {
 		return nil, err
 	}
 	h.unflushed = float64(h.s.db.Metrics().MemTable.Size)
+	if err := h.sampleSegments(); err != nil {
+		return nil, err
+	}
 	total, err := h.weight(h.end)
 	if err != nil {
 		return nil, err
@@ -128,8 +135,8 @@ func (h *half) weight(key []byte) (float64, error) {
 	return disk + h.unflushed*float64(keys)/float64(h.keys), err
 }
 
-// disk is about the bytes that [start, end) has in files.
-func (h *half) disk(start, end []byte) (float64, error) {
+// stored is the engine's estimate of the bytes that [start, end) has in files.
+func (h *half) stored(start, end []byte) (float64, error) {
 	if end != nil && bytes.Compare(start, end) >= 0 {
 		return 0, nil
 	}

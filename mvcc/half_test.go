@@ -59,10 +59,11 @@ func TestHalfOfALargeRange(t *testing.T) {
 		"even": {20_000, plain, func(int) int { return 100 }, true, 5},
 		// The engine flushes some of it by itself, at any time: what it flushes during
 		// the search counts in memory and in files, for the first keys.
-		"in memory": {20_000, plain, func(int) int { return 5 }, false, 20},
-		// These stay below LargeRowBytes. The engine spreads the size of larger values evenly over their SSTable.
-		"large values first":     {20_000, plain, func(i int) int { return 10 + max(0, 900-i/8) }, true, 5},
+		"in memory":              {20_000, plain, func(int) int { return 5 }, false, 20},
+		"large values first":     {20_000, plain, func(i int) int { return 10 + max(0, 4000-2*i) }, true, 5},
 		"large values last":      {20_000, plain, func(i int) int { return 10 + max(0, i-19_000) }, true, 8},
+		"large values late":      {20_000, plain, func(i int) int { return 10 + 3000*(i/12_000) }, true, 8},
+		"large values at random": {20_000, plain, func(i int) int { return 10 + i*i%7*i%5*1000 }, true, 8},
 		"few and large, one run": {600, plain, func(int) int { return 10_000 }, true, 5},
 		"one is huge": {600, plain, func(i int) int {
 			if i == 400 {
