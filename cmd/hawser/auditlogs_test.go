@@ -121,7 +121,10 @@ func TestAuthorsOfLeasesAndLocksOnEveryMember(t *testing.T) {
 	app.check(key, err)
 	waiting, leave := context.WithCancel(ctx)
 	go func(lease clientv3.LeaseID) { _, _ = lock(waiting, root, lease) }(grant(root, 3600))
-	awaitKeys("/app/lock/", 2)
+	// As in etcd, only a waiter whose put has been answered takes its key along.
+	testcluster.Wait(t, func() string { return "the waiter's record" }, func() bool {
+		return len(root.changes("changes", "/app/lock/", "--since", since, "--by", "root", "--audit-log", logs)) == 1
+	})
 	leave()
 	awaitKeys("/app/lock/", 1)
 	for _, r := range []*undoRig{app, root} { // The second deletes nothing.
