@@ -43,8 +43,12 @@ func (o *Object) isAutomatic() bool {
 // EndpointSlice goes back to an earlier generation, that controller distrusts its cache and stops for good.
 func IsDerived(value []byte) bool {
 	o, _ := Recognize(value)
-	isEndpoints := o.Kind == "EndpointSlice" && o.Group() == "discovery.k8s.io" || o.Kind == "Endpoints" && o.Group() == ""
-	return isEndpoints && !o.Deleting && len(o.Managers) > 0 && o.isAutomatic()
+	return !o.Deleting && (o.IsGeneratedSlice() || o.Kind == "Endpoints" && o.Group() == "" && len(o.Managers) > 0 && o.isAutomatic())
+}
+
+// IsGeneratedSlice reports whether the object is an EndpointSlice of Kubernetes' own controller, which gives it a random name.
+func (o *Object) IsGeneratedSlice() bool {
+	return o.Kind == "EndpointSlice" && o.Group() == "discovery.k8s.io" && len(o.Managers) > 0 && o.isAutomatic()
 }
 
 // IsBeingDeleted reports whether a value is an object whose deletion has begun.

@@ -111,7 +111,7 @@ func (w *Writer) writeObject(ctx context.Context, s Step) error {
 		return err
 	}
 	defer w.advance(1)
-	w.orphans.expectBeside(&s)
+	w.orphans.expectBeside(&s, w.plan.objects.replacesSlices(s.object.node))
 	var standIn []byte
 	for attempt := 1; ; attempt++ {
 		if s.object.supplants && attempt < supplantAttempts {

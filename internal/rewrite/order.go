@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"hash/maphash"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/hawser-kv/hawser/internal/kube"
@@ -17,6 +18,8 @@ import (
 //   - An owner without an owner is followed at once by its dependents, before its controller makes others.
 //   - Encrypted objects follow all others, which may be their owners.
 //   - Deletes come last. Owners go first, so that none replaces its dependents, and namespaces and definitions last.
+//   - The EndpointSlices of a Service that comes back are the exception. Their controller makes others at once, and
+//     would delete either. So they are written at the very end, and those others are then deleted.
 const (
 	encryptedWave   = math.MaxUint32 / 2
 	firstDeleteWave = encryptedWave + 1
@@ -56,7 +59,7 @@ type node struct {
 	namespace, group name
 	action           Action
 	// isContainer marks a namespace or a definition.
-	isContainer, isEncrypted, ownsOthers bool
+	isContainer, isEncrypted, isSlice, ownsOthers bool
 
 	placed bool
 	place  place
@@ -105,6 +108,7 @@ func (g *graph) add(s *Step, present []byte) objectMark {
 	_, group, _ := strings.Cut(o.Name, ".") // A definition is named after its plural and its group.
 	g.name(id, nameOf("group", group), o.IsDefinition())
 	n.isContainer = o.IsNamespace() || o.IsDefinition()
+	n.isSlice = s.Action == Create && o.IsGeneratedSlice()
 	g.nodes = append(g.nodes, n)
 	if o.Encrypted && s.Action == Create {
 		if g.encrypted++; g.encrypted == 1 {
@@ -143,6 +147,12 @@ func (g *graph) dependsOnOthers(id nodeID) bool {
 	return len(g.find(n, n.namespace))+len(g.find(n, n.owners...)) > 0
 }
 
+// replacesSlices reports whether an object is an EndpointSlice that comes back with its Service.
+func (g *graph) replacesSlices(id nodeID) bool {
+	n := g.node(id)
+	return n.isSlice && slices.ContainsFunc(g.find(n, n.owners...), func(owner nodeID) bool { return g.node(owner).action == Create })
+}
+
 // markOwners prepares placeOf, once all nodes are added.
 func (g *graph) markOwners() {
 	for i := range g.nodes {
@@ -170,6 +180,8 @@ func (g *graph) placeOf(id nodeID) place {
 				p.wave = max(p.wave, g.placeOf(owner).wave+1)
 			}
 		}
+	case g.replacesSlices(id):
+		p.wave, p.settles = lastWave, true
 	case n.isEncrypted:
 		p.wave = encryptedWave
 	default:

@@ -13,42 +13,60 @@ import (
 // orphanPage is how many objects are read at a time in the search for orphans.
 const orphanPage = 500
 
-// orphans says where the dependents of overwritten stand-ins are. The garbage collector leaves these alone,
-// because it has seen no delete of their owner. The zero value is empty.
+// orphans says where the objects are that controllers have made during a plan, and that nobody would remove in favour
+// of the originals. Those are the dependents of overwritten stand-ins, since the garbage collector has seen no delete
+// of their owner, and a Service's new EndpointSlices.
 type orphans struct {
 	// standIns has the UIDs of the overwritten objects, and originals those of the objects in their place.
 	standIns, originals map[string]bool
-	// folders has the keys of the originals' dependents, each up to its last slash and without that.
+	// slices has the UIDs of the EndpointSlices that have come back, and services those of their owners.
+	slices, services map[string]bool
+	// folders has the keys of those slices and of the originals' dependents, each up to its last slash and without that.
 	folders map[string]bool
 }
 
+func newOrphans() orphans {
+	return orphans{map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}, map[string]bool{}}
+}
+
 func (o *orphans) overwrote(standIn, original []byte) {
-	if o.standIns == nil {
-		*o = orphans{map[string]bool{}, map[string]bool{}, map[string]bool{}}
-	}
 	made, _ := kube.Recognize(standIn)
 	old, _ := kube.Recognize(original)
 	o.standIns[made.UID], o.originals[old.UID] = true, true
 }
 
-// expectBeside notes the resource and the namespace of a step's object, if one of its owners had an overwritten stand-in.
-func (o *orphans) expectBeside(s *Step) {
-	if slash := bytes.LastIndexByte(s.Key, '/'); len(o.originals) > 0 && slash >= 0 && slices.ContainsFunc(ownersOf(s.Value), among(o.originals)) {
+// expectBeside notes the resource and the namespace of a step's object, if it replaces slices or one of its owners
+// had an overwritten stand-in.
+func (o *orphans) expectBeside(s *Step, replacesSlices bool) {
+	slash := bytes.LastIndexByte(s.Key, '/')
+	if slash < 0 || !replacesSlices && len(o.originals) == 0 {
+		return
+	}
+	object, _ := kube.Recognize(s.Value)
+	if replacesSlices {
+		o.slices[object.UID], o.services[object.Owners[0].UID] = true, true
+	}
+	if replacesSlices || slices.ContainsFunc(object.Owners, among(o.originals)) {
 		o.folders[string(s.Key[:slash])] = true
 	}
 }
 
-func ownersOf(value []byte) []kube.Owner {
-	o, _ := kube.Recognize(value)
-	return o.Owners
+// includes reports whether a value is one of the orphans.
+func (o *orphans) includes(value []byte) bool {
+	object, _ := kube.Recognize(value)
+	if object.IsGeneratedSlice() && !o.slices[object.UID] && slices.ContainsFunc(object.Owners, among(o.services)) {
+		return true
+	}
+	return len(object.Owners) > 0 && len(slices.DeleteFunc(object.Owners, among(o.standIns))) == 0
 }
 
 func among(uids map[string]bool) func(kube.Owner) bool {
 	return func(owner kube.Owner) bool { return uids[owner.UID] }
 }
 
-// deleteOrphans deletes the objects that only overwritten stand-ins own.
+// deleteOrphans deletes those that were created since the first write.
 func (w *Writer) deleteOrphans(ctx context.Context) error {
+	first := w.result.First
 	for folder := range w.orphans.folders {
 		for from, more := []byte(folder+"/"), true; more; {
 			w.mu.Lock()
@@ -60,7 +78,7 @@ func (w *Writer) deleteOrphans(ctx context.Context) error {
 			deletes, deleteCtx := newWrites(ctx)
 			for _, kv := range page.Kvs {
 				from = append(bytes.Clone(kv.Key), 0)
-				if owners := ownersOf(kv.Value); len(owners) == 0 || len(slices.DeleteFunc(owners, among(w.orphans.standIns))) > 0 {
+				if kv.CreateRevision < first || !w.orphans.includes(kv.Value) {
 					continue
 				}
 				deletes.Go(func() error {

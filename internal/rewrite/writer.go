@@ -81,7 +81,7 @@ func (r *Result) wrote(first, last int64) {
 // Write carries out the steps that write: Kubernetes' objects in waves, after all other keys in key order.
 // The result includes that of earlier plans.
 func (w *Writer) Write(ctx context.Context, p *Plan) (Result, error) {
-	w.plan, w.done, w.orphans = p, 0, orphans{}
+	w.plan, w.done, w.orphans = p, 0, newOrphans()
 	p.objects.markOwners()
 	objects := &waves{objects: &p.objects, sorter: p.newSorter(), settles: map[uint32]bool{}}
 	defer objects.sorter.Close()

@@ -350,6 +350,28 @@ func TestAStandInThatWinsEveryRaceLeavesNoDependents(t *testing.T) {
 	})
 }
 
+func TestEndpointSlicesReplaceThoseOfTheController(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		s, service, other := newStore(1), object("Service", "a", "web"), object("Service", "a", "other")
+		slice := func(name string, owner kube.Object) kube.Object {
+			o := object("EndpointSlice", "a", name, owner)
+			o.APIVersion, o.Managers = "discovery.k8s.io/v1", []string{"kube-controller-manager"}
+			return o
+		}
+		original, made, unrelated := slice("web-old", service), slice("web-new", service), slice("other-new", other)
+		s.controller = func(w write) {
+			if w.key == keyOf(service) {
+				s.put(keyOf(made), kubevalue.Protobuf(made, ""))
+				s.put(keyOf(unrelated), kubevalue.Protobuf(unrelated, ""))
+			}
+		}
+		s.rewrite(t, valuesOf(service, original))
+		if s.keys[keyOf(original)] == nil || s.keys[keyOf(made)] != nil || s.keys[keyOf(unrelated)] == nil {
+			t.Errorf("the writes are %v", s.writes)
+		}
+	})
+}
+
 func TestAnObjectWithAnotherUIDIsDeletedFirst(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s, old := newStore(1), object("Deployment", "a", "d")
