@@ -19,10 +19,11 @@ import (
 //   - Encrypted objects follow all others, which may be their owners.
 //   - Deletes come last. Owners go first, so that none replaces its dependents, and namespaces and definitions last.
 //   - The EndpointSlices of a Service that comes back are the exception. Their controller makes others at once, and
-//     would delete either. So they are written at the very end, and those others are then deleted.
+//     would delete either. So they are written after the deletes of other objects, and those others are then deleted.
 const (
 	encryptedWave   = math.MaxUint32 / 2
 	firstDeleteWave = encryptedWave + 1
+	sliceWave       = math.MaxUint32 / 4 * 3
 	lastWave        = math.MaxUint32
 )
 
@@ -181,7 +182,7 @@ func (g *graph) placeOf(id nodeID) place {
 			}
 		}
 	case g.replacesSlices(id):
-		p.wave, p.settles = lastWave, true
+		p.wave, p.settles = sliceWave, true
 	case n.isEncrypted:
 		p.wave = encryptedWave
 	default:

@@ -365,7 +365,11 @@ func TestEndpointSlicesReplaceThoseOfTheController(t *testing.T) {
 				s.put(keyOf(unrelated), kubevalue.Protobuf(unrelated, ""))
 			}
 		}
-		s.rewrite(t, valuesOf(service, original))
+		dependent := object("ConfigMap", "a", "c", original)
+		s.rewrite(t, valuesOf(service, original, dependent))
+		if s.written(keyOf(dependent)).revision < s.written(keyOf(original)).revision {
+			t.Error("a dependent precedes the slice that owns it")
+		}
 		if s.keys[keyOf(original)] == nil || s.keys[keyOf(made)] != nil || s.keys[keyOf(unrelated)] == nil {
 			t.Errorf("the writes are %v", s.writes)
 		}
