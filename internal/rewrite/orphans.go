@@ -2,16 +2,16 @@ package rewrite
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/internal/kube"
+	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
 )
-
-// orphanPage is how many objects are read at a time in the search for orphans.
-const orphanPage = 500
 
 // orphans says where the objects are that controllers have made during a plan, and that nobody would remove in favour
 // of the originals. Those are the dependents of overwritten stand-ins, since the garbage collector has seen no delete
@@ -68,19 +68,14 @@ func among(uids map[string]bool) func(kube.Owner) bool {
 func (w *Writer) deleteOrphans(ctx context.Context) error {
 	first := w.result.First
 	for folder := range w.orphans.folders {
-		for from, more := []byte(folder+"/"), true; more; {
+		deletes, deleteCtx := newWrites(ctx)
+		_, err := bulkload.NewListing([]byte(folder+"/"), func(from []byte, limit int64) (*pb.RangeResponse, error) {
 			w.mu.Lock()
-			page, _, err := call(ctx, w, true, w.KV.Range, &pb.RangeRequest{Key: from, RangeEnd: []byte(folder + "0"), Limit: orphanPage})
-			w.mu.Unlock()
-			if err != nil {
-				return err
-			}
-			deletes, deleteCtx := newWrites(ctx)
-			for _, kv := range page.Kvs {
-				from = append(bytes.Clone(kv.Key), 0)
-				if kv.CreateRevision < first || !w.orphans.includes(kv.Value) {
-					continue
-				}
+			defer w.mu.Unlock()
+			page, _, err := call(deleteCtx, w, true, w.KV.Range, &pb.RangeRequest{Key: from, RangeEnd: []byte(folder + "0"), Limit: limit})
+			return page, err
+		}).Seek(nil, func(kv *mvccpb.KeyValue) error {
+			if kv.CreateRevision >= first && w.orphans.includes(kv.Value) {
 				deletes.Go(func() error {
 					w.mu.Lock()
 					defer w.mu.Unlock()
@@ -88,10 +83,10 @@ func (w *Writer) deleteOrphans(ctx context.Context) error {
 					return err
 				})
 			}
-			if err := deletes.Wait(); err != nil {
-				return err
-			}
-			more = page.More
+			return nil
+		})
+		if err = cmp.Or(deletes.Wait(), err); err != nil {
+			return err
 		}
 	}
 	return nil
