@@ -223,7 +223,7 @@ func TestTenantUndoesItsOwnKeys(t *testing.T) {
 				t.Fatalf("%v: %+v", args, got)
 			}
 		}
-		tenant.undo(append(flags, "--prefix", "", "--to", good)...)
+		tenant.undo(append(flags, "--prefix", "", "--to", revisionText(good))...)
 		tenant.wantValues("", map[string]string{"k": "good"})
 		root.wantValues("k", map[string]string{"k": "root's"})
 	}
@@ -239,8 +239,8 @@ func TestTenantUndoesItsOwnKeys(t *testing.T) {
 	tenant.expect(0, "", "backup", "create", own)
 	root.expect(0, "", "backup", "create", whole)
 	tenant.compact()
-	tenant.expect(exitNotFound, "retention of the tenant", "undo", "k", "--to", good, "--yes")
-	tenant.expect(exitNotFound, "another cluster or tenant", "undo", "k", "--to", good, "--yes", "--backups", whole)
+	tenant.expect(exitNotFound, "retention of the tenant", "undo", "k", "--to", revisionText(good), "--yes")
+	tenant.expect(exitNotFound, "another cluster or tenant", "undo", "k", "--to", revisionText(good), "--yes", "--backups", whole)
 	check("--backups", own)
 }
 
