@@ -8,7 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proxy/internal/admission"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // compactionCall is the part of a keyCall that only a Compact has.

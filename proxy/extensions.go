@@ -2,8 +2,8 @@ package proxy
 
 import (
 	"github.com/hawser-kv/hawser/internal/extension"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/auth"
-	"github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 

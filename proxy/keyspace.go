@@ -9,6 +9,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
 	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -147,8 +149,14 @@ func newAdmission(cfg admission.Config, hasRoom func(bytes int64, urgent bool) b
 		start := time.Now()
 		cfg.Now, cfg.After = func() time.Duration { return time.Since(start) }, background.System{}.After
 	}
-	cfg.Cores, cfg.HasRoom = cmp.Or(cfg.Cores, runtime.GOMAXPROCS(0)), hasRoom
-	return admission.New(cfg)
+	cfg.Cores = cmp.Or(cfg.Cores, runtime.GOMAXPROCS(0))
+	if cfg.Congested == nil {
+		cfg.Congested = func() bool { return false }
+	}
+	if cfg.Background == nil {
+		cfg.Background = workbudget.New(cfg.Now, new(monitor.Monitor), float64(max(cfg.Cores, 2)))
+	}
+	return admission.New(cfg, hasRoom)
 }
 
 // Descriptor returns the newest known descriptor of a range, or nil.

@@ -185,11 +185,11 @@ func wantListShedUnderOverload(t *testing.T, space scratch.Space, rejection code
 	responses.SetHeadroom(func(int64) bool { return true })
 	b, _, _ := serveLargeList(t, router.Config{Responses: responses, RequestTimeout: time.Minute})
 	var now atomic.Int64
-	gate := admission.New(admission.Config{
+	gate := newAdmission(admission.Config{
 		MaxBytes: 1 << 20,
 		Now:      func() time.Duration { return time.Duration(now.Load()) },
 		After:    func(time.Duration, func()) func() { return nil },
-	})
+	}, nothingHeld)
 	core, logs := observer.New(zap.WarnLevel)
 	_, addr := startServer(t, b, func(c *Config) {
 		c.Admission, c.Logger = gate, zap.New(core)

@@ -3,7 +3,7 @@ package proxy
 import (
 	"context"
 
-	"github.com/hawser-kv/hawser/proxy/internal/admission"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 

@@ -11,7 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
-	controller "github.com/hawser-kv/hawser/proxy/internal/admission"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
@@ -43,7 +42,7 @@ func TestBurstsOfEventsTakeTurns(t *testing.T) {
 			gate := newAdmission(admission.Config{}, nothingHeld)
 			tenant := state.caller("a")
 			for _, principal := range []string{"another tenant", tenant.principal()} { // The second is another stream's, which never ends.
-				if _, err := gate.Submit(controller.ForBurst(admission.Client{Principal: principal})); err != nil {
+				if _, err := gate.Submit(admission.ForBurst(admission.Client{Principal: principal})); err != nil {
 					t.Fatal(err)
 				}
 			}

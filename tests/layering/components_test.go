@@ -17,7 +17,7 @@ var components = []string{
 	"placement", "placement/discovery", "placement/join", "placement/membership", "range/metagroup",
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
 	"internal/tenancy/history", "follow/internal/tenantcopy", "placement/leaders", "placement/retention", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
-	"proxy/internal/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats", "range/internal/scrub",
+	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats", "range/internal/scrub",
 	"internal/tenancy/bulkload", "proxy/internal/movein", "proxy/standby", "internal/timing/turn", "internal/survey",
 	"internal/capacity/monitor",
 }

@@ -181,8 +181,7 @@ space/reclaim          internal/extension range/engine                     !net 
 # proxy: owns no data, so it never sees the engine
 proxy/internal/fairshare                                                   !time !net !os
 proxy/userlimit/internal/ratelimit                                                   !net !os
-proxy/admission        proxy/internal/admission mvcc
-proxy/internal/admission proxy/internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/admission        proxy/internal/fairshare mvcc                             !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/scratch         internal/storage/unlinked range/cgroup              !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 proxy/internal/h2split                                                     !os !google.golang.org/grpc
 proxy/internal/joining                                                     !time !net !os

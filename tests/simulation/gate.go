@@ -29,7 +29,7 @@ func (n *simNode) admissionConfig() admission.Config {
 func (c *simClient) admit(n *simNode, req *mvcc.Request, done func(*mvcc.Result, error)) (cancel func()) {
 	client := admission.Client{Principal: strconv.Itoa(c.id % 3), Connection: uint64(c.id)}
 	req.Classify(client)
-	ticket, err := n.front().Keyspace.Admission.Submit(admission.ForKeys(client, req))
+	ticket, err := n.front().Keyspace.Admission.Submit(admission.ForKeys(req))
 	if err != nil {
 		done(nil, errors.Join(router.ErrTooManyRequests, err))
 		return func() {}

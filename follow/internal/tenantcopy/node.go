@@ -166,7 +166,9 @@ func (n *Node) runAdmitted(t *background.Task, tenant *placementpb.Tenant, req *
 			}
 		}
 	}
-	ticket, err := n.Admission.Submit(admission.ForKeys(admission.Client{Principal: "tenant " + tenant.Name}, req))
+	classified := *req
+	classified.Classify(admission.Client{Principal: "tenant " + tenant.Name})
+	ticket, err := n.Admission.Submit(admission.ForKeys(&classified))
 	if err != nil {
 		return nil, err
 	}

@@ -65,7 +65,8 @@ func (m *model) run(d time.Duration) {
 
 func (m *model) node(cfg Config) *Controller {
 	cfg.Now, cfg.After = func() time.Duration { return m.now }, m.after
-	return New(cfg, budgetOf(cfg), func() bool { return m.linkFull }, func(_ int64, urgent bool) bool { return m.held < heldLimit || urgent && m.held == heldLimit })
+	cfg.Background, cfg.Congested = budgetOf(cfg), func() bool { return m.linkFull }
+	return New(cfg, func(_ int64, urgent bool) bool { return m.held < heldLimit || urgent && m.held == heldLimit })
 }
 
 // load is what a closed loop of requests has seen since the last reset.
@@ -400,7 +401,8 @@ func TestBackgroundWorkYieldsButNeverStops(t *testing.T) {
 func BenchmarkUncontended(b *testing.B) {
 	start := time.Now()
 	cfg := Config{Now: func() time.Duration { return time.Since(start) }}
-	c := New(cfg, budgetOf(cfg), func() bool { return false }, func(int64, bool) bool { return true })
+	cfg.Background, cfg.Congested = budgetOf(cfg), func() bool { return false }
+	c := New(cfg, func(int64, bool) bool { return true })
 	req := &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}}
 	for b.Loop() {
 		t, _ := c.Submit(forKeys(Client{Principal: "127.0.0.1", Connection: 1}, req))

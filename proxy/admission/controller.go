@@ -1,6 +1,6 @@
 // Package admission decides when a node starts its clients' requests. It keeps only as much work in
 // flight as the cluster serves without delay, and holds the rest in queues that are fair between
-// clients. See proxy/admission/DESIGN.md.
+// clients. See DESIGN.md.
 //
 // The Controller is a state machine with no goroutine or clock of its own.
 package admission
@@ -26,13 +26,24 @@ var ErrMemoryFull = fmt.Errorf("%w: other requests hold the memory", ErrOverload
 // ErrWritesHeld is the ErrOverloaded of a write for which the router has no memory.
 var ErrWritesHeld = fmt.Errorf("%w: the ranges hold too many writes", ErrOverloaded)
 
-// Config has the clock and the limits of a Controller. The Config of proxy/admission explains them.
+// Config says what a Controller is made of. Its functions must not block.
 type Config struct {
-	Now              func() time.Duration
-	After            func(d time.Duration, f func()) (stop func())
-	MaxBytes, Window int64
-	MaxWait          time.Duration
-	Cores            int
+	// Now returns the time since a fixed moment. After calls f once, d from now, never inline.
+	Now   func() time.Duration
+	After func(d time.Duration, f func()) (stop func())
+	// MaxBytes bounds the memory of waiting and running requests. Spared ones have half as much
+	// again. 0: 512 MiB.
+	MaxBytes int64
+	// MaxWait is the longest time that a request waits. 0: 3.5 s.
+	MaxWait time.Duration
+	// Cores is the number of processors, of which scans leave a quarter, or one, to other work.
+	Cores int
+	// Window, if set, is the lowest limit of every lane. The simulation sets it to a few requests.
+	Window int64
+	// Congested reports whether the node's link has had a queue lately.
+	Congested func() bool
+	// Background is the node's budget for background work.
+	Background *workbudget.Budget
 }
 
 const (
@@ -50,11 +61,8 @@ const (
 
 // Controller admits the requests of one node. It is safe for concurrent use.
 type Controller struct {
-	cfg Config
-	// These are the arguments of New.
-	budget   *workbudget.Budget
-	linkFull func() bool
-	hasRoom  func(bytes int64, urgent bool) bool
+	cfg     Config
+	hasRoom func(bytes int64, urgent bool) bool
 	// active counts the admitted requests that have not ended.
 	active atomic.Int64
 
@@ -89,10 +97,10 @@ type lane struct {
 }
 
 // New returns a controller. hasRoom reports whether a write fits beside those that ranges have not answered.
-// Those include the writes whose clients have left, and whose tickets have therefore ended. Neither function may block.
-func New(cfg Config, budget *workbudget.Budget, linkFull func() bool, hasRoom func(bytes int64, urgent bool) bool) *Controller {
+// Those include the writes whose clients have left, and whose tickets have therefore ended. It must not block.
+func New(cfg Config, hasRoom func(bytes int64, urgent bool) bool) *Controller {
 	cfg.MaxBytes, cfg.MaxWait = cmp.Or(cfg.MaxBytes, 512<<20), cmp.Or(cfg.MaxWait, 3500*time.Millisecond)
-	c := &Controller{cfg: cfg, budget: budget, linkFull: linkFull, hasRoom: hasRoom}
+	c := &Controller{cfg: cfg, hasRoom: hasRoom}
 	c.memory.limit = cfg.MaxBytes
 	c.reserve.limit = cfg.MaxBytes / 2
 	c.local.limit = localFactor * cfg.MaxBytes
@@ -119,9 +127,6 @@ func New(cfg Config, budget *workbudget.Budget, linkFull func() bool, hasRoom fu
 // in any case. The error is ErrOverloaded.
 func (c *Controller) Submit(r Request) (*Ticket, error) { return c.submit(r, nil) }
 
-// GiveWay does nothing. Every window already shrinks when its answers wait, also for a busy sequencer.
-func (c *Controller) GiveWay(bool) {}
-
 // submit ends the previous ticket, if there is one, in the same step. So its place goes to the new
 // request if that is next in line.
 func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
@@ -145,7 +150,7 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 		if errors.Is(err, ErrMemoryFull) {
 			c.overloadedUntil = now + overloadPeriod
 		}
-		c.budget.ClientWaited()
+		c.cfg.Background.ClientWaited()
 		c.dispatch(l, now)
 		return nil, err
 	}
@@ -195,7 +200,7 @@ func (c *Controller) fits(l *lane, t *Ticket) bool {
 		return false
 	}
 	isSlice := t.lane == Scan || t.lane == Fetch
-	return isSlice || t.Spared || l.unanswered.servesInTime(t) || !c.linkFull()
+	return isSlice || t.Spared || l.unanswered.servesInTime(t) || !c.cfg.Congested()
 }
 
 // start admits a request.
@@ -217,7 +222,7 @@ func (c *Controller) dispatch(l *lane, now time.Duration) {
 	for t := c.next(l); t != nil; t = c.next(l) {
 		if !c.fits(l, t) {
 			l.window.limited = true
-			c.budget.ClientWaited()
+			c.cfg.Background.ClientWaited()
 			break
 		}
 		l.queue.take(t)
@@ -315,11 +320,11 @@ func (c *Controller) tick() {
 
 // Yield returns how long a move, a backup or a compaction must pause after it has worked for a time.
 func (c *Controller) Yield(worked time.Duration) time.Duration {
-	return c.budget.ChargeDeferrable(worked)
+	return c.cfg.Background.ChargeDeferrable(worked)
 }
 
 // Repairing records that the node is restoring a range's redundancy. A repair does not yield.
-func (c *Controller) Repairing() { c.budget.Repairing() }
+func (c *Controller) Repairing() { c.cfg.Background.Repairing() }
 
 // Active reports whether any admitted request is under way.
 func (c *Controller) Active() bool { return c.active.Load() > 0 }
