@@ -27,7 +27,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
-	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/placement/catchup"
 	"github.com/hawser-kv/hawser/placement/expiry"
 	"github.com/hawser-kv/hawser/placement/leaders"
@@ -110,10 +109,9 @@ type CoreConfig struct {
 	Compactor compactor.Config
 	// KeepHistory returns a revision that acts as a hold which never ends, for a simulation. May be nil.
 	KeepHistory func() int64
-	// AutoCompaction says when the node compacts the keyspace by itself; nil: never.
-	AutoCompaction *autocompact.Policy
-	// AutoCompactionWindow is the window of a periodic AutoCompaction, which then outlasts restarts.
-	AutoCompactionWindow time.Duration
+	// Auto-compaction keeps so many revisions, or those of a window. At most one is above 0.
+	AutoCompactionRevisions int64
+	AutoCompactionWindow    time.Duration
 	// Materialiser says how gently the materialiser works; what it works on is filled in.
 	Materialiser materialiser.Config
 	// Leaders says how eagerly the leaders of ranges are spread over the nodes.

@@ -147,8 +147,8 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 				return freeForData(n.core)
 			},
 		},
-		QuotaBytes: c.QuotaBackendBytes, CorruptCheckTime: c.CorruptCheckTime, AutoCompaction: compactionPolicy(c.Config),
-		AutoCompactionWindow: compactionWindow(c.Config),
+		QuotaBytes: c.QuotaBackendBytes, CorruptCheckTime: c.CorruptCheckTime, AutoCompactionRevisions: c.AutoCompactionRevisions,
+		AutoCompactionWindow: c.AutoCompactionWindow,
 		ScrubInterval:        c.ScrubInterval,
 		Sequencer: sequencer.Config{
 			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute),

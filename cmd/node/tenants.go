@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/internal/timing/revtime"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/retention"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -38,17 +39,19 @@ func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) 
 // auto-compaction.
 func startRetention(g *background.Group, c *Core) {
 	history := c.Policy.History
-	task := retention.Task{
-		Floors: &c.Floors, Timeout: c.cfg.Router.RequestTimeout, Date: c.clock.Date, Logger: c.log,
-		Tenants: c.tenants, Revision: c.Frontier.Revision, LastChanges: history.LastChanges,
-		Window: c.cfg.AutoCompactionWindow, Compact: autoCompactor{g, c.Frontend}.compact,
+	retention.Task{
+		Floors: &c.Floors, Tenants: c.tenants, Revision: c.Frontier.Revision, LastChanges: history.LastChanges,
+		Window: c.cfg.AutoCompactionWindow, Compact: c.autoCompact, Logger: c.log,
 		Leads: func() bool { return c.Meta.Leader() == c.NodeID },
-		Raise: func(floors []*placementpb.Floor, done func(error)) func() {
-			return history.Raise(placementpb.Unchecked, floors, func(err error) { done(unlessReadOnly(err)) })
+		Raise: func(t *background.Task, floors []*placementpb.Floor) error {
+			return unlessReadOnly(history.Compact(t, placementpb.Unchecked, floors))
 		},
-		Store: func(l *placementpb.Timeline) {
-			c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Timeline{Timeline: l}})
+		Dates: func(t *background.Task) (revtime.Marks, error) {
+			res, err := background.Await(t, c.cfg.Router.RequestTimeout, func(done func(*placementpb.TimesResult, error)) func() { return c.Client.Times(0, done) })
+			if err != nil {
+				return nil, err
+			}
+			return revtime.Decode(res.Marks) // A refusal has none, so the task asks again.
 		},
-	}
-	task.Start(g)
+	}.Start(g)
 }

@@ -33,7 +33,7 @@ type State struct {
 	Holds *placementpb.Holds
 	// FormerFloors are the floors of removed tenants (R15).
 	FormerFloors tenantfloors.Former
-	// Timeline has the times of revisions, or is nil. It is immutable.
+	// Timeline has the ages of revisions that releases up to 0.8.0 stored, or is nil. It is immutable.
 	Timeline *placementpb.Timeline
 	// Times has the dates of revisions. Apply changes it in place.
 	Times revtime.Marks

@@ -2,10 +2,10 @@ package meta
 
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
-// timelineRow holds the Timeline. A cluster that never compacted by age has none.
+// timelineRow holds the Timeline, which only releases up to 0.8.0 propose.
 const timelineRow byte = 'y'
 
-// timeline is the part with the times of revisions (R15). Each command replaces them all.
+// timeline is the part with the ages of revisions that may have no marks (R15). Each command replaces them all.
 type timeline struct{ state *State }
 
 func (l timeline) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error) {

@@ -29,10 +29,9 @@ type Copy struct {
 		// byKey is the last result of ByKey, for those tenants. A change of the floors drops it.
 		byKey   *gc.Thresholds
 		tenants *placementpb.TenantSet
-		// timeline came with the first cut of the subscription of this number.
-		timeline     *placementpb.Timeline
-		subscription uint64
 	}
+	// timeline is that of the last first cut, or nil.
+	timeline atomic.Pointer[placementpb.Timeline]
 	// flooredTo is that of the cluster's follow state.
 	flooredTo atomic.Int64
 	// any is whether there are floors. Only Cut uses it.
@@ -45,9 +44,7 @@ func (c *Copy) Cut(cut *placementpb.Cut) {
 		defer c.changed.Notify()
 	}
 	if cut.First {
-		c.mu.Lock()
-		c.mu.timeline, c.mu.subscription = cut.Timeline, c.mu.subscription+1
-		c.mu.Unlock()
+		c.timeline.Store(cut.Timeline)
 	}
 	if cut.Follow != nil {
 		c.flooredTo.Store(cut.Follow.FlooredTo)
@@ -126,11 +123,4 @@ func (c *Copy) All() placementpb.Floors {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return maps.Clone(c.mu.floors)
-}
-
-// timeline returns the one that was stored when the subscription began, and the number of that subscription.
-func (c *Copy) timeline() (*placementpb.Timeline, uint64) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return c.mu.timeline, c.mu.subscription
 }

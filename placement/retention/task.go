@@ -10,27 +10,25 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/tenancy/history"
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/timing/revtime"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
-	// steps is how often a floor rises in one retention period. History thus lives up to a tenth longer,
-	// and as much again for the spacing of the samples.
+	// steps is how often a floor rises in one retention period. History thus lives up to a tenth longer.
 	steps = 10
 	// maxPause bounds how long the cluster's compacted revision lags behind the lowest floor.
 	maxPause = 5 * time.Second
-	// maxSpacing bounds the time between two stored samples, and between two attempts for a tenant with
-	// a range that does not answer.
+	// maxSpacing bounds the time between two attempts for a tenant with a range that does not answer.
 	maxSpacing = time.Minute
 	// maxPeriod bounds the time between two compactions by Window, as in etcd.
 	maxPeriod = time.Hour
 )
 
-// Task raises the floors of the tenants that their retention has passed, and lets the cluster's compacted revision
-// follow the lowest. Every member keeps the times of revisions in memory, and the sequencer's acts.
-// It does nothing while there is neither a tenant nor a Window.
+// Task compacts by age. On the sequencer's node, it raises the floors of the tenants that their retention has passed,
+// and lets the cluster's compacted revision follow the lowest. With a Window, it is also the node's periodic
+// auto-compaction (etcd/C5). It does nothing while there is neither a tenant nor a Window.
 type Task struct {
 	Floors *Copy
 	// Tenants returns the tenants, and Revision the newest and the compacted revision, as the node knows them.
@@ -38,21 +36,16 @@ type Task struct {
 	Revision func() (newest, compacted int64)
 	// Leads reports whether this node has the sequencer.
 	Leads func() bool
-	// Raise asks the sequencer, and Timeout bounds the wait. mvcc.ErrCompacted means that nothing rose.
-	Raise   func(floors []*placementpb.Floor, done func(error)) (cancel func())
-	Timeout time.Duration
-	Logger  *zap.Logger
-
-	// Date converts a time of this server to the date on which the cluster agrees. nil: the wall clock.
-	Date func(time.Time) time.Time
-	// Store sends a timeline to the sequencer.
-	Store func(*placementpb.Timeline)
+	// Dates asks the sequencer for all its marks. The last one is the present.
+	Dates func(*background.Task) (revtime.Marks, error)
 	// LastChanges is that of history.Cluster.
 	LastChanges func(*background.Task, []history.Cutoff) ([]history.Change, error)
-	// Window is that of periodic auto-compaction, or 0. Until the node has run for so long, the task
-	// calls Compact in its place.
+	// Raise raises those of the floors that can rise.
+	Raise func(*background.Task, []*placementpb.Floor) error
+	// Window is the retention of the keys outside the tenants, or 0. Compact compacts those.
 	Window  time.Duration
-	Compact func(revision int64, done func(error)) (cancel func())
+	Compact func(t *background.Task, revision int64) error
+	Logger  *zap.Logger
 }
 
 // Start runs the task until the group stops.
@@ -63,11 +56,11 @@ func (r Task) Start(g *background.Group) {
 		for !t.Stopped() {
 			tenants, pause := r.Tenants(), background.Forever
 			if tenants.Len() == 0 && !r.Floors.FloorRemains() && r.Window == 0 {
-				s.seen = nil
+				s.ages = ages{}
 			} else {
 				var err error
 				if pause, err = s.step(t, tenants); failing.Begins(err) && !t.Stopped() {
-					r.Logger.Warn("failed to compact tenants by their retention; retrying", zap.Error(err))
+					r.Logger.Warn("failed to compact history by its age; retrying", zap.Error(err))
 				}
 			}
 			t.Wait(&r.Floors.changed, pause)
@@ -79,15 +72,12 @@ func (r Task) Start(g *background.Group) {
 type state struct {
 	Task
 	began time.Time
-	// seen is what this node has observed itself.
-	seen timeline
-	// stored was resumed in the subscription of this number.
-	stored       storedTimeline
-	subscription uint64
+	ages  ages
 	// examined has the last attempt to raise each floor, by tenant id.
 	examined map[uint64]attempt
-	// windowDue is the earliest time of the next compaction by Window.
-	windowDue time.Duration
+	// windowDue is the earliest time of the next compaction by Window, and windowRevision the revision of the last.
+	windowDue      time.Duration
+	windowRevision int64
 }
 
 type attempt struct {
@@ -97,27 +87,31 @@ type attempt struct {
 
 // step notes the revision, compacts what is due, and returns the time until the next step.
 func (s *state) step(t *background.Task, tenants *placementpb.TenantSet) (pause time.Duration, _ error) {
+	shortest := cmp.Or(s.Window, background.Forever)
+	for _, tenant := range tenants.All() {
+		shortest = min(shortest, retentionOf(tenant))
+	}
+	pause = min(maxPause, shortest/steps)
+	s.fetchDates(t)
 	newest, compacted := s.Revision()
 	now, floors := t.Now().Sub(s.began), s.Floors.All()
-	s.seen.add(now, newest)
-	shortest, longest := cmp.Or(s.Window, background.Forever), s.Window
-	for _, tenant := range tenants.All() {
-		shortest, longest = min(shortest, retentionOf(tenant)), max(longest, retentionOf(tenant))
-	}
-	if pause = min(maxPause, shortest/steps); !s.Leads() {
-		return pause, nil
-	}
-	var err error
-	if longest > 0 {
-		s.store(now, clusterclock.Convert(s.Date, t.Now()), newest, min(shortest/steps, maxSpacing), longest/2)
-		err = s.compactByWindow(t, now, max(floors.Of(nil), compacted, 1))
+	s.ages.observe(now, newest)
+	err := s.compactByWindow(t, now, max(floors.Of(nil), compacted, 1))
+	if !s.Leads() {
+		return pause, err
 	}
 	maps.DeleteFunc(s.examined, func(id uint64, _ attempt) bool { return tenants.ByID(id) == nil })
 	var due []history.Cutoff
+	byAge := map[time.Duration]history.Cutoff{}
 	for _, tenant := range tenants.All() {
 		age := retentionOf(tenant)
-		if revision := s.at(now - age); s.isDue(tenant, now) && revision > max(floors.Of(tenant), compacted, 1) {
-			due = append(due, history.Cutoff{Tenant: tenant, Revision: revision, Enough: s.at(now - age - age/steps)})
+		cutoff, known := byAge[age]
+		if !known {
+			cutoff = history.Cutoff{Revision: s.ages.older(now, age), Enough: s.ages.older(now, age+age/steps)}
+			byAge[age] = cutoff
+		}
+		if cutoff.Tenant = tenant; s.isDue(tenant, now) && cutoff.Revision > max(floors.Of(tenant), compacted, 1) {
+			due = append(due, cutoff)
 		}
 	}
 	return pause, cmp.Or(s.raise(t, now, due, floors.Lowest(tenants) > compacted), err)
@@ -127,19 +121,15 @@ func retentionOf(t *placementpb.Tenant) time.Duration {
 	return time.Duration(t.RetentionSeconds) * time.Second
 }
 
-// store adds a sample to the meta group's timeline, if one is due.
-func (s *state) store(now time.Duration, wall time.Time, newest int64, spacing, maxGap time.Duration) {
-	if stored, subscription := s.Floors.timeline(); subscription != s.subscription {
-		s.stored, s.subscription = resume(stored, now, wall, maxGap), subscription
+// fetchDates learns the ages of the revisions from before the task. If that fails, the next step asks again.
+func (s *state) fetchDates(t *background.Task) {
+	if s.ages.dated != nil {
+		return
 	}
-	if next := s.stored.add(now, wall, newest, spacing); next != nil && s.subscription != 0 {
-		s.Store(next)
+	if marks, err := s.Dates(t); err == nil {
+		s.ages.dated, s.ages.datedAt, s.ages.undated = marks, t.Now().Sub(s.began), s.Floors.timeline.Load()
 	}
 }
-
-// at returns the newest revision that is known to have existed at a time, or 0. The node's own
-// observations come first, because they depend on no wall clock.
-func (s *state) at(then time.Duration) int64 { return cmp.Or(s.seen.at(then), s.stored.at(then)) }
 
 // isDue reports whether a step of a tenant's retention has begun since the last attempt. Tenants with
 // one retention are due together.
@@ -166,7 +156,7 @@ func (s *state) raise(t *background.Task, now time.Duration, due []history.Cutof
 		}
 	}
 	if len(floors) > 0 || follow {
-		if err := s.await(t, func(done func(error)) func() { return s.Raise(floors, done) }); err != nil {
+		if err := s.Raise(t, floors); err != nil {
 			return err
 		}
 	}
@@ -179,23 +169,23 @@ func (s *state) raise(t *background.Task, now time.Duration, due []history.Cutof
 	return nil
 }
 
-// compactByWindow stands in for periodic auto-compaction, which knows only the time since the node's start.
+// compactByWindow compacts once in a period, at the revision of one Window ago. It is no error if another node was first.
 func (s *state) compactByWindow(t *background.Task, now time.Duration, compacted int64) error {
-	revision := s.stored.at(now - s.Window)
-	if s.Window == 0 || s.seen.at(now-s.Window) != 0 || now < s.windowDue || revision <= compacted {
+	if s.Window == 0 || now < s.windowDue {
 		return nil
 	}
-	err := s.await(t, func(done func(error)) func() { return s.Compact(revision, done) })
-	if err == nil {
-		s.windowDue = now + min(s.Window, maxPeriod)
+	revision, period := s.ages.older(now, s.Window), min(s.Window, maxPeriod)
+	if revision <= max(s.windowRevision, 1) {
+		return nil
 	}
-	return err
-}
-
-// await waits for a compaction. It is no error if another was first.
-func (s *state) await(t *background.Task, start func(done func(error)) (cancel func())) error {
-	if err := background.AwaitErr(t, s.Timeout, start); !errors.Is(err, mvcc.ErrCompacted) {
-		return err
+	if revision > compacted {
+		if err := s.Compact(t, revision); err != nil && !errors.Is(err, mvcc.ErrCompacted) {
+			return err
+		}
 	}
+	if s.ages.observed(now, s.Window) == 0 {
+		period /= steps // The ages from before the start are catching up.
+	}
+	s.windowDue, s.windowRevision = now+period, revision
 	return nil
 }

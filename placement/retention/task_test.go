@@ -1,88 +1,82 @@
 package retention
 
 import (
+	"errors"
+	"slices"
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/timing/revtime"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
-// One revision is written every second, so a revision is also its time.
-func TestTimelineIsNeverEarlyAndStaysSmall(t *testing.T) {
-	var past timeline
-	for now := int64(1); now <= 10_000; now++ {
-		past.add(time.Duration(now)*time.Second, now)
-		for _, age := range []int64{1, 60, 3600} {
-			got, due := past.at(time.Duration(now-age)*time.Second), max(now-age, 0)
-			if got > due || got < due-age/steps-age/(steps*steps)-1 {
-				t.Fatalf("at %d s, the revision of %d s ago is %d, want %d or up to a tenth of that age less", now, age, got, due)
+// compaction is an attempt, with its time since the start.
+type compaction struct {
+	at       time.Duration
+	revision int64
+}
+
+// runWindow runs periodic auto-compaction for a while, in a new cluster. The first attempts get the results.
+func runWindow(t *testing.T, window, d time.Duration, revision func(time.Duration) int64, results ...error) (all []compaction, warnings int) {
+	bubble.Test(t, func(*testing.T) {
+		core, logged := observer.New(zap.WarnLevel)
+		g, began := background.NewGroup(background.System{}), time.Now()
+		Task{
+			Floors: &Copy{}, Window: window, Logger: zap.New(core),
+			Tenants: func() *placementpb.TenantSet { return nil }, Leads: func() bool { return false },
+			Revision: func() (int64, int64) { return revision(time.Since(began)), 0 },
+			Dates:    func(*background.Task) (revtime.Marks, error) { return revtime.Marks{{UnixMs: 1, Revision: 1}}, nil },
+			Compact: func(_ *background.Task, revision int64) error {
+				if all = append(all, compaction{time.Since(began), revision}); len(all) <= len(results) {
+					return results[len(all)-1]
+				}
+				return nil
+			},
+		}.Start(g)
+		g.After(d, g.Stop)
+		g.Wait()
+		warnings = logged.Len()
+	})
+	return all, warnings
+}
+
+func oneAMinute(d time.Duration) int64 { return int64(d/time.Minute) + 2 }
+
+// etcd/C5's periodic mode compacts every min(window, 1 h) at what was current a window ago.
+func TestPeriodicKeepsTheWindow(t *testing.T) {
+	for window, every := range map[time.Duration]time.Duration{10 * time.Minute: 10 * time.Minute, 5 * time.Hour: time.Hour} {
+		all, _ := runWindow(t, window, 3*window, oneAMinute)
+		if len(all) < 2 || all[0].at < window || all[0].at > window+maxPause {
+			t.Fatalf("window %s: compacted %v", window, all)
+		}
+		for i, c := range all {
+			if want := oneAMinute(c.at - window); c.revision > want || c.revision < oneAMinute(c.at-window-window/sparseness) || i > 0 && c.at-all[i-1].at != every {
+				t.Fatalf("window %s: compacted %v", window, all)
 			}
 		}
 	}
-	if len(past) > 200 {
-		t.Errorf("the timeline has %d samples", len(past))
+}
+
+func TestPeriodicTriesAgainAfterAFailure(t *testing.T) {
+	failure := errors.New("no leader")
+	all, warnings := runWindow(t, 10*time.Minute, 15*time.Minute, oneAMinute, failure, failure)
+	if len(all) != 3 || all[2].at != all[0].at+2*maxPause || warnings != 1 {
+		t.Errorf("attempts %v and %d warnings, want three in a row and one warning", all, warnings)
 	}
 }
 
-const day = 24 * time.Hour
-
-var written = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
-
-// storedAtWritten returns a timeline whose only sample is revision 7, at the date written.
-func storedAtWritten() *placementpb.Timeline {
-	first := resume(nil, time.Hour, written, 0)
-	return first.add(time.Hour, written, 7, time.Minute)
-}
-
-// ageOf returns for how long a timeline takes a revision to have existed.
-func ageOf(l *storedTimeline, now time.Duration, revision int64) (age time.Duration) {
-	for l.at(now-age-time.Hour) >= revision {
-		age += time.Hour
-	}
-	return age
-}
-
-func TestStoredTimelineBelievesLittleOfAClockThatJumps(t *testing.T) {
-	const maxGap = 15 * day
-	for _, c := range []struct{ jump, running, want time.Duration }{
-		{14 * day, 0, 0}, {14 * day, 2 * day, 4 * day}, {14 * day, 16 * day, 30 * day},
-		{3650 * day, day, 2 * day}, {3650 * day, 20 * day, 35 * day}, {-3650 * day, day, day},
-	} {
-		wall := written.Add(c.jump)
-		l := resume(storedAtWritten(), 0, wall, maxGap)
-		l.add(c.running, wall.Add(c.running), 7, time.Minute)
-		if age := ageOf(&l, c.running, 7); age != c.want {
-			t.Errorf("%v after a jump of %v, the age is %v, want %v", c.running, c.jump, age, c.want)
+// Every member runs the task, so most find that another was first.
+func TestNothingNewIsNotCompactedAgain(t *testing.T) {
+	for _, result := range []error{nil, mvcc.ErrCompacted} {
+		all, warnings := runWindow(t, time.Minute, time.Hour, func(time.Duration) int64 { return 7 }, result)
+		if !slices.Equal(all, []compaction{{time.Minute + maxPause, 7}}) || warnings != 0 {
+			t.Errorf("%v: attempts %v and %d warnings, want one attempt", result, all, warnings)
 		}
-	}
-}
-
-func TestJumpsAtEveryFailoverAtMostDoubleAnAge(t *testing.T) {
-	stored, wall := storedAtWritten(), written
-	for hours := 1; hours <= 10; hours++ {
-		wall = wall.Add(3650 * day)
-		l := resume(stored, 0, wall, 15*day)
-		stored = l.add(time.Hour, wall.Add(time.Hour), 7, time.Minute)
-		if age := ageOf(&l, time.Hour, 7); age != 2*time.Duration(hours)*time.Hour {
-			t.Fatalf("after %d hours the age is %v", hours, age)
-		}
-	}
-}
-
-func TestClosingAGapAgesNoNewSampleAndStoresLittle(t *testing.T) {
-	wall := written.Add(10 * day)
-	l := resume(storedAtWritten(), 0, wall, 15*day)
-	l.add(time.Hour, wall.Add(time.Hour), 8, time.Minute)
-	if next := l.add(time.Hour+time.Second, wall.Add(time.Hour+time.Second), 9, time.Minute); next != nil {
-		t.Errorf("a sample within the spacing is stored: %v", next)
-	}
-	stores := 0
-	for now := 2 * time.Hour; now <= 20*day; now += time.Minute {
-		if l.add(now, wall.Add(now), 8, time.Minute) != nil {
-			stores++
-		}
-	}
-	if inherited, own := ageOf(&l, 20*day, 7), ageOf(&l, 20*day, 8); inherited != 30*day || own != 20*day-time.Hour || stores > 100 {
-		t.Errorf("the inherited sample is %v old, and the new one %v; it was stored %d times", inherited, own, stores)
 	}
 }

@@ -122,9 +122,6 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 	case *placementpb.MetaCommand_Holds:
 		s.holds.applied(c.Holds)
 
-	case *placementpb.MetaCommand_Timeline:
-		s.timeline.committed = c.Timeline
-
 	case *placementpb.MetaCommand_Backup:
 		s.backup.applied(c.Backup, &s.changes)
 

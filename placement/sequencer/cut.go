@@ -87,7 +87,7 @@ func (s *Sequencer) firstCut(n *node) {
 	cut.Alarms = s.alarms.committed.List()
 	cut.Backup = s.backup.committed
 	s.holds.fill(cut, 0)
-	cut.Timeline = s.timeline.committed
+	cut.Timeline = s.times.timeline
 	cut.Moves = s.moves.all()
 	s.policy.fill(cut, 0)
 	cut.Floors = append(s.floors.committed.List(), s.floors.former...)

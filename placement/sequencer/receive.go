@@ -119,8 +119,6 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.control.Directory.StoreReported(n.id, b.StoreReport)
 	case *placementpb.ToSequencer_Hold:
 		s.holds.asked(b.Hold)
-	case *placementpb.ToSequencer_Timeline:
-		s.timeline.reported(b.Timeline, &s.proposals)
 	case *placementpb.ToSequencer_Times:
 		s.times.asked(n, b.Times)
 	case *placementpb.ToSequencer_BackupReport:
@@ -194,7 +192,6 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 		s.speech.placementResult(n, &placementpb.PlacementResult{Id: b.Placement.Id, Refused: true, Reason: reason}, 0, 0)
 	case *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_MergeReport: // the next poll brings another
 	case *placementpb.ToSequencer_BackupReport, *placementpb.ToSequencer_Hold: // its node repeats it
-	case *placementpb.ToSequencer_Timeline: // the next one has its samples too
 	case *placementpb.ToSequencer_Times:
 		s.times.answer(n, &placementpb.TimesResult{Id: b.Times.Id, Refused: true, Reason: reason}, 0)
 	case *placementpb.ToSequencer_Follow:

@@ -11,6 +11,7 @@ package sequencer
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/control"
@@ -39,7 +40,6 @@ type Sequencer struct {
 	alarms         alarms
 	backup         backupProgress
 	holds          holds
-	timeline       timeline
 	times          revisionTimes
 	policy         policy
 	floors         floors
@@ -191,8 +191,7 @@ func (s *Sequencer) load(st *meta.State) {
 	s.alarms = newAlarms(st.Alarms())
 	s.backup = backupProgress{proposed: st.Backup(), committed: st.Backup()}
 	s.holds = newHolds(s, st.Holds)
-	s.timeline = timeline{proposed: st.Timeline, committed: st.Timeline}
-	s.times = newRevisionTimes(s, st.Times)
+	s.times = revisionTimes{s: s, proposed: slices.Clone(st.Times), timeline: st.Timeline}
 	s.policy = policy{proposed: st.Policy(), committed: st.Policy()}
 	s.floors = newFloors(st.Floors(), st.FormerFloors)
 	s.membership = newMembership(st.Members())

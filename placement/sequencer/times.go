@@ -14,10 +14,8 @@ type revisionTimes struct {
 	sampler revtime.Sampler
 	// proposed are the stored marks and those on their way.
 	proposed revtime.Marks
-}
-
-func newRevisionTimes(s *Sequencer, stored revtime.Marks) revisionTimes {
-	return revisionTimes{s: s, sampler: revtime.NewSampler(stored), proposed: slices.Clone(stored)}
+	// timeline has the ages that an earlier release has stored, or is nil.
+	timeline *placementpb.Timeline
 }
 
 // observe samples R. The result is zero without a clock.

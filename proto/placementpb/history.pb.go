@@ -82,8 +82,8 @@ func (MeasureHistoryRequest_Method) EnumDescriptor() ([]byte, []int) {
 	return file_proto_placementpb_history_proto_rawDescGZIP(), []int{3, 0}
 }
 
-// Timeline says which revisions existed at some times. It is a report of the sequencer's own node, a
-// command of the meta log and a durable row, and needs cluster version 5.
+// Timeline says which revisions existed at some times. Releases up to 0.8.0 report it to the
+// sequencer, which stores it. This one only reads it.
 type Timeline struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// samples ascend in time and revision.
@@ -199,7 +199,7 @@ func (x *RevisionSample) GetRevision() int64 {
 	return 0
 }
 
-// RevisionTimes dates revisions for operators. As a command of the meta log it adds marks, and as a durable
+// RevisionTimes dates revisions. As a command of the meta log it adds marks, and as a durable
 // row it has one. It needs cluster version 7.
 type RevisionTimes struct {
 	state protoimpl.MessageState `protogen:"open.v1"`

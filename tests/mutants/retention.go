@@ -10,7 +10,7 @@ var retentionMutants = []mutant{
 	{
 		name: "auto-compaction-passes-last-change", rule: "R15",
 		change: "Beside tenants, auto-compaction compacts the idle keys outside them at the cluster's revision.",
-		edits:  []edit{{"cmd/node/autocompact.go", "a.f.tenants().Len() == 0 {", "true {"}},
+		edits:  []edit{{"cmd/node/autocompact.go", "f.tenants().Len() > 0 {", "false {"}},
 		test:   &unitTest{"./tests/simulation", "TestRetentionStopsAtEachTenantsLastChange"},
 	},
 	{
@@ -26,16 +26,16 @@ var retentionMutants = []mutant{
 		test:   &unitTest{"./range/stats", "TestAStartScansOnlyWhatItsCheckpointLacks"},
 	},
 	{
-		name: "timeline-is-not-inherited", rule: "R15",
+		name: "ages-are-not-inherited", rule: "R15",
 		change: "A new sequencer's node knows only the times that it has seen itself.",
-		edits:  []edit{{"placement/sequencer/cut.go", "cut.Timeline = s.timeline.committed", ""}},
+		edits:  []edit{{"placement/retention/task.go", "= marks, t.Now()", "= marks[:0], t.Now()"}},
 		test:   &unitTest{"./tests/simulation", "TestRetentionSurvivesRestarts"},
 	},
 	{
-		name: "timeline-trusts-any-clock", rule: "R15",
+		name: "retention-trusts-any-date", rule: "R15",
 		change: "A node whose clock is years ahead compacts history at once when it takes the sequencer.",
-		edits:  []edit{{"placement/retention/timeline.go", "min(l.gap, now-l.resumed) - l.added", "l.gap - l.added"}},
-		test:   &unitTest{"./placement/retention", "TestStoredTimelineBelievesLittleOfAClockThatJumps"},
+		edits:  []edit{{"placement/retention/ages.go", "gap, longest = min(gap, longest), max(gap, longest)", "believed += gap + longest"}},
+		test:   &unitTest{"./placement/retention", "TestOneJumpOfTheDateMakesNoRevisionOlder"},
 	},
 	{
 		name: "compacted-history-counts", rule: "R15",

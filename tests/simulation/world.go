@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
@@ -459,12 +458,4 @@ func (w *world) close() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// compactionPolicy returns the nodes' auto-compaction, or nil for none.
-func (w *world) compactionPolicy() *autocompact.Policy {
-	if w.opt.AutoCompaction == 0 {
-		return nil
-	}
-	return autocompact.Periodic(w.opt.AutoCompaction)
 }

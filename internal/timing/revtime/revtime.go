@@ -1,4 +1,4 @@
-// Package revtime relates revisions to dates. It serves operators, and decides nothing in the protocol.
+// Package revtime relates revisions to dates. It serves operators and retention, and decides nothing in the protocol.
 package revtime
 
 import (

@@ -54,7 +54,11 @@ func TestMarksBoundTheTruthToASecond(t *testing.T) {
 }
 
 func TestIdleSamplerStoresNothing(t *testing.T) {
-	sampler := NewSampler(Marks{{epoch, 7}})
+	var sampler Sampler
+	sampler.Observe(Mark{epoch, 7})
+	if got := sampler.Take(epoch); !slices.Equal(got, Marks{{epoch, 7}}) {
+		t.Fatalf("the first observation gives %v", got)
+	}
 	for now := int64(epoch); now < epoch+hour; now += 100 {
 		if sampler.Observe(Mark{now, 7}); sampler.Due(now) {
 			t.Fatalf("due at %d", now)

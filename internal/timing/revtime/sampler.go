@@ -1,9 +1,9 @@
 package revtime
 
 // Sampler turns frequent observations of the newest revision into a few marks a second, and into none
-// while the revision stays.
+// while the revision stays. The zero value is ready, and its first observation is always stored.
 type Sampler struct {
-	// stored is the newest mark that was taken from the sampler, or that it continues. takenMs is when that was.
+	// stored is the newest mark that was taken from the sampler. takenMs is when that was.
 	stored  Mark
 	takenMs int64
 	// idle is the last observation of stored.Revision, and changed the first one of the newest revision
@@ -12,14 +12,6 @@ type Sampler struct {
 	idle, changed Mark
 	// last is the newest observation.
 	last Mark
-}
-
-// NewSampler returns a sampler that continues some marks.
-func NewSampler(stored Marks) Sampler {
-	if len(stored) == 0 {
-		return Sampler{}
-	}
-	return Sampler{stored: stored[len(stored)-1]}
 }
 
 // Observe notes the newest revision at a date.
