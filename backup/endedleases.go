@@ -26,7 +26,7 @@ const DefaultUnknownLeaseTTL = 600
 // written. Their TTLs depend on other files than the point's, so they enter the fingerprint.
 func (r *Restore) addEndedLeases(ctx context.Context, p *archive.Point, state archive.State) error {
 	ended := leaseowner.Uses{}
-	err := r.eachLive(p.Revision, func(int) error { return ctx.Err() }, func(v *mvcc.Version) error {
+	err := r.versions.Live(p.Revision, func(int) error { return ctx.Err() }, func(v *mvcc.Version) error {
 		if v.Lease != 0 && state.Leases[v.Lease] == 0 {
 			ended.Add(v.Lease, v.Key)
 		}

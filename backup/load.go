@@ -39,8 +39,8 @@ func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
 		defer l.outline.Close()
 		defer func() { err = errors.Join(err, l.tables.discard(), l.derived.Close()) }()
 	}
-	step := r.stage(ctx, Loading, r.versionBytes)
-	err = r.versions.Each(func(key, row []byte) error { return cmp.Or(step(len(key)+len(row)), l.add(key, row)) })
+	step := r.stage(ctx, Loading, r.versions.size)
+	err = r.versions.rows.Each(func(key, row []byte) error { return cmp.Or(step(len(key)+len(row)), l.add(key, row)) })
 	if err != nil {
 		return err
 	}

@@ -159,7 +159,7 @@ func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current fu
 
 // eachKey visits the keys that exist at the point, in order.
 func (r *Restore) eachKey(ctx context.Context, p *archive.Point, visit func(key []byte)) error {
-	return r.eachLive(p.Revision, func(int) error { return ctx.Err() }, func(v *mvcc.Version) error {
+	return r.versions.Live(p.Revision, func(int) error { return ctx.Err() }, func(v *mvcc.Version) error {
 		visit(v.Key)
 		return nil
 	})

@@ -48,7 +48,8 @@ func TestFingerprintIgnoresTheDatesOfUsers(t *testing.T) {
 	var restores [2]Restore
 	for i := range restores {
 		restores[i].Meta.Auth = tenantOfUser(t, int64(i))
-		if err := restores[i].fingerprint(0); err != nil {
+		restores[i].versions = new(SortedVersions)
+		if err := restores[i].fingerprint(); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
 
 	"google.golang.org/protobuf/proto"
@@ -82,29 +81,28 @@ type Restore struct {
 
 	opts     RestoreOptions
 	space    scratch.Space
-	versions *scratch.Sorter
-	// versionBytes is the size of the rows in versions.
-	versionBytes int64
+	versions *SortedVersions
 	// floors count where they are above Meta.Compacted.
 	floors gc.Thresholds
 }
 
 // NewRestore verifies and sorts a snapshot. The caller closes the result.
 func NewRestore(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts RestoreOptions) (*Restore, error) {
-	r := newRestore(space, opts)
-	if err := r.read(ctx, file); err != nil {
-		_ = r.Close() // Only scratch space is at stake.
-		return nil, err
-	}
-	return r, nil
+	return newRestore(space, opts, func(r *Restore) error { return r.read(ctx, file) })
 }
 
-func newRestore(space scratch.Space, opts RestoreOptions) *Restore {
+// newRestore returns a restore that read has filled.
+func newRestore(space scratch.Space, opts RestoreOptions, read func(*Restore) error) (*Restore, error) {
 	opts.RangeBytes = cmp.Or(opts.RangeBytes, DefaultRangeBytes)
 	if opts.BumpAtStart {
 		opts.BumpRevision = max(opts.BumpRevision, 1)
 	}
-	return &Restore{opts: opts, space: space, versions: scratch.NewSorter(space, scratch.DefaultSortBytes)}
+	r := &Restore{opts: opts, space: space, versions: NewSortedVersions(space, scratch.DefaultSortBytes)}
+	if err := read(r); err != nil {
+		_ = r.Close() // Only scratch space is at stake.
+		return nil, err
+	}
+	return r, nil
 }
 
 // Close frees the scratch space.
@@ -147,29 +145,15 @@ func (r *Restore) readContent(ctx context.Context, file *etcdfile.Reader) error 
 		r.adoptFloors(floors.FromList(state.Floors, r.Meta.Auth.Tenants()))
 	}
 	r.Warnings = append(r.Warnings, file.VersionWarnings()...)
-	step := r.stage(ctx, Reading, file.Size())
-	return r.sortVersions(func(visit func(*mvcc.Version) error) error {
-		return file.Versions(func(v *mvcc.Version) error {
-			return cmp.Or(step(len(v.Key)+len(v.Value)), visit(v))
-		})
-	})
+	return r.sortVersions(r.stage(ctx, Reading, file.Size()), file.Versions)
 }
 
-// sortVersions takes all versions and sets the fingerprint.
-func (r *Restore) sortVersions(each func(visit func(*mvcc.Version) error) error) error {
-	var key, row []byte
-	var sum uint32
-	table := crc32.MakeTable(crc32.Castagnoli)
-	err := each(func(v *mvcc.Version) error {
-		key, row = v.AppendRow(key[:0], row[:0])
-		sum = crc32.Update(crc32.Update(sum, table, key), table, row)
-		r.versionBytes += int64(len(key) + len(row))
-		return r.versions.Add(key, row)
-	})
-	if err != nil {
+// sortVersions takes all versions and sets the fingerprint. step is told the size of each.
+func (r *Restore) sortVersions(step func(bytes int) error, each func(visit func(*mvcc.Version) error) error) error {
+	if err := each(func(v *mvcc.Version) error { return cmp.Or(step(len(v.Key)+len(v.Value)), r.versions.Add(v)) }); err != nil {
 		return err
 	}
-	return r.fingerprint(sum)
+	return r.fingerprint()
 }
 
 // adopt sets r.Meta, except for Auth.
@@ -192,7 +176,7 @@ func (r *Restore) adopt(revision, compacted int64, leases []etcdfile.Lease) erro
 // fingerprint covers the content and not the file, because etcdutl rewrites a snapshot differently
 // for each member. All releases that restore the same state must agree on it: those up to 0.5.0 drop the dates of users, but keep
 // those of permissions as unknown fields.
-func (r *Restore) fingerprint(versionsSum uint32) error {
+func (r *Restore) fingerprint() error {
 	all := r.Meta.Auth.Snapshot()
 	for _, u := range all.Users {
 		u.Since = 0 // Snapshot makes these rows anew.
@@ -207,7 +191,7 @@ func (r *Restore) fingerprint(versionsSum uint32) error {
 			state = binary.AppendVarint(state, n)
 		}
 	}
-	add(r.Meta.Revision, r.Meta.Compacted, r.opts.RangeBytes, r.versionBytes, int64(versionsSum))
+	add(r.Meta.Revision, r.Meta.Compacted, r.opts.RangeBytes, r.versions.size, int64(r.versions.checksum))
 	for _, l := range r.Meta.Leases {
 		add(l.ID, l.TTL, l.Remaining)
 		if l.Tenant != 0 {

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
@@ -26,18 +25,11 @@ type State struct {
 
 // NewStateRestore is NewRestore for a state. The restored revision is marked as compacted.
 func NewStateRestore(ctx context.Context, s *State, space scratch.Space, opts RestoreOptions) (*Restore, error) {
-	r := newRestore(space, opts)
-	r.Meta.Auth, r.Meta.Configuration = s.Auth, s.Configuration
-	step := r.stage(ctx, Reading, s.Bytes)
-	err := r.adopt(s.Revision, s.Revision, s.Leases)
-	if err == nil {
-		err = r.sortVersions(func(visit func(*mvcc.Version) error) error {
-			return s.Each(func(v *mvcc.Version) error { return cmp.Or(step(len(v.Key)+len(v.Value)), visit(v)) })
-		})
-	}
-	if err != nil {
-		_ = r.Close() // Only scratch space is at stake.
-		return nil, err
-	}
-	return r, nil
+	return newRestore(space, opts, func(r *Restore) error {
+		r.Meta.Auth, r.Meta.Configuration = s.Auth, s.Configuration
+		if err := r.adopt(s.Revision, s.Revision, s.Leases); err != nil {
+			return err
+		}
+		return r.sortVersions(r.stage(ctx, Reading, s.Bytes), s.Each)
+	})
 }

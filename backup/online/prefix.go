@@ -188,7 +188,8 @@ func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *rewrit
 		}
 		r.Progress(stage, fraction)
 	}
-	sorted, err := backup.NewPrefixRestore(ctx, p, r.Prefix, r.Space, backup.RestoreOptions{Progress: progress, UnknownLeaseTTL: r.UnknownLeaseTTL})
+	includes := func(key []byte) bool { return bytes.HasPrefix(key, r.Prefix) }
+	sorted, err := backup.NewPartialRestore(ctx, p, includes, r.Space, backup.RestoreOptions{Progress: progress, UnknownLeaseTTL: r.UnknownLeaseTTL})
 	if err != nil {
 		return err
 	}

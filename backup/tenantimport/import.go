@@ -52,7 +52,7 @@ func (t Target) Import(ctx context.Context, s *Source) (revision int64, err erro
 	if err := t.checkRoom(ctx, described, s); err != nil {
 		return 0, err
 	}
-	if err := t.checkUsers(described, s); err != nil {
+	if err := t.checkUsers(ctx, described, s); err != nil {
 		return 0, err
 	}
 	a := t.newAttempt()
@@ -123,11 +123,11 @@ func (t Target) checkRoom(ctx context.Context, tenant *adminpb.Tenant, s *Source
 }
 
 // checkUsers refuses if the source kept some of its keys from a user of the tenant, who would get them all.
-func (t Target) checkUsers(tenant *adminpb.Tenant, s *Source) error {
+func (t Target) checkUsers(ctx context.Context, tenant *adminpb.Tenant, s *Source) error {
 	if t.AllowExposedKeys {
 		return nil
 	}
-	exposed, err := s.hiddenFrom(tenant.GetUsers())
+	exposed, err := s.hiddenFrom(ctx, tenant.GetUsers())
 	if err != nil || len(exposed) == 0 {
 		return err
 	}

@@ -2,8 +2,6 @@ package tenantimport
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -31,19 +29,22 @@ type Source struct {
 	Warnings []string
 	// cutover is encoded. It is empty after a bump, because clients may then know changes that the snapshot lacks.
 	cutover []byte
-	// sorted has the keys by mod revision, so that root, and a cluster below version 6, see them in that order too.
-	sorted *scratch.Sorter
+	sorted  *backup.Restore
 	// users are those of the source.
 	users *auth.View
 }
 
 // Read verifies and sorts a snapshot. The caller closes the result.
-func Read(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts backup.RestoreOptions) (*Source, error) {
+func Read(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts backup.RestoreOptions) (_ *Source, err error) {
 	r, err := backup.NewRestore(ctx, file, space, opts)
 	if err != nil {
 		return nil, err
 	}
-	defer r.Close()
+	defer func() {
+		if err != nil {
+			_ = r.Close() // Only scratch space is at stake.
+		}
+	}()
 	if r.Meta.Revision > importmark.MaxNumber {
 		return nil, status.Errorf(codes.FailedPrecondition, "the snapshot's revision with any bump is %d, and an import takes at most %d", r.Meta.Revision, int64(importmark.MaxNumber))
 	}
@@ -56,29 +57,26 @@ func Read(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts 
 			return nil, err
 		}
 	}
-	s := &Source{cutover: last, Revision: r.Meta.Revision, Warnings: r.Warnings, users: auth.NewView(r.Meta.Auth), sorted: scratch.NewSorter(space, scratch.DefaultSortBytes)}
+	s := &Source{cutover: last, Revision: r.Meta.Revision, Warnings: r.Warnings, users: auth.NewView(r.Meta.Auth), sorted: r}
 	for _, l := range r.Meta.Leases {
 		s.Leases = append(s.Leases, etcdfile.Lease{ID: l.ID, TTL: l.TTL})
 	}
 	if users, _ := r.Meta.Auth.Len(); users > 0 {
 		s.Warnings = append(s.Warnings, "The snapshot's users and roles are not imported; every user of the tenant can read all its keys")
 	}
-	var key, value []byte
 	unleased := 0
 	err = r.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
 		if v.Number > importmark.MaxNumber {
 			return fmt.Errorf("%w: key %.200q has version %d", etcdfile.ErrDamaged, v.Key, v.Number)
 		}
 		if v.Lease != 0 && ttl == 0 {
-			v.Lease, unleased = 0, unleased+1
+			unleased++
 		}
 		s.Keys, s.Bytes = s.Keys+1, s.Bytes+int64(len(v.Key)+len(v.Value))
-		key = append(appendNumber(key[:0], v.Revision), v.Key...)
-		value = append(appendNumber(appendNumber(appendNumber(value[:0], v.CreateRevision), v.Number), v.Lease), v.Value...)
-		return s.sorted.Add(key, value)
+		return nil
 	})
 	if err != nil {
-		return nil, errors.Join(err, s.Close())
+		return nil, err
 	}
 	if unleased > 0 {
 		s.Warnings = append(s.Warnings, fmt.Sprintf("%d keys name a lease that the snapshot lacks; they get none", unleased))
@@ -103,19 +101,18 @@ func cutoverOf(ctx context.Context, file *etcdfile.Reader) ([]byte, error) {
 	return proto.Marshal(last.Cutover(max(state.Compacted, 1), state.Revision, true))
 }
 
-func appendNumber(dst []byte, n int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(n)) }
-
-func number(b []byte) int64 { return int64(binary.BigEndian.Uint64(b)) }
-
-// each visits the keys in the order of their last changes. The bytes are valid during the call.
-func (s *Source) each(visit func(importmark.Change) error) error {
-	return s.sorted.Each(func(key, value []byte) error {
-		return visit(importmark.Change{Key: key[8:], Value: value[24:], CreateRevision: number(value), ModRevision: number(key), Version: number(value[8:]), Lease: number(value[16:])})
+// each visits the keys in order. The bytes are valid during the call.
+func (s *Source) each(ctx context.Context, visit func(importmark.Change) error) error {
+	return s.sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
+		if ttl == 0 {
+			v.Lease = 0
+		}
+		return visit(backup.ChangeOf(v))
 	})
 }
 
 // hiddenFrom returns those of the users whom the source knew, and did not let read all its keys.
-func (s *Source) hiddenFrom(users []string) (restricted []string, _ error) {
+func (s *Source) hiddenFrom(ctx context.Context, users []string) (restricted []string, _ error) {
 	mayRead := func(user string, key, rangeEnd []byte) bool {
 		return s.users.Allows(user, s.users.Revision(), key, rangeEnd, false) == nil
 	}
@@ -125,7 +122,7 @@ func (s *Source) hiddenFrom(users []string) (restricted []string, _ error) {
 	if len(open) == 0 {
 		return nil, nil
 	}
-	err := s.each(func(c importmark.Change) error {
+	err := s.each(ctx, func(c importmark.Change) error {
 		open = slices.DeleteFunc(open, func(user string) bool {
 			hidden := !mayRead(user, c.Key, nil)
 			if hidden {

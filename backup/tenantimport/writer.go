@@ -49,7 +49,7 @@ func (w *writer) write(ctx context.Context, s *Source) error {
 		}
 	}
 	loader := &bulkload.Loader{MaxKeys: txnKeys, TooLarge: bulkload.ExceedsLimits, Commit: func(batch []importmark.Change) error { return w.commit(ctx, batch) }}
-	if err := s.each(loader.Add); err != nil {
+	if err := s.each(ctx, loader.Add); err != nil {
 		return err
 	}
 	return loader.Finish()

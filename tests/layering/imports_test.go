@@ -224,7 +224,7 @@ backup/tenantimport    backup/... mvcc placement/auth proto/adminpb proto/placem
 # following another cluster
 follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/load            internal/storage/gc internal/tenancy/floors backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-follow/internal/tenantcopy internal/tenancy/bulkload backup/scratch follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
+follow/internal/tenantcopy internal/tenancy/bulkload backup follow/ingest follow/load mvcc placement/auth proto/placementpb proxy/admission proxy/router proxy/tenant space/prefixquota  !net !os !google.golang.org/grpc
 follow                 internal/extension backup/scratch follow/internal/tenantcopy placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load internal/tenancy/cutover proto/adminpb  !net !os !google.golang.org/grpc
 follow/grpcsource      internal/extension proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2

@@ -1,9 +1,7 @@
 package tenantcopy
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -11,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
@@ -53,10 +51,11 @@ func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options, how
 		return load.ErrOldSnapshot
 	}
 	opts.Space.BesideServer = true
-	keys := liveKeys{scratch.NewSorter(opts.Space, min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))}
+	keys := backup.NewSortedVersions(opts.Space, min(cmp.Or(opts.SortBytes, sortBytes), sortBytes))
 	defer keys.Close() // Only scratch space is at stake.
 	opts.Progress(load.Progress{Stage: load.Reading})
-	if err := keys.read(t, s, c.node.Pacer(t)); err != nil {
+	step := c.pacedStep(t)
+	if err := s.Versions(func(v *mvcc.Version) error { return cmp.Or(step(0), keys.Add(v)) }); err != nil {
 		return err
 	}
 	return c.change(t, func() error {
@@ -82,9 +81,18 @@ func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options, how
 	})
 }
 
+// pacedStep returns the step of a loop over a snapshot, which rests for other tenants and notices the task's end.
+func (c *Copy) pacedStep(t *background.Task) func(bytes int) error {
+	pacer := c.node.Pacer(t)
+	return func(int) error {
+		pacer.Rest()
+		return t.Context().Err()
+	}
+}
+
 // survey measures a snapshot, and checks that it continues the copy's history.
-func (c *Copy) survey(t *background.Task, s *load.Snapshot, keys liveKeys) (Size, error) {
-	size, pacer := Size{Revision: s.Revision, Leases: int64(len(s.Leases))}, c.node.Pacer(t)
+func (c *Copy) survey(t *background.Task, s *load.Snapshot, keys *backup.SortedVersions) (Size, error) {
+	size := Size{Revision: s.Revision, Leases: int64(len(s.Leases))}
 	check := continuity{compacted: s.Compacted}
 	if check.copied, _ = c.Checkpoint(); check.copied > 0 {
 		check.copy = c.listing(t, 0)
@@ -92,13 +100,12 @@ func (c *Copy) survey(t *background.Task, s *load.Snapshot, keys liveKeys) (Size
 	if s.Lineage == load.Restored && check.copied > 0 && s.Compacted > check.copied {
 		return size, fmt.Errorf("%w: the source was restored or replaced, and is compacted past the tenant's revision %d", ingest.ErrDiverged, check.copied)
 	}
-	if err := keys.each(func(key importmark.Change) error {
-		pacer.Rest()
-		if key.Version > 0 {
+	if err := keys.Newest(c.pacedStep(t), func(*mvcc.Version) bool { return true }, func(v *mvcc.Version) error {
+		if !v.Tombstone {
 			size.Keys++
-			size.Bytes += int64(len(key.Key) + len(key.Value))
+			size.Bytes += int64(len(v.Key) + len(v.Value))
 		}
-		return cmp.Or(t.Context().Err(), check.next(key))
+		return check.next(backup.ChangeOf(v))
 	}); err != nil {
 		return size, err
 	}
@@ -132,19 +139,15 @@ func (c *Copy) prepare(t *background.Task, size Size, how Circumstances) error {
 }
 
 // fill writes the differences from a snapshot.
-func (c *Copy) fill(t *background.Task, keys liveKeys, size Size, report func(load.Progress)) error {
-	loader, pacer := c.replacer(t, size.Revision), c.node.Pacer(t)
+func (c *Copy) fill(t *background.Task, keys *backup.SortedVersions, size Size, report func(load.Progress)) error {
+	loader := c.replacer(t, size.Revision)
 	progress, reported := load.Progress{Stage: load.Applying, Total: size.Bytes}, int64(-reportBytes)
-	if err := keys.each(func(key importmark.Change) error {
-		if key.Version == 0 {
-			return nil
-		}
-		if progress.Done += int64(len(key.Key) + len(key.Value)); progress.Done-reported >= reportBytes {
+	if err := keys.Live(size.Revision, c.pacedStep(t), func(v *mvcc.Version) error {
+		if progress.Done += int64(len(v.Key) + len(v.Value)); progress.Done-reported >= reportBytes {
 			reported = progress.Done
 			report(progress)
 		}
-		pacer.Rest()
-		return loader.Add(key)
+		return loader.Add(backup.ChangeOf(v))
 	}); err != nil {
 		return err
 	}
@@ -173,52 +176,4 @@ func (c *Copy) listing(t *background.Task, local int64) *bulkload.Listing {
 		}
 		return page, err
 	})
-}
-
-// liveKeys has a snapshot's versions by key. A record is the version's position in the snapshot, its create
-// revision, revision, number and lease, and then its value. A tombstone has the number 0.
-type liveKeys struct{ *scratch.Sorter }
-
-func (k liveKeys) read(t *background.Task, s *load.Snapshot, pacer *pacing.Pacer) error {
-	var record []byte
-	var position int64
-	return s.Versions(func(v *mvcc.Version) error {
-		pacer.Rest()
-		numbers := [...]int64{position, v.CreateRevision, v.Revision, v.Number, v.Lease}
-		if v.Tombstone {
-			numbers = [...]int64{position, 0, v.Revision, 0, 0}
-		}
-		record, position = record[:0], position+1
-		for _, n := range numbers {
-			record = binary.BigEndian.AppendUint64(record, uint64(n))
-		}
-		record = append(record, v.Value...)
-		return cmp.Or(t.Context().Err(), k.Add(v.Key, record))
-	})
-}
-
-// each visits the newest version of each key, which may be its deletion. Its bytes are valid during the call.
-func (k liveKeys) each(visit func(importmark.Change) error) error {
-	var key, newest []byte
-	field := func(record []byte, i int) int64 { return int64(binary.BigEndian.Uint64(record[8*i:])) }
-	flush := func() error {
-		if newest == nil {
-			return nil
-		}
-		return visit(importmark.Change{
-			Key: key, CreateRevision: field(newest, 1), ModRevision: field(newest, 2), Version: field(newest, 3), Lease: field(newest, 4), Value: newest[8*5:],
-		})
-	}
-	if err := k.Each(func(next, record []byte) (err error) {
-		if newest == nil || !bytes.Equal(next, key) {
-			err = flush()
-		} else if field(record, 0) < field(newest, 0) {
-			return nil
-		}
-		key, newest = append(key[:0], next...), append(newest[:0], record...)
-		return err
-	}); err != nil {
-		return err
-	}
-	return flush()
 }

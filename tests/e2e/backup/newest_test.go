@@ -81,7 +81,10 @@ func TestLeaseRevokedInsideTheHistoryOfAFullBackup(t *testing.T) {
 	clusterID := h.restorePoint(point).ClusterID
 	wantTTLs(h.start().Nodes[0].Client(), backup.DefaultUnknownLeaseTTL)
 	ttls := make(map[string]int64)
-	check(t, backup.LiveKeys(t.Context(), point, []byte("k"), scratch.Space{Dir: t.TempDir()}, nil, func(v *mvcc.Version, ttl int64) error {
+	sorted, err := backup.NewPartialRestore(t.Context(), point, func(key []byte) bool { return key[0] == 'k' }, scratch.Space{Dir: t.TempDir()}, backup.RestoreOptions{})
+	check(t, err)
+	defer sorted.Close()
+	check(t, sorted.LiveKeys(t.Context(), func(v *mvcc.Version, ttl int64) error {
 		ttls[string(v.Key)] = ttl
 		return nil
 	}))

@@ -1,0 +1,67 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"hash/crc32"
+
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// SortedVersions holds the versions of a snapshot or a backup in scratch space, as rows in the engine's order: by
+// key, and the newest first. Restores, imports and moves all read their keys from it.
+type SortedVersions struct {
+	rows     *scratch.Sorter
+	key, row []byte
+	// size and checksum cover the rows in the order in which they were added.
+	size     int64
+	checksum uint32
+}
+
+// NewSortedVersions returns an empty set that uses about budget bytes of memory. The caller closes it.
+func NewSortedVersions(space scratch.Space, budget int) *SortedVersions {
+	return &SortedVersions{rows: scratch.NewSorter(space, budget)}
+}
+
+// Add copies a version.
+func (s *SortedVersions) Add(v *mvcc.Version) error {
+	s.key, s.row = v.AppendRow(s.key[:0], s.row[:0])
+	table := crc32.MakeTable(crc32.Castagnoli)
+	s.checksum = crc32.Update(crc32.Update(s.checksum, table, s.key), table, s.row)
+	s.size += int64(len(s.key) + len(s.row))
+	return s.rows.Add(s.key, s.row)
+}
+
+// Newest visits, in key order, each key's newest version that accepts approves of. That may be a tombstone, and is
+// valid during the call. step is told the size of every row, and stops the scan with its error.
+func (s *SortedVersions) Newest(step func(bytes int) error, accepts func(*mvcc.Version) bool, visit func(*mvcc.Version) error) error {
+	var v mvcc.Version
+	var visited []byte
+	return s.rows.Each(func(key, row []byte) error {
+		if err := cmp.Or(step(len(key)+len(row)), v.DecodeRow(key, row)); err != nil || bytes.Equal(v.Key, visited) || !accepts(&v) {
+			return err
+		}
+		visited = append(visited[:0], v.Key...)
+		return visit(&v)
+	})
+}
+
+// Live is Newest for the keys that exist at a revision.
+func (s *SortedVersions) Live(revision int64, step func(bytes int) error, visit func(*mvcc.Version) error) error {
+	return s.Newest(step, func(v *mvcc.Version) bool { return v.Revision <= revision }, func(v *mvcc.Version) error {
+		if v.Tombstone {
+			return nil
+		}
+		return visit(v)
+	})
+}
+
+// Close frees the scratch space. It may be called again.
+func (s *SortedVersions) Close() error { return s.rows.Close() }
+
+// ChangeOf returns a version as an import writes it. It shares the bytes.
+func ChangeOf(v *mvcc.Version) importmark.Change {
+	return importmark.Change{Key: v.Key, Value: v.Value, CreateRevision: v.CreateRevision, ModRevision: v.Revision, Version: v.Number, Lease: v.Lease}
+}
