@@ -111,7 +111,7 @@ type chain struct {
 }
 
 func (l *Location) scan() (chains []chain, strays []string, _ error) {
-	objects, err := l.Store.List()
+	objects, err := l.Store.List("")
 	if err != nil {
 		return nil, nil, err
 	}
@@ -136,22 +136,11 @@ func (l *Location) scan() (chains []chain, strays []string, _ error) {
 // readWindow files are read before the first of them is checked.
 const readWindow = 64
 
-// each calls read for each number below n, concurrently if the store asks for that.
-func (l *Location) each(n int, read func(i int)) {
-	if store, ok := l.Store.(Concurrent); ok {
-		store.Each(n, read)
-		return
-	}
-	for i := range n {
-		read(i)
-	}
-}
-
 func (c chain) load() (*Backup, error) {
 	b := &Backup{ID: c.id}
 	files, errs := make([]*File, readWindow), make([]error, readWindow)
 	for objects := range slices.Chunk(c.objects, readWindow) {
-		c.location.each(len(objects), func(i int) { files[i], errs[i] = c.location.readSummary(objects[i]) })
+		c.location.Store.Each(len(objects), func(i int) { files[i], errs[i] = c.location.readSummary(objects[i]) })
 		for i, o := range objects {
 			f, err, sequence := files[i], errs[i], len(b.Files)
 			if want := fileName(c.id, sequence); o.Name != want {

@@ -18,7 +18,7 @@ var ErrBusy = errors.New("another process is writing a backup to this location; 
 // Dir is a location that is locked for writing.
 type Dir struct {
 	location *Location
-	session  Session
+	Session
 }
 
 // Lock creates a directory if needed, locks it and removes the remains of interrupted writers.
@@ -30,11 +30,8 @@ func (l Location) Lock() (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Dir{location: &l, session: session}, nil
+	return &Dir{location: &l, Session: session}, nil
 }
-
-// Close unlocks the location.
-func (d *Dir) Close() error { return d.session.Close() }
 
 // Head returns the end of the newest backup. If that is ambiguous it takes the candidate with the
 // highest ID, so that a backup which was started because of the ambiguity is continued. It checks

@@ -54,9 +54,13 @@ func OpenDirectory(ctx context.Context, path string) (Store, error) {
 
 func (d directory) String() string { return string(d) }
 
-func (d directory) List() ([]Object, error) { return d.ListAfter("") }
+func (d directory) Each(n int, read func(i int)) {
+	for i := range n {
+		read(i)
+	}
+}
 
-func (d directory) ListAfter(text string) (objects []Object, _ error) {
+func (d directory) List(after string) (objects []Object, _ error) {
 	if info, err := os.Stat(string(d)); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
 		return nil, fmt.Errorf("%w: %s is not a directory; give one that 'hawser backup create' wrote", ErrNotCovered, d)
 	}
@@ -65,7 +69,7 @@ func (d directory) ListAfter(text string) (objects []Object, _ error) {
 		return nil, err
 	}
 	for _, entry := range entries {
-		if !strings.HasSuffix(entry.Name(), suffix) || entry.Name() <= text {
+		if !strings.HasSuffix(entry.Name(), suffix) || entry.Name() <= after {
 			continue
 		}
 		o := Object{Name: entry.Name(), Size: -1}
@@ -209,5 +213,3 @@ func writeError(err error) error {
 	}
 	return fmt.Errorf("cannot write the backup: %w; earlier files are intact, so check the disk and run the command again", err)
 }
-
-var _ Ordered = directory("")

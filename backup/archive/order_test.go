@@ -177,7 +177,7 @@ func TestUnfinishedFileOfAWriterBeyondTheLockIsKept(t *testing.T) {
 			dir := t.TempDir()
 			first := lock(t, dir)
 			if c.prefix != "" {
-				first.session.(*lockedDirectory).partialPrefix = c.prefix
+				first.Session.(*lockedDirectory).partialPrefix = c.prefix
 			}
 			w := first.NewWriter()
 			defer w.Discard()

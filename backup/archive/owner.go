@@ -12,48 +12,45 @@ import (
 // owner is the user and group of a file. The zero value is root's.
 type owner struct{ uid, gid int }
 
-// KeepOwner has root give its new files to the owner of the location's newest file, who could otherwise not
-// continue the backup. It does nothing for other users, and in an object store.
-func (d *Dir) KeepOwner() error {
-	l, ok := d.session.(*lockedDirectory)
-	if !ok || os.Geteuid() != 0 {
+func (d *lockedDirectory) KeepOwner(orDirectory bool) error {
+	if os.Geteuid() != 0 {
 		return nil
 	}
-	entries, err := os.ReadDir(l.path)
+	if orDirectory {
+		if err := d.adoptDirectoryOwner(); err != nil {
+			return err
+		}
+	}
+	entries, err := os.ReadDir(d.path)
 	for _, entry := range slices.Backward(entries) {
 		if namePattern.MatchString(entry.Name()) {
-			return l.adoptOwnerOf(filepath.Join(l.path, entry.Name()))
+			return d.adoptOwnerOf(filepath.Join(d.path, entry.Name()))
 		}
 	}
 	return err
 }
 
-// KeepDirectoryOwner is KeepOwner for a location that a server writes to. Without a file of that server, the
-// owner is that of the directory or, if Lock has created that, of its parent.
-func (d *Dir) KeepDirectoryOwner() error {
-	l, ok := d.session.(*lockedDirectory)
-	if !ok || os.Geteuid() != 0 {
-		return nil
+// adoptDirectoryOwner takes the owner of the nearest directory that existed before Lock, and gives it those that Lock has made.
+func (d *lockedDirectory) adoptDirectoryOwner() error {
+	existing := d.path
+	if len(d.created) > 0 {
+		existing = filepath.Dir(d.created[len(d.created)-1])
 	}
-	existing := l.path
-	if len(l.created) > 0 {
-		existing = filepath.Dir(l.created[len(l.created)-1])
-	}
-	if err := l.adoptOwnerOf(existing); err != nil {
+	if err := d.adoptOwnerOf(existing); err != nil {
 		return err
 	}
-	for _, path := range l.created {
-		if err := os.Lchown(path, l.owner.uid, l.owner.gid); err != nil && l.owner.uid != 0 {
+	for _, path := range d.created {
+		if err := os.Lchown(path, d.owner.uid, d.owner.gid); err != nil && d.owner.uid != 0 {
 			return err
 		}
 	}
-	return d.KeepOwner()
+	return nil
 }
 
 // CheckReadable fails if this process is denied a directory or one of its backup files, as after a backup by root.
 // It leaves any other failure to the writer.
 func CheckReadable(path string) error {
-	objects, err := directory(path).List()
+	objects, err := directory(path).List("")
 	for _, o := range objects {
 		if o.Size < 0 || !namePattern.MatchString(o.Name) {
 			continue

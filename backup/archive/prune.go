@@ -67,7 +67,7 @@ func (d *Dir) Prune(before time.Time, lineage string) (removed []string, _ error
 		for _, i := range older {
 			// The last file goes first, so that an interruption leaves a valid backup.
 			for _, o := range slices.Backward(chains[i].objects) {
-				if err := d.session.Delete(o.Name); err != nil {
+				if err := d.Delete(o.Name); err != nil {
 					return removed, err
 				}
 			}
@@ -114,7 +114,7 @@ func (c chain) checkDigests() error {
 	}
 	errs := make([]error, readWindow)
 	for files := range slices.Chunk(b.Files, readWindow) {
-		c.location.each(len(files), func(i int) { errs[i] = files[i].checkDigest() })
+		c.location.Store.Each(len(files), func(i int) { errs[i] = files[i].checkDigest() })
 		if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
 			return errs[i]
 		}

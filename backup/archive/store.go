@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 )
@@ -23,33 +22,15 @@ var (
 type Store interface {
 	// String names the location. It contains no credentials.
 	String() string
-	// List returns the files, sorted by name.
-	List() ([]Object, error)
+	// List returns the files whose names sort above a text, in that order.
+	List(after string) ([]Object, error)
+	// Each calls read for each number below n, and waits for all calls. They run concurrently if the
+	// store's latency makes that worthwhile.
+	Each(n int, read func(i int))
 	// Open reads a part of a file. Errors: fs.ErrNotExist.
 	Open(name string, offset, length int64) (io.ReadCloser, error)
 	// Lock admits one writer, and removes the remains of earlier ones. Errors: ErrBusy.
 	Lock() (Session, error)
-}
-
-// Concurrent is a Store whose latency makes it worth reading several files at once.
-type Concurrent interface {
-	// Each calls read for each number below n, and waits for all calls.
-	Each(n int, read func(i int))
-}
-
-// Ordered is a Store that can skip the beginning of a listing.
-type Ordered interface {
-	// ListAfter is List for the names above a text.
-	ListAfter(text string) ([]Object, error)
-}
-
-// ListAfter returns the files whose names sort above a text.
-func ListAfter(s Store, text string) ([]Object, error) {
-	if ordered, ok := s.(Ordered); ok {
-		return ordered.ListAfter(text)
-	}
-	objects, err := s.List()
-	return slices.DeleteFunc(objects, func(o Object) bool { return o.Name <= text }), err
 }
 
 // Object is a file of a Store. Its size is negative if it is not a regular file.
@@ -63,6 +44,10 @@ type Session interface {
 	Create(name string) (Upload, error)
 	// Delete accepts a file that is missing.
 	Delete(name string) error
+	// KeepOwner has root give its new files to the owner of the location's newest file, who could otherwise not
+	// continue the backup. Without such a file and with orDirectory, the owner is that of the directory or, if
+	// Lock has created that, of its parent. It does nothing for other users, and in an object store.
+	KeepOwner(orDirectory bool) error
 	Close() error
 }
 

@@ -15,8 +15,8 @@ import (
 	"filippo.io/age"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/archive/memstore"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/tests/support/memstore"
 )
 
 func must[T any](value T, err error) func(testing.TB) T {

@@ -105,7 +105,7 @@ func (w *Writer) begin() (err error) {
 	if err := w.chooseID(); err != nil {
 		return err
 	}
-	if w.file.upload, err = w.dir.session.Create(fileName(w.backup, w.sequence)); err != nil {
+	if w.file.upload, err = w.dir.Create(fileName(w.backup, w.sequence)); err != nil {
 		return err
 	}
 	recipients := w.dir.location.Recipients

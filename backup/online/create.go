@@ -202,7 +202,7 @@ func (j *job) startOver(ctx context.Context, broken *breakError) error {
 	if s.Other != nil && !j.TakeOver {
 		why += "; a restore without --backup will fail and list the clusters, until you run this command with --take-over"
 	} else if s.Previous != nil {
-		if err := j.dir.KeepOwner(); err != nil {
+		if err := j.dir.KeepOwner(false); err != nil {
 			return err
 		}
 	}
@@ -237,7 +237,7 @@ func (j *job) addChanges(ctx context.Context) error {
 	case j.FullInterval > 0 && j.date().Sub(j.head.Started).Abs() >= j.FullInterval:
 		return &breakError{Aged, fmt.Sprintf("the last one is older than %v", j.FullInterval)}
 	}
-	if err := j.dir.KeepOwner(); err != nil {
+	if err := j.dir.KeepOwner(false); err != nil {
 		return err
 	}
 	in, err := fetchIncrement(ctx, j.cluster, j.dir, j.head, j.progress)

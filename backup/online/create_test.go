@@ -8,9 +8,9 @@ import (
 	"filippo.io/age"
 
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/archive/memstore"
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/support/memstore"
 )
 
 func TestDamageDoesNotTurnEncryptionOff(t *testing.T) {

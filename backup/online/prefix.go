@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
@@ -167,7 +168,7 @@ func (r *prefixRestore) overwrites() bool { return r.Existing == Overwrite || r.
 
 // plan verifies the point, and compares its keys with the cluster's.
 func (r *prefixRestore) plan(ctx context.Context, p *archive.Point, plan *rewrite.Plan) error {
-	first, end := prefixSpan(r.move.to)
+	first, end := []byte(cmp.Or(string(r.move.to), "\x00")), []byte(clientv3.GetPrefixRangeEnd(string(r.move.to)))
 	list := func(from []byte, limit int64) (*pb.RangeResponse, error) {
 		// A value that is overwritten or deleted may be a Kubernetes object.
 		page, err := call(ctx, r.cluster, r.kv.Range, &pb.RangeRequest{Key: from, RangeEnd: end, KeysOnly: !r.overwrites(), Limit: limit})
@@ -305,19 +306,6 @@ func (c Cluster) checkReaders(ctx context.Context, p *archive.Point, sorted *bac
 		warn(text)
 	}
 	return nil
-}
-
-// prefixSpan returns the key and range end of a request for a prefix.
-func prefixSpan(prefix []byte) (key, end []byte) {
-	if key = prefix; len(key) == 0 {
-		key = []byte{0}
-	}
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] < 0xff {
-			return key, append(bytes.Clone(prefix[:i]), prefix[i]+1)
-		}
-	}
-	return key, []byte{0}
 }
 
 // restoredLeases implements rewrite.Leases. It grants a lease unless the cluster has one with that ID.

@@ -18,13 +18,11 @@ func (j *job) joinSchedule(ctx context.Context) error {
 		return nil
 	}
 	answer, err := call(ctx, j.cluster, adminpb.NewAdminClient(j.cluster.Conn).GetSettings, &adminpb.GetSettingsRequest{})
-	if status.Code(err) == codes.Unimplemented {
-		return nil
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	if url := answer.Settings.GetBackupUrl(); url != "" && sameLocation(url, j.path) {
-		if err := j.dir.KeepDirectoryOwner(); err != nil {
+		if err := j.dir.KeepOwner(true); err != nil {
 			return err
 		}
 		recipients, err := archive.ParseRecipients(answer.Settings.GetBackupRecipients())

@@ -73,7 +73,7 @@ func (c setup) request(t *testing.T) (*store, *http.Request, error) {
 	if err := s.configure(config.WithAPIOptions([]func(*middleware.Stack) error{r.install})); err != nil {
 		return nil, nil, err
 	}
-	if _, err := s.List(); r.last == nil {
+	if _, err := s.List(""); r.last == nil {
 		return nil, nil, err
 	}
 	return s, r.last, nil
@@ -232,7 +232,7 @@ func TestOutageInTheSearchForTheRegion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.List(); r.Method != http.MethodHead || !errors.Is(err, archive.ErrUnavailable) {
+	if _, err := s.List(""); r.Method != http.MethodHead || !errors.Is(err, archive.ErrUnavailable) {
 		t.Errorf("after %s: %v", r.Method, err)
 	}
 }

@@ -114,6 +114,8 @@ func (w *session) Create(name string) (archive.Upload, error) {
 	return &upload{session: w, multipart: multipart{name: name}}, nil
 }
 
+func (w *session) KeepOwner(bool) error { return nil }
+
 func (w *session) Delete(name string) error {
 	s := w.store
 	return s.retry("delete", name, func(ctx context.Context) error {

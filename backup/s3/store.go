@@ -80,14 +80,12 @@ func (o *Opener) Open(ctx context.Context, url string) (archive.Store, error) {
 
 func (s *store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
 
-func (s *store) List() ([]archive.Object, error) { return s.ListAfter("") }
-
 func (s *store) key(name string) *string { return new(s.prefix + name) }
 
 // differ reports whether two fields of the SDK differ. A missing one is empty.
 func differ(a, b *string) bool { return aws.ToString(a) != aws.ToString(b) }
 
-func (s *store) ListAfter(text string) (objects []archive.Object, err error) {
+func (s *store) List(text string) (objects []archive.Object, err error) {
 	input := &s3.ListObjectsV2Input{Bucket: &s.bucket, Prefix: &s.prefix, Delimiter: new("/")}
 	if text != "" {
 		input.StartAfter = s.key(text)
@@ -202,8 +200,3 @@ func (r *reader) Close() (err error) {
 	}
 	return err
 }
-
-var (
-	_ archive.Concurrent = (*store)(nil)
-	_ archive.Ordered    = (*store)(nil)
-)

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hawser-kv/hawser/backup/archive/memstore"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/support/memstore"
 )
 
 func TestAgeIsRightSoonAfterTheDateJumps(t *testing.T) {

@@ -15,12 +15,12 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/archive/memstore"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/internal/timing/revtime"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
+	"github.com/hawser-kv/hawser/tests/support/memstore"
 )
 
 const (
@@ -52,10 +52,8 @@ type countingStore struct {
 	listed *atomic.Int64
 }
 
-func (s countingStore) List() ([]archive.Object, error) { return s.ListAfter("") }
-
-func (s countingStore) ListAfter(text string) ([]archive.Object, error) {
-	objects, err := archive.ListAfter(s.Store, text)
+func (s countingStore) List(text string) ([]archive.Object, error) {
+	objects, err := s.Store.List(text)
 	s.listed.Add(int64(len(objects)))
 	return objects, err
 }

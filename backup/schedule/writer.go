@@ -136,7 +136,7 @@ type tail struct {
 // tailOf skips the backups before that of a known file, which may be "". So its work does not grow
 // with the retention.
 func tailOf(store archive.Store, known string) (t tail, _ error) {
-	objects, err := archive.ListAfter(store, backupOf(known))
+	objects, err := store.List(backupOf(known))
 	if errors.Is(err, archive.ErrNotCovered) {
 		return t, nil
 	}

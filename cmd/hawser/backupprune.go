@@ -53,7 +53,7 @@ func (a *app) pruneBackups(ctx context.Context, url string, before time.Time) ([
 		return nil, err
 	}
 	// Lock would create a misspelled directory.
-	if objects, err := store.List(); err != nil {
+	if objects, err := store.List(""); err != nil {
 		return nil, err
 	} else if len(objects) == 0 {
 		return nil, fmt.Errorf("%w in %s", archive.ErrNotCovered, store)

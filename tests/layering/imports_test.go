@@ -211,7 +211,6 @@ proxy                  internal/storage/gc internal/deposit/depositrpc internal/
 # backups: etcd's files, and their conversion to and from an engine
 backup/recovery        placement/auth proto/adminpb backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
 backup/etcdfile        backup/scratch internal/storage/unlinked mvcc proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-backup/archive/memstore backup/archive                                     !net !os
 backup/archive         durable mvcc                                        !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/s3              backup/archive                                      !go.etcd.io/raft/v3 !google.golang.org/grpc
 backup/datadir         backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/... space  !net !go.etcd.io/raft/v3
@@ -236,7 +235,7 @@ cmd/node               internal/textfile availability loglimit backup/... durabl
 cmd/hawser/internal/authors proto/adminpb proxy/audit  !net !os
 cmd/hawser/internal/kubeobject internal/kube                               !net !os
 cmd/hawser/internal/valuetext cmd/hawser/internal/kubeobject internal/kube  !net !os
-cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject internal/kube  !net !os
+cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject internal/kube internal/tenancy/bulkload  !net !os
 cmd/hawser/internal/past cmd/hawser/internal/kubecheck cmd/hawser/internal/kubeobject backup backup/archive backup/online backup/scratch mvcc proto/adminpb proto/placementpb  !net !os
 cmd/hawser             internal/textfile cmd/hawser/internal/... internal/eventlog internal/extension backup/tenantimport availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 

@@ -16,13 +16,13 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
-	"github.com/hawser-kv/hawser/backup/archive/memstore"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/memstore"
 )
 
 const (

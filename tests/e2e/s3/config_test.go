@@ -34,7 +34,7 @@ func (p place) dropKeys() {
 
 func (p place) wantAccess() {
 	p.Helper()
-	must(p.location().Store.List())(p)
+	must(p.location().Store.List(""))(p)
 }
 
 // issuer returns the URL of a server that hands out the test's keys, as STS and a container agent do.
@@ -97,7 +97,7 @@ func TestConfiguration(t *testing.T) {
 			defer cancel()
 			store, result := must(s3.Open(ctx, p.url))(p), make(chan error, 1)
 			go func() {
-				_, err := store.List()
+				_, err := store.List("")
 				result <- err
 			}()
 			select {

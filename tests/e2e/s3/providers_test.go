@@ -249,7 +249,7 @@ func listAfter(p place) {
 		start.Store(r.URL.Query().Get("start-after"))
 		next.ServeHTTP(w, r)
 	})
-	if got := must(archive.ListAfter(p.location().Store, newest.Backup))(p); len(got) != 1 || got[0].Name != newest.Name() || start.Load() != p.prefix+newest.Backup {
+	if got := must(p.location().Store.List(newest.Backup))(p); len(got) != 1 || got[0].Name != newest.Name() || start.Load() != p.prefix+newest.Backup {
 		p.Errorf("listed %v after %q", got, start.Load())
 	}
 }

@@ -58,7 +58,7 @@ func manyFiles(p place) {
 	if removed := must(d.Prune(time.Now(), head.File.Lineage))(p); len(removed) != 1 || removed[0] != head.File.Backup {
 		p.Errorf("removed %q", removed)
 	}
-	if left := must(p.location().Store.List())(p); len(left) != 1 || left[0].Name != newer.File.Name() || len(p.get("nested/000009-00000000-000000000.hbk")) == 0 {
+	if left := must(p.location().Store.List(""))(p); len(left) != 1 || left[0].Name != newer.File.Name() || len(p.get("nested/000009-00000000-000000000.hbk")) == 0 {
 		p.Errorf("left %v", left)
 	}
 }
@@ -282,8 +282,8 @@ func pausedWriter(p place) {
 	_, err = p.location().Lock()
 	wantError(p, err, archive.ErrBusy, p.url)
 	must(write(successor, second, 5, 0))(p)
-	if p.wantVersions(2); len(must(p.location().Store.List())(p)) != 3 || p.unfinishedUploads() != 0 {
-		p.Errorf("the paused writer left %v and %d uploads", must(p.location().Store.List())(p), p.unfinishedUploads())
+	if p.wantVersions(2); len(must(p.location().Store.List(""))(p)) != 3 || p.unfinishedUploads() != 0 {
+		p.Errorf("the paused writer left %v and %d uploads", must(p.location().Store.List(""))(p), p.unfinishedUploads())
 	}
 }
 

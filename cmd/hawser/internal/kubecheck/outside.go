@@ -9,19 +9,18 @@ import (
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/cmd/hawser/internal/kubeobject"
 	"github.com/hawser-kv/hawser/internal/kube"
+	"github.com/hawser-kv/hawser/internal/tenancy/bulkload"
 )
 
-const (
-	// maxNotes bounds the notes of one check. A further note counts the rest.
-	maxNotes = 20
-	pageKeys = 100
-)
+// maxNotes bounds the notes of one check. A further note counts the rest.
+const maxNotes = 20
 
 // Reader is the part of a KV client that reads.
 type Reader interface {
@@ -153,17 +152,11 @@ func (p present) get(ctx context.Context, path string) ([]byte, error) {
 // each visits the values in a folder, a page at a time, with their paths below it.
 func (p present) each(ctx context.Context, folder string, visit func(name string, value []byte)) error {
 	prefix := p.root + folder
-	for from := prefix; ; {
-		page, err := p.kv.Range(ctx, &pb.RangeRequest{Key: []byte(from), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix)), Limit: pageKeys})
-		if err != nil {
-			return err
-		}
-		for _, kv := range page.Kvs {
-			visit(strings.TrimPrefix(string(kv.Key), prefix), kv.Value)
-			from = string(kv.Key) + "\x00"
-		}
-		if !page.More || len(page.Kvs) == 0 {
-			return nil
-		}
-	}
+	_, err := bulkload.NewListing([]byte(prefix), func(from []byte, limit int64) (*pb.RangeResponse, error) {
+		return p.kv.Range(ctx, &pb.RangeRequest{Key: from, RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix)), Limit: limit})
+	}).Seek(nil, func(kv *mvccpb.KeyValue) error {
+		visit(strings.TrimPrefix(string(kv.Key), prefix), kv.Value)
+		return nil
+	})
+	return err
 }

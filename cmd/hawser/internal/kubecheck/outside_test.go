@@ -112,7 +112,7 @@ func TestAllocationsOfServices(t *testing.T) {
 	const path = servicesFolder + "shop/web"
 	restored := objects{path: stored(t, "service"), servicesFolder + "shop/headless": object("Service", `"spec":{"clusterIP":"None"}`)}
 	now := objects{servicesFolder + "a/headless": object("Service", `"spec":{"clusterIP":"None","ports":[{"port":80}]}`)}
-	for i := range 3 * pageKeys {
+	for i := range 300 { // several pages
 		now[fmt.Sprint(servicesFolder, "a/", i)] = object("Service", fmt.Sprintf(`"spec":{"clusterIP":"fd00::%d"}`, i))
 	}
 	const balancer = `load balancer of the Service "shop/web" may have released its address "192.0.2.7"`

@@ -32,14 +32,7 @@ type span struct{ start, end []byte }
 
 func successor(key []byte) []byte { return slices.Concat(key, []byte{0}) }
 
-func prefixSpan(prefix []byte) span {
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] < 0xff {
-			return span{prefix, append(bytes.Clone(prefix[:i]), prefix[i]+1)}
-		}
-	}
-	return span{start: prefix}
-}
+func prefixSpan(prefix []byte) span { return span{prefix, backup.KeysWithPrefix(prefix).End} }
 
 func (s span) endsAfter(key []byte) bool { return s.end == nil || bytes.Compare(key, s.end) < 0 }
 

@@ -76,12 +76,16 @@ func (c *client) do(op, name string, f func() error) error {
 
 func (c *client) String() string { return "memory" }
 
-func (c *client) List() ([]archive.Object, error) { return c.ListAfter("") }
+func (c *client) Each(n int, read func(i int)) {
+	for i := range n {
+		read(i)
+	}
+}
 
-func (c *client) ListAfter(text string) (objects []archive.Object, _ error) {
+func (c *client) List(after string) (objects []archive.Object, _ error) {
 	err := c.do("list", "", func() error {
 		for _, name := range slices.Sorted(maps.Keys(c.objects)) {
-			if name > text {
+			if name > after {
 				objects = append(objects, archive.Object{Name: name, Size: int64(len(c.objects[name]))})
 			}
 		}
@@ -138,6 +142,8 @@ func (s *session) Create(name string) (archive.Upload, error) {
 func (s *session) Delete(name string) error {
 	return s.do("delete", name, func() { delete(s.client.objects, name) })
 }
+
+func (s *session) KeepOwner(bool) error { return nil }
 
 func (s *session) Close() error { return s.do("close", "", func() { s.client.holder = nil }) }
 
