@@ -134,7 +134,7 @@ func (c *candidate) resume(t *background.Task, d *draft, advice string) ([]risk.
 	}
 	keys := "the keys of this copy that the source has lost"
 	if record.KeysAtRisk > 0 {
-		keys = load.CountKeys(record.KeysAtRisk) + " of this copy"
+		keys = risk.Amount(record.KeysAtRisk, "key") + " of this copy"
 	}
 	return []risk.Risk{risk.New(risk.Discard, false, "the source was restored or replaced, and has no history of this copy's revision %d, "+
 		"so a load would delete or overwrite %s; %s", d.revision, keys, advice)}, nil

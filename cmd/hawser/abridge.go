@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"slices"
+
+	"github.com/hawser-kv/hawser/internal/risk"
 )
 
 const (
@@ -29,9 +31,9 @@ func (st clusterStatusJSON) abridged() (nodes []nodeStatusJSON, problems []probl
 			problems = append(problems, p)
 		}
 	}
-	rest := counted(uint64(len(st.Nodes)-listedNodes), "more node")
+	rest := risk.Amount(len(st.Nodes)-listedNodes, "more node")
 	if more := len(st.Problems) - len(problems); more > 0 {
-		rest += " and " + counted(uint64(more), "similar problem")
+		rest += " and " + risk.Amount(more, "similar problem")
 	}
 	return nodes, problems, fmt.Sprintf("--all shows %s.", rest)
 }

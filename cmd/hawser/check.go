@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -174,9 +175,9 @@ func (r *checkReport) print(w io.Writer) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(w, "Checked %s: %d consistent.\n", counted(uint64(len(r.Ranges)), "range"), r.outcomes[adminpb.RangeCheck_OUTCOME_CONSISTENT])
+	_, err := fmt.Fprintf(w, "Checked %s: %d consistent.\n", risk.Amount(len(r.Ranges), "range"), r.outcomes[adminpb.RangeCheck_OUTCOME_CONSISTENT])
 	if err == nil && rebuilt > 0 {
-		_, err = fmt.Fprintf(w, "Rebuilt the derived state of %s.\n", counted(rebuilt, "replica"))
+		_, err = fmt.Fprintf(w, "Rebuilt the derived state of %s.\n", risk.Amount(rebuilt, "replica"))
 	}
 	return err
 }
@@ -184,13 +185,13 @@ func (r *checkReport) print(w io.Writer) error {
 // verdict returns the error for the worst outcome.
 func (r *checkReport) verdict() error {
 	if n := r.outcomes[adminpb.RangeCheck_OUTCOME_NO_MAJORITY]; n > 0 {
-		return failf(exitCorrupt, "replicas differ without a majority in %s, so the CORRUPT alarm is raised: start any stopped nodes and check again, or restore a backup", counted(n, "range"))
+		return failf(exitCorrupt, "replicas differ without a majority in %s, so the CORRUPT alarm is raised: start any stopped nodes and check again, or restore a backup", risk.Amount(n, "range"))
 	}
 	if n := r.outcomes[adminpb.RangeCheck_OUTCOME_CORRUPT]; n > 0 {
-		return failf(exitCorrupt, `found corrupt replicas in %s; they are stopped, and the planner replaces them if it is on and good copies remain: see "hawser job list"`, counted(n, "range"))
+		return failf(exitCorrupt, `found corrupt replicas in %s; they are stopped, and the planner replaces them if it is on and good copies remain: see "hawser job list"`, risk.Amount(n, "range"))
 	}
 	if n := r.outcomes[adminpb.RangeCheck_OUTCOME_INCOMPLETE]; n > 0 && r.Finished {
-		return failf(exitPrecondition, "some replicas of %s could not be compared; check again when their nodes are up", counted(n, "range"))
+		return failf(exitPrecondition, "some replicas of %s could not be compared; check again when their nodes are up", risk.Amount(n, "range"))
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/availability"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -223,7 +224,7 @@ func (st clusterStatusJSON) nodesText() string {
 	if learners == 0 {
 		return fmt.Sprintf("%d of %d up", up, voters)
 	}
-	return fmt.Sprintf("%d of %s up, %s", up, counted(voters, "voter"), counted(learners, "learner"))
+	return fmt.Sprintf("%d of %s up, %s", up, risk.Amount(voters, "voter"), risk.Amount(learners, "learner"))
 }
 
 // writeClusterStatus prints the status as tables. Without all, that of a large cluster is abridged.
@@ -260,11 +261,11 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 		sequencer = "sequencer on " + printable(nodeOrDash(st.SequencerNodeID, names))
 	case st.Fence != nil:
 		sequencer = fmt.Sprintf("sequencer on %s is waiting for %s",
-			printable(nodeOrDash(st.Fence.SequencerNodeID, names)), counted(uint64(len(st.Fence.RangeIDs)), "range"))
+			printable(nodeOrDash(st.Fence.SequencerNodeID, names)), risk.Amount(len(st.Fence.RangeIDs), "range"))
 	case slices.ContainsFunc(st.Problems, func(p problemJSON) bool { return p.Reason == string(availability.NoSequencer) }):
 		sequencer = "no sequencer answers"
 	}
-	survives := counted(uint64(st.FailuresSurvived), "node failure")
+	survives := risk.Amount(st.FailuresSurvived, "node failure")
 	if st.FailuresSurvived == 0 {
 		survives = "no node failure"
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -112,7 +113,7 @@ func plannerJobRow(j jobJSON, names map[uint64]string) []string {
 	if j.Blocked != "" {
 		detail = append(detail, j.Blocked)
 	}
-	progress := fmt.Sprintf("%s, %s left", counted(j.RemainingRanges, "range"), sizeText(j.RemainingBytes))
+	progress := fmt.Sprintf("%s, %s left", risk.Amount(j.RemainingRanges, "range"), sizeText(j.RemainingBytes))
 	return []string{j.Kind, nodeOrDash(j.NodeID, nil), orDash(j.NodeName), j.State, progress, orDash(j.ID), orDash(strings.Join(detail, " "))}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -93,7 +94,7 @@ func writePlan(w io.Writer, plan rebalanceJSON, names map[uint64]string) error {
 	if err := writeTable(w, []string{"STEP", "RANGE", "FROM", "TO", "BYTES", "REASON"}, rows); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "\n%s, %s to copy.\n", counted(uint64(len(rows)), "step"), sizeText(plan.PlanBytes))
+	_, err := fmt.Fprintf(w, "\n%s, %s to copy.\n", risk.Amount(len(rows), "step"), sizeText(plan.PlanBytes))
 	return err
 }
 
@@ -102,12 +103,4 @@ func nodeOrDash(id uint64, names map[uint64]string) string {
 		return "-"
 	}
 	return nodeName(id, names)
-}
-
-// counted returns "1 range" or "2 ranges".
-func counted(n uint64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

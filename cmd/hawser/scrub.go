@@ -3,6 +3,7 @@ package main
 import (
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -27,7 +28,7 @@ func (s scrubStatusJSON) text() string {
 	case s.PendingReplicas == 0:
 		return "every range has passed since " + *s.OldestPass
 	}
-	return counted(s.PendingReplicas, "replica") + " pending; the others have passed since " + *s.OldestPass
+	return risk.Amount(s.PendingReplicas, "replica") + " pending; the others have passed since " + *s.OldestPass
 }
 
 // passTime returns nil for "never".

@@ -131,7 +131,7 @@ func promotedText(st followStatusJSON) string {
 	if !p.Forced {
 		return fmt.Sprintf("Promoted at revision %d, after comparing %s. Requests were held for %d ms.\n"+
 			"The source is fenced. If it is etcd, stop it soon; a Hawser can follow this cluster.",
-			p.Revision, counted(uint64(p.ComparedKeys), "key"), p.PauseMs)
+			p.Revision, risk.Amount(p.ComparedKeys, "key"), p.PauseMs)
 	}
 	lines := []string{fmt.Sprintf("Promoted by force at revision %d. The revision is now %d, and watchers must list again.", p.Revision, p.BumpedTo)}
 	lines = append(lines, lossLines(p)...)

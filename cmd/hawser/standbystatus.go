@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -133,7 +134,7 @@ func (st followStatusJSON) writesText() string {
 }
 
 func (st followStatusJSON) lagText() string {
-	return fmt.Sprintf("%s, %.1f s", counted(uint64(max(0, *st.LagRevisions)), "revision"), *st.LagSeconds)
+	return fmt.Sprintf("%s, %.1f s", risk.Amount(max(0, *st.LagRevisions), "revision"), *st.LagSeconds)
 }
 
 // text is the line in `cluster status`.
@@ -180,7 +181,7 @@ func (p *promotionJSON) text() string {
 	case p.Step == "done":
 		return fmt.Sprintf("done%s, at revision %d, with a pause of %d ms", at, p.Revision, p.PauseMs)
 	}
-	return fmt.Sprintf("%s: %s compared", p.Step, counted(uint64(p.ComparedKeys), "key"))
+	return fmt.Sprintf("%s: %s compared", p.Step, risk.Amount(p.ComparedKeys, "key"))
 }
 
 func writeFollowStatus(w io.Writer, st followStatusJSON) error {

@@ -153,5 +153,5 @@ func tenantPromotedText(p *promotionJSON) string {
 	}
 	return fmt.Sprintf("Promoted at the source's revision %d, after comparing %s. Requests were held for %d ms.\n"+
 		"The tenant continues at revision %d. The source is fenced; stop it in a minute, when no client needs its history.",
-		p.Revision, counted(uint64(p.ComparedKeys), "key"), p.PauseMs, p.BumpedTo)
+		p.Revision, risk.Amount(p.ComparedKeys, "key"), p.PauseMs, p.BumpedTo)
 }

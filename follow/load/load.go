@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/tenancy/floors"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -30,18 +31,10 @@ type LossError struct {
 }
 
 func (e *LossError) Error() string {
-	return fmt.Sprintf("the source was restored, and a load would delete or overwrite %s of this copy, beginning with %.200q", CountKeys(e.Keys), e.First)
+	return fmt.Sprintf("the source was restored, and a load would delete or overwrite %s of this copy, beginning with %.200q", risk.Amount(e.Keys, "key"), e.First)
 }
 
 func (*LossError) Unwrap() error { return ingest.ErrDiverged }
-
-// CountKeys returns a number of keys in words.
-func CountKeys(n int64) string {
-	if n == 1 {
-		return "1 key"
-	}
-	return fmt.Sprintf("%d keys", n)
-}
 
 // Cluster is the part of ingest.Cluster that a load uses.
 type Cluster interface {

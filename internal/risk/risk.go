@@ -40,6 +40,14 @@ func (r Risk) String() string {
 	return fmt.Sprintf("%s (--%s accepts this)", r.Message, r.Flag)
 }
 
+// Amount returns a number with a regular noun, as in "1 key" and "2 keys".
+func Amount[N int | int64 | uint32 | uint64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}
+
 // Check returns a refusal of the risks that are not accepted, or nil if there are none.
 func Check(risks ...Risk) error {
 	refused := slices.DeleteFunc(slices.Clone(risks), func(r Risk) bool { return r.Accepted })

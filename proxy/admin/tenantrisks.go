@@ -81,7 +81,7 @@ func (s *tenantService) checkCreation(ctx context.Context, r *adminpb.CreateTena
 	var risks []risk.Risk
 	if keys > 0 {
 		risks = append(risks, risk.New(risk.AdoptKeys, r.AdoptKeys,
-			"the prefix %q has %s, which the tenant's users could read and delete; choose an unused prefix, or delete the keys", r.Prefix, counted(keys, "key")))
+			"the prefix %q has %s, which the tenant's users could read and delete; choose an unused prefix, or delete the keys", r.Prefix, risk.Amount(keys, "key")))
 	}
 	isOutside := func(tenant uint64) bool { return tenants.ByID(tenant) == nil }
 	if keys > 0 && !r.AllowLostLeases && len(leaseowner.Select(leases, isOutside)) > 0 {
@@ -158,7 +158,7 @@ func (s *tenantService) checkMembers(ctx context.Context, r *adminpb.SetTenantRe
 	risks := heldLeasesRisk(stopped, leases, tenants, r.AllowLostLeases)
 	if own := leasesOf(t, leases); len(own) > 0 && hadWriter && !hasWriter {
 		risks = append(risks, risk.New(risk.AllowLostLeases, r.AllowLostLeases,
-			"no user could renew the tenant's %s, so any attached keys would expire; keep a user who may write", counted(int64(len(own)), "lease")))
+			"no user could renew the tenant's %s, so any attached keys would expire; keep a user who may write", risk.Amount(len(own), "lease")))
 	}
 	return risk.Check(append(risks, rolesRisk(leaving, tenants, r.AllowExposedKeys)...)...)
 }
@@ -202,7 +202,7 @@ func (s *tenantService) leasedKeysRisk(ctx context.Context, t *placementpb.Tenan
 			leased++
 		}
 	})
-	amount := counted(leased, "key")
+	amount := risk.Amount(leased, "key")
 	if err != nil {
 		amount = fmt.Sprintf("an unknown number of keys (%d before the count ended: %v)", leased, err)
 	} else if leased == 0 {
@@ -239,7 +239,7 @@ func heldLeasesRisk(users []User, leases *placementpb.LeaseListed, tenants *plac
 		return nil
 	}
 	return []risk.Risk{risk.New(risk.AllowLostLeases, accepted, "%s could not renew %s any more, so any attached keys would expire; stop those clients, and let the leases end first",
-		userList(slices.Sorted(maps.Keys(holders))), counted(held, "lease"))}
+		userList(slices.Sorted(maps.Keys(holders))), risk.Amount(held, "lease"))}
 }
 
 // rolesRisk returns the risk that users outside the tenants reach their keys.
@@ -279,13 +279,5 @@ func userList(names []string) string {
 	if len(names) > namedUsers {
 		quoted = append(quoted, "...")
 	}
-	return fmt.Sprintf("%s (%s)", counted(int64(len(names)), "user"), strings.Join(quoted, ", "))
-}
-
-// counted returns a number with a regular noun.
-func counted(n int64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
+	return fmt.Sprintf("%s (%s)", risk.Amount(len(names), "user"), strings.Join(quoted, ", "))
 }
