@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -33,13 +31,9 @@ type Force struct {
 	Requested bool
 	// Consent is the risks that the other flags accept.
 	Consent recovery.Consent
-	// Resolve looks up the hosts of peer URLs, so that a slow nameserver does not use up the time of
-	// the search for running members. May be nil.
-	Resolve func(ctx context.Context, urls []string)
-	// Connect prepares the calls to other members.
-	Connect                            func() (Discover, error)
-	HeartbeatInterval, ElectionTimeout time.Duration
-	Logger                             *zap.Logger
+	// MajorityRuns reports whether a stopped member and those of its peers that answer could form a quorum.
+	MajorityRuns func(ctx context.Context, self engine.Identity, members *placementpb.NodeList) (bool, error)
+	Logger       *zap.Logger
 
 	forced bool
 }
@@ -107,21 +101,11 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 	if len(members.Nodes) <= 1 {
 		return nil
 	}
-	discover, err := f.Connect()
+	f.Logger.Info("checking whether the other members are running", zap.Int("members", len(members.Nodes)))
+	alive, err := f.MajorityRuns(ctx, stopped.Identity, members)
 	if err != nil {
 		return err
 	}
-	f.Logger.Info("checking whether the other members are running", zap.Int("members", len(members.Nodes)))
-	if f.Resolve != nil {
-		var urls []string
-		for _, m := range members.Nodes {
-			urls = append(urls, m.PeerUrls...)
-		}
-		f.Resolve(ctx, urls)
-	}
-	search := quorumSearch{discover: discover, self: stopped.Identity, pause: f.HeartbeatInterval, limit: peerWaitTimeouts * f.ElectionTimeout}
-	var alive bool
-	background.Run(ctx, func(t *background.Task) { alive = search.run(t, members) })
 	if alive {
 		f.Logger.Warn("ignoring --force-new-cluster because a majority of the members is running; "+rearmAdvice, zap.String("marker", f.marker()))
 	}

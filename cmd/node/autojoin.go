@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
@@ -30,7 +31,7 @@ func (n *process) joinNode(id uint64) join.Node {
 	return join.Node{
 		Self:  &placementpb.FoundingMember{NodeId: id, Name: validText(c.Name), PeerUrls: slices.Sorted(slices.Values(urlStrings(c.InitialAdvertisePeerURLs)))},
 		Seeds: slices.Sorted(slices.Values(urlStrings(c.Join))), Token: c.InitialClusterToken,
-		Network: newJoinNetwork(n), NewID: newID, ElectionTimeout: c.ElectionTimeout, MaxDoublings: patience.MaxDoublings,
+		Network: joinNetwork{&peernet.Caller{Config: n.peerNetwork()}}, NewID: newID, ElectionTimeout: c.ElectionTimeout, MaxDoublings: patience.MaxDoublings,
 	}
 }
 

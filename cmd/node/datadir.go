@@ -1,10 +1,8 @@
 package node
 
 import (
-	"context"
 	"fmt"
 	"net/url"
-	"sync"
 
 	"go.uber.org/zap"
 
@@ -14,7 +12,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/peernet"
 )
 
 // RestoreConfig describes the member that a restore creates.
@@ -64,23 +61,11 @@ func importOf(c *Config) *datadir.Import {
 
 func forceOf(n *Node) *datadir.Force {
 	c := &n.cfg
-	discover := func(urls []string, done func(*placementpb.DiscoverResponse, error)) func() {
-		ctx, cancel := context.WithCancel(context.Background())
-		var call sync.WaitGroup
-		// The search ends before a retry would, and must have time to ask the other peers again.
-		call.Go(func() { done(askPeerOver(ctx, n.peerNetwork(), urls, 0)) })
-		return func() { cancel(); call.Wait() }
-	}
 	return &datadir.Force{
-		DataDir: c.DataDir, Requested: c.ForceNewCluster, HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout, Logger: n.log,
-		Resolve: peernet.DNS.Prefetch,
+		DataDir: c.DataDir, Requested: c.ForceNewCluster, MajorityRuns: n.majorityRuns, Logger: n.log,
 		Consent: recovery.Consent{
 			KeepNewest: c.Force.KeepNewest, AllowLostWrites: c.Force.AllowLostWrites, AllowEmptySpans: c.Force.AllowEmptySpans,
 			AllowOldMeta: c.Force.AllowOldMeta, AllowSecondPrimary: c.Force.AllowSecondPrimary, AllowExposedKeys: c.Backups.AllowExposedKeys,
-		},
-		Connect: func() (_ datadir.Discover, err error) {
-			n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs)
-			return discover, err
 		},
 	}
 }

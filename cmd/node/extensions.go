@@ -16,7 +16,6 @@ import (
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
-	"github.com/hawser-kv/hawser/range/transport"
 )
 
 // A released interface cannot gain methods, so components accept values without the later ones. A server needs them
@@ -71,7 +70,6 @@ var (
 	_ extension.ExciseGuard[pebble.KeyRange] = (*engine.Engine)(nil)
 	_ extension.VersionPinner                = (*host.Host)(nil)
 	_ gc.Store                               = compacting{}
-	_ transport.SupersededSink               = (*sink)(nil)
 
 	_ store.Refuser = (*deposit.Request)(nil)
 	_ store.Refuser = raftgroup.Received{}

@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"net"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
@@ -26,22 +24,17 @@ import (
 const joinProbes = 5
 
 // joinNetwork implements join.Network.
-type joinNetwork struct {
-	n    *process
-	slow *peernet.SlowPeers
-}
-
-func newJoinNetwork(n *process) joinNetwork { return joinNetwork{n, new(peernet.SlowPeers)} }
+type joinNetwork struct{ caller *peernet.Caller }
 
 func (j joinNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
-	return callJoins(j, urls, 1, func(ctx context.Context, conn *grpc.ClientConn) (*placementpb.JoinStatus, error) {
+	return callJoins(j, urls, 1, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.JoinStatus, error) {
 		return placementpb.NewJoinsClient(conn).Probe(ctx, r)
 	}, done)
 }
 
 // Join first asks for the member's version, so that an older cluster adds no member that cannot run in it.
 func (j joinNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) func() {
-	return callJoins(j, urls, joinProbes, func(ctx context.Context, conn *grpc.ClientConn) (*placementpb.JoinResponse, error) {
+	return callJoins(j, urls, joinProbes, func(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.JoinResponse, error) {
 		stored, err := storedVersionAt(ctx, conn)
 		if err != nil {
 			return nil, err
@@ -53,27 +46,12 @@ func (j joinNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*
 	}, done)
 }
 
-// callJoins makes a request on a new connection, within so many timeouts of a dial.
-func callJoins[Response any](j joinNetwork, urls []string, dials time.Duration,
-	request func(context.Context, *grpc.ClientConn) (Response, error), done func(Response, error),
+// callJoins is callAt in the background, with errors for an operator.
+func callJoins[Response any](j joinNetwork, urls []string, dials int,
+	request func(context.Context, grpc.ClientConnInterface) (Response, error), done func(Response, error),
 ) func() {
-	ctx, cfg, cancel := limitRequest(context.Background(), j.n.peerNetwork(), j.slow, urls, dials)
-	network := peernet.New(cfg)
-	call := func() (resp Response, err error) {
-		defer cancel()
-		defer network.Stop()
-		// Dialling first keeps gRPC's wording out of the errors of DNS and TLS.
-		socket, err := network.DialDirect(ctx, urls)
-		if err != nil {
-			return resp, err
-		}
-		defer socket.Close()
-		conn, err := grpc.NewClient("passthrough:///peer", grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return socket, nil }))
-		if err != nil {
-			return resp, err
-		}
-		defer conn.Close()
+	ctx, cancel := context.WithCancel(context.Background())
+	explained := func(ctx context.Context, conn grpc.ClientConnInterface) (resp Response, err error) {
 		switch resp, err = request(ctx, conn); {
 		case status.Code(err) == codes.Unimplemented && servesClients(ctx, conn):
 			err = errors.New("it is a client URL; --join takes peer URLs, usually with port 2380")
@@ -86,7 +64,10 @@ func callJoins[Response any](j joinNetwork, urls []string, dials time.Duration,
 		}
 		return resp, err
 	}
-	go func() { done(call()) }()
+	go func() {
+		defer cancel()
+		done(callAt(ctx, j.caller, urls, dials, explained))
+	}()
 	return cancel
 }
 
@@ -125,7 +106,7 @@ func (candidateServer) Join(context.Context, *placementpb.JoinRequest) (*placeme
 // serveCandidate serves the open peer port until stop is called.
 func (l *lobby) serveCandidate(c *join.Candidate) (stop func()) {
 	cfg := l.peerNetwork()
-	cfg.ProbedBy = c.DialledBy
+	cfg.ProbedBy, cfg.Misdirected = c.DialledBy, func(net.Addr, peernet.WrongNodeError) {}
 	network := peernet.New(cfg)
 	// Callers take Unimplemented for a running member of another release.
 	server := grpc.NewServer(grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
@@ -140,7 +121,7 @@ func (l *lobby) serveCandidate(c *join.Candidate) (stop func()) {
 }
 
 // servesClients tells a client port from the peer port of an earlier release.
-func servesClients(ctx context.Context, conn *grpc.ClientConn) bool {
+func servesClients(ctx context.Context, conn grpc.ClientConnInterface) bool {
 	_, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
 	return err == nil
 }

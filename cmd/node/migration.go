@@ -1,20 +1,18 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"slices"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/internal/migrate"
-	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -43,51 +41,43 @@ func (n *Node) refuseOlderPeers(ctx context.Context) error {
 		return err
 	}
 	n.log.Info("checking the other members' releases before migrating the data", zap.Int("members", len(members.Nodes)))
-	var asking sync.WaitGroup
-	older := make([]error, len(members.Nodes))
-	for i, m := range members.Nodes {
-		if m.NodeId == stopped.Identity.NodeID {
-			continue
+	others := slices.DeleteFunc(slices.Clone(members.Nodes), func(m *placementpb.Node) bool { return m.NodeId == stopped.Identity.NodeID })
+	silent := func(a discovery.Answer) bool { return a.Err != nil && !errors.Is(a.Err, discovery.ErrOtherRelease) }
+	older := func(a discovery.Answer) bool {
+		return errors.Is(a.Err, discovery.ErrOtherRelease) || a.GetClusterId() == stopped.Identity.ClusterID && migrate.Needed(a.ClusterVersion)
+	}
+	targets := discovery.URLsOf(others)
+	return search(ctx, targets, func(t *background.Task) error {
+		answers := n.asker(discover, askRetries).Search(t, targets, c.ElectionTimeout,
+			func(a discovery.Answer) bool { return silent(a) && a.Asks < migrationAsks },
+			func(answers []discovery.Answer) bool { return slices.ContainsFunc(answers, older) })
+		name := func(i int) string {
+			return fmt.Sprintf("%s (%q)", placementpb.NodeID(others[i].NodeId), others[i].Name)
 		}
-		asking.Go(func() {
-			peer := fmt.Sprintf("%s (%q)", placementpb.NodeID(m.NodeId), m.Name)
-			switch found, err := n.askPeerPatiently(ctx, m.PeerUrls); {
-			case status.Code(err) == codes.Unimplemented || found.GetClusterId() == stopped.Identity.ClusterID && migrate.Needed(found.StoredVersion):
-				older[i] = membership.OlderPeerError{Peer: peer}
-			case err != nil:
-				n.log.Warn("a member does not answer, and is taken to be stopped", zap.String("member", peer), zap.Error(err))
+		if i := slices.IndexFunc(answers, older); i >= 0 {
+			return fmt.Errorf("%w; the data directory is unchanged", membership.OlderPeerError{Peer: name(i)})
+		}
+		for i, a := range answers {
+			if silent(a) {
+				n.log.Warn("a member does not answer, and is taken to be stopped", zap.String("member", name(i)), zap.Error(a.Err))
 			}
-		})
-	}
-	asking.Wait()
-	if err := cmp.Or(older...); err != nil {
-		return fmt.Errorf("%w; the data directory is unchanged", err)
-	}
-	return ctx.Err()
+		}
+		return ctx.Err()
+	})
 }
 
 // migrationAsks is how often a silent member is asked, an election timeout apart. The network or the names of a new
 // container may not work at once, and a migration cannot be undone.
 const migrationAsks = 4
 
-// askPeerPatiently is askPeer, repeated while the member does not answer.
-func (n *Node) askPeerPatiently(ctx context.Context, urls []string) (*placementpb.DiscoverResponse, error) {
-	for asks := 1; ; asks++ {
-		found, err := n.askPeer(ctx, urls)
-		if err == nil || status.Code(err) == codes.Unimplemented || asks == migrationAsks || !waits.Sleep(ctx, n.cfg.ElectionTimeout) {
-			return found, err
-		}
-	}
-}
-
 // storedVersionAt asks a member for the cluster version of its data directory. Every release states
 // that in Discover, except those of version 1, which lack the call, and those of version 2, which count as 1.
 func storedVersionAt(ctx context.Context, conn grpc.ClientConnInterface) (uint32, error) {
-	found, err := placementpb.NewNodesClient(conn).Discover(ctx, &placementpb.DiscoverRequest{MaxVersion: uint32(placementpb.MaxVersion)})
-	if err != nil && status.Code(err) != codes.Unimplemented {
+	found, err := discover(ctx, conn)
+	if err != nil && !errors.Is(err, discovery.ErrOtherRelease) {
 		return 0, err
 	}
-	return max(found.GetStoredVersion(), 1), nil
+	return max(found.GetClusterVersion(), 1), nil
 }
 
 // warnOfUnmigratedSequencer implements client.Config.Unmigrated.

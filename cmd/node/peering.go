@@ -77,11 +77,8 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 		ControlMethods: controlMethods,
 		ControlGroup:   func(group uint64) bool { return group == keys.MetaGroupID },
 		Congested:      n.monitor.LinkFull,
-		DialOptions: []grpc.DialOption{
-			grpc.WithChainStreamInterceptor(p.greet),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)),
-		},
-		Logger: n.log,
+		Greet:          p.greet,
+		Logger:         n.log,
 	})
 	return &Peers{
 		Transport: p.transport, SendSnapshot: p.sendSnapshot, Background: p.snapshots.Go, Conn: p.conn, Sequencer: p.sequencer, CanListen: p.canListen,
@@ -127,7 +124,7 @@ func (p *peering) sendSnapshot(o *host.OutgoingSnapshot) {
 		}
 		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Paused: &o.Paused}
 		urgency.Repair = !o.IsMove(int(p.core.Members.List().GetHeader().GetReplicas()))
-		err := p.transport.SendSnapshotWith(ctx, node, urgency, o.Next)
+		err := p.transport.SendSnapshot(ctx, node, urgency, o.Next)
 		if p.repeats.ended(to, time.Now()) {
 			p.n.log.Warn("replica made no progress after repeated snapshots; backing off",
 				zap.Uint64("group", o.Group), zap.Stringer("node", placementpb.NodeID(node)), zap.NamedError("last", err))
@@ -154,9 +151,7 @@ type sink struct {
 	obsolete chan struct{}
 }
 
-var _ transport.UrgentSink = (*sink)(nil)
-
-// Obsolete implements transport.SupersededSink.
+// Obsolete implements transport.SnapshotSink.
 func (s *sink) Obsolete() <-chan struct{} { return s.obsolete }
 
 // Finish waits until it is installed, or nobody wants it.

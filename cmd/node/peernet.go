@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
+	"net/http"
 	"net/url"
 	"time"
 
@@ -22,8 +23,9 @@ func (n *process) peerNetwork() peernet.Config {
 		ElectionTimeout: n.cfg.ElectionTimeout,
 		Grid:            n.grid,
 		Slack:           n.slack.left,
-		SocketPath:      n.socketPath,
-		Dialled:         n.sockets.Limit,
+		Dial:            n.dialPeer,
+		Proxy:           http.ProxyFromEnvironment,
+		Logger:          n.log,
 		Meter:           &n.monitor,
 		ClientTLS: func() (*tls.Config, error) {
 			config, err := n.peerTLS.ClientConfig()
@@ -37,15 +39,21 @@ func (n *process) peerNetwork() peernet.Config {
 	}
 }
 
+// dialPeer opens a socket to another node, which counts towards this one's limit.
+func (n *process) dialPeer(ctx context.Context, network, address string) (net.Conn, error) {
+	if network == "unix" {
+		address = n.socketPath(address)
+	}
+	conn, err := peernet.DNS.Dial(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return n.sockets.Limit(conn), nil
+}
+
 // answerTimeout is how long a peer may take for a short request, as for a dial.
 func answerTimeout(electionTimeout time.Duration) time.Duration {
 	return 2 * max(electionTimeout, time.Second)
-}
-
-// limitRequest bounds a request on a new connection to so many answer timeouts, or more if TLS handshakes
-// with the URLs have been slow. The connection must be dialled with the returned configuration.
-func limitRequest(ctx context.Context, cfg peernet.Config, slow *peernet.SlowPeers, urls []string, timeouts time.Duration) (context.Context, peernet.Config, context.CancelFunc) {
-	return slow.Limit(ctx, cfg, urls, timeouts*answerTimeout(cfg.ElectionTimeout))
 }
 
 // peerServerTLS returns the TLS settings of the peer port, without the check of the caller's address.

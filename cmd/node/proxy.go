@@ -11,14 +11,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
@@ -28,8 +26,7 @@ type Proxy struct {
 	cluster *discovery.Cluster
 	conns   *transport.Direct
 	link    *placementremote.Link
-	// searches and introductions lengthen the timeouts after which a connection is replaced. Pointers keep the type comparable.
-	searches      *peernet.SlowPeers
+	// introductions lengthens the timeouts after which a connection is replaced. The pointer keeps the type comparable.
 	introductions *sync.Map // of *patience.Patience, by member
 	// certificateDir is the temporary directory of generated certificates, or empty.
 	certificateDir string
@@ -38,7 +35,7 @@ type Proxy struct {
 // StartProxy finds the cluster at one of the seeds, which are peer URLs, and returns when the proxy
 // serves clients. Once the cluster is found, it answers probes and metrics.
 func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err error) {
-	p := &Proxy{searches: new(peernet.SlowPeers), introductions: new(sync.Map)}
+	p := &Proxy{introductions: new(sync.Map)}
 	if p.process, err = newProcess(cfg); err != nil {
 		return nil, err
 	}
@@ -59,23 +56,10 @@ func (p *Proxy) start(ctx context.Context, seeds []url.URL) error {
 	if err := p.listenForClients(); err != nil {
 		return err
 	}
-	network := p.peerNetwork()
-	network.Logger = p.log
-	p.conns = transport.NewDirect(network)
-	peernet.DNS.Prefetch(ctx, urlStrings(seeds))
-	err := runTask(ctx, func(t *background.Task) (err error) {
-		p.cluster, err = discovery.Find(t, p.discoveryConfig(seeds))
-		return err
-	})
-	if err != nil {
+	if err := p.findCluster(ctx, urlStrings(seeds)); err != nil {
 		return err
 	}
-	found := p.cluster.Description()
-	if err := checkProxyPorts(&p.cfg.Config, found); err != nil {
-		return err
-	}
-	p.conns.SetCluster(found.ClusterId)
-	if err := p.openFrontend(found); err != nil {
+	if err := p.openFrontend(p.cluster.Description()); err != nil {
 		return err
 	}
 	f := p.front

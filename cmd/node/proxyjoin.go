@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"net/url"
 	"time"
 
 	"google.golang.org/grpc"
@@ -14,42 +13,32 @@ import (
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/placement/discovery"
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
-// This file carries the questions of package discovery over gRPC.
-
-func (p *Proxy) discoveryConfig(seeds []url.URL) discovery.Config {
-	return discovery.Config{
-		Seeds: urlStrings(seeds), Heartbeat: p.cfg.HeartbeatInterval, ElectionTimeout: p.cfg.ElectionTimeout, Logger: p.log,
-		DescribeAt: func(urls []string, done discovery.Described) {
-			p.tasks.Go(func(t *background.Task) { done(p.describeAt(t.Context(), urls...)) })
-		},
-		DescribeMember: func(node uint64, done discovery.Described) {
-			conn, err := p.conns.Conn(node)
-			if err != nil {
-				done(nil, err)
-				return
-			}
-			p.tasks.Go(func(t *background.Task) { done(p.describe(t.Context(), conn)) })
-		},
-	}
-}
-
-// describeAt asks whichever node answers at the URLs, on a new connection.
-func (p *Proxy) describeAt(ctx context.Context, urls ...string) (*placementpb.MemberDescription, error) {
-	ctx, network, cancel := limitRequest(ctx, p.peerNetwork(), p.searches, urls, 1)
-	defer cancel()
-	direct := transport.NewDirect(network)
-	defer direct.Stop()
-	conn, err := direct.Dial(func() []string { return urls })
+// findCluster asks the seeds for the cluster to serve, and prepares the connections to its members.
+func (p *Proxy) findCluster(ctx context.Context, seeds []string) error {
+	err := search(ctx, [][]string{seeds}, func(t *background.Task) (err error) {
+		p.cluster, err = discovery.Find(t, discovery.Config{
+			Seeds: seeds, Ask: p.asker(descriptionOf, 0), Heartbeat: p.cfg.HeartbeatInterval, ElectionTimeout: p.cfg.ElectionTimeout, Logger: p.log,
+			AskMember: func(t *background.Task, node uint64) (*placementpb.MemberDescription, error) {
+				conn, err := p.conns.Conn(node)
+				if err != nil {
+					return nil, err
+				}
+				return p.describe(t.Context(), conn)
+			},
+		})
+		return err
+	})
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer conn.Close()
-	return descriptionOf(ctx, conn)
+	network := p.peerNetwork()
+	network.ClusterID = p.cluster.Description().ClusterId
+	p.conns = transport.NewDirect(network)
+	return checkProxyPorts(&p.cfg.Config, p.cluster.Description())
 }
 
 // describe asks one member about its cluster, on a connection that outlasts a timeout.
@@ -59,20 +48,18 @@ func (p *Proxy) describe(ctx context.Context, conn grpc.ClientConnInterface) (*p
 	return descriptionOf(ctx, conn)
 }
 
-// descriptionOf returns the other end's description, if it is valid.
+// descriptionOf is the question of a standalone proxy.
 func descriptionOf(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
 	d, err := placementpb.NewProxiesClient(conn).Describe(ctx, &placementpb.DescribeMemberRequest{})
-	switch l := d.GetMembers(); {
+	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return nil, errors.New("this is a client URL, or the server is not a Hawser release that accepts proxies")
 	case risk.Refused(err) != nil:
 		return nil, risk.Check(risk.Refused(err)...)
 	case err != nil:
 		return nil, errors.New(status.Convert(err).Message())
-	case d.ClusterId == 0 || len(l.GetNodes()) == 0 || l.Generation() > 0 && meta.CheckMembers(l) != "":
-		return nil, errors.New("the node sent an invalid member list")
 	}
-	return d, nil
+	return validDescription(d, nil)
 }
 
 // sequencerConn returns the connection on which the proxy talks to the sequencer on a member.

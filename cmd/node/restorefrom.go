@@ -4,15 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/internal/textfile"
-	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/peernet"
 )
 
 // survivorAdvice is for a founder without data that finds members with data.
@@ -88,7 +86,7 @@ func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (er
 	}
 	agrees := func(clusterID uint64) error {
 		others := runningFounders(ctx, n, cluster)
-		if len(others) == 0 || slices.ContainsFunc(others, func(o *placementpb.DiscoverResponse) bool { return o.ClusterId == clusterID }) {
+		if len(others) == 0 || slices.ContainsFunc(others, func(o discovery.Answer) bool { return o.ClusterId == clusterID }) {
 			return nil
 		}
 		return fmt.Errorf("this node would found cluster %x, and the running founders belong to cluster %x. If they have just started from another backup, "+
@@ -101,18 +99,6 @@ func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (er
 }
 
 // runningFounders returns the answers of the other founders that are up.
-func runningFounders(ctx context.Context, n *process, cluster config.Cluster) []*placementpb.DiscoverResponse {
-	answers := make([]*placementpb.DiscoverResponse, len(cluster.Members))
-	var calls sync.WaitGroup
-	for i, m := range cluster.Members {
-		if m.Name != n.cfg.Name {
-			calls.Go(func() {
-				urls := urlStrings(m.PeerURLs)
-				peernet.DNS.Prefetch(ctx, urls)      // A slow lookup must not pass for an absent founder.
-				answers[i], _ = n.askPeer(ctx, urls) // It may not have started yet.
-			})
-		}
-	}
-	calls.Wait()
-	return slices.DeleteFunc(answers, func(a *placementpb.DiscoverResponse) bool { return a == nil })
+func runningFounders(ctx context.Context, n *process, cluster config.Cluster) []discovery.Answer {
+	return slices.DeleteFunc(n.askOnce(ctx, peerURLsBeside(cluster, n.cfg.Name)), func(a discovery.Answer) bool { return a.MemberDescription == nil })
 }

@@ -9,10 +9,12 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
@@ -24,7 +26,9 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 	t.Parallel()
 	const answer = "the peer's answer"
 	ca := certificates.NewAuthority(t)
-	network := peernet.New(peernet.Config{NodeID: 1})
+	n := &process{log: zap.NewNop()}
+	n.cfg.ElectionTimeout, n.peerTLS.TrustedCAFile = time.Second, ca.File
+	network := peernet.New(n.peerNetwork())
 	t.Cleanup(network.Stop)
 	l, err := tls.Listen("tcp", "127.0.0.1:0", ca.SlowServer(t, network.DialTimeout()+100*time.Millisecond))
 	if err != nil {
@@ -34,11 +38,8 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 	go server.Serve(network.Listen(l))
 	t.Cleanup(server.Stop)
 
-	n := new(process)
-	n.peerTLS.TrustedCAFile = ca.File
 	urls := urlStrings([]url.URL{{Scheme: "https", Host: l.Addr().String()}})
-	joins := newJoinNetwork(n)
-	proxy := &Proxy{searches: new(peernet.SlowPeers), process: n}
+	joins, ofProxy := n.joinNode(1).Network, n.asker(descriptionOf, 0)
 	for name, ask := range map[string]func(context.Context) error{
 		"a probe of --join": func(context.Context) error {
 			ended := make(chan error)
@@ -46,12 +47,10 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 			return <-ended
 		},
 		"a proxy's search": func(ctx context.Context) error {
-			_, err := proxy.describeAt(ctx, urls...)
-			return err
+			return runTask(ctx, func(t *background.Task) error { return ofProxy.Once(t, [][]string{urls})[0].Err })
 		},
 		"a peer's cluster": func(ctx context.Context) error {
-			_, err := n.askPeer(ctx, urls)
-			return err
+			return n.askOnce(ctx, [][]string{urls})[0].Err
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -80,18 +81,13 @@ func (s *successorCheck) run(n *process, c *Core) {
 // largestOtherCluster returns the largest group of peers that now belong to one other cluster. That
 // cluster must list their URLs: a stale DNS name leads to one that does not.
 func largestOtherCluster(ctx context.Context, n *process, clusterID uint64, peers []*placementpb.Node) (largest []uint64) {
-	answers := make([]*placementpb.DiscoverResponse, len(peers))
-	var calls sync.WaitGroup
-	for i, m := range peers {
-		calls.Go(func() { answers[i], _ = n.askPeer(ctx, m.PeerUrls) }) // A peer that is down proves nothing.
-	}
-	calls.Wait()
 	groups := make(map[uint64][]uint64)
-	for i, a := range answers {
+	for i, a := range n.askOnce(ctx, discovery.URLsOf(peers)) {
 		sharesURL := func(m *placementpb.Node) bool {
 			return slices.ContainsFunc(m.PeerUrls, func(url string) bool { return slices.Contains(peers[i].PeerUrls, url) })
 		}
-		if a != nil && a.ClusterId != clusterID && slices.ContainsFunc(a.Members.Nodes, sharesURL) {
+		// A peer that is down proves nothing.
+		if a.MemberDescription != nil && a.ClusterId != clusterID && slices.ContainsFunc(a.Members.Nodes, sharesURL) {
 			if groups[a.ClusterId] = append(groups[a.ClusterId], peers[i].NodeId); len(groups[a.ClusterId]) > len(largest) {
 				largest = groups[a.ClusterId]
 			}

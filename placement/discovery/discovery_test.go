@@ -38,13 +38,14 @@ type servers map[string]*placementpb.MemberDescription
 func (s servers) config() Config {
 	return Config{
 		Seeds: []string{"a", "b"}, Heartbeat: 100 * time.Millisecond, ElectionTimeout: time.Second, Logger: zap.NewNop(),
-		DescribeMember: func(_ uint64, done Described) { done(nil, errors.New("refused")) },
-		DescribeAt: func(urls []string, done Described) {
+		AskMember: func(*background.Task, uint64) (*placementpb.MemberDescription, error) {
+			return nil, errors.New("refused")
+		},
+		Ask: func(_ *background.Task, urls []string) (*placementpb.MemberDescription, error) {
 			if d := s[urls[0]]; d != nil {
-				done(d, nil)
-			} else {
-				done(nil, errors.New("refused"))
+				return d, nil
 			}
+			return nil, errors.New("refused")
 		},
 	}
 }
@@ -82,7 +83,9 @@ func TestProxyOutlastsAnOutageAndEndsOnceWhenItsClusterIsReplaced(t *testing.T) 
 		var failures atomic.Int32
 		var now atomic.Pointer[servers]
 		now.Store(&servers{})
-		c.cfg.DescribeAt = func(urls []string, done Described) { now.Load().config().DescribeAt(urls, done) }
+		c.cfg.Ask = func(t *background.Task, urls []string) (*placementpb.MemberDescription, error) {
+			return now.Load().config().Ask(t, urls)
+		}
 		c.Start(task.Group(), membership.NewView(99, nil, c.Description().Members), func() uint64 { return 0 }, func(error) { failures.Add(1) })
 		if task.Sleep(10 * time.Minute); failures.Load() != 0 {
 			t.Error("the proxy ends while no member answers")
@@ -98,7 +101,10 @@ func TestProxyWithoutASequencerUsesItsConnectionsToTheMembers(t *testing.T) {
 	run(t, func(t *testing.T, task *background.Task) {
 		cfg := servers{"a": described(7, placementpb.MinVersion, "x")}.config()
 		var called atomic.Uint64
-		cfg.DescribeMember = func(node uint64, _ Described) { called.Store(node) }
+		cfg.AskMember = func(_ *background.Task, node uint64) (*placementpb.MemberDescription, error) {
+			called.Store(node)
+			return nil, errors.New("silent")
+		}
 		c, err := Find(task, cfg)
 		if err != nil {
 			t.Error(err)
@@ -126,12 +132,11 @@ func TestProxyOutlastsASecondClusterOfAMinority(t *testing.T) {
 			own := described(7, placementpb.MinVersion, "x")
 			own.Members.Nodes = append(own.Members.Nodes, &placementpb.Node{NodeId: 2, PeerUrls: []string{"b"}}, &placementpb.Node{NodeId: 3, PeerUrls: []string{"c"}})
 			c := &Cluster{cfg: servers{}.config(), report: searchReport{log: zap.NewNop()}}
-			c.cfg.DescribeAt = func(urls []string, done Described) {
+			c.cfg.Ask = func(_ *background.Task, urls []string) (*placementpb.MemberDescription, error) {
 				if urls[0] == "a" {
-					done(described(tc.clusterID, placementpb.MinVersion, "y"), nil)
-				} else {
-					done(nil, errors.New("connect: "+tc.others.Error()))
+					return described(tc.clusterID, placementpb.MinVersion, "y"), nil
 				}
+				return nil, tc.others
 			}
 			c.member.Store(own)
 			var ended atomic.Bool
@@ -154,24 +159,30 @@ func TestJoinerWaitsForAMemberThatListsIt(t *testing.T) {
 	}{
 		{time.Second, 3 * time.Second, ""},
 		{0, never, "run `etcdctl member add new --peer-urls=c` first"},
-		{never, never, "old: refused"},
+		{never, never, "a: refused"},
 	} {
 		run(t, func(t *testing.T, task *background.Task) {
 			began, self := task.Now(), &placementpb.Node{NodeId: 3}
-			found, err := Joiner{
-				Self: Peer{"new", []string{"c"}}, Others: []Peer{{"old", []string{"a"}}}, Heartbeat: 100 * time.Millisecond, ElectionTimeout: time.Second,
-				Ask: func(_ []string, done func(Listing, error)) {
-					switch passed := task.Now().Sub(began); {
-					case passed < tc.answers:
-						done(Listing{}, errors.New("refused"))
-					case passed < tc.lists:
-						done(Listing{DiscoverResponse: &placementpb.DiscoverResponse{}}, nil)
-					default:
-						done(Listing{&placementpb.DiscoverResponse{}, self}, nil)
-					}
-				},
-			}.Find(task)
-			if (err == nil) != (tc.want == "") || err == nil && found.Self != self || err != nil && !strings.Contains(err.Error(), tc.want) {
+			ask := func(task *background.Task, urls []string) (*placementpb.MemberDescription, error) {
+				switch passed := task.Now().Sub(began); {
+				case urls[0] == "frozen":
+					task.Sleep(4 * time.Second)
+					fallthrough
+				case passed < tc.answers:
+					return nil, errors.New("refused")
+				case passed < tc.lists:
+					return &placementpb.MemberDescription{}, nil
+				}
+				return &placementpb.MemberDescription{Members: &placementpb.NodeList{Nodes: []*placementpb.Node{self}}}, nil
+			}
+			_, found, err := FindSeat(task, ask, Joiner{
+				Name: "new", URLs: []string{"c"}, Others: [][]string{{"frozen"}, {"a"}}, Heartbeat: 100 * time.Millisecond, ElectionTimeout: time.Second,
+				Among: func(l *placementpb.NodeList) *placementpb.Node { return l.Get(self.NodeId) },
+			})
+			if took := task.Now().Sub(began); err == nil && took != tc.lists {
+				t.Errorf("%+v: a frozen node has delayed the search to %v", tc, took)
+			}
+			if (err == nil) != (tc.want == "") || err == nil && found != self || err != nil && !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("%+v: %v", tc, err)
 			}
 		})

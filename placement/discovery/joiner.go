@@ -1,7 +1,6 @@
 package discovery
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -10,59 +9,38 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// Peer is another node of --initial-cluster.
-type Peer struct {
-	Name string
-	URLs []string
-}
-
-// Listing is a running member's answer to a node without data.
-type Listing struct {
-	*placementpb.DiscoverResponse
-	// Self is the member that has the node's peer URLs, nil if there is none.
-	Self *placementpb.Node
-}
-
-// Joiner is a node without data that looks for the running cluster that its flags name.
+// Joiner is a node without data whose --initial-cluster names a running cluster.
 type Joiner struct {
-	Self   Peer
-	Others []Peer
-	// Ask asks the node at some URLs. It does not block, and gives up by itself.
-	Ask func(urls []string, done func(Listing, error))
+	// Name and URLs are its own, and Others the peer URLs of the other nodes.
+	Name   string
+	URLs   []string
+	Others [][]string
+	// Among returns the member that has the node's URLs, or nil.
+	Among func(*placementpb.NodeList) *placementpb.Node
 
 	Heartbeat, ElectionTimeout time.Duration
 }
 
-// Find asks the others until one lists this node. One that lags may not list it yet.
-func (j Joiner) Find(t *background.Task) (Listing, error) {
+// FindSeat asks the others until one lists the joiner, and returns that description and the joiner's
+// entry in it. One that lags may not list it yet.
+func FindSeat(t *background.Task, ask Ask, j Joiner) (found *placementpb.MemberDescription, self *placementpb.Node, err error) {
 	deadline := t.Now().Add(timeouts * j.ElectionTimeout)
-	for {
-		var unreachable []error
-		var answered *placementpb.DiscoverResponse
-		for _, peer := range j.Others {
-			found, err := background.Await(t, background.Forever, func(done func(Listing, error)) func() {
-				j.Ask(peer.URLs, done)
-				return nil
-			})
-			switch {
-			case err != nil:
-				unreachable = append(unreachable, fmt.Errorf("%s: %w", peer.Name, err))
-			case found.Self != nil:
-				return found, nil
-			default:
-				answered = found.DiscoverResponse
+	answers := ask.Search(t, j.Others, j.Heartbeat, func(Answer) bool { return t.Now().Before(deadline) }, func(answers []Answer) bool {
+		for _, a := range answers {
+			if a.MemberDescription != nil && self == nil {
+				found, self = a.MemberDescription, j.Among(a.Members)
 			}
 		}
-		switch {
-		case !t.Sleep(j.Heartbeat):
-			return Listing{}, t.Context().Err()
-		case t.Now().Before(deadline):
-		case answered != nil:
-			return Listing{}, fmt.Errorf("cluster %x has no member with the peer URLs %s: run `etcdctl member add %s --peer-urls=%[2]s` first",
-				answered.ClusterId, strings.Join(j.Self.URLs, ","), j.Self.Name)
-		default:
-			return Listing{}, fmt.Errorf("cannot fetch cluster info from peer urls; check --initial-cluster and the peer TLS flags: %w",
-				errors.Join(unreachable...))
-		}
+		return self != nil
+	})
+	switch {
+	case self != nil:
+		return found, self, nil
+	case t.Stopped():
+		return nil, nil, t.Context().Err()
+	case found != nil:
+		return nil, nil, fmt.Errorf("cluster %x has no member with the peer URLs %s: run `etcdctl member add %s --peer-urls=%[2]s` first",
+			found.ClusterId, strings.Join(j.URLs, ","), j.Name)
 	}
+	return nil, nil, fmt.Errorf("cannot fetch cluster info from peer urls; check --initial-cluster and the peer TLS flags: %w", failures(answers))
 }

@@ -1,8 +1,8 @@
 package discovery
 
 import (
+	"errors"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -41,26 +41,24 @@ func advertises(other *placementpb.MemberDescription, known *placementpb.Node) b
 const splinterGrace = 15 * time.Minute
 
 // mayBeSplinter reports whether another cluster has replaced only a minority of the known members. The
-// others may be serving, out of this proxy's reach. failures has the error of each one's last call.
+// others may be serving, out of this proxy's reach. answers begins with theirs.
 //
 // A cluster with the same id is an accident. One with another id was restored or forced anew on
 // purpose, so members that refuse connections count as gone too.
-func (r *replacement) mayBeSplinter(known []*placementpb.Node, failures []error, other *placementpb.MemberDescription, sameID bool, now time.Time) bool {
+func (r *replacement) mayBeSplinter(known []*placementpb.Node, answers []Answer, other *placementpb.MemberDescription, sameID bool, now time.Time) bool {
 	replaced, left := 0, 0
 	for i, m := range known {
 		switch {
 		case sameID && other.Members.Get(m.NodeId).Started(), !sameID && advertises(other, m):
 			replaced++
-		case sameID || !isRefusal(failures[i]):
+		case sameID || !isRefusal(answers[i].Err):
 			left++
 		}
 	}
 	return (sameID || replaced > 0) && left > len(known)/2 && now.Sub(r.since) < splinterGrace
 }
 
-// isRefusal reports whether nothing listens at an address or a Unix socket. gRPC keeps only the text of a dial's error.
+// isRefusal reports whether nothing listens at an address or a Unix socket.
 func isRefusal(err error) bool {
-	return err != nil && slices.ContainsFunc([]error{syscall.ECONNREFUSED, syscall.ENOENT}, func(cause error) bool {
-		return strings.Contains(err.Error(), "connect: "+cause.Error())
-	})
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
 }

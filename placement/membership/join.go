@@ -71,7 +71,7 @@ func (m *View) Registered(res *placementpb.NodeResult) error {
 // CheckJoin takes what a running member told a node without data, which it lists as self. It
 // reports whether the node was added later, or is a founder that starts late. flagsClusterID is
 // the cluster id that the node's --initial-* flags give.
-func CheckJoin(found *placementpb.DiscoverResponse, self *placementpb.Node, flagsClusterID uint64) (added bool, err error) {
+func CheckJoin(found *placementpb.MemberDescription, self *placementpb.Node, flagsClusterID uint64) (added bool, err error) {
 	switch {
 	case self.Started():
 		return false, BootstrappedError{self.NodeId}

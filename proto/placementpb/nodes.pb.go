@@ -266,67 +266,6 @@ func (x *DiscoverRequest) GetMaxVersion() uint32 {
 	return 0
 }
 
-type DiscoverResponse struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Members   *NodeList              `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"`
-	// stored_version is the cluster version of the answering node's data directory. 0 stands for 2.
-	StoredVersion uint32 `protobuf:"varint,3,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *DiscoverResponse) Reset() {
-	*x = DiscoverResponse{}
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[3]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *DiscoverResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*DiscoverResponse) ProtoMessage() {}
-
-func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[3]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
-func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{3}
-}
-
-func (x *DiscoverResponse) GetClusterId() uint64 {
-	if x != nil {
-		return x.ClusterId
-	}
-	return 0
-}
-
-func (x *DiscoverResponse) GetMembers() *NodeList {
-	if x != nil {
-		return x.Members
-	}
-	return nil
-}
-
-func (x *DiscoverResponse) GetStoredVersion() uint32 {
-	if x != nil {
-		return x.StoredVersion
-	}
-	return 0
-}
-
 type LoadRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -338,7 +277,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[4]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -350,7 +289,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[4]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -363,7 +302,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LoadRequest) GetClusterId() uint64 {
@@ -424,7 +363,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[5]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +375,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[5]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +388,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{5}
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *NodeLoad) GetLeads() []*LedRange {
@@ -598,7 +537,7 @@ type LedRange struct {
 
 func (x *LedRange) Reset() {
 	*x = LedRange{}
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[6]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -610,7 +549,7 @@ func (x *LedRange) String() string {
 func (*LedRange) ProtoMessage() {}
 
 func (x *LedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[6]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -623,7 +562,7 @@ func (x *LedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedRange.ProtoReflect.Descriptor instead.
 func (*LedRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{6}
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LedRange) GetRangeId() uint64 {
@@ -659,7 +598,7 @@ type CompactionHashRequest struct {
 
 func (x *CompactionHashRequest) Reset() {
 	*x = CompactionHashRequest{}
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[7]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +610,7 @@ func (x *CompactionHashRequest) String() string {
 func (*CompactionHashRequest) ProtoMessage() {}
 
 func (x *CompactionHashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[7]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +623,7 @@ func (x *CompactionHashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactionHashRequest.ProtoReflect.Descriptor instead.
 func (*CompactionHashRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{7}
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CompactionHashRequest) GetClusterId() uint64 {
@@ -719,7 +658,7 @@ type CompactionHashResponse struct {
 
 func (x *CompactionHashResponse) Reset() {
 	*x = CompactionHashResponse{}
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[8]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -731,7 +670,7 @@ func (x *CompactionHashResponse) String() string {
 func (*CompactionHashResponse) ProtoMessage() {}
 
 func (x *CompactionHashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[8]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -744,7 +683,7 @@ func (x *CompactionHashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactionHashResponse.ProtoReflect.Descriptor instead.
 func (*CompactionHashResponse) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{8}
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CompactionHashResponse) GetHash() uint32 {
@@ -765,7 +704,7 @@ var File_proto_placementpb_nodes_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/availability.proto\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a\x1cproto/placementpb/load.proto\x1a!proto/placementpb/placement.proto\x1a proto/placementpb/planning.proto\x1a\x19proto/rangepb/range.proto\"\xd3\x01\n" +
+	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/availability.proto\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a\x1cproto/placementpb/load.proto\x1a!proto/placementpb/placement.proto\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/proxies.proto\x1a\x19proto/rangepb/range.proto\"\xd3\x01\n" +
 	"\x10IntroduceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -789,12 +728,7 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"has_quorum\x18G \x01(\bR\thasQuorum\"2\n" +
 	"\x0fDiscoverRequest\x12\x1f\n" +
 	"\vmax_version\x18\x01 \x01(\rR\n" +
-	"maxVersion\"\x90\x01\n" +
-	"\x10DiscoverResponse\x12\x1d\n" +
-	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x126\n" +
-	"\amembers\x18\x02 \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\x12%\n" +
-	"\x0estored_version\x18\x03 \x01(\rR\rstoredVersion\"[\n" +
+	"maxVersion\"[\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12-\n" +
@@ -837,14 +771,14 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\tcompacted\x18\x03 \x01(\x03R\tcompacted\"H\n" +
 	"\x16CompactionHashResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\rR\x04hash\x12\x1a\n" +
-	"\bprevious\x18\x02 \x01(\x03R\bprevious2\x91\x05\n" +
+	"\bprevious\x18\x02 \x01(\x03R\bprevious2\x92\x05\n" +
 	"\x05Nodes\x12X\n" +
 	"\tIntroduce\x12$.hawser.placementpb.IntroduceRequest\x1a%.hawser.placementpb.IntroduceResponse\x12E\n" +
 	"\x04Load\x12\x1f.hawser.placementpb.LoadRequest\x1a\x1c.hawser.placementpb.NodeLoad\x12g\n" +
 	"\x0eReplicaFigures\x12).hawser.placementpb.ReplicaFiguresRequest\x1a*.hawser.placementpb.ReplicaFiguresResponse\x12^\n" +
 	"\vHashReplica\x12&.hawser.placementpb.HashReplicaRequest\x1a'.hawser.placementpb.HashReplicaResponse\x12^\n" +
-	"\vMarkCorrupt\x12&.hawser.placementpb.MarkCorruptRequest\x1a'.hawser.placementpb.MarkCorruptResponse\x12U\n" +
-	"\bDiscover\x12#.hawser.placementpb.DiscoverRequest\x1a$.hawser.placementpb.DiscoverResponse\x12g\n" +
+	"\vMarkCorrupt\x12&.hawser.placementpb.MarkCorruptRequest\x1a'.hawser.placementpb.MarkCorruptResponse\x12V\n" +
+	"\bDiscover\x12#.hawser.placementpb.DiscoverRequest\x1a%.hawser.placementpb.MemberDescription\x12g\n" +
 	"\x0eCompactionHash\x12).hawser.placementpb.CompactionHashRequest\x1a*.hawser.placementpb.CompactionHashResponseB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
@@ -859,61 +793,60 @@ func file_proto_placementpb_nodes_proto_rawDescGZIP() []byte {
 	return file_proto_placementpb_nodes_proto_rawDescData
 }
 
-var file_proto_placementpb_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_proto_placementpb_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_proto_placementpb_nodes_proto_goTypes = []any{
 	(*IntroduceRequest)(nil),        // 0: hawser.placementpb.IntroduceRequest
 	(*IntroduceResponse)(nil),       // 1: hawser.placementpb.IntroduceResponse
 	(*DiscoverRequest)(nil),         // 2: hawser.placementpb.DiscoverRequest
-	(*DiscoverResponse)(nil),        // 3: hawser.placementpb.DiscoverResponse
-	(*LoadRequest)(nil),             // 4: hawser.placementpb.LoadRequest
-	(*NodeLoad)(nil),                // 5: hawser.placementpb.NodeLoad
-	(*LedRange)(nil),                // 6: hawser.placementpb.LedRange
-	(*CompactionHashRequest)(nil),   // 7: hawser.placementpb.CompactionHashRequest
-	(*CompactionHashResponse)(nil),  // 8: hawser.placementpb.CompactionHashResponse
-	(*NodeList)(nil),                // 9: hawser.placementpb.NodeList
-	(*StalledReplica)(nil),          // 10: hawser.placementpb.StalledReplica
-	(*ReplicaRef)(nil),              // 11: hawser.placementpb.ReplicaRef
-	(*SequencerFence)(nil),          // 12: hawser.placementpb.SequencerFence
-	(*rangepb.RangeDescriptor)(nil), // 13: hawser.rangepb.RangeDescriptor
-	(*ScrubSummary)(nil),            // 14: hawser.placementpb.ScrubSummary
-	(*Utilization)(nil),             // 15: hawser.placementpb.Utilization
-	(*ReplicaFiguresRequest)(nil),   // 16: hawser.placementpb.ReplicaFiguresRequest
-	(*HashReplicaRequest)(nil),      // 17: hawser.placementpb.HashReplicaRequest
-	(*MarkCorruptRequest)(nil),      // 18: hawser.placementpb.MarkCorruptRequest
-	(*ReplicaFiguresResponse)(nil),  // 19: hawser.placementpb.ReplicaFiguresResponse
-	(*HashReplicaResponse)(nil),     // 20: hawser.placementpb.HashReplicaResponse
-	(*MarkCorruptResponse)(nil),     // 21: hawser.placementpb.MarkCorruptResponse
+	(*LoadRequest)(nil),             // 3: hawser.placementpb.LoadRequest
+	(*NodeLoad)(nil),                // 4: hawser.placementpb.NodeLoad
+	(*LedRange)(nil),                // 5: hawser.placementpb.LedRange
+	(*CompactionHashRequest)(nil),   // 6: hawser.placementpb.CompactionHashRequest
+	(*CompactionHashResponse)(nil),  // 7: hawser.placementpb.CompactionHashResponse
+	(*NodeList)(nil),                // 8: hawser.placementpb.NodeList
+	(*StalledReplica)(nil),          // 9: hawser.placementpb.StalledReplica
+	(*ReplicaRef)(nil),              // 10: hawser.placementpb.ReplicaRef
+	(*SequencerFence)(nil),          // 11: hawser.placementpb.SequencerFence
+	(*rangepb.RangeDescriptor)(nil), // 12: hawser.rangepb.RangeDescriptor
+	(*ScrubSummary)(nil),            // 13: hawser.placementpb.ScrubSummary
+	(*Utilization)(nil),             // 14: hawser.placementpb.Utilization
+	(*ReplicaFiguresRequest)(nil),   // 15: hawser.placementpb.ReplicaFiguresRequest
+	(*HashReplicaRequest)(nil),      // 16: hawser.placementpb.HashReplicaRequest
+	(*MarkCorruptRequest)(nil),      // 17: hawser.placementpb.MarkCorruptRequest
+	(*ReplicaFiguresResponse)(nil),  // 18: hawser.placementpb.ReplicaFiguresResponse
+	(*HashReplicaResponse)(nil),     // 19: hawser.placementpb.HashReplicaResponse
+	(*MarkCorruptResponse)(nil),     // 20: hawser.placementpb.MarkCorruptResponse
+	(*MemberDescription)(nil),       // 21: hawser.placementpb.MemberDescription
 }
 var file_proto_placementpb_nodes_proto_depIdxs = []int32{
-	9,  // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
-	9,  // 1: hawser.placementpb.IntroduceResponse.members:type_name -> hawser.placementpb.NodeList
-	9,  // 2: hawser.placementpb.DiscoverResponse.members:type_name -> hawser.placementpb.NodeList
-	6,  // 3: hawser.placementpb.NodeLoad.leads:type_name -> hawser.placementpb.LedRange
-	10, // 4: hawser.placementpb.NodeLoad.stalled_replicas:type_name -> hawser.placementpb.StalledReplica
-	11, // 5: hawser.placementpb.NodeLoad.corrupt_replicas:type_name -> hawser.placementpb.ReplicaRef
-	12, // 6: hawser.placementpb.NodeLoad.fence:type_name -> hawser.placementpb.SequencerFence
-	13, // 7: hawser.placementpb.NodeLoad.unreported:type_name -> hawser.rangepb.RangeDescriptor
-	14, // 8: hawser.placementpb.NodeLoad.scrub:type_name -> hawser.placementpb.ScrubSummary
-	15, // 9: hawser.placementpb.NodeLoad.utilization:type_name -> hawser.placementpb.Utilization
-	0,  // 10: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
-	4,  // 11: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
-	16, // 12: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
-	17, // 13: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
-	18, // 14: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
-	2,  // 15: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
-	7,  // 16: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
-	1,  // 17: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
-	5,  // 18: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
-	19, // 19: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
-	20, // 20: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
-	21, // 21: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
-	3,  // 22: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
-	8,  // 23: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
-	17, // [17:24] is the sub-list for method output_type
-	10, // [10:17] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	8,  // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
+	8,  // 1: hawser.placementpb.IntroduceResponse.members:type_name -> hawser.placementpb.NodeList
+	5,  // 2: hawser.placementpb.NodeLoad.leads:type_name -> hawser.placementpb.LedRange
+	9,  // 3: hawser.placementpb.NodeLoad.stalled_replicas:type_name -> hawser.placementpb.StalledReplica
+	10, // 4: hawser.placementpb.NodeLoad.corrupt_replicas:type_name -> hawser.placementpb.ReplicaRef
+	11, // 5: hawser.placementpb.NodeLoad.fence:type_name -> hawser.placementpb.SequencerFence
+	12, // 6: hawser.placementpb.NodeLoad.unreported:type_name -> hawser.rangepb.RangeDescriptor
+	13, // 7: hawser.placementpb.NodeLoad.scrub:type_name -> hawser.placementpb.ScrubSummary
+	14, // 8: hawser.placementpb.NodeLoad.utilization:type_name -> hawser.placementpb.Utilization
+	0,  // 9: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
+	3,  // 10: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
+	15, // 11: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
+	16, // 12: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
+	17, // 13: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
+	2,  // 14: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
+	6,  // 15: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
+	1,  // 16: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
+	4,  // 17: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
+	18, // 18: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
+	19, // 19: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
+	20, // 20: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
+	21, // 21: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.MemberDescription
+	7,  // 22: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
+	16, // [16:23] is the sub-list for method output_type
+	9,  // [9:16] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_nodes_proto_init() }
@@ -927,14 +860,15 @@ func file_proto_placementpb_nodes_proto_init() {
 	file_proto_placementpb_load_proto_init()
 	file_proto_placementpb_placement_proto_init()
 	file_proto_placementpb_planning_proto_init()
-	file_proto_placementpb_nodes_proto_msgTypes[5].OneofWrappers = []any{}
+	file_proto_placementpb_proxies_proto_init()
+	file_proto_placementpb_nodes_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_nodes_proto_rawDesc), len(file_proto_placementpb_nodes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

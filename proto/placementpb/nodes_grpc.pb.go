@@ -49,7 +49,7 @@ type NodesClient interface {
 	// MarkCorrupt stops a replica that differs from a majority, so that it is replaced.
 	MarkCorrupt(ctx context.Context, in *MarkCorruptRequest, opts ...grpc.CallOption) (*MarkCorruptResponse, error)
 	// Discover tells a node without data which cluster this is and who its members are.
-	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
+	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*MemberDescription, error)
 	// CompactionHash returns the hash that the node took before the compaction at a revision.
 	// NotFound: it has none.
 	CompactionHash(ctx context.Context, in *CompactionHashRequest, opts ...grpc.CallOption) (*CompactionHashResponse, error)
@@ -113,9 +113,9 @@ func (c *nodesClient) MarkCorrupt(ctx context.Context, in *MarkCorruptRequest, o
 	return out, nil
 }
 
-func (c *nodesClient) Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error) {
+func (c *nodesClient) Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*MemberDescription, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(DiscoverResponse)
+	out := new(MemberDescription)
 	err := c.cc.Invoke(ctx, Nodes_Discover_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
@@ -152,7 +152,7 @@ type NodesServer interface {
 	// MarkCorrupt stops a replica that differs from a majority, so that it is replaced.
 	MarkCorrupt(context.Context, *MarkCorruptRequest) (*MarkCorruptResponse, error)
 	// Discover tells a node without data which cluster this is and who its members are.
-	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
+	Discover(context.Context, *DiscoverRequest) (*MemberDescription, error)
 	// CompactionHash returns the hash that the node took before the compaction at a revision.
 	// NotFound: it has none.
 	CompactionHash(context.Context, *CompactionHashRequest) (*CompactionHashResponse, error)
@@ -181,7 +181,7 @@ func (UnimplementedNodesServer) HashReplica(context.Context, *HashReplicaRequest
 func (UnimplementedNodesServer) MarkCorrupt(context.Context, *MarkCorruptRequest) (*MarkCorruptResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MarkCorrupt not implemented")
 }
-func (UnimplementedNodesServer) Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error) {
+func (UnimplementedNodesServer) Discover(context.Context, *DiscoverRequest) (*MemberDescription, error) {
 	return nil, status.Error(codes.Unimplemented, "method Discover not implemented")
 }
 func (UnimplementedNodesServer) CompactionHash(context.Context, *CompactionHashRequest) (*CompactionHashResponse, error) {

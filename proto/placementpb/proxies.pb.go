@@ -60,11 +60,13 @@ func (*DescribeMemberRequest) Descriptor() ([]byte, []int) {
 }
 
 // MemberDescription is a member's view of its cluster, and its part of etcd's Status.
+// The answer to Nodes.Discover, which needs no trust, has only the first three fields.
 type MemberDescription struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Members   *NodeList              `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"`
-	// 0 until the member has heard from a sequencer.
+	// From Describe, it is 0 until the member has heard from a sequencer. From Discover, it is the
+	// version of the member's data directory, and 0 stands for 2.
 	ClusterVersion uint32 `protobuf:"varint,3,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
 	DbSize         int64  `protobuf:"varint,4,opt,name=db_size,json=dbSize,proto3" json:"db_size,omitempty"`
 	DbSizeInUse    int64  `protobuf:"varint,5,opt,name=db_size_in_use,json=dbSizeInUse,proto3" json:"db_size_in_use,omitempty"`

@@ -7,7 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/timing/beat"
 )
 
-// A notice stands in the position field of a segment without payload, which older releases ignore.
+// A notice stands in the position field of a segment without payload.
 // Its low 32 bits are the microseconds within which the sender wants its bytes acknowledged. By sending
 // one, it promises to do the same.
 const (
@@ -21,7 +21,7 @@ const (
 type delayedAck struct {
 	send func()
 	grid beat.Grid
-	// delay is that of the other end's notice, or 0 without one. The two ends may have different
+	// delay is that of the other end's notice, or 0 before it. The two ends may have different
 	// election timeouts.
 	delay atomic.Int64
 	// due is the deadline as a time since clockStart, or 0 if nothing is owed.
@@ -30,9 +30,6 @@ type delayedAck struct {
 }
 
 var clockStart = time.Now()
-
-// agreed reports whether the other end acknowledges in time and expects the same.
-func (a *delayedAck) agreed() bool { return a.delay.Load() != 0 }
 
 // owe notes that bytes have arrived.
 func (a *delayedAck) owe() {

@@ -1,6 +1,7 @@
 package peernet
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 	"github.com/hawser-kv/hawser/tests/support/certificates"
 )
@@ -68,10 +70,7 @@ func echo(l net.Listener) {
 
 func newNetwork(t *testing.T, cfg Config) *Network {
 	cfg.ClusterID, cfg.ElectionTimeout = 0xc1, testElection
-	if cfg.Proxy == nil {
-		cfg.Proxy = noProxy
-	}
-	n := New(cfg)
+	n := newComplete(cfg)
 	t.Cleanup(n.Stop)
 	return n
 }
@@ -254,3 +253,22 @@ func mustEcho(t *testing.T, conn net.Conn) {
 		t.Fatal(err)
 	}
 }
+
+// complete gives a configuration what the test does not care about.
+func complete(c Config) Config {
+	c.ElectionTimeout, c.Logger = cmp.Or(c.ElectionTimeout, time.Second), cmp.Or(c.Logger, zap.NewNop())
+	c.Slack, c.Meter = func() time.Duration { return 0 }, new(monitor.Monitor)
+	c.Misdirected, c.ProbedBy = func(net.Addr, WrongNodeError) {}, func(uint64, uint64) {}
+	if c.ClientTLS == nil {
+		c.ClientTLS = func() (*tls.Config, error) { return &tls.Config{}, nil }
+	}
+	if c.Dial == nil {
+		c.Dial = DNS.Dial
+	}
+	if c.Proxy == nil {
+		c.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil }
+	}
+	return c
+}
+
+func newComplete(c Config) *Network { return New(complete(c)) }

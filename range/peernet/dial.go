@@ -142,9 +142,6 @@ func (n *Network) knock(ctx context.Context, conn net.Conn) bool {
 
 // dialOne resolves the endpoint's host name anew and connects, without TLS.
 func (n *Network) dialOne(ctx context.Context, a attempt) (net.Conn, error) {
-	if a.network == "unix" && n.cfg.SocketPath != nil {
-		a.address = n.cfg.SocketPath(a.address)
-	}
 	if a.proxy != nil {
 		return n.dialProxy(ctx, a.proxy, a.address)
 	}

@@ -1,7 +1,6 @@
 package peernet
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -24,7 +23,7 @@ const (
 	purposeResume                    // a session's next carrier
 	purposeRelay                     // the receiver shall connect this stream to node To
 	purposeTunnel                    // a relay brings a stream, which begins with a hello of its own
-	purposeDirect                    // a standalone proxy of an older release sends plain HTTP/2 next
+	_                                // no longer in use
 	purposeRecall                    // the receiver shall move a session that it has dialled
 	// purposeProxyProbe is purposeProbe from a standalone proxy. A node that looks for its cluster
 	// must not take that for a member's.
@@ -70,7 +69,7 @@ var errNoProtocol = errors.New("the peer does not support relaying")
 
 // greet sends a hello and waits for the reply. It closes conn on failure.
 func (n *Network) greet(ctx context.Context, conn net.Conn, h hello) error {
-	h.Magic, h.Cluster, h.From = magic, cmp.Or(h.Cluster, n.cfg.ClusterID), n.cfg.NodeID
+	h.Magic, h.Cluster, h.From = magic, n.cfg.ClusterID, n.cfg.NodeID
 	return during(ctx, conn, func() error {
 		if err := binary.Write(conn, binary.BigEndian, h); err != nil {
 			return err

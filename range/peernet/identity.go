@@ -21,15 +21,13 @@ func (e WrongNodeError) Error() string {
 }
 
 // checkTarget refuses a hello that is meant for another node, and tells the dialler who answered.
-// A node that looks for its cluster knows no IDs yet, and may connect to any member.
+// A node of release 0.8.0 that looks for its cluster names none, and may connect to any member.
 func (n *Network) checkTarget(conn net.Conn, h hello) error {
 	wrong := WrongNodeError{Want: Identity{h.Cluster, h.To}, Got: Identity{n.cfg.ClusterID, n.cfg.NodeID}}
 	if h.Cluster == 0 || wrong.Want == wrong.Got {
 		return nil
 	}
-	if n.cfg.Misdirected != nil {
-		n.cfg.Misdirected(conn.RemoteAddr(), wrong)
-	}
+	n.cfg.Misdirected(conn.RemoteAddr(), wrong)
 	return errors.Join(reply(conn, refusedWrongNode), binary.Write(conn, binary.BigEndian, wrong.Got))
 }
 

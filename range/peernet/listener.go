@@ -35,11 +35,6 @@ type listener struct {
 // ProxyAddr is the remote address of a stream that a standalone proxy has opened.
 type ProxyAddr struct{ net.Addr }
 
-// proxyConn is a standalone proxy's stream without a session.
-type proxyConn struct{ net.Conn }
-
-func (c proxyConn) RemoteAddr() net.Addr { return ProxyAddr{c.Conn.RemoteAddr()} }
-
 // Listen serves peers on inner, whose connections must be of type *tls.Conn if it uses TLS. The
 // returned listener yields their streams, and plain HTTP/2 connections. Errors of inner, such as a
 // lack of file descriptors, are logged and retried until it is closed.
@@ -119,12 +114,9 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 	case plain != nil:
 		return plain, nil
 	// The services on a stream decide whom they serve, and explain their refusals.
-	case h.Purpose == purposeOpen, h.Purpose == purposeDirect:
+	case h.Purpose == purposeOpen:
 		if err := n.checkTarget(conn, h); err != nil {
 			return nil, err
-		}
-		if h.Purpose == purposeDirect {
-			return proxyConn{conn}, reply(conn, accepted)
 		}
 		return n.acceptSession(n.observeInbound(conn, h, via), h)
 	case h.Purpose == purposeResume:
@@ -137,7 +129,7 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 	from, err := n.caller(h)
 	if err != nil || h.Cluster != n.cfg.ClusterID || h.Purpose != purposeRelay && h.To != n.cfg.NodeID {
 		if h.Purpose == purposeProbe && h.Cluster != 0 {
-			n.reportStranger(h)
+			n.cfg.ProbedBy(h.Cluster, h.From)
 		}
 		return nil, reply(conn, refusedStranger)
 	}
@@ -188,14 +180,4 @@ func readHello(conn net.Conn) (h hello, plain net.Conn, err error) {
 	}
 	_, err = binary.Decode(b, binary.BigEndian, &h)
 	return h, nil, errors.Join(err, conn.SetDeadline(time.Time{}))
-}
-
-// reportStranger tells of a probe that a member has meant for another node.
-func (n *Network) reportStranger(h hello) {
-	if n.cfg.ProbedByStranger != nil {
-		n.cfg.ProbedByStranger()
-	}
-	if n.cfg.ProbedBy != nil {
-		n.cfg.ProbedBy(h.Cluster, h.From)
-	}
 }

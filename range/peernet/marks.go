@@ -9,8 +9,7 @@ import (
 
 // A mark is a notice behind some segments, which the other end answers at once. So a session learns how long
 // its bytes wait from end to end, whatever relays and buffers lie between. A mark carries the sender's clock,
-// and the answer says how much later it has arrived than the fastest one. An older release ignores both, so a
-// dialler prompts it and goes by the round trip.
+// and the answer says how much later it has arrived than the fastest one.
 const (
 	markFlag   = 1 << 61
 	answerFlag = 1 << 60
@@ -86,8 +85,8 @@ type marks struct {
 	unanswered int
 	lateBy     time.Duration
 	roundTrip  least
-	// answers is set once the other end has answered, and waited if the last answer showed a queue.
-	answers, waited bool
+	// waited is set if the last answer showed a queue.
+	waited bool
 
 	// transit is that of the other end's marks, plus the offset of the clocks. owed is the answer to send, or 0.
 	transit least
@@ -102,52 +101,34 @@ func millisOf(notice uint64) time.Duration {
 	return time.Duration(notice>>millisShift%(1<<millisBits)) * time.Millisecond
 }
 
-// next returns the mark that must follow the segments up to a position, or 0. prompt says that the
-// other end may not know marks.
-func (m *marks) next(now time.Duration, position uint64) (notice uint64, prompt bool) {
+// next returns the mark that must follow the segments up to a position, or 0.
+func (m *marks) next(now time.Duration, position uint64) (notice uint64) {
 	if m.peer == 0 {
-		return 0, false
+		return 0
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	bytes, gap := int(position-m.last.position), now-m.last.sent
-	first := m.last.position == 0
-	due := first || gap >= maxMarkGap || gap >= minMarkGap && (bytes >= markBytes || m.waited)
+	due := m.last.position == 0 || gap >= maxMarkGap || gap >= minMarkGap && (bytes >= markBytes || m.waited)
 	due = due || m.waited && bytes >= burstBytes
 	if !due || len(m.pending) >= maxMarks {
-		return 0, false
+		return 0
 	}
 	m.last = mark{position: position, bytes: bytes, sent: now}
 	m.pending = append(m.pending, m.last)
-	return markFlag | millisField(now), !m.answers && !first
+	return markFlag | millisField(now)
 }
 
-// acknowledged takes the position up to which the other end has received. prompted says that an older
-// release has not delayed it.
-func (m *marks) acknowledged(position uint64, prompted bool) {
+// acknowledged takes the position up to which the other end has received.
+func (m *marks) acknowledged(position uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for len(m.pending) > 0 && m.pending[0].position <= position {
 		now, oldest := time.Since(clockStart), m.pending[0]
 		m.pending = m.pending[1:]
 		m.lateBy = m.roundTrip.excess(now, now-oldest.sent)
-		if m.answers {
-			m.unanswered += oldest.bytes
-		} else if prompted {
-			m.reportLocked(oldest.bytes, m.lateBy-cpuWaits*m.meter.CPUWait())
-		}
+		m.unanswered += oldest.bytes
 	}
-}
-
-// reportLocked tells the meter of delivered bytes, and returns whether they met a queue. If their delay
-// is distance, the newest round trip becomes the base.
-func (m *marks) reportLocked(bytes int, wait time.Duration) (waited bool) {
-	waited, distance := m.meter.Delivered(m.peer, bytes, wait, m.roundTrip.get())
-	if distance {
-		base := m.roundTrip.get() + m.lateBy
-		m.roundTrip.current, m.roundTrip.previous, m.lateBy = base, base, 0
-	}
-	return waited
 }
 
 // noticed takes a notice, and reports whether it needs an answer.
@@ -161,11 +142,14 @@ func (m *marks) noticed(notice uint64) (answer bool) {
 		m.owed.Store(answerFlag | millisField(max(wait, 0)))
 		return true
 	case notice&answerFlag != 0:
-		m.answers = true
 		if m.unanswered > 0 {
 			// The round trip bounds what drifting clocks can add.
-			m.waited = m.reportLocked(m.unanswered, min(millisOf(notice), m.lateBy))
-			m.unanswered = 0
+			var distance bool
+			m.waited, distance = m.meter.Delivered(m.peer, m.unanswered, min(millisOf(notice), m.lateBy), m.roundTrip.get())
+			if m.unanswered = 0; distance { // The newest round trip becomes the base.
+				base := m.roundTrip.get() + m.lateBy
+				m.roundTrip.current, m.roundTrip.previous, m.lateBy = base, base, 0
+			}
 		}
 	}
 	return false

@@ -53,26 +53,19 @@ func TestMarksMeasureOnlyTheQueueOnTheWayOut(t *testing.T) {
 	const distance, queue = 75 * time.Millisecond, 300 * time.Millisecond
 	for name, c := range map[string]struct {
 		out, back, peerCPUWait time.Duration
-		olderPeer              bool
 		want                   time.Duration
 	}{
 		"distance":                {},
 		"a queue on the way out":  {out: queue, want: queue},
 		"a queue on the way back": {back: queue},
 		"a peer short of CPU":     {out: queue, peerCPUWait: queue / 2},
-		"an older, distant peer":  {olderPeer: true},
-		"an older peer's queue":   {olderPeer: true, out: queue, want: queue},
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			here, nearEnd := net.Pipe()
 			farEnd, there := net.Pipe()
 			sender, receiver, meter := newSession(here, &lastWait{}), newSession(there, &lastWait{}), &lastWait{}
 			sender.marks.meter, sender.marks.peer = meter, 2
-			if c.olderPeer { // It answers what follows the mark, such as the prompt.
-				SetPrompt(sender, func() { _, _ = sender.Write([]byte{1}) })
-			} else {
-				receiver.marks.meter = &lastWait{cpuWait: c.peerCPUWait}
-			}
+			receiver.marks.meter = &lastWait{cpuWait: c.peerCPUWait}
 			var out, back atomic.Int64
 			var running sync.WaitGroup
 			defer running.Wait()
@@ -81,17 +74,7 @@ func TestMarksMeasureOnlyTheQueueOnTheWayOut(t *testing.T) {
 			running.Go(func() { carryLate(farEnd, nearEnd, &out) })
 			running.Go(func() { carryLate(nearEnd, farEnd, &back) })
 			running.Go(func() { _, _ = io.Copy(io.Discard, sender) })
-			running.Go(func() {
-				for b := make([]byte, markBytes); ; {
-					n, err := receiver.Read(b)
-					if err != nil {
-						return
-					}
-					if n == 1 {
-						_, _ = receiver.Write(b[:1])
-					}
-				}
-			})
+			running.Go(func() { _, _ = io.Copy(io.Discard, receiver) })
 			send := func(size int, outDelay, backDelay time.Duration) {
 				out.Store(int64(outDelay))
 				back.Store(int64(backDelay))
@@ -134,12 +117,12 @@ func TestDistanceBecomesTheNewBase(t *testing.T) {
 	for distance, want := range map[bool]time.Duration{false: rise, true: 0} {
 		bubble.Test(t, func(t *testing.T) {
 			meter := &lastWait{distance: distance}
-			m := marks{meter: meter, peer: 2, answers: true}
+			m := marks{meter: meter, peer: 2}
 			for i, late := range []time.Duration{0, rise, rise} {
 				position := uint64(i+1) * markBytes
 				m.next(time.Since(clockStart), position)
 				<-time.After(2*time.Millisecond + late)
-				m.acknowledged(position, false)
+				m.acknowledged(position)
 				m.noticed(answerFlag | millisField(late))
 				<-time.After(minMarkGap)
 			}

@@ -9,7 +9,6 @@ package peernet
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -22,89 +21,39 @@ import (
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
-// Config configures a Network.
+// Config configures a Network. Only Listen needs ServerTLS, Misdirected and ProbedBy.
 type Config struct {
 	// NodeID is 0 for a standalone proxy.
 	ClusterID, NodeID uint64
-	// ElectionTimeout scales all timeouts. Default 1 s.
+	// ElectionTimeout scales all timeouts.
 	ElectionTimeout time.Duration
 	// Grid aligns the ticks with the node's other periodic work.
 	Grid beat.Grid
 	// Slack returns what is left of the time allowed for a large write, whose copies can pause a
-	// whole process. Meanwhile silence changes no route. It must not block. Default: none.
+	// whole process. Meanwhile silence changes no route. It must not block.
 	Slack func() time.Duration
-	// Meter is the node's monitor of its load. Default: one that finds none.
+	// Meter is the node's monitor of its load.
 	Meter meter
-	// ClientTLS returns the TLS settings for https peers. It is called at most once. Default:
-	// the system's roots and no client certificate.
+	// ClientTLS returns the TLS settings for https peers. It is called at most once.
 	ClientTLS func() (*tls.Config, error)
 	// ServerTLS returns the TLS settings for streams that a relay brings to a TLS listener. It is
-	// called at most once. Default: such streams are refused.
+	// called at most once.
 	ServerTLS func() (*tls.Config, error)
-	// Dial opens a socket. The default resolves names through [DNS].
+	// Dial opens a socket.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Dialled may wrap each socket that Dial has opened. May be nil.
-	Dialled func(net.Conn) net.Conn
-	// SocketPath returns the path to dial for that of a unix:// URL. May be nil.
-	SocketPath func(string) string
-	// Proxy selects the proxy for a peer URL. Default http.ProxyFromEnvironment.
+	// Proxy selects the proxy for a peer URL.
 	Proxy func(*http.Request) (*url.URL, error)
-	// Misdirected is told of a refused connection that was meant for another node. May be nil.
+	// Misdirected is told of a refused connection that was meant for another node.
 	Misdirected func(from net.Addr, why WrongNodeError)
-	// ProbedByStranger is told when a member of some cluster takes this node for its peer. May be nil.
-	ProbedByStranger func()
-	// ProbedBy is ProbedByStranger with the identity of that member. May be nil.
+	// ProbedBy is told when a member of some cluster takes this node for its peer.
 	ProbedBy func(clusterID, nodeID uint64)
-	// unlisted is the back-off of DialDirect and DialMember, which SlowPeers keeps beyond one Network. May be nil.
-	unlisted *patience.Patience
-	// Logger may be nil.
-	Logger *zap.Logger
-}
-
-func (c *Config) ensureDefaults() {
-	if c.Slack == nil {
-		c.Slack = func() time.Duration { return 0 }
-	}
-	if c.Meter == nil {
-		c.Meter = new(monitor.Monitor)
-	}
-	if c.ElectionTimeout == 0 {
-		c.ElectionTimeout = time.Second
-	}
-	if c.ClientTLS == nil {
-		c.ClientTLS = func() (*tls.Config, error) { return &tls.Config{}, nil }
-	}
-	if c.ServerTLS == nil {
-		c.ServerTLS = func() (*tls.Config, error) { return nil, errors.New("no TLS settings for relayed streams") }
-	}
-	if c.Dial == nil {
-		c.Dial = DNS.dial
-	}
-	if dial, wrap := c.Dial, c.Dialled; wrap != nil {
-		c.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
-			conn, err := dial(ctx, network, address)
-			if err != nil {
-				return nil, err
-			}
-			return wrap(conn), nil
-		}
-	}
-	if c.Proxy == nil {
-		c.Proxy = http.ProxyFromEnvironment
-	}
-	if c.unlisted == nil {
-		c.unlisted = new(patience.Patience)
-	}
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
+	Logger   *zap.Logger
 }
 
 // maxTick makes a relay take over before gRPC's keepalive gives a connection up, however long the
@@ -135,8 +84,6 @@ type Network struct {
 // peer is another member. Network.mu guards its mutable fields.
 type peer struct {
 	id uint64
-	// cluster is set only by DialMember, whose Network belongs to none.
-	cluster uint64
 	// ctx ends when the peer is removed.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -167,22 +114,23 @@ func (p *peer) reroute(via uint64) {
 	p.path.ctx, p.path.cancel = context.WithCancel(p.ctx)
 }
 
+// newDialler returns a Network that can only open sockets, and so needs no Stop.
+func newDialler(cfg Config) *Network {
+	return &Network{cfg: cfg, tick: min(cfg.ElectionTimeout/route.TicksPerElection, maxTick), clientTLS: sync.OnceValues(cfg.ClientTLS)}
+}
+
 // New returns a Network without peers. The caller must call Stop.
 func New(cfg Config) *Network {
-	cfg.ensureDefaults()
-	n := &Network{
-		cfg: cfg, tick: min(cfg.ElectionTimeout/route.TicksPerElection, maxTick),
-		clientTLS: sync.OnceValues(cfg.ClientTLS), serverTLS: sync.OnceValues(cfg.ServerTLS),
-		peers: make(map[uint64]*peer), sessions: make(map[sessionID]*inbound), table: route.Table{Self: cfg.NodeID},
-		dialled: make(map[sessionID]*session), warnings: loglimit.Limiter{Interval: time.Minute},
-	}
+	n := newDialler(cfg)
+	n.serverTLS, n.warnings.Interval, n.table.Self = sync.OnceValues(cfg.ServerTLS), time.Minute, cfg.NodeID
+	n.peers, n.sessions, n.dialled = make(map[uint64]*peer), make(map[sessionID]*inbound), make(map[sessionID]*session)
 	n.turns.taken = make(chan struct{}, maxTurns)
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.running.Go(n.keepRoutes)
 	return n
 }
 
-// Stop ends probing and relaying, and closes the streams that Dial and DialMember returned.
+// Stop ends probing and relaying, and closes the streams that Dial returned.
 func (n *Network) Stop() {
 	n.mu.Lock()
 	n.cancel()

@@ -60,7 +60,7 @@ func (n *Network) openSession(ctx context.Context, p *peer, path *path) (net.Con
 	}
 	var id sessionID
 	rand.Read(id[:])
-	if err := n.greet(ctx, conn, hello{Purpose: purposeOpen, Cluster: p.cluster, To: p.id, Session: id}); err != nil {
+	if err := n.greet(ctx, conn, hello{Purpose: purposeOpen, To: p.id, Session: id}); err != nil {
 		return nil, err
 	}
 	s := n.newWatchedSession(conn, p.id, true)
@@ -136,7 +136,7 @@ func (n *Network) confirmStall(ctx context.Context, s *session, p *peer, on *pat
 	if !s.watchdog.stalled(c) {
 		return false
 	}
-	// Every release with sessions refuses this hello, which names none.
+	// A peer that runs refuses this hello, which names no session.
 	err := n.tell(ctx, p, on, hello{Purpose: purposeResume, To: p.id})
 	if !errors.Is(err, refusedSession) || !s.watchdog.stalled(c) {
 		return false

@@ -19,7 +19,7 @@ func TestSlowHandshakesAreNotRepeatedAndGetMoreTime(t *testing.T) {
 		"https://gone.test:1": {2, 2, 2, 2, 2, 2, 2},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			n := New(Config{NodeID: 1, Proxy: noProxy, Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
+			n := newComplete(Config{NodeID: 1, Proxy: noProxy, Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
 				if address == "gone.test:1" {
 					<-ctx.Done()
 					return nil, ctx.Err()
@@ -62,7 +62,7 @@ func (c connTo) RemoteAddr() net.Addr { return &net.TCPAddr{IP: c.ip} }
 func TestAHangingHandshakeDoesNotHideANewAddress(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		replaced := time.Now().Add(time.Second)
-		n := New(Config{NodeID: 1, Proxy: noProxy, Dial: func(context.Context, string, string) (net.Conn, error) {
+		n := newComplete(Config{NodeID: 1, Proxy: noProxy, Dial: func(context.Context, string, string) (net.Conn, error) {
 			silent, _ := net.Pipe()
 			if time.Now().Before(replaced) {
 				return connTo{silent, net.IPv4(127, 0, 0, 1)}, nil
@@ -70,26 +70,23 @@ func TestAHangingHandshakeDoesNotHideANewAddress(t *testing.T) {
 			return connTo{silent, net.IPv4(127, 0, 0, 2)}, nil
 		}})
 		defer n.Stop()
-		_, err := n.DialDirect(t.Context(), []string{"https://pod.test:1"})
-		if got := n.cfg.unlisted.Handshakes.Load(); err == nil || got != 2 {
+		got, err := handshakesWith(t, n, "https://pod.test:1", 0)
+		if err == nil || got != 2 {
 			t.Errorf("%d handshakes, want one for each address: %v", got, err)
 		}
 	})
 }
 
-func TestDialPatientlyRetriesOnlySlowHandshakes(t *testing.T) {
+func TestCallRetriesOnlySlowHandshakes(t *testing.T) {
 	for url, want := range map[string]time.Duration{"https://slow.test:1": 14 * time.Second, "http://slow.test:1": 2 * time.Second} {
 		bubble.Test(t, func(t *testing.T) {
-			n := New(Config{Proxy: noProxy, Dial: func(context.Context, string, string) (net.Conn, error) {
+			c := Caller{Retries: 2, Config: complete(Config{Dial: func(context.Context, string, string) (net.Conn, error) {
 				silent, _ := net.Pipe()
 				return silent, nil
-			}})
-			defer n.Stop()
-			if err := n.SetPeers(map[uint64][]string{2: {url}}); err != nil {
-				t.Fatal(err)
-			}
+			}})}
 			began := time.Now()
-			if _, err := n.DialPatiently(t.Context(), 2, 2); err == nil || time.Since(began) != want {
+			wait := func(ctx context.Context, _ net.Conn) error { <-ctx.Done(); return ctx.Err() }
+			if err := c.Call(t.Context(), []string{url}, 1, wait); err == nil || time.Since(began) != want {
 				t.Errorf("%s: %v after %v, want %v", url, err, time.Since(began), want)
 			}
 		})
@@ -116,11 +113,23 @@ func TestAHangingHandshakeDoesNotHideANewProcess(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	n := New(Config{NodeID: 1, Proxy: noProxy, ElectionTimeout: testElection})
+	n := newComplete(Config{NodeID: 1, Proxy: noProxy, ElectionTimeout: testElection})
 	defer n.Stop()
-	n.cfg.unlisted.TimedOut(patience.MaxDoublings)
-	_, err := n.DialDirect(t.Context(), []string{"https://" + l.Addr().String()})
-	if got := n.cfg.unlisted.Handshakes.Load(); got != 2 || errors.Is(err, context.DeadlineExceeded) {
+	got, err := handshakesWith(t, n, "https://"+l.Addr().String(), patience.MaxDoublings)
+	if got != 2 || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("%d handshakes, want one for each process: %v", got, err)
 	}
+}
+
+// handshakesWith dials a URL with a timeout that is doubled so often, and counts the handshakes.
+func handshakesWith(t *testing.T, n *Network, url string, doublings int) (uint64, error) {
+	endpoints, err := parseEndpoints([]string{url})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), n.DialTimeout()<<doublings)
+	defer cancel()
+	var p patience.Patience
+	_, _, err = n.dialAny(ctx, endpoints, &p)
+	return p.Handshakes.Load(), err
 }

@@ -21,7 +21,7 @@ import (
 
 // Probes have a connection of their own, so that no bulk data delays them. A probe is an 8-bit
 // count and as many 64-bit node IDs, which it asks about. Its answer is a 16-bit count and the IDs
-// that the peer reaches. Older releases send a count of 0, and list all IDs whatever they are asked.
+// that the peer reaches.
 
 // keepRoutes drives the route table and the sessions' watchdogs.
 func (n *Network) keepRoutes() {

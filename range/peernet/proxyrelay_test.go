@@ -53,6 +53,8 @@ func TestWhatAProxyMayAsk(t *testing.T) {
 	c := newCluster(t, false, nil).join()
 	proxy := c.addProxy()
 	mustEcho(t, dial(t, proxy, 2))
+	foreign := newComplete(Config{ClusterID: 0xc2})
+	defer foreign.Stop()
 	for _, tt := range []struct {
 		hello
 		accepted bool
@@ -65,7 +67,7 @@ func TestWhatAProxyMayAsk(t *testing.T) {
 	} {
 		p, err := proxy.peer(2)
 		if err == nil {
-			err = proxy.tell(t.Context(), p, &path{ctx: t.Context()}, tt.hello)
+			err = map[uint64]*Network{0: proxy, 0xc2: foreign}[tt.Cluster].tell(t.Context(), p, &path{ctx: t.Context()}, tt.hello)
 		}
 		if tt.accepted && err != nil || !tt.accepted && !errors.Is(err, refusedStranger) {
 			t.Errorf("%+v: %v", tt.hello, err)

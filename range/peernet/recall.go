@@ -27,8 +27,8 @@ func (n *Network) recallWhenStalled(in *inbound, id sessionID) {
 			continue
 		}
 		err = n.tell(in.ctx, p, n.pathTo(p), hello{Purpose: purposeRecall, To: p.id, Session: id, Carrier: c.number})
-		// The dialler has closed the session or has restarted, possibly as an older release.
-		if errors.Is(err, refusedSession) || errors.Is(err, refusedPurpose) {
+		// The dialler has closed the session or has restarted.
+		if errors.Is(err, refusedSession) {
 			_ = in.fail(refusedSession) // its users get the error
 		}
 	}

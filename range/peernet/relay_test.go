@@ -116,7 +116,7 @@ func TestRelayedStreamIsAuthenticatedEndToEnd(t *testing.T) {
 func TestOnlyMembersAreRelayed(t *testing.T) {
 	c := newCluster(t, false, nil).join()
 	relay := map[uint64][]string{3: c.urls[3]}
-	stranger, foreign := newNetwork(t, Config{NodeID: 9}), New(Config{ClusterID: 0xc2, NodeID: 1, Proxy: noProxy})
+	stranger, foreign := newNetwork(t, Config{NodeID: 9}), newComplete(Config{ClusterID: 0xc2, NodeID: 1, Proxy: noProxy})
 	defer foreign.Stop()
 	setPeers(t, stranger, relay)
 	setPeers(t, foreign, relay)

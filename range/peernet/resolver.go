@@ -54,8 +54,8 @@ func (r *PatientResolver) Prefetch(ctx context.Context, urls []string) {
 	wg.Wait()
 }
 
-// dial is net.Dialer's DialContext with this resolver.
-func (r *PatientResolver) dial(ctx context.Context, network, address string) (net.Conn, error) {
+// Dial is net.Dialer's DialContext with this resolver.
+func (r *PatientResolver) Dial(ctx context.Context, network, address string) (net.Conn, error) {
 	var dialer net.Dialer
 	host, port, err := net.SplitHostPort(address)
 	if _, notLiteral := netip.ParseAddr(host); network != "tcp" || err != nil || host == "" || notLiteral == nil {

@@ -69,7 +69,7 @@ func TestEveryAddressOfANameIsDialled(t *testing.T) {
 	r := &PatientResolver{next: answering(func() ([]netip.Addr, error) {
 		return []netip.Addr{netip.MustParseAddr("127.0.0.2"), netip.MustParseAddr("::ffff:127.0.0.1")}, nil
 	})}
-	conn, err := r.dial(t.Context(), "tcp", "peer.test:"+port)
+	conn, err := r.Dial(t.Context(), "tcp", "peer.test:"+port)
 	if err != nil {
 		t.Fatal(err)
 	}

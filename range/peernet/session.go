@@ -178,12 +178,8 @@ func (s *session) Write(b []byte) (int, error) {
 		position := s.end.Load()
 		s.awaited.Store(s.end.Add(uint64(segmentHeader + len(payload))))
 		s.out.segments = append(s.appendHeader(s.out.segments, position, len(payload)), payload...)
-		mark, prompt := s.marks.next(time.Since(clockStart), s.end.Load())
-		if err := s.flush(mark); err != nil {
+		if err := s.flush(s.marks.next(time.Since(clockStart), s.end.Load())); err != nil {
 			return written, err
-		}
-		if prompt {
-			s.watchdog.promptPeer()
 		}
 		written += len(payload)
 	}
@@ -327,7 +323,7 @@ func (s *session) readSegment(c *carrier) error {
 		if s.dialler {
 			s.acks.settle() // see appendHeader
 		}
-		s.marks.acknowledged(ack, s.watchdog.prompt.Load() != nil)
+		s.marks.acknowledged(ack)
 	}
 	if length == 0 && position&noticeFlag != 0 && s.marks.noticed(position) {
 		s.acknowledgeSoon()
@@ -336,16 +332,13 @@ func (s *session) readSegment(c *carrier) error {
 }
 
 // fill reads a segment. On a slow link that takes long, so each part is a sign of life and earns one.
-// An older release's bytes are no such sign, because it would not report a loss in the other direction.
 func (s *session) fill(c *carrier, segment []byte) error {
 	for {
 		n, err := io.ReadAtLeast(c.reader, segment, 1)
 		if err != nil {
 			return err
 		}
-		if s.acks.agreed() {
-			c.silentTicks.Store(0)
-		}
+		c.silentTicks.Store(0)
 		if segment = segment[n:]; len(segment) == 0 {
 			return nil
 		}

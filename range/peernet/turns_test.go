@@ -24,7 +24,7 @@ func TestTLSDialsTakeTurns(t *testing.T) {
 		bubble.Test(t, func(t *testing.T) {
 			var dials atomic.Int64
 			all, began := make(chan struct{}), time.Now()
-			n := New(Config{NodeID: 1, Proxy: noProxy, Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
+			n := newComplete(Config{NodeID: 1, Proxy: noProxy, Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
 				if dials.Add(1) == peers {
 					close(all)
 				}

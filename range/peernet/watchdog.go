@@ -2,7 +2,6 @@ package peernet
 
 import (
 	"net"
-	"sync/atomic"
 	"time"
 )
 
@@ -23,8 +22,7 @@ type watchdog struct {
 	// ackDelay is the length of ackTicks. It is immutable.
 	ackDelay time.Duration
 	// alarm is signalled, repeatedly, while the carrier is stalled.
-	alarm  chan struct{}
-	prompt atomic.Pointer[func()]
+	alarm chan struct{}
 
 	// The rest belongs to tick. At the last alarm, suspect was the carrier and backlog the session's
 	// end. doublings counts the carriers that were replaced without that backlog being acknowledged.
@@ -46,15 +44,6 @@ func (n *Network) newWatchedSession(conn net.Conn, node uint64, dialler bool) *s
 	return s
 }
 
-// SetPrompt gives a stream from Dial or DialMember a way to make the other end write something. An
-// older release acknowledges small writes only then, and would otherwise seem stalled. prompt runs
-// in a goroutine of its own.
-func SetPrompt(stream net.Conn, prompt func()) {
-	if s, ok := stream.(*session); ok {
-		s.watchdog.prompt.Store(&prompt)
-	}
-}
-
 // tick advances the watchdog of s. It does not block, and calls must not overlap.
 func (w *watchdog) tick(s *session) {
 	c, acked := s.current(), s.acked.Load()
@@ -63,23 +52,13 @@ func (w *watchdog) tick(s *session) {
 	} else if w.suspect != nil && w.suspect != c {
 		w.suspect, w.doublings = nil, min(w.doublings+1, maxDoublings)
 	}
-	if acked >= s.awaited.Load() || !s.dialler && !s.acks.agreed() {
+	if acked >= s.awaited.Load() {
 		c.silentTicks.Store(0)
 		return
 	}
-	switch silent := c.silentTicks.Add(1); {
-	case silent%(stallTicks<<w.doublings) == 0:
+	if c.silentTicks.Add(1)%(stallTicks<<w.doublings) == 0 {
 		w.suspect, w.backlog = c, s.end.Load()
 		signal(w.alarm)
-	case silent == ackTicks+1 && !s.acks.agreed():
-		w.promptPeer()
-	}
-}
-
-// promptPeer makes the other end write something, if there is a way to.
-func (w *watchdog) promptPeer() {
-	if prompt := w.prompt.Load(); prompt != nil {
-		go (*prompt)()
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 	"github.com/hawser-kv/hawser/tests/support/silence"
 )
@@ -206,30 +207,6 @@ func TestSecureStreamSurvivesADroppedConnection(t *testing.T) {
 	progress()
 }
 
-func TestOlderReleaseIsPrompted(t *testing.T) {
-	for _, dropped := range silence.Directions {
-		virtually(t, dropped.String(), func(t *testing.T) {
-			w := new(wired).start(t, 2)
-			dialler, acceptor, legs := w.open(1)
-			for _, s := range []*session{dialler.Conn.(*session), acceptor.Conn.(*session)} {
-				s.out.Lock()
-				s.watchdog.ackDelay = 0 // as if it sent no notices
-				s.out.Unlock()
-				s.acknowledge()
-			}
-			SetPrompt(dialler.Conn, func() { _, _ = acceptor.Write([]byte{1}) })
-			if w.chat(dialler, acceptor); !legs[0].Works() {
-				t.Error("a working connection was replaced")
-			}
-			legs[0].Drop(dropped)
-			w.chat(dialler, acceptor)
-			if n := len(w.box.Conns()); w.box.Conns()[n-1].Hello().Carrier != 1 {
-				t.Error("the stream has not moved exactly once")
-			}
-		})
-	}
-}
-
 // A forwarder resets connections until the member behind it listens. A plain connection has no watchdog.
 func TestOneResetDoesNotMeanAnOlderRelease(t *testing.T) {
 	member, l := newNetwork(t, Config{NodeID: 2}), listen(t)
@@ -240,7 +217,9 @@ func TestOneResetDoesNotMeanAnOlderRelease(t *testing.T) {
 		}
 		echo(member.Listen(l))
 	}()
-	conn, err := newNetwork(t, Config{}).DialMember(t.Context(), Identity{0xc1, 2}, []string{"http://" + l.Addr().String()})
+	n := newNetwork(t, Config{})
+	endpoints, _ := parseEndpoints([]string{"http://" + l.Addr().String()})
+	conn, err := n.open(t.Context(), &peer{id: 2, ctx: n.ctx, endpoints: endpoints, patience: new(patience.Patience)}, &path{ctx: n.ctx}) // No probe takes the reset.
 	if _, ok := conn.(*session); !ok {
 		t.Fatalf("got a %T, %v", conn, err)
 	}

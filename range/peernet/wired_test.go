@@ -123,11 +123,11 @@ func (w *wired) start(t *testing.T, members uint64) *wired {
 		if id == 2 && w.election2 != 0 {
 			cfg.ElectionTimeout = w.election2
 		}
-		n, port := New(cfg), &wirePort{ctx: t.Context(), backlog: make(chan net.Conn, 1000)}
+		n, port := newComplete(cfg), &wirePort{ctx: t.Context(), backlog: make(chan net.Conn, 1000)}
 		t.Cleanup(n.Stop)
 		w.nodes, w.streams, w.ports[wireAddress(id)] = append(w.nodes, n), append(w.streams, n.Listen(port)), port
 	}
-	for id := uint64(1); id <= members; id++ {
+	for id := range members + 1 {
 		urls := map[uint64][]string{}
 		for other := uint64(1); other <= members; other++ {
 			urls[other] = []string{"http://" + wireAddress(other)}
@@ -183,13 +183,7 @@ func newStreamEnd(t *testing.T, conn net.Conn, err error) *streamEnd {
 // open returns both ends of an idle stream to node 2, and the connections that carry it.
 func (w *wired) open(from uint64) (dialler, acceptor *streamEnd, legs []*silence.Conn) {
 	before := len(w.box.Conns())
-	var conn net.Conn
-	var err error
-	if from == 0 {
-		conn, err = w.nodes[0].DialMember(w.t.Context(), Identity{0xc1, 2}, []string{"http://" + wireAddress(2)})
-	} else {
-		conn, err = w.nodes[from].Dial(w.t.Context(), 2)
-	}
+	conn, err := w.nodes[from].Dial(w.t.Context(), 2)
 	dialler, legs = newStreamEnd(w.t, conn, err), w.box.Conns()[before:]
 	conn, err = w.streams[2].Accept()
 	acceptor = newStreamEnd(w.t, conn, err)

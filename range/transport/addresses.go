@@ -7,7 +7,7 @@ import "sync"
 // replica must answer before it has a descriptor. Safe for concurrent use.
 type Addresses struct {
 	// locate says where the replicas of a group are of which nothing, or not all, is known
-	// here. May be nil.
+	// here.
 	locate func(group uint64) (replicas, nodes []uint64)
 
 	mu     sync.RWMutex
@@ -28,7 +28,7 @@ func NewAddresses(locate func(group uint64) (replicas, nodes []uint64)) *Address
 
 // Node returns the node of a replica, 0 if it is not known.
 func (a *Addresses) Node(group, replica uint64) uint64 {
-	if node := a.find(group, replica); node != 0 || a.locate == nil {
+	if node := a.find(group, replica); node != 0 {
 		return node
 	}
 	replicas, nodes := a.locate(group)

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// An append larger than Config.TargetFrameBytes is a bulk message. It travels on the snapshot
+// An append larger than Config.targetFrameBytes is a bulk message. It travels on the snapshot
 // connection, so that heartbeats and other groups do not wait for it. Each bulk frame is the
 // first frame of a new stream, because the receiver acknowledges a first frame after it has
 // delivered the messages. This needs nothing new of the receiver.
@@ -18,7 +18,7 @@ import (
 // Later appends for the same replica wait for that acknowledgement. If they arrived first, the
 // replica would reject them and the leader would send the large entry again.
 
-// bulkFrameFactor is the target size of a bulk frame in multiples of Config.TargetFrameBytes.
+// bulkFrameFactor is the target size of a bulk frame in multiples of Config.targetFrameBytes.
 const bulkFrameFactor = 8
 
 type replicaKey struct{ group, replica uint64 }
@@ -103,7 +103,7 @@ func (q *bulkQueue) pop(n int) (released []outgoing) {
 func (p *peer) sendBulk(ctx context.Context) {
 	for ctx.Err() == nil {
 		p.mu.Lock()
-		n, _ := frameLength(p.mu.bulk.waiting, bulkFrameFactor*p.t.cfg.TargetFrameBytes)
+		n, _ := frameLength(p.mu.bulk.waiting, bulkFrameFactor*p.t.cfg.targetFrameBytes)
 		msgs := slices.Clone(p.mu.bulk.waiting[:n])
 		p.mu.Unlock()
 		if n == 0 {
@@ -148,7 +148,7 @@ func (p *peer) sendBulkFrame(ctx context.Context, msgs []outgoing) error {
 	}
 	p.frames.Add(1)
 	p.bytes.Add(uint64(f.buf.Len()))
-	return answer(s, send(s, f))
+	return answer(s, s.SendMsg(f))
 }
 
 // dropBulk empties the bulk queue. It must not run while a bulk frame is being sent.

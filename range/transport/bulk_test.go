@@ -66,7 +66,7 @@ func heartbeatTo2() *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: ptr(uint64(1)), To: ptr(uint64(2)), Term: ptr(uint64(2))}
 }
 
-func smallLimits(c *Config) { c.MaxQueuedBytes, c.TargetFrameBytes = 64<<10, 4<<10 }
+func smallLimits(c *Config) { c.MaxQueuedBytes, c.targetFrameBytes = 64<<10, 4<<10 }
 
 func TestLargeAppendDelaysOnlyTheAppendsOfItsReplica(t *testing.T) {
 	s := newStalling(t, 10, smallLimits)

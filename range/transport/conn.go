@@ -2,16 +2,21 @@ package transport
 
 import (
 	"context"
+	"fmt"
+	"math"
 	"net"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/hawser-kv/hawser/range/peernet"
 )
@@ -26,24 +31,38 @@ type memberConn struct {
 	socket atomic.Pointer[net.Conn]
 }
 
-// dialWith returns the option that makes gRPC connect with dial.
-func (c *memberConn) dialWith(dial func(context.Context) (net.Conn, error)) grpc.DialOption {
-	return grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-		socket, err := dial(ctx)
-		if err == nil {
+// newMemberConn returns a connection to a node of a network, which connects on first use. Name resolution,
+// proxies and TLS are left to package peernet. failed is told of each dial that fails.
+func newMemberConn(network *peernet.Network, node uint64, pauses backOff, pings keepalive.ClientParameters, failed func(error), options ...grpc.DialOption) (_ *memberConn, err error) {
+	c := new(memberConn)
+	c.ClientConn, err = grpc.NewClient(fmt.Sprintf("passthrough:///%x", node), append([]grpc.DialOption{
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			socket, err := network.Dial(ctx, node)
+			if err != nil {
+				failed(err)
+				return nil, err
+			}
 			c.socket.Store(&socket)
-			peernet.SetPrompt(socket, c.prompt)
-		}
-		return socket, err
-	})
+			return socket, nil
+		}),
+		grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: pauses.min, Multiplier: 1.6, Jitter: 0.2, MaxDelay: pauses.max},
+			MinConnectTimeout: network.MaxDialTimeout(),
+		}),
+		grpc.WithKeepaliveParams(pings),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)),
+		grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow),
+	}, options...)...)
+	return c, err
 }
 
-// prompt makes the other end write, by calling a method that no release has. gRPC's own pings are
-// limited to one in several seconds.
-func (c *memberConn) prompt() {
-	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
-	defer cancel()
-	_ = c.Invoke(ctx, "/"+serviceName+"/Prompt", &emptypb.Empty{}, &emptypb.Empty{}) // the refusal is the answer
+// backOff is the shortest and the longest pause between attempts to reach a node.
+type backOff struct{ min, max time.Duration }
+
+func backOffFor(electionTimeout time.Duration) backOff {
+	const shortest = 50 * time.Millisecond
+	return backOff{shortest, min(max(electionTimeout/4, shortest), time.Second)}
 }
 
 // overdue returns for how long the bytes of the socket in use have waited for their acknowledgement.

@@ -53,7 +53,9 @@ var impostors = []struct {
 
 func TestConnectionsLeaveAnImpostor(t *testing.T) {
 	const frameBytes = 1 << 10
-	snapshot := func(t *testing.T, a, _ *host) bool { return a.SendSnapshot(t.Context(), 2, numbered(1, -1)) == nil }
+	snapshot := func(t *testing.T, a, _ *host) bool {
+		return a.SendSnapshot(t.Context(), 2, Urgency{}, numbered(1, -1)) == nil
+	}
 	bulk := func(_ *testing.T, a, b *host) bool {
 		a.Send(1, []*raftpb.Message{app(1, 2, 1, make([]byte, 2*frameBytes))})
 		a.Flush()
@@ -64,9 +66,9 @@ func TestConnectionsLeaveAnImpostor(t *testing.T) {
 			t.Run(impostor.name+", "+kind, func(t *testing.T) {
 				var name staleName
 				name.Store(ptr(impostor.start(t)))
-				a, b := twoWithSink(t, func(c *Config) { c.Network.Dial, c.TargetFrameBytes = name.dial, frameBytes }, &sink{})
+				a, b := twoWithSink(t, func(c *Config) { c.Network.Dial, c.targetFrameBytes = name.dial, frameBytes }, &sink{})
 				until(t, "the refusal of the Raft stream", func() bool { return a.logged(impostor.says) > 0 })
-				if err := a.SendSnapshot(t.Context(), 2, numbered(1, -1)); err == nil || !strings.Contains(err.Error(), impostor.says) {
+				if err := a.SendSnapshot(t.Context(), 2, Urgency{}, numbered(1, -1)); err == nil || !strings.Contains(err.Error(), impostor.says) {
 					t.Fatalf("a snapshot for the impostor: %v", err)
 				}
 				name.Store(&b.addr)
@@ -86,9 +88,8 @@ func TestSecondURLIsFoundBehindAnImpostor(t *testing.T) {
 			setPeers(t, a, urls)
 			until(t, "the member's stream", func() bool { return a.up(2) })
 
-			proxy := NewDirect(peernet.Config{})
+			proxy := NewDirect(complete(peernet.Config{ClusterID: testCluster}))
 			defer proxy.Stop()
-			proxy.SetCluster(testCluster)
 			if err := proxy.SetMembers(urls); err != nil {
 				t.Fatal(err)
 			}
@@ -104,7 +105,7 @@ func TestSecondURLIsFoundBehindAnImpostor(t *testing.T) {
 					if err != nil {
 						return err
 					}
-					return answer(s, send(s, hello))
+					return answer(s, s.SendMsg(hello))
 				}) == nil
 			})
 		})
@@ -116,7 +117,7 @@ func TestRefusedSnapshotKeepsItsConnection(t *testing.T) {
 	a, _ := twoWithSink(t, nil, &sink{fails: errors.New("no space")})
 	var first *net.Conn
 	for range 4 {
-		if err := a.SendSnapshot(t.Context(), 2, numbered(1, -1)); status.Code(err) != codes.FailedPrecondition {
+		if err := a.SendSnapshot(t.Context(), 2, Urgency{}, numbered(1, -1)); status.Code(err) != codes.FailedPrecondition {
 			t.Fatal(err)
 		}
 		conn := a.peer(2).snapshots
@@ -142,7 +143,7 @@ func TestBothEndsCountTheSameBytes(t *testing.T) {
 	a.Send(1, []*raftpb.Message{app(1, 2, 1, make([]byte, 1000))})
 	a.Flush()
 	until(t, "the message", func() bool { return b.count() == 1 })
-	if err := a.SendSnapshot(t.Context(), 2, numbered(3, -1)); err != nil {
+	if err := a.SendSnapshot(t.Context(), 2, Urgency{}, numbered(3, -1)); err != nil {
 		t.Fatal(err)
 	}
 	sent, _ := a.Stats(2)

@@ -12,7 +12,7 @@ import (
 )
 
 // Control traffic has a connection of its own, so that it does not wait in the socket behind values.
-// The receiver treats it like any other, so this works with every release.
+// The receiver treats it like any other.
 
 const (
 	// maxControlBytes bounds the queue. What does not fit takes the main stream.
@@ -94,7 +94,7 @@ func (p *peer) sendControl(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(p.t.cfg.MaxBackoff):
+		case <-time.After(p.t.cfg.pauses.max):
 		}
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/hawser-kv/hawser/range/peernet"
 )
 
 // clogged is a socket that stops sending after 64 KiB, as if behind a long queue.
@@ -45,7 +47,10 @@ func TestControlTrafficPassesAFullSocket(t *testing.T) {
 	defer free()
 	a := newHost(t, testCluster, 1, func(c *Config) {
 		c.Network.ElectionTimeout = 1 << 50 // no watchdog replaces the socket
-		c.Network.Dialled = func(conn net.Conn) net.Conn { return &clogged{Conn: conn, full: &full, freed: freed} }
+		c.Network.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := peernet.DNS.Dial(ctx, network, address)
+			return &clogged{Conn: conn, full: &full, freed: freed}, err
+		}
 		c.ControlMethods, c.Congested = []string{method}, full.Load
 		c.ControlGroup = func(group uint64) bool { return group == metaGroup }
 	})

@@ -19,15 +19,14 @@ func TestProxyCallsAMemberThroughAnother(t *testing.T) {
 	urls := map[uint64][]string{1: {"http://" + a.addr}, 2: {"http://" + b.addr}}
 	setPeers(t, a, urls)
 	setPeers(t, b, urls)
-	proxy := NewDirect(peernet.Config{Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+	proxy := NewDirect(complete(peernet.Config{ClusterID: testCluster, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 		if address == b.addr { // the link drops all packets
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
 		return new(net.Dialer).DialContext(ctx, network, address)
-	}})
+	}}))
 	defer proxy.Stop()
-	proxy.SetCluster(testCluster)
 	if err := proxy.SetMembers(urls); err != nil {
 		t.Fatal(err)
 	}
@@ -45,9 +44,8 @@ func TestProxyCallsAMemberThroughAnother(t *testing.T) {
 // The list of members is committed, so an error here would stop every proxy at every start.
 func TestProxyOutlivesAMemberThatCannotBeDialled(t *testing.T) {
 	a := newHost(t, testCluster, 1, nil)
-	proxy := NewDirect(peernet.Config{})
+	proxy := NewDirect(complete(peernet.Config{ClusterID: testCluster}))
 	defer proxy.Stop()
-	proxy.SetCluster(testCluster)
 	if err := proxy.SetMembers(map[uint64][]string{1: {"http://" + a.addr}, 2: {"unixs://peer:2380"}}); err != nil {
 		t.Fatal(err)
 	}

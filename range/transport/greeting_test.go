@@ -24,10 +24,10 @@ func TestASlowGreetingLengthensTheNext(t *testing.T) {
 			waits <- time.Since(began)
 			return nil, ctx.Err()
 		}
-		transport := New(Config{
-			ClusterID: testCluster, NodeID: 1, DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(silent)},
+		transport := New(withFakes(Config{
+			ClusterID: testCluster, NodeID: 1, Greet: silent,
 			Network: peernet.Config{Dial: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("refused") }},
-		})
+		}))
 		defer transport.Stop()
 		setPeers(t, &host{Transport: transport}, map[uint64][]string{2: {"https://127.0.0.1:1"}})
 		got := []time.Duration{<-waits, <-waits, <-waits}

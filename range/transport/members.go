@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,37 +11,11 @@ import (
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
-
-// SetPeers replaces the set of peers, given as peer URLs by node ID. An entry for this node is
-// ignored. A removed peer's connections are closed, its frames and snapshots are refused, and
-// Config.Link reports it down. A peer whose URLs change keeps its Conn. SetPeers does not wait
-// for the network. If a URL is invalid, nothing changes.
-func (t *Transport) SetPeers(urls map[uint64][]string) error {
-	return t.changePeers(func(peers map[uint64][]string) {
-		clear(peers)
-		for node, list := range urls {
-			peers[node] = slices.Clone(list)
-		}
-		delete(peers, t.cfg.NodeID)
-	})
-}
-
-// SetPeer adds or changes one peer, which is reached at addr (host:port) without TLS.
-func (t *Transport) SetPeer(node uint64, addr string) error {
-	return t.changePeers(func(peers map[uint64][]string) { peers[node] = []string{"http://" + addr} })
-}
-
-// RemovePeer removes one peer and drops the messages queued for it.
-func (t *Transport) RemovePeer(node uint64) {
-	_ = t.changePeers(func(peers map[uint64][]string) { delete(peers, node) }) // the rest was valid before
-}
 
 // Peers returns the IDs of all peers in ascending order.
 func (t *Transport) Peers() []uint64 {
@@ -63,19 +36,20 @@ func (t *Transport) NodeOf(conn *grpc.ClientConn) (node uint64, ok bool) {
 	return 0, false
 }
 
-func (t *Transport) changePeers(change func(peers map[uint64][]string)) error {
+// SetPeers replaces the set of peers, given as peer URLs by node ID. An entry for this node is
+// ignored. A removed peer's connections are closed, its frames and snapshots are refused, and
+// Config.Link reports it down. A peer whose URLs change keeps its Conn. SetPeers does not wait
+// for the network. If a URL is invalid, nothing changes.
+func (t *Transport) SetPeers(urls map[uint64][]string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.mu.stopped {
 		return nil
 	}
-	urls := make(map[uint64][]string)
-	maps.Copy(urls, t.mu.urls)
-	change(urls)
-	for node := range urls {
-		if node == t.cfg.NodeID || node == 0 {
-			return fmt.Errorf("transport: node %x cannot be a peer of node %x", node, t.cfg.NodeID)
-		}
+	urls = maps.Clone(urls)
+	delete(urls, t.cfg.NodeID)
+	if _, ok := urls[0]; ok {
+		return errors.New("transport: node 0 cannot be a peer")
 	}
 	if err := t.network.SetPeers(urls); err != nil {
 		return fmt.Errorf("transport: %w", err)
@@ -116,7 +90,7 @@ func (t *Transport) addPeerLocked(node uint64) error {
 	t.mu.peers[node] = p
 	t.running.Go(func() {
 		p.run()
-		if p.up.Swap(false) && t.cfg.Link != nil && t.removed(node) {
+		if p.up.Swap(false) && t.removed(node) {
 			t.cfg.Link(node, false, errRemoved)
 		}
 	})
@@ -155,31 +129,16 @@ func (t *Transport) urlsOf(node uint64) []string {
 	return t.mu.urls[node]
 }
 
-// dial returns a client connection, which connects on first use. Name resolution, proxies and
-// TLS are left to package peernet.
-func (t *Transport) dial(node uint64, pings keepalive.ClientParameters, first ...grpc.DialOption) (_ *memberConn, err error) {
-	c := new(memberConn)
-	c.ClientConn, err = grpc.NewClient(fmt.Sprintf("passthrough:///%x", node), slices.Concat(first, []grpc.DialOption{
-		c.dialWith(func(ctx context.Context) (net.Conn, error) {
-			socket, err := t.network.Dial(ctx, node)
-			if wrong := (peernet.WrongNodeError{}); errors.As(err, &wrong) {
-				t.logWrongNode(wrong)
-				if t.cfg.OtherCluster != nil && wrong.Got.Cluster != 0 && wrong.Got.Cluster != wrong.Want.Cluster {
-					t.cfg.OtherCluster(node)
-				}
+// dial returns a connection to a peer. The interceptors of first come before Config.Greet.
+func (t *Transport) dial(node uint64, pings keepalive.ClientParameters, first ...grpc.DialOption) (*memberConn, error) {
+	return newMemberConn(t.network, node, t.cfg.pauses, pings, func(err error) {
+		if wrong := (peernet.WrongNodeError{}); errors.As(err, &wrong) {
+			t.logWrongNode(wrong)
+			if wrong.Got.Cluster != 0 && wrong.Got.Cluster != wrong.Want.Cluster {
+				t.cfg.OtherCluster(node)
 			}
-			return socket, err
-		}),
-		grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: t.cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: t.cfg.MaxBackoff},
-			MinConnectTimeout: t.network.MaxDialTimeout(),
-		}),
-		grpc.WithKeepaliveParams(pings),
-		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(MaxFrameBytes)),
-		grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow),
-	}, t.cfg.DialOptions)...)
-	return c, err
+		}
+	}, append(first, grpc.WithChainStreamInterceptor(t.cfg.Greet))...)
 }
 
 // logWrongNode warns once a minute that a peer's address leads to another node.

@@ -48,7 +48,7 @@ func TestSetPeersAddsChangesAndRemoves(t *testing.T) {
 		defer a.mu.Unlock()
 		return a.mu.links[len(a.mu.links)-1] == "2 up=false"
 	})
-	until(t, "the removed peer is refused", func() bool { b.Send(1, []*raftpb.Message{app(2, 1, 1, nil)}); b.Flush(); return a.Refusals() > 0 })
+	until(t, "the removed peer is refused", func() bool { b.Send(1, []*raftpb.Message{app(2, 1, 1, nil)}); b.Flush(); return a.refusals() > 0 })
 	if a.count() != 0 {
 		t.Error("a message of a removed peer was delivered")
 	}

@@ -85,7 +85,7 @@ func newPeer(t *Transport, node uint64, conn, snapshots, control *memberConn) *p
 	p.wakeBulk = make(chan struct{}, 1)
 	p.called = make(chan struct{}, 1)
 	p.control.conn, p.control.wake = control, make(chan struct{}, 1)
-	p.mu.bulk = bulkQueue{threshold: t.cfg.TargetFrameBytes, limit: t.cfg.MaxQueuedBytes, newest: make(map[replicaKey]*raftpb.Message)}
+	p.mu.bulk = bulkQueue{threshold: t.cfg.targetFrameBytes, limit: t.cfg.MaxQueuedBytes, newest: make(map[replicaKey]*raftpb.Message)}
 	p.mu.repeats = repeats{grace: t.cfg.Network.ElectionTimeout / 2, newest: make(map[replicaKey]lastAppend)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
@@ -217,7 +217,7 @@ func (p *peer) sendAll(s grpc.ClientStream) error {
 	taken := p.take()
 	defer p.recycle(taken)
 	for len(taken) > 0 {
-		n, _ := frameLength(taken, p.t.cfg.TargetFrameBytes)
+		n, _ := frameLength(taken, p.t.cfg.targetFrameBytes)
 		if err := p.sendFrame(s, taken[:n]); err != nil {
 			p.drop(taken)
 			return err
@@ -248,7 +248,7 @@ func (p *peer) sendFrame(s grpc.ClientStream, msgs []outgoing) error {
 	}
 	p.frames.Add(1)
 	p.bytes.Add(uint64(f.buf.Len()))
-	if err := send(s, f); err != nil {
+	if err := s.SendMsg(f); err != nil {
 		return err
 	}
 	p.messages.Add(uint64(len(msgs)))
@@ -282,8 +282,6 @@ func appendsLast(msgs []outgoing) []outgoing {
 	copy(msgs, others)
 	return msgs
 }
-
-func send(s grpc.ClientStream, m *message) error { return s.SendMsg(m) }
 
 // dropQueued empties both queues while there is no stream.
 func (p *peer) dropQueued() {

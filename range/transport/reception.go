@@ -2,18 +2,6 @@ package transport
 
 import "context"
 
-// UrgentSink is a SnapshotSink that works faster for an urgent snapshot.
-type UrgentSink interface {
-	// Expedite says that a quorum waits for the snapshot. It may come before any chunk.
-	Expedite()
-}
-
-// SupersededSink is a SnapshotSink that can end its stream between two chunks.
-type SupersededSink interface {
-	// Obsolete is closed when the rest of the snapshot is not wanted.
-	Obsolete() <-chan struct{}
-}
-
 // reception is one snapshot that this node receives. It takes its slot and its sink with the first
 // chunk, which says whether it is urgent.
 type reception struct {
@@ -48,8 +36,8 @@ func (r *reception) open() (err error) {
 }
 
 func (r *reception) obsolete() <-chan struct{} {
-	if sink, ok := r.sink.(SupersededSink); ok {
-		return sink.Obsolete()
+	if r.sink != nil {
+		return r.sink.Obsolete()
 	}
 	return nil
 }
@@ -63,9 +51,7 @@ func (r *reception) take(ctx context.Context, chunk []byte) error {
 	}
 	switch {
 	case len(chunk) == 0:
-		if sink, ok := r.sink.(UrgentSink); ok {
-			sink.Expedite()
-		}
+		r.sink.Expedite()
 		return nil
 	case r.urgent:
 		if err := r.sink.Take(chunk); err != nil {

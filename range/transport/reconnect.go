@@ -24,7 +24,7 @@ func (p *peer) run() {
 		_ = p.control.conn.Close()
 		p.dropQueued()
 	}()
-	pause := p.t.cfg.MinBackoff
+	pause := p.t.cfg.pauses.min
 	for p.ctx.Err() == nil {
 		began, closeSocket := time.Now(), p.conn.closer()
 		err := p.stream()
@@ -36,24 +36,24 @@ func (p *peer) run() {
 		}
 		p.down(err)
 		p.dropQueued()
-		if time.Since(began) > p.t.cfg.MaxBackoff {
-			pause = p.t.cfg.MinBackoff // it was there for a while
+		if time.Since(began) > p.t.cfg.pauses.max {
+			pause = p.t.cfg.pauses.min // it was there for a while
 		}
 		p.backOff(pause)
 		// What came meanwhile would be old when the node is there again.
 		p.dropQueued()
-		pause = doubling.Next(pause, p.t.cfg.MinBackoff, p.t.cfg.MaxBackoff)
+		pause = doubling.Next(pause, p.t.cfg.pauses.min, p.t.cfg.pauses.max)
 	}
 }
 
 // backOff waits before the next stream. If the node calls meanwhile, it only waits for a new connection,
 // because a node that has restarted is not ready before it hears from here. That happens once in
-// MaxBackoff at most, or two nodes whose streams break at once would drive each other.
+// the longest pause at most, or two nodes whose streams break at once would drive each other.
 func (p *peer) backOff(pause time.Duration) {
 	ctx, cancel := context.WithTimeout(p.ctx, pause)
 	defer cancel()
 	called := p.called
-	if time.Since(p.hurried) < p.t.cfg.MaxBackoff {
+	if time.Since(p.hurried) < p.t.cfg.pauses.max {
 		called = nil
 	}
 	select {
@@ -135,7 +135,7 @@ func (p *peer) handshake(ctx context.Context, cancel context.CancelFunc, conn *m
 	if err != nil {
 		return nil, err
 	}
-	if err := send(s, hello); err != nil {
+	if err := s.SendMsg(hello); err != nil {
 		return nil, err
 	}
 	var ready message
@@ -175,9 +175,7 @@ func (p *peer) arrived() {
 	p.log.Info("connected to peer", p.address())
 	// Start scripts for etcd, such as Bitnami's, wait for these words.
 	p.log.Info("established TCP streaming connection with remote peer", p.address())
-	if p.t.cfg.Link != nil {
-		p.t.cfg.Link(p.node, true, nil)
-	}
+	p.t.cfg.Link(p.node, true, nil)
 }
 
 // down notes that the node takes no frames, and why.
@@ -185,7 +183,7 @@ func (p *peer) down(why error) {
 	if !p.away.Swap(true) {
 		p.log.Warn("peer is unreachable", p.address(), zap.Error(why))
 	}
-	if was := p.up.Swap(false); was && p.t.cfg.Link != nil {
+	if p.up.Swap(false) {
 		p.t.cfg.Link(p.node, false, why)
 	}
 }

@@ -82,17 +82,12 @@ func (t *Transport) frameOf(node uint64, msgs []outgoing) (*message, error) {
 	return &message{mem.NewBuffer(room, pool)}, nil
 }
 
-// frameServer is what the service needs of a Transport.
-type frameServer interface {
-	frames(s grpc.ServerStream) error
-}
-
 var serviceDesc = grpc.ServiceDesc{
 	ServiceName: serviceName,
-	HandlerType: (*frameServer)(nil),
+	HandlerType: (*any)(nil),
 	Streams: []grpc.StreamDesc{{
 		StreamName: streamName, ClientStreams: true, ServerStreams: true,
-		Handler: func(srv any, s grpc.ServerStream) error { return srv.(frameServer).frames(s) },
+		Handler: func(srv any, s grpc.ServerStream) error { return srv.(*Transport).frames(s) },
 	}},
 }
 
@@ -131,23 +126,19 @@ func (t *Transport) Register(s *grpc.Server) {
 
 // frames takes the frames of one node until its stream ends.
 func (t *Transport) frames(s grpc.ServerStream) error {
-	from := ""
-	if p, ok := grpcpeer.FromContext(s.Context()); ok {
-		from = p.Addr.String()
-	}
 	var node uint64
 	for first := true; ; first = false {
 		var m message
 		if err := s.RecvMsg(&m); err != nil {
 			if status.Code(err) == codes.ResourceExhausted {
-				t.refused(from, err)
+				t.refused(addressOf(s), err)
 			}
 			return err
 		}
 		err := t.takeFrame(&m, &node)
 		m.free()
 		if err != nil {
-			t.refused(from, err)
+			t.refused(addressOf(s), err)
 			return refusal(err)
 		}
 		if !first {
@@ -246,7 +237,6 @@ func refusal(err error) error {
 
 // refused logs that frames of an address are refused, once a minute.
 func (t *Transport) refused(from string, why error) {
-	t.refusals.Add(1)
 	host := from
 	if h, _, err := net.SplitHostPort(from); err == nil {
 		host = h
@@ -256,7 +246,10 @@ func (t *Transport) refused(from string, why error) {
 	}
 }
 
-var (
-	_ frameServer    = (*Transport)(nil)
-	_ snapshotServer = (*Transport)(nil)
-)
+// addressOf returns the address that a stream comes from, for the log.
+func addressOf(s grpc.ServerStream) string {
+	if p, ok := grpcpeer.FromContext(s.Context()); ok {
+		return p.Addr.String()
+	}
+	return ""
+}

@@ -29,7 +29,7 @@ func TestNothingIsLostWithADroppedConnection(t *testing.T) {
 	}
 	snapshot := func(t *testing.T, a, _ *host, drop func()) {
 		chunks := 0
-		err := a.SendSnapshot(deadline.Context(t), 2, func(dst []byte) ([]byte, bool, error) {
+		err := a.SendSnapshot(deadline.Context(t), 2, Urgency{}, func(dst []byte) ([]byte, bool, error) {
 			if chunks++; chunks == 2 {
 				drop()
 			}
@@ -46,7 +46,7 @@ func TestNothingIsLostWithADroppedConnection(t *testing.T) {
 				var box silence.Box
 				t.Cleanup(box.Close)
 				a, b := twoWithSink(t, func(c *Config) {
-					c.TargetFrameBytes, c.Network.ElectionTimeout = frameBytes, 300*time.Millisecond
+					c.targetFrameBytes, c.Network.ElectionTimeout = frameBytes, 300*time.Millisecond
 					c.Network.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 						conn, err := new(net.Dialer).DialContext(ctx, network, address)
 						if err != nil {

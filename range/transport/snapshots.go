@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
-	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 )
 
@@ -31,6 +30,10 @@ type SnapshotSink interface {
 	Finish(ctx context.Context) error
 	// Abort says that no more comes: the stream broke, or Take or Finish failed.
 	Abort(why error)
+	// Expedite says that a quorum waits for the snapshot. It may come before any chunk.
+	Expedite()
+	// Obsolete is closed when the rest of the snapshot is not wanted, which ends its stream between two chunks.
+	Obsolete() <-chan struct{}
 }
 
 const (
@@ -64,28 +67,19 @@ func (e sendError) Unconnected() bool { return status.Code(e.error) == codes.Una
 // errReceiverBusy is ErrTooManySnapshots on the wire.
 var errReceiverBusy = status.Error(codes.ResourceExhausted, ErrTooManySnapshots.Error())
 
-type snapshotServer interface {
-	takeSnapshot(s grpc.ServerStream) error
-}
-
 var snapshotDesc = grpc.ServiceDesc{
 	ServiceName: snapshotService,
-	HandlerType: (*snapshotServer)(nil),
+	HandlerType: (*any)(nil),
 	Streams: []grpc.StreamDesc{{
 		StreamName: streamName, ClientStreams: true, ServerStreams: true,
-		Handler: func(srv any, s grpc.ServerStream) error { return srv.(snapshotServer).takeSnapshot(s) },
+		Handler: func(srv any, s grpc.ServerStream) error { return srv.(*Transport).takeSnapshot(s) },
 	}},
 }
 
-// SendSnapshot is SendSnapshotWith for a snapshot that never becomes urgent.
-func (t *Transport) SendSnapshot(ctx context.Context, node uint64, next func(dst []byte) (chunk []byte, last bool, err error)) (err error) {
-	return t.SendSnapshotWith(ctx, node, Urgency{}, next)
-}
-
-// SendSnapshotWith sends a snapshot to a node: the chunks that next appends to dst, until it
+// SendSnapshot sends a snapshot to a node: the chunks that next appends to dst, until it
 // says that one was the last. It waits for a slot, for the pace, and for the receiver's
 // answer: nil says that the receiver has installed it, or had no use for it.
-func (t *Transport) SendSnapshotWith(ctx context.Context, node uint64, u Urgency, next func(dst []byte) (chunk []byte, last bool, err error)) (err error) {
+func (t *Transport) SendSnapshot(ctx context.Context, node uint64, u Urgency, next func(dst []byte) (chunk []byte, last bool, err error)) (err error) {
 	p := t.peer(node)
 	if p == nil {
 		return fmt.Errorf("transport: snapshot for node %x, which is no peer", node)
@@ -190,10 +184,6 @@ func answer(s grpc.ClientStream, failed error) error {
 
 // takeSnapshot takes one snapshot of another node.
 func (t *Transport) takeSnapshot(s grpc.ServerStream) (err error) {
-	from := ""
-	if p, ok := grpcpeer.FromContext(s.Context()); ok {
-		from = p.Addr.String()
-	}
 	var hello message
 	if err := s.RecvMsg(&hello); err != nil {
 		return err
@@ -202,11 +192,8 @@ func (t *Transport) takeSnapshot(s grpc.ServerStream) (err error) {
 	err = t.takeFrame(&hello, &node)
 	hello.free()
 	if err != nil {
-		t.refused(from, err)
+		t.refused(addressOf(s), err)
 		return refusal(err)
-	}
-	if t.cfg.Snapshots == nil {
-		return status.Error(codes.Unimplemented, "this node takes no snapshots")
 	}
 	r := reception{t: t, from: node}
 	err = receive(s, &r)

@@ -57,6 +57,9 @@ func (s *sink) Finish(ctx context.Context) error {
 	return s.fails
 }
 
+func (*sink) Expedite()                 {}
+func (*sink) Obsolete() <-chan struct{} { return nil }
+
 func (s *sink) Abort(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,7 +103,7 @@ func TestSnapshotArrives(t *testing.T) {
 	s := &sink{hold: make(chan struct{})}
 	a, _ := twoWithSink(t, nil, s)
 	sent := make(chan error, 1)
-	go func() { sent <- a.SendSnapshot(t.Context(), 2, numbered(50, -1)) }()
+	go func() { sent <- a.SendSnapshot(t.Context(), 2, Urgency{}, numbered(50, -1)) }()
 	until(t, "all chunks are there", func() bool { n, _, _ := s.state(); return n == 50 })
 	select {
 	case err := <-sent:
@@ -142,7 +145,7 @@ func TestSnapshotThatEndsEarly(t *testing.T) {
 				}
 				return next(dst)
 			}
-			if err := a.SendSnapshot(t.Context(), 2, tt.next); err == nil || !strings.Contains(err.Error(), tt.says) {
+			if err := a.SendSnapshot(t.Context(), 2, Urgency{}, tt.next); err == nil || !strings.Contains(err.Error(), tt.says) {
 				t.Errorf("the sender hears %v", err)
 			}
 			until(t, "the receiver hears of it", func() bool { _, _, aborted := tt.sink.state(); return aborted != nil })
@@ -152,7 +155,7 @@ func TestSnapshotThatEndsEarly(t *testing.T) {
 		s := &sink{hold: make(chan struct{})}
 		a, b := twoWithSink(t, nil, s)
 		sent := make(chan error, 1)
-		go func() { sent <- a.SendSnapshot(t.Context(), 2, numbered(5, -1)) }()
+		go func() { sent <- a.SendSnapshot(t.Context(), 2, Urgency{}, numbered(5, -1)) }()
 		until(t, "the chunks are there", func() bool { n, _, _ := s.state(); return n == 5 })
 		b.srv.Stop()
 		if err := <-sent; status.Code(err) != codes.Unavailable {
@@ -164,7 +167,7 @@ func TestSnapshotThatEndsEarly(t *testing.T) {
 		s := &sink{}
 		a, _ := twoWithSink(t, nil, s)
 		ctx, cancel := context.WithCancel(t.Context())
-		err := a.SendSnapshot(ctx, 2, func(dst []byte) ([]byte, bool, error) {
+		err := a.SendSnapshot(ctx, 2, Urgency{}, func(dst []byte) ([]byte, bool, error) {
 			if n, _, _ := s.state(); n >= 3 {
 				cancel()
 			}
@@ -185,19 +188,19 @@ func TestSnapshotsAreRefused(t *testing.T) {
 	if err := x.SetPeer(2, b.addr); err != nil {
 		t.Fatal(err)
 	}
-	if err := x.SendSnapshot(t.Context(), 2, numbered(5, -1)); !strings.Contains(fmt.Sprint(err), "of cluster c1 answers") {
+	if err := x.SendSnapshot(t.Context(), 2, Urgency{}, numbered(5, -1)); !strings.Contains(fmt.Sprint(err), "of cluster c1 answers") {
 		t.Errorf("of another cluster: %v", err)
 	}
-	if err := a.SendSnapshot(t.Context(), 7, numbered(5, -1)); err == nil {
+	if err := a.SendSnapshot(t.Context(), 7, Urgency{}, numbered(5, -1)); err == nil {
 		t.Error("to a node that is no peer")
 	}
-	if err := b.SendSnapshot(t.Context(), 1, numbered(5, -1)); status.Code(err) != codes.Unimplemented || err.(sendError).ReceiverBusy() || err.(sendError).Unconnected() {
+	if err := b.SendSnapshot(t.Context(), 1, Urgency{}, numbered(5, -1)); status.Code(err) != codes.Unimplemented || err.(sendError).ReceiverBusy() || err.(sendError).Unconnected() {
 		t.Errorf("to a node that takes none: %v", err)
 	}
 	for range maxSnapshotReceives {
 		b.receiving <- struct{}{}
 	}
-	if err := a.SendSnapshot(t.Context(), 2, numbered(5, -1)); status.Code(err) != codes.ResourceExhausted || !err.(sendError).ReceiverBusy() {
+	if err := a.SendSnapshot(t.Context(), 2, Urgency{}, numbered(5, -1)); status.Code(err) != codes.ResourceExhausted || !err.(sendError).ReceiverBusy() {
 		t.Errorf("too many: %v", err)
 	}
 	if n, _, _ := s.state(); n != 0 {
@@ -206,7 +209,7 @@ func TestSnapshotsAreRefused(t *testing.T) {
 	if err := a.SetPeer(9, ports.Loopback(t)); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.SendSnapshot(t.Context(), 9, numbered(5, -1)); !err.(sendError).Unconnected() {
+	if err := a.SendSnapshot(t.Context(), 9, Urgency{}, numbered(5, -1)); !err.(sendError).Unconnected() {
 		t.Errorf("to a node that is down: %v", err)
 	}
 }
@@ -224,7 +227,7 @@ func TestSnapshotsHaveAPace(t *testing.T) {
 	for range 2 {
 		wg.Go(func() {
 			i := 0
-			if err := a.SendSnapshot(t.Context(), 2, func(dst []byte) ([]byte, bool, error) {
+			if err := a.SendSnapshot(t.Context(), 2, Urgency{}, func(dst []byte) ([]byte, bool, error) {
 				i++
 				return append(dst, chunk...), i == 4, nil
 			}); err != nil {
@@ -248,7 +251,7 @@ func TestSenderIsPausedOnlyBetweenChunks(t *testing.T) {
 	a, _ := twoWithSink(t, func(c *Config) { c.SnapshotRate = 1 }, s)
 	until(t, "streams", func() bool { return a.up(2) })
 	go func() {
-		sent <- a.SendSnapshotWith(t.Context(), 2, Urgency{Begun: urgent, Paused: paused}, numbered(1000, -1))
+		sent <- a.SendSnapshot(t.Context(), 2, Urgency{Begun: urgent, Paused: paused}, numbered(1000, -1))
 	}()
 	until(t, "a pause after the first chunk", func() bool { n, _, _ := s.state(); return n > 0 && paused.Load() })
 	close(urgent)
@@ -284,7 +287,7 @@ func TestUrgentSnapshotGoesFirst(t *testing.T) {
 	knows(t, a, b)
 	send := func(u Urgency) <-chan error {
 		sent := make(chan error, 1)
-		go func() { sent <- a.SendSnapshotWith(t.Context(), 2, u, numbered(1000, -1)) }()
+		go func() { sent <- a.SendSnapshot(t.Context(), 2, u, numbered(1000, -1)) }()
 		return sent
 	}
 	running, queued := make(chan struct{}), make(chan struct{})
@@ -350,7 +353,7 @@ func TestSupersededSnapshotEndsWhileItsSenderIsSilent(t *testing.T) {
 	a := newHost(t, testCluster, 1, func(c *Config) { c.SnapshotRate = 1 })
 	b := newHost(t, testCluster, 2, func(c *Config) { c.Snapshots = func(uint64) (SnapshotSink, error) { return s, nil } })
 	knows(t, a, b)
-	go func() { _ = a.SendSnapshot(t.Context(), 2, numbered(1000, -1)) }() // it ends with the test
+	go func() { _ = a.SendSnapshot(t.Context(), 2, Urgency{}, numbered(1000, -1)) }() // it ends with the test
 	until(t, "a chunk arrives", func() bool { n, _, _ := s.state(); return n > 0 })
 	close(s.obsolete)
 	until(t, "the sink is aborted", func() bool { _, _, aborted := s.state(); return status.Code(aborted) == codes.Aborted })

@@ -6,26 +6,24 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
 	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
-// Config says what a Transport works with. Fields without a default are required.
+// Config says what a Transport works with. All fields are required.
 type Config struct {
 	// ClusterID and NodeID are on every frame. Whoever has another cluster id, or means
 	// another node, is refused.
@@ -39,82 +37,49 @@ type Config struct {
 	Unreachable func(group, replica uint64)
 	// Locate says where the replicas of a group are: nodes[i] has replicas[i]. It is asked
 	// for a replica that is not known yet, and returns nothing if it does not know either.
-	// It must not block. May be nil: see Addresses.Set.
+	// It must not block.
 	Locate func(group uint64) (replicas, nodes []uint64)
-	// Link, if not nil, says that frames reach a node again, or no more, and why. A
+	// Link says that frames reach a node again, or no more, and why. A
 	// process that dies is seen here before any timeout. It must not block.
 	Link func(node uint64, up bool, why error)
-	// OtherCluster, if not nil, says that a member of another cluster has answered at a node's
+	// OtherCluster says that a member of another cluster has answered at a node's
 	// address. It must not block.
 	OtherCluster func(node uint64)
 	// Snapshots returns what takes a snapshot that another node sends, or why it is not
-	// taken. nil: none is. Called by several goroutines.
+	// taken. Called by several goroutines.
 	Snapshots func(from uint64) (SnapshotSink, error)
-	// SnapshotRate bounds the bytes a second of all snapshots that this node sends.
-	// Default DefaultSnapshotRate.
+	// SnapshotRate bounds the bytes a second of all snapshots that this node sends. 0 stands for
+	// DefaultSnapshotRate.
 	SnapshotRate int64
-	// Background makes the snapshots of moves yield. Default: a budget of its own, which sees only repairs.
+	// Background makes the snapshots of moves yield.
 	Background *workbudget.Budget
 	// Network configures how peers are dialled. The Transport sets its IDs and Logger.
 	Network peernet.Config
-	// DialOptions are added to those of the connections.
-	DialOptions []grpc.DialOption
+	// Greet intercepts the streams that this node opens.
+	Greet grpc.StreamClientInterceptor
 	// ControlMethods are the gRPC methods whose calls on Conn take the control connection (control.go).
 	ControlMethods []string
-	// ControlGroup reports whether a group's small appends are control traffic. Default: never.
+	// ControlGroup reports whether a group's small appends are control traffic.
 	ControlGroup func(group uint64) bool
-	// Congested reports whether this node's link has had a queue lately. It must not block. Default: never.
+	// Congested reports whether this node's link has had a queue lately. It must not block.
 	Congested func() bool
 	// MaxQueuedBytes bounds what waits for one node, and separately the bulk messages for it;
-	// more is dropped. Default 64 MiB.
+	// more is dropped.
 	MaxQueuedBytes int
-	// TargetFrameBytes is the size at which a frame is closed; a larger append travels as a
-	// bulk message (bulk.go). Default 1 MiB.
-	TargetFrameBytes int
-	// MinBackoff and MaxBackoff are the pauses between attempts to reach a node.
-	// Defaults 50 ms and a quarter of Network.ElectionTimeout, between MinBackoff and 1 s.
-	MinBackoff, MaxBackoff time.Duration
-	// Logger may be nil.
-	Logger *zap.Logger
+	Logger         *zap.Logger
+
+	// targetFrameBytes is the size at which a frame is closed; a larger append travels as a
+	// bulk message (bulk.go). Only tests set it and pauses.
+	targetFrameBytes int
+	pauses           backOff
 }
 
 const (
-	defaultMaxQueued   = 64 << 20
 	defaultTargetFrame = 1 << 20
 	// MaxFrameBytes bounds a frame; the receiver's gRPC server must accept that much. It exceeds
 	// the largest Raft entry, which holds up to 1 GiB of effects after smaller commands.
 	MaxFrameBytes = 1<<30 + 128<<20
 )
-
-func (c *Config) ensureDefaults() {
-	if c.MaxQueuedBytes == 0 {
-		c.MaxQueuedBytes = defaultMaxQueued
-	}
-	if c.ControlGroup == nil {
-		c.ControlGroup = func(uint64) bool { return false }
-	}
-	if c.Background == nil {
-		c.Background = workbudget.New(background.Uptime, new(monitor.Monitor), 2)
-	}
-	if c.Congested == nil {
-		c.Congested = func() bool { return false }
-	}
-	if c.TargetFrameBytes == 0 {
-		c.TargetFrameBytes = defaultTargetFrame
-	}
-	if c.SnapshotRate == 0 {
-		c.SnapshotRate = DefaultSnapshotRate
-	}
-	if c.MinBackoff == 0 {
-		c.MinBackoff = 50 * time.Millisecond
-	}
-	if c.MaxBackoff == 0 {
-		c.MaxBackoff = min(max(c.Network.ElectionTimeout/4, c.MinBackoff), time.Second)
-	}
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
-}
 
 // Transport is a node's end of the connections to all others. It implements
 // store.Transport. All methods are safe for concurrent use.
@@ -126,7 +91,6 @@ type Transport struct {
 
 	network  *peernet.Network
 	warnings loglimit.Limiter
-	refusals atomic.Uint64 // streams of others that were refused
 
 	pace      pace          // of snapshots that this node sends
 	sending   chan struct{} // has one element for each
@@ -147,7 +111,7 @@ type Transport struct {
 
 // New returns a Transport that knows no other nodes.
 func New(cfg Config) *Transport {
-	cfg.ensureDefaults()
+	cfg.targetFrameBytes, cfg.pauses = cmp.Or(cfg.targetFrameBytes, defaultTargetFrame), cmp.Or(cfg.pauses, backOffFor(cfg.Network.ElectionTimeout))
 	t := &Transport{
 		cfg: cfg, log: cfg.Logger, Addresses: NewAddresses(cfg.Locate),
 		warnings: loglimit.Limiter{Interval: time.Minute, MaxLines: 256},
@@ -156,8 +120,9 @@ func New(cfg Config) *Transport {
 	}
 	cfg.Network.ClusterID, cfg.Network.NodeID, cfg.Network.Logger = cfg.ClusterID, cfg.NodeID, cfg.Logger
 	cfg.Network.Misdirected = func(from net.Addr, why peernet.WrongNodeError) { t.refused(from.String(), why) }
+	cfg.Network.ProbedBy = func(uint64, uint64) {} // Its streams follow, and are logged.
 	t.network = peernet.New(cfg.Network)
-	t.pace.perSecond, t.pace.budget = cfg.SnapshotRate, cfg.Background
+	t.pace.perSecond, t.pace.budget = cmp.Or(cfg.SnapshotRate, DefaultSnapshotRate), cfg.Background
 	t.mu.peers = make(map[uint64]*peer)
 	return t
 }
@@ -204,7 +169,7 @@ func (t *Transport) Flush() {
 
 // dropped reports a message that is lost, if raft has to know.
 func (t *Transport) dropped(group uint64, m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgApp && t.cfg.Unreachable != nil {
+	if m.GetType() == raftpb.MsgApp {
 		t.cfg.Unreachable(group, m.GetTo())
 	}
 }
@@ -221,9 +186,6 @@ func (t *Transport) Stop() {
 	t.running.Wait()
 	t.network.Stop()
 }
-
-// Refusals is how often frames of another process were refused.
-func (t *Transport) Refusals() uint64 { return t.refusals.Load() }
 
 // Stats says what the connection to a node does.
 type Stats struct {
@@ -245,11 +207,6 @@ func (t *Transport) Stats(node uint64) (s Stats, ok bool) {
 	}
 	return p.stats(), true
 }
-
-var _ interface {
-	Send(uint64, []*raftpb.Message)
-	Flush()
-} = (*Transport)(nil)
 
 // callOptions of the stream of frames.
 func callOptions() []grpc.CallOption {

@@ -2,12 +2,17 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
+	"net/http"
+	"net/url"
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,6 +27,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
+	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
+	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/tests/support/ports"
 )
 
@@ -52,10 +61,9 @@ func newHost(t testing.TB, cluster, id uint64, change func(*Config)) *host {
 	core, logs := observer.New(zapcore.InfoLevel)
 	h := &host{t: t, id: id, logs: logs}
 	h.mu.unreachable = make(map[string]int)
-	cfg := Config{
+	cfg := withFakes(Config{
 		ClusterID: cluster, NodeID: id, Logger: zap.New(core),
-		DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
-		MinBackoff:  5 * time.Millisecond, MaxBackoff: 50 * time.Millisecond,
+		pauses: backOff{5 * time.Millisecond, 50 * time.Millisecond},
 		Receive: func(group uint64, m *raftpb.Message) {
 			h.mu.Lock()
 			hold := h.mu.hold
@@ -76,7 +84,7 @@ func newHost(t testing.TB, cluster, id uint64, change func(*Config)) *host {
 			h.mu.links = append(h.mu.links, fmt.Sprintf("%d up=%v", node, up))
 			h.mu.Unlock()
 		},
-	}
+	})
 	if change != nil {
 		change(&cfg)
 	}
@@ -303,7 +311,7 @@ func TestNodeThatGoesAndComesBack(t *testing.T) {
 
 // A member that restarts is ready only when it hears its leader, which must not wait out a pause.
 func TestNodeThatCallsIsDialledAtOnce(t *testing.T) {
-	a := newHost(t, testCluster, 1, func(c *Config) { c.MinBackoff, c.MaxBackoff = time.Hour, time.Hour })
+	a := newHost(t, testCluster, 1, func(c *Config) { c.pauses = backOff{time.Hour, time.Hour} })
 	b := newHost(t, testCluster, 2, nil)
 	b.srv.Stop()
 	if err := a.SetPeer(b.id, b.addr); err != nil {
@@ -338,14 +346,20 @@ func TestStrangersAreRefused(t *testing.T) {
 			a, b := newHost(t, testCluster, 1, nil), newHost(t, testCluster, 2, nil)
 			knows(t, a, b)
 			until(t, "the member is connected", func() bool { return a.up(2) })
-			x := newHost(t, tt.cluster, tt.id, nil)
+			var dials atomic.Int64
+			x := newHost(t, tt.cluster, tt.id, func(c *Config) {
+				c.Network.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+					dials.Add(1)
+					return peernet.DNS.Dial(ctx, network, address)
+				}
+			})
 			if err := x.SetPeer(tt.to, b.addr); err != nil {
 				t.Fatal(err)
 			}
 			until(t, "refused at the receiver", func() bool { return b.logged(tt.says) > 0 })
 			until(t, "refused at the sender", func() bool { return x.logged(tt.says) > 0 })
-			before := b.refusals.Load()
-			until(t, "refused again", func() bool { return b.refusals.Load() > before+2 })
+			before := dials.Load()
+			until(t, "refused again", func() bool { return dials.Load() > before+8 })
 			if n, m := b.logged("rejected Raft messages"), x.logged("is unreachable"); n != 1 || m != 1 {
 				t.Errorf("the receiver logged it %d times, the sender %d", n, m)
 			}
@@ -460,10 +474,10 @@ func TestPeersChange(t *testing.T) {
 	if a.Conn(2) == nil || a.Conn(5) != nil {
 		t.Error("connections of peers")
 	}
-	if err := a.SetPeer(1, b.addr); err == nil {
+	if err := a.SetPeer(1, b.addr); err != nil || a.Conn(1) != nil {
 		t.Error("a node is its own peer")
 	}
-	a.RemovePeer(2)
+	setPeers(t, a, nil)
 	if _, ok := a.Stats(2); ok {
 		t.Error("a peer that was removed is there")
 	}
@@ -495,7 +509,7 @@ func TestReplicasAreLocatedWhenTheyAreAskedFor(t *testing.T) {
 }
 
 func TestAddressesOfReplicas(t *testing.T) {
-	a := NewAddresses(nil)
+	a := NewAddresses(nowhere)
 	if !a.Heard(1, 5, 50) || a.Heard(1, 5, 51) || a.Node(1, 5) != 50 {
 		t.Error("a replica is on one node")
 	}
@@ -514,3 +528,50 @@ func TestAddressesOfReplicas(t *testing.T) {
 		t.Error("forgotten")
 	}
 }
+
+// complete gives a configuration what the test does not care about.
+func complete(c peernet.Config) peernet.Config {
+	c.ElectionTimeout, c.Logger = cmp.Or(c.ElectionTimeout, time.Second), cmp.Or(c.Logger, zap.NewNop())
+	c.Slack, c.Meter = func() time.Duration { return 0 }, new(monitor.Monitor)
+	c.Misdirected, c.ProbedBy = func(net.Addr, peernet.WrongNodeError) {}, func(uint64, uint64) {}
+	if c.ClientTLS == nil {
+		c.ClientTLS = func() (*tls.Config, error) { return &tls.Config{}, nil }
+	}
+	if c.Dial == nil {
+		c.Dial = peernet.DNS.Dial
+	}
+	if c.Proxy == nil {
+		c.Proxy = func(*http.Request) (*url.URL, error) { return nil, nil }
+	}
+	return c
+}
+
+// withFakes gives a node neighbours that know no replica, take no snapshot and see no load.
+func withFakes(c Config) Config {
+	c.Network, c.MaxQueuedBytes, c.Logger = complete(c.Network), 64<<20, cmp.Or(c.Logger, zap.NewNop())
+	c.Background = workbudget.New(background.Uptime, new(monitor.Monitor), 2)
+	c.Locate, c.OtherCluster = nowhere, func(uint64) {}
+	c.ControlGroup, c.Congested = func(uint64) bool { return false }, func() bool { return false }
+	c.Snapshots = func(uint64) (SnapshotSink, error) { return nil, status.Error(codes.Unimplemented, "no snapshots") }
+	if c.Greet == nil {
+		c.Greet = func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+			return open(ctx, desc, conn, method, opts...)
+		}
+	}
+	return c
+}
+
+func nowhere(uint64) (replicas, nodes []uint64) { return nil, nil }
+
+// SetPeer adds or changes one peer, which is reached at addr without TLS.
+func (h *host) SetPeer(node uint64, addr string) error {
+	urls := map[uint64][]string{}
+	for _, id := range h.Peers() {
+		urls[id] = h.urlsOf(id)
+	}
+	urls[node] = []string{"http://" + addr}
+	return h.SetPeers(urls)
+}
+
+// refusals counts the warnings about frames that the node has refused.
+func (h *host) refusals() int { return h.logs.FilterMessage("rejected Raft messages from peer").Len() }

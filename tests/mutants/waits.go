@@ -101,7 +101,7 @@ var waitMutants = []mutant{
 	{
 		name: "proxy-never-relayed", rule: "promise 1",
 		change: "A standalone proxy uses only its direct link to a member.",
-		edits:  []edit{{"range/transport/direct.go", "return routes.Dial(ctx, node)", ""}},
+		edits:  []edit{{"range/peernet/outbound.go", "if path.via != 0 {", "if path.via != 0 && n.cfg.NodeID != 0 {"}},
 		test:   &unitTest{"./range/transport", "TestProxyCallsAMemberThroughAnother"},
 	},
 }

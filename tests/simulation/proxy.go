@@ -101,8 +101,12 @@ func (n *simNode) startProxy() {
 		n.w.tuneWritePath(&cfg)
 		cluster, err := discovery.Find(t, discovery.Config{
 			Seeds: []string{anyMember, anyMember}, Heartbeat: tickInterval, ElectionTimeout: electionTicks * tickInterval, Logger: cfg.Logger,
-			DescribeAt:     func(urls []string, done discovery.Described) { n.describe(n.w.resolve(urls), done) },
-			DescribeMember: func(id uint64, done discovery.Described) { n.describe(n.w.member(id), done) },
+			Ask: func(t *background.Task, urls []string) (*placementpb.MemberDescription, error) {
+				return n.describe(t, n.w.resolve(urls))
+			},
+			AskMember: func(t *background.Task, id uint64) (*placementpb.MemberDescription, error) {
+				return n.describe(t, n.w.member(id))
+			},
 		})
 		switch {
 		case t.Stopped():
@@ -168,18 +172,17 @@ func (w *world) resolve(urls []string) *simNode {
 }
 
 // describe asks a member about its cluster, on a connection of its own.
-func (n *simNode) describe(member *simNode, done discovery.Described) {
-	n.after(n.w.net.delay(), func() {
-		switch {
-		case member == nil || member.down:
-			done(nil, errBroken)
-		case !n.reaches(member) || !member.core.Admission.Admitted():
-			n.after(describeTimeout, func() { done(nil, context.DeadlineExceeded) })
-		default:
-			d := member.core.Describe()
-			n.after(n.w.net.delay(), func() { done(d, nil) })
-		}
-	})
+func (n *simNode) describe(t *background.Task, member *simNode) (*placementpb.MemberDescription, error) {
+	switch {
+	case !t.Sleep(n.w.net.delay()) || member == nil || member.down:
+		return nil, errBroken
+	case !n.reaches(member) || !member.core.Admission.Admitted():
+		t.Sleep(describeTimeout)
+		return nil, context.DeadlineExceeded
+	}
+	d := member.core.Describe()
+	t.Sleep(n.w.net.delay())
+	return d, nil
 }
 
 // admits reports whether a member and a proxy accept each other.

@@ -1,23 +1,20 @@
-package datadir
+package discovery
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 // Each letter is another member: u is up, d is down, h hangs, l starts late, o runs an earlier
 // release, and x belongs to another cluster.
-func TestQuorumSearch(t *testing.T) {
+func TestMajorityRuns(t *testing.T) {
 	const cluster, limit = 7, 3 * time.Second
 	for peers, want := range map[string]bool{
 		"ud": true, "od": true, "ld": true, "hu": true, "hhuu": true,
@@ -29,23 +26,26 @@ func TestQuorumSearch(t *testing.T) {
 				members.Nodes = append(members.Nodes, &placementpb.Node{NodeId: uint64(i + 2), PeerUrls: []string{fmt.Sprintf("%c", kind)}})
 			}
 			began := time.Now()
-			search := quorumSearch{self: engine.Identity{ClusterID: cluster, NodeID: 1}, pause: 100 * time.Millisecond, limit: limit}
-			search.discover = func(urls []string, done func(*placementpb.DiscoverResponse, error)) func() {
+			ask := func(task *background.Task, urls []string) (*placementpb.MemberDescription, error) {
 				switch kind := urls[0]; {
 				case kind == "h":
+					task.Sleep(background.Forever)
 				case kind == "u", kind == "l" && time.Since(began) > limit/2:
-					done(&placementpb.DiscoverResponse{ClusterId: cluster}, nil)
+					return &placementpb.MemberDescription{ClusterId: cluster}, nil
 				case kind == "x":
-					done(&placementpb.DiscoverResponse{ClusterId: cluster + 1}, nil)
+					return &placementpb.MemberDescription{ClusterId: cluster + 1}, nil
 				case kind == "o":
-					done(nil, status.Error(codes.Unimplemented, "no such method"))
-				default:
-					done(nil, errors.New("connection refused"))
+					return nil, ErrOtherRelease
 				}
-				return func() {}
+				return nil, errors.New("connection refused")
 			}
 			var got bool
-			background.Run(t.Context(), func(task *background.Task) { got = search.run(task, members) })
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			background.Run(ctx, func(task *background.Task) {
+				defer task.Group().Stop()
+				got = MajorityRuns(task, ask, 100*time.Millisecond, cluster, 1, members)
+			})
 			if took := time.Since(began); got != want || took > limit || !want && took < limit {
 				t.Errorf("%s: got %v after %v; want %v", peers, got, took, want)
 			}

@@ -1,0 +1,130 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/placement/discovery"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/peernet"
+)
+
+// This file carries the questions of package discovery over gRPC.
+
+// askRetries is how often a member repeats a question at once, with twice the timeout, after a slow TLS handshake.
+const askRetries = 2
+
+// Discover implements placementpb.NodesServer.
+func (s nodesServer) Discover(_ context.Context, r *placementpb.DiscoverRequest) (*placementpb.MemberDescription, error) {
+	c := s.core
+	if current, supported := c.Version.Current(), placementpb.Version(r.MaxVersion); supported < current {
+		// With this code, the caller's --force-new-cluster check still counts this member as running.
+		return nil, status.Errorf(codes.Unimplemented,
+			"the cluster version is %d, and the joining node's release supports only %d: upgrade that node", current, supported)
+	}
+	return &placementpb.MemberDescription{ClusterId: c.ClusterID, Members: c.Members.List(), ClusterVersion: c.engine.ClusterVersion()}, nil
+}
+
+// question asks the other end of a connection for its description.
+type question = func(context.Context, grpc.ClientConnInterface) (*placementpb.MemberDescription, error)
+
+// discover is the question of a member, or of a node that wants to become one.
+func discover(ctx context.Context, conn grpc.ClientConnInterface) (*placementpb.MemberDescription, error) {
+	d, err := placementpb.NewNodesClient(conn).Discover(ctx, &placementpb.DiscoverRequest{MaxVersion: uint32(placementpb.MaxVersion)})
+	if status.Code(err) == codes.Unimplemented {
+		err = fmt.Errorf("%w: %s", discovery.ErrOtherRelease, status.Convert(err).Message())
+	}
+	return validDescription(d, err)
+}
+
+// validDescription passes on the result of a question, unless its member list cannot be one.
+func validDescription(d *placementpb.MemberDescription, err error) (*placementpb.MemberDescription, error) {
+	if l := d.GetMembers(); err == nil && (d.ClusterId == 0 || len(l.GetNodes()) == 0 || l.Generation() > 0 && meta.CheckMembers(l) != "") {
+		return nil, errors.New("the node sent an invalid member list")
+	}
+	return d, err
+}
+
+// asker returns an Ask that puts a question to other nodes.
+func (n *process) asker(q question, retries int) discovery.Ask {
+	caller := &peernet.Caller{Config: n.peerNetwork(), Retries: retries}
+	return func(t *background.Task, urls []string) (*placementpb.MemberDescription, error) {
+		return callAt(t.Context(), caller, urls, 1, q)
+	}
+}
+
+// callAt makes a request to whichever node answers at the URLs, within so many timeouts of a dial.
+// Dialling first keeps gRPC's wording out of the errors of DNS and TLS.
+func callAt[Response any](ctx context.Context, caller *peernet.Caller, urls []string, dials int,
+	request func(context.Context, grpc.ClientConnInterface) (Response, error),
+) (resp Response, err error) {
+	err = caller.Call(ctx, urls, dials, func(ctx context.Context, socket net.Conn) error {
+		conn, err := grpc.NewClient("passthrough:///peer", grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return socket, nil }))
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		resp, err = request(ctx, conn)
+		return err
+	})
+	return resp, err
+}
+
+// search runs a search among some targets, and then ends its open questions. It first looks up their names,
+// because a slow lookup must not pass for an absent node.
+func search(ctx context.Context, targets [][]string, run func(*background.Task) error) error {
+	peernet.DNS.Prefetch(ctx, slices.Concat(targets...))
+	return runTask(ctx, func(t *background.Task) error {
+		defer t.Group().Stop()
+		return run(t)
+	})
+}
+
+// askOnce returns the answer of each target, or none if ctx ends.
+func (n *process) askOnce(ctx context.Context, targets [][]string) (answers []discovery.Answer) {
+	_ = search(ctx, targets, func(t *background.Task) error { // only ctx can end it
+		answers = n.asker(discover, askRetries).Once(t, targets)
+		return nil
+	})
+	return answers
+}
+
+// peerURLsBeside returns the peer URLs of each member of a cluster, except the one with a name.
+func peerURLsBeside(cluster config.Cluster, name string) (targets [][]string) {
+	for _, m := range cluster.Members {
+		if m.Name != name {
+			targets = append(targets, urlStrings(m.PeerURLs))
+		}
+	}
+	return targets
+}
+
+// forceTimeouts is for how many election timeouts --force-new-cluster looks for a majority.
+const forceTimeouts = 3
+
+// majorityRuns implements datadir.Force.MajorityRuns.
+func (n *process) majorityRuns(ctx context.Context, self engine.Identity, members *placementpb.NodeList) (runs bool, err error) {
+	c := &n.cfg
+	if n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs); err != nil {
+		return false, err
+	}
+	err = search(ctx, discovery.URLsOf(members.Nodes), func(t *background.Task) error {
+		defer t.Group().After(forceTimeouts*c.ElectionTimeout, t.Group().Stop)()
+		runs = discovery.MajorityRuns(t, n.asker(discover, 0), c.HeartbeatInterval, self.ClusterID, self.NodeID, members)
+		return nil
+	})
+	return runs, err
+}
