@@ -21,10 +21,8 @@ import (
 // This file keeps the copy's users from reading keys of another time (R16). A key that a user may
 // read never gets ahead of the users. The users may get ahead of the keys, and their dates show that.
 
-// userOrder is a session's state for that rule.
+// userOrder is a cluster's state for that rule.
 type userOrder struct {
-	// received is the revision of the last event that may have been applied.
-	received atomic.Int64
 	// covered is a revision up to which the copy has all changes of the users.
 	covered atomic.Int64
 	// replacing is set from the arrival of other users until the copy has some. All keys wait meanwhile.
@@ -46,26 +44,16 @@ const probeTimeout = 500 * time.Millisecond
 
 var errUsersOvertaken = errors.New("the source's users have changed again during their download")
 
-// users returns this node's copy of the auth state.
-func (c *Config) users() *auth.State {
-	if c.Users == nil {
-		return auth.New()
-	}
-	return c.Users()
-}
-
 // awaitUsers returns once the copy has every change of the users that precedes the events, or at once if
 // only root may read these.
-func (s *session) awaitUsers(t *background.Task, events []*mvccpb.Event) error {
-	o := &s.order
+func (c *clusterCopy) awaitUsers(t *background.Task, events []*mvccpb.Event) error {
+	o := &c.order
 	if len(events) == 0 {
 		return nil
 	}
-	// admitUsers does these two steps in the other order, so one of the tasks notices the other.
-	last := events[len(events)-1].Kv.ModRevision
-	o.received.Store(last)
-	replacing := o.replacing.Load()
-	if users := s.users(); users != o.users {
+	// The session has just stored received. admitUsers does the two steps in the other order, so one of the tasks notices the other.
+	last, replacing := events[len(events)-1].Kv.ModRevision, o.replacing.Load()
+	if users := c.Users(); users != o.users {
 		o.users, o.readable = users, auth.Coverage(users.Grants())
 	}
 	readable := func(e *mvccpb.Event) bool { return o.readable(e.Kv.Key, nil) }
@@ -73,17 +61,17 @@ func (s *session) awaitUsers(t *background.Task, events []*mvccpb.Event) error {
 		return nil
 	}
 	if rest := min(o.fetchDue.Sub(t.Now()), maxBackoff); rest > 0 {
-		if _, current, err := s.writer.authIsCurrent(t); err != nil || current {
+		if _, current, err := c.hasSourceUsers(t); err != nil || current {
 			return err
 		}
-		if !s.pause(t, rest) {
+		if !c.pause(t, rest) {
 			return errEnded
 		}
 	}
 	began := t.Now()
-	fetched, _, err := s.copyAuth(t, false)
+	fetched, _, err := c.copyAuth(t, false)
 	if now := t.Now(); fetched && err != nil {
-		s.backoffs.apply.worked(began, now, min(now.Sub(began), maxBackoff))
+		c.backoffs.apply.worked(began, now, min(now.Sub(began), maxBackoff))
 	} else if fetched {
 		o.fetchDue = now.Add(now.Sub(began))
 	}
@@ -92,11 +80,11 @@ func (s *session) awaitUsers(t *background.Task, events []*mvccpb.Event) error {
 
 // admitUsers dates the users of a snapshot. It rejects them if the copy has later keys, which they may
 // have lost by then, and if they would open the copy to anonymous clients. The caller stores them and then calls usersStored.
-func (s *session) admitUsers(t *background.Task, from *load.Auth) error {
+func (c *clusterCopy) admitUsers(t *background.Task, from *load.Auth) error {
 	if from.State == nil {
 		return nil
 	}
-	if url := s.anyOpenURL(); url != "" && s.record.Source.GetRefuseAnonymous() && !from.State.GetHeader().GetEnabled() {
+	if url := c.anyOpenURL(); url != "" && c.record.Source.GetRefuseAnonymous() && !from.State.GetHeader().GetEnabled() {
 		return fmt.Errorf("the source has authentication off and demands certificates, and this cluster admits clients without one at %s; "+
 			"turn authentication on there, demand certificates here, or repeat `hawser follow start` with --allow-anonymous", url)
 	}
@@ -104,12 +92,12 @@ func (s *session) admitUsers(t *background.Task, from *load.Auth) error {
 	if err != nil || len(users.Grants()) == 0 {
 		return err
 	}
-	from.State = users.DatedAfter(s.users(), from.At).Snapshot()
-	s.order.replacing.Store(true)
-	if max(s.order.received.Load(), s.writer.Revision()) <= from.At {
+	from.State = users.DatedAfter(c.Users(), from.At).Snapshot()
+	c.order.replacing.Store(true)
+	if max(c.received.Load(), c.writer.Revision()) <= from.At {
 		return nil
 	}
-	status, err := s.source.Auth(t)
+	status, err := c.source.Auth(t)
 	if err == nil && status.Revision != 0 && status.Revision != from.Revision {
 		return errUsersOvertaken
 	}
@@ -123,9 +111,9 @@ func (o *userOrder) usersStored(from load.Auth) {
 
 // checkExposure refuses to promote a copy at a revision if a user may read keys there that it never
 // could at the source.
-func (a *Admin) checkExposure(t *background.Task, record *adminpb.FollowRecord, revision int64) error {
+func (a clusterRules) checkExposure(t *background.Task, record *adminpb.FollowRecord, revision int64) error {
 	exposed, answers := exposure.Report{}, true
-	for _, g := range a.cfg.users().Grants() {
+	for _, g := range a.cfg.Users().Grants() {
 		probe := &pb.RangeRequest{Key: g.Start, RangeEnd: g.RangeEnd(), Limit: 1, KeysOnly: true, Serializable: true}
 		switch {
 		case g.Since > revision: // Any key may have been deleted before the grant.
@@ -150,10 +138,9 @@ func (a *Admin) checkExposure(t *background.Task, record *adminpb.FollowRecord, 
 }
 
 // checkOpenPort refuses a promotion that would open the copy to the anonymous clients whom the follower refuses.
-// A tenant's promotion opens nothing, because its cluster's users guard it before and after.
-func (a *Admin) checkOpenPort(t *background.Task, r *adminpb.PromoteRequest) error {
+func (a clusterRules) checkOpenPort(t *background.Task, r *adminpb.PromoteRequest) error {
 	url := a.OpenURL()
-	if url == "" || r.AllowAnonymous || a.cfg.tenant != nil || a.cfg.users().Enabled() {
+	if url == "" || r.AllowAnonymous || a.cfg.Users().Enabled() {
 		return nil
 	}
 	current, err := a.cfg.Cluster.Read(t)

@@ -19,10 +19,27 @@ const (
 
 // Admin carries out operators' requests on any member or proxy. Each can be repeated. It does not
 // check the caller.
-type Admin struct{ cfg Config }
+type Admin struct {
+	cfg   Config
+	rules rules
+}
 
-// NewAdmin returns an Admin. It starts nothing.
-func NewAdmin(cfg Config) *Admin { return &Admin{cfg: cfg} }
+// rules has the commands in which a cluster and a tenant differ.
+type rules interface {
+	// start checks a request and drafts its change. verdict is the result of that edit: nil commits it.
+	start(t *background.Task, r *adminpb.StartFollowingRequest, verdict error) (*adminpb.FollowStatus, error)
+	// promote takes a valid request, and the edit that begins an attempt.
+	promote(t *background.Task, r *adminpb.PromoteRequest, begin func(*draft) error) (*adminpb.FollowStatus, error)
+	stop(t *background.Task, discard bool) (*adminpb.FollowStatus, error)
+	status(state *placementpb.FollowState, revision int64, now time.Time) *adminpb.FollowStatus
+}
+
+// NewAdmin returns the Admin of the whole cluster. It starts nothing.
+func NewAdmin(cfg Config) *Admin {
+	a := &Admin{cfg: cfg}
+	a.rules = clusterRules{a}
+	return a
+}
 
 // LocalStatus returns the status as this node knows it.
 func (a *Admin) LocalStatus(now time.Time) *adminpb.FollowStatus {
@@ -46,9 +63,7 @@ func (a *Admin) update(t *background.Task, edit func(*draft) error) (*adminpb.Fo
 	case err != nil:
 		return nil, err
 	}
-	status := StatusOf(after.State, after.Revision, a.cfg.date(t))
-	a.cfg.target().describe(status, after.State)
-	return status, nil
+	return a.rules.status(after.State, after.Revision, a.cfg.date(t)), nil
 }
 
 var (
@@ -68,17 +83,8 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest, checkRisk
 	case r.BumpRevision != 0 && !r.Force:
 		return nil, invalid("only a forced promotion bumps the revision")
 	}
-	if err := a.checkOpenPort(t, r); err != nil {
-		return nil, err
-	}
-	if r.Force {
-		return a.cfg.target().force(t, a, r)
-	}
 	checked := false // A check outlasts a report, so the edit is often repeated.
-	return a.update(t, func(d *draft) error {
-		if err := a.cfg.target().mayPromote(d); err != nil {
-			return err
-		}
+	return a.rules.promote(t, r, func(d *draft) error {
 		last := d.record.Promotion
 		switch mode := d.state.Mode; {
 		case underWay(last), mode == modeNone && last.GetStep() == stepDone:
@@ -127,7 +133,7 @@ func (a *Admin) AuthOutdated(t *background.Task, revision uint64) error {
 // Stop ends following, and leaves a read-only copy or a closed tenant. discard gives up a tenant's copy, although it
 // may be the only one.
 func (a *Admin) Stop(t *background.Task, discard bool) (*adminpb.FollowStatus, error) {
-	return a.cfg.target().stop(t, a, discard)
+	return a.rules.stop(t, discard)
 }
 
 // releaseBeforeStop is the last chance to release a fence, also a late one, because a stop erases the credentials.
@@ -138,45 +144,8 @@ func (a *Admin) releaseBeforeStop(t *background.Task, state *placementpb.FollowS
 	}
 }
 
-func (a *Admin) stopCluster(t *background.Task) (*adminpb.FollowStatus, error) {
-	current, err := a.cfg.Cluster.Read(t)
-	if err != nil {
-		return nil, err
-	}
-	if current.State.GetMode() == modePromoting {
-		return nil, errPromoting
-	}
-	a.releaseBeforeStop(t, current.State)
-	return a.update(t, func(d *draft) error {
-		switch d.state.Mode {
-		case modeNone, modeFenced:
-			return errNotFollower
-		case modePromoting:
-			return errPromoting
-		}
-		if midReload(d.state, d.record) {
-			return refuse("a load is changing this copy, which a stop would leave unusable; the load needs no source, so wait for its end")
-		}
-		d.failPromotion("following was stopped", a.cfg.date(t))
-		d.record.Halted, d.record.Suspect = "", false
-		d.leave(modeStopped)
-		return nil
-	})
-}
-
-// midReload reports whether only the snapshot that the follower task holds can make a formerly complete
-// copy complete again.
-func midReload(state *placementpb.FollowState, record *adminpb.FollowRecord) bool {
-	stage := load.Stage(record.Report.GetLoad().GetStage())
-	return record.EverLoaded && state.IncompleteUntil != 0 && stage != "" && stage != stageWaiting && stage != load.Downloading
-}
-
-// Fence makes this cluster read-only, or releases a follower's fence.
+// Fence makes this cluster read-only, or releases a follower's fence. It is not for a tenant's Admin.
 func (a *Admin) Fence(t *background.Task, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
-	return a.cfg.target().fence(t, a, r)
-}
-
-func (a *Admin) fenceCluster(t *background.Task, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
 	if r.Release && r.Token == 0 {
 		return nil, invalid("an operator's fence ends only by `hawser follow start` or `hawser follow promote --force`")
 	}

@@ -7,7 +7,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 )
 
@@ -18,18 +17,18 @@ const (
 	blindAuthRest = 100
 )
 
-// authPoll decides when a session fetches the users.
+// authPoll decides when a cluster fetches the users.
 type authPoll struct {
-	*session
+	*clusterCopy
 	// blindDue is when a source that cannot report changes is next asked. urgentDue is the earliest
 	// fetch for forwarded calls that wait for the users; it is not subject to the back-off.
 	blindDue, urgentDue time.Time
 	lastErr             error
 }
 
-func (s *session) newAuthPoll(now time.Time) *authPoll {
-	p := &authPoll{session: s, blindDue: now}
-	if s.record.AuthRevision != 0 || s.first.State.Mode == modeLoading {
+func (c *clusterCopy) newAuthPoll(now time.Time) *authPoll {
+	p := &authPoll{clusterCopy: c, blindDue: now}
+	if c.record.AuthRevision != 0 || c.first.State.Mode == modeLoading {
 		p.blindDue = now.Add(blindAuthPoll)
 	}
 	return p
@@ -59,77 +58,77 @@ func (p *authPoll) step(t *background.Task) (time.Duration, error) {
 
 // copyAuth fetches a snapshot if the users or roles have changed. blind says whether to do so when
 // the source cannot tell.
-func (s *session) copyAuth(t *background.Task, blind bool) (fetched, changed bool, err error) {
-	release, ok := s.take(t, &s.authTurn)
+func (c *clusterCopy) copyAuth(t *background.Task, blind bool) (fetched, changed bool, err error) {
+	release, ok := c.take(t, &c.authTurn)
 	if !ok {
 		return false, false, errEnded
 	}
 	defer release()
-	known, current, err := s.writer.authIsCurrent(t)
+	known, current, err := c.hasSourceUsers(t)
 	if err == nil && (!known || current) {
-		err = s.setBlind(t, !known)
+		err = c.setBlind(t, !known)
 	}
 	if err != nil || known && current || !known && !blind {
 		return false, false, err
 	}
-	auth, err := s.source.AuthSnapshot(t, s.Load)
+	auth, err := c.source.AuthSnapshot(t, c.Load)
 	if err != nil {
 		return true, false, fmt.Errorf("fetch a snapshot for the source's users: %w", err)
 	}
-	changed, err = s.writer.storeAuth(t, auth)
+	changed, err = c.replaceUsers(t, auth)
 	return true, changed, err
 }
 
 // setBlind records whether the source cannot report changes of its users, before any key relies on that.
-func (s *session) setBlind(t *background.Task, blind bool) error {
-	if s.order.blind.Load() == blind {
+func (c *clusterCopy) setBlind(t *background.Task, blind bool) error {
+	if c.order.blind.Load() == blind {
 		return nil
 	}
-	err := s.update(t, func(d *draft) error {
+	err := c.update(t, func(d *draft) error {
 		d.record.AuthBlind = blind
 		return nil
 	})
 	if err == nil {
-		s.order.blind.Store(blind)
+		c.order.blind.Store(blind)
 	}
 	return err
 }
 
-// replaceUsers is localCopy.storeAuth for a cluster.
-func (s *session) replaceUsers(t *background.Task, writer *ingest.Writer, auth load.Auth) (changed bool, err error) {
-	if err := s.admitUsers(t, &auth); err != nil {
+// replaceUsers replaces the users and roles with those of a snapshot.
+func (c *clusterCopy) replaceUsers(t *background.Task, auth load.Auth) (changed bool, err error) {
+	if err := c.admitUsers(t, &auth); err != nil {
 		return false, err
 	}
 	if auth.State != nil {
-		if err := writer.SetAuth(t, auth.State); err != nil {
+		if err := c.ingests.SetAuth(t, auth.State); err != nil {
 			return false, fmt.Errorf("copy the source's users: %w", err)
 		}
 	}
-	s.order.usersStored(auth)
-	err = s.update(t, func(d *draft) error {
+	c.order.usersStored(auth)
+	err = c.update(t, func(d *draft) error {
 		changed = d.setAuth(auth) || changed
 		return nil
 	})
 	if changed {
-		s.Logger.Info("copied the source's users and roles", zap.Uint64("auth-revision", auth.Revision))
-		s.logAuthWarnings(auth)
+		c.Logger.Info("copied the source's users and roles", zap.Uint64("auth-revision", auth.Revision))
+		c.logAuthWarnings(auth)
 	}
 	return changed, err
 }
 
-// hasSourceUsers is localCopy.authIsCurrent for a cluster.
-func (s *session) hasSourceUsers(t *background.Task) (known, current bool, err error) {
-	status, err := s.source.Auth(t)
+// hasSourceUsers reports whether the source can tell, and if so whether the copy has its current users.
+func (c *clusterCopy) hasSourceUsers(t *background.Task) (known, current bool, err error) {
+	status, err := c.source.Auth(t)
 	if err != nil {
 		return false, false, fmt.Errorf("read the source's auth revision: %w", err)
 	}
-	here, err := s.Cluster.Read(t)
+	here, err := c.Cluster.Read(t)
 	if err != nil {
 		return false, false, err
 	}
 	record := RecordOf(here.State)
 	// The record is written after the users, so an interrupted load may have left older ones than it names.
-	older := s.Users != nil && s.Users().Revision() < status.Revision
+	older := c.Users().Revision() < status.Revision
 	return status.Revision != 0, !older && status == AuthStatus{record.AuthRevision, record.AuthEnabled}, nil
 }
 
@@ -140,8 +139,8 @@ func (d *draft) setAuth(auth load.Auth) (changed bool) {
 	return before != AuthStatus{d.record.AuthRevision, d.record.AuthEnabled}
 }
 
-func (s *session) logAuthWarnings(auth load.Auth) {
+func (c *clusterCopy) logAuthWarnings(auth load.Auth) {
 	for _, warning := range auth.Warnings {
-		s.Logger.Warn("the copy of the source's users and roles differs", zap.String("difference", warning))
+		c.Logger.Warn("the copy of the source's users and roles differs", zap.String("difference", warning))
 	}
 }

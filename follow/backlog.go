@@ -55,17 +55,10 @@ func (b backlog) favoursSnapshot(watchRevisions int64) bool {
 
 func (s *session) watchRevisions() int64 { return cmp.Or(s.WatchRevisions, defaultWatchRevisions) }
 
-// sizer returns nil if every backlog should come by watch. Hawser reads its history in pages.
-func (s *session) sizer() Sizer {
-	if s.identity.Hawser {
-		return nil
-	}
-	return s.abilities.sizer
-}
-
-// measureBacklog is backlogAt for a caller that does not know the source's compacted revision.
+// measureBacklog is backlogAt for a caller that does not know the source's compacted revision. It finds none
+// at a Hawser, which reads its history in pages.
 func (s *session) measureBacklog(t *background.Task) (backlog, error) {
-	if s.sizer() == nil {
+	if s.identity.Hawser {
 		return backlog{}, nil
 	}
 	compacted, err := s.source.Compacted(t, max(s.first.Compacted, 0))
@@ -77,7 +70,7 @@ func (s *session) measureBacklog(t *background.Task) (backlog, error) {
 
 // backlogAt samples the size of a source that is compacted at a revision, and returns the backlog.
 func (s *session) backlogAt(t *background.Task, compacted int64) (backlog, error) {
-	size, err := s.sizer().Size(t)
+	size, err := s.source.Size(t)
 	if err != nil {
 		return backlog{}, fmt.Errorf("read the source's size: %w", err)
 	}
@@ -86,38 +79,37 @@ func (s *session) backlogAt(t *background.Task, compacted int64) (backlog, error
 }
 
 // replayBacklog takes the backlog from snapshots for as long as that is cheaper, and each halves it.
-// It reports whether it has applied one. loaded means that the session has just had a snapshot, or
-// that the source lacks the copy's last event.
-func (s *session) replayBacklog(t *background.Task, loaded bool) (replayed bool, err error) {
+// It takes and returns witnessed, as of target.load. replay fetches and applies one snapshot.
+func (s *session) replayBacklog(t *background.Task, witnessed bool, replay func(*background.Task) error) (bool, error) {
 	if s.record.Promotion.GetStep() == stepSwitching {
-		return false, nil // Requests are held, and the copy was close.
+		return witnessed, nil // Requests are held, and the copy was close.
 	}
 	for last := int64(math.MaxInt64); ; {
 		b, err := s.measureBacklog(t)
 		if s.watchedBacklog = b.revisions; err != nil || !b.favoursSnapshot(s.watchRevisions()) || b.revisions > last/2 {
-			return replayed, err
+			return witnessed, err
 		}
-		if !loaded && !replayed {
+		if !witnessed { // The session has not just had a snapshot.
 			if err := s.rest(t, &s.backoffs.load); err != nil {
 				return false, err
 			}
 		}
 		s.Logger.Info("catching up from a snapshot, because a watch would hold up the source's writes",
 			zap.Int64("revisions", b.revisions), zap.Int64("estimated-bytes", b.bytes))
-		if err := s.replaySnapshot(t); load.CannotReceive(err) {
+		if err := replay(t); load.CannotReceive(err) {
 			s.Logger.Warn("cannot catch up from a snapshot; the watch may hold up the source's writes", zap.Error(err))
-			return replayed, nil
+			return witnessed, nil
 		} else if err != nil {
-			return replayed, err
+			return witnessed, err
 		}
-		last, replayed = b.revisions, true
+		last, witnessed = b.revisions, true
 	}
 }
 
 // checkBacklog ends a session whose stream has fallen so far behind that the next should begin with a
 // snapshot. A backlog that was left to the watch must double first.
 func (s *session) checkBacklog(t *background.Task, compacted int64) error {
-	if s.sizer() == nil {
+	if s.identity.Hawser {
 		return nil
 	}
 	b, err := s.backlogAt(t, compacted)

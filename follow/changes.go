@@ -3,7 +3,6 @@ package follow
 import (
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -11,9 +10,8 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
-	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/internal/upstream"
 )
 
 // stallTimeout is how long a stream may be silent while the source is ahead. A dead connection is
@@ -24,10 +22,7 @@ const stallTimeout = time.Minute
 // does not apply with forwarding, where every write waits for its batch.
 const batchInterval = 25 * time.Millisecond
 
-// stageWaiting is the pause before a repeated load.
-const stageWaiting load.Stage = "waiting"
-
-// copyChanges is the first task of a session. It starts the polls.
+// copyChanges is the first task of a session.
 func (s *session) copyChanges(t *background.Task) (err error) {
 	if err := s.identify(t); err != nil {
 		return err
@@ -44,20 +39,17 @@ func (s *session) copyChanges(t *background.Task) (err error) {
 			s.stream.Close()
 		}
 	}()
-	witnessed, err := s.prepare(t)
+	witnessed, err := s.target.load(t)
 	if err != nil {
 		return err
 	}
-	replayed := false
-	if s.stream != nil { // A load has spooled the backlog, which then costs the source nothing.
-		s.watchedBacklog = math.MaxInt64 / 2
-	} else if replayed, err = s.replayBacklog(t, witnessed); err != nil {
-		return err
-	}
-	// The stream repeats the last applied revision. Its events witness that the history is the same,
-	// and old versions of etcd lose the deletes of a watch's first revision if that is compacted.
-	from := s.writer.Revision()
-	s.writer.saw(from, Changes{})
+	return s.target.apply(t, witnessed)
+}
+
+// goLive opens the stream, unless a load has, and starts the polls. from is the last applied revision, which the stream
+// repeats. Its events witness that the history is the same, and old versions of etcd lose the deletes of a watch's
+// first revision if that is compacted. compact is that of startPolls.
+func (s *session) goLive(t *background.Task, from int64, compact func(*background.Task, int64) (int64, error)) error {
 	if s.stream == nil {
 		stream, err := s.source.Watch(t, from)
 		if err != nil {
@@ -68,9 +60,9 @@ func (s *session) copyChanges(t *background.Task) (err error) {
 	s.progress.setError(jobChanges, nil)
 	s.live.Store(true)
 	s.wake.Notify()
-	s.startPolls(t)
+	s.startPolls(t, compact)
 	s.Logger.Info("following the source", zap.Int64("revision", from))
-	return s.applyStream(t, from, witnessed || replayed)
+	return nil
 }
 
 // identify checks that the source is the cluster that was copied.
@@ -110,136 +102,14 @@ func (s *session) sourceRevision(t *background.Task) (int64, error) {
 	return revision, nil
 }
 
-// prepare makes the copy one that the source's stream can continue. witnessed means that the
-// stream's first revision needs no check.
-func (s *session) prepare(t *background.Task) (witnessed bool, err error) {
-	if err := s.writer.open(t); err != nil {
-		return false, err
-	}
-	if err := s.checkMarks(t); err != nil {
-		return false, err
-	}
-	if s.first.State.Mode == modeLoading || s.record.Diverged {
-		return true, s.load(t, nil)
-	}
-	applied := s.writer.Revision()
-	compacted, held, err := s.sourceCompacted(t, applied-1)
-	if err != nil {
-		return false, err
-	}
-	if compacted <= applied {
-		// Only a read can tell whether a floor above the copy has removed history.
-		err := s.checkSample(t, applied)
-		if !errors.Is(err, mvcc.ErrCompacted) || held.GetHighestFloor() <= applied {
-			return compacted == applied, err
-		}
-		compacted = held.HighestFloor
-	}
-	err = fmt.Errorf("the source is compacted at revision %d and this copy is at %d, so it must load a snapshot again", compacted, applied)
-	if underWay(s.record.Promotion) {
-		return false, err
-	}
-	s.Logger.Warn("the source has compacted past this follower; loading a snapshot again", zap.Int64("compacted", compacted), zap.Int64("revision", applied))
-	s.progress.setError(jobChanges, err)
-	return true, s.load(t, err)
-}
-
-// load brings the copy to a snapshot of the source. A complete copy serves until that has arrived.
-// The status shows the reason, which may be nil.
-func (s *session) load(t *background.Task, reason error) error {
-	s.progress.setLoad(load.Progress{Stage: stageWaiting})
-	if err := s.rest(t, &s.backoffs.load); err != nil {
-		return err
-	}
-	s.progress.setError(jobChanges, reason)
-	endTurn, err := s.writer.awaitLoadTurn(t)
-	if err != nil {
-		return err
-	}
-	defer endTurn()
-	if _, err := s.measureBacklog(t); err != nil { // The backlog after the load is estimated from this size.
-		return err
-	}
-	if _, err := s.hold(t, 0); err != nil {
-		return err
-	}
-	if err := s.writer.beforeLoad(t); err != nil {
-		return err
-	}
-	opts := s.Load
-	opts.Progress = s.progress.setLoad
-	s.progress.setLoad(load.Progress{Stage: load.Downloading})
-	began := t.Now()
-	snapshot, err := s.download(t, opts)
-	download := t.Now().Sub(began)
-	defer func() { s.backoffs.load.worked(began, t.Now(), download) }()
-	if err != nil {
-		download = min(download, maxBackoff) // The source may have hung rather than worked.
-		return fmt.Errorf("fetch a snapshot: %w", err)
-	}
-	defer snapshot.Close()                  // Only scratch space is at stake.
-	if err := s.checkMarks(t); err != nil { // The snapshot may be from after a restore.
-		return err
-	}
-	if snapshot.Lineage, err = s.lineageOf(snapshot); err != nil {
-		return fmt.Errorf("read the snapshot: %w", err)
-	}
-	if err := s.writer.takeSnapshot(snapshot); err != nil {
-		return err
-	}
-	if p := promotedFrom(s.identity, s.ClusterID); p.GetForced() {
-		snapshot.Skipped = load.Skipped{After: p.Revision, Through: p.BumpedTo}
-	}
-	if err := s.update(t, func(d *draft) error {
-		d.failPromotion("the source has compacted past this copy", s.date(t))
-		d.state.Mode, d.record.Loaded = modeLoading, false
-		s.fillReport(t, d)
-		return nil
-	}); err != nil {
-		return err
-	}
-	if err := s.admitUsers(t, &snapshot.Auth); err != nil {
-		return err
-	}
-	if err := s.writer.load(t, snapshot, opts); err != nil {
-		return fmt.Errorf("load the snapshot: %w", err)
-	}
-	s.order.usersStored(snapshot.Auth)
-	s.logAuthWarnings(snapshot.Auth)
-	s.progress.setLoad(load.Progress{})
-	s.progress.setError(jobChanges, nil)
-	if err := s.update(t, func(d *draft) error {
-		d.state.Mode, d.record.Loaded, d.record.EverLoaded, d.record.Suspect = modeFollowing, true, true, false
-		d.record.Diverged, d.record.Shared, d.record.Discard, d.record.KeysAtRisk = false, false, false, 0
-		d.setAuth(snapshot.Auth)
-		s.fillReport(t, d)
-		return nil
-	}); err != nil {
-		return err
-	}
-	s.Logger.Info("loaded the source's snapshot", zap.Int64("revision", snapshot.Revision), zap.Int64("bytes", snapshot.Bytes))
-	return nil
-}
-
-// download fetches the source's snapshot at the copy's pace.
-func (s *session) download(t *background.Task, opts load.Options) (*load.Snapshot, error) {
-	report, rest := opts.Progress, s.writer.pacer(t)
-	opts.Progress = func(p load.Progress) {
-		report(p)
-		rest()
-	}
-	return s.source.Snapshot(t, opts)
-}
-
-// applyStream applies everything that has arrived as one batch, so batches grow with the rate.
-func (s *session) applyStream(t *background.Task, from int64, witnessed bool) error {
+// applyStream passes everything that has arrived to apply as one batch, so batches grow with the rate.
+func (s *session) applyStream(t *background.Task, stream upstream.Stream, from int64, witnessed bool, apply func(batch upstream.Changes, arrived time.Time) error) error {
 	last, heard := from, t.Now()
 	for !s.ended() {
-		changes, err := s.stream.Next(t, time.Second)
+		changes, err := stream.Next(t, time.Second)
 		if err != nil {
 			return fmt.Errorf("watch the source: %w", err)
 		}
-		s.writer.saw(from, changes)
 		applied, events := s.writer.Revision(), changes.Events
 		if len(events) > 0 || changes.Through > applied {
 			s.progress.heard(t.Now()) // An overloaded source can commit while its reads time out.
@@ -265,19 +135,18 @@ func (s *session) applyStream(t *background.Task, from int64, witnessed bool) er
 		if last, err = s.checkOrder(events, from, last); err != nil {
 			return err
 		}
-		if err := s.awaitUsers(t, events); err != nil {
+		if len(events) > 0 {
+			s.received.Store(last)
+		}
+		if err := apply(upstream.Changes{Events: events, Through: max(changes.Through, applied)}, heard); err != nil {
 			return err
 		}
-		if err := s.apply(t, events, max(changes.Through, applied)); err != nil {
-			return err
-		}
-		s.writer.gather(t, heard)
 	}
 	return nil
 }
 
-// apply commits events, as ingest.Writer.Apply does, and wakes the tasks that wait for them.
-func (s *session) apply(t *background.Task, events []*mvccpb.Event, through int64) error {
+// commit writes events, as ingest.Writer.Apply does, and wakes the tasks that wait for them.
+func (s *session) commit(t *background.Task, events []*mvccpb.Event, through int64) error {
 	s.leaseChecks.note(events)
 	if err := s.writer.Apply(t, events, through); err != nil {
 		// A full disk lasts, and each session has the source count its keys and scan its history.

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -35,23 +34,18 @@ func differs(key []byte, revision int64, how string) error {
 
 // page is the result of comparing consecutive keys.
 type page struct {
-	keys, bytes int64
+	// ours and theirs have the same keys.
+	ours, theirs []*mvccpb.KeyValue
 	// next is nil after the last page.
 	next []byte
-	// unfit is the result of localCopy.checkShown. It stands in the way of a promotion, but not of following.
-	unfit error
-	// leased has a key for each lease on the page.
-	leased map[int64][]byte
 }
 
 // compareAll compares every key, each page at the revision that is applied by then. It thus needs no
-// revision to stay uncompacted for long. For a promotion, it also compares what tenants are shown, and checks that
-// the leases of a tenant come along.
-func (s *session) compareAll(t *background.Task, forPromotion bool) (keys int64, err error) {
+// revision to stay uncompacted for long. It passes each page that has no difference to visit.
+func (s *session) compareAll(t *background.Task, visit func(page) error) (keys int64, err error) {
 	maxKeys := cmp.Or(s.PageKeys, defaultPageKeys)
 	start, limit, attempts := firstKey, min(sampleKeys, maxKeys), 0
-	leased := map[int64][]byte{}
-	for rest := s.writer.pacer(t); start != nil; rest() {
+	for start != nil {
 		s.progress.setCompared(keys)
 		p, err := s.comparePage(t, start, limit, s.writer.Revision())
 		if err != nil {
@@ -61,22 +55,23 @@ func (s *session) compareAll(t *background.Task, forPromotion bool) (keys int64,
 			limit = max(limit/4, 1) // It may have been too large.
 			continue
 		}
-		if forPromotion && p.unfit != nil {
-			return 0, p.unfit
+		if err := visit(p); err != nil {
+			return 0, err
 		}
-		if forPromotion && s.identity.Host != 0 {
-			maps.Copy(leased, p.leased)
+		n, size := int64(len(p.ours)), 0
+		for _, kv := range p.ours {
+			size += len(kv.Key) + len(kv.Value)
 		}
-		start, keys, attempts = p.next, keys+p.keys, 0
-		limit = max(min(p.keys*pageBytes/max(p.bytes, 1), 4*limit, maxKeys), 1)
+		start, keys, attempts = p.next, keys+n, 0
+		limit = max(min(n*pageBytes/int64(max(size, 1)), 4*limit, maxKeys), 1)
 	}
-	return keys, s.checkOwnLeases(t, leased)
+	return keys, nil
 }
 
 // comparePage asks the source only for the span of the local page, because etcd visits every key of
 // a span whatever the limit.
 func (s *session) comparePage(t *background.Task, start []byte, limit, revision int64) (p page, err error) {
-	ours, err := s.writer.Range(t, &pb.RangeRequest{Key: start, RangeEnd: firstKey, Limit: limit, Revision: revision})
+	ours, err := s.read(t, &pb.RangeRequest{Key: start, RangeEnd: firstKey, Limit: limit, Revision: revision})
 	if err != nil {
 		return p, fmt.Errorf("read this cluster's keys: %w", err)
 	}
@@ -92,17 +87,10 @@ func (s *session) comparePage(t *background.Task, start []byte, limit, revision 
 	if theirs.More && int64(len(theirs.Kvs)) <= limit {
 		return p, errors.New("the source shortened a page of keys")
 	}
-	p.leased = map[int64][]byte{}
-	for _, kv := range ours.Kvs {
-		if kv.Lease != 0 {
-			p.leased[kv.Lease] = bytes.Clone(kv.Key)
-		}
-		p.keys, p.bytes = p.keys+1, p.bytes+int64(len(kv.Key)+len(kv.Value))
-	}
 	if key := firstUnmatched(ours.Kvs, theirs.Kvs); key != nil {
 		return p, s.confirmUnmatched(t, key, revision)
 	}
-	p.unfit = s.writer.checkShown(ours.Kvs, theirs.Kvs)
+	p.ours, p.theirs = ours.Kvs, theirs.Kvs
 	return p, compareKeys(ours.Kvs, theirs.Kvs, revision)
 }
 
@@ -122,16 +110,22 @@ func firstUnmatched(a, b []*mvccpb.KeyValue) []byte {
 // confirmUnmatched gets a key that one side did not list, because wrong counts can hide a key from a
 // list but not from a get. It returns the difference, or else an error that is worth a retry.
 func (s *session) confirmUnmatched(t *background.Task, key []byte, revision int64) error {
-	get := &pb.RangeRequest{Key: key, Revision: revision}
-	ours, err := s.writer.Range(t, get)
+	ours, theirs, err := s.readBoth(t, &pb.RangeRequest{Key: key, Revision: revision})
 	if err != nil {
-		return fmt.Errorf("read this cluster's keys: %w", err)
-	}
-	theirs, err := s.source.Range(t, get)
-	if err != nil {
-		return fmt.Errorf("read the source's keys: %w", err)
+		return err
 	}
 	return cmp.Or(compareKeys(ours.Kvs, theirs.Kvs, revision), fmt.Errorf("a list omitted the key %.100q; run 'hawser range check'", key))
+}
+
+// readBoth sends one request to the copy and to the source.
+func (s *session) readBoth(t *background.Task, r *pb.RangeRequest) (ours, theirs *pb.RangeResponse, err error) {
+	if ours, err = s.read(t, r); err != nil {
+		return nil, nil, fmt.Errorf("read this cluster's keys: %w", err)
+	}
+	if theirs, err = s.source.Range(t, r); err != nil {
+		return nil, nil, fmt.Errorf("read the source's keys: %w", err)
+	}
+	return ours, theirs, nil
 }
 
 // compareKeys returns the first difference between two ascending lists. A tenant's copy may have no mod revisions.
@@ -154,11 +148,11 @@ func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) error {
 
 // checkSample compares the number of keys and the first few. A restored source can have the same
 // cluster ID, and can have passed the copy's revision again.
-func (s *session) checkSample(t *background.Task, revision int64) error {
+func (s *session) checkSample(t *background.Task, revision int64, compareAll func(*background.Task) error) error {
 	// A count takes time that grows with the store. While requests are held, it adds little to the
 	// comparison of all keys, if that is recent.
 	if p := s.record.Promotion; p.GetStep() != stepSwitching || s.date(t).Sub(time.UnixMilli(p.HeldUnixMs)).Abs() > catchUpTimeout {
-		if err := s.checkCount(t, revision); err != nil {
+		if err := s.checkCount(t, revision, compareAll); err != nil {
 			return err
 		}
 	}
@@ -168,27 +162,18 @@ func (s *session) checkSample(t *background.Task, revision int64) error {
 
 // checkCount compares the number of keys. A count is derived state on either side, so only the keys
 // themselves can confirm a difference and halt the follower.
-func (s *session) checkCount(t *background.Task, revision int64) error {
-	count := &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true, Revision: revision}
-	ours, err := s.writer.Range(t, count)
-	if err != nil {
-		return fmt.Errorf("count this cluster's keys: %w", err)
+func (s *session) checkCount(t *background.Task, revision int64, compareAll func(*background.Task) error) error {
+	ours, theirs, err := s.readBoth(t, &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true, Revision: revision})
+	if err != nil || ours.Count == theirs.Count {
+		return err
 	}
-	theirs, err := s.source.Range(t, count)
-	if err != nil {
-		return fmt.Errorf("count the source's keys: %w", err)
-	}
-	if ours.Count == theirs.Count {
-		return nil
-	}
-	_, err = s.compareAll(t, false)
-	return otherHistory(err)
+	return otherHistory(compareAll(t))
 }
 
 // checkEvent compares the last event of an applied revision with the copy.
 func (s *session) checkEvent(t *background.Task, e *mvccpb.Event) error {
 	revision := e.Kv.ModRevision
-	ours, err := s.writer.Range(t, &pb.RangeRequest{Key: e.Kv.Key, Revision: revision})
+	ours, err := s.read(t, &pb.RangeRequest{Key: e.Kv.Key, Revision: revision})
 	if err != nil {
 		return fmt.Errorf("read this cluster's keys: %w", err)
 	}

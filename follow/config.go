@@ -10,7 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -18,7 +18,7 @@ import (
 
 // Options are the parts in which a server and the simulation differ.
 type Options struct {
-	// Dial checks the settings and does not wait. If it is nil, the node cannot follow.
+	// Dial checks the settings and does not wait.
 	Dial func(*adminpb.FollowSource) (Source, error)
 	// Load has no Progress: the follower sets its own.
 	Load load.Options
@@ -49,50 +49,34 @@ type Config struct {
 	Changed func(t *background.Task, after, through int64) (bool, error)
 	// RaiseFloors raises those floors of this cluster that are lower, as the writer with a token.
 	RaiseFloors func(t *background.Task, writer uint64, floors []*placementpb.Floor) error
-	// HasAuth reports whether this cluster has a user or a role.
-	HasAuth func() bool
-	// Users returns this node's auth state, which is current after a call of Cluster. nil means no users.
+	// Users returns this node's auth state, which is current after a call of Cluster.
 	Users func() *auth.State
-	// Date converts a time of this server to the date on which the cluster agrees. nil: the wall clock.
+	// Date converts a time of this server to the date on which the cluster agrees.
 	Date func(time.Time) time.Time
-	// ClientURLs, unless nil, returns those that the members advertise.
+	// ClientURLs returns those that the members advertise.
 	ClientURLs func() []string
 	Logger     *zap.Logger
-
-	// tenant is nil unless the follower is one. Cluster then has that tenant's state.
-	tenant *tenantTarget
-}
-
-// target returns what follows the source.
-func (c *Config) target() target {
-	if c.tenant != nil {
-		return c.tenant
-	}
-	return clusterTarget{}
 }
 
 // date returns the time for the follow state, which other servers and later sessions read.
-func (c *Config) date(t *background.Task) time.Time { return clusterclock.Convert(c.Date, t.Now()) }
+func (c *Config) date(t *background.Task) time.Time { return c.Date(t.Now()) }
 
 // connect returns an identified source, which the caller closes.
-func (c *Config) connect(t *background.Task, settings *adminpb.FollowSource) (Source, Identity, error) {
-	if c.Dial == nil {
-		return nil, Identity{}, refuse("this server cannot connect to a source")
-	}
+func (c *Config) connect(t *background.Task, settings *adminpb.FollowSource) (Source, upstream.Identity, error) {
 	source, err := c.Dial(settings)
 	if err != nil {
-		return nil, Identity{}, invalid("%v", err)
+		return nil, upstream.Identity{}, invalid("%v", err)
 	}
 	id, err := source.Identify(t)
 	if err != nil {
 		source.Close()
-		return nil, Identity{}, err
+		return nil, upstream.Identity{}, err
 	}
 	return source, id, nil
 }
 
 // checkWritable rejects a source that does not decide its own history.
-func checkWritable(id Identity) error {
+func checkWritable(id upstream.Identity) error {
 	if phase := id.Status.GetPhase(); phase != adminpb.FollowPhase_FOLLOW_PHASE_NONE && phase != adminpb.FollowPhase_FOLLOW_PHASE_FENCED {
 		if id.Host != 0 { // A tenant is not told of which cluster.
 			return ErrSourceFollows
@@ -103,7 +87,7 @@ func checkWritable(id Identity) error {
 }
 
 // promotedFrom returns the promotion by which the source took the place of a cluster, or nil.
-func promotedFrom(id Identity, clusterID uint64) *adminpb.FollowPromotion {
+func promotedFrom(id upstream.Identity, clusterID uint64) *adminpb.FollowPromotion {
 	if p := id.Status.GetPromotion(); p.GetStep() == adminpb.FollowPromotion_STEP_DONE && p.SourceClusterId == clusterID {
 		return p
 	}

@@ -105,14 +105,14 @@ func (s *session) foreignFence(token uint64) error {
 
 // checkFences requires that the source has no fence but the given one, and has that if wanted. Of
 // two followers that promote at once, at least one thus fails.
-func (s *session) checkFences(t *background.Task, own uint64, wanted bool) error {
-	tokens, err := s.source.Fences(t)
+func (a *attempt) checkFences(t *background.Task, own uint64, wanted bool) error {
+	tokens, err := a.source.Fences(t)
 	if err != nil {
 		return fmt.Errorf("list the source's fences: %w", err)
 	}
 	for _, token := range tokens {
 		if token != own {
-			return s.foreignFence(token)
+			return a.foreignFence(token)
 		}
 		wanted = false
 	}

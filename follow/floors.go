@@ -12,12 +12,9 @@ import (
 )
 
 // hold takes or renews this cluster's hold at a revision, or with 0 at the source's current one. It returns
-// nil if the source knows no holds.
+// nil for etcd and for a tenant.
 func (s *session) hold(t *background.Task, revision int64) (*adminpb.HoldResponse, error) {
-	if s.abilities.holder == nil {
-		return nil, nil
-	}
-	held, err := s.abilities.holder.Hold(t, &adminpb.HoldRequest{Owner: fmt.Sprintf("standby %x", s.ClusterID), Revision: revision})
+	held, err := s.source.Hold(t, &adminpb.HoldRequest{Owner: fmt.Sprintf("standby %x", s.ClusterID), Revision: revision})
 	if err != nil {
 		return nil, fmt.Errorf("hold the source's history: %w", err)
 	}
@@ -25,7 +22,7 @@ func (s *session) hold(t *background.Task, revision int64) (*adminpb.HoldRespons
 }
 
 // sourceCompacted renews the hold, and returns the greater of known and the source's compacted revision.
-// held has its floors, and is nil if it knows no holds.
+// held has its floors, and may be nil.
 func (s *session) sourceCompacted(t *background.Task, known int64) (compacted int64, held *adminpb.HoldResponse, _ error) {
 	applied := s.writer.Revision()
 	held, err := s.hold(t, applied)
@@ -45,18 +42,29 @@ func (s *session) sourceCompacted(t *background.Task, known int64) (compacted in
 	return max(held.Compacted, known), held, nil
 }
 
-// tenants returns this cluster's.
-func (s *session) tenants() *placementpb.TenantSet {
-	if s.Users == nil {
-		return nil
+// copyCompaction compacts as far as the source has, each tenant by itself, and returns the last revision
+// at which it has compacted all keys.
+func (c *clusterCopy) copyCompaction(t *background.Task, compacted int64) (int64, error) {
+	revision, held, err := c.sourceCompacted(t, max(compacted, 0))
+	if err != nil {
+		return compacted, err
 	}
-	return s.Users().Tenants()
+	if floors := held.GetFloors(); len(floors) > 0 && c.Users().Tenants().Len() > 0 {
+		return compacted, c.copyFloors(t, floors)
+	}
+	if revision = min(revision, c.writer.Revision()); revision <= max(compacted, 0) {
+		return compacted, nil
+	}
+	if err := c.ingests.Compact(t, revision); err != nil {
+		return compacted, fmt.Errorf("compact at revision %d: %w", revision, err)
+	}
+	return revision, nil
 }
 
 // copyFloors raises the floors to the source's, as far as the copy has come. The compacted revision follows
 // the lowest.
-func (s *session) copyFloors(t *background.Task, source placementpb.Floors) error {
-	tenants, applied, floors := s.tenants(), s.writer.Revision(), placementpb.Floors{}
+func (c *clusterCopy) copyFloors(t *background.Task, source placementpb.Floors) error {
+	tenants, applied, floors := c.Users().Tenants(), c.writer.Revision(), placementpb.Floors{}
 	complete := true
 	for _, f := range source.List() {
 		if f.Tenant == 0 || tenants.ByID(f.Tenant) != nil {
@@ -68,12 +76,12 @@ func (s *session) copyFloors(t *background.Task, source placementpb.Floors) erro
 	if !complete { // The keys of a tenant that has yet to arrive count as outside here.
 		delete(floors, 0)
 	}
-	if maps.Equal(floors, s.floors) {
+	if maps.Equal(floors, c.floors) {
 		return nil
 	}
-	if err := s.RaiseFloors(t, s.first.State.Writer, floors.List()); err != nil {
+	if err := c.RaiseFloors(t, c.first.State.Writer, floors.List()); err != nil {
 		return fmt.Errorf("compact the tenants: %w", err)
 	}
-	s.floors = floors
+	c.floors = floors
 	return nil
 }

@@ -22,7 +22,7 @@ const (
 var errSourceAnswers = refuse("the source still answers, so both clusters would accept writes; promote without --force, or run `hawser follow stop` first")
 
 // force promotes without the source. allowExposed skips checkExposure.
-func (a *Admin) force(t *background.Task, bump int64, allowExposed bool) (*adminpb.FollowStatus, error) {
+func (a clusterRules) force(t *background.Task, bump int64, allowExposed bool) (*adminpb.FollowStatus, error) {
 	// Stopping first makes the revision final, so the promotion can record it.
 	if err := a.stopIfSourceIsGone(t, allowExposed); err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (a *Admin) force(t *background.Task, bump int64, allowExposed bool) (*admin
 					return err
 				}
 			}
-			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision, exposure.LastGranted(a.cfg.users().Grants()))
+			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision, exposure.LastGranted(a.cfg.Users().Grants()))
 			p.CompleteUnixMs = report.CompleteUnixMs
 		}
 		d.bump = bump + max(p.SourceRevision-d.revision, 0)
@@ -78,7 +78,7 @@ func checkForcible(state *placementpb.FollowState, record *adminpb.FollowRecord)
 
 // stopIfSourceIsGone keeps a mistaken --force from making two writers. Either this node or that of the
 // follower task may be the only one that is cut off, so both must find the source silent.
-func (a *Admin) stopIfSourceIsGone(t *background.Task, allowExposed bool) error {
+func (a clusterRules) stopIfSourceIsGone(t *background.Task, allowExposed bool) error {
 	began := a.cfg.date(t)
 	current, err := a.cfg.Cluster.Read(t)
 	if err != nil || !active(current.State.GetMode()) {

@@ -143,8 +143,8 @@ func (s *session) addLeases(t *background.Task, local []ingest.Lease, listed []i
 }
 
 // copyFinalLeases is copyLeases for a source that is fenced and drained, so no order of reads matters.
-func (s *session) copyFinalLeases(t *background.Task, list func() ([]int64, error)) error {
-	local, asOf, err := s.writer.Leases(t)
+func (a *attempt) copyFinalLeases(t *background.Task, list func() ([]int64, error)) error {
+	local, asOf, err := a.writer.Leases(t)
 	if err != nil {
 		return fmt.Errorf("list this cluster's leases: %w", err)
 	}
@@ -152,10 +152,10 @@ func (s *session) copyFinalLeases(t *background.Task, list func() ([]int64, erro
 	if err != nil {
 		return err
 	}
-	named := s.leaseChecks.take()
-	ended, err := s.addLeases(t, local, listed, func(id int64) bool { return named[id] })
+	named := a.leaseChecks.take()
+	ended, err := a.addLeases(t, local, listed, func(id int64) bool { return named[id] })
 	if err != nil {
 		return err
 	}
-	return s.writer.DropLeases(t, ended, asOf)
+	return a.writer.DropLeases(t, ended, asOf)
 }

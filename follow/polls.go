@@ -2,7 +2,6 @@ package follow
 
 import (
 	"errors"
-	"fmt"
 	"time"
 
 	"go.uber.org/zap"
@@ -34,12 +33,10 @@ func (s *session) pollRevision(t *background.Task) error {
 	return nil
 }
 
-// startPolls copies the state that no watch reports.
-func (s *session) startPolls(t *background.Task) {
+// startPolls copies the leases and the compactions, which no watch reports. compact takes and returns the last
+// revision at which the source has compacted all keys.
+func (s *session) startPolls(t *background.Task, compact func(*background.Task, int64) (int64, error)) {
 	s.spawn(t, s.report)
-	if s.identity.Host != 0 && s.writer.servesReads() {
-		s.spawn(t, s.paceProgress)
-	}
 	s.poll(t, jobLeases, func(t *background.Task) (time.Duration, error) {
 		release, ok := s.take(t, &s.leasesTurn)
 		if !ok {
@@ -50,15 +47,13 @@ func (s *session) startPolls(t *background.Task) {
 		return time.Duration(leases) * time.Second / leasesPerSecond, err
 	})
 
-	s.poll(t, jobAuth, s.newAuthPoll(t.Now()).step)
-
 	compacted := s.first.Compacted
 	s.poll(t, jobUpkeep, func(t *background.Task) (time.Duration, error) {
 		err := s.checkMarks(t)
 		if err != nil {
 			return 0, err
 		}
-		if compacted, err = s.writer.compact(t, compacted); err != nil {
+		if compacted, err = compact(t, compacted); err != nil {
 			return 0, err
 		}
 		return 0, s.checkBacklog(t, compacted)
@@ -87,23 +82,4 @@ func (s *session) poll(t *background.Task, j job, step func(*background.Task) (t
 			}
 		}
 	})
-}
-
-// copyCompaction compacts as far as the source has, each tenant by itself, and returns the last revision
-// at which it has compacted all keys.
-func (s *session) copyCompaction(t *background.Task, writer *ingest.Writer, compacted int64) (int64, error) {
-	revision, held, err := s.sourceCompacted(t, max(compacted, 0))
-	if err != nil {
-		return compacted, err
-	}
-	if floors := held.GetFloors(); len(floors) > 0 && s.tenants().Len() > 0 {
-		return compacted, s.copyFloors(t, floors)
-	}
-	if revision = min(revision, s.writer.Revision()); revision <= max(compacted, 0) {
-		return compacted, nil
-	}
-	if err := writer.Compact(t, revision); err != nil {
-		return compacted, fmt.Errorf("compact at revision %d: %w", revision, err)
-	}
-	return revision, nil
 }

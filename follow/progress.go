@@ -160,13 +160,12 @@ func (p *progress) report(date, now time.Time, applied int64) (_ *adminpb.Follow
 	}, p.comparedKeys
 }
 
-// fillReport puts the session's progress in a draft.
+// fillReport is all of target.fillReport for a cluster.
 func (s *session) fillReport(t *background.Task, d *draft) {
 	now := t.Now()
-	report, comparedKeys := s.progress.report(clusterclock.Convert(s.Date, now), now, s.writer.Revision())
+	report, comparedKeys := s.progress.report(s.Date(now), now, s.writer.Revision())
 	d.record.Report, report.NodeId = report, s.NodeID
 	d.record.Marks = s.marks.Load()
-	s.writer.report(d)
 	if p := d.record.Promotion; p.GetStep() == stepComparing {
 		p.ComparedKeys = comparedKeys
 	}
@@ -176,7 +175,7 @@ func (s *session) fillReport(t *background.Task, d *draft) {
 func (s *session) report(t *background.Task) error {
 	return s.update(t, func(d *draft) error {
 		last := d.record.Report
-		s.fillReport(t, d)
+		s.target.fillReport(t, d)
 		next := d.record.Report
 		idle := next.NodeId == last.NodeId && next.SourceRevision == last.SourceRevision && next.Error == last.Error &&
 			next.LagRevisions+last.LagRevisions == 0 && proto.Equal(next.Load, last.Load) && !underWay(d.record.Promotion) &&
@@ -191,7 +190,6 @@ func (s *session) report(t *background.Task) error {
 func (s *session) keepReporting(t *background.Task) error {
 	for s.pause(t, reportInterval) {
 		_ = s.report(t) // A missing report shows in the status, and the next one replaces it.
-		s.writer.reported(t)
 	}
 	return nil
 }

@@ -1,15 +1,18 @@
 package follow
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"time"
 
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
@@ -25,9 +28,25 @@ const QuietWindow = 15 * time.Second
 
 var errBehind = errors.New("this copy does not catch up with the source")
 
-// promote runs an attempt from its step to its end. After a failure the session goes on.
-func (s *session) promote(t *background.Task, p *adminpb.FollowPromotion) error {
-	cause := s.attempt(t, p)
+// attempt is one try at a promotion, from the step at which the session has found it. A target calls compare if that
+// is stepComparing, and then fence, confirm and commit.
+type attempt struct {
+	*session
+	*adminpb.FollowPromotion
+	token uint64
+	// final is the fenced source's last revision.
+	final int64
+	// held, fenced and drained are when those steps ended.
+	held, fenced, drained time.Time
+	// releaseLeases ends the turn that fence has taken.
+	releaseLeases func()
+}
+
+// runAttempt runs an attempt from its step to its end. After a failure the session goes on.
+func (s *session) runAttempt(t *background.Task, p *adminpb.FollowPromotion) error {
+	a := &attempt{session: s, FollowPromotion: proto.CloneOf(p), token: s.record.FenceBase + p.Attempt, releaseLeases: func() {}}
+	cause := s.target.promote(t, a)
+	a.releaseLeases()
 	if cause == nil {
 		s.end(nil)
 		return nil
@@ -48,66 +67,134 @@ func (s *session) promote(t *background.Task, p *adminpb.FollowPromotion) error 
 	return s.sweep(t, s.source, record)
 }
 
-func (s *session) attempt(t *background.Task, p *adminpb.FollowPromotion) error {
-	token, compared := s.record.FenceBase+p.Attempt, p.ComparedKeys
-	if p.Step == stepComparing {
-		var err error
-		if compared, err = s.compareWhileServing(t, token); err != nil {
-			return err
-		}
+// compare does the work that grows with the store, before any request is held. It passes each page of keys to visit.
+func (a *attempt) compare(t *background.Task, visit func(page) error) (err error) {
+	if a.identity.Proxy {
+		return errProxy
 	}
-	release, ok := s.take(t, &s.leasesTurn)
+	if err := a.sweep(t, a.source, RecordOf(a.Cluster.State())); err != nil {
+		return err
+	}
+	if err := a.checkFences(t, a.token, false); err != nil {
+		return err
+	}
+	if err := a.source.MayFence(t); err != nil {
+		return err
+	}
+	if err := a.catchUp(t); err != nil {
+		return err
+	}
+	leased := map[int64][]byte{}
+	if a.ComparedKeys, err = a.compareAll(t, func(p page) error {
+		for _, kv := range p.ours {
+			if kv.Lease != 0 && a.identity.Host != 0 {
+				leased[kv.Lease] = bytes.Clone(kv.Key)
+			}
+		}
+		return visit(p)
+	}); err != nil {
+		return err
+	}
+	if err := a.checkOwnLeases(t, leased); err != nil {
+		return err
+	}
+	release, ok := a.take(t, &a.leasesTurn)
 	if !ok {
 		return errEnded
 	}
 	defer release()
-	if p.Step == stepComparing {
-		if err := s.approach(t); err != nil {
-			return err
-		}
-		if err := s.advance(t, p, func(d *draft, p *adminpb.FollowPromotion) {
-			d.state.Mode, p.Step, p.ComparedKeys, p.HeldUnixMs = modePromoting, stepSwitching, compared, s.date(t).UnixMilli()
-		}); err != nil {
+	_, err = a.copyLeases(t, true)
+	return err
+}
+
+// hold leaves as little as possible for the pause, and then has all servers hold their requests.
+func (a *attempt) hold(t *background.Task) error {
+	if _, err := a.copyLeases(t, false); err != nil {
+		return err
+	}
+	if err := a.catchUp(t); err != nil {
+		return err
+	}
+	return a.advance(t, func(d *draft, p *adminpb.FollowPromotion) {
+		d.state.Mode, p.Step, p.ComparedKeys, p.HeldUnixMs = modePromoting, stepSwitching, a.ComparedKeys, a.date(t).UnixMilli()
+	})
+}
+
+// fence stops the source's writes, and brings the copy to its last keys and leases. It takes a fixed number of
+// round trips, whatever the size of the store.
+func (a *attempt) fence(t *background.Task) (err error) {
+	release, ok := a.take(t, &a.leasesTurn)
+	if !ok {
+		return errEnded
+	}
+	if a.releaseLeases = release; a.Step == stepComparing {
+		if err := a.hold(t); err != nil {
 			return err
 		}
 	}
-	held := t.Now()
-	if err := s.source.Fence(t, token); err != nil {
+	a.held = t.Now()
+	if err := a.source.Fence(t, a.token); err != nil {
 		return fmt.Errorf("fence the source: %w", err)
 	}
+	a.fenced = t.Now()
 	// A long list of leases is the slowest part of the pause, so it overlaps the drain.
-	fenced, leases := t.Now(), beside(t, s, s.listLeases)
-	final, err := s.drain(t)
-	if err != nil {
+	leases := beside(t, a.session, a.listLeases)
+	if a.final, err = a.drain(t); err != nil {
 		return err
 	}
-	drained := t.Now()
-	if err := s.compareFenced(t, token, final, leases); err != nil {
+	a.drained = t.Now()
+	if key := a.lastKey.Load(); key != nil {
+		// The copy of a tenant may have skipped final, which can be a neighbour's revision.
+		if _, err := a.comparePage(t, *key, sampleKeys, a.writer.Revision()); err != nil {
+			return err
+		}
+	}
+	return a.copyFinalLeases(t, leases)
+}
+
+// confirm requires that the source has this fence and no other, and has not changed behind it. The revision of a
+// source that is a tenant goes on rising, so there only an event counts.
+func (a *attempt) confirm(t *background.Task) (err error) {
+	if err := a.checkFences(t, a.token, true); err != nil {
 		return err
 	}
+	var revision int64
+	if a.identity.Host == 0 {
+		revision, err = a.sourceRevision(t)
+	} else if _, err = a.drain(t); err == nil {
+		revision = max(a.received.Load(), a.final)
+	}
+	if err == nil && revision != a.final {
+		return fmt.Errorf("the source went from revision %d to %d behind its fence", a.final, revision)
+	}
+	return err
+}
+
+// commit makes the target writable. cutover is nil unless that is a tenant which keeps the source's mod revisions.
+func (a *attempt) commit(t *background.Task, cutover *placementpb.Cutover) error {
 	checked := t.Now()
-	if err := s.advance(t, p, func(d *draft, p *adminpb.FollowPromotion) {
+	if err := a.advance(t, func(d *draft, p *adminpb.FollowPromotion) {
 		d.leave(modeNone)
-		s.writer.promoted(d, final)
-		p.Step, p.Revision, p.SourceRevision, p.FenceToken, p.FenceRemains = stepDone, final, final, token, false
-		p.EndedUnixMs = s.date(t).UnixMilli()
+		d.state.Cutover, d.record.LastChange = cutover, nil
+		p.Step, p.Revision, p.SourceRevision, p.FenceToken, p.FenceRemains = stepDone, a.final, a.final, a.token, false
+		p.EndedUnixMs = a.date(t).UnixMilli()
 		p.PauseMs = max(p.EndedUnixMs-p.HeldUnixMs, 0)
 	}); err != nil {
 		return err
 	}
-	s.Logger.Info("promoted this cluster", zap.Int64("revision", final), zap.Duration("fence", fenced.Sub(held)),
-		zap.Duration("drain", drained.Sub(fenced)), zap.Duration("compare", checked.Sub(drained)), zap.Duration("commit", t.Now().Sub(checked)))
-	if !s.identity.Hawser && FenceSuspendsAuth(s.identity.Version) && RecordOf(s.Cluster.State()).AuthEnabled {
-		s.Logger.Warn("the fenced etcd lets any client change its users and roles; stop it now", zap.String("version", storable(s.identity.Version)))
+	a.Logger.Info("promoted this cluster", zap.Int64("revision", a.final), zap.Duration("fence", a.fenced.Sub(a.held)),
+		zap.Duration("drain", a.drained.Sub(a.fenced)), zap.Duration("compare", checked.Sub(a.drained)), zap.Duration("commit", t.Now().Sub(checked)))
+	if !a.identity.Hawser && FenceSuspendsAuth(a.identity.Version) && RecordOf(a.Cluster.State()).AuthEnabled {
+		a.Logger.Warn("the fenced etcd lets any client change its users and roles; stop it now", zap.String("version", storable(a.identity.Version)))
 	}
 	return nil
 }
 
 // advance commits the next step of an attempt that is still under way.
-func (s *session) advance(t *background.Task, attempt *adminpb.FollowPromotion, edit func(*draft, *adminpb.FollowPromotion)) error {
-	return s.update(t, func(d *draft) error {
+func (a *attempt) advance(t *background.Task, edit func(*draft, *adminpb.FollowPromotion)) error {
+	return a.update(t, func(d *draft) error {
 		p := d.record.Promotion
-		if !underWay(p) || p.Attempt != attempt.Attempt {
+		if !underWay(p) || p.Attempt != a.Attempt {
 			return ingest.ErrDeposed
 		}
 		edit(d, p)
@@ -115,61 +202,14 @@ func (s *session) advance(t *background.Task, attempt *adminpb.FollowPromotion, 
 	})
 }
 
-// compareWhileServing does the work that grows with the store, before any request is held.
-func (s *session) compareWhileServing(t *background.Task, token uint64) (keys int64, err error) {
-	if s.identity.Hawser && s.identity.Status == nil {
-		return 0, errors.New("the source runs a release of Hawser that cannot be fenced; upgrade it first")
-	}
-	if s.identity.Proxy {
-		return 0, errProxy
-	}
-	if err := s.sweep(t, s.source, RecordOf(s.Cluster.State())); err != nil {
-		return 0, err
-	}
-	if err := s.checkFences(t, token, false); err != nil {
-		return 0, err
-	}
-	if err := s.checkConsent(t); err != nil {
-		return 0, err
-	}
-	if err := s.writer.checkSource(t); err != nil {
-		return 0, err
-	}
-	if err := s.catchUp(t); err != nil {
-		return 0, err
-	}
-	if keys, err = s.compareAll(t, true); err != nil {
-		return 0, err
-	}
-	release, ok := s.take(t, &s.leasesTurn)
-	if !ok {
-		return 0, errEnded
-	}
-	_, err = s.copyLeases(t, true)
-	release()
-	if err != nil {
-		return 0, err
-	}
-	_, _, err = s.copyAuth(t, true)
-	return keys, err
-}
-
-// approach leaves as little as possible for the pause.
-func (s *session) approach(t *background.Task) error {
-	if _, err := s.copyLeases(t, false); err != nil {
-		return err
-	}
-	return s.catchUp(t)
-}
-
-func (s *session) catchUp(t *background.Task) error {
+func (a *attempt) catchUp(t *background.Task) error {
 	for left := t.Countdown(catchUpTimeout); left() > 0; {
-		revision, err := s.sourceRevision(t)
+		revision, err := a.sourceRevision(t)
 		if err != nil {
 			return err
 		}
 		began := t.Now()
-		if !s.awaitRevision(t, revision, left()) {
+		if !a.awaitRevision(t, revision, left()) {
 			break
 		}
 		if t.Now().Sub(began) < closeLag {
@@ -180,34 +220,12 @@ func (s *session) catchUp(t *background.Task) error {
 }
 
 // drain returns the fenced source's last revision, once that is applied.
-func (s *session) drain(t *background.Task) (final int64, err error) {
-	if final, err = s.sourceRevision(t); err != nil {
+func (a *attempt) drain(t *background.Task) (final int64, err error) {
+	if final, err = a.sourceRevision(t); err != nil {
 		return 0, err
 	}
-	if !s.awaitRevision(t, final, drainTimeout) {
+	if !a.awaitRevision(t, final, drainTimeout) {
 		return 0, fmt.Errorf("the source's last revision, %d, did not arrive within %v", final, drainTimeout)
 	}
 	return final, nil
-}
-
-// compareFenced takes a fixed number of round trips, whatever the size of the store.
-func (s *session) compareFenced(t *background.Task, token uint64, final int64, leases func() ([]int64, error)) error {
-	if key := s.lastKey.Load(); key != nil {
-		// The copy of a tenant may have skipped final, which can be a neighbour's revision.
-		if _, err := s.comparePage(t, *key, sampleKeys, s.writer.Revision()); err != nil {
-			return err
-		}
-	}
-	if err := s.copyFinalLeases(t, leases); err != nil {
-		return err
-	}
-	if known, current, err := s.writer.authIsCurrent(t); err != nil {
-		return err
-	} else if known && !current {
-		return errors.New("the source's users or roles changed during the promotion")
-	}
-	if err := s.checkFences(t, token, true); err != nil {
-		return err
-	}
-	return s.checkStill(t, final)
 }

@@ -24,28 +24,19 @@ const (
 
 // replaySnapshot applies the revisions of a snapshot that the copy lacks, as the events that a watch
 // would have sent. The copy stays complete, so it goes on serving, and its watchers miss nothing.
-func (s *session) replaySnapshot(t *background.Task) error {
-	opts := s.Load
-	opts.Progress = func(p load.Progress) {
-		p.Stage = stageBacklog
-		s.progress.setLoad(p)
-	}
-	opts.Progress(load.Progress{})
+// It calls rest during the download, and begin before the first event, to copy what the polls cannot until the replay is over.
+func (s *session) replaySnapshot(t *background.Task, rest func(), begin func(*load.Snapshot) error) error {
+	s.showReplay(load.Progress{})
 	defer s.progress.setLoad(load.Progress{})
-	endTurn, err := s.writer.awaitLoadTurn(t)
-	if err != nil {
+	began := t.Now()
+	snapshot, cost, err := s.download(t, func(p load.Progress) {
+		s.showReplay(p)
+		rest()
+	})
+	if s.backoffs.load.worked(began, t.Now(), cost); err != nil {
 		return err
 	}
-	defer endTurn()
-	began := t.Now()
-	snapshot, err := s.download(t, opts)
-	download := t.Now().Sub(began)
-	if err != nil {
-		s.backoffs.load.worked(began, t.Now(), min(download, maxBackoff)) // The source may have hung rather than worked.
-		return fmt.Errorf("fetch a snapshot: %w", err)
-	}
 	defer snapshot.Close() // Only scratch space is at stake.
-	s.backoffs.load.worked(began, t.Now(), download)
 	switch applied := s.writer.Revision(); {
 	case snapshot.Revision < applied:
 		return load.ErrOldSnapshot
@@ -53,11 +44,17 @@ func (s *session) replaySnapshot(t *background.Task) error {
 		return fmt.Errorf("the source is compacted at revision %d and this copy is at %d", snapshot.Compacted, applied)
 	}
 	s.progress.setError(jobChanges, nil)
-	return s.replayVersions(t, snapshot, opts)
+	return s.replayVersions(t, snapshot, begin)
+}
+
+// showReplay puts the progress of a replay in the status.
+func (s *session) showReplay(p load.Progress) {
+	p.Stage = stageBacklog
+	s.progress.setLoad(p)
 }
 
 // replayVersions checks the copy's last event against the snapshot, and applies the later ones.
-func (s *session) replayVersions(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {
+func (s *session) replayVersions(t *background.Task, snapshot *load.Snapshot, begin func(*load.Snapshot) error) error {
 	var (
 		from    = s.writer.Revision()
 		last    = from
@@ -68,18 +65,22 @@ func (s *session) replayVersions(t *background.Task, snapshot *load.Snapshot, op
 		read    = load.Progress{Total: snapshot.Bytes}
 	)
 	flush := func(through int64) (err error) {
-		if !begun {
-			if begun, err = true, s.beginReplay(t, snapshot, witness); err != nil {
-				return err
-			}
+		if !begun && witness != nil {
+			err = s.checkEvent(t, witness)
+		}
+		if !begun && err == nil {
+			begun, err = true, begin(snapshot)
+		}
+		if err != nil {
+			return err
 		}
 		if last, err = s.checkOrder(batch, from, last); err != nil {
 			return err
 		}
 		events := batch
 		batch, size = nil, 0
-		opts.Progress(read)
-		return s.apply(t, events, min(through, last))
+		s.showReplay(read)
+		return s.commit(t, events, min(through, last))
 	}
 	err := snapshot.Versions(func(v *mvcc.Version) error {
 		read.Done = min(read.Done+int64(len(v.Key)+len(v.Value)), read.Total)
@@ -89,7 +90,7 @@ func (s *session) replayVersions(t *background.Task, snapshot *load.Snapshot, op
 		case v.Revision == from && snapshot.Compacted < from:
 			witness = eventOf(v)
 		case v.Revision > from:
-			if size >= cmp.Or(opts.BatchBytes, replayBatchBytes) {
+			if size >= cmp.Or(s.Load.BatchBytes, replayBatchBytes) {
 				if err := flush(v.Revision - 1); err != nil {
 					return err
 				}
@@ -102,20 +103,6 @@ func (s *session) replayVersions(t *background.Task, snapshot *load.Snapshot, op
 		return err
 	}
 	return flush(snapshot.Revision)
-}
-
-// beginReplay checks the witness, which may be nil, and then copies what the polls cannot until the
-// replay is over. Users come before keys, so that the data is never less protected than at the source.
-func (s *session) beginReplay(t *background.Task, snapshot *load.Snapshot, witness *mvccpb.Event) error {
-	if witness != nil {
-		if err := s.checkEvent(t, witness); err != nil {
-			return err
-		}
-	}
-	if _, err := s.writer.storeAuth(t, snapshot.Auth); err != nil {
-		return err
-	}
-	return s.writer.SetLeases(t, snapshot.Leases)
 }
 
 // eventOf returns an event that shares no memory with the version.

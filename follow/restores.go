@@ -10,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -31,7 +32,7 @@ type Marks struct {
 }
 
 // sourceMarks returns none for etcd's gRPC proxy, which mixes the answers of members.
-func sourceMarks(t *background.Task, source Source, id Identity) (Marks, error) {
+func sourceMarks(t *background.Task, source Source, id upstream.Identity) (Marks, error) {
 	if id.Proxy {
 		return Marks{}, nil
 	}

@@ -7,12 +7,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
 	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/internal/timing/turn"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -21,15 +23,17 @@ import (
 // next session starts from the replicated state alone.
 type session struct {
 	*Config
-	writer localCopy
+	target target
+	writer writer
+	// read reads the copy at a revision of the source.
+	read func(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error)
 	// first and record are as of the takeover.
-	first     ingest.Status
-	record    *adminpb.FollowRecord
-	source    Source
-	abilities abilities
+	first  ingest.Status
+	record *adminpb.FollowRecord
+	source Source
 	// identity is set before any task but the first starts, and stream before live.
-	identity Identity
-	stream   Stream
+	identity upstream.Identity
+	stream   upstream.Stream
 
 	progress progress
 	backoffs *backoffs
@@ -42,15 +46,14 @@ type session struct {
 	// watchedBacklog is the smallest backlog, in revisions, that the stream has had. It belongs to the
 	// first task, and then to the poll that checks the backlog.
 	watchedBacklog int64
-	// floors are the last that were copied. They belong to the poll of compactions.
-	floors placementpb.Floors
+	// received is the revision of the last event that may have been applied.
+	received atomic.Int64
 	// overtaken is set while this cluster's hold at the source is above its revision.
 	overtaken atomic.Bool
 	// leaseChecks has the leases whose TTL is read again.
 	leaseChecks leaseChecks
-	order       userOrder
-	// leasesTurn and authTurn keep two tasks from copying at the same time.
-	leasesTurn, authTurn turn.Lock
+	// leasesTurn keeps two tasks from copying the leases at the same time.
+	leasesTurn turn.Lock
 
 	// wake wakes the task that supervises the session.
 	wake    *background.Signal
@@ -60,14 +63,13 @@ type session struct {
 	sleepers, awaiters waiters
 }
 
-func newSession(t *background.Task, cfg *Config, writer *ingest.Writer, first ingest.Status, wake *background.Signal, b *backoffs) *session {
-	s := &session{Config: cfg, first: first, record: RecordOf(first.State), wake: wake, backoffs: b}
-	s.order.blind.Store(s.record.AuthBlind)
+// newSession returns the session of a writer that has just taken over.
+func (f *follower) newSession(t *background.Task, writer *ingest.Writer, first ingest.Status) *session {
+	s := &session{Config: &f.Config, first: first, record: RecordOf(first.State), wake: &f.changed, backoffs: &f.backoffs}
 	now := t.Now()
-	date := clusterclock.Convert(s.Date, now)
 	s.marks.Store(s.record.Marks)
-	s.progress.resume(s.record.Report, date, now)
-	s.writer = cfg.target().newCopy(s, writer)
+	s.progress.resume(s.record.Report, s.Date(now), now)
+	s.target = f.newTarget(s, writer)
 	return s
 }
 
@@ -77,7 +79,6 @@ func (s *session) run(t *background.Task) (err error) {
 	if s.source, err = s.Dial(s.record.Source); err != nil {
 		return err
 	}
-	s.abilities = abilitiesOf(s.source)
 	s.spawn(t, s.copyChanges)
 	s.spawn(t, s.keepReporting)
 	s.supervise(t)
@@ -102,7 +103,7 @@ func (s *session) supervise(t *background.Task) {
 		}
 		if p := requested; underWay(p) && p.Attempt != started && s.live.Load() {
 			started = p.Attempt
-			s.spawn(t, func(t *background.Task) error { return s.promote(t, p) })
+			s.spawn(t, func(t *background.Task) error { return s.runAttempt(t, p) })
 		}
 		if !t.Wait(s.wake, leaderPoll) {
 			return
@@ -116,7 +117,7 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 	s.progress.setError(jobChanges, cause)
 	// If this fails, the next session meets the same cause.
 	_ = s.update(t, func(d *draft) error {
-		s.fillReport(t, d)
+		s.target.fillReport(t, d)
 		fenceRemains = d.state.Mode == modePromoting
 		d.failPromotion(cause.Error(), s.date(t))
 		if errors.Is(cause, tenantcopy.ErrReload) {
@@ -124,7 +125,7 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 		}
 		if halts(cause) {
 			d.halt()
-			s.writer.halt(d, cause)
+			s.target.explainHalt(d, cause)
 		}
 		return nil
 	})

@@ -6,12 +6,11 @@ import (
 	"errors"
 	"fmt"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/upstream"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
 // ErrDenied means that the source rejected the follower's login or permissions.
@@ -20,23 +19,15 @@ var ErrDenied = errors.New("the source denies access; --source-user needs the ri
 // ErrSourceFollows means that the source no longer decides its own history.
 var ErrSourceFollows = errors.New("the source is itself a follower")
 
-// Source is a connection to the cluster that is followed. Several tasks may call it at once. Every
-// call fails in bounded time if the source is silent, and at once after Close.
+// Source is a connection to the cluster that is followed.
 type Source interface {
-	// Identify is the first call. It returns another cluster than the settings name only if all
-	// endpoints lead to others. Later calls fail if the cluster changes. ErrDenied. It may be
-	// repeated after patience.ErrConnecting.
-	Identify(t *background.Task) (Identity, error)
-	// Revision returns the current revision, linearizably.
-	Revision(t *background.Task) (int64, error)
-	// Range reads at the request's revision. mvcc.ErrCompacted.
-	Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error)
-	// Compacted returns the greater of known and the compacted revision.
-	Compacted(t *background.Task, known int64) (int64, error)
+	upstream.Reader
 	// Marks returns what shows a restore of the source.
 	Marks(t *background.Task) (Marks, error)
-	// Watch streams the changes of all keys, from a revision on.
-	Watch(t *background.Task, from int64) (Stream, error)
+	// Size measures the database of etcd.
+	Size(t *background.Task) (Size, error)
+	// Hold keeps history for a follower while tenants compact (R17). It returns nil for etcd and for a tenant.
+	Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error)
 
 	// Snapshot returns the whole state. The caller closes it.
 	Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error)
@@ -49,19 +40,14 @@ type Source interface {
 	// TTLs returns the granted TTLs of those leases that still exist.
 	TTLs(t *background.Task, ids []int64) ([]ingest.Lease, error)
 
+	// MayFence returns the reason why Fence would be refused now.
+	MayFence(t *background.Task) error
 	// Fence returns once the source rejects all changes of keys and leases. It can be repeated.
 	Fence(t *background.Task, token uint64) error
 	// Release lifts the fence that has this token, if there is one.
 	Release(t *background.Task, token uint64) error
 	// Fences returns the tokens of all fences, linearizably. ErrSourceFollows.
 	Fences(t *background.Task) ([]uint64, error)
-
-	Close()
-}
-
-// Sizer is a Source that can tell its size. Without that, every backlog arrives by watch.
-type Sizer interface {
-	Size(t *background.Task) (Size, error)
 }
 
 // Size describes the database of one member at a revision.
@@ -70,9 +56,6 @@ type Size struct {
 	// FileBytes is the length of a snapshot. UsedBytes leaves out its free pages.
 	FileBytes, UsedBytes int64
 }
-
-// Identity describes a source.
-type Identity = upstream.Identity
 
 // FenceSuspendsAuth reports whether a version of etcd lets any client use the Auth API while it is
 // fenced. An alarm there replaces the code that checks permissions, until the member restarts.
@@ -88,9 +71,3 @@ type AuthStatus struct {
 	Revision uint64
 	Enabled  bool
 }
-
-// Stream is a watch of all keys.
-type Stream = upstream.Stream
-
-// Changes are consecutive events of a stream.
-type Changes = upstream.Changes

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/upstream"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 // spool is a Stream that a task reads ahead during a load. A watch that is not read falls behind, and the source
 // cancels it at its next compaction, so a load that outlasts the source's history would repeat for ever.
 type spool struct {
-	Stream
+	upstream.Stream
 	space scratch.Space
 	// caughtUp tells fill that Next has emptied the spool, and filled tells Next that fill has returned.
 	caughtUp, filled atomic.Bool
@@ -46,7 +47,7 @@ type spoolFile interface {
 
 // spooled is one result of the stream's Next. If size is above 0, its events are in the file.
 type spooled struct {
-	Changes
+	upstream.Changes
 	offset, size int64
 }
 
@@ -55,7 +56,7 @@ func (p *spool) fill(t *background.Task, ended func() bool) {
 	defer p.filled.Store(true)
 	var err error
 	for offset := int64(0); err == nil && p.mayGrow(offset) && !p.caughtUp.Load() && !ended() && !t.Stopped(); {
-		var changes Changes
+		var changes upstream.Changes
 		if changes, err = p.Stream.Next(t, spoolPoll); err == nil {
 			offset, err = p.add(changes, offset)
 		}
@@ -71,7 +72,7 @@ func (p *spool) mayGrow(size int64) bool {
 }
 
 // add keeps changes. It takes and returns the size of the file.
-func (p *spool) add(changes Changes, offset int64) (int64, error) {
+func (p *spool) add(changes upstream.Changes, offset int64) (int64, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	events := &pb.WatchResponse{Events: changes.Events}
@@ -99,12 +100,12 @@ func (p *spool) add(changes Changes, offset int64) (int64, error) {
 	if _, err := p.file.Write(encoded); err != nil {
 		return offset, err
 	}
-	p.parts = append(p.parts, spooled{Changes{Through: changes.Through}, offset, int64(len(encoded))})
+	p.parts = append(p.parts, spooled{upstream.Changes{Through: changes.Through}, offset, int64(len(encoded))})
 	return offset + int64(len(encoded)), nil
 }
 
 // Next returns what was read ahead, and then reads the stream itself.
-func (p *spool) Next(t *background.Task, timeout time.Duration) (Changes, error) {
+func (p *spool) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
 	for {
 		filled := p.filled.Load()
 		if changes, err := p.take(filled); err != nil || len(changes.Events) > 0 || changes.Through > 0 {
@@ -114,13 +115,13 @@ func (p *spool) Next(t *background.Task, timeout time.Duration) (Changes, error)
 			return p.Stream.Next(t, timeout)
 		}
 		if p.caughtUp.Store(true); !t.Sleep(spoolPoll) {
-			return Changes{}, errEnded
+			return upstream.Changes{}, errEnded
 		}
 	}
 }
 
 // take returns the oldest parts, up to about spoolMemory bytes. If fill has returned, the last call frees the file.
-func (p *spool) take(filled bool) (all Changes, _ error) {
+func (p *spool) take(filled bool) (all upstream.Changes, _ error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.parts) == 0 && filled {
@@ -133,10 +134,10 @@ func (p *spool) take(filled bool) (all Changes, _ error) {
 		if part.size > 0 {
 			encoded, events := make([]byte, part.size), new(pb.WatchResponse)
 			if _, err := p.file.ReadAt(encoded, part.offset); err != nil {
-				return Changes{}, err
+				return upstream.Changes{}, err
 			}
 			if err := proto.Unmarshal(encoded, events); err != nil {
-				return Changes{}, err
+				return upstream.Changes{}, err
 			}
 			part.Events = events.Events
 		}
@@ -163,20 +164,20 @@ func (p *spool) Close() {
 }
 
 // watchAhead opens the session's stream before a snapshot is fetched, and spools it. It returns the stream's first revision.
-func (s *session) watchAhead(t *background.Task) (from int64, _ error) {
-	from, err := s.sourceRevision(t)
+func (c *tenantCopy) watchAhead(t *background.Task) (from int64, _ error) {
+	from, err := c.sourceRevision(t)
 	if err != nil {
 		return 0, err
 	}
-	stream, err := s.source.Watch(t, from)
+	stream, err := c.source.Watch(t, from)
 	if err != nil {
 		return 0, fmt.Errorf("watch the source: %w", err)
 	}
-	p := &spool{Stream: stream, space: s.Load.Space}
+	p := &spool{Stream: stream, space: c.Load.Space}
 	p.space.BesideServer = true
-	s.stream = p
-	s.spawn(t, func(t *background.Task) error {
-		p.fill(t, s.ended)
+	c.stream = p
+	c.spawn(t, func(t *background.Task) error {
+		p.fill(t, c.ended)
 		return nil
 	})
 	return from, nil

@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"hash/fnv"
 	"strings"
+	"time"
 
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -28,7 +31,7 @@ var errProxy = refuse("the source is etcd's gRPC proxy, which changes errors and
 
 // Start makes this cluster a follower, or changes the settings of one.
 func (a *Admin) Start(t *background.Task, r *adminpb.StartFollowingRequest) (*adminpb.FollowStatus, error) {
-	status, err := a.start(t, r, nil)
+	status, err := a.rules.start(t, r, nil)
 	if err == nil {
 		a.cfg.Logger.Info("started to follow", zap.Strings("source", status.Endpoints), zap.Bool("forward", r.Forward))
 	}
@@ -37,12 +40,24 @@ func (a *Admin) Start(t *background.Task, r *adminpb.StartFollowingRequest) (*ad
 
 // CheckStart returns the error that Start would, and changes nothing.
 func (a *Admin) CheckStart(t *background.Task, r *adminpb.StartFollowingRequest) error {
-	_, err := a.start(t, r, errUnchanged)
+	_, err := a.rules.start(t, r, errUnchanged)
 	return err
 }
 
-// start checks a request and drafts its change. verdict is the result of that edit: nil commits it.
-func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verdict error) (*adminpb.FollowStatus, error) {
+// candidate is a source with which a start is requested.
+type candidate struct {
+	upstream.Identity
+	source   Source
+	request  *adminpb.StartFollowingRequest
+	settings *adminpb.FollowSource
+	// revision is the source's, and before the target's state at the time of the request.
+	revision int64
+	before   ingest.Status
+	marks    Marks
+}
+
+// examine connects to the source of a request, and refuses one that nothing can follow. The caller closes it.
+func (a *Admin) examine(t *background.Task, r *adminpb.StartFollowingRequest, smallBuffers bool) (_ *candidate, err error) {
 	if proto.Size(r.Source) > maxSourceBytes {
 		return nil, invalid("the source's endpoints, certificates and login exceed %d KiB", maxSourceBytes>>10)
 	}
@@ -51,9 +66,7 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 		return nil, err
 	}
 	settings := proto.CloneOf(cmp.Or(r.Source, new(adminpb.FollowSource)))
-	settings.ClusterId, settings.PreviousValues = 0, false
-	target := a.cfg.target()
-	target.configure(settings)
+	settings.ClusterId, settings.PreviousValues, settings.SmallBuffers = 0, false, smallBuffers
 	if mode := before.State.GetMode(); mode != modeNone && mode != modeFenced && before.Revision != emptyRevision {
 		settings.ClusterId = RecordOf(before.State).SourceClusterId
 	}
@@ -63,7 +76,11 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 	} else if err != nil {
 		return nil, kindError{ErrUnreachable, err.Error()}
 	}
-	defer source.Close()
+	defer func() {
+		if err != nil {
+			source.Close()
+		}
+	}()
 	if id.ClusterID == a.cfg.ClusterID {
 		return nil, refuse("the source is this cluster (%x); two clusters need different values of --initial-cluster-token", id.ClusterID)
 	}
@@ -79,71 +96,29 @@ func (a *Admin) start(t *background.Task, r *adminpb.StartFollowingRequest, verd
 	if err != nil {
 		return nil, refuse("read the source's revision: %v", err)
 	}
-	c := &candidate{Identity: id, source: source, request: r, revision: revision, before: before}
+	c := &candidate{Identity: id, source: source, request: r, settings: settings, revision: revision, before: before}
 	if c.marks, err = sourceMarks(t, source, id); err != nil {
 		return nil, refuse("%v", err)
 	}
-	release, err := target.checkStart(t, a, c)
-	if err != nil {
-		return nil, err
-	}
-	defer release()
-	return a.update(t, func(d *draft) error {
-		risks, err := target.admit(t, a, d, c)
-		if err != nil {
-			return err
-		}
-		d.state.Mode, d.state.Writer, d.state.Forward, d.state.FenceToken = modeLoading, 0, r.Forward, 0
-		if d.record.Loaded && d.state.IncompleteUntil == 0 {
-			d.state.Mode = modeFollowing
-		} else if err := (load.Options{SkipVersionCheck: settings.SkipVersionCheck}).CheckStorageVersion(id.StorageVersion); err != nil {
-			return refuse("%v", err)
-		}
-		if err := risk.Check(risks...); err != nil {
-			return err
-		}
-		d.record.Source, d.record.Halted = settings, ""
-		d.record.SourceClusterId, d.record.SourceIsHawser, d.record.SourceVersion = id.ClusterID, id.Hawser, storable(id.Version)
-		now := a.cfg.date(t).UnixMilli()
-		d.record.Report = &adminpb.FollowReport{
-			UnixMs: now, SourceRevision: revision, LagRevisions: max(revision-d.revision, 0), CompleteUnixMs: cmp.Or(d.record.Report.CompleteUnixMs, now),
-			HeardUnixMs: now, SourceUsedBytes: d.record.Report.SourceUsedBytes, SourceCompacted: d.record.Report.SourceCompacted,
-		}
-		return verdict
-	})
+	return c, nil
 }
 
-// keepAdvice says how a cluster keeps a copy that its source does not continue.
-const keepAdvice = "to keep the copy, run `hawser follow stop` and promote it with --force"
-
-// admit checks that this cluster's history is a prefix of the source's, as far as their states tell, and returns
-// the risks to its keys and users. It gives the draft a new record if the source is new.
-func (a *Admin) admit(t *background.Task, d *draft, c *candidate) (risks []risk.Risk, _ error) {
-	mode, loaded, report := d.state.Mode, false, new(adminpb.FollowReport)
-	blank := d.revision == emptyRevision && d.state.IncompleteUntil == 0
-	switch promotion := promotedFrom(c.Identity, a.cfg.ClusterID); {
-	case underWay(d.record.Promotion):
-		return nil, errPromoting
-	case mode == modeFenced && promotion != nil:
-		if err := a.checkNoLostWrites(t, promotion.Revision, d.revision); err != nil {
-			return nil, err
-		}
-		loaded, report.CompleteUnixMs = true, cmp.Or(promotion.CompleteUnixMs, promotion.HeldUnixMs)
-	case mode == modeFenced && !blank:
-		return nil, refuse("this cluster is not empty, and the source was not promoted in its place")
-	case mode == modeNone && !blank:
-		return nil, errNotEmpty
-	case mode != modeNone && mode != modeFenced && d.record.SourceClusterId == c.ClusterID:
-		return c.resume(t, d, keepAdvice)
-	case !blank:
-		return nil, refuse("this cluster is a copy of cluster %x, and the source is cluster %x; follow it from an empty cluster", d.record.SourceClusterId, c.ClusterID)
-	case a.cfg.HasAuth() && c.Host == 0:
-		users, roles := a.cfg.users().Len()
-		risks = append(risks, risk.New(risk.ReplaceAuth, c.request.ReplaceAuth,
-			"the source's users and roles would replace this cluster's (users: %d, roles: %d); add those that you need at the source first", users, roles))
+// follow completes the draft of a start that the target has admitted with some risks.
+func (c *candidate) follow(d *draft, risks []risk.Risk, date time.Time) error {
+	d.state.Mode, d.state.Writer, d.state.Forward, d.state.FenceToken = modeLoading, 0, c.request.Forward, 0
+	if d.record.Loaded && d.state.IncompleteUntil == 0 {
+		d.state.Mode = modeFollowing
+	} else if err := (load.Options{SkipVersionCheck: c.settings.SkipVersionCheck}).CheckStorageVersion(c.StorageVersion); err != nil {
+		return refuse("%v", err)
 	}
-	d.record = &adminpb.FollowRecord{FenceBase: a.newFenceBase(t, d, 0), Loaded: loaded, EverLoaded: loaded, Report: report}
-	return risks, nil
+	d.record.Source, d.record.Halted = c.settings, ""
+	d.record.SourceClusterId, d.record.SourceIsHawser, d.record.SourceVersion = c.ClusterID, c.Hawser, storable(c.Version)
+	now := date.UnixMilli()
+	d.record.Report = &adminpb.FollowReport{
+		UnixMs: now, SourceRevision: c.revision, LagRevisions: max(c.revision-d.revision, 0), CompleteUnixMs: cmp.Or(d.record.Report.CompleteUnixMs, now),
+		HeardUnixMs: now, SourceUsedBytes: d.record.Report.SourceUsedBytes, SourceCompacted: d.record.Report.SourceCompacted,
+	}
+	return risk.Check(risks...)
 }
 
 // newFenceBase makes tokens differ between followers, and between one follower's periods of following. They stay
@@ -154,44 +129,11 @@ func (a *Admin) newFenceBase(t *background.Task, d *draft, tenant uint64) uint64
 	return hash.Sum64()>>2 | 1<<62
 }
 
-// checkNoLostWrites allows revisions above the copied one if they are only those that a crash skips.
-func (a *Admin) checkNoLostWrites(t *background.Task, copied, revision int64) error {
-	if revision <= copied {
-		return nil
-	}
-	changed, err := a.cfg.Changed(t, copied, revision)
-	if changed {
-		return refuse("this cluster has writes after revision %d, which the promotion of the source lost: "+
-			"keep it to salvage them, and follow from an empty cluster", copied)
-	}
-	return err
-}
-
-// accessRisks returns the risk that clients reach here what the source keeps from them.
-func (a *Admin) accessRisks(c *candidate) []risk.Risk {
-	effect := "read all of the source's keys"
-	if c.request.Forward {
-		effect += ", and write to the source"
-	}
-	switch url := a.OpenURL(); {
-	case c.Host != 0 && !a.cfg.users().Enabled():
-		return []risk.Risk{risk.New(risk.AllowAnonymous, c.request.AllowAnonymous, "the source is a tenant, whose users are not copied, and this cluster "+
-			"has authentication off, so any of its clients could %s; add users and enable authentication here first", effect)}
-	case c.Host == 0 && c.OnlyCertificates && url != "":
-		return []risk.Risk{risk.New(risk.AllowAnonymous, c.request.AllowAnonymous, "only client certificates protect the source, and this cluster admits "+
-			"clients without one at %s, so anybody there could %s; give every server here only https URLs with --client-cert-auth", url, effect)}
-	case c.HidesAuthChanges:
-		return []risk.Risk{risk.New(risk.AllowExposedKeys, c.request.AllowExposedKeys, "etcd %.20s does not report changes of its users, so a user who "+
-			"loses a permission there could read newer keys here for a minute or more; upgrade etcd to 3.5.36 or later first", c.Version)}
-	}
-	return nil
-}
-
 // OpenURL returns an address at which this cluster is known to admit clients without a certificate, or "".
 func (a *Admin) OpenURL() string { return a.cfg.anyOpenURL() }
 
 func (c *Config) anyOpenURL() string {
-	if c.OpenURL != "" || c.ClientURLs == nil {
+	if c.OpenURL != "" {
 		return c.OpenURL
 	}
 	for _, url := range c.ClientURLs() {

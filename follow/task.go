@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
@@ -21,45 +22,44 @@ const (
 // Start starts the follower task of a member. It works while its node is the sequencer's, and only
 // waits in a cluster that does not follow.
 func Start(g *background.Group, cfg Config) {
-	if cfg.Dial == nil {
-		return
-	}
-	f := &follower{Config: cfg}
+	f := &follower{Config: cfg, newTarget: newClusterCopy}
 	cfg.Cluster.Notify(&f.changed)
-	g.Go(f.run)
+	g.Go(func(t *background.Task) {
+		for !t.Stopped() {
+			f.step(t, f.Cluster.State())
+		}
+	})
 }
 
 // follower runs one session after another.
 type follower struct {
 	Config
-	changed  background.Signal
-	failing  background.Episode
-	pause    time.Duration
-	backoffs backoffs
+	// newTarget also sets the session's writer and read.
+	newTarget func(*session, *ingest.Writer) target
+	changed   background.Signal
+	failing   background.Episode
+	pause     time.Duration
+	backoffs  backoffs
 }
 
-func (f *follower) run(t *background.Task) {
-	for !t.Stopped() {
-		state := f.Cluster.State()
-		record := RecordOf(state)
-		// A halted follower keeps its credentials, so it can still release its fence.
-		mustRelease := record.Promotion.GetFenceRemains() && (active(state.GetMode()) || record.Halted != "")
-		switch {
-		case f.target().retired(state):
-			return
-		case !active(state.GetMode()) && !mustRelease:
-			f.pause = 0
-			t.Wait(&f.changed, background.Forever)
-		case !f.Leads():
-			for f.Cluster.State() == state && !f.Leads() && t.Wait(&f.changed, leaderPoll) {
-			}
-		default:
-			if mustRelease {
-				_ = f.releaseFailed(t, record) // The session reports a source that cannot be reached.
-			}
-			f.runSession(t)
-			f.backOff(t)
+// step runs one session in a state, or waits for a state in which it can.
+func (f *follower) step(t *background.Task, state *placementpb.FollowState) {
+	record := RecordOf(state)
+	// A halted follower keeps its credentials, so it can still release its fence.
+	mustRelease := record.Promotion.GetFenceRemains() && (active(state.GetMode()) || record.Halted != "")
+	switch {
+	case !active(state.GetMode()) && !mustRelease:
+		f.pause = 0
+		t.Wait(&f.changed, background.Forever)
+	case !f.Leads():
+		for f.Cluster.State() == state && !f.Leads() && t.Wait(&f.changed, leaderPoll) {
 		}
+	default:
+		if mustRelease {
+			_ = f.releaseFailed(t, record) // The session reports a source that cannot be reached.
+		}
+		f.runSession(t)
+		f.backOff(t)
 	}
 }
 
@@ -75,7 +75,7 @@ func (f *follower) runSession(t *background.Task) {
 	if err != nil {
 		return
 	}
-	s := newSession(t, &f.Config, writer, current, &f.changed, &f.backoffs)
+	s := f.newSession(t, writer, current)
 	began := t.Now()
 	err = s.run(t)
 	if s.live.Load() && t.Now().Sub(began) > maxRetryPause {

@@ -3,10 +3,10 @@ package follow
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
@@ -14,17 +14,17 @@ import (
 	"github.com/hawser-kv/hawser/follow/internal/tenantcopy"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// tenantCopy has the source's live keys. It keeps its own users, and gives way to its neighbours.
+// tenantCopy is a tenant as a session's target (R19). It has the source's live keys, keeps its own users, and gives
+// way to its neighbours.
 type tenantCopy struct {
-	*tenantcopy.Copy
-	target *tenantTarget
-	s      *session
-	// spooledFrom is the first revision of the watch that precedes a load. It belongs to the session's first task.
-	spooledFrom int64
+	*session
+	move *move
+	keys *tenantcopy.Copy
 
 	mu sync.Mutex
 	// last has seen the stream's changes from the revision from on, and all of those up to through.
@@ -34,51 +34,86 @@ type tenantCopy struct {
 	earlier *placementpb.Cutover
 }
 
-func (g *tenantTarget) newCopy(s *session, _ *ingest.Writer) localCopy {
+func (g *move) newCopy(s *session, _ *ingest.Writer) target {
 	failed := func(err error) { s.end(fmt.Errorf("copy into the tenant: %w", err)) }
-	c := &tenantCopy{Copy: tenantcopy.New(g.Node, s.Cluster, g.state, s.first.State, failed), target: g, s: s}
+	c := &tenantCopy{session: s, move: g, keys: tenantcopy.New(g.Node, s.Cluster, g.state, s.first.State, failed)}
+	s.writer, s.read = c.keys, c.keys.Range
 	if recorded := new(placementpb.Cutover); proto.Unmarshal(s.record.LastChange, recorded) == nil {
 		c.earlier = recorded
 	}
 	return c
 }
 
-func (c *tenantCopy) open(t *background.Task) error { return c.Open(t, c.s.source) }
-
-func (c *tenantCopy) checkSource(t *background.Task) error {
-	return checkUnshared(t, c.s.Config, c.s.source, c.s.identity)
+func (c *tenantCopy) load(t *background.Task) (witnessed bool, err error) {
+	if err := c.keys.Open(t, c.source); err != nil {
+		return false, err
+	}
+	c.spawn(t, c.keepTrimming)
+	if witnessed, err = c.prepare(t, c.compareKeys, c.loadSnapshot); err != nil {
+		return false, err
+	}
+	if c.stream != nil { // A load has spooled the backlog, which then costs the source nothing.
+		c.watchedBacklog = math.MaxInt64 / 2
+		return witnessed, nil
+	}
+	return c.replayBacklog(t, witnessed, c.replay)
 }
 
-// checkShown has nothing to add, because Range returns the mod revisions that the tenant is shown.
-func (*tenantCopy) checkShown(_, _ []*mvccpb.KeyValue) error { return nil }
-
-// beforeLoad lets the load take any time, which it may need beside busy neighbours. A load sees only the newest version
-// of each key, so a source that has shown another history must first match the whole checkpoint.
-func (c *tenantCopy) beforeLoad(t *background.Task) (err error) {
-	if copied, _ := c.Checkpoint(); copied > 0 && c.s.record.Diverged {
-		// The load itself rejects a snapshot that is compacted past the checkpoint.
-		if _, err := c.s.compareAll(t, false); err != nil && !errors.Is(err, mvcc.ErrCompacted) {
-			return otherHistory(err)
-		}
+func (c *tenantCopy) keepTrimming(t *background.Task) error {
+	for c.pause(t, reportInterval) {
+		_ = c.keys.Trim(t) // The next round tries again.
 	}
-	c.spooledFrom, err = c.s.watchAhead(t)
-	return err
-}
-
-// takeSnapshot drops the source's users. It rejects a snapshot from before the watch, since neither has the changes between them.
-func (c *tenantCopy) takeSnapshot(snapshot *load.Snapshot) error {
-	if snapshot.Revision < c.spooledFrom {
-		return fmt.Errorf("the source has sent a snapshot of revision %d after it had reached %d", snapshot.Revision, c.spooledFrom)
-	}
-	if len(snapshot.Auth.State.GetTenants()) > 0 {
-		return ErrShared
-	}
-	snapshot.Auth = load.Auth{}
 	return nil
 }
 
-// load also finds the source's last change. A Hawser's revision rises without one, so its stream may not have it.
-func (c *tenantCopy) load(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {
+func (c *tenantCopy) compareKeys(t *background.Task) error {
+	_, err := c.compareAll(t, c.pacePages(t))
+	return err
+}
+
+// loadSnapshot opens the stream first, so the load may take any time, which it may need beside busy neighbours. A load
+// sees only the newest version of each key, so a source that has shown another history must first match the whole checkpoint.
+func (c *tenantCopy) loadSnapshot(t *background.Task) error {
+	endTurn, err := c.awaitLoadTurn(t)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
+	if err := c.holdForLoad(t); err != nil {
+		return err
+	}
+	if copied, _ := c.keys.Checkpoint(); copied > 0 && c.record.Diverged {
+		// The load itself rejects a snapshot that is compacted past the checkpoint.
+		if err := c.compareKeys(t); err != nil && !errors.Is(err, mvcc.ErrCompacted) {
+			return otherHistory(err)
+		}
+	}
+	from, err := c.watchAhead(t)
+	if err != nil {
+		return err
+	}
+	rest := c.pacer(t)
+	report := func(p load.Progress) {
+		c.progress.setLoad(p)
+		rest()
+	}
+	return c.loadWith(t, report, func(snapshot *load.Snapshot, opts load.Options) error {
+		switch {
+		case snapshot.Revision < from: // Neither the snapshot nor the stream has the changes between them.
+			return fmt.Errorf("the source has sent a snapshot of revision %d after it had reached %d", snapshot.Revision, from)
+		case len(snapshot.Auth.State.GetTenants()) > 0:
+			return ErrShared
+		}
+		snapshot.Auth = load.Auth{}
+		if err := c.beginWriting(t); err != nil {
+			return err
+		}
+		return c.write(t, snapshot, opts)
+	})
+}
+
+// write loads a snapshot, and finds the source's last change. A Hawser's revision rises without one, so its stream may not have it.
+func (c *tenantCopy) write(t *background.Task, snapshot *load.Snapshot, opts load.Options) error {
 	var last cutover.Tracker
 	noting := *snapshot
 	noting.Versions = func(visit func(*mvcc.Version) error) error {
@@ -88,9 +123,8 @@ func (c *tenantCopy) load(t *background.Task, snapshot *load.Snapshot, opts load
 			return visit(v)
 		})
 	}
-	how := tenantcopy.Circumstances{Unattended: c.s.first.State.Mode != modeLoading}
-	if err := c.Load(t, &noting, opts, how); err != nil {
-		return err
+	if err := c.keys.Load(t, &noting, opts, c.first.State.Mode != modeLoading); err != nil {
+		return fmt.Errorf("load the snapshot: %w", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,15 +132,38 @@ func (c *tenantCopy) load(t *background.Task, snapshot *load.Snapshot, opts load
 	return nil
 }
 
-func (*tenantCopy) storeAuth(*background.Task, load.Auth) (changed bool, _ error) { return false, nil }
-
-func (*tenantCopy) authIsCurrent(*background.Task) (known, current bool, _ error) {
-	return true, true, nil
+// replay takes a backlog from a snapshot.
+func (c *tenantCopy) replay(t *background.Task) error {
+	c.showReplay(load.Progress{})
+	endTurn, err := c.awaitLoadTurn(t)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
+	return c.replaySnapshot(t, c.pacer(t), func(snapshot *load.Snapshot) error { return c.keys.SetLeases(t, snapshot.Leases) })
 }
 
-// compact leaves that to reported, which does not wait for the source. Floors show that the source has got tenants.
-func (c *tenantCopy) compact(t *background.Task, compacted int64) (int64, error) {
-	revision, held, err := c.s.sourceCompacted(t, max(compacted, 0))
+// apply also notes the source's last change, for the cutover.
+func (c *tenantCopy) apply(t *background.Task, witnessed bool) error {
+	from := c.keys.Revision()
+	c.mu.Lock()
+	c.from = from
+	c.mu.Unlock()
+	if err := c.goLive(t, from, c.checkFloors); err != nil {
+		return err
+	}
+	return c.applyStream(t, notedStream{c.stream, c}, from, witnessed, func(batch upstream.Changes, arrived time.Time) error {
+		err := c.commit(t, batch.Events, batch.Through)
+		if err == nil {
+			c.gather(t, arrived)
+		}
+		return err
+	})
+}
+
+// checkFloors takes the place of a compaction, which is left to keepTrimming. Floors show that the source has got tenants.
+func (c *tenantCopy) checkFloors(t *background.Task, compacted int64) (int64, error) {
+	revision, held, err := c.sourceCompacted(t, max(compacted, 0))
 	if err != nil {
 		return compacted, err
 	}
@@ -115,25 +172,25 @@ func (c *tenantCopy) compact(t *background.Task, compacted int64) (int64, error)
 			return compacted, ErrShared
 		}
 	}
-	return max(min(revision, c.Revision()), compacted), nil
+	return max(min(revision, c.keys.Revision()), compacted), nil
 }
 
 // awaitLoadTurn keeps the loads of many tenants from adding up.
 func (c *tenantCopy) awaitLoadTurn(t *background.Task) (end func(), _ error) {
 	for {
-		if end, ok := c.target.BeginLoad(t.Now()); ok {
+		if end, ok := c.move.BeginLoad(t.Now()); ok {
 			return end, nil
 		}
-		if !c.s.pause(t, leaderPoll) {
+		if !c.pause(t, leaderPoll) {
 			return nil, errEnded
 		}
 	}
 }
 
-func (c *tenantCopy) holdsRequests() bool { return c.s.Cluster.State().GetMode() == modePromoting }
+func (c *tenantCopy) holdsRequests() bool { return c.Cluster.State().GetMode() == modePromoting }
 
 func (c *tenantCopy) pacer(t *background.Task) (rest func()) {
-	pacer := c.target.Pacer(t)
+	pacer := c.move.Pacer(t)
 	return func() {
 		if !c.holdsRequests() {
 			pacer.Rest()
@@ -141,31 +198,50 @@ func (c *tenantCopy) pacer(t *background.Task) (rest func()) {
 	}
 }
 
+// pacePages returns a visitor for compareAll that gives way after each page.
+func (c *tenantCopy) pacePages(t *background.Task) func(page) error {
+	rest := c.pacer(t)
+	return func(page) error {
+		rest()
+		return nil
+	}
+}
+
 // gather keeps batches several times as far apart as a cluster's. No client waits for the copy unless requests are
 // held, and the batches of many tenants add up.
 func (c *tenantCopy) gather(t *background.Task, since time.Time) {
 	for i := range time.Duration(4) {
-		if c.holdsRequests() || !c.s.pause(t, min((i+1)*batchInterval-t.Now().Sub(since), batchInterval)) {
+		if c.holdsRequests() || !c.pause(t, min((i+1)*batchInterval-t.Now().Sub(since), batchInterval)) {
 			return
 		}
 	}
 }
 
-func (*tenantCopy) servesReads() bool { return false }
-
-func (c *tenantCopy) saw(from int64, changes Changes) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.from, c.through = from, max(c.through, changes.Through)
-	for _, e := range changes.Events {
-		c.last.Note(e.Kv.ModRevision, e.Kv.Key)
-	}
+// notedStream shows a copy's tracker all changes of its stream.
+type notedStream struct {
+	upstream.Stream
+	c *tenantCopy
 }
 
-// report records the checkpoint, and the source's last change if that precedes it. The next session's stream begins
-// at the checkpoint, and so has any other.
-func (c *tenantCopy) report(d *draft) {
-	d.state.Copied, d.state.CopiedAt = c.Checkpoint()
+func (s notedStream) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
+	changes, err := s.Stream.Next(t, timeout)
+	if err != nil {
+		return changes, err
+	}
+	s.c.mu.Lock()
+	defer s.c.mu.Unlock()
+	s.c.through = max(s.c.through, changes.Through)
+	for _, e := range changes.Events {
+		s.c.last.Note(e.Kv.ModRevision, e.Kv.Key)
+	}
+	return changes, nil
+}
+
+// fillReport also records the checkpoint, and the source's last change if that precedes it. The next session's stream
+// begins at the checkpoint, and so has any other.
+func (c *tenantCopy) fillReport(t *background.Task, d *draft) {
+	c.session.fillReport(t, d)
+	d.state.Copied, d.state.CopiedAt = c.keys.Checkpoint()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := c.earlier
@@ -184,14 +260,10 @@ func (c *tenantCopy) cutoverAt(revision int64) *placementpb.Cutover {
 	return c.last.Continue(c.earlier, c.from, revision, c.through >= c.from || c.from == emptyRevision)
 }
 
-func (c *tenantCopy) reported(t *background.Task) {
-	_ = c.Trim(t) // The next report tries again.
-}
-
-func (c *tenantCopy) halt(d *draft, cause error) { c.target.explainHalt(d, cause) }
+func (c *tenantCopy) explainHalt(d *draft, cause error) { c.move.explainHalt(d, cause) }
 
 // explainHalt records whether forwarding goes on, and what the operator can do.
-func (g *tenantTarget) explainHalt(d *draft, cause error) {
+func (g *move) explainHalt(d *draft, cause error) {
 	advice := "the source remains the only writer: repeat `hawser tenant follow`, or run `hawser tenant abandon`"
 	switch {
 	case g.tenant().GetImport() == nil:
@@ -206,11 +278,27 @@ func (g *tenantTarget) explainHalt(d *draft, cause error) {
 	d.record.Halted = storable(cause.Error()) + "; " + advice
 }
 
-func (c *tenantCopy) promoted(d *draft, final int64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.target.tenant().GetSourceRevisions() {
-		d.state.Cutover = c.cutoverAt(final)
+// promote also requires that the source has no tenants, and records the cutover.
+func (c *tenantCopy) promote(t *background.Task, a *attempt) error {
+	if a.Step == stepComparing {
+		if err := checkUnshared(t, c.Config, c.source, c.identity); err != nil {
+			return err
+		}
+		if err := a.compare(t, c.pacePages(t)); err != nil {
+			return err
+		}
 	}
-	d.record.LastChange = nil
+	if err := a.fence(t); err != nil {
+		return err
+	}
+	if err := a.confirm(t); err != nil {
+		return err
+	}
+	if !c.move.tenant().GetSourceRevisions() {
+		return a.commit(t, nil)
+	}
+	c.mu.Lock()
+	at := c.cutoverAt(a.final)
+	c.mu.Unlock()
+	return a.commit(t, at)
 }

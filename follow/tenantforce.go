@@ -25,9 +25,9 @@ var errTenantSourceAnswers = refuse("the source still answers, so both would acc
 
 // probe returns an error unless the source answers, has reached the checkpoint, and shows no restore. replaced is set if
 // it is another cluster, or behind.
-func (g *tenantTarget) probe(t *background.Task, a *Admin, state *placementpb.FollowState) (replaced bool, _ error) {
+func (g tenantRules) probe(t *background.Task, state *placementpb.FollowState) (replaced bool, _ error) {
 	record := RecordOf(state)
-	source, id, err := a.cfg.connect(t, record.Source)
+	source, id, err := g.cfg.connect(t, record.Source)
 	if err != nil {
 		return false, err
 	}
@@ -51,8 +51,8 @@ func (g *tenantTarget) probe(t *background.Task, a *Admin, state *placementpb.Fo
 
 // force opens the tenant with the keys of its checkpoint or, with consent, with its newest keys if that is
 // compacted. It can be repeated after an interruption.
-func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
-	current, err := a.cfg.Cluster.Read(t)
+func (g tenantRules) force(t *background.Task, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
+	current, err := g.cfg.Cluster.Read(t)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReq
 	bump, closed := cmp.Or(r.BumpRevision, defaultTenantBump), tenant.GetImport() != nil
 	switch record := RecordOf(current.State); {
 	case !current.State.ReadOnly() && record.Promotion.GetStep() == stepDone && !closed:
-		return a.Status(t)
+		return g.Status(t)
 	case !current.State.ReadOnly() || !closed:
 		return nil, errNoMove
 	case current.State.Copied == 0:
@@ -77,27 +77,27 @@ func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReq
 	} else if !kept && torn != nil {
 		return nil, torn
 	}
-	if current, err = g.haltIfSourceIsLost(t, a, current.State); err != nil {
+	if current, err = g.haltIfSourceIsLost(t, current.State); err != nil {
 		return nil, err
 	}
-	if _, current, err = a.cfg.Cluster.TakeOver(t, current.State); err != nil {
+	if _, current, err = g.cfg.Cluster.TakeOver(t, current.State); err != nil {
 		return nil, err
 	}
 	taken := current.State
 	known := max(RecordOf(taken).Report.SourceRevision, taken.Copied)
-	exact, err := tenantcopy.New(g.Node, a.cfg.Cluster, g.state, taken, func(error) {}).Settle(t, known+bump)
+	exact, err := tenantcopy.New(g.Node, g.cfg.Cluster, g.state, taken, func(error) {}).Settle(t, known+bump)
 	if err != nil {
 		return nil, fmt.Errorf("return the tenant to its checkpoint: %w", err)
 	}
 	if !exact && torn != nil {
 		return nil, refuse("a compaction has just removed the tenant's checkpoint; repeat the command")
 	}
-	return a.update(t, func(d *draft) error {
+	return g.update(t, func(d *draft) error {
 		if d.state.Writer != taken.Writer {
 			return refuse("another command has changed the move; see `hawser tenant status`")
 		}
 		d.record.Promotion = &adminpb.FollowPromotion{
-			Attempt: d.record.Promotion.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: taken.Copied, EndedUnixMs: a.cfg.date(t).UnixMilli(),
+			Attempt: d.record.Promotion.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: taken.Copied, EndedUnixMs: g.cfg.date(t).UnixMilli(),
 			SourceClusterId: d.record.SourceClusterId, SourceRevision: known, CompleteUnixMs: d.record.Report.CompleteUnixMs,
 		}
 		if !exact {
@@ -105,28 +105,28 @@ func (g *tenantTarget) force(t *background.Task, a *Admin, r *adminpb.PromoteReq
 		}
 		d.bump, d.record.Halted = bump, ""
 		d.leave(modeNone)
-		a.cfg.Logger.Warn("promoting the tenant by force; later writes at the source are lost", zap.Int64("revision", taken.Copied))
+		g.cfg.Logger.Warn("promoting the tenant by force; later writes at the source are lost", zap.Int64("revision", taken.Copied))
 		return nil
 	})
 }
 
 // haltIfSourceIsLost ends following and forwarding. As for a cluster, both this node and the follower task must find
 // the source silent, unless it is another cluster or behind the checkpoint.
-func (g *tenantTarget) haltIfSourceIsLost(t *background.Task, a *Admin, state *placementpb.FollowState) (ingest.Status, error) {
-	replaced, err := g.probe(t, a, state)
+func (g tenantRules) haltIfSourceIsLost(t *background.Task, state *placementpb.FollowState) (ingest.Status, error) {
+	replaced, err := g.probe(t, state)
 	if err == nil || errors.Is(err, ErrDenied) || errors.Is(err, errRestored) {
 		return ingest.Status{}, errTenantSourceAnswers
 	}
 	tooEarly := refuse("the follower task has not reported that the source is silent; try again in a few seconds")
 	for left := t.Countdown(goneTimeout); ; {
-		after, err := update(t, a.cfg.Cluster, func(d *draft) error {
+		after, err := update(t, g.cfg.Cluster, func(d *draft) error {
 			if d.state.Mode == modeNone || d.record.FenceBase != RecordOf(state).FenceBase {
 				return errNoMove
 			}
 			if r := d.record.Report; active(d.state.Mode) && !replaced && r.UnixMs-r.HeardUnixMs < goneAfter.Milliseconds() {
 				return tooEarly
 			}
-			d.failPromotion("a forced promotion has replaced it", a.cfg.date(t))
+			d.failPromotion("a forced promotion has replaced it", g.cfg.date(t))
 			d.halt()
 			d.record.Diverged = true
 			d.record.Halted = "a forced promotion has begun; unless it still runs, repeat `hawser tenant promote --force`"

@@ -10,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -92,7 +93,7 @@ func (f *tenantFollower) observe(t *background.Task, duty guardDuty) error {
 }
 
 // checkTenants looks for tenants unless the source's auth revision is the checked one, and returns that revision.
-func (f *tenantFollower) checkTenants(t *background.Task, source Source, id Identity, checked uint64) (uint64, error) {
+func (f *tenantFollower) checkTenants(t *background.Task, source Source, id upstream.Identity, checked uint64) (uint64, error) {
 	users, err := source.Auth(t)
 	if err != nil || users.Revision == checked {
 		return checked, err
@@ -129,7 +130,7 @@ func (f *tenantFollower) endForwarding(t *background.Task, duty guardDuty, cause
 		}
 		d.failPromotion(cause.Error(), f.date(t))
 		d.halt()
-		f.tenant.explainHalt(d, cause)
+		f.move.explainHalt(d, cause)
 		return nil
 	})
 	if err == nil {

@@ -39,6 +39,7 @@ type Tenants struct {
 
 type tenantFollower struct {
 	follower
+	move    *move
 	running atomic.Bool
 }
 
@@ -122,9 +123,6 @@ func (m *Tenants) reserve(tenant uint64) (release func(), _ error) {
 
 // Start starts a member's follower tasks, with the options of the cluster's. A tenant has one while its move is open.
 func (m *Tenants) Start(g *background.Group, opts Options) {
-	if opts.Dial == nil {
-		return
-	}
 	opts.PageKeys = cmp.Or(opts.PageKeys, tenantPageKeys)
 	g.Go(func(t *background.Task) {
 		for running := true; running; running = t.Wait(&m.changed, background.Forever) {
@@ -132,7 +130,9 @@ func (m *Tenants) Start(g *background.Group, opts Options) {
 				g.Go(func(t *background.Task) {
 					var ended atomic.Bool
 					g.Go(func(t *background.Task) { f.guard(t, ended.Load) })
-					f.run(t)
+					for state := f.Cluster.State(); !t.Stopped() && state.GetMode() != modeNone; state = f.Cluster.State() {
+						f.step(t, state)
+					}
 					ended.Store(true)
 					f.running.Store(false)
 					m.changed.Notify()
@@ -152,7 +152,8 @@ func (m *Tenants) claimIdle(opts Options) (idle []*tenantFollower) {
 			continue
 		}
 		if f == nil {
-			f = &tenantFollower{follower: follower{Config: m.configOf(tenant)}}
+			g := &move{m.node, tenant.Id, m}
+			f = &tenantFollower{follower: follower{Config: m.configOf(tenant), newTarget: g.newCopy}, move: g}
 			f.Options, m.followers[tenant.Id] = opts, f
 			f.Cluster.Cut(&placementpb.Cut{Follow: state})
 			f.Cluster.Notify(&f.changed)
@@ -164,14 +165,13 @@ func (m *Tenants) claimIdle(opts Options) (idle []*tenantFollower) {
 	return idle
 }
 
-// configOf leaves out the cluster's users and floors, which a tenant does not copy.
+// configOf returns the cluster's configuration, with a tenant's follow state.
 func (m *Tenants) configOf(tenant *placementpb.Tenant) Config {
-	return Config{
-		Options: m.cfg.Options, ClusterID: m.cfg.ClusterID, NodeID: m.cfg.NodeID, ClientURLs: m.cfg.ClientURLs,
-		Cluster: m.node.State(tenant.Id), tenant: &tenantTarget{m.node, tenant.Id, m}, Logger: m.cfg.Logger.With(zap.String("tenant", tenant.Name)),
-		Leads:    func() bool { return m.cfg.Leads() && !m.cfg.Cluster.State().ReadOnly() },
-		Revision: func() int64 { return m.State(tenant.Id).GetCopied() },
-	}
+	cfg := m.cfg
+	cfg.Cluster, cfg.Logger = m.node.State(tenant.Id), m.cfg.Logger.With(zap.String("tenant", tenant.Name))
+	cfg.Leads = func() bool { return m.cfg.Leads() && !m.cfg.Cluster.State().ReadOnly() }
+	cfg.Revision = func() int64 { return m.State(tenant.Id).GetCopied() }
+	return cfg
 }
 
 // Admin returns the Admin of a tenant, for one request. Its Stop abandons the move. It cannot fence.
@@ -189,7 +189,8 @@ func (m *Tenants) Admin(t *background.Task, name string) (*Admin, error) {
 	case cluster.State.ReadOnly():
 		return nil, refuse("this cluster is itself a follower or fenced; see `hawser follow status`")
 	}
-	cfg := m.configOf(tenant)
-	cfg.Cluster.Cut(&placementpb.Cut{Follow: m.State(tenant.Id)})
-	return NewAdmin(cfg), nil
+	a := &Admin{cfg: m.configOf(tenant)}
+	a.rules = tenantRules{a, &move{m.node, tenant.Id, m}}
+	a.cfg.Cluster.Cut(&placementpb.Cut{Follow: m.State(tenant.Id)})
+	return a, nil
 }

@@ -54,8 +54,11 @@ func (s departureServer) Fence(ctx context.Context, r *adminpb.FenceRequest) (*a
 	return s.tenantStatus(ctx, t.Id)
 }
 
-// GetFollowStatus describes the caller's tenant or, for root, the cluster.
+// GetFollowStatus describes the caller's tenant or, for root, the cluster. It refuses a standby that is too old.
 func (s departureServer) GetFollowStatus(ctx context.Context, r *adminpb.GetFollowStatusRequest) (*adminpb.FollowStatus, error) {
+	if err := standby.CheckFollower(ctx); err != nil {
+		return nil, err
+	}
 	if c, _ := s.guard.who(ctx); c.space.ID() != 0 {
 		return s.tenantStatus(ctx, c.space.ID())
 	}

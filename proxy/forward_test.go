@@ -70,7 +70,8 @@ func startSource(t *testing.T) (*standby.Source, <-chan struct{}) {
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
 	return standby.NewSource(standby.SourceConfig{
-		Callers: dial(t, l.Addr().String()), Follower: dial(t, l.Addr().String()),
+		Members: []standby.Member{{Callers: dial(t, l.Addr().String()), Follower: dial(t, l.Addr().String())}},
+		Copied:  func() int64 { return 0 }, AuthOutdated: func(context.Context, uint64) {},
 		IsFenced: func(error) bool { return false }, Timeout: time.Minute,
 	}), fake.puts
 }

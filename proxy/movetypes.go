@@ -16,6 +16,4 @@ type (
 	MoveSwitch = movein.Switch
 	// MoveDialer connects to sources.
 	MoveDialer = movein.Dialer
-	// MoveSource is the connection that serves a move's watchers.
-	MoveSource = movein.Source
 )

@@ -39,10 +39,6 @@ func (f *Frontend) followConfig() follow.Config {
 			return urls
 		},
 		Users: func() *auth.State { return f.Auth.View().State },
-		HasAuth: func() bool {
-			users, roles := f.Auth.View().Len()
-			return users+roles > 0
-		},
 		Range: func(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 			res, err := background.Await(t, ingest.Timeout, func(done func(*mvcc.Result, error)) func() {
 				return f.Router.Start(&mvcc.Request{Range: r, Permit: placementpb.Unchecked}, t.Group().Exec, done)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
-	"github.com/hawser-kv/hawser/internal/extension"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -48,7 +48,10 @@ func (g *moveGates) openWith(f *Frontend, dialer proxy.MoveDialer) {
 	g.Timeout, g.dialer, g.links = f.standbyTimeout(), dialer, map[uint64]*sourceLink{}
 	g.newLink = func(tenant uint64) *sourceLink {
 		copied := func() int64 { return f.Moves.State(tenant).GetCopied() }
-		return &sourceLink{log: f.log, dialMembers: dialer.Members, timeout: g.Timeout, stopping: g.Stopping, ownLogin: true, copied: copied}
+		return &sourceLink{
+			log: f.log, dialMembers: dialer.Members, timeout: g.Timeout, stopping: g.Stopping, ownLogin: true, copied: copied,
+			authOutdated: func(context.Context, uint64) {}, // A tenant copies no users.
+		}
 	}
 }
 
@@ -64,7 +67,7 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 	next := proxy.MoveState{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
 	if state.ReadOnly() && state.Forward && t.GetImport() != nil && !record.Diverged && !record.Shared {
 		g.links[tenant], next.Source = link, link.to(record.Source, record.SourceIsHawser)
-		next.Dial = func() (proxy.MoveSource, error) { return g.dialer.Source(record.Source) }
+		next.Dial = func() (upstream.Reader, error) { return g.dialer.Source(record.Source) }
 		next.SourceID, next.Copied = record.SourceClusterId, state.Copied
 	} else {
 		link.to(nil, false)
@@ -76,21 +79,11 @@ func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placem
 	g.Set(tenant, next)
 }
 
-// The sources of grpcsource have both interfaces, so dialMoveSource's assertion holds.
-var _ proxy.MoveSource = interface {
-	follow.Source
-	extension.KeyWatcher[follow.Stream]
-}(nil)
-
-// dialMoveSource adapts the released result of grpcsource.Open.
-func dialMoveSource(settings *adminpb.FollowSource) (proxy.MoveSource, error) {
+// dialMoveSource opens the connection that serves a move's watchers.
+func dialMoveSource(settings *adminpb.FollowSource) (upstream.Reader, error) {
 	settings = proto.CloneOf(settings)
 	settings.PreviousValues = true
-	source, err := grpcsource.Open(settings)
-	if err != nil {
-		return nil, err
-	}
-	return source.(proxy.MoveSource), nil
+	return grpcsource.Open(settings)
 }
 
 // openMoves returns this server's copy of the status of each tenant that follows a source.

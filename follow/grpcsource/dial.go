@@ -17,7 +17,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
@@ -30,6 +29,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -165,8 +165,8 @@ func fromCluster(id uint64) grpc.UnaryClientInterceptor {
 		if err := invoke(ctx, method, req, resp, conn, opts...); err != nil {
 			return err
 		}
-		if r, ok := resp.(interface{ GetHeader() *pb.ResponseHeader }); ok && r.GetHeader() != nil && r.GetHeader().ClusterId != id {
-			return status.Errorf(codes.FailedPrecondition, "hawser: an endpoint of the source has led to cluster %x instead of %x", r.GetHeader().ClusterId, id)
+		if h := upstream.HeaderOf(resp); h != nil && h.ClusterId != id {
+			return status.Errorf(codes.FailedPrecondition, "hawser: an endpoint of the source has led to cluster %x instead of %x", h.ClusterId, id)
 		}
 		return nil
 	}

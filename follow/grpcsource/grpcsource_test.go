@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -83,14 +83,14 @@ func encode(t *testing.T, responses ...*pb.WatchResponse) (messages [][]byte) {
 }
 
 // receive returns the batches of a stream, and the error that ends it.
-func receive(t *testing.T, hawser bool, messages [][]byte) (batches []follow.Changes, err error) {
+func receive(t *testing.T, hawser bool, messages [][]byte) (batches []upstream.Changes, err error) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	w := &stream{member: new(member), takesProgress: hawser, watch: &replay{messages: messages}, queue: newQueue()}
 	go func() { w.queue.fail(w.receive(ctx)) }()
 	background.Run(ctx, func(task *background.Task) {
 		for err == nil {
-			var changes follow.Changes
+			var changes upstream.Changes
 			if changes, err = w.Next(task, time.Minute); err == nil {
 				batches = append(batches, changes)
 			}

@@ -19,7 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
-	"github.com/hawser-kv/hawser/internal/extension"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -101,10 +101,7 @@ func (m *member) intercept(ctx context.Context, method string, req, resp any, co
 	if err := invoke(ctx, method, req, resp, conn, opts...); err != nil {
 		return err
 	}
-	if r, ok := resp.(interface{ GetHeader() *pb.ResponseHeader }); ok {
-		return m.checkHeader(r.GetHeader())
-	}
-	return nil
+	return m.checkHeader(upstream.HeaderOf(resp))
 }
 
 func (m *member) checkHeader(h *pb.ResponseHeader) error {
@@ -114,10 +111,9 @@ func (m *member) checkHeader(h *pb.ResponseHeader) error {
 	return nil
 }
 
-// asFollower marks calls that a fenced Hawser still serves. The value tells a source of release
-// 0.8.0 that this follower takes its own hold.
+// asFollower marks calls that a fenced Hawser still serves.
 func asFollower(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, "2")
+	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, standby.TakesHolds)
 }
 
 // call runs the calls of f within a timeout.
@@ -201,7 +197,6 @@ func (s *source) Marks(t *background.Task) (follow.Marks, error) {
 	})
 }
 
-// Size implements follow.Sizer.
 func (s *source) Size(t *background.Task) (follow.Size, error) {
 	return call(t, s.member, callTimeout, func(ctx context.Context) (follow.Size, error) {
 		st, err := pb.NewMaintenanceClient(s.conn).Status(ctx, &pb.StatusRequest{})
@@ -279,10 +274,3 @@ func unlessIdle[T any](recv func() (T, error), cancel func(), first, next time.D
 		return message, err
 	}
 }
-
-var (
-	_ follow.Sizer                        = (*source)(nil)
-	_ extension.Holder                    = (*source)(nil)
-	_ extension.Consenter                 = (*source)(nil)
-	_ extension.KeyWatcher[follow.Stream] = (*source)(nil)
-)

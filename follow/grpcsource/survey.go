@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/preflight"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -37,7 +37,7 @@ func Survey(t *background.Task, settings *adminpb.FollowSource, cluster prefligh
 	}
 	defer s.Close()
 	facts := &preflight.Source{Endpoints: make([]preflight.Endpoint, len(s.members)), Watched: watch}
-	ids := make([]follow.Identity, len(s.members))
+	ids := make([]upstream.Identity, len(s.members))
 	var asking sync.WaitGroup
 	for i, m := range s.members {
 		asking.Go(func() { ids[i], facts.Endpoints[i] = m.describe(t) })
@@ -69,7 +69,7 @@ func Survey(t *background.Task, settings *adminpb.FollowSource, cluster prefligh
 	return facts, nil
 }
 
-func (m *member) describe(t *background.Task) (id follow.Identity, e preflight.Endpoint) {
+func (m *member) describe(t *background.Task) (id upstream.Identity, e preflight.Endpoint) {
 	e.Address = m.endpoint
 	e.MemberID, e.Err = call(t, m, identifyTimeout, func(ctx context.Context) (_ uint64, err error) {
 		if id, err = m.identify(ctx); err != nil {

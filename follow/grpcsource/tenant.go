@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/tenancy/departure"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -27,13 +28,13 @@ var tenantAuth = follow.AuthStatus{Revision: 1}
 const firstLimitPause, maxLimitPause = 10 * time.Millisecond, 500 * time.Millisecond
 
 // identifyTenant describes the tenant that has a cluster ID, and binds the member's later calls to it.
-func (m *member) identifyTenant(ctx context.Context, clusterID uint64) (id follow.Identity, err error) {
+func (m *member) identifyTenant(ctx context.Context, clusterID uint64) (id upstream.Identity, err error) {
 	m.tenant.Store(clusterID)
 	header, err := m.current(ctx)
 	if err != nil {
 		return id, err
 	}
-	id = follow.Identity{ClusterID: clusterID, Host: header.GetClusterId(), Hawser: true}
+	id = upstream.Identity{ClusterID: clusterID, Host: header.GetClusterId(), Hawser: true}
 	id.Status, err = adminpb.NewFollowClient(m.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
 	return id, err
 }

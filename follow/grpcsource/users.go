@@ -22,6 +22,7 @@ func (s *source) AuthSnapshot(t *background.Task, opts load.Options) (load.Auth,
 			return users, nil
 		}
 	}
+	opts.Progress = func(load.Progress) {}
 	snapshot, err := s.Snapshot(t, opts)
 	if err != nil {
 		return load.Auth{}, err

@@ -30,7 +30,7 @@ func flooredSnapshot(t *testing.T, s *source, inside, outside int64) *Snapshot {
 			return nil
 		}))
 	}
-	snapshot.Compacted, snapshot.Versions = inside, Versions(kept)
+	snapshot.Compacted, snapshot.Versions = inside, inMemory(kept)
 	snapshot.Floors = []*placementpb.Floor{{Revision: outside}, {Tenant: 1, Prefix: []byte("a"), Revision: inside}}
 	return snapshot
 }

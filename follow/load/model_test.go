@@ -130,7 +130,7 @@ func (s *source) snapshot(removed int64, keepsLastTombstones bool) *Snapshot {
 		return v.Revision <= min(removed, s.compacted) &&
 			(newest[string(v.Key)] != v.Place || v.Tombstone && (v.Revision < s.compacted || !keepsLastTombstones))
 	})
-	snapshot := &Snapshot{Revision: s.revision, Compacted: s.compacted, Versions: Versions(kept)}
+	snapshot := &Snapshot{Revision: s.revision, Compacted: s.compacted, Versions: inMemory(kept)}
 	for _, id := range slices.Sorted(maps.Keys(s.leases)) {
 		snapshot.Leases = append(snapshot.Leases, ingest.Lease{ID: id, TTL: s.leases[id]})
 	}
@@ -190,6 +190,9 @@ func must(t *testing.T, err error) {
 }
 
 func (f *follower) load(s *Snapshot, opts Options) (err error) {
+	if opts.Progress == nil {
+		opts.Progress = unreported
+	}
 	f.partial = nil
 	background.Run(f.t.Context(), func(t *background.Task) { err = Load(t, f, f, s, opts) })
 	return err
@@ -392,5 +395,18 @@ func (f *follower) check(s *source, eventsFrom int64) {
 		if got[i] != want[i] {
 			f.t.Fatalf("got %s\nwant %s", got[i], want[i])
 		}
+	}
+}
+
+// inMemory returns Snapshot.Versions for versions in memory, given in any order.
+func inMemory(all []mvcc.Version) func(visit func(*mvcc.Version) error) error {
+	all = slices.SortedFunc(slices.Values(all), func(a, b mvcc.Version) int { return comparePlaces(a.Place, b.Place) })
+	return func(visit func(*mvcc.Version) error) error {
+		for _, v := range all {
+			if err := visit(&v); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
 }

@@ -52,7 +52,5 @@ func (m *meter) finish() {
 
 func (m *meter) report() {
 	m.reported, m.Total = m.Done, max(m.Total, m.Done)
-	if m.notify != nil {
-		m.notify(m.Progress)
-	}
+	m.notify(m.Progress)
 }

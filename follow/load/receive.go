@@ -39,16 +39,6 @@ func Receive(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, e
 	return s, nil
 }
 
-// ReceiveAuth is Receive for the users and roles alone. It still needs the whole stream, because
-// they may be anywhere in the file.
-func ReceiveAuth(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), opts Options) (Auth, error) {
-	s, err := Receive(ctx, recv, opts)
-	if err != nil {
-		return Auth{}, err
-	}
-	return s.Auth, s.Close()
-}
-
 // CheckStorageVersion returns the error that Receive would for a snapshot of this version.
 func (o Options) CheckStorageVersion(version string) error {
 	if err := etcdfile.CheckStorageVersion(version); !o.SkipVersionCheck || !errors.Is(err, etcdfile.ErrNewerVersion) {

@@ -2,6 +2,7 @@ package load
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"errors"
 	"io"
@@ -51,7 +52,7 @@ func stream(file []byte) func() (*etcdserverpb.SnapshotResponse, error) {
 }
 
 func TestStreamIsLoadedWithLeasesAndUsers(t *testing.T) {
-	s, f, opts := newSource(), newFollower(t), Options{Space: scratch.Space{Dir: t.TempDir()}}
+	s, f, opts := newSource(), newFollower(t), Options{Space: scratch.Space{Dir: t.TempDir()}, Progress: unreported}
 	s.leases[-7], s.leases[3] = 60, 5
 	for range 3 {
 		s.txn(func() { s.put("a", "value", -7) })
@@ -62,7 +63,7 @@ func TestStreamIsLoadedWithLeasesAndUsers(t *testing.T) {
 	must(t, err)
 	must(t, errors.Join(f.load(snapshot, opts), snapshot.Close()))
 	f.check(s, s.compacted)
-	alone, err := ReceiveAuth(t.Context(), stream(file), opts)
+	alone, err := receiveAuth(t.Context(), stream(file), opts)
 	must(t, err)
 	for _, auth := range []Auth{alone, {State: f.auth, Revision: snapshot.Auth.Revision}} {
 		h, users := auth.State.GetHeader(), auth.State.GetUsers()
@@ -90,7 +91,7 @@ func TestBadStreamsAreRejected(t *testing.T) {
 		"full disk":   {stream(file), full, scratch.ErrNoSpace},
 		"broken":      {func() (*etcdserverpb.SnapshotResponse, error) { return nil, errLost }, space, errLost},
 	} {
-		if _, err := Receive(t.Context(), c.recv, Options{Space: c.space}); !errors.Is(err, c.want) {
+		if _, err := Receive(t.Context(), c.recv, Options{Space: c.space, Progress: unreported}); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
 		}
 	}
@@ -104,13 +105,24 @@ func TestANewerStorageVersionIsLoadedOnRequest(t *testing.T) {
 		newer := bytes.ReplaceAll(file[:len(file)-sha256.Size], []byte(etcdfile.StorageVersion), []byte(version))
 		sum := sha256.Sum256(newer)
 		newer = append(newer, sum[:]...)
-		opts := Options{Space: scratch.Space{Dir: t.TempDir()}}
-		if _, err := ReceiveAuth(t.Context(), stream(newer), opts); err == nil || errors.Is(err, etcdfile.ErrNewerVersion) != skippable {
+		opts := Options{Space: scratch.Space{Dir: t.TempDir()}, Progress: unreported}
+		if _, err := receiveAuth(t.Context(), stream(newer), opts); err == nil || errors.Is(err, etcdfile.ErrNewerVersion) != skippable {
 			t.Errorf("%s: %v", version, err)
 		}
 		opts.SkipVersionCheck = true
-		if _, err := ReceiveAuth(t.Context(), stream(newer), opts); (err == nil) != skippable {
+		if _, err := receiveAuth(t.Context(), stream(newer), opts); (err == nil) != skippable {
 			t.Errorf("%s, without the check: %v", version, err)
 		}
 	}
+}
+
+func unreported(Progress) {}
+
+// receiveAuth is Receive for the users and roles alone.
+func receiveAuth(ctx context.Context, recv func() (*etcdserverpb.SnapshotResponse, error), opts Options) (Auth, error) {
+	s, err := Receive(ctx, recv, opts)
+	if err != nil {
+		return Auth{}, err
+	}
+	return s.Auth, s.Close()
 }

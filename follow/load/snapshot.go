@@ -4,7 +4,6 @@ package load
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/follow/ingest"
@@ -75,19 +74,6 @@ type Skipped struct{ After, Through int64 }
 
 func (s Skipped) contains(revision int64) bool { return s.After < revision && revision <= s.Through }
 
-// Versions returns Snapshot.Versions for versions in memory, given in any order.
-func Versions(all []mvcc.Version) func(visit func(*mvcc.Version) error) error {
-	all = slices.SortedFunc(slices.Values(all), func(a, b mvcc.Version) int { return comparePlaces(a.Place, b.Place) })
-	return func(visit func(*mvcc.Version) error) error {
-		for _, v := range all {
-			if err := visit(&v); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-}
-
 func comparePlaces(a, b mvcc.Place) int {
 	return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Sub, b.Sub))
 }
@@ -102,7 +88,7 @@ type Options struct {
 	BatchBytes int
 	// SkipVersionCheck is that of etcdfile.ReadOptions.
 	SkipVersionCheck bool
-	// Progress, unless nil, is called at the start and end of each stage and about once per MiB.
+	// Progress is called at the start and end of each stage and about once per MiB.
 	Progress func(Progress)
 }
 

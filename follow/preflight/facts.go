@@ -5,7 +5,7 @@ package preflight
 import (
 	"time"
 
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -53,7 +53,7 @@ type Policies struct {
 
 // Source is what a survey has found.
 type Source struct {
-	follow.Identity
+	upstream.Identity
 	Endpoints []Endpoint
 	// Watched is the longest time for which the survey has counted the calls of other clients.
 	Watched time.Duration

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -39,7 +39,7 @@ func TestFindings(t *testing.T) {
 	} {
 		facts := Facts{
 			Cluster: Cluster{Policies: Policies{ScheduledBackups: true}},
-			Source:  &Source{Identity: follow.Identity{Version: "3.7.3"}, Members: 1, Endpoints: []Endpoint{{MemberID: 1, Metrics: new(Metrics)}}},
+			Source:  &Source{Identity: upstream.Identity{Version: "3.7.3"}, Members: 1, Endpoints: []Endpoint{{MemberID: 1, Metrics: new(Metrics)}}},
 		}
 		c.edit(&facts)
 		var got []string

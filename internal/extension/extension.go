@@ -8,7 +8,6 @@ package extension
 import (
 	"context"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -74,25 +73,6 @@ type (
 	}
 	// OverloadPacer is a Pacer that knows whether its admission is rejecting requests.
 	OverloadPacer interface{ Overloaded() bool }
-)
-
-// Extensions for package follow.
-type (
-	// KeyWatcher is a Source that can watch a part of its keys.
-	KeyWatcher[Stream any] interface {
-		// WatchKeys is Watch for an interval, as etcd names it. The stream advances on the source's progress notifications.
-		WatchKeys(t *background.Task, key, rangeEnd []byte, from int64) (Stream, error)
-	}
-	// Holder is a Source that may keep history for its followers while tenants compact (R17).
-	Holder interface {
-		// Hold returns nil if the source knows no holds.
-		Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error)
-	}
-	// Consenter is a Source that may need somebody's consent to a fence.
-	Consenter interface {
-		// MayFence returns the reason why Fence would be refused now.
-		MayFence(t *background.Task) error
-	}
 )
 
 // Extensions for the components that store data.

@@ -5,11 +5,32 @@ package upstream
 import (
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
+
+// Reader is a connection to a source. Several tasks may call it at once. Every call fails in bounded time if the
+// source is silent, and at once after Close.
+type Reader interface {
+	// Identify is the first call. It returns another cluster than the settings name only if all
+	// endpoints lead to others. Later calls fail if the cluster changes. follow.ErrDenied. It may be
+	// repeated after patience.ErrConnecting.
+	Identify(t *background.Task) (Identity, error)
+	// Revision returns the current revision, linearizably.
+	Revision(t *background.Task) (int64, error)
+	// Range reads at the request's revision. mvcc.ErrCompacted.
+	Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error)
+	// Compacted returns the greater of known and the compacted revision.
+	Compacted(t *background.Task, known int64) (int64, error)
+	// Watch streams the changes of all keys, from a revision on.
+	Watch(t *background.Task, from int64) (Stream, error)
+	// WatchKeys is Watch for an interval, as etcd names it. The stream advances on the source's progress notifications.
+	WatchKeys(t *background.Task, key, rangeEnd []byte, from int64) (Stream, error)
+	Close()
+}
 
 // Identity describes a source.
 type Identity struct {
@@ -18,7 +39,7 @@ type Identity struct {
 	Hawser    bool
 	// Host, unless 0, is the cluster of which the source is a tenant (R20). ClusterID is then the tenant's own.
 	Host uint64
-	// Status is the source's own. It is nil for etcd, and for a Hawser that cannot be fenced.
+	// Status is the source's own. It is nil for etcd.
 	Status *adminpb.FollowStatus
 	// StorageVersion is that of etcd's snapshots. It is empty for Hawser, and before etcd 3.6.
 	StorageVersion string
@@ -48,4 +69,12 @@ type Changes struct {
 	Events []*mvccpb.Event
 	// Through is the last complete revision. Events above it begin or continue one revision.
 	Through int64
+}
+
+// HeaderOf returns the header of a response of etcd's API, and nil for any other message.
+func HeaderOf(response any) *pb.ResponseHeader {
+	if r, ok := response.(interface{ GetHeader() *pb.ResponseHeader }); ok {
+		return r.GetHeader()
+	}
+	return nil
 }

@@ -5,6 +5,7 @@ package standby
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,6 +79,21 @@ func (m Mode) rejection() error {
 // FollowerHeader is the metadata key by which a follower or a backup reads a cluster's own copy in
 // any mode but Loading. It grants no permission: it only accepts that the answer may be outdated.
 const FollowerHeader = "hawser-follower"
+
+// TakesHolds is the value of a follower's FollowerHeader. A backup sends "1".
+const TakesHolds = "2"
+
+// ErrOldFollower rejects a follower whose history a tenant's compaction could remove unnoticed.
+var ErrOldFollower = status.Error(codes.FailedPrecondition, "hawser: the standby runs release 0.5.0 or earlier, which cannot follow this cluster; upgrade the standby")
+
+// CheckFollower returns ErrOldFollower if the caller of GetFollowStatus is a follower that takes no holds. Such a follower
+// sends a backup's FollowerHeader, but no backup makes this call, and each session of a follower begins with it.
+func CheckFollower(ctx context.Context) error {
+	if slices.Contains(metadata.ValueFromIncomingContext(ctx, FollowerHeader), "1") {
+		return ErrOldFollower
+	}
+	return nil
+}
 
 // FromFollower reports whether a call has FollowerHeader.
 func FromFollower(ctx context.Context) bool {

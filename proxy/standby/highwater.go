@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/upstream"
 )
 
 // lossPause is how long nothing is forwarded after an answer has shown a loss. The follower halts meanwhile.
@@ -32,18 +33,14 @@ type highWater struct {
 
 // check makes a call, which returns its response.
 func (h *highWater) check(ctx context.Context, call func() (any, error)) error {
-	if h.copied == nil {
-		_, err := call()
-		return err
-	}
 	if at := h.lostAt.Load(); at != nil && waits.Of(ctx).Now().Sub(*at) < lossPause {
 		return errSourceLost
 	}
 	known := max(h.seen.Load(), h.copied())
 	resp, err := call()
 	var revision int64
-	if r, ok := resp.(interface{ GetHeader() *pb.ResponseHeader }); ok && err == nil {
-		revision = r.GetHeader().GetRevision()
+	if err == nil {
+		revision = upstream.HeaderOf(resp).GetRevision()
 	}
 	var lost bool
 	switch _, put := resp.(*pb.PutResponse); {

@@ -28,7 +28,8 @@ const (
 	firstMemberPause, maxMemberPause = 2 * time.Millisecond, 100 * time.Millisecond
 )
 
-// Member has the connections to one endpoint of the source. See SourceConfig for their identities.
+// Member has the connections to one endpoint of the source. Callers sends no token of its own. Follower is
+// logged in as the follower's user, and is asked only for the revision, unless OwnLogin is set.
 type Member struct{ Callers, Follower grpc.ClientConnInterface }
 
 // ranking orders a source's members by how long ago they last failed or were slow. Calls thus stay with

@@ -36,8 +36,10 @@ func (m *fakeMember) Invoke(ctx context.Context, _ string, _, _ any, _ ...grpc.C
 	return m.err
 }
 
+func nothingCopied() int64 { return 0 }
+
 func sourceOf(members ...*fakeMember) *Source {
-	cfg := SourceConfig{Timeout: 7 * time.Second, IsFenced: func(error) bool { return false }}
+	cfg := SourceConfig{Timeout: 7 * time.Second, Copied: nothingCopied, IsFenced: func(error) bool { return false }}
 	for _, m := range members {
 		cfg.Members = append(cfg.Members, Member{m, m})
 	}

@@ -29,21 +29,18 @@ const unreachable = "hawser: this follower cannot reach its source: "
 
 // SourceConfig configures a Source. The caller closes the connections.
 type SourceConfig struct {
-	// Callers sends no token of its own. Follower is logged in as the follower's user, and is
-	// asked only for the revision, unless OwnLogin is set.
-	Callers, Follower grpc.ClientConnInterface
-	// Members, unless empty, replaces those two with a pair for each endpoint, so that calls can
-	// avoid a member that has no leader or does not answer.
+	// Members has a pair of connections for each endpoint, so that calls can avoid a member that has no leader or
+	// does not answer.
 	Members []Member
 	// OwnLogin forwards every call as the follower's user, because the clusters do not have the same users.
 	OwnLogin bool
 	// RefuseAnonymous is set if the source demands a certificate and this server does not.
 	RefuseAnonymous bool
-	// AuthOutdated, unless nil, asks for the source's users, which have changed since an auth revision.
+	// AuthOutdated asks for the source's users, which have changed since an auth revision.
 	AuthOutdated func(ctx context.Context, revision uint64)
 	// IsFenced reports whether an error proves that a fence kept a request from having any effect.
 	IsFenced func(error) bool
-	// Copied, unless nil, returns a revision that the source is known to have had. Answers that show a loss of
+	// Copied returns a revision that the source is known to have had. Answers that show a loss of
 	// revisions are then withheld.
 	Copied func() int64
 	// Timeout bounds each call.
@@ -66,9 +63,6 @@ type Source struct {
 
 // NewSource returns a source. It makes no call.
 func NewSource(cfg SourceConfig) *Source {
-	if len(cfg.Members) == 0 {
-		cfg.Members = []Member{{cfg.Callers, cfg.Follower}}
-	}
 	order := &ranking{failed: make([]uint64, len(cfg.Members))}
 	s := &Source{OwnLogin: cfg.OwnLogin, cfg: cfg, callers: pool{ranking: order}}
 	follower := Session{pool: pool{ranking: order}, metadata: requireLeader(), timeout: cfg.Timeout}
@@ -97,7 +91,7 @@ func (s *Source) RefusesAnonymous() bool { return s.cfg.RefuseAnonymous }
 // AuthOutdated reports that the source's users have changed since an auth revision. It is dropped
 // while another report is on its way.
 func (s *Source) AuthOutdated(ctx context.Context, revision uint64) {
-	if s.cfg.AuthOutdated != nil && s.reporting.CompareAndSwap(false, true) {
+	if s.reporting.CompareAndSwap(false, true) {
 		defer s.reporting.Store(false)
 		s.cfg.AuthOutdated(ctx, revision)
 	}

@@ -43,7 +43,7 @@ func TestWhatAClientLearnsOfTheSourcesErrors(t *testing.T) {
 		"no connection":             {[]error{status.Error(codes.Unavailable, "refused")}, status.Error(codes.Unavailable, unreachable+"refused")},
 	} {
 		bubble.Test(t, func(t *testing.T) {
-			source := NewSource(SourceConfig{Callers: &scripted{errs: c.errs}, Timeout: time.Second})
+			source := NewSource(SourceConfig{Members: []Member{{Callers: &scripted{errs: c.errs}}}, Copied: nothingCopied, Timeout: time.Second})
 			if err := source.As("token").Call(t.Context(), "", nil, nil); !errors.Is(err, c.want) {
 				t.Errorf("%s: got %v, want %v", name, err, c.want)
 			}

@@ -64,7 +64,7 @@ var moveMutants = []mutant{
 	{
 		name: "load-trusts-restored-source", rule: "R14",
 		change: "A load takes the keys that a restored source has lost for deleted ones.",
-		edits:  []edit{{"follow/changes.go", "snapshot.Lineage, err = s.lineageOf(snapshot)", "_, err = s.lineageOf(snapshot)"}},
+		edits:  []edit{{"follow/loading.go", "snapshot.Lineage, err = s.lineageOf(snapshot)", "_, err = s.lineageOf(snapshot)"}},
 	},
 	{
 		name: "restarted-log-unnoticed", rule: "R14",
@@ -193,7 +193,7 @@ var moveMutants = []mutant{
 	{
 		name: "neighbour-fails-promotion", rule: "R20",
 		change: "A follower takes a neighbour's revision for a write behind the fence.",
-		edits:  []edit{{"follow/tenantsource.go", "if s.identity.Host == 0 {", "if true {"}},
+		edits:  []edit{{"follow/promote.go", "if a.identity.Host == 0 {", "if true {"}},
 		test:   &unitTest{"./tests/e2e/follow", "TestTenantMovesOutWithItsRevisions"},
 	},
 }

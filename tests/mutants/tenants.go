@@ -126,7 +126,7 @@ var tenantMutants = []mutant{
 	{
 		name: "copied-users-keep-no-date", rule: "R16",
 		change: "A follower does not date the grants in a snapshot.",
-		edits:  []edit{{"follow/access.go", "users.DatedAfter(s.users(), from.At)", "users"}},
+		edits:  []edit{{"follow/access.go", "users.DatedAfter(c.Users(), from.At)", "users"}},
 	},
 	{
 		name: "promotion-trusts-new-users", rule: "R16",

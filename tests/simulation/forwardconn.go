@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -36,7 +36,7 @@ func (n *simNode) forwarding() func(*proxy.Moves) proxy.MoveDialer {
 		moves.Stopping = moves.Context.Done()
 		n.moves = moves
 		return proxy.MoveDialer{
-			Source: func(*adminpb.FollowSource) (proxy.MoveSource, error) { return relayConn{dial()}, nil },
+			Source: func(*adminpb.FollowSource) (upstream.Reader, error) { return relayConn{dial()}, nil },
 			Members: func(*adminpb.FollowSource) ([]standby.Member, func(), error) {
 				return []standby.Member{{Follower: forwardConn{dial()}}, {Follower: forwardConn{dial()}}}, func() {}, nil
 			},
@@ -101,10 +101,10 @@ func (*renewalStream) CloseSend() error { return nil }
 
 func (s *renewalStream) RecvMsg(m any) error { return s.invoke(s.request, m) }
 
-// relayConn implements proxy.MoveSource, without previous values.
+// relayConn implements upstream.Reader, without previous values.
 type relayConn struct{ *sourceConn }
 
-func (c relayConn) Watch(t *background.Task, from int64) (follow.Stream, error) {
+func (c relayConn) Watch(t *background.Task, from int64) (upstream.Stream, error) {
 	stream, err := c.sourceConn.Watch(t, from)
 	if err == nil {
 		stream.(*sourceStream).relayed = true
@@ -112,19 +112,20 @@ func (c relayConn) Watch(t *background.Task, from int64) (follow.Stream, error) 
 	return stream, err
 }
 
-func (c relayConn) WatchKeys(t *background.Task, key, end []byte, from int64) (follow.Stream, error) {
+// WatchKeys serves only relays.
+func (c *sourceConn) WatchKeys(t *background.Task, key, end []byte, from int64) (upstream.Stream, error) {
 	c.w.sightings.count(backfilledWatch, true)
-	stream, err := c.Watch(t, from)
+	stream, err := relayConn{c}.Watch(t, from)
 	return intervalStream{stream, key, end}, err
 }
 
 // intervalStream has the events of some keys.
 type intervalStream struct {
-	follow.Stream
+	upstream.Stream
 	key, end []byte
 }
 
-func (s intervalStream) Next(t *background.Task, timeout time.Duration) (follow.Changes, error) {
+func (s intervalStream) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
 	changes, err := s.Stream.Next(t, timeout)
 	changes.Events = slices.DeleteFunc(changes.Events, func(e *mvccpb.Event) bool { return !inInterval(e.Kv.Key, s.key, s.end) })
 	return changes, err

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -308,7 +309,7 @@ func (s *source) snapshot() *load.Snapshot {
 		return v.Revision <= removed && v.Revision < s.compacted && (v.Tombstone || v.Revision < heads[string(v.Key)])
 	})
 	return &load.Snapshot{
-		Revision: s.revision, Compacted: s.compacted, Leases: s.ttls(s.leaseIDs()), Auth: s.users(), Versions: load.Versions(kept),
+		Revision: s.revision, Compacted: s.compacted, Leases: s.ttls(s.leaseIDs()), Auth: s.users(), Versions: inOrder(kept),
 		LastBump: func() (int64, error) { return s.bump, nil },
 	}
 }
@@ -328,4 +329,19 @@ func (s *source) ttls(ids []int64) (all []ingest.Lease) {
 		}
 	}
 	return all
+}
+
+// inOrder returns load.Snapshot.Versions for versions in memory.
+func inOrder(all []mvcc.Version) func(visit func(*mvcc.Version) error) error {
+	all = slices.SortedFunc(slices.Values(all), func(a, b mvcc.Version) int {
+		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Sub, b.Sub))
+	})
+	return func(visit func(*mvcc.Version) error) error {
+		for _, v := range all {
+			if err := visit(&v); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 }

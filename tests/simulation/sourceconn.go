@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -94,9 +95,9 @@ func askSource[T any](c *sourceConn, t *background.Task, answer func() T) (T, er
 	return callSource(c, t, lossOdds, func() (T, error) { return answer(), nil })
 }
 
-func (c *sourceConn) Identify(t *background.Task) (follow.Identity, error) {
-	return askSource(c, t, func() follow.Identity {
-		id := follow.Identity{ClusterID: sourceClusterID, Version: "3.7.3", Hawser: c.hawser}
+func (c *sourceConn) Identify(t *background.Task) (upstream.Identity, error) {
+	return askSource(c, t, func() upstream.Identity {
+		id := upstream.Identity{ClusterID: sourceClusterID, Version: "3.7.3", Hawser: c.hawser}
 		if c.tenant {
 			id.Host = sourceClusterID + 2
 		}
@@ -187,6 +188,8 @@ func (c *sourceConn) Snapshot(t *background.Task, _ load.Options) (*load.Snapsho
 }
 
 // Size makes revisions seem so large that a backlog of a few dozen comes from a snapshot.
+func (*sourceConn) MayFence(*background.Task) error { return nil }
+
 func (c *sourceConn) Size(t *background.Task) (follow.Size, error) {
 	return askSource(c, t, func() follow.Size {
 		bytes := (c.revision - c.compacted) << 20
@@ -252,7 +255,7 @@ func (c *sourceConn) Fences(t *background.Task) ([]uint64, error) {
 	return askSource(c, t, func() []uint64 { return slices.Clone(c.fences) })
 }
 
-func (c *sourceConn) Watch(t *background.Task, from int64) (follow.Stream, error) {
+func (c *sourceConn) Watch(t *background.Task, from int64) (upstream.Stream, error) {
 	if _, err := askSource(c, t, func() bool { return true }); err != nil {
 		return nil, err
 	}
@@ -265,7 +268,7 @@ func (c *sourceConn) Watch(t *background.Task, from int64) (follow.Stream, error
 	return stream, nil
 }
 
-// sourceStream implements follow.Stream. It sends in order, and may cut a revision into parts.
+// sourceStream implements upstream.Stream. It sends in order, and may cut a revision into parts.
 type sourceStream struct {
 	source *source
 	// next is the index in the history of the first version to send, and through the last revision
@@ -277,7 +280,7 @@ type sourceStream struct {
 	// relayed is set if the stream is for watchers, and not for the copy.
 	relayed bool
 
-	arrived follow.Changes
+	arrived upstream.Changes
 	err     error
 	wake    background.Signal
 	forget  func()
@@ -344,18 +347,18 @@ func (st *sourceStream) end(err error) {
 	}
 }
 
-func (st *sourceStream) Next(t *background.Task, timeout time.Duration) (follow.Changes, error) {
+func (st *sourceStream) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
 	empty := func() bool { return len(st.arrived.Events) == 0 && st.arrived.Through == 0 }
 	for left := t.Countdown(timeout); empty() && st.err == nil && left() > 0; {
 		if !t.Wait(&st.wake, left()) {
-			return follow.Changes{}, errSourceClosed
+			return upstream.Changes{}, errSourceClosed
 		}
 	}
 	if empty() {
-		return follow.Changes{}, st.err
+		return upstream.Changes{}, st.err
 	}
 	changes := st.arrived
-	st.arrived = follow.Changes{}
+	st.arrived = upstream.Changes{}
 	return changes, nil
 }
 

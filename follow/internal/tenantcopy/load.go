@@ -38,15 +38,10 @@ func (n *Node) Pacer(t *background.Task) *pacing.Pacer {
 	})
 }
 
-// Circumstances say how a load has come about.
-type Circumstances struct {
-	// Unattended is set unless the operator has asked for it.
-	Unattended bool
-}
-
 // Load brings the tenant to the live keys and the leases of a snapshot, and writes only the differences. It changes
-// nothing, not even the cluster's revision, if they do not fit or contradict the copy. opts.Progress is required.
-func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options, how Circumstances) error {
+// nothing, not even the cluster's revision, if they do not fit or contradict the copy.
+// unattended is set unless the operator has asked for the load.
+func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options, unattended bool) error {
 	if s.Revision < c.Revision() {
 		return load.ErrOldSnapshot
 	}
@@ -63,7 +58,7 @@ func (c *Copy) Load(t *background.Task, s *load.Snapshot, opts load.Options, how
 		if err != nil {
 			return err
 		}
-		if err := c.prepare(t, size, how); err != nil {
+		if err := c.prepare(t, size, unattended); err != nil {
 			return err
 		}
 		if err := c.revoke(t, c.otherTTLs(s.Leases)); err != nil {
@@ -113,13 +108,13 @@ func (c *Copy) survey(t *background.Task, s *load.Snapshot, keys *backup.SortedV
 }
 
 // prepare leaves a tenant that is loading, in a cluster whose revision is above the source's.
-func (c *Copy) prepare(t *background.Task, size Size, how Circumstances) error {
+func (c *Copy) prepare(t *background.Task, size Size, unattended bool) error {
 	renumber := false
 	if err := c.permitted(t, func(closed *placementpb.Tenant, _ uint64) error {
 		if err := cmp.Or(c.node.CheckRoom(closed, size), c.node.CheckEmpty(t, closed)); err != nil {
 			return err
 		}
-		if how.Unattended && c.jumps(closed, size.Revision) {
+		if unattended && c.jumps(closed, size.Revision) {
 			return jumped(size.Revision, closed.ImportCeiling)
 		}
 		keeps := c.keepsRevisions(closed)

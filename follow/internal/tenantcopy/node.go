@@ -51,8 +51,7 @@ type Sequencer interface {
 	GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 }
 
-// Node is what all the copies on one node share. It is safe for concurrent use. It is public as
-// follow.TenantNode, so its fields and methods must stay compatible.
+// Node is what all the copies on one node share. It is safe for concurrent use.
 type Node struct {
 	Sequencer Sequencer
 	Router    *router.Router

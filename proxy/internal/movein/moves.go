@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/timing/waits"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -34,9 +35,9 @@ type Moves struct {
 
 // Dialer opens a server's connections to a source.
 type Dialer struct {
-	// Members returns those for forwarded calls, and Source that for watchers.
+	// Members returns those for forwarded calls, and Source that for watchers, with previous values.
 	Members func(*adminpb.FollowSource) (_ []standby.Member, closeAll func(), _ error)
-	Source  func(*adminpb.FollowSource) (Source, error)
+	Source  func(*adminpb.FollowSource) (upstream.Reader, error)
 }
 
 // Any reports whether some tenant has a move.
@@ -58,7 +59,7 @@ type State struct {
 	ID, SourceID uint64
 	// Source is nil unless requests are forwarded. Dial opens the same source.
 	Source *standby.Source
-	Dial   func() (Source, error)
+	Dial   func() (upstream.Reader, error)
 	// Copied is a revision that the source has had.
 	Copied int64
 	// Held is set while a promotion holds requests.

@@ -9,25 +9,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/timing/patience"
 	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/internal/upstream"
 )
-
-// Source is the part of a follow.Source that a move reads. Its watches have previous values.
-type Source interface {
-	Identify(t *background.Task) (upstream.Identity, error)
-	Revision(t *background.Task) (int64, error)
-	Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error)
-	Compacted(t *background.Task, known int64) (int64, error)
-	Watch(t *background.Task, from int64) (upstream.Stream, error)
-	extension.KeyWatcher[upstream.Stream]
-	Close()
-}
 
 var errLost = errors.New("the source has lost revisions")
 
@@ -42,14 +28,14 @@ type link struct {
 	reached atomic.Int64
 
 	mu      sync.Mutex
-	dial    func() (Source, error)
+	dial    func() (upstream.Reader, error)
 	current *connection
 	// pending has been dialled, and has not identified itself yet.
-	pending Source
+	pending upstream.Reader
 }
 
 type connection struct {
-	Source
+	upstream.Reader
 	hawser bool
 	// ordered is set if its progress notifications never overtake events.
 	ordered bool
@@ -66,7 +52,7 @@ func ordersProgress(id upstream.Identity) bool {
 }
 
 // use replaces the way to the source, and ends the calls under way. nil forgets the credentials.
-func (l *link) use(dial func() (Source, error)) {
+func (l *link) use(dial func() (upstream.Reader, error)) {
 	l.mu.Lock()
 	old := l.current
 	l.dial = dial
@@ -93,7 +79,7 @@ func (l *link) closePendingLocked() {
 }
 
 // candidate returns the current connection, or else the source that is to become it. Dialling does not block.
-func (l *link) candidate() (*connection, Source, error) {
+func (l *link) candidate() (*connection, upstream.Reader, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.lasts.Err(); l.current != nil || err != nil {

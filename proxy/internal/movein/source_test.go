@@ -12,7 +12,7 @@ import (
 
 // slowSource is still connecting when its first call ends.
 type slowSource struct {
-	Source
+	upstream.Reader
 	called bool
 	closed chan struct{}
 }
@@ -31,7 +31,7 @@ func TestASlowHandshakeServesTheNextCaller(t *testing.T) {
 	h := newHistory(t.Context(), 0, time.Minute)
 	defer h.close()
 	var sources []*slowSource
-	dial := func() (Source, error) {
+	dial := func() (upstream.Reader, error) {
 		s := &slowSource{closed: make(chan struct{})}
 		sources = append(sources, s)
 		return s, nil

@@ -26,7 +26,7 @@ var ErrInterrupted = status.Error(codes.Unavailable, "hawser: the tenant's move 
 
 // Local is the server's side of a Watch stream. It has a twin of each relayed watcher, which gives that its id
 // and takes over at the switch.
-type Local = interface {
+type Local interface {
 	// Send sends events of the source to the client.
 	Send(ctx context.Context, r *pb.WatchResponse, fragment bool) error
 	// Compact cancels a twin as compacted. It does not block.

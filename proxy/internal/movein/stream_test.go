@@ -22,7 +22,7 @@ import (
 
 // memorySource has two events in each revision above 1. Its watches send three at a time, and so split revisions.
 type memorySource struct {
-	Source
+	upstream.Reader
 	mu        sync.Mutex
 	events    []*mvccpb.Event
 	compacted int64
@@ -127,7 +127,7 @@ const first = 1 << 30
 
 func newStream(t *testing.T, source *memorySource) (_ *Stream, _ *client, promote func()) {
 	all, c := &Moves{Timeout: time.Minute, Context: context.Background(), Stopping: t.Context().Done()}, &client{got: map[int64][]string{}, compacted: map[int64]int64{}}
-	all.Set(1, State{Source: standby.NewSource(standby.SourceConfig{}), Dial: func() (Source, error) { return source, nil }})
+	all.Set(1, State{Source: standby.NewSource(standby.SourceConfig{}), Dial: func() (upstream.Reader, error) { return source, nil }})
 	s := all.Of(1).NewStream(c)
 	return s, c, func() {
 		all.Set(1, State{Switch: &Switch{Final: source.write(nil, 0), First: first, Cutover: source.cutover}})

@@ -120,7 +120,7 @@ func (w interrupting) ApplyVersions(t *background.Task, versions []mvcc.Version,
 // load loads the current snapshot of a source, or only its beginning.
 func (f *follower) load(source *clientv3.Client, whole bool) {
 	f.t.Helper()
-	opts := load.Options{Space: scratch.Space{Dir: f.t.TempDir()}, SortBytes: 2 << 10, BatchBytes: 16 << 10}
+	opts := load.Options{Space: scratch.Space{Dir: f.t.TempDir()}, SortBytes: 2 << 10, BatchBytes: 16 << 10, Progress: func(load.Progress) {}}
 	stream := must(pb.NewMaintenanceClient(source.ActiveConnection()).Snapshot(f.t.Context(), &pb.SnapshotRequest{}))(f.t)
 	snapshot := must(load.Receive(f.t.Context(), stream.Recv, opts))(f.t)
 	defer snapshot.Close()

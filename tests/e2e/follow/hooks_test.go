@@ -13,13 +13,14 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // asFollower has a cluster answer reads from its own copy, in any phase but the load.
 func asFollower(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, "1")
+	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, standby.TakesHolds)
 }
 
 // The points at which a test can act.
@@ -109,40 +110,36 @@ type hookedSource struct {
 	fencers sync.Map
 }
 
-func (s *hookedSource) Identify(t *background.Task) (follow.Identity, error) {
+func (s *hookedSource) Identify(t *background.Task) (upstream.Identity, error) {
 	if err := s.hooks.run(t, beforeIdentify); err != nil {
-		return follow.Identity{}, err
+		return upstream.Identity{}, err
 	}
 	id, err := s.Source.Identify(t)
 	id.StorageVersion = cmp.Or(s.hooks.storageVersion, id.StorageVersion)
 	return id, err
 }
 
-func (s *hookedSource) Size(t *background.Task) (follow.Size, error) {
-	return s.Source.(follow.Sizer).Size(t)
-}
-
-func (s *hookedSource) Watch(t *background.Task, from int64) (follow.Stream, error) {
+func (s *hookedSource) Watch(t *background.Task, from int64) (upstream.Stream, error) {
 	stream, err := s.Source.Watch(t, from)
 	s.hooks.watchedFrom.Store(from)
 	return hookedStream{stream, s.hooks, from}, err
 }
 
 type hookedStream struct {
-	follow.Stream
+	upstream.Stream
 	hooks *hooks
 	from  int64
 }
 
-func (s hookedStream) Next(t *background.Task, timeout time.Duration) (follow.Changes, error) {
+func (s hookedStream) Next(t *background.Task, timeout time.Duration) (upstream.Changes, error) {
 	if s.hooks.paused.Load() {
 		s.hooks.held.Store(true)
 		t.Sleep(min(timeout, 10*time.Millisecond))
-		return follow.Changes{}, nil
+		return upstream.Changes{}, nil
 	}
 	changes, err := s.Stream.Next(t, timeout)
 	if s.hooks.stalledAt.Load() == s.from {
-		return follow.Changes{}, err
+		return upstream.Changes{}, err
 	}
 	return changes, err
 }

@@ -1,8 +1,10 @@
 package follow
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -11,12 +13,19 @@ import (
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
 	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// tenantTarget is a tenant that follows a source (R19).
-type tenantTarget struct {
+// tenantRules are the commands for a tenant (R19).
+type tenantRules struct {
+	*Admin
+	*move
+}
+
+// move is a tenant that follows a source.
+type move struct {
 	*tenantcopy.Node
 	id    uint64
 	moves *Tenants
@@ -37,39 +46,49 @@ const lostAdvice = "the tenant may have the only copy: bring the source's data b
 // sharedLostAdvice replaces lostAdvice for a copy that cannot be promoted.
 const sharedLostAdvice = "the tenant may have the only copy, mixed with keys of the source's tenants: as root, save the keys under its prefix"
 
-func (g *tenantTarget) tenant() *placementpb.Tenant { return g.Users().Tenants().ByID(g.id) }
+func (g *move) tenant() *placementpb.Tenant { return g.Users().Tenants().ByID(g.id) }
 
-func (g *tenantTarget) state() *placementpb.FollowState { return g.moves.State(g.id) }
+func (g *move) state() *placementpb.FollowState { return g.moves.State(g.id) }
 
 func isUnfit(err error) bool { return errors.As(err, new(tenantcopy.UnfitError)) }
 
-func (g *tenantTarget) configure(settings *adminpb.FollowSource) { settings.SmallBuffers = true }
-
-// checkStart needs no check of the clients' access, because only the tenant's users reach the source.
-func (g *tenantTarget) checkStart(t *background.Task, a *Admin, c *candidate) (release func(), err error) {
-	if release, err = g.moves.reserve(g.id); err != nil {
+// start needs no check of the clients' access, because only the tenant's users reach the source.
+func (g tenantRules) start(t *background.Task, r *adminpb.StartFollowingRequest, verdict error) (*adminpb.FollowStatus, error) {
+	c, err := g.examine(t, r, true)
+	if err != nil {
 		return nil, err
 	}
-	err = g.checkSource(t, a, c)
-	if forwards := c.before.State.ReadOnly() && c.before.State.Forward; err == nil && c.request.Forward && !forwards {
+	defer c.source.Close()
+	release, err := g.moves.reserve(g.id)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	err = g.checkSource(t, c)
+	if forwards := c.before.State.ReadOnly() && c.before.State.Forward; err == nil && r.Forward && !forwards {
 		err = checkUnfenced(t, c.source)
 	}
-	if err == nil {
-		return release, nil
-	}
-	if release(); isUnfit(err) {
+	if isUnfit(err) {
 		return nil, refuse("%v", err)
+	} else if err != nil {
+		return nil, err
 	}
-	return nil, err
+	return g.update(t, func(d *draft) error {
+		risks, err := g.admit(t, d, c)
+		if err != nil {
+			return err
+		}
+		return cmp.Or(c.follow(d, risks, g.cfg.date(t)), verdict)
+	})
 }
 
 // checkSource refuses a start that is sure to fail. Only the snapshot tells the source's bytes.
-func (g *tenantTarget) checkSource(t *background.Task, a *Admin, c *candidate) error {
+func (g tenantRules) checkSource(t *background.Task, c *candidate) error {
 	tenant := g.tenant()
 	if tenant == nil {
 		return refuse("the tenant has been removed")
 	}
-	if err := checkUnshared(t, &a.cfg, c.source, c.Identity); err != nil {
+	if err := checkUnshared(t, &g.cfg, c.source, c.Identity); err != nil {
 		return refuse("%v", err)
 	}
 	all, err := c.source.Range(t, &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true})
@@ -88,7 +107,7 @@ func (g *tenantTarget) checkSource(t *background.Task, a *Admin, c *candidate) e
 
 // checkUnshared returns ErrShared if the follower's login is that of root in a Hawser with tenants. Those in an etcd
 // show only in its snapshot.
-func checkUnshared(t *background.Task, cfg *Config, source Source, id Identity) error {
+func checkUnshared(t *background.Task, cfg *Config, source Source, id upstream.Identity) error {
 	if !id.Hawser || id.Host != 0 {
 		return nil
 	}
@@ -116,14 +135,14 @@ func checkUnfenced(t *background.Task, source Source) error {
 
 // admit keeps an open move to its source. Clients may know that one's revisions, so it can be neither another
 // cluster nor a restored one.
-func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidate) (risks []risk.Risk, err error) {
+func (g tenantRules) admit(t *background.Task, d *draft, c *candidate) (risks []risk.Risk, err error) {
 	switch {
-	case c.Host == a.cfg.ClusterID: // Its revision would rise with the cluster's.
+	case c.Host == g.cfg.ClusterID: // Its revision would rise with the cluster's.
 		return nil, refuse("the source is a tenant of this cluster; copy it with `hawser tenant import`")
 	case underWay(d.record.Promotion):
 		return nil, errTenantPromoting
 	case d.state.Mode == modeNone:
-		d.record = &adminpb.FollowRecord{FenceBase: a.newFenceBase(t, d, g.id), Report: new(adminpb.FollowReport)}
+		d.record = &adminpb.FollowRecord{FenceBase: g.newFenceBase(t, d, g.id), Report: new(adminpb.FollowReport)}
 		d.state.Copied, d.state.CopiedAt, d.revision = 0, 0, emptyRevision
 	case d.record.SourceClusterId != c.ClusterID:
 		return nil, refuse("the tenant follows cluster %x, and the source is cluster %x, so it was restored or replaced; %s",
@@ -146,7 +165,7 @@ func (g *tenantTarget) admit(t *background.Task, a *Admin, d *draft, c *candidat
 }
 
 // resume prepares the draft of a start during a move, and returns the risks of a source that has lost revisions.
-func (g *tenantTarget) resume(t *background.Task, d *draft, c *candidate) ([]risk.Risk, error) {
+func (g tenantRules) resume(t *background.Task, d *draft, c *candidate) ([]risk.Risk, error) {
 	advice := adviceToKeep(d.state)
 	risks, err := c.resume(t, d, advice)
 	if known := RecordOf(c.before.State).Report.SourceRevision; c.revision < known && c.before.State.GetForward() {
@@ -178,34 +197,40 @@ func adviceAfterLoss(state *placementpb.FollowState, commands string) string {
 	return adviceToKeep(state) + "; to give the copy up, add --discard to " + commands
 }
 
-// mayPromote refuses what Promote does, in a tenant's words.
-func (g *tenantTarget) mayPromote(d *draft) error {
-	switch mode := d.state.Mode; {
-	case mode == modeNone && (d.record.Promotion.GetStep() != stepDone || g.tenant().GetImport() != nil):
-		return errNoMove
-	case mode == modeLoading:
-		return refuse("the tenant is still loading; see `hawser tenant status`")
+// promote refuses what begin would, in a tenant's words. It opens nothing to anonymous clients, because the cluster's
+// users guard the tenant before and after.
+func (g tenantRules) promote(t *background.Task, r *adminpb.PromoteRequest, begin func(*draft) error) (*adminpb.FollowStatus, error) {
+	if r.Force {
+		return g.force(t, r)
 	}
-	return nil
+	return g.update(t, func(d *draft) error {
+		switch mode := d.state.Mode; {
+		case mode == modeNone && (d.record.Promotion.GetStep() != stepDone || g.tenant().GetImport() != nil):
+			return errNoMove
+		case mode == modeLoading:
+			return refuse("the tenant is still loading; see `hawser tenant status`")
+		}
+		return begin(d)
+	})
 }
 
 // stop ends a move, and leaves the import open. The state still says whether clients may have come here.
-func (g *tenantTarget) stop(t *background.Task, a *Admin, discard bool) (*adminpb.FollowStatus, error) {
-	current, err := a.cfg.Cluster.Read(t)
+func (g tenantRules) stop(t *background.Task, discard bool) (*adminpb.FollowStatus, error) {
+	current, err := g.cfg.Cluster.Read(t)
 	if err != nil {
 		return nil, err
 	}
 	if state := current.State; !discard && state.ReadOnly() && state.Mode != modePromoting && state.Copied > 0 && g.tenant().GetImport() != nil {
 		doubt := errors.New("the source has not matched the tenant since it showed another history")
 		if !RecordOf(state).Diverged {
-			_, doubt = g.probe(t, a, state)
+			_, doubt = g.probe(t, state)
 		}
 		if doubt != nil {
 			return nil, risk.Check(risk.New(risk.Discard, false, "the copy of the source's revision %d would be deleted, but %v; %s", state.Copied, doubt, adviceToKeep(state)))
 		}
 	}
-	a.releaseBeforeStop(t, current.State)
-	return a.update(t, func(d *draft) error {
+	g.releaseBeforeStop(t, current.State)
+	return g.update(t, func(d *draft) error {
 		switch mode := d.state.Mode; {
 		case mode == modePromoting:
 			return errTenantPromoting
@@ -215,25 +240,22 @@ func (g *tenantTarget) stop(t *background.Task, a *Admin, discard bool) (*adminp
 			return errUnchanged
 		}
 		forwarded := d.state.Forward
-		d.failPromotion("the move was abandoned", a.cfg.date(t))
+		d.failPromotion("the move was abandoned", g.cfg.date(t))
 		d.leave(modeNone)
 		d.state.Forward, d.record.Halted = forwarded, ""
 		return nil
 	})
 }
 
-func (g *tenantTarget) fence(*background.Task, *Admin, *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
-	return nil, invalid("only a cluster takes this fence")
-}
-
-// describe completes the status of a tenant. Without an open move, it is stopped while the tenant is closed: after an
+// status returns that of a tenant. Without an open move, it is stopped while the tenant is closed: after an
 // abandoned move, a restore from the middle of one, or during an import.
-func (g *tenantTarget) describe(s *adminpb.FollowStatus, state *placementpb.FollowState) {
+func (g tenantRules) status(state *placementpb.FollowState, revision int64, now time.Time) *adminpb.FollowStatus {
+	s := StatusOf(state, revision, now)
 	if state.ReadOnly() {
 		if record := RecordOf(state); state.Mode == modeStopped && (record.Diverged || record.Shared) {
 			s.Forward = false
 		}
-		return
+		return s
 	}
 	tenant, promoted := g.tenant(), s.Promotion.GetStep() == stepDone
 	if promoted {
@@ -251,8 +273,5 @@ func (g *tenantTarget) describe(s *adminpb.FollowStatus, state *placementpb.Foll
 		s.Phase, s.Forward, s.Endpoints = adminpb.FollowPhase_FOLLOW_PHASE_STOPPED, state.Forward, record.Source.GetEndpoints()
 		s.SourceClusterId, s.SourceIsHawser, s.SourceVersion = record.SourceClusterId, record.SourceIsHawser, record.SourceVersion
 	}
-}
-
-func (g *tenantTarget) retired(state *placementpb.FollowState) bool {
-	return state.GetMode() == modeNone
+	return s
 }

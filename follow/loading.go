@@ -1,0 +1,124 @@
+package follow
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// This file has the steps of a load that a cluster and a tenant share.
+
+// stageWaiting is the pause before a repeated load.
+const stageWaiting load.Stage = "waiting"
+
+// prepare checks that the source's stream can continue the copy, and calls loadSnapshot if it cannot. witnessed is
+// that of target.load. compareAll is called if the two differ in their numbers of keys.
+func (s *session) prepare(t *background.Task, compareAll, loadSnapshot func(*background.Task) error) (witnessed bool, err error) {
+	if err := s.checkMarks(t); err != nil {
+		return false, err
+	}
+	var reason error
+	if s.first.State.Mode != modeLoading && !s.record.Diverged {
+		applied := s.writer.Revision()
+		compacted, held, err := s.sourceCompacted(t, applied-1)
+		if err != nil {
+			return false, err
+		}
+		if compacted <= applied {
+			// Only a read can tell whether a floor above the copy has removed history.
+			err := s.checkSample(t, applied, compareAll)
+			if !errors.Is(err, mvcc.ErrCompacted) || held.GetHighestFloor() <= applied {
+				return compacted == applied, err
+			}
+			compacted = held.HighestFloor
+		}
+		reason = fmt.Errorf("the source is compacted at revision %d and this copy is at %d, so it must load a snapshot again", compacted, applied)
+		if underWay(s.record.Promotion) {
+			return false, reason
+		}
+		s.Logger.Warn("the source has compacted past this follower; loading a snapshot again", zap.Int64("compacted", compacted), zap.Int64("revision", applied))
+		s.progress.setError(jobChanges, reason)
+	}
+	s.progress.setLoad(load.Progress{Stage: stageWaiting})
+	if err := s.rest(t, &s.backoffs.load); err != nil {
+		return false, err
+	}
+	s.progress.setError(jobChanges, reason)
+	return true, loadSnapshot(t)
+}
+
+// holdForLoad has the source keep the history that will follow its snapshot.
+func (s *session) holdForLoad(t *background.Task) error {
+	if _, err := s.measureBacklog(t); err != nil { // The backlog after the load is estimated from this size.
+		return err
+	}
+	_, err := s.hold(t, 0)
+	return err
+}
+
+// download fetches the source's snapshot, and passes its progress to report. cost is how long the source has worked.
+func (s *session) download(t *background.Task, report func(load.Progress)) (_ *load.Snapshot, cost time.Duration, _ error) {
+	opts, began := s.Load, t.Now()
+	opts.Progress = report
+	snapshot, err := s.source.Snapshot(t, opts)
+	if cost = t.Now().Sub(began); err != nil { // The source may have hung rather than worked.
+		return nil, min(cost, maxBackoff), fmt.Errorf("fetch a snapshot: %w", err)
+	}
+	return snapshot, cost, nil
+}
+
+// loadWith downloads a snapshot, and has write bring the copy to it. A complete copy serves until write calls
+// beginWriting. report takes the progress of the download.
+func (s *session) loadWith(t *background.Task, report func(load.Progress), write func(*load.Snapshot, load.Options) error) error {
+	s.progress.setLoad(load.Progress{Stage: load.Downloading})
+	began := t.Now()
+	snapshot, cost, err := s.download(t, report)
+	defer func() { s.backoffs.load.worked(began, t.Now(), cost) }()
+	if err != nil {
+		return err
+	}
+	defer snapshot.Close()                  // Only scratch space is at stake.
+	if err := s.checkMarks(t); err != nil { // The snapshot may be from after a restore.
+		return err
+	}
+	if snapshot.Lineage, err = s.lineageOf(snapshot); err != nil {
+		return fmt.Errorf("read the snapshot: %w", err)
+	}
+	if p := promotedFrom(s.identity, s.ClusterID); p.GetForced() {
+		snapshot.Skipped = load.Skipped{After: p.Revision, Through: p.BumpedTo}
+	}
+	opts := s.Load
+	opts.Progress = s.progress.setLoad
+	if err := write(snapshot, opts); err != nil {
+		return err
+	}
+	s.progress.setLoad(load.Progress{})
+	s.progress.setError(jobChanges, nil)
+	if err := s.update(t, func(d *draft) error {
+		d.state.Mode, d.record.Loaded, d.record.EverLoaded, d.record.Suspect = modeFollowing, true, true, false
+		d.record.Diverged, d.record.Shared, d.record.Discard, d.record.KeysAtRisk = false, false, false, 0
+		d.setAuth(snapshot.Auth)
+		s.target.fillReport(t, d)
+		return nil
+	}); err != nil {
+		return err
+	}
+	s.Logger.Info("loaded the source's snapshot", zap.Int64("revision", snapshot.Revision), zap.Int64("bytes", snapshot.Bytes))
+	return nil
+}
+
+// beginWriting commits the mode LOADING, before a load changes the copy.
+func (s *session) beginWriting(t *background.Task) error {
+	return s.update(t, func(d *draft) error {
+		d.failPromotion("the source has compacted past this copy", s.date(t))
+		d.state.Mode, d.record.Loaded = modeLoading, false
+		s.target.fillReport(t, d)
+		return nil
+	})
+}
