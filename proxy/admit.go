@@ -10,7 +10,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/internal/process/inprocess"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
@@ -20,11 +19,9 @@ import (
 
 // gate passes the calls of gRPC handlers through admission.
 type gate struct {
-	*admission.Controller
+	*Config
 	// probes counts the health checks under way that have bypassed admission.
 	probes *atomic.Int32
-	// embedded is the endpoint of a server that runs inside another program, or nil.
-	embedded *inprocess.Endpoint
 }
 
 // maxProbes keeps a flood of what looks like health checks from bypassing admission.
@@ -61,13 +58,13 @@ func (c *caller) client(ctx context.Context) fairshare.Client {
 	method, _ := grpc.Method(ctx)
 	return fairshare.Client{
 		Principal: client.Principal, Connection: client.Connection, Events: method == pb.Watch_Watch_FullMethodName,
-		Tenant: c.space.ID() != 0, AmongTenants: tenantsOf(c.view) != nil,
+		Tenant: c.space.ID() != 0, AmongTenants: c.view.Tenants() != nil,
 	}
 }
 
 // origin returns how near a caller is to the program that embeds the server, if any does.
 func (g gate) origin(ctx context.Context) admission.Origin {
-	if g.embedded == nil {
+	if g.Embedded == nil {
 		return admission.Remote
 	}
 	conn := connectionOf(ctx)
@@ -76,7 +73,7 @@ func (g gate) origin(ctx context.Context) admission.Origin {
 		return admission.Local
 	case conn == nil:
 		return admission.Remote
-	case conn.Network() == g.embedded.Addr().Network():
+	case conn.Network() == g.Embedded.Addr().Network():
 		return admission.InProcess
 	case conn.Network() == "unix" || net.ParseIP(conn.host).IsLoopback():
 		return admission.Local
@@ -84,19 +81,17 @@ func (g gate) origin(ctx context.Context) admission.Origin {
 	return admission.Remote
 }
 
-// identify returns the function that names the client of a call for the router.
-func (g gate) identify(guard *Guard) func(context.Context) fairshare.Client {
-	return func(ctx context.Context) fairshare.Client {
-		client := guard.client(ctx)
-		client.Host = g.origin(ctx) == admission.InProcess
-		return client
-	}
+// identify names the client of a call for the router.
+func (g gate) identify(ctx context.Context) fairshare.Client {
+	client := g.Guard.client(ctx)
+	client.Host = g.origin(ctx) == admission.InProcess
+	return client
 }
 
 // reserve counts the memory of a request that waits for something else before admission.
 func (g gate) reserve(ctx context.Context, r admission.Request) (release func(), err error) {
 	r.Origin = g.origin(ctx)
-	return g.Reserve(r)
+	return g.Admission.Reserve(r)
 }
 
 // enter waits until a request may start. The caller ends the ticket.
@@ -105,7 +100,7 @@ func (g gate) enter(ctx context.Context, r admission.Request) (*admission.Ticket
 	if deadline, ok := ctx.Deadline(); ok {
 		r.Patience = max(time.Until(deadline), time.Nanosecond)
 	}
-	t, err := g.Submit(r)
+	t, err := g.Admission.Submit(r)
 	if err != nil || t.Immediate() {
 		return t, err
 	}
@@ -154,9 +149,9 @@ func (g gate) reserveKeys(ctx context.Context, user string, req *mvcc.Request) (
 }
 
 // reserveCall returns the same for a call without keys.
-func (g gate) reserveCall(ctx context.Context, guard *Guard, lane admission.Lane) func() (release func(), err error) {
+func (g gate) reserveCall(ctx context.Context, lane admission.Lane) func() (release func(), err error) {
 	return func() (func(), error) {
-		c, _ := guard.who(ctx) // the handler reports a bad token
+		c, _ := g.Guard.who(ctx) // the handler reports a bad token
 		return g.reserve(ctx, admission.ForLease(clientOf(ctx, c.principal()), lane))
 	}
 }
@@ -201,8 +196,8 @@ func (p pass) leave(ctx context.Context, res *mvcc.Result) {
 }
 
 // enterLease admits a call of the Lease service. The caller defers what it returns.
-func (g gate) enterLease(ctx context.Context, guard *Guard, lane admission.Lane) (leave func(err *error), _ error) {
-	c, _ := guard.who(ctx) // the handler reports a bad token
+func (g gate) enterLease(ctx context.Context, lane admission.Lane) (leave func(err *error), _ error) {
+	c, _ := g.Guard.who(ctx) // the handler reports a bad token
 	r := admission.ForLease(clientOf(ctx, c.principal()), lane)
 	method, _ := grpc.Method(ctx)
 	r.Spared = method == pb.Lease_LeaseRevoke_FullMethodName // It releases the locks of a session.

@@ -12,7 +12,7 @@ import (
 )
 
 func TestAnyNumberOfWaitersCanLeaveALock(t *testing.T) {
-	g := gate{Controller: newAdmission(admission.Config{MaxBytes: 1 << 20}, nothingHeld)}
+	g := gate{Config: &Config{Admission: newAdmission(admission.Config{MaxBytes: 1 << 20}, nothingHeld)}}
 	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.UnixAddr{Net: inProcessNetwork}})
 	for i := range 10_000 {
 		leave := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("lock/waiter")}}

@@ -26,46 +26,29 @@ type Alarms interface {
 	// Change raises or disarms an alarm, or does nothing (GET), and returns those that
 	// are raised then, and whether it changed something. Errors are those of the router.
 	Change(ctx context.Context, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error)
-}
-
-// LaggingAlarms is implemented by Alarms that can lag behind a disarm through another node.
-type LaggingAlarms interface {
-	// StillNoSpace is NoSpace as the sequencer knows it. It takes a round trip, and falls back on NoSpace.
+	// StillNoSpace is NoSpace as the sequencer knows it, after a disarm through another node. It takes a round trip, and falls back on NoSpace.
 	StillNoSpace(ctx context.Context) bool
 }
 
-// warnings are the alarms that this node shows: those that are raised, and what it
-// finds here and now.
-type warnings struct {
-	alarms   Alarms
-	lagging  LaggingAlarms // may be nil
-	storage  Storage
-	memberID uint64
-}
+// shownAlarms returns those that are raised, and what this node finds here and now, by kind and member.
+func (c *Config) shownAlarms() []*pb.AlarmMember { return c.withOwnAlarms(c.Alarms.Raised()) }
 
-func (c *Config) warnings() *warnings {
-	return &warnings{alarms: c.Alarms, lagging: c.extensions().laggingAlarms, storage: c.Storage, memberID: c.MemberID}
-}
-
-// on returns all of them, by kind and member.
-func (w *warnings) on() []*pb.AlarmMember { return w.with(w.alarms.Raised()) }
-
-// with adds to those that are raised NOSPACE while the disk is low on space, which
+// withOwnAlarms adds to those that are raised NOSPACE while the disk is low on space, which
 // unlike an alarm ends by itself when there is room, and CORRUPT when this node has
 // found damage, until that is repaired. etcd refuses all writes under CORRUPT; here
 // those to what is not damaged go on.
-func (w *warnings) with(raised []*pb.AlarmMember) []*pb.AlarmMember {
+func (c *Config) withOwnAlarms(raised []*pb.AlarmMember) []*pb.AlarmMember {
 	on := slices.Clone(raised)
 	add := func(kind pb.AlarmType) {
-		here := func(a *pb.AlarmMember) bool { return a.Alarm == kind && a.MemberID == w.memberID }
+		here := func(a *pb.AlarmMember) bool { return a.Alarm == kind && a.MemberID == c.MemberID }
 		if !slices.ContainsFunc(on, here) {
-			on = append(on, &pb.AlarmMember{MemberID: w.memberID, Alarm: kind})
+			on = append(on, &pb.AlarmMember{MemberID: c.MemberID, Alarm: kind})
 		}
 	}
-	if w.storage.LowSpace() {
+	if c.Storage.LowSpace() {
 		add(pb.AlarmType_NOSPACE)
 	}
-	if ranges, outside := w.storage.Damaged(); len(ranges) > 0 || outside {
+	if ranges, outside := c.Storage.Damaged(); len(ranges) > 0 || outside {
 		add(pb.AlarmType_CORRUPT)
 	}
 	slices.SortFunc(on, func(a, b *pb.AlarmMember) int {
@@ -74,20 +57,10 @@ func (w *warnings) with(raised []*pb.AlarmMember) []*pb.AlarmMember {
 	return on
 }
 
-// full reports that what takes room is refused (etcd/X12).
-func (w *warnings) full(ctx context.Context) bool { return w.rejects(ctx, 0) }
-
-// rejects is full for a request of so many bytes; see Alarms.OverQuota.
-func (w *warnings) rejects(ctx context.Context, bytes int64) bool {
-	return w.storage.LowSpace() || w.alarmed(ctx) || w.alarms.OverQuota(ctx, bytes)
-}
-
-// alarmed reports whether NOSPACE rejects a write. It waits only if this node's copy has the alarm.
-func (w *warnings) alarmed(ctx context.Context) bool {
-	if !w.alarms.NoSpace() {
-		return false
-	}
-	return w.lagging == nil || w.lagging.StillNoSpace(ctx)
+// lacksSpace reports that a request which puts so many bytes is refused (etcd/X12); see Alarms.OverQuota. It waits
+// only if this node's copy has the NOSPACE alarm.
+func (c *Config) lacksSpace(ctx context.Context, bytes int64) bool {
+	return c.Storage.LowSpace() || c.Alarms.NoSpace() && c.Alarms.StillNoSpace(ctx) || c.Alarms.OverQuota(ctx, bytes)
 }
 
 // putBytes returns the size of the keys and values that a request may put.
@@ -133,28 +106,28 @@ func txnPuts(t *pb.TxnRequest) bool {
 // Alarm lists, raises or disarms alarms (etcd/MA1). What is no alarm that is raised,
 // but what this node finds, cannot be disarmed: it ends when what it tells of ends.
 func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
-	check := s.guard.admin
+	check := s.Guard.admin
 	if r.Action == pb.AlarmRequest_GET {
-		check = s.guard.known
+		check = s.Guard.known
 	}
 	if _, err := check(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
 	defer cancel()
 	alarm := &pb.AlarmMember{MemberID: r.MemberID, Alarm: r.Alarm}
 	action := r.Action
 	if r.Alarm == pb.AlarmType_NONE || action != pb.AlarmRequest_ACTIVATE && action != pb.AlarmRequest_DEACTIVATE {
 		action = pb.AlarmRequest_GET // nothing to change, and in its place among the changes all the same
 	}
-	raised, changed, err := s.warnings.alarms.Change(ctx, action, alarm)
+	raised, changed, err := s.Alarms.Change(ctx, action, alarm)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
 	resp := &pb.AlarmResponse{Header: &pb.ResponseHeader{}}
 	switch {
 	case r.Action == pb.AlarmRequest_GET:
-		for _, a := range s.warnings.with(raised) {
+		for _, a := range s.withOwnAlarms(raised) {
 			if r.Alarm == pb.AlarmType_NONE || r.Alarm == a.Alarm {
 				resp.Alarms = append(resp.Alarms, a)
 			}
@@ -162,6 +135,6 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 	case action == pb.AlarmRequest_ACTIVATE, action == pb.AlarmRequest_DEACTIVATE && changed:
 		resp.Alarms = append(resp.Alarms, alarm)
 	}
-	s.hdr.fill(resp.Header)
+	s.fillHeader(resp.Header)
 	return resp, nil
 }

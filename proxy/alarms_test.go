@@ -34,6 +34,8 @@ func (f *fakeAlarms) NoSpace() bool {
 	return slices.ContainsFunc(f.Raised(), func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_NOSPACE })
 }
 
+func (f *fakeAlarms) StillNoSpace(context.Context) bool { return f.NoSpace() }
+
 func (f *fakeAlarms) set(full bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -84,13 +86,13 @@ func (l *laggingAlarms) StillNoSpace(context.Context) bool {
 
 func TestNoSpaceIsConfirmedBeforeARejection(t *testing.T) {
 	alarms := new(laggingAlarms)
-	w := (&Config{Alarms: alarms}).warnings()
-	if w.alarmed(t.Context()) || alarms.queries != 0 {
+	c := &Config{Alarms: alarms, Storage: fakeStorage{backend: new(backend)}}
+	if c.lacksSpace(t.Context(), 0) || alarms.queries != 0 {
 		t.Errorf("without an alarm, a write is rejected or takes %d queries", alarms.queries)
 	}
 	alarms.raised = []*pb.AlarmMember{{Alarm: pb.AlarmType_NOSPACE}}
 	for _, alarms.atSequencer = range []bool{true, false} {
-		if got := w.alarmed(t.Context()); got != alarms.atSequencer {
+		if got := c.lacksSpace(t.Context(), 0); got != alarms.atSequencer {
 			t.Errorf("rejected: %t, raised at the sequencer: %t", got, alarms.atSequencer)
 		}
 	}

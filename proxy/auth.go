@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -24,14 +23,7 @@ import (
 // for is read on the node's own state, once it is that of S.
 type authServer struct {
 	pb.UnsafeAuthServer
-	hdr       *header
-	router    *router.Router
-	guard     *Guard
-	passwords *auth.Passwords
-	logger    *zap.Logger
-	timeout   time.Duration
-	standby   *standby.Gate
-	gate      gate
+	service
 }
 
 var errUsersAwaitPromotion = status.Error(codes.FailedPrecondition, "hawser: this cluster follows a tenant; change users and roles after `hawser follow promote`")
@@ -39,21 +31,21 @@ var errUsersAwaitPromotion = status.Error(codes.FailedPrecondition, "hawser: thi
 // change makes a change as the caller and returns the header of its answer.
 func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange) (*pb.ResponseHeader, error) {
 	h := &pb.ResponseHeader{}
-	err := s.standby.Write(ctx, s.gate.reserveCall(ctx, s.guard, admission.Write), func(ctx context.Context, source *standby.Source) error {
+	err := s.Standby.Write(ctx, s.gate.reserveCall(ctx, admission.Write), func(ctx context.Context, source *standby.Source) error {
 		if source != nil && source.OwnLogin {
 			return errUsersAwaitPromotion
 		} else if source != nil {
 			return standby.ErrAuthChange
 		}
-		c, err := s.guard.who(ctx)
+		c, err := s.Guard.who(ctx)
 		if err != nil {
 			return toGRPC(err)
 		}
-		res, err := s.router.ChangeAuth(ctx, c.User, change)
+		res, err := s.Router.ChangeAuth(ctx, c.User, change)
 		if err != nil {
 			var refused *placementpb.AuthError
 			if errors.As(err, &refused) {
-				s.guard.count(err)
+				s.Guard.count(err)
 			}
 			return toGRPC(err)
 		}
@@ -63,24 +55,24 @@ func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	s.hdr.fill(h)
+	s.fillHeader(h)
 	return h, nil
 }
 
 // newest returns a state that is not older than S's was when it was asked: what etcd
 // reads through its log.
 func (s *authServer) newest(ctx context.Context) (AuthView, int64, error) {
-	res, err := s.router.ChangeAuth(ctx, "", nil)
+	res, err := s.Router.ChangeAuth(ctx, "", nil)
 	if err != nil {
 		return nil, 0, err
 	}
 	for {
-		v := s.guard.auth.View()
+		v := s.Guard.auth.View()
 		if v.Revision() > res.AuthRevision || v.Revision() == res.AuthRevision && v.Enabled() == res.Enabled {
 			return v, res.Revision, nil
 		}
 		select {
-		case <-s.guard.auth.Changed(v):
+		case <-s.Guard.auth.Changed(v):
 		case <-ctx.Done():
 			return nil, 0, ctx.Err()
 		}
@@ -89,16 +81,16 @@ func (s *authServer) newest(ctx context.Context) (AuthView, int64, error) {
 
 // ask reads the newest state as the caller.
 func (s *authServer) ask(ctx context.Context, read func(c *caller) error) (*pb.ResponseHeader, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, s.timeout, router.ErrTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, s.RequestTimeout, router.ErrTimeout)
 	defer cancel()
 	// etcd looks at the token first.
-	if _, err := s.guard.who(ctx); err != nil {
+	if _, err := s.Guard.who(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
 	_, revision, err := s.newest(ctx)
 	if err == nil {
 		var c caller
-		if c, err = s.guard.who(ctx); err == nil { // on that state, or on one after it
+		if c, err = s.Guard.who(ctx); err == nil { // on that state, or on one after it
 			err = read(&c)
 		}
 	}
@@ -109,7 +101,7 @@ func (s *authServer) ask(ctx context.Context, read func(c *caller) error) (*pb.R
 		return nil, toGRPC(err)
 	}
 	h := &pb.ResponseHeader{Revision: revision}
-	s.hdr.fill(h)
+	s.fillHeader(h)
 	return h, nil
 }
 
@@ -130,19 +122,13 @@ func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 // AuthEnable turns authentication on (etcd/A1).
 func (s *authServer) AuthEnable(ctx context.Context, _ *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_Enable{Enable: &placementpb.AuthEnable{}}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthEnableResponse{Header: h}, nil
+	return &pb.AuthEnableResponse{Header: h}, err
 }
 
 // AuthDisable turns it off (etcd/A1).
 func (s *authServer) AuthDisable(ctx context.Context, _ *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error) {
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_Disable{Disable: &placementpb.AuthDisable{}}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthDisableResponse{Header: h}, nil
+	return &pb.AuthDisableResponse{Header: h}, err
 }
 
 func authRefusal(why placementpb.AuthRefusal) error { return &placementpb.AuthError{Refusal: why} }
@@ -157,14 +143,14 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return nil, toGRPC(err)
 	}
 	token, err := s.authenticate(ctx, r.Name, password)
-	if source := s.standby.State().Source; err == nil && source != nil {
+	if source := s.Standby.State().Source; err == nil && source != nil {
 		token, err = source.Login(ctx, token, r.Name, password)
 	}
 	if err != nil {
 		return nil, toGRPC(err)
 	}
 	resp := &pb.AuthenticateResponse{Header: &pb.ResponseHeader{Revision: revision}, Token: token}
-	s.hdr.fill(resp.Header)
+	s.fillHeader(resp.Header)
 	return resp, nil
 }
 
@@ -172,7 +158,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 func (s *authServer) authenticate(ctx context.Context, user, password string) (string, error) {
 	var matched []byte
 	for {
-		v := s.guard.auth.View()
+		v := s.Guard.auth.View()
 		if !v.Enabled() {
 			return "", authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_NOT_ENABLED)
 		}
@@ -183,44 +169,44 @@ func (s *authServer) authenticate(ctx context.Context, user, password string) (s
 		if matched == nil || !bytes.Equal(hash, matched) {
 			// The users of a tenant have one turn between them.
 			turn := (&caller{Identity: auth.Identity{User: user}, space: spaceOf(v, user)}).principal()
-			right, err := s.passwords.Compare(ctx, turn, ok, hash, password)
+			right, err := s.Passwords.Compare(ctx, turn, ok, hash, password)
 			if err != nil {
 				return "", err
 			}
 			if !right {
-				s.logger.Warn("invalid authentication was requested", zap.String("user", user))
+				s.Logger.Warn("invalid authentication was requested", zap.String("user", user))
 				return "", authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_FAILED)
 			}
 			matched = hash
 		}
-		token, err := s.guard.tokens.Assign(user, v.Revision())
+		token, err := s.Guard.tokens.Assign(user, v.Revision())
 		if err != nil {
 			return "", err
 		}
 		// A token is good from here on. If the state has changed before it was there,
 		// nobody has voided it.
-		if now := s.guard.auth.View(); now == v {
+		if now := s.Guard.auth.View(); now == v {
 			return token, nil
 		}
-		s.guard.tokens.EndToken(token)
+		s.Guard.tokens.EndToken(token)
 	}
 }
 
 // hash returns the hash of a new password. Unlike etcd, it does that work only for a caller who may
 // change users, and catches up with the sequencer before it denies that permission.
 func (s *authServer) hash(ctx context.Context, user, password string) (string, error) {
-	if err := s.passwords.CheckLength(password); err != nil {
+	if err := s.Passwords.CheckLength(password); err != nil {
 		return "", err
 	}
-	if c, err := s.guard.who(ctx); err != nil {
+	if c, err := s.Guard.who(ctx); err != nil {
 		return "", err
 	} else if c.view.Admin(c.User) != nil {
-		s.guard.catchUp(ctx, s.router)
+		s.Guard.catchUp(ctx, s.Router)
 	}
-	if _, err := s.guard.admin(ctx); err != nil {
+	if _, err := s.Guard.admin(ctx); err != nil {
 		return "", err
 	}
-	return s.passwords.Hash(ctx, user, password)
+	return s.Passwords.Hash(ctx, user, password)
 }
 
 // UserAdd adds a user (etcd/A7).
@@ -235,10 +221,7 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 		}
 	}
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_AddUser{AddUser: add}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthUserAddResponse{Header: h}, nil
+	return &pb.AuthUserAddResponse{Header: h}, err
 }
 
 // UserChangePassword gives a user another password, or the hash of one (etcd/A7).
@@ -253,19 +236,13 @@ func (s *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChang
 		}
 	}
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_SetPassword{SetPassword: set}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthUserChangePasswordResponse{Header: h}, nil
+	return &pb.AuthUserChangePasswordResponse{Header: h}, err
 }
 
 // UserDelete deletes a user (etcd/A8).
 func (s *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest) (*pb.AuthUserDeleteResponse, error) {
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_DeleteUser{DeleteUser: &placementpb.AuthDeleteUser{Name: r.Name}}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthUserDeleteResponse{Header: h}, nil
+	return &pb.AuthUserDeleteResponse{Header: h}, err
 }
 
 // UserGet returns the roles of a user: to root, and to the user (etcd/A12).
@@ -274,7 +251,7 @@ func (s *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb
 	var err error
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
 		if err := c.view.Admin(c.User); err != nil && r.Name != c.User {
-			return s.guard.count(err)
+			return s.Guard.count(err)
 		}
 		roles, ok := c.view.RolesOf(r.Name)
 		if !ok {
@@ -295,7 +272,7 @@ func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*
 	var err error
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
 		resp.Users = c.view.Users()
-		return s.guard.count(c.view.Admin(c.User))
+		return s.Guard.count(c.view.Admin(c.User))
 	})
 	if err != nil {
 		return nil, err
@@ -307,38 +284,26 @@ func (s *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*
 func (s *authServer) UserGrantRole(ctx context.Context, r *pb.AuthUserGrantRoleRequest) (*pb.AuthUserGrantRoleResponse, error) {
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_GrantRole{
 		GrantRole: &placementpb.AuthGrantRole{User: r.User, Role: r.Role}}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthUserGrantRoleResponse{Header: h}, nil
+	return &pb.AuthUserGrantRoleResponse{Header: h}, err
 }
 
 // UserRevokeRole takes a role from a user (etcd/A8).
 func (s *authServer) UserRevokeRole(ctx context.Context, r *pb.AuthUserRevokeRoleRequest) (*pb.AuthUserRevokeRoleResponse, error) {
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_RevokeRole{
 		RevokeRole: &placementpb.AuthRevokeRole{User: r.Name, Role: r.Role}}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthUserRevokeRoleResponse{Header: h}, nil
+	return &pb.AuthUserRevokeRoleResponse{Header: h}, err
 }
 
 // RoleAdd adds a role (etcd/A9).
 func (s *authServer) RoleAdd(ctx context.Context, r *pb.AuthRoleAddRequest) (*pb.AuthRoleAddResponse, error) {
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_AddRole{AddRole: &placementpb.AuthAddRole{Name: r.Name}}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthRoleAddResponse{Header: h}, nil
+	return &pb.AuthRoleAddResponse{Header: h}, err
 }
 
 // RoleDelete deletes a role, and takes it from all users (etcd/A9).
 func (s *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest) (*pb.AuthRoleDeleteResponse, error) {
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_DeleteRole{DeleteRole: &placementpb.AuthDeleteRole{Name: r.Role}}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthRoleDeleteResponse{Header: h}, nil
+	return &pb.AuthRoleDeleteResponse{Header: h}, err
 }
 
 // RoleGet returns the permissions of a role: to root, and to who has it (etcd/A12).
@@ -348,7 +313,7 @@ func (s *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
 		if err := c.view.Admin(c.User); err != nil {
 			if own, _ := c.view.RolesOf(c.User); !slices.Contains(own, r.Role) {
-				return s.guard.count(err)
+				return s.Guard.count(err)
 			}
 		}
 		permissions, ok := c.view.PermissionsOf(r.Role)
@@ -378,7 +343,7 @@ func (s *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (*
 	var err error
 	resp.Header, err = s.ask(ctx, func(c *caller) error {
 		resp.Roles = c.view.Roles()
-		return s.guard.count(c.view.Admin(c.User))
+		return s.Guard.count(c.view.Admin(c.User))
 	})
 	if err != nil {
 		return nil, err
@@ -394,18 +359,12 @@ func (s *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGran
 		grant.Access = placementpb.AuthAccess(r.Perm.PermType)
 	}
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_GrantPermission{GrantPermission: grant}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthRoleGrantPermissionResponse{Header: h}, nil
+	return &pb.AuthRoleGrantPermissionResponse{Header: h}, err
 }
 
 // RoleRevokePermission takes a permission from a role (etcd/A10).
 func (s *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRevokePermissionRequest) (*pb.AuthRoleRevokePermissionResponse, error) {
 	h, err := s.change(ctx, &placementpb.AuthChange{Change: &placementpb.AuthChange_RevokePermission{RevokePermission: &placementpb.AuthRevokePermission{
 		Role: r.Role, Interval: &placementpb.AuthInterval{Key: r.Key, RangeEnd: r.RangeEnd}}}})
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthRoleRevokePermissionResponse{Header: h}, nil
+	return &pb.AuthRoleRevokePermissionResponse{Header: h}, err
 }

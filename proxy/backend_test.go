@@ -14,7 +14,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -28,8 +27,8 @@ import (
 )
 
 // backend is what a server stands on in these tests: ranges and sequencer in
-// one, answering at once, over a real mvcc.Store. It implements all that Config
-// asks for.
+// one, answering at once, over a real mvcc.Store. neighbours_test.go has the rest
+// of what Config asks for.
 type backend struct {
 	t      testing.TB
 	db     *pebble.DB
@@ -303,28 +302,22 @@ const (
 // fakeMembers are members without a sequencer: known are as the node knows them, asked
 // what the sequencer says.
 type fakeMembers struct {
-	known, asked []Member
+	known, asked []*placementpb.Node
 	err          error
 }
 
-func (f *fakeMembers) Members(_ context.Context, linearizable bool) ([]Member, error) {
-	if linearizable && (f.err != nil || f.asked != nil) {
-		return f.asked, f.err
+func (f *fakeMembers) List() *placementpb.NodeList { return &placementpb.NodeList{Nodes: f.known} }
+
+func (f *fakeMembers) Current(context.Context) (*placementpb.NodeList, error) {
+	if f.err != nil || f.asked != nil {
+		return &placementpb.NodeList{Nodes: f.asked}, f.err
 	}
-	return f.known, nil
+	return f.List(), nil
 }
 
 // startServer serves a backend on a loopback port that the system chooses.
 func startServer(t testing.TB, b *backend, change ...func(*Config)) (*Server, string) {
-	cfg := Config{
-		ClusterID: clusterID, MemberID: memberID, Version: "v0-test",
-		Members: &fakeMembers{known: []Member{{ID: memberID, Name: "default", PeerURLs: []string{"http://localhost:2380"}, ClientURLs: []string{"http://localhost:2379"}}}},
-		Router:  b.router, Watch: pb.UnimplementedWatchServer{}, Meta: b, Storage: b, Alarms: &b.alarms, Replicas: b,
-	}
-	for _, f := range change {
-		f(&cfg)
-	}
-	s, err := NewServer(cfg)
+	s, err := NewServer(*b.config(change...))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -29,49 +28,27 @@ type BackupSource struct {
 	Holds *hold.Copy
 }
 
-// BackupStorage is a Storage that serves the Backup stream.
-type BackupStorage interface{ BackupSource() BackupSource }
-
 // backups implements admin.Backups.
 type backups struct {
-	storage   BackupStorage
-	admission *admission.Controller
+	*Config
 	// readsHeld lets Changes read compacted history that the nodes have not removed yet.
 	readsHeld bool
 }
 
-// flooredPin is versions that lack the history below floors.
-type flooredPin struct {
-	mvcc.PinnedVersions
-	floors retained.Floors
-}
-
-// Floors returns those with which the versions were pinned.
-func (p flooredPin) Floors(router.Point) retained.Floors { return p.floors }
-
 // Pin leaves out each tenant's history below its floor.
-func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, error) {
-	source := b.storage.BackupSource()
+func (b backups) Pin(ctx context.Context) (router.Point, retained.Floors, mvcc.PinnedVersions, error) {
+	source := b.Backups
 	var used retained.Floors
 	at, pinned, err := source.Keyspace.PinAbove(ctx, source.LocalPin, func(p router.Point) gc.Thresholds {
 		tenants, exact := source.Floors(p)
 		used = exact.ByID(tenants, p.Compacted)
 		return exact.ByKey(tenants)
 	})
-	if err != nil {
-		return at, nil, err
-	}
-	return at, flooredPin{PinnedVersions: pinned, floors: used}, nil
+	return at, used, pinned, err
 }
 
-// Floors returns those that an increment records at a point.
-func (b backups) Floors(at router.Point) retained.Floors {
-	tenants, exact := b.storage.BackupSource().Floors(at)
-	return exact.ByID(tenants, at.Compacted)
-}
-
-func (b backups) Changes(ctx context.Context, after int64, begin func(router.Point) error, visit func(*mvcc.Event) error) error {
-	keyspace := b.storage.BackupSource().Keyspace
+func (b backups) Changes(ctx context.Context, after int64, begin func(router.Point, retained.Floors) error, visit func(*mvcc.Event) error) error {
+	keyspace := b.Backups.Keyspace
 	at, pieces, err := keyspace.resolve(ctx, rangepb.Span{})
 	switch {
 	case err != nil:
@@ -82,7 +59,8 @@ func (b backups) Changes(ctx context.Context, after int64, begin func(router.Poi
 		return mvcc.ErrCompacted
 	}
 	at.Compacted = min(at.Compacted, after) // The backup has the history from there on.
-	if err := begin(at); err != nil {
+	tenants, exact := b.Backups.Floors(at)
+	if err := begin(at, exact.ByID(tenants, at.Compacted)); err != nil {
 		return err
 	}
 	return keyspace.changes(ctx, rangepb.Span{}, pieces, after, at.Revision, visit)
@@ -91,7 +69,7 @@ func (b backups) Changes(ctx context.Context, after int64, begin func(router.Poi
 // Auth adds the floors of removed tenants, whose prefixes must not be in the unencrypted part of a backup.
 // They are read after the pin, so none is lower than the one that it used.
 func (b backups) Auth(ctx context.Context) (*placementpb.AuthSnapshot, error) {
-	source := b.storage.BackupSource()
+	source := b.Backups
 	all, err := source.Auth(ctx)
 	if err != nil {
 		return nil, err
@@ -103,4 +81,4 @@ func (b backups) Auth(ctx context.Context) (*placementpb.AuthSnapshot, error) {
 	return all, nil
 }
 
-func (b backups) Pacer() func() { return newBulkPacer(b.admission).Rest }
+func (b backups) Pacer() func() { return newBulkPacer(b.Admission).Rest }

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -10,24 +9,22 @@ import (
 // clusterServer is etcd's Cluster service: members.go has the calls that change the members.
 type clusterServer struct {
 	pb.UnsafeClusterServer
-	hdr     *header
-	guard   *Guard
-	members Members
-	metrics *Metrics
-	// requestTimeout bounds what asks the sequencer.
-	requestTimeout time.Duration
+	service
 }
 
 // MemberList lists the members (etcd/M4, etcd/M5). Its header has no revision
 // (etcd/X5).
 func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
-	asking, cancel := context.WithTimeout(ctx, s.requestTimeout)
-	defer cancel()
-	members, err := s.members.Members(asking, r.Linearizable)
-	if err != nil {
-		return nil, toGRPC(err)
+	members := s.Members.List()
+	if r.Linearizable {
+		asking, cancel := context.WithTimeout(ctx, s.RequestTimeout)
+		defer cancel()
+		var err error
+		if members, err = s.Members.Current(asking); err != nil {
+			return nil, toGRPC(err)
+		}
 	}
-	if _, err := s.guard.known(ctx); err != nil {
+	if _, err := s.Guard.known(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
 	return &pb.MemberListResponse{Header: s.header(), Members: etcdMembers(members)}, nil

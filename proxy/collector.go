@@ -16,7 +16,7 @@ import (
 
 // collector gives what is known at the moment of a scrape: it reads the node
 // once and keeps nothing. Per-range metrics exist for the busiest loaded replicas
-// only (Config.BusiestRanges).
+// only (Storage.BusiestRanges).
 type collector struct {
 	cfg *Config
 }
@@ -120,7 +120,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descSize, float64(size))
 	gauge(descInUse, float64(inUse))
 	gauge(descRevision, float64(c.cfg.Router.LocalRevision()))
-	for _, a := range c.cfg.warnings().on() {
+	for _, a := range c.cfg.shownAlarms() {
 		gauge(descAlarms, 1, strconv.FormatUint(a.MemberID, 16), a.Alarm.String())
 	}
 	damaged, _ := c.cfg.Storage.Damaged()
@@ -145,16 +145,12 @@ func (c *collector) collectAuth(ch chan<- prometheus.Metric, gauge func(*prometh
 	gauge(descAuthEnabled, bit(v.Enabled()))
 	counter(descAuthDenied, g.denied.Load())
 	counter(descAuthStale, g.stale.Load())
-	if g.tokens != nil {
-		gauge(descAuthTokens, float64(g.tokens.Len()))
-	}
-	if c.cfg.Passwords != nil {
-		s := c.cfg.Passwords.Stats()
-		counter(descPasswords, s.Checked-s.Wrong, "true")
-		counter(descPasswords, s.Wrong, "false")
-		counter(descPasswordsBusy, s.Refused)
-		gauge(descPasswordsWait, float64(s.Waiting))
-	}
+	gauge(descAuthTokens, float64(g.tokens.Len()))
+	s := c.cfg.Passwords.Stats()
+	counter(descPasswords, s.Checked-s.Wrong, "true")
+	counter(descPasswords, s.Wrong, "false")
+	counter(descPasswordsBusy, s.Refused)
+	gauge(descPasswordsWait, float64(s.Waiting))
 }
 
 // fileDescriptors returns how many this process has and may have. An error
@@ -197,10 +193,7 @@ func (c *collector) collectRouter(ch chan<- prometheus.Metric) {
 }
 
 func (c *collector) collectStats(ch chan<- prometheus.Metric, gauge func(*prometheus.Desc, float64, ...string), size int64) {
-	if c.cfg.Stats == nil {
-		return
-	}
-	s := c.cfg.Stats()
+	s := c.cfg.Storage.Stats()
 	counter := func(d *prometheus.Desc, v uint64) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v))
 	}
@@ -262,17 +255,11 @@ func (c *collector) collectRanges(gauge func(*prometheus.Desc, float64, ...strin
 	if dir == nil {
 		return
 	}
-	loaded := c.cfg.Replicas.Loaded()
+	loaded := c.cfg.Storage.Loaded()
 	gauge(descRanges, float64(dir.Len()))
 	gauge(descLoaded, float64(len(loaded)))
 	gauge(descKeys, float64(c.cfg.Storage.LiveKeys()))
-	if c.cfg.BusiestRanges != nil {
-		isLoaded := make(map[uint64]bool, len(loaded))
-		for _, id := range loaded {
-			isLoaded[id] = true
-		}
-		loaded = slices.DeleteFunc(c.cfg.BusiestRanges(), func(id uint64) bool { return !isLoaded[id] })
-	}
+	loaded = slices.DeleteFunc(c.cfg.Storage.BusiestRanges(), func(id uint64) bool { return !slices.Contains(loaded, id) })
 	ctx, cancel := context.WithTimeout(context.Background(), askRanges)
 	defer cancel()
 	for _, id := range loaded {
@@ -281,11 +268,11 @@ func (c *collector) collectRanges(gauge func(*prometheus.Desc, float64, ...strin
 		if info.Desc == nil {
 			continue // begun here, its cut is still to come
 		}
-		c.cfg.Replicas.Info(id, &info)
+		c.cfg.Storage.Info(id, &info)
 		gauge(descRangeResolved, float64(info.Resolved), label)
 		gauge(descRangeKeys, float64(info.LiveKeys), label)
 		gauge(descRangeBytes, float64(info.ApproximateBytes), label)
-		if raft := c.cfg.Replicas.Raft(ctx, id); raft != nil {
+		if raft := c.cfg.Storage.Raft(ctx, id); raft != nil {
 			gauge(descRangeTerm, float64(raft.Term), label)
 			gauge(descRangeAppliedIdx, float64(raft.AppliedIndex), label)
 			gauge(descRangeQueued, float64(raft.Queued), label)

@@ -22,8 +22,8 @@ type compactionCall struct {
 // Compact forgets old revisions (etcd/C1 to etcd/C3) of the caller's tenant or, for root, of the keys outside all
 // tenants. It passes the gates as a write without keys.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb.CompactionResponse, err error) {
-	defer s.metrics.observe(s.metrics.requests.compaction, time.Now(), &err)
-	c, _ := s.guard.who(ctx) // executeCompaction reports a bad token.
+	defer s.Metrics.observe(s.Metrics.requests.compaction, time.Now(), &err)
+	c, _ := s.Guard.who(ctx) // executeCompaction reports a bad token.
 	call := &compactionCall{request: r}
 	out := keyCall{s: s, caller: c, asked: new(mvcc.Request), compaction: call, gates: writeGates}.next(ctx)
 	if out.err != nil {
@@ -62,10 +62,10 @@ func (k keyCall) admitCompaction(ctx context.Context) (out keyOutcome) {
 	stepAside()
 	by, revision := &k.compaction.by, k.compaction.request.Revision
 	var err error
-	if tenants := tenantsOf(by.view); tenants == nil {
-		err = k.s.storage.WaitCompacted(ctx, revision)
-	} else if k.s.awaitFloors != nil {
-		err = k.s.awaitFloors(ctx, floors.Only(by.space.Tenant(), tenants, revision))
+	if tenants := by.view.Tenants(); tenants == nil {
+		err = k.s.Storage.WaitCompacted(ctx, revision)
+	} else {
+		err = k.s.Storage.AwaitFloors(ctx, floors.Only(by.space.Tenant(), tenants, revision))
 	}
 	return keyOutcome{err: toGRPC(err)}
 }
@@ -76,26 +76,26 @@ func (k keyCall) executeCompaction(ctx context.Context) error {
 	call.response = &pb.CompactionResponse{}
 	if k.source != nil {
 		// The source must not forget what this cluster has yet to receive.
-		if err := s.forward.standby.CatchUp(ctx, k.source); err != nil {
+		if err := s.Standby.CatchUp(ctx, k.source); err != nil {
 			return err
 		}
 		return s.forward.call(ctx, k.source, pb.KV_Compact_FullMethodName, call.request, call.response)
 	}
 	for {
-		c, err := s.guard.adminOrTenant(ctx)
+		c, err := s.Guard.adminOrTenant(ctx)
 		if err == nil {
-			err = s.guard.count(c.mayChangeTenant())
+			err = s.Guard.count(c.mayChangeTenant())
 		}
 		if err != nil {
 			return err
 		}
-		revision, err := s.router.CompactTenant(ctx, s.guard.permit(&c, true), c.space.ID(), call.request.Revision)
+		revision, err := s.Router.CompactTenant(ctx, s.Guard.permit(&c, true), c.space.ID(), call.request.Revision)
 		if err == nil {
 			call.by = c
 			call.response.Header = &pb.ResponseHeader{Revision: revision}
-			s.hdr.fill(call.response.Header)
+			s.fillHeader(call.response.Header)
 		}
-		if !s.guard.again(ctx, &c, err) {
+		if !s.Guard.again(ctx, &c, err) {
 			return err
 		}
 	}

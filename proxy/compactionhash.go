@@ -8,22 +8,15 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// CompactionHasher is a Storage that remembers the hashes taken before recent compactions.
-type CompactionHasher interface {
-	// CompactionHash returns the hash for the compaction at rev, or nil. compacted is the
-	// compacted revision if the caller knows it, and otherwise 0.
-	CompactionHash(ctx context.Context, rev, compacted int64) (*mvcc.CompactionHash, error)
-}
-
 // preferCompactionHash takes the outcome of hashing the keyspace at rev. If a recent compaction
 // was at rev, it returns the hash from before that compaction instead, as etcd does. No such
 // hash is taken while there are floors (R15).
 func (s *maintenanceServer) preferCompactionHash(ctx context.Context, rev int64, h router.Hash, err error) (router.Hash, error) {
 	compacted := errors.Is(err, mvcc.ErrCompacted) || err == nil && rev >= 0 && rev <= h.Compacted
-	if s.ext.hasher == nil || !compacted || s.guard.hasFloors(s.guard.auth.View()) {
+	if !compacted || s.Guard.hasFloors(s.Guard.auth.View()) {
 		return h, err
 	}
-	before, lookupErr := s.ext.hasher.CompactionHash(ctx, rev, h.Compacted)
+	before, lookupErr := s.Storage.CompactionHash(ctx, rev, h.Compacted)
 	if lookupErr != nil {
 		return router.Hash{}, lookupErr
 	}

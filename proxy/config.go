@@ -3,8 +3,6 @@ package proxy
 import (
 	"context"
 	"errors"
-	"iter"
-	"math"
 	"net/http"
 	"time"
 
@@ -17,7 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -63,9 +60,24 @@ var (
 	ErrTransferTooLong = errors.New("proxy: leadership transfer timed out")
 )
 
-// Storage is what the services need of the node's engine. Safe for concurrent
-// use.
+// Cluster is this server's view of the sequencer and the other nodes, and its way to ask them. Safe for concurrent use.
+type Cluster interface {
+	admin.Cluster
+	// RevisionTimes returns the encoded dates of the revisions from one on.
+	RevisionTimes(ctx context.Context, first int64) ([]byte, error)
+	// ContactLost returns a context that ends when this server loses contact with the sequencer.
+	ContactLost() context.Context
+	// Stalled returns why this server cannot advance the watches that others can, or nil.
+	Stalled() error
+	// Awaited says what reads on this server wait for, or returns "" if nothing lasts.
+	Awaited() string
+}
+
+// Storage is the node's own data. That of a server without a disk asks the members, or has nothing to
+// report. Safe for concurrent use.
 type Storage interface {
+	admin.Replicas
+	Readiness
 	// Size returns the bytes on disk, and those of them that hold what is live.
 	Size() (total, inUse int64)
 	// LiveKeys returns the number of live keys on this node; cheap.
@@ -81,19 +93,23 @@ type Storage interface {
 	// WaitCompacted returns when what the compaction at rev makes garbage is
 	// gone from the engine (etcd/C2, physical).
 	WaitCompacted(ctx context.Context, rev int64) error
-}
-
-// Replicas is what the admin service and the metrics need of the ranges on this
-// node. Safe for concurrent use.
-type Replicas interface {
-	// Info fills a range's figures beside its descriptor (active, live keys,
-	// size, resolved).
-	Info(id uint64, info *adminpb.RangeInfo)
-	// Raft returns the Raft state of the replica; nil while it is not loaded, and when ctx
-	// ends before the answer is there.
-	Raft(ctx context.Context, id uint64) *adminpb.RaftInfo
-	// Loaded returns the ids of the loaded replicas.
-	Loaded() []uint64
+	// AwaitFloors is WaitCompacted for the history below floors that have risen.
+	AwaitFloors(context.Context, gc.Thresholds) error
+	// CompactionHash returns the hash that was taken before a recent compaction at rev, or nil. compacted is
+	// the compacted revision if the caller knows it, and otherwise 0.
+	CompactionHash(ctx context.Context, rev, compacted int64) (*mvcc.CompactionHash, error)
+	// SaveSnapshot builds a snapshot of the whole cluster at its current revision. It calls pause
+	// between short steps of the work.
+	SaveSnapshot(ctx context.Context, pause func()) (SnapshotFile, error)
+	// SaveTenantSnapshot is SaveSnapshot for the keys and leases of one tenant, as it sees them.
+	SaveTenantSnapshot(ctx context.Context, tenant uint64, pause func()) (SnapshotFile, error)
+	// ProbeRead is the read of the liveness checks. It must not depend on another node.
+	ProbeRead() error
+	// LocalLeases returns the leases that the node knows, or nil if it keeps none.
+	LocalLeases() *placementpb.LeaseListed
+	// Stats and BusiestRanges are called for each scrape. The latter have metrics of their own, if they are loaded.
+	Stats() Stats
+	BusiestRanges() []uint64
 }
 
 // Stats are figures of the node at one moment, for the metrics.
@@ -129,105 +145,59 @@ type Stats struct {
 
 // Members are the nodes of the cluster. Safe for concurrent use.
 type Members interface {
-	// Members returns them by id: as the sequencer knows them at this moment, or, if it
-	// need not be linearizable, as this node does (etcd/M4). Errors are those of the router.
-	Members(ctx context.Context, linearizable bool) ([]Member, error)
+	// List returns them as this node knows them. The result is immutable.
+	List() *placementpb.NodeList
+	// Current returns them as the sequencer knows them at this moment. Errors are those of the router.
+	Current(ctx context.Context) (*placementpb.NodeList, error)
 	// Change sends one request to the sequencer. A refusal is a result, not an error.
 	Change(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error)
 	// IsLearner reports whether this node is a learner.
 	IsLearner() bool
 }
 
-// Member is one line of MemberList.
-type Member struct {
-	ID         uint64
-	Name       string
-	PeerURLs   []string
-	ClientURLs []string
-	IsLearner  bool
-	// Version is the release that it runs, which MemberList does not have.
-	Version string
-}
-
-// Config is what a Server is made of.
+// Config is what a Server is made of. Everything is required but the settings and Embedded.
 type Config struct {
-	// ClusterID and MemberID go into every response header; not 0.
+	// ClusterID and MemberID go into every response header.
 	ClusterID, MemberID uint64
-	Members             Members
 	// Version is Hawser's own version, for Admin.ServerInfo and a metric.
 	Version string
-	// ClusterVersion may be nil: it is reported as unknown.
-	ClusterVersion VersionGate
+	Settings
 
-	Router *router.Router
-	// Guard says who may do what, the same as that of Watch. nil: nobody has looked, so
-	// S refuses what is asked while authentication is on. Passwords hashes; nil with no
-	// Guard alone.
+	// The parts of the proxy that also run without a Server. Watch has the same ones.
+	Router    *router.Router
+	Admission *admission.Controller
+	Watch     pb.WatchServer
 	Guard     *Guard
 	Passwords *auth.Passwords
-	Watch     pb.WatchServer
-	Meta      Meta
-	Storage   Storage
-	Alarms    Alarms
-	Replicas  Replicas
-	// AwaitFloors waits until the node has removed the history below floors that have risen. nil: it
-	// stores none.
-	AwaitFloors func(context.Context, gc.Thresholds) error
-	// Admission is the keyspace's. nil: the server makes its own.
-	Admission *admission.Controller
+	Standby   *standby.Gate
+	Limiter   *userlimit.Limiter
+	Inspector *inspect.Inspector
+	History   *history.Cluster
+	Backups   BackupSource
+	Metrics   *Metrics
+	Logger    *zap.Logger
+
+	// The neighbours.
+	Storage        Storage
+	Cluster        Cluster
+	ClusterVersion admin.ClusterVersion
+	Meta           Meta
+	Members        Members
+	Alarms         Alarms
+	Policy         Policy
+	Follower       admin.Follower
+
 	// Ready is closed when the node has joined its cluster. Until then the server answers
 	// only probes and metrics: it does not know yet whether authentication is enabled.
-	// nil: ready from the start.
 	Ready <-chan struct{}
-	// LocalRead reads from this node's own storage, for the liveness checks. It must not
-	// depend on another node. nil: a serializable read through Router.
-	LocalRead func() error
-	// Stalled returns why this node cannot advance the watches that other nodes can, or nil.
-	// The function may be nil.
-	Stalled func() error
-	// Readiness is nil on a server without replicas.
-	Readiness Readiness
-	// Standby is the same as that of Watch. nil: the cluster never follows another.
-	Standby *standby.Gate
-	// Fallback answers some requests without a quorum.
-	Fallback Fallback
-	// Awaited says what reads on this node wait for at this moment, "" if for nothing
-	// that lasts; for who asks for its health. nil: it is not said.
-	Awaited func() string
-	// Inspector samples the clients' traffic, and answers for usage and top. May be nil.
-	Inspector *inspect.Inspector
-	// Policy enforces the quotas of prefixes, and Limiter the limits of users. Both may be nil.
-	Policy  Policy
-	Limiter *userlimit.Limiter
-	// History measures and compacts the history of tenants. May be nil.
-	History *history.Cluster
-	// Now returns the date on which the cluster agrees. nil: the wall clock.
-	Now func() time.Time
-	// RevisionTimes returns the encoded dates of the revisions from one on. nil: there are none.
-	RevisionTimes func(ctx context.Context, first int64) ([]byte, error)
-	// BackupState returns the progress of scheduled backups, or nil. nil: it is not known.
-	BackupState func() *placementpb.BackupState
-	// NodeLoads asks all nodes how busy they are, and returns what those say that answer
-	// before ctx ends, by id. nil: none is asked.
-	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad
-	// TransferLeader has whichever node leads a range hand it over to another, and waits
-	// until that one leads or ctx ends. nil: it cannot be asked for.
-	TransferLeader func(ctx context.Context, rangeID, node uint64) error
-	// Placement may be nil: the admin calls that need it fail.
-	Placement admin.Placement
-	// Follower may be nil: the calls of adminpb.Follow fail.
-	Follower admin.Follower
-	// OpenMoves is that of admin.Config, and may be nil.
-	OpenMoves iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]
-	// Stats is called for a scrape of the metrics. nil: they are left out.
-	Stats func() Stats
-	// BusiestRanges returns the ranges that have metrics of their own, if they are
-	// loaded. nil: all that are loaded.
-	BusiestRanges func() []uint64
-	// Metrics may be made before the server, by who measures for it. nil: the
-	// server makes its own.
-	Metrics *Metrics
+	// Debug serves /debug/ on the HTTP endpoints.
+	Debug http.Handler
+	// Embedded, unless nil, is served for the program that embeds the server.
+	Embedded *inprocess.Endpoint
+}
 
+// Settings are the limits and options of a Server. The zero value has the defaults.
+type Settings struct {
 	// MaxRequestBytes bounds a write as etcd would log it; the gRPC receive
 	// limit is 512 KiB above it (etcd/X7). 0: 1.5 MiB.
 	MaxRequestBytes int
@@ -268,25 +238,15 @@ type Config struct {
 	NoGateway bool
 	// NoConsole turns off the web console at /ui.
 	NoConsole bool
-	// Diagnose serves the admin call of that name, after the caller and the request were checked.
-	// It may be nil.
-	Diagnose func(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
-	// Debug serves /debug/ on the HTTP endpoints; nil for nothing there.
-	Debug http.Handler
 	// Scratch holds the responses that do not fit in memory. Without a Dir, they have no such place.
 	Scratch scratch.Space
-	// Embedded, unless nil, is served for the program that embeds the server.
-	Embedded *inprocess.Endpoint
-	// Logger may be nil.
-	Logger *zap.Logger
 }
 
 // grpcOverheadBytes is what the gRPC receive limit has above MaxRequestBytes.
 const grpcOverheadBytes = 512 * 1024
 
-// EnsureDefaults fills what is zero.
-func (c *Config) EnsureDefaults() {
-	setDefault(&c.Limiter, &userlimit.Limiter{})
+// fillDefaults fills what is zero.
+func (c *Settings) fillDefaults() {
 	setDefault(&c.MaxRequestBytes, 1536*1024)
 	setDefault(&c.MaxTxnOps, mvcc.DefaultMaxTxnOps)
 	setDefault(&c.MaxConcurrentStreams, 16_384)
@@ -297,16 +257,6 @@ func (c *Config) EnsureDefaults() {
 	setDefault(&c.ElectionTimeout, time.Second)
 	setDefault(&c.SlowRequest, 300*time.Millisecond)
 	setDefault(&c.HeaderTimeout, 10*time.Second)
-	setDefault(&c.Version, "unknown")
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
-	if c.Admission == nil {
-		c.Admission = newAdmission(admission.Config{MaxWait: c.RequestTimeout / 2}, c.Router.HasRoomFor)
-	}
-	if c.Guard == nil {
-		c.Guard = NewGuard(off{}, nil, false)
-	}
 }
 
 func setDefault[T comparable](p *T, def T) {
@@ -314,25 +264,4 @@ func setDefault[T comparable](p *T, def T) {
 	if *p == zero {
 		*p = def
 	}
-}
-
-// Validate says all that is wrong.
-func (c *Config) Validate() error {
-	var errs []error
-	bad := func(cond bool, text string) {
-		if cond {
-			errs = append(errs, errors.New("proxy: "+text))
-		}
-	}
-	bad(c.ClusterID == 0, "ClusterID is 0")
-	bad(c.MemberID == 0, "MemberID is 0")
-	bad(c.Members == nil, "Members is nil")
-	bad(c.Router == nil, "Router is nil")
-	bad(c.Watch == nil, "Watch is nil")
-	bad(c.Meta == nil, "Meta is nil")
-	bad(c.Storage == nil, "Storage is nil")
-	bad(c.Alarms == nil, "Alarms is nil")
-	bad(c.Replicas == nil, "Replicas is nil")
-	bad(c.MaxRequestBytes < 0 || c.MaxRequestBytes > math.MaxInt32-grpcOverheadBytes, "MaxRequestBytes is out of range")
-	return errors.Join(errs...)
 }

@@ -14,9 +14,7 @@ import (
 )
 
 func (s *Server) addConsole(mux *http.ServeMux) {
-	if s.admin != nil {
-		mux.Handle(console.Prefix, console.New(s.observers.auditConsole(console.Config{Admin: s.admin, Auth: s.auth, Overview: s.admin.Overview, Events: s.admin.ListEvents, Caller: s.consoleCaller})))
-	}
+	mux.Handle(console.Prefix, console.New(s.observers.auditConsole(console.Config{Admin: s.admin, Auth: s.auth, Overview: s.admin.Overview, Events: s.admin.ListEvents, Caller: s.consoleCaller})))
 }
 
 // consoleCaller identifies the sender of a request as for gRPC: by its token, or else by its

@@ -17,11 +17,10 @@ type departureServer struct {
 	adminpb.FollowServer
 	adminpb.UnsafeTenantDeparturesServer
 	adminTenants
-	standby *standby.Gate
 }
 
 func (s departureServer) step(ctx context.Context, action placementpb.TenantChange_Action, t *placementpb.Tenant) error {
-	if _, err := s.guard.adminOrTenant(ctx); err != nil {
+	if _, err := s.Guard.adminOrTenant(ctx); err != nil {
 		return toGRPC(err)
 	}
 	return toGRPC(s.Change(ctx, &placementpb.TenantChange{Action: action, Tenant: t}))
@@ -40,7 +39,7 @@ func (s departureServer) Unfence(ctx context.Context, r *adminpb.UnfenceRequest)
 
 // Fence fences or releases the caller's tenant or, for root, the cluster.
 func (s departureServer) Fence(ctx context.Context, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
-	c, _ := s.guard.who(ctx) // either branch reports a bad token
+	c, _ := s.Guard.who(ctx) // either branch reports a bad token
 	t, action := c.space.Tenant(), placementpb.TenantChange_ACTION_FENCE
 	if t == nil {
 		return s.FollowServer.Fence(ctx, r)
@@ -59,7 +58,7 @@ func (s departureServer) GetFollowStatus(ctx context.Context, r *adminpb.GetFoll
 	if err := standby.CheckFollower(ctx); err != nil {
 		return nil, err
 	}
-	if c, _ := s.guard.who(ctx); c.space.ID() != 0 {
+	if c, _ := s.Guard.who(ctx); c.space.ID() != 0 {
 		return s.tenantStatus(ctx, c.space.ID())
 	}
 	return s.FollowServer.GetFollowStatus(ctx, r)
@@ -67,11 +66,11 @@ func (s departureServer) GetFollowStatus(ctx context.Context, r *adminpb.GetFoll
 
 // tenantStatus is linearizable. Of the cluster, it tells only whether that accepts writes.
 func (s departureServer) tenantStatus(ctx context.Context, id uint64) (*adminpb.FollowStatus, error) {
-	revision, err := s.router.Confirm(ctx, placementpb.Unchecked)
+	revision, err := s.Router.Confirm(ctx, placementpb.Unchecked)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	c, err := s.guard.authenticated(ctx)
+	c, err := s.Guard.authenticated(ctx)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -83,7 +82,7 @@ func (s departureServer) tenantStatus(ctx context.Context, id uint64) (*adminpb.
 	if errors.Is(c.mayChangeTenant(), errPermissionDenied) {
 		st.FenceObstacle = fmt.Sprintf("the user may only read tenant %q, and so cannot fence it", t.Name)
 	}
-	switch mode := s.standby.State().Mode; {
+	switch mode := s.Standby.State().Mode; {
 	case mode == standby.Fenced:
 		st.Phase = adminpb.FollowPhase_FOLLOW_PHASE_FENCED
 	case mode != standby.Primary, t.Import != nil:

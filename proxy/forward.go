@@ -21,13 +21,9 @@ import (
 // forwarder sends requests to the source of a follower, which checks their callers' permissions unless authorize does,
 // or to that of a moving tenant (moving.go).
 type forwarder struct {
-	standby *standby.Gate
-	guard   *Guard
-	router  *router.Router
-	hdr     *header
-	tokens  *certificateTokens
-	// timeout is the request timeout.
-	timeout time.Duration
+	*Config
+	gate   gate
+	tokens *certificateTokens
 }
 
 // authRetry is how often a call that waits for the source's users is made again.
@@ -37,7 +33,7 @@ const authRetry = time.Second
 // follower because the users have changed, it asks for them, and holds the call until they arrive.
 func (f forwarder) asCaller(ctx context.Context, source *standby.Source, call func(standby.Session) error) error {
 	for began := time.Now(); ; {
-		c, err := f.guard.who(ctx)
+		c, err := f.Guard.who(ctx)
 		if err != nil {
 			return err
 		}
@@ -45,12 +41,12 @@ func (f forwarder) asCaller(ctx context.Context, source *standby.Source, call fu
 		if !c.view.Enabled() && errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
 			source.AuthOutdated(ctx, c.view.Revision()) // The source has turned authentication on.
 		}
-		if !errors.Is(err, errAuthBehind) || time.Since(began) > f.timeout {
+		if !errors.Is(err, errAuthBehind) || time.Since(began) > f.RequestTimeout {
 			return err
 		}
 		source.AuthOutdated(ctx, c.Revision)
 		select {
-		case <-f.guard.auth.Changed(c.view):
+		case <-f.Guard.auth.Changed(c.view):
 		case <-time.After(authRetry):
 		case <-ctx.Done():
 			return err
@@ -76,7 +72,7 @@ func (f forwarder) as(ctx context.Context, c caller, source *standby.Source, cal
 	if c.User == "" || source.OwnLogin {
 		return call(source.As(""))
 	}
-	return f.tokens.use(f.guard.tokens, c.Identity, func(token string) error { return call(source.As(token)) })
+	return f.tokens.use(f.Guard.tokens, c.Identity, func(token string) error { return call(source.As(token)) })
 }
 
 var errNoHeader = errors.New("hawser: the response of the source has no header")
@@ -103,7 +99,7 @@ func (f forwarder) invoke(ctx context.Context, s standby.Session, method string,
 	if resp.GetHeader() == nil {
 		return errNoHeader
 	}
-	f.hdr.fillWithoutRevision(resp.GetHeader())
+	f.signHeader(resp.GetHeader())
 	return nil
 }
 
@@ -114,12 +110,12 @@ func (f forwarder) renew(ctx context.Context, s standby.Session, id int64) (*pb.
 		return nil, err
 	}
 	resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{Revision: theirs.GetHeader().GetRevision()}, ID: id, TTL: theirs.TTL}
-	f.hdr.fillWithoutRevision(resp.Header)
+	f.signHeader(resp.Header)
 	return resp, nil
 }
 
 // maxResponse allows for a response being in memory twice, decoded and encoded.
-func (f forwarder) maxResponse() int { return int(min(f.router.Responses().Limit(), maxSendBytes) / 2) }
+func (f forwarder) maxResponse() int { return int(min(f.Router.Responses().Limit(), maxSendBytes) / 2) }
 
 // callOf returns the call that makes a request of the KV service, and a result that has its response.
 func callOf(req *mvcc.Request) (_ *mvcc.Result, method string, message proto.Message, _ response) {
@@ -149,16 +145,16 @@ func (f forwarder) write(ctx context.Context, source *standby.Source, req *mvcc.
 	if err != nil {
 		return nil, nil, err
 	}
-	f.standby.Written(ctx, resp.GetHeader().Revision)
+	f.Standby.Written(ctx, resp.GetHeader().Revision)
 	return res, share, nil
 }
 
 // count waits until the budget of responses has room for one of the source.
 func (f forwarder) count(ctx context.Context, resp proto.Message) (*router.Share, error) {
-	share := f.router.Responses().NewShare()
-	waiting, cancel := context.WithTimeout(ctx, f.timeout/2)
+	share := f.Router.Responses().NewShare()
+	waiting, cancel := context.WithTimeout(ctx, f.RequestTimeout/2)
 	defer cancel()
-	if f.router.Responses().Wait(waiting, share, 2*int64(proto.Size(resp))) != nil {
+	if f.Router.Responses().Wait(waiting, share, 2*int64(proto.Size(resp))) != nil {
 		share.Release()
 		return nil, router.ErrTimeout // a write is applied, so the error must not invite a retry
 	}
@@ -166,18 +162,18 @@ func (f forwarder) count(ctx context.Context, resp proto.Message) (*router.Share
 }
 
 // beforeRead returns when a request that only reads may run on the local cluster. afterRead needs its result.
-func (f forwarder) beforeRead(ctx context.Context, admit gate, user string, req *mvcc.Request) (standby.Mark, error) {
-	began, state := f.standby.Mark(), f.standby.State()
+func (f forwarder) beforeRead(ctx context.Context, user string, req *mvcc.Request) (standby.Mark, error) {
+	began, state := f.Standby.Mark(), f.Standby.State()
 	switch {
 	case state.Mode == standby.Primary:
 		return began, nil
 	case req.IsSerializable():
-		f.standby.Expect(ctx, req.Range.GetRevision())
-		return began, f.standby.Complete()
+		f.Standby.Expect(ctx, req.Range.GetRevision())
+		return began, f.Standby.Complete()
 	case state.Source == nil && req.Range != nil && isHealthProbe(req.Range):
-		return began, f.standby.Ready(ctx)
+		return began, f.Standby.Ready(ctx)
 	}
-	return began, f.standby.Linearize(ctx, func() (func(), error) { return admit.reserveKeys(ctx, user, req) })
+	return began, f.Standby.Linearize(ctx, func() (func(), error) { return f.gate.reserveKeys(ctx, user, req) })
 }
 
 // afterRead returns an error if a load or a fence has overtaken a read. The header is nil in a
@@ -185,11 +181,11 @@ func (f forwarder) beforeRead(ctx context.Context, admit gate, user string, req 
 func (f forwarder) afterRead(ctx context.Context, began standby.Mark, req *mvcc.Request, header *pb.ResponseHeader) error {
 	switch {
 	case !req.IsSerializable():
-		return f.standby.Current(ctx, began)
+		return f.Standby.Current(ctx, began)
 	case header == nil:
-		return f.standby.Complete()
+		return f.Standby.Complete()
 	}
-	return f.standby.CompleteAt(header.Revision)
+	return f.Standby.CompleteAt(header.Revision)
 }
 
 // keepAlive renews a lease at the source. etcd's fence does not stop renewals, so a server that is
@@ -206,9 +202,9 @@ func (f forwarder) keepAlive(ctx context.Context, source *standby.Source, id int
 	if err != nil {
 		return nil, err
 	}
-	if _, err := f.router.Confirm(ctx, placementpb.Unchecked); err != nil {
+	if _, err := f.Router.Confirm(ctx, placementpb.Unchecked); err != nil {
 		return nil, err
 	}
-	f.hdr.fill(resp.Header)
+	f.fillHeader(resp.Header)
 	return resp, nil
 }

@@ -227,7 +227,7 @@ func TestForwardedResponsesCountInTheBudget(t *testing.T) {
 	responses := router.NewResponses(router.MinResponseBytes)
 	b, ctx := newBackend(t, router.Config{Responses: responses}), limited(t)
 	source, _ := startSource(t)
-	f := forwarder{standby: forwardingGate(source), router: b.router, guard: NewGuard(off{}, nil, false), hdr: &header{meta: b}, timeout: 20 * time.Millisecond}
+	f := forwarder{Config: b.config(func(c *Config) { c.Standby, c.RequestTimeout = forwardingGate(source), 20*time.Millisecond })}
 	remove := func(megabytes int) (*router.Share, error) {
 		_, share, err := f.write(ctx, source, &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: make([]byte, megabytes)}})
 		return share, err

@@ -19,7 +19,7 @@ func (f forwarder) authorize(ctx context.Context, source *standby.Source, messag
 	if !source.OwnLogin {
 		return nil
 	}
-	c, err := f.guard.authenticated(ctx)
+	c, err := f.Guard.authenticated(ctx)
 	if err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func (f forwarder) authorize(ctx context.Context, source *standby.Source, messag
 	case *pb.TxnRequest:
 		return f.mayRun(ctx, source, &c, &mvcc.Request{Txn: m})
 	case *pb.CompactionRequest:
-		_, err := f.guard.adminOrTenant(ctx)
+		_, err := f.Guard.adminOrTenant(ctx)
 		return cmp.Or(err, c.mayChangeTenant())
 	case *pb.LeaseGrantRequest:
 		return c.mayChangeTenant()
@@ -57,7 +57,7 @@ func (f forwarder) authorize(ctx context.Context, source *standby.Source, messag
 }
 
 func (f forwarder) mayRun(ctx context.Context, source *standby.Source, c *caller, req *mvcc.Request) error {
-	if err := f.guard.allow(c, c.space.Request(req), false); err != nil {
+	if err := f.Guard.allow(c, c.space.Request(req), false); err != nil {
 		return err
 	}
 	return f.mayLeases(ctx, source, c, true, router.NamedLeases(req)...)
@@ -68,11 +68,11 @@ func (f forwarder) mayLeases(ctx context.Context, source *standby.Source, c *cal
 	if len(ids) == 0 || c.space.ID() != 0 || c.view.Admin(c.User) == nil {
 		return nil
 	}
-	if err := f.standby.CatchUp(ctx, source); err != nil {
+	if err := f.Standby.CatchUp(ctx, source); err != nil {
 		return err
 	}
 	for _, id := range ids {
-		if err := f.guard.mayLease(ctx, f.router.Leasing(), c, id, write); err != nil {
+		if err := f.Guard.mayLease(ctx, f.Router.Leasing(), c, id, write); err != nil {
 			return err
 		}
 	}

@@ -20,9 +20,9 @@ type gatedLeases struct{ *leaseServer }
 func leaseCall[Req proto.Message, Resp response](ctx context.Context, s gatedLeases, method string, lane admission.Lane, req Req,
 	local func(context.Context, Req) (Resp, error),
 ) (resp Resp, err error) {
-	gate, reserve := s.forward.standby, s.gate.reserveCall(ctx, s.guard, lane)
+	gate, reserve := s.Standby, s.gate.reserveCall(ctx, lane)
 	attempt := func(ctx context.Context, source *standby.Source) (err error) {
-		if s.guard.moves.Any() {
+		if s.Guard.moves.Any() {
 			resp = resp.ProtoReflect().Type().New().Interface().(Resp)
 			if forwarded, err := s.forward.moveUnary(ctx, movingCall{writes: lane == admission.Write, reserve: reserve}, method, req, resp); forwarded {
 				return err
@@ -30,8 +30,8 @@ func leaseCall[Req proto.Message, Resp response](ctx context.Context, s gatedLea
 		}
 		if source == nil {
 			if resp, err = local(ctx, req); err == nil && lane == admission.Read {
-				c, _ := s.guard.who(ctx) // local has checked the token
-				return s.guard.checkFence(ctx, &c)
+				c, _ := s.Guard.who(ctx) // local has checked the token
+				return s.Guard.checkFence(ctx, &c)
 			}
 			return err
 		}
@@ -41,7 +41,7 @@ func leaseCall[Req proto.Message, Resp response](ctx context.Context, s gatedLea
 		}
 		gate.Written(ctx, resp.GetHeader().Revision)
 		if lane == admission.Read { // etcd answers behind its fence; see keepAlive
-			if _, err = s.forward.router.Confirm(ctx, placementpb.Unchecked); err == nil {
+			if _, err = s.Router.Confirm(ctx, placementpb.Unchecked); err == nil {
 				err = s.forward.authorize(ctx, source, resp)
 			}
 		}
@@ -56,7 +56,7 @@ func leaseCall[Req proto.Message, Resp response](ctx context.Context, s gatedLea
 		var none Resp
 		return none, toGRPC(err)
 	}
-	sampleLeaseCall(ctx, s.sampler, s.guard, traffic.Cost{Scanned: workOfResponse(resp).rows, Writes: lane == admission.Write})
+	s.sampleCall(ctx, traffic.Cost{Scanned: workOfResponse(resp).rows, Writes: lane == admission.Write})
 	return resp, nil
 }
 

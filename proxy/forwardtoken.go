@@ -35,7 +35,7 @@ type certificateTokens struct {
 
 // use makes a call with a token of id. It replaces the errors that would make a client log in again.
 func (c *certificateTokens) use(tokens auth.Tokens, id auth.Identity, call func(token string) error) error {
-	if _, ownSecret := tokens.(auth.SecretTokens); ownSecret {
+	if !tokens.Portable() {
 		return errNoSharedKey
 	}
 	token, err := c.get(tokens, id)

@@ -18,6 +18,7 @@ import (
 
 // lateAuth is a node's auth state that catches up only when the sequencer is asked.
 type lateAuth struct {
+	off
 	before, after AuthView
 	queries       atomic.Int64
 }
@@ -97,7 +98,7 @@ func TestAPasswordIsHashedOnANodeThatLagsBehindADisable(t *testing.T) {
 	for _, after := range []AuthView{off{}, onView{revision: 5}} {
 		b, state := newBackend(t, router.Config{}), &lateAuth{before: onView{revision: 4}, after: after}
 		b.stale = state.stale
-		s := &authServer{router: b.router, guard: NewGuard(state, names{}, false), passwords: passwords}
+		s := &authServer{service: service{Config: &Config{Router: b.router, Guard: NewGuard(state, names{}, false), Passwords: passwords}}}
 		if _, err := s.hash(t.Context(), "u", "secret"); (err != nil) != after.Enabled() {
 			t.Errorf("authentication enabled: %t, and an anonymous call gets %v", after.Enabled(), err)
 		}

@@ -83,14 +83,14 @@ func (k *keyCall) attempt(ctx context.Context) keyOutcome {
 // reserve counts the memory of a call that waits outside admission.
 func (k *keyCall) reserve(ctx context.Context, req *mvcc.Request) (release func(), _ error) {
 	if k.compaction != nil {
-		return k.s.gate.reserveCall(ctx, k.s.guard, admission.Write)()
+		return k.s.gate.reserveCall(ctx, admission.Write)()
 	}
 	return k.s.gate.reserveKeys(ctx, k.caller.principal(), req)
 }
 
 // passFollower lets a follower cluster hold or reject a write, or name the source to which it goes.
 func passFollower(ctx context.Context, k keyCall) (out keyOutcome) {
-	follower := k.s.forward.standby
+	follower := k.s.Standby
 	reserve := func() (func(), error) { return k.reserve(ctx, k.asked) }
 	out.err = follower.Write(ctx, reserve, func(ctx context.Context, source *standby.Source) error {
 		began := follower.Mark()
@@ -113,9 +113,9 @@ func passMove(ctx context.Context, k keyCall) (out keyOutcome) {
 		return k.moveCompaction(ctx)
 	}
 	k.s.tenants.count(k.caller.space.ID())
-	k.moving = k.s.guard.moveOf(&k.caller) != nil
+	k.moving = k.s.Guard.moveOf(&k.caller) != nil
 	if k.moving {
-		k.caller, out.res, out.share, out.err = k.s.forward.moveKeys(ctx, k.s.gate, k.caller, k.asked)
+		k.caller, out.res, out.share, out.err = k.s.forward.moveKeys(ctx, k.caller, k.asked)
 		if out.res != nil {
 			k.s.sampling(ctx, &k.caller).untranslated(&k.caller).request(k.asked, out.res)
 		}
@@ -129,12 +129,12 @@ func passMove(ctx context.Context, k keyCall) (out keyOutcome) {
 // retryAfterOutage makes a call for an unavailable range wait here, outside the quotas and admission.
 func retryAfterOutage(ctx context.Context, k keyCall) (out keyOutcome) {
 	writes := !k.asked.IsReadOnly()
-	out.err = k.s.router.Gated(ctx, writes, func(ctx context.Context) error {
+	out.err = k.s.Router.Gated(ctx, writes, func(ctx context.Context) error {
 		out = k.attemptForTenant(ctx)
 		return out.err
 	})
 	if writes && isFailedProposal(out.err) {
-		k.s.metrics.proposalsFailed.Inc()
+		k.s.Metrics.proposalsFailed.Inc()
 	}
 	return out
 }
@@ -149,7 +149,7 @@ func (k *keyCall) attemptForTenant(ctx context.Context) keyOutcome {
 			k.asked.Range = proto.CloneOf(k.asked.Range)
 			k.asked.Range.Serializable = false
 		case errors.Is(out.err, errTenantChanged):
-			if k.caller, out.err = k.s.guard.who(ctx); out.err != nil {
+			if k.caller, out.err = k.s.Guard.who(ctx); out.err != nil {
 				return out
 			}
 		default:
@@ -162,7 +162,7 @@ func (k *keyCall) attemptForTenant(ctx context.Context) keyOutcome {
 func translate(ctx context.Context, k keyCall) keyOutcome {
 	k.space = k.caller.space
 	k.stored = k.space.Request(k.asked)
-	if importsAhead(k.stored.Txn, k.s.router) {
+	if importsAhead(k.stored.Txn, k.s.Router) {
 		return keyOutcome{err: mvcc.ErrFutureRev}
 	}
 	return k.next(ctx)
@@ -199,7 +199,7 @@ func passAdmission(ctx context.Context, k keyCall) (out keyOutcome) {
 	defer func() {
 		pass.leave(ctx, out.res)
 		if streams { // Its bytes were charged as they were sent.
-			ratesOf(k.s.limiter, &k.caller).spend(work{rows: pass.scanner.Rows})
+			ratesOf(k.s.Limiter, &k.caller).spend(work{rows: pass.scanner.Rows})
 			return
 		}
 		k.s.chargeWork(ctx, &k.caller, k.stored, pass.scanner, out.res)
@@ -211,10 +211,10 @@ func passAdmission(ctx context.Context, k keyCall) (out keyOutcome) {
 // passQuota rejects puts for which this node has no space.
 func passQuota(ctx context.Context, k keyCall) keyOutcome {
 	if bytes, charged := QuotaCharge(k.stored); charged {
-		if k.s.warnings.rejects(ctx, bytes) {
+		if k.s.lacksSpace(ctx, bytes) {
 			return keyOutcome{err: cmp.Or(ctx.Err(), router.ErrNoSpace)}
 		}
-		defer k.s.warnings.alarms.Written(bytes)
+		defer k.s.Alarms.Written(bytes)
 	}
 	return k.next(ctx)
 }

@@ -31,7 +31,7 @@ type jsonGateway struct {
 
 // newJSONGateway returns a gateway to the services, which has a server with the given options and interceptors.
 func (s *Server) newJSONGateway(services *etcdServices, options []grpc.ServerOption, unary grpc.UnaryServerInterceptor, stream grpc.StreamServerInterceptor) (_ *jsonGateway, err error) {
-	g := &jsonGateway{responses: s.cfg.Router.Responses(), sent: s.metrics.sentBytes}
+	g := &jsonGateway{responses: s.cfg.Router.Responses(), sent: s.cfg.Metrics.sentBytes}
 	g.server = grpc.NewServer(append(options, grpc.UnaryInterceptor(g.unary(unary)), grpc.StreamInterceptor(g.stream(stream)))...)
 	services.register(g.server)
 	g.conn, err = serveInProcess(g.server)

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -21,17 +20,12 @@ var errGrantAhead = status.Error(codes.Unavailable, "hawser: this server has not
 var errSnapshotBeforeGrant = status.Error(codes.FailedPrecondition, status.Convert(errGrantAhead).Message())
 
 // grantedAt returns the revision of the caller's newest grant, or 0.
-func (c *caller) grantedAt() int64 {
-	if v, ok := c.view.(extension.GrantView); ok {
-		return v.GrantedAt(c.User)
-	}
-	return 0
-}
+func (c *caller) grantedAt() int64 { return c.view.GrantedAt(c.User) }
 
 // oldestReadable returns the lowest revision at which a read may be answered, and has the router wait
 // for that as it does for an acknowledged write.
 func (s *kvServer) oldestReadable(ctx context.Context, c *caller, req *mvcc.Request) int64 {
-	primary := s.forward.standby.State().Mode == standby.Primary
+	primary := s.Standby.State().Mode == standby.Primary
 	if primary && !req.IsSerializable() || !req.IsReadOnly() {
 		return 0
 	}
@@ -39,22 +33,22 @@ func (s *kvServer) oldestReadable(ctx context.Context, c *caller, req *mvcc.Requ
 	if granted == 0 {
 		return 0
 	}
-	if s.router.LocalRevision() < granted {
-		s.forward.standby.Expect(ctx, granted)
+	if s.Router.LocalRevision() < granted {
+		s.Standby.Expect(ctx, granted)
 	}
-	s.router.Saw(min(granted, s.router.LocalRevision()))
+	s.Router.Saw(min(granted, s.Router.LocalRevision()))
 	return granted
 }
 
 // checkStreamStart counts the keys of a RangeStream to learn their revision, which the stream tells
 // only with its last chunk.
 func (s *kvServer) checkStreamStart(ctx context.Context, c *caller, r *pb.RangeRequest) error {
-	probe := &mvcc.Request{Range: &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd, Serializable: r.Serializable, CountOnly: true}, Permit: s.guard.permit(c, false)}
+	probe := &mvcc.Request{Range: &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd, Serializable: r.Serializable, CountOnly: true}, Permit: s.Guard.permit(c, false)}
 	oldest := s.oldestReadable(ctx, c, probe)
 	if oldest == 0 {
 		return nil
 	}
-	res, share, err := s.router.DoShared(ctx, probe)
+	res, share, err := s.Router.DoShared(ctx, probe)
 	if err != nil {
 		return err
 	}

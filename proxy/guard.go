@@ -23,12 +23,15 @@ import (
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
-// Auth is this node's state of authentication. Safe for concurrent use.
+// Auth is this node's state of authentication, and of the tenants. Safe for concurrent use.
 type Auth interface {
 	// View returns the newest state that the node knows.
 	View() AuthView
 	// Changed returns a channel that is closed when the state is another than the view.
 	Changed(AuthView) <-chan struct{}
+	Floors
+	// Moves returns the gates of the tenants that are moving in (R19).
+	Moves() *Moves
 }
 
 // AuthView is one state of authentication; it does not change, and two are the same
@@ -53,6 +56,15 @@ type AuthView interface {
 	// Users and Roles return all names.
 	Users() []string
 	Roles() []string
+	// UserID returns the id of a user who exists.
+	UserID(user string) uint64
+	// GrantedAt returns the revision of a user's newest grant, or 0 (R16).
+	GrantedAt(user string) int64
+	// SameAccess reports whether a user, its roles and its tenant are as in an earlier state.
+	SameAccess(earlier AuthView, user string) bool
+	// Tenants returns nil if there are none, and TenantOf if the user has none.
+	Tenants() *placementpb.TenantSet
+	TenantOf(user string) *placementpb.Tenant
 }
 
 // Guard says who asks, and whether he may (etcd/A11, etcd/A12). It checks requests on
@@ -61,19 +73,18 @@ type AuthView interface {
 type Guard struct {
 	auth   Auth
 	tokens auth.Tokens
+	moves  *Moves
 	// certNames: who has no token and a certificate is the user of its common name
 	// (etcd/A5).
 	certNames bool
 
 	denied, stale atomic.Uint64
-
-	authExtensions
 }
 
 // NewGuard returns a guard over the node's state and its tokens. certNames lets the
 // common names of client certificates stand for tokens.
 func NewGuard(a Auth, tokens auth.Tokens, certNames bool) *Guard {
-	return &Guard{auth: a, tokens: tokens, certNames: certNames, authExtensions: authExtensionsOf(a, tokens)}
+	return &Guard{auth: a, tokens: tokens, certNames: certNames, moves: a.Moves()}
 }
 
 // knowsByCertificate reports whether a certificate can stand for a token now.
@@ -168,7 +179,7 @@ func commonName(ctx context.Context) (name string, ok bool) {
 // not asked about is checked again then: what it found may have come after a change.
 func (g *Guard) outdated(c *caller) bool {
 	v := g.auth.View()
-	changed := !sameAccess(v, c.view, c.User) || c.unshared && v != c.view
+	changed := v != c.view && (c.unshared || !v.SameAccess(c.view, c.User))
 	return changed && (v.Enabled() || c.view.Enabled())
 }
 
@@ -366,22 +377,3 @@ func (c *caller) mayDo(op *pb.RequestOp) error {
 	// do something that nobody has looked at.
 	return &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_DENIED}
 }
-
-// off is the state of a server without authentication, for those who give none.
-type off struct{}
-
-func (off) View() AuthView                   { return off{} }
-func (off) Changed(AuthView) <-chan struct{} { return nil }
-func (off) Enabled() bool                    { return false }
-func (off) Revision() uint64                 { return 1 }
-func (off) Permit() uint64                   { return 0 }
-
-func (off) Allows(string, uint64, []byte, []byte, bool) error { return nil }
-
-func (off) Admin(string) error                       { return nil }
-func (off) Password(string) (_ []byte, none, _ bool) { return nil, false, false }
-func (off) RolesOf(string) ([]string, bool)          { return nil, false }
-func (off) Users() []string                          { return nil }
-func (off) Roles() []string                          { return nil }
-
-func (off) PermissionsOf(string) ([]*placementpb.AuthPermission, bool) { return nil, false }

@@ -54,6 +54,7 @@ func (onView) Admin(user string) error {
 
 // states are a node's state that a test changes.
 type states struct {
+	off
 	view    AuthView
 	changed chan struct{}
 }
@@ -63,6 +64,8 @@ func (s *states) Changed(v AuthView) <-chan struct{} { return s.changed }
 
 // names are tokens that are the name of their user, at revision 5.
 type names struct{ auth.Tokens }
+
+func (names) Len() int { return 0 }
 
 func (names) Identify(token string, _ uint64) (auth.Identity, bool) {
 	return auth.Identity{User: token, Revision: 5}, len(token) < 5
@@ -213,11 +216,11 @@ func TestARefusalRestsOnTheNewestState(t *testing.T) {
 		s.view = onView{revision: 5} // the cut comes while S is asked
 		return permit < 5
 	}
-	kv := &kvServer{router: b.router, guard: NewGuard(s, names{}, false)}
+	kv := &kvServer{service: service{Config: b.config(func(c *Config) { c.Guard = NewGuard(s, names{}, false) })}}
 	ctx := withMetadata(t.Context(), "token", "u")
 	do := func(req *mvcc.Request) error {
 		s.view = nobodyMay{onView{revision: 4}}
-		c, err := kv.guard.who(ctx)
+		c, err := kv.Guard.who(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}

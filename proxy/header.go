@@ -2,24 +2,20 @@ package proxy
 
 import pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-// header fills response headers (etcd/X5, etcd/S12).
-type header struct {
-	clusterID, memberID uint64
-	meta                Meta
-	// revision is the current one as far as this node knows.
-	revision func() int64
-}
-
-// fill completes a header; one without a revision gets the current one.
-func (h *header) fill(rh *pb.ResponseHeader) {
-	h.fillWithoutRevision(rh)
-	if rh.Revision == 0 {
-		rh.Revision = h.revision()
+// fillHeader completes a response's header (etcd/X5, etcd/S12). One without a revision gets the newest that this node knows.
+func (c *Config) fillHeader(h *pb.ResponseHeader) {
+	c.signHeader(h)
+	if h.Revision == 0 {
+		h.Revision = c.Router.LocalRevision()
 	}
 }
 
-func (h *header) fillWithoutRevision(rh *pb.ResponseHeader) {
-	rh.ClusterId = h.clusterID
-	rh.MemberId = h.memberID
-	rh.RaftTerm = h.meta.Term()
+// signHeader is fillHeader without the revision.
+func (c *Config) signHeader(h *pb.ResponseHeader) {
+	h.ClusterId, h.MemberId, h.RaftTerm = c.ClusterID, c.MemberID, c.Meta.Term()
+}
+
+// FillHeader completes the header of a response that is made elsewhere (Watch).
+func FillHeader(clusterID, memberID uint64, meta Meta) func(*pb.ResponseHeader) {
+	return (&Config{ClusterID: clusterID, MemberID: memberID, Meta: meta}).signHeader
 }

@@ -19,38 +19,30 @@ import (
 type holdsServer struct {
 	adminpb.UnimplementedHoldsServer
 	access admin.Access
-	// storage may be nil.
-	storage BackupStorage
+	source BackupSource
 }
 
 func (s holdsServer) Hold(ctx context.Context, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error) {
 	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	var source BackupSource
-	if s.storage != nil {
-		source = s.storage.BackupSource()
-	}
-	switch {
-	case source.Holds == nil:
-		return nil, status.Error(codes.Unimplemented, "hawser: this server takes no holds; ask another one")
-	case r.Owner == "" || r.Revision < 0:
+	if r.Owner == "" || r.Revision < 0 {
 		return nil, status.Error(codes.InvalidArgument, "hawser: a hold needs an owner, and a revision that is not negative")
 	}
 	// The answer follows the cuts with all acknowledged compactions.
-	revision, err := source.Keyspace.Router.Confirm(ctx, placementpb.Unchecked)
+	revision, err := s.source.Keyspace.Router.Confirm(ctx, placementpb.Unchecked)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	_, compacted := source.Keyspace.Frontier.Revision()
-	tenants, exact := source.Floors(router.Point{Revision: revision, Compacted: compacted})
+	_, compacted := s.source.Keyspace.Frontier.Revision()
+	tenants, exact := s.source.Floors(router.Point{Revision: revision, Compacted: compacted})
 	floors := exact.ByID(tenants, compacted)
 	resp := &adminpb.HoldResponse{Compacted: compacted, Floors: floors, HighestFloor: floors.Highest(compacted)}
 	if floors != nil { // A standby keeps the floors of removed tenants apart.
 		floors[0] = exact.Current[0]
 	}
 	background.Run(ctx, func(t *background.Task) {
-		resp.Held = source.Holds.Take(t, hold.Owner(r.Owner), cmp.Or(r.Revision, revision))
+		resp.Held = s.source.Holds.Take(t, hold.Owner(r.Owner), cmp.Or(r.Revision, revision))
 	})
 	return resp, nil
 }

@@ -23,9 +23,7 @@ func (s *Server) newHandler() http.Handler {
 	s.addHealth(mux)
 	mux.HandleFunc("/version", getOnly(serveVersion))
 	mux.HandleFunc("/debug/vars", getOnly(s.serveVars))
-	if s.cfg.Debug != nil {
-		mux.Handle("/debug/", s.cfg.Debug)
-	}
+	mux.Handle("/debug/", s.cfg.Debug)
 	if !s.cfg.NoConsole {
 		s.addConsole(mux)
 	}
@@ -45,22 +43,22 @@ func (s *Server) newMetricsHandler() http.Handler {
 // addHealth serves metrics and health.
 func (s *Server) addHealth(mux *http.ServeMux) {
 	mux.HandleFunc("/health", getOnly(s.serveHealth))
-	mux.Handle("/metrics", promhttp.InstrumentMetricHandler(s.metrics.registry, promhttp.HandlerFor(s.metrics.registry, promhttp.HandlerOpts{
+	mux.Handle("/metrics", promhttp.InstrumentMetricHandler(s.cfg.Metrics.registry, promhttp.HandlerFor(s.cfg.Metrics.registry, promhttp.HandlerOpts{
 		ErrorHandling: promhttp.ContinueOnError,
 	})))
 	serializable := healthCheck{"serializable_read", func(ctx context.Context) error { return s.readSomething(ctx, true) }}
 	linearizable := healthCheck{"linearizable_read", func(ctx context.Context) error {
 		// The read touches no range.
-		if s.cfg.Stalled != nil && s.isReady() {
-			if err := s.cfg.Stalled(); err != nil {
+		if s.isReady() {
+			if err := s.cfg.Cluster.Stalled(); err != nil {
 				return err
 			}
 		}
 		return s.readSomething(ctx, false)
 	}}
-	intact := func(ctx context.Context) error {
-		for _, a := range s.cfg.warnings().on() {
-			if a.Alarm == pb.AlarmType_CORRUPT && !s.isOtherMember(ctx, a.MemberID) {
+	intact := func(context.Context) error {
+		for _, a := range s.cfg.shownAlarms() {
+			if a.Alarm == pb.AlarmType_CORRUPT && !s.isOtherMember(a.MemberID) {
 				return fmt.Errorf("alarm activated: %s", a.Alarm)
 			}
 		}
@@ -78,9 +76,8 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 
 // isOtherMember reports whether an id is known to be that of another member. Its corrupt replicas
 // have stopped, so they do not affect what this server answers.
-func (s *Server) isOtherMember(ctx context.Context, id uint64) bool {
-	members, err := s.cfg.Members.Members(ctx, false)
-	return err == nil && id != s.cfg.MemberID && slices.ContainsFunc(members, func(m Member) bool { return m.ID == id })
+func (s *Server) isOtherMember(id uint64) bool {
+	return id != s.cfg.MemberID && s.cfg.Members.List().Get(id) != nil
 }
 
 func getOnly(f http.HandlerFunc) http.HandlerFunc {
@@ -97,40 +94,25 @@ func getOnly(f http.HandlerFunc) http.HandlerFunc {
 // readSomething is the read of etcd's health checks. The linearizable one reads no key, because
 // the loss of that key's range would fail it on every server.
 func (s *Server) readSomething(ctx context.Context, serializable bool) error {
-	if serializable && s.cfg.LocalRead != nil {
-		return s.cfg.LocalRead()
+	if serializable {
+		return s.cfg.Storage.ProbeRead()
 	}
 	if err := s.awaitReady(ctx, s.cfg.ElectionTimeout); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
-	if serializable {
-		_, err := s.cfg.Router.Range(ctx, placementpb.Unchecked, &pb.RangeRequest{Key: []byte{0}, KeysOnly: true, Limit: 1, Serializable: true})
-		return s.explainWait(err)
-	}
 	if err := s.cfg.Standby.Ready(ctx); err != nil {
 		return err
 	}
 	revision, err := s.cfg.Router.Confirm(ctx, placementpb.Unchecked)
-	if err != nil || s.cfg.Readiness == nil {
-		return s.explainWait(err)
-	}
-	return s.cfg.Readiness.Await(ctx, revision)
-}
-
-// explainWait adds to the error of a read, if there is one, what reads wait for.
-func (s *Server) explainWait(err error) error {
 	if err == nil {
-		return nil
+		return s.cfg.Storage.Await(ctx, revision)
 	}
-	err = toGRPC(err)
-	if s.cfg.Awaited != nil {
-		if what := s.cfg.Awaited(); what != "" {
-			return fmt.Errorf("%w (waiting for %s)", err, what)
-		}
+	if what := s.cfg.Cluster.Awaited(); what != "" {
+		return fmt.Errorf("%w (waiting for %s)", toGRPC(err), what)
 	}
-	return err
+	return toGRPC(err)
 }
 
 // healthBody is the body of /health.
@@ -147,7 +129,7 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	// A node that is about to join is given the time to do so.
 	joined := serializable || s.awaitReady(r.Context(), s.cfg.ElectionTimeout) == nil
 	reason := ""
-	for _, a := range s.cfg.warnings().on() {
+	for _, a := range s.cfg.shownAlarms() {
 		if !slices.Contains(query["exclude"], a.Alarm.String()) {
 			reason = "ALARM " + a.Alarm.String()
 			break
@@ -170,12 +152,12 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 		panic(fmt.Sprintf("proxy: health body: %v", err)) // two strings always marshal
 	}
 	if reason != "" {
-		s.metrics.healthFailures.Inc()
+		s.cfg.Metrics.healthFailures.Inc()
 		s.httpLog.Warn("/health error", zap.ByteString("output", b))
 		http.Error(w, string(b), http.StatusServiceUnavailable)
 		return
 	}
-	s.metrics.healthSuccess.Inc()
+	s.cfg.Metrics.healthSuccess.Inc()
 	w.Write(b)
 }
 
@@ -220,8 +202,8 @@ func (s *Server) runChecks(w http.ResponseWriter, r *http.Request, kind string, 
 		} else {
 			fmt.Fprintf(&detail, "[+]%s ok\n", c.name)
 		}
-		s.metrics.healthcheck.WithLabelValues(kind, c.name).Set(up)
-		s.metrics.healthchecks.WithLabelValues(kind, c.name, outcome).Inc()
+		s.cfg.Metrics.healthcheck.WithLabelValues(kind, c.name).Set(up)
+		s.cfg.Metrics.healthchecks.WithLabelValues(kind, c.name, outcome).Inc()
 	}
 	if len(failed) > 0 {
 		s.httpLog.Warn("health check failed", zap.String("kind", kind), zap.Error(errors.Join(failed...)))

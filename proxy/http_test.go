@@ -97,7 +97,7 @@ func TestHTTPEndpoints(t *testing.T) {
 	expect("/health?serializable=true", 200, `{"health":"true","reason":""}`)
 	b.noLeader.Store(false)
 	b.silent.Store(true)
-	_, addr = startServer(t, b, b.impatient, func(c *Config) { c.Awaited = func() string { return "a range" } })
+	_, addr = startServer(t, b, b.impatient, func(c *Config) { c.Cluster = &fakeCluster{awaited: "a range"} })
 	if code, body, _ := httpGet(t, addr, "/health"); code != 503 || !strings.HasPrefix(body, `{"health":"false","reason":"RANGE ERROR:`) {
 		t.Errorf("/health: %d %s", code, body)
 	}
@@ -119,7 +119,7 @@ func TestMetricsHaveEtcdsNames(t *testing.T) {
 	fsync.Observe(2.5e6)
 	_, addr := startServer(t, b, func(c *Config) {
 		c.QuotaBytes = 2 << 30
-		c.Stats = func() Stats { return Stats{Watchers: 5, Compacted: 3, FsyncNanoseconds: fsync} }
+		c.Storage = fakeStorage{backend: b, stats: Stats{Watchers: 5, Compacted: 3, FsyncNanoseconds: fsync}}
 	})
 	c := newClient(t, addr)
 	for range 3 {

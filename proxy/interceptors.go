@@ -11,38 +11,24 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-
-	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
 // calls is what happens around every RPC: one interceptor for unary ones and
 // one for streams, each with counters bound beforehand.
 type calls struct {
-	meta        Meta
-	members     Members
-	slowRequest time.Duration
-	logger      *zap.Logger
+	*Config
 	refusals    *refusalLog
 	ambiguities *ambiguityLog
 	withholding withholding
-	// user names the caller of a slow request, or returns "".
-	user func(context.Context) string
 	// inner runs between unaryInterceptor and the handler.
 	inner grpc.UnaryServerInterceptor
-	// sampler may be nil.
-	sampler *traffic.Sampler
 
 	methods       map[string]*methodMetrics
 	unary, stream versions
-	changes       prometheus.Counter
-	// failures counts streams that ended with an error that is not the
-	// client's leaving, by API; bound by method.
-	failures *prometheus.CounterVec
 
 	// leaderStreams are the streams that require a leader, to be cancelled
 	// when there is none for long (etcd/X1).
@@ -74,8 +60,9 @@ func (m *methodMetrics) done(start time.Time, err error) {
 }
 
 // bindMethods makes the counters of every method that srv serves, at zero, and
-// if extensive its latency histogram.
-func (c *calls) bindMethods(m *Metrics, srv *grpc.Server, extensive bool) {
+// with ExtensiveMetrics its latency histogram.
+func (c *calls) bindMethods(srv *grpc.Server) {
+	m, extensive := c.Metrics, c.ExtensiveMetrics
 	labels := []string{"grpc_type", "grpc_service", "grpc_method"}
 	started := m.counters("grpc_server_started_total", "Total number of RPCs started on the server.", labels...)
 	handled := m.counters("grpc_server_handled_total", "Total number of RPCs completed on the server, regardless of success or failure.", append(labels, "grpc_code")...)
@@ -148,12 +135,14 @@ func (v *versions) count(version string) {
 	c.Inc()
 }
 
-// newCalls returns the interceptors' state. The caller sets refusals, withholding, user, inner and sampler, and binds the methods.
-func newCalls(m *Metrics, meta Meta, members Members, slow time.Duration, logger *zap.Logger) *calls {
-	c := &calls{meta: meta, members: members, slowRequest: slow, logger: logger, methods: make(map[string]*methodMetrics), failures: m.streamFailures, changes: m.leaderChanges}
-	c.ambiguities = newAmbiguityLog(logger)
-	c.unary = versions{vec: m.clientRequests, kind: "unary", bound: make(map[string]prometheus.Counter)}
-	c.stream = versions{vec: m.clientRequests, kind: "stream", bound: make(map[string]prometheus.Counter)}
+// newCalls returns the interceptors' state. The caller binds the methods.
+func newCalls(cfg *Config, refusals *refusalLog, inner grpc.UnaryServerInterceptor) *calls {
+	c := &calls{
+		Config: cfg, refusals: refusals, ambiguities: newAmbiguityLog(cfg.Logger), withholding: withholding{cfg.Standby, cfg.Guard},
+		inner: inner, methods: make(map[string]*methodMetrics),
+	}
+	c.unary = versions{vec: cfg.Metrics.clientRequests, kind: "unary", bound: make(map[string]prometheus.Counter)}
+	c.stream = versions{vec: cfg.Metrics.clientRequests, kind: "stream", bound: make(map[string]prometheus.Counter)}
 	c.leaderStreams.cancels = make(map[*leaderStream]struct{})
 	return c
 }
@@ -170,7 +159,7 @@ func (c *calls) admit(ctx context.Context, v *versions) (needsLeader bool, err e
 	}
 	v.count(version)
 	if requiresLeader(ctx) {
-		if c.meta.Leader() == 0 {
+		if c.Meta.Leader() == 0 {
 			return false, toGRPC(errNoLeader)
 		}
 		return true, nil
@@ -191,7 +180,7 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 	m.received.Inc()
 	start := time.Now()
 	_, err := c.admit(ctx, &c.unary)
-	if c.members.IsLearner() && !learnerServes(info.FullMethod, req) {
+	if c.Members.IsLearner() && !learnerServes(info.FullMethod, req) {
 		err = rpctypes.ErrGRPCNotSupportedForLearner
 	}
 	var resp any
@@ -208,8 +197,8 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 		c.ambiguities.failed(ctx, info.FullMethod, err)
 	}
 	took := time.Since(start)
-	countCall(c.sampler, req, took, err)
-	if took > c.slowRequest {
+	countCall(c.Inspector.Sampler, req, took, err)
+	if took > c.SlowRequest {
 		c.logSlow(ctx, info.FullMethod, took, req, resp, err)
 	}
 	return resp, err
@@ -220,7 +209,7 @@ func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Stre
 	m.started.Inc()
 	start := time.Now()
 	needsLeader, err := c.admit(ss.Context(), &c.stream)
-	if c.members.IsLearner() && !learnerServes(info.FullMethod, nil) {
+	if c.Members.IsLearner() && !learnerServes(info.FullMethod, nil) {
 		err = rpctypes.ErrGRPCNotSupportedForLearner
 	}
 	if err == nil {
@@ -249,15 +238,15 @@ func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Stre
 		err = handler(srv, counted)
 	}
 	m.done(start, err)
-	if c.sampler != nil && info.FullMethod == pb.KV_RangeStream_FullMethodName {
-		c.sampler.Calls.Count(true, time.Since(start), status.Code(err))
+	if info.FullMethod == pb.KV_RangeStream_FullMethodName {
+		c.Inspector.Sampler.Calls.Count(true, time.Since(start), status.Code(err))
 	}
 	c.refusals.failed(ss.Context(), info.FullMethod, nil, err)
 	switch status.Code(err) {
 	case codes.OK, codes.Canceled, codes.DeadlineExceeded:
 	default:
 		service, method, _ := strings.Cut(strings.TrimPrefix(info.FullMethod, "/"), "/")
-		c.failures.WithLabelValues("send", strings.ToLower(strings.TrimPrefix(service, "etcdserverpb.")+"/"+method)).Inc()
+		c.Metrics.streamFailures.WithLabelValues("send", strings.ToLower(strings.TrimPrefix(service, "etcdserverpb.")+"/"+method)).Inc()
 	}
 	return err
 }
@@ -315,10 +304,10 @@ func (c *calls) watchLeader(tick <-chan time.Time, stop <-chan struct{}) {
 			return
 		case <-tick:
 		}
-		if l, t := c.meta.Leader(), c.meta.Term(); l != 0 {
+		if l, t := c.Meta.Leader(), c.Meta.Term(); l != 0 {
 			if l != leader || t != term {
 				leader, term = l, t
-				c.changes.Inc()
+				c.Metrics.leaderChanges.Inc()
 			}
 			missing = 0
 			continue

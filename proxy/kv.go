@@ -11,57 +11,28 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/codec/kvcodec"
-	"github.com/hawser-kv/hawser/internal/extension"
-	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tenant"
-	"github.com/hawser-kv/hawser/proxy/traffic"
-	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
 // kvServer is etcd's KV service.
 type kvServer struct {
 	pb.UnsafeKVServer
-	router  *router.Router
-	gate    gate
-	guard   *Guard
-	hdr     *header
-	storage Storage
-	forward forwarder
-	// warnings refuse puts.
-	warnings *warnings
-	metrics  *Metrics
-	tenants  *tenantMetrics
-	refusals *refusalLog
-	limiter  *userlimit.Limiter
-	// sampler may be nil.
-	sampler *traffic.Sampler
-	// readiness may be nil.
-	readiness Readiness
-	// policy and historyQuotas may be nil.
-	policy        Policy
-	historyQuotas extension.HistoryQuotas
-
-	limits          mvcc.Limits
-	maxRequestBytes int
-	// logID is a request id of the size that etcd would put into its log
-	// entries: the low half of the member id on top.
-	logID uint64
-	// awaitFloors is Config.AwaitFloors.
-	awaitFloors func(context.Context, gc.Thresholds) error
+	service
+	tenants *tenantMetrics
 }
 
 // Range reads keys (etcd/R1 to etcd/R11).
 func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.RangeResponse, err error) {
-	defer s.metrics.observeRange(time.Now(), &err)
-	if err := mvcc.CheckRequest(&mvcc.Request{Range: r}, s.limits); err != nil {
+	defer s.Metrics.observeRange(time.Now(), &err)
+	if err := mvcc.CheckRequest(&mvcc.Request{Range: r}, mvcc.Limits{MaxTxnOps: s.MaxTxnOps}); err != nil {
 		return nil, toGRPC(err)
 	}
-	c, err := s.guard.who(ctx)
+	c, err := s.Guard.who(ctx)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -71,7 +42,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 		}
 	}
 	req := &mvcc.Request{Range: r}
-	began, err := s.forward.beforeRead(ctx, s.gate, c.principal(), req)
+	began, err := s.forward.beforeRead(ctx, c.principal(), req)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -87,15 +58,15 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	s.hdr.fill(res.Range.Header)
+	s.fillHeader(res.Range.Header)
 	return res.Range, s.attach(ctx, res.Range, share)
 }
 
 // outdated asks S whether there is a newer state of authentication than that on which the
 // caller was refused, and waits for it: what was granted, and acknowledged, holds on all nodes.
 func (s *kvServer) outdated(ctx context.Context, c *caller) bool {
-	_, err := s.router.Confirm(ctx, c.view.Permit())
-	return s.guard.again(ctx, c, err)
+	_, err := s.Router.Confirm(ctx, c.view.Permit())
+	return s.Guard.again(ctx, c, err)
 }
 
 // run runs a stored request, which has passed mvcc.CheckRequest, if the caller may. space is the
@@ -106,11 +77,11 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 		if !sameSpace(c.space, space) {
 			return nil, nil, errTenantChanged
 		}
-		if err := s.guard.allow(&c, req, reads); err != nil {
+		if err := s.Guard.allow(&c, req, reads); err != nil {
 			if req.IsSerializable() || !s.outdated(ctx, &c) {
 				return nil, nil, err
 			}
-			if c, err = s.guard.who(ctx); err != nil {
+			if c, err = s.Guard.who(ctx); err != nil {
 				return nil, nil, err
 			}
 			continue
@@ -119,7 +90,7 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 		if view := c.view; view.Enabled() {
 			leases = router.NamedLeases(req)
 			for _, id := range leases {
-				if err := s.guard.mayLease(ctx, s.router.Leasing(), &c, id, true); err != nil && sameSpace(c.space, space) {
+				if err := s.Guard.mayLease(ctx, s.Router.Leasing(), &c, id, true); err != nil && sameSpace(c.space, space) {
 					return nil, nil, err
 				}
 			}
@@ -127,15 +98,15 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 				continue
 			}
 		}
-		req.Permit = s.guard.permitFor(&c, req, leases)
+		req.Permit = s.Guard.permitFor(&c, req, leases)
 		var res *mvcc.Result
 		var share *router.Share
 		oldest := s.oldestReadable(ctx, &c, req)
 		floored, err := s.aboveFloors(ctx, &c, req)
 		if err == nil {
-			res, share, err = s.router.DoSpilling(ctx, floored, space)
+			res, share, err = s.Router.DoSpilling(ctx, floored, space)
 		}
-		if err == nil && reads && s.guard.outdated(&c) && req.IsSerializable() {
+		if err == nil && reads && s.Guard.outdated(&c) && req.IsSerializable() {
 			share.Release()
 			err = router.ErrStalePermit
 		}
@@ -143,16 +114,16 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 			share.Release()
 			return nil, nil, errGrantAhead
 		}
-		if !s.guard.again(ctx, &c, err) && !s.guard.missedLease(&c, err) {
+		if !s.Guard.again(ctx, &c, err) && !s.Guard.missedLease(&c, err) {
 			sampled := s.sampling(ctx, &c)
 			sampled.scanned = scannedBy(scanner)
 			sampled.request(req, res)
 			if !reads && res != nil {
-				sampled.heldCompares(s.router, req.Txn, res.Txn)
+				sampled.heldCompares(s.Router, req.Txn, res.Txn)
 			}
 			return res, share, err
 		}
-		if c, err = s.guard.who(ctx); err != nil {
+		if c, err = s.Guard.who(ctx); err != nil {
 			return nil, nil, err
 		}
 		// The router may still hold the request as it was.
@@ -163,62 +134,63 @@ func (s *kvServer) run(ctx context.Context, c caller, space tenant.Space, req *m
 
 // Put writes a key (etcd/P1 to etcd/P5).
 func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (resp *pb.PutResponse, err error) {
-	defer s.metrics.observe(s.metrics.requests.put, time.Now(), &err)
+	defer s.Metrics.observe(s.Metrics.requests.put, time.Now(), &err)
 	res, share, err := s.write(ctx, &mvcc.Request{Put: r}, r)
 	if err != nil {
 		return nil, err
 	}
-	s.metrics.puts.Inc()
-	s.metrics.putBytes.Add(float64(len(r.Key) + len(r.Value)))
-	s.hdr.fill(res.Put.Header)
+	s.Metrics.puts.Inc()
+	s.Metrics.putBytes.Add(float64(len(r.Key) + len(r.Value)))
+	s.fillHeader(res.Put.Header)
 	return res.Put, s.attach(ctx, res.Put, share)
 }
 
 // DeleteRange deletes keys (etcd/D1, etcd/D2).
 func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (resp *pb.DeleteRangeResponse, err error) {
-	defer s.metrics.observe(s.metrics.requests.deleteRange, time.Now(), &err)
+	defer s.Metrics.observe(s.Metrics.requests.deleteRange, time.Now(), &err)
 	res, share, err := s.write(ctx, &mvcc.Request{DeleteRange: r}, r)
 	if err != nil {
 		return nil, err
 	}
-	s.metrics.deletes.Inc()
-	s.hdr.fill(res.DeleteRange.Header)
+	s.Metrics.deletes.Inc()
+	s.fillHeader(res.DeleteRange.Header)
 	return res.DeleteRange, s.attach(ctx, res.DeleteRange, share)
 }
 
 // Txn runs a transaction (etcd/T1 to etcd/T12).
 func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnResponse, err error) {
 	req := &mvcc.Request{Txn: r}
-	duration := s.metrics.requests.txn
+	duration := s.Metrics.requests.txn
 	if req.IsReadOnly() {
-		duration = s.metrics.requests.readonlyTxn
+		duration = s.Metrics.requests.readonlyTxn
 	}
-	defer s.metrics.observe(duration, time.Now(), &err)
+	defer s.Metrics.observe(duration, time.Now(), &err)
 	res, share, err := s.write(ctx, req, r)
 	if err != nil {
 		return nil, err
 	}
-	s.metrics.countTxn(r, res.Txn)
-	s.hdr.fill(res.Txn.Header)
+	s.Metrics.countTxn(r, res.Txn)
+	s.fillHeader(res.Txn.Header)
 	return res.Txn, s.attach(ctx, res.Txn, share)
 }
 
 // tooLarge reports whether etcd's log entry for a request would exceed the limit.
 func (s *kvServer) tooLarge(req *mvcc.Request, body proto.Message) bool {
 	const maxEntryOverhead = 128
-	if req.IsReadOnly() || kvcodec.Size(body)+maxEntryOverhead <= s.maxRequestBytes {
+	if req.IsReadOnly() || kvcodec.Size(body)+maxEntryOverhead <= s.MaxRequestBytes {
 		return false
 	}
-	entry := &pb.InternalRaftRequest{Header: &pb.RequestHeader{ID: s.logID}, Put: req.Put, DeleteRange: req.DeleteRange, Txn: req.Txn}
-	return proto.Size(entry) > s.maxRequestBytes
+	// The id has the size of etcd's, with the low part of the member id on top.
+	entry := &pb.InternalRaftRequest{Header: &pb.RequestHeader{ID: s.MemberID<<48 | 1}, Put: req.Put, DeleteRange: req.DeleteRange, Txn: req.Txn}
+	return proto.Size(entry) > s.MaxRequestBytes
 }
 
 // write checks a request as etcd does and runs it. body is the message that req holds.
 func (s *kvServer) write(ctx context.Context, req *mvcc.Request, body proto.Message) (res *mvcc.Result, share *router.Share, err error) {
-	if err := mvcc.CheckRequest(req, s.limits); err != nil {
+	if err := mvcc.CheckRequest(req, mvcc.Limits{MaxTxnOps: s.MaxTxnOps}); err != nil {
 		return nil, nil, toGRPC(err)
 	}
-	c, err := s.guard.who(ctx)
+	c, err := s.Guard.who(ctx)
 	if err != nil {
 		return nil, nil, toGRPC(err)
 	}
@@ -228,7 +200,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, body proto.Mess
 	}
 	if req.IsReadOnly() {
 		var began standby.Mark
-		if began, err = s.forward.beforeRead(ctx, s.gate, c.principal(), req); err == nil {
+		if began, err = s.forward.beforeRead(ctx, c.principal(), req); err == nil {
 			res, share, err = s.read(ctx, c, req)
 		}
 		if err == nil {
@@ -262,7 +234,7 @@ func (s *kvServer) attach(ctx context.Context, resp proto.Message, share *router
 		// gRPC would compress the whole message into memory. The error is that of a call without gRPC.
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity)
 	}
-	s.router.Responses().Attach(resp, share) // first, because Sending may release the share
+	s.Router.Responses().Attach(resp, share) // first, because Sending may release the share
 	share.Sending(ctx)
 	return nil
 }

@@ -30,38 +30,29 @@ var errLeaseTTLTooLarge = errors.New("proxy: too large lease TTL")
 // leaseServer is etcd's Lease service.
 type leaseServer struct {
 	pb.UnsafeLeaseServer
+	service
 	leases    router.Leasing
 	renewals  renewals
 	listTurns tenantTurns
-	gate      gate
-	guard     *Guard
-	limiter   *userlimit.Limiter
-	fallback  Fallback
-	forward   forwarder
-	hdr       *header
-	warnings  *warnings
-	metrics   *Metrics
-	// sampler may be nil.
-	sampler *traffic.Sampler
 	// stopping ends the streams.
 	stopping <-chan struct{}
 }
 
 // LeaseGrant grants a lease (etcd/L1, etcd/L2).
 func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (_ *pb.LeaseGrantResponse, err error) {
-	leave, err := s.gate.enterLease(ctx, s.guard, admission.Write)
+	leave, err := s.gate.enterLease(ctx, admission.Write)
 	if err != nil {
 		return nil, err
 	}
 	defer leave(&err)
 	switch {
-	case s.warnings.full(ctx):
+	case s.lacksSpace(ctx, 0):
 		return nil, toGRPC(cmp.Or(ctx.Err(), router.ErrNoSpace))
 	case r.TTL > maxLeaseTTL:
 		return nil, toGRPC(errLeaseTTLTooLarge)
 	}
 	for {
-		c, err := s.guard.authenticated(ctx)
+		c, err := s.Guard.authenticated(ctx)
 		if err != nil {
 			return nil, toGRPC(err)
 		}
@@ -72,7 +63,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		if chosen {
 			id = c.newLeaseID()
 		} else if t := c.space.Tenant(); t != nil && !tenant.IsLeaseID(id) && len(t.LeaseSecret) == 0 {
-			if err := s.guard.addLeaseSecret(ctx, s.forward.router, &c); err != nil {
+			if err := s.Guard.addLeaseSecret(ctx, s.Router, &c); err != nil {
 				return nil, toGRPC(err)
 			}
 			continue
@@ -84,30 +75,30 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		ttl, revision, err := s.leases.GrantFor(ctx, c.User, record, stored, r.TTL)
 		foreign := errors.Is(err, router.ErrForeignLease)
 		if foreign {
-			s.guard.catchUp(ctx, s.forward.router)
+			s.Guard.catchUp(ctx, s.Router)
 		}
 		switch {
-		case chosen && errors.Is(err, router.ErrLeaseExists), foreign && s.guard.auth.View() != c.view:
+		case chosen && errors.Is(err, router.ErrLeaseExists), foreign && s.Guard.auth.View() != c.view:
 			continue
 		case foreign:
-			return nil, toGRPC(s.guard.count(errPermissionDenied))
+			return nil, toGRPC(s.Guard.count(errPermissionDenied))
 		case errors.Is(err, router.ErrTooManyLeases):
-			s.limiter.CountRejection(userlimit.Leases)
+			s.Limiter.CountRejection(userlimit.Leases)
 			return nil, toGRPC(err)
 		case err != nil:
 			s.countFailed(err)
 			return nil, toGRPC(err)
 		}
-		s.metrics.leaseTTLs.Observe(float64(ttl))
+		s.Metrics.leaseTTLs.Observe(float64(ttl))
 		resp := &pb.LeaseGrantResponse{Header: &pb.ResponseHeader{Revision: revision}, ID: id, TTL: ttl}
-		s.hdr.fill(resp.Header)
+		s.fillHeader(resp.Header)
 		return resp, nil
 	}
 }
 
 func (s *leaseServer) countFailed(err error) {
 	if isFailedProposal(err) {
-		s.metrics.proposalsFailed.Inc()
+		s.Metrics.proposalsFailed.Inc()
 	}
 }
 
@@ -115,7 +106,7 @@ func (s *leaseServer) countFailed(err error) {
 // for an unavailable range, it is outside admission.
 func (s *leaseServer) runLease(ctx context.Context, lane admission.Lane, run func(context.Context) error) error {
 	return s.leases.Gated(ctx, lane == admission.Write, func(ctx context.Context) error {
-		leave, err := s.gate.enterLease(ctx, s.guard, lane)
+		leave, err := s.gate.enterLease(ctx, lane)
 		if err != nil {
 			return err
 		}
@@ -130,19 +121,19 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	var revoked router.Revoked
 	err := s.runLease(ctx, admission.Write, func(ctx context.Context) error {
 		for {
-			c, err := s.guard.authenticated(ctx)
+			c, err := s.Guard.authenticated(ctx)
 			if err != nil {
 				return err
 			}
 			id := c.space.StoredLease(r.ID)
 			var check func(keys [][]byte) error // without one, another node can run the revoke
 			if !c.inOwnBlock(id) && c.view.Enabled() && c.view.Admin(c.User) != nil {
-				check = func(keys [][]byte) error { return s.guard.count(c.mayAll(keys, true)) }
+				check = func(keys [][]byte) error { return s.Guard.count(c.mayAll(keys, true)) }
 			}
-			if err = s.guard.mayRevoke(ctx, s.leases, &c, id); err == nil {
-				revoked, err = s.leases.RevokeAt(ctx, s.guard.permit(&c, true), id, check)
+			if err = s.Guard.mayRevoke(ctx, s.leases, &c, id); err == nil {
+				revoked, err = s.leases.RevokeAt(ctx, s.Guard.permit(&c, true), id, check)
 			}
-			if !s.guard.again(ctx, &c, err) && !s.guard.missedLease(&c, err) {
+			if !s.Guard.again(ctx, &c, err) && !s.Guard.missedLease(&c, err) {
 				return err
 			}
 		}
@@ -155,7 +146,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 		audit.RevokedKeys(ctx)
 	}
 	resp := &pb.LeaseRevokeResponse{Header: &pb.ResponseHeader{Revision: revoked.Revision}}
-	s.hdr.fill(resp.Header)
+	s.fillHeader(resp.Header)
 	return resp, nil
 }
 
@@ -164,18 +155,18 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	var l router.Lease
 	err := s.runLease(ctx, admission.Read, func(ctx context.Context) error {
 		for {
-			c, err := s.guard.authenticated(ctx)
+			c, err := s.Guard.authenticated(ctx)
 			if err != nil {
 				return err
 			}
 			id := c.space.StoredLease(r.ID)
 			if err := c.mayName(id); err != nil {
-				return s.guard.count(err)
+				return s.Guard.count(err)
 			}
-			if l, err = s.leases.Get(ctx, s.guard.permit(&c, true), id, r.Keys); err == nil {
-				err = s.guard.count(cmp.Or(c.mayUse(id, l), c.mayAll(l.Keys, false)))
+			if l, err = s.leases.Get(ctx, s.Guard.permit(&c, true), id, r.Keys); err == nil {
+				err = s.Guard.count(cmp.Or(c.mayUse(id, l), c.mayAll(l.Keys, false)))
 			}
-			if s.guard.again(ctx, &c, err) || s.guard.moved(&c) || s.guard.missedLease(&c, err) {
+			if s.Guard.again(ctx, &c, err) || s.Guard.moved(&c) || s.Guard.missedLease(&c, err) {
 				continue
 			}
 			if l.Keys = c.space.Keys(l.Keys); c.view.Admin(c.User) != nil {
@@ -191,14 +182,14 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 		return nil, toGRPC(err)
 	}
 	resp := &pb.LeaseTimeToLiveResponse{Header: &pb.ResponseHeader{}, ID: r.ID, TTL: l.Remaining, GrantedTTL: l.Granted, Keys: l.Keys}
-	s.hdr.fill(resp.Header)
+	s.fillHeader(resp.Header)
 	return leaseowner.With(resp, l.Tenant), nil
 }
 
 // listFor returns the leases as the caller sees them, without those of other tenants. A caller who is
 // neither root nor a tenant's user must be allowed to read the keys of all the rest.
 func (s *leaseServer) listFor(ctx context.Context, listed *placementpb.LeaseListed) ([]int64, error) {
-	c, err := s.guard.authenticated(ctx)
+	c, err := s.Guard.authenticated(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -206,7 +197,7 @@ func (s *leaseServer) listFor(ctx context.Context, listed *placementpb.LeaseList
 	for i, id := range ids {
 		if space.ID() != 0 {
 			ids[i] = space.Lease(id)
-		} else if err := s.guard.mayLease(ctx, s.leases, &c, id, false); err != nil {
+		} else if err := s.Guard.mayLease(ctx, s.leases, &c, id, false); err != nil {
 			return nil, err
 		}
 	}
@@ -216,7 +207,7 @@ func (s *leaseServer) listFor(ctx context.Context, listed *placementpb.LeaseList
 // LeaseLeases lists all leases (etcd/L7). The sequencer sorts all of the cluster's for that, so a tenant
 // asks for one list at a time.
 func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	if c, _ := s.guard.who(ctx); c.space.ID() != 0 { // listFor reports a bad token
+	if c, _ := s.Guard.who(ctx); c.space.ID() != 0 { // listFor reports a bad token
 		end, err := s.listTurns.take(ctx, c.space.ID())
 		if err != nil {
 			return nil, toGRPC(err)
@@ -225,8 +216,8 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	}
 	var ids []int64
 	err := s.runLease(ctx, admission.Read, func(ctx context.Context) (err error) {
-		listed, err := askOrLocal(ctx, s.fallback, s.leases.Listed, func(ctx context.Context) (*placementpb.LeaseListed, error) {
-			if listed := s.fallback.listLeases(); listed != nil {
+		listed, err := askOrLocal(ctx, s.Cluster, s.leases.Listed, func(ctx context.Context) (*placementpb.LeaseListed, error) {
+			if listed := s.Storage.LocalLeases(); listed != nil {
 				return listed, nil
 			}
 			return s.leases.Listed(ctx)
@@ -246,7 +237,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		statuses[i].ID = id
 		resp.Leases[i] = &statuses[i]
 	}
-	s.hdr.fill(resp.Header)
+	s.fillHeader(resp.Header)
 	return resp, nil
 }
 
@@ -255,7 +246,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	var renewing inFlight // The check of permissions reads a lease's keys.
 	defer renewing.close()
-	ctx, cancel := context.WithCancel(s.guard.beginStream(stream.Context()))
+	ctx, cancel := context.WithCancel(s.Guard.beginStream(stream.Context()))
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() { ended <- s.keepAlive(ctx, stream, &renewing) }()
@@ -271,13 +262,13 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 
 // keepAlive serves a stream, and counts its renewals in renewing.
 func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, renewing *inFlight) error {
-	return s.renewals.of(s.guard.client(ctx).Principal).serve(ctx, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
+	return s.renewals.of(s.Guard.client(ctx).Principal).serve(ctx, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
 		if !renewing.enter() {
 			return nil, rpctypes.ErrGRPCStopped
 		}
 		defer renewing.leave()
-		err = s.forward.standby.Renew(ctx, func(ctx context.Context, source *standby.Source) (err error) {
-			if forwarded := s.guard.moves.Any(); forwarded {
+		err = s.Standby.Renew(ctx, func(ctx context.Context, source *standby.Source) (err error) {
+			if forwarded := s.Guard.moves.Any(); forwarded {
 				if resp, forwarded, err = s.forward.moveRenewal(ctx, id); forwarded {
 					return err
 				}
@@ -292,7 +283,7 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAl
 		if err != nil {
 			return nil, toResumable(ctx, err)
 		}
-		sampleLeaseCall(ctx, s.sampler, s.guard, traffic.Cost{})
+		s.sampleCall(ctx, traffic.Cost{})
 		return resp, nil
 	})
 }
@@ -302,23 +293,23 @@ func (s *leaseServer) renew(ctx context.Context, id int64) (_ *pb.LeaseKeepAlive
 	// The header is of before the renewal: a client that sees the lease revoked at
 	// a revision does not see it kept alive at a later one.
 	resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{}, ID: id}
-	s.hdr.fill(resp.Header)
-	c, err := s.guard.authenticated(ctx)
+	s.fillHeader(resp.Header)
+	c, err := s.Guard.authenticated(ctx)
 	if err != nil {
 		return nil, err
 	}
 	stored := c.space.StoredLease(id)
-	if err = s.guard.mayLease(ctx, s.leases, &c, stored, true); err == nil {
+	if err = s.Guard.mayLease(ctx, s.leases, &c, stored, true); err == nil {
 		resp.TTL, err = s.leases.KeepAlive(ctx, stored)
 	}
-	if s.guard.missedLease(&c, err) {
+	if s.Guard.missedLease(&c, err) {
 		return s.renew(ctx, id)
 	}
 	if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
 		return nil, err
 	}
-	if s.guard.moved(&c) {
+	if s.Guard.moved(&c) {
 		return nil, errLeftTenant
 	}
-	return resp, s.guard.checkFence(ctx, &c)
+	return resp, s.Guard.checkFence(ctx, &c)
 }

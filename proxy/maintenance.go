@@ -8,10 +8,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/admission"
-	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -20,46 +20,27 @@ import (
 // that the indexes also count revisions.
 type maintenanceServer struct {
 	pb.UnsafeMaintenanceServer
-	isLearner  func() bool
-	hdr        *header
-	router     *router.Router
-	guard      *Guard
-	fallback   Fallback
-	meta       Meta
-	readiness  Readiness // may be nil
-	storage    Storage
-	ext        extensions
-	warnings   *warnings
-	metrics    *Metrics
-	quotaBytes int64
-	// requestTimeout bounds what asks the sequencer.
-	requestTimeout time.Duration
-	logger         *zap.Logger
-	admission      *admission.Controller
-	gate           gate
-	snapshotTurns  snapshotTurns
-	// inspector and policy may be nil.
-	inspector *inspect.Inspector
-	policy    Policy
+	service
+	snapshotTurns tenantTurns
 }
 
 // Status describes this member (etcd/MA2), with a tenant's own sizes for its users. It needs no quorum.
 func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	c, err := s.guard.known(ctx)
+	c, err := s.Guard.known(ctx)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	size, inUse := s.storage.Size()
+	size, inUse := s.Storage.Size()
 	resp := &pb.StatusResponse{
 		Header:         &pb.ResponseHeader{},
 		Version:        EtcdVersion,
 		StorageVersion: StorageVersion,
 		DbSize:         size,
 		DbSizeInUse:    inUse,
-		DbSizeQuota:    s.quotaBytes,
-		Leader:         s.meta.Leader(),
-		RaftTerm:       s.meta.Term(),
-		IsLearner:      s.isLearner(),
+		DbSizeQuota:    s.QuotaBytes,
+		Leader:         s.Meta.Leader(),
+		RaftTerm:       s.Meta.Term(),
+		IsLearner:      s.Members.IsLearner(),
 		DowngradeInfo:  &pb.DowngradeInfo{Enabled: false},
 	}
 	if t := c.space.Tenant(); t != nil {
@@ -67,9 +48,9 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 			return nil, err
 		}
 	}
-	s.hdr.fill(resp.Header)
+	s.fillHeader(resp.Header)
 	s.fillIndexes(ctx, resp)
-	if move := s.guard.moveOf(&c); move != nil && c.closed() { // A client may watch or compact at this revision.
+	if move := s.Guard.moveOf(&c); move != nil && c.closed() { // A client may watch or compact at this revision.
 		if resp.Header.Revision, err = move.SourceRevision(ctx); err != nil {
 			resp.Errors = append(resp.Errors, "hawser: this server cannot reach the tenant's source")
 		}
@@ -77,7 +58,7 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	if resp.Leader == 0 {
 		resp.Errors = append(resp.Errors, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
 	}
-	for _, a := range s.warnings.on() {
+	for _, a := range s.shownAlarms() {
 		resp.Errors = append(resp.Errors, a.String())
 	}
 	return resp, nil
@@ -85,10 +66,10 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 
 // HashKV hashes the keyspace at a revision (etcd/MA4).
 func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
+	if _, err := s.Guard.admin(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
-	defer observeSince(s.metrics.hashSeconds, time.Now())
+	defer observeSince(s.Metrics.hashSeconds, time.Now())
 	h, err := s.hashKV(ctx, r.Revision)
 	if h, err = s.preferCompactionHash(ctx, r.Revision, h, err); err != nil {
 		return nil, toGRPC(err)
@@ -97,51 +78,51 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 		Header: &pb.ResponseHeader{Revision: h.Revision},
 		Hash:   h.Hash, CompactRevision: h.Compacted, HashRevision: h.HashRevision,
 	}
-	s.hdr.fill(resp.Header)
+	s.fillHeader(resp.Header)
 	return resp, nil
 }
 
 // hashKV needs no quorum.
 func (s *maintenanceServer) hashKV(ctx context.Context, rev int64) (router.Hash, error) {
-	return askOrLocal(ctx, s.fallback,
+	return askOrLocal(ctx, s.Cluster,
 		func(ctx context.Context) (router.Hash, error) {
-			return s.router.HashKV(ctx, placementpb.Unchecked, rev)
+			return s.Router.HashKV(ctx, placementpb.Unchecked, rev)
 		},
-		func(ctx context.Context) (router.Hash, error) { return s.router.LocalHashKV(ctx, rev) })
+		func(ctx context.Context) (router.Hash, error) { return s.Router.LocalHashKV(ctx, rev) })
 }
 
 // Hash hashes the keyspace at the current revision. etcd hashes its whole
 // database file here, for debugging; ours has no such file to compare.
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
+	if _, err := s.Guard.admin(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
-	defer observeSince(s.metrics.wholeHashSeconds, time.Now())
+	defer observeSince(s.Metrics.wholeHashSeconds, time.Now())
 	h, err := s.hashKV(ctx, 0)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
 	resp := &pb.HashResponse{Header: &pb.ResponseHeader{Revision: h.Revision}, Hash: h.Hash}
-	s.hdr.fill(resp.Header)
+	s.fillHeader(resp.Header)
 	return resp, nil
 }
 
 // Defragment compacts the engine's key space; unlike etcd's it stalls nobody.
 // The response has no header (etcd/MA3).
 func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
+	if _, err := s.Guard.admin(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
 	start := time.Now()
-	s.metrics.defragInflight.Inc()
-	defer s.metrics.defragInflight.Dec()
-	defer observeSince(s.metrics.defragSeconds, start)
-	s.logger.Info("starting defragment")
-	if err := s.storage.Defragment(ctx); err != nil {
-		s.logger.Warn("failed to defragment", zap.Error(err))
+	s.Metrics.defragInflight.Inc()
+	defer s.Metrics.defragInflight.Dec()
+	defer observeSince(s.Metrics.defragSeconds, start)
+	s.Logger.Info("starting defragment")
+	if err := s.Storage.Defragment(ctx); err != nil {
+		s.Logger.Warn("failed to defragment", zap.Error(err))
 		return nil, toGRPC(err)
 	}
-	s.logger.Info("finished defragment", zap.Duration("took", time.Since(start)))
+	s.Logger.Info("finished defragment", zap.Duration("took", time.Since(start)))
 	return &pb.DefragmentResponse{}, nil
 }
 
@@ -149,10 +130,10 @@ func observeSince(o prometheus.Observer, start time.Time) { o.Observe(time.Since
 
 // Snapshot sends root the whole cluster, and a tenant's user that tenant.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
-	c, err := s.guard.adminOrTenant(stream.Context())
+	c, err := s.Guard.adminOrTenant(stream.Context())
 	if err == nil && c.space.ID() != 0 { // a server that is cut off may not know that the user has left
 		var revision int64
-		if revision, err = s.router.Confirm(stream.Context(), c.view.Permit()); s.guard.again(stream.Context(), &c, err) {
+		if revision, err = s.Router.Confirm(stream.Context(), c.view.Permit()); s.Guard.again(stream.Context(), &c, err) {
 			return s.Snapshot(nil, stream)
 		}
 		if err == nil && revision < c.grantedAt() { // R16: the file will be at this revision or a later one
@@ -162,32 +143,32 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	if err != nil {
 		return toGRPC(err)
 	}
-	storage, ok := s.ext.snapshots, s.ext.snapshots != nil
+	save := s.Storage.SaveSnapshot
 	if c.space.ID() != 0 {
-		ok = s.ext.tenantSnapshots != nil
-		storage = tenantSnapshots{s.ext.tenantSnapshots, &s.snapshotTurns, s.guard, c}
+		save = tenantSnapshots{s.Storage, &s.snapshotTurns, s.Guard, c}.SaveSnapshot
 	}
-	if !ok {
-		return errSnapshot
-	}
-	return toGRPC(serveSnapshot(storage, stream, newBulkPacer(s.admission), s.logger))
+	return toGRPC(serveSnapshot(save, stream, newBulkPacer(s.Admission), s.Logger))
 }
 
 func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
+	if _, err := s.Guard.admin(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
 	defer cancel()
-	if err := s.meta.MoveLeader(ctx, r.TargetID); err != nil {
-		s.logger.Warn("failed to move the leader", zap.Stringer("to", placementpb.NodeID(r.TargetID)), zap.Error(err))
+	if err := s.Meta.MoveLeader(ctx, r.TargetID); err != nil {
+		s.Logger.Warn("failed to move the leader", zap.Stringer("to", placementpb.NodeID(r.TargetID)), zap.Error(err))
 		return nil, toGRPC(err)
 	}
 	return &pb.MoveLeaderResponse{}, nil
 }
 
+// errDowngrade answers every action of etcd's Downgrade call with what is possible instead.
+var errDowngrade = status.Error(codes.Unimplemented, "hawser: the Downgrade call is not supported: to roll back, restart one member "+
+	"at a time with a release that supports the cluster version, which 'hawser upgrade status' shows (see docs/upgrade.md)")
+
 func (s *maintenanceServer) Downgrade(ctx context.Context, _ *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
+	if _, err := s.Guard.admin(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
 	return nil, errDowngrade

@@ -88,10 +88,10 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
 	members, err := s.change(ctx, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_PROMOTE, NodeId: r.ID})
 	if err != nil {
-		s.metrics.failedPromotions.WithLabelValues(promotionFailure(err)).Inc()
+		s.Metrics.failedPromotions.WithLabelValues(promotionFailure(err)).Inc()
 		return nil, err
 	}
-	s.metrics.promotions.Inc()
+	s.Metrics.promotions.Inc()
 	return &pb.MemberPromoteResponse{Header: s.header(), Members: members}, nil
 }
 
@@ -140,8 +140,8 @@ func (s *clusterServer) change(ctx context.Context, r *placementpb.MemberRequest
 		case result.Refused && !complete:
 			return nil, etcdMemberError(result)
 		case !result.Pending:
-			return etcdMembers(MembersOf(result.Nodes)), nil
-		case r.Action == placementpb.MemberRequest_ACTION_PROMOTE && time.Since(began) > s.requestTimeout:
+			return etcdMembers(result.Nodes), nil
+		case r.Action == placementpb.MemberRequest_ACTION_PROMOTE && time.Since(began) > s.RequestTimeout:
 			return nil, rpctypes.ErrGRPCLearnerNotReady
 		}
 		pending = result.Pending
@@ -162,7 +162,7 @@ func isCatchingUp(result *placementpb.MemberResult, learner uint64) bool {
 // promoted as soon as it serves, but ours gets its replicas only after it has started. The wait
 // ends well before the caller's deadline, because tools retry on etcd's refusal.
 func (s *clusterServer) learnerPatience(ctx context.Context) time.Duration {
-	patience := s.requestTimeout / 3
+	patience := s.RequestTimeout / 3
 	if deadline, ok := ctx.Deadline(); ok {
 		patience = min(patience, time.Until(deadline)/2)
 	}
@@ -173,30 +173,27 @@ func (s *clusterServer) learnerPatience(ctx context.Context) time.Duration {
 // authenticated again: the removal itself replaces the secret that signed the caller's token.
 func (s *clusterServer) ask(ctx context.Context, r *placementpb.MemberRequest, pending bool) (*placementpb.MemberResult, error) {
 	if !pending || r.Action != placementpb.MemberRequest_ACTION_REMOVE {
-		return askMembers(ctx, s.guard, s.members, s.requestTimeout, r)
+		return s.askMembers(ctx, r)
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
 	defer cancel()
 	r.Permit = placementpb.Unchecked
-	result, err := s.members.Change(ctx, r)
+	result, err := s.Members.Change(ctx, r)
 	return result, toGRPC(err)
 }
 
 // askMembers sends one request for root (etcd/M6). Its error is a gRPC status.
-func askMembers(ctx context.Context, guard *Guard, members Members, timeout time.Duration, r *placementpb.MemberRequest) (*placementpb.MemberResult, error) {
-	for {
-		c, err := guard.admin(ctx)
-		if err != nil {
-			return nil, toGRPC(err)
+func (c *Config) askMembers(ctx context.Context, r *placementpb.MemberRequest) (result *placementpb.MemberResult, _ error) {
+	err := adminAccess{c.Guard}.AsRoot(ctx, func(permit uint64) (err error) {
+		asking, cancel := context.WithTimeout(ctx, c.RequestTimeout)
+		defer cancel()
+		r.Permit = permit
+		if result, err = c.Members.Change(asking, r); err == nil && result.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
+			return router.ErrStalePermit
 		}
-		r.Permit = c.view.Permit()
-		asking, cancel := context.WithTimeout(ctx, timeout)
-		result, err := members.Change(asking, r)
-		cancel()
-		if err != nil || !guard.again(ctx, &c, memberErrors[result.Reason]) {
-			return result, toGRPC(err)
-		}
-	}
+		return err
+	})
+	return result, toGRPC(err)
 }
 
 // etcdMemberError is memberError without the explanation, because etcd's clients match the whole text.
@@ -217,21 +214,10 @@ func memberError(result *placementpb.MemberResult) error {
 	return errTooManyRequests
 }
 
-// MembersOf returns the members of a list.
-func MembersOf(l *placementpb.NodeList) []Member {
-	members := make([]Member, len(l.GetNodes()))
+func etcdMembers(l *placementpb.NodeList) []*pb.Member {
+	out := make([]*pb.Member, len(l.GetNodes()))
 	for i, n := range l.GetNodes() {
-		members[i] = Member{
-			ID: n.NodeId, Name: n.Name, PeerURLs: n.PeerUrls, ClientURLs: n.ClientUrls, Version: n.Version, IsLearner: n.Role.IsLearner(),
-		}
-	}
-	return members
-}
-
-func etcdMembers(members []Member) []*pb.Member {
-	out := make([]*pb.Member, len(members))
-	for i, m := range members {
-		out[i] = &pb.Member{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.IsLearner}
+		out[i] = &pb.Member{ID: n.NodeId, Name: n.Name, PeerURLs: n.PeerUrls, ClientURLs: n.ClientUrls, IsLearner: n.Role.IsLearner()}
 	}
 	return out
 }
@@ -239,7 +225,7 @@ func etcdMembers(members []Member) []*pb.Member {
 // header has no revision (etcd/X5).
 func (s *clusterServer) header() *pb.ResponseHeader {
 	h := &pb.ResponseHeader{}
-	s.hdr.fillWithoutRevision(h)
+	s.signHeader(h)
 	return h
 }
 

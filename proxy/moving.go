@@ -63,7 +63,7 @@ func (f forwarder) passMove(ctx context.Context, c *caller, call movingCall) (fo
 	local := false
 	attempt := func(ctx context.Context, source *standby.Source) (err error) {
 		if local = source == nil; local {
-			*c, err = f.guard.who(ctx)
+			*c, err = f.Guard.who(ctx)
 			return err
 		}
 		return call.attempt(ctx, source.As(""))
@@ -82,21 +82,21 @@ func (f forwarder) passMove(ctx context.Context, c *caller, call movingCall) (fo
 // admitToMove returns the move whose gate a call must pass, or nil. etcd answers behind its fence, so the sequencer must
 // confirmMove that the promotion had not been committed when the call began: that makes the caller's permit stale.
 func (f forwarder) admitToMove(ctx context.Context, c *caller, call movingCall) (_ *movein.Move, err error) {
-	for c.closed() && f.standby.State().Mode == standby.Primary {
+	for c.closed() && f.Standby.State().Mode == standby.Primary {
 		if !call.serializable {
 			err = f.confirmMove(ctx, c, call)
 		}
-		if f.guard.again(ctx, c, err) {
-			if *c, err = f.guard.who(ctx); err != nil {
+		if f.Guard.again(ctx, c, err) {
+			if *c, err = f.Guard.who(ctx); err != nil {
 				return nil, err
 			}
 			continue
 		}
 		denied := c.view.Allows(c.User, c.Revision, c.space.Tenant().Prefix, nil, call.writes)
-		if err = cmp.Or(err, f.guard.count(f.guard.unlessMoving(c, denied))); err != nil {
+		if err = cmp.Or(err, f.Guard.count(f.Guard.unlessMoving(c, denied))); err != nil {
 			return nil, err
 		}
-		return f.guard.moveOf(c), nil
+		return f.Guard.moveOf(c), nil
 	}
 	return nil, nil
 }
@@ -112,10 +112,10 @@ func (f forwarder) confirmMove(ctx context.Context, c *caller, call movingCall) 
 	}
 	if call.writes {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, f.timeout, router.ErrTimeout)
+		ctx, cancel = context.WithTimeoutCause(ctx, f.RequestTimeout, router.ErrTimeout)
 		defer cancel()
 	}
-	_, err := f.router.Confirm(ctx, f.guard.permit(c, false))
+	_, err := f.Router.Confirm(ctx, f.Guard.permit(c, false))
 	return cmp.Or(context.Cause(ctx), err)
 }
 
@@ -130,7 +130,7 @@ func withoutMarks(req proto.Message) proto.Message {
 
 // moveUnary is passMove for a call without keys.
 func (f forwarder) moveUnary(ctx context.Context, call movingCall, method string, req proto.Message, resp response) (forwarded bool, _ error) {
-	c, _ := f.guard.who(ctx) // the handler reports a bad token
+	c, _ := f.Guard.who(ctx) // the handler reports a bad token
 	call.attempt = func(ctx context.Context, s standby.Session) error {
 		return f.invoke(ctx, s, method, withoutMarks(req), resp)
 	}
@@ -139,7 +139,7 @@ func (f forwarder) moveUnary(ctx context.Context, call movingCall, method string
 
 // moveRenewal is passMove for the renewal of a lease.
 func (f forwarder) moveRenewal(ctx context.Context, id int64) (resp *pb.LeaseKeepAliveResponse, forwarded bool, err error) {
-	c, _ := f.guard.who(ctx) // the handler reports a bad token
+	c, _ := f.Guard.who(ctx) // the handler reports a bad token
 	forwarded, err = f.passMove(ctx, &c, movingCall{writes: true, renews: true, attempt: func(ctx context.Context, s standby.Session) (err error) {
 		resp, err = f.renew(ctx, s, id)
 		return err
@@ -149,9 +149,9 @@ func (f forwarder) moveRenewal(ctx context.Context, id int64) (resp *pb.LeaseKee
 
 // moveKeys is passMove for a request of the KV service. Without a result or an error, the request is for this cluster, as
 // the returned caller.
-func (f forwarder) moveKeys(ctx context.Context, admit gate, c caller, req *mvcc.Request) (_ caller, _ *mvcc.Result, share *router.Share, _ error) {
+func (f forwarder) moveKeys(ctx context.Context, c caller, req *mvcc.Request) (_ caller, _ *mvcc.Result, share *router.Share, _ error) {
 	res, method, message, resp := callOf(req)
-	user, move := c.principal(), f.guard.moveOf(&c)
+	user, move := c.principal(), f.Guard.moveOf(&c)
 	if move == nil {
 		return c, nil, nil, nil
 	}
@@ -175,12 +175,12 @@ func (f forwarder) moveKeys(ctx context.Context, admit gate, c caller, req *mvcc
 	}
 	forwarded, err := f.passMove(ctx, &c, movingCall{
 		writes: !req.IsReadOnly(), serializable: req.IsSerializable(),
-		reserve: func() (func(), error) { return admit.reserveKeys(ctx, user, req) },
+		reserve: func() (func(), error) { return f.gate.reserveKeys(ctx, user, req) },
 		attempt: func(ctx context.Context, s standby.Session) error {
 			return fetch(ctx, func() error { return f.invoke(ctx, s, method, withoutMarks(message), resp) })
 		},
 	})
-	if !forwarded && move.Switch().Follows(req) && f.guard.moveOf(&c) == move && c.mayRead(c.space.Tenant().Prefix, nil) == nil {
+	if !forwarded && move.Switch().Follows(req) && f.Guard.moveOf(&c) == move && c.mayRead(c.space.Tenant().Prefix, nil) == nil {
 		// After a failure, the revision is compacted.
 		forwarded = nil == fetch(ctx, func() (err error) {
 			res, err = f.readEarlier(ctx, move, req)
@@ -198,9 +198,9 @@ func (f forwarder) moveKeys(ctx context.Context, admit gate, c caller, req *mvcc
 
 // readEarlier reads revisions of the source after the switch. As in any read of history, the header has the current revision.
 func (f forwarder) readEarlier(ctx context.Context, move *movein.Move, req *mvcc.Request) (_ *mvcc.Result, err error) {
-	current := max(f.router.LocalRevision(), move.Switch().First)
+	current := max(f.Router.LocalRevision(), move.Switch().First)
 	if !req.IsSerializable() {
-		if current, err = f.router.Confirm(ctx, placementpb.Unchecked); err != nil {
+		if current, err = f.Router.Confirm(ctx, placementpb.Unchecked); err != nil {
 			return nil, err
 		}
 	}

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"context"
 	"errors"
 	"testing"
 
@@ -16,6 +17,8 @@ type sentResponses struct {
 	pb.Watch_WatchServer
 	responses []*pb.WatchResponse
 }
+
+func (*sentResponses) Context() context.Context { return context.Background() }
 
 func (s *sentResponses) Send(r *pb.WatchResponse) error {
 	s.responses = append(s.responses, r)
@@ -35,7 +38,7 @@ func TestOnlyAJSONStreamEndsWhenItsTwinIsCompacted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			sent := &sentResponses{}
-			server := NewWatchServer(WatchConfig{FillHeader: func(*pb.ResponseHeader) {}}).(*watchServer)
+			server := newWatchServer(WatchConfig{FillHeader: func(*pb.ResponseHeader) {}})
 			bound := &boundStream{Watch_WatchServer: sent, guard: NewGuard(enabledAuth{}, nil, false)}
 			bound.owner.Store(&caller{view: enabledAuth{}})
 			w := &relayedWatchers{server: server, bound: bound, stream: &movein.Stream{}, twins: map[int64]bool{1: true}}

@@ -15,6 +15,21 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
+// otherNodes is a cluster whose nodes answer as a test says.
+type otherNodes struct {
+	fakeCluster
+	loads    func(context.Context) map[uint64]*placementpb.NodeLoad
+	transfer func(ctx context.Context, rangeID, node uint64) error
+}
+
+func (o *otherNodes) NodeLoads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
+	return o.loads(ctx)
+}
+
+func (o *otherNodes) TransferLeader(ctx context.Context, rangeID, node uint64) error {
+	return o.transfer(ctx, rangeID, node)
+}
+
 // TestNodesAreListedWithWhatTheySay: those that do not answer, too. Of two nodes that
 // believe to lead a range the one of the higher term does.
 func TestNodesAreListedWithWhatTheySay(t *testing.T) {
@@ -24,8 +39,10 @@ func TestNodesAreListedWithWhatTheySay(t *testing.T) {
 	}
 	b.router = b.newRouter(router.Config{})
 	_, addr := startServer(t, b, func(c *Config) {
-		c.Members = &fakeMembers{known: []Member{{ID: 1, Name: "a", Version: "v1"}, {ID: 2, Name: "b"}, {ID: 3, Name: "c"}}, err: router.ErrTimeout}
-		c.NodeLoads = func(ctx context.Context) map[uint64]*placementpb.NodeLoad {
+		c.Members = &fakeMembers{known: []*placementpb.Node{{NodeId: 1, Name: "a", Version: "v1"}, {NodeId: 2, Name: "b"}, {NodeId: 3, Name: "c"}}, err: router.ErrTimeout}
+		others := new(otherNodes)
+		c.Cluster = others
+		others.loads = func(ctx context.Context) map[uint64]*placementpb.NodeLoad {
 			if _, ok := ctx.Deadline(); !ok {
 				t.Error("the nodes are waited for without end")
 			}
@@ -63,10 +80,12 @@ func TestTransferOfALeaderSaysWhatIsWrong(t *testing.T) {
 	b.router = b.newRouter(router.Config{})
 	said := map[uint64]error{}
 	_, addr := startServer(t, b, func(c *Config) {
-		c.NodeLoads = func(context.Context) map[uint64]*placementpb.NodeLoad {
+		others := new(otherNodes)
+		c.Cluster = others
+		others.loads = func(context.Context) map[uint64]*placementpb.NodeLoad {
 			return map[uint64]*placementpb.NodeLoad{1: {}, 2: {}}
 		}
-		c.TransferLeader = func(_ context.Context, rangeID, node uint64) error {
+		others.transfer = func(_ context.Context, rangeID, node uint64) error {
 			if rangeID != 1 {
 				t.Errorf("range %d is handed over", rangeID)
 			}

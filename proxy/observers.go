@@ -20,18 +20,18 @@ type observers struct {
 	tracer *tracing.Tracer
 }
 
-func (o *observers) open(cfg *Config, m *Metrics) (err error) {
+func (o *observers) open(cfg *Config) (err error) {
 	if cfg.Audit.Open != nil {
-		if o.audit, err = audit.Open(cfg.Audit, audit.Server{Node: cfg.MemberID, Cluster: cfg.ClusterID, Incarnation: cfg.incarnation}, cfg.Guard.auditCaller, cfg.Logger); err != nil {
+		if o.audit, err = audit.Open(cfg.Audit, audit.Server{Node: cfg.MemberID, Cluster: cfg.ClusterID, Incarnation: cfg.ClusterVersion.Incarnation}, cfg.Guard.auditCaller, cfg.Logger); err != nil {
 			return err
 		}
-		m.registry.MustRegister(o.audit.Collectors()...)
+		cfg.Metrics.registry.MustRegister(o.audit.Collectors()...)
 	}
 	if cfg.Tracing.Address != "" {
 		if o.tracer, err = tracing.New(cfg.Tracing, cfg.MemberID, cfg.Logger); err != nil {
 			cfg.Logger.Warn("tracing is off because the collector's address is invalid", zap.Error(err))
 		} else {
-			m.registry.MustRegister(o.tracer.Collector())
+			cfg.Metrics.registry.MustRegister(o.tracer.Collector())
 		}
 	}
 	return nil

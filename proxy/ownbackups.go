@@ -22,14 +22,13 @@ import (
 func (s *Server) WithOwnBackups(use func(grpc.ClientConnInterface) error) error {
 	cfg := s.adminConfig()
 	cfg.Access, cfg.Draining = trusted{cfg.Access}, nil
-	storage := s.cfg.extensions().backups
-	if storage != nil {
-		cfg.Backups = backups{storage: storage, admission: s.cfg.Admission, readsHeld: true}
+	cfg.Backups = func(context.Context) (admin.Backups, uint64, error) {
+		return backups{Config: &s.cfg, readsHeld: true}, 0, nil
 	}
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(math.MaxInt32), grpc.WaitForHandlers(true))
 	defer server.Stop()
 	adminpb.RegisterAdminServer(server, admin.New(cfg))
-	adminpb.RegisterHoldsServer(server, holdsServer{access: cfg.Access, storage: storage})
+	adminpb.RegisterHoldsServer(server, holdsServer{access: cfg.Access, source: s.cfg.Backups})
 	adminpb.RegisterPastServer(server, revisionDates{cfg: &s.cfg})
 	pb.RegisterKVServer(server, ownReads{router: s.cfg.Router})
 	pb.RegisterLeaseServer(server, ownReads{router: s.cfg.Router})

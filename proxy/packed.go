@@ -66,7 +66,7 @@ func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, previou
 	} else {
 		err = s.sendPackedWhole(ctx, r, previous, wr, stream)
 	}
-	if err == nil && s.cfg.Sent != nil {
+	if err == nil {
 		s.cfg.Sent(n)
 	}
 	return err

@@ -77,7 +77,7 @@ func TestALargeRevisionIsSentAsItIsEncoded(t *testing.T) {
 	defer s.Stop()
 	s.Cut(&placementpb.Cut{Revision: 2, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	responses := router.NewResponses(router.MinResponseBytes)
-	server := NewWatchServer(WatchConfig{
+	server := newWatchServer(WatchConfig{
 		Service:       s,
 		Current:       func(context.Context, uint64) (int64, int64, error) { return 2, 0, nil },
 		FillHeader:    func(h *pb.ResponseHeader) { h.MemberId = 7 },
@@ -144,7 +144,7 @@ func TestPreviousValuesOfALargeRevisionAreBounded(t *testing.T) {
 	s.Cut(&placementpb.Cut{Revision: 3, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	responses := router.NewResponses(router.MinResponseBytes)
 	var read atomic.Int64 // bytes of previous values
-	server := NewWatchServer(WatchConfig{
+	server := newWatchServer(WatchConfig{
 		Service: s,
 		Current: func(context.Context, uint64) (int64, int64, error) { return 3, 0, nil },
 		Previous: func(key []byte, _ int64) (*mvccpb.KeyValue, error) {

@@ -33,27 +33,22 @@ var (
 // pastServer serves `hawser history`, `changes` and `undo`.
 type pastServer struct {
 	adminpb.UnimplementedPastServer
-	kv  *kvServer
-	cfg *Config
-	// storage may be nil.
-	storage BackupStorage
+	*Config
+	kv *kvServer
 }
 
 // admit returns the caller, and the stored span of keys that it may read. It counts them first, so that the call
 // passes the gates and limits of a read.
 func (s pastServer) admit(ctx context.Context, key, rangeEnd []byte) (c caller, span rangepb.Span, err error) {
-	if s.storage == nil {
-		return c, span, status.Error(codes.Unimplemented, "hawser: this server serves no history; ask another one")
-	}
 	if _, err := s.kv.Range(ctx, &pb.RangeRequest{Key: key, RangeEnd: rangeEnd, CountOnly: true}); err != nil {
 		return c, span, err
 	}
-	if c, err = s.kv.guard.who(ctx); err != nil {
+	if c, err = s.Guard.who(ctx); err != nil {
 		return c, span, err
 	}
 	stored := &mvcc.Request{Range: new(pb.RangeRequest)}
 	stored.Range.Key, stored.Range.RangeEnd = c.space.WatchInterval(key, rangeEnd)
-	if err := s.kv.guard.allow(&c, stored, true); err != nil {
+	if err := s.Guard.allow(&c, stored, true); err != nil {
 		return c, span, err
 	}
 	spans := stored.Spans()
@@ -67,7 +62,7 @@ func (s pastServer) admit(ctx context.Context, key, rangeEnd []byte) (c caller, 
 func (s pastServer) oldest(ctx context.Context, c *caller, span rangepb.Span, at router.Point) (state, change int64) {
 	created := c.space.Tenant().GetCreated()
 	state = max(at.Compacted, created, 1)
-	if floor := s.kv.guard.floorsFor(ctx, c); floor != nil {
+	if floor := s.Guard.floorsFor(ctx, c); floor != nil {
 		state = max(state, min(floor(span.Start, span.End), at.Revision))
 	}
 	return state, max(state, created+1)
@@ -76,7 +71,7 @@ func (s pastServer) oldest(ctx context.Context, c *caller, span rangepb.Span, at
 // checkAccessAt rejects what was read at a revision, unless the caller had access then and still has (R16).
 func (s pastServer) checkAccessAt(c *caller, revision int64) error {
 	switch {
-	case s.kv.guard.outdated(c) || s.kv.guard.moved(c):
+	case s.Guard.outdated(c) || s.Guard.moved(c):
 		return errAccessChanged
 	case revision < c.grantedAt():
 		return errGrantAhead
@@ -90,21 +85,21 @@ func (s pastServer) DescribePast(ctx context.Context, r *adminpb.DescribePastReq
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	at, _, err := s.storage.BackupSource().Keyspace.resolve(ctx, span)
+	at, _, err := s.Backups.Keyspace.resolve(ctx, span)
 	if err = cmp.Or(err, s.checkAccessAt(&c, at.Revision)); err != nil {
 		return nil, toGRPC(err)
 	}
 	tenant := c.space.Tenant()
-	resp, err := revisionDates{cfg: s.cfg}.DescribePast(ctx, &adminpb.DescribePastRequest{FirstDated: max(r.FirstDated, tenant.GetCreated())})
+	resp, err := revisionDates{cfg: s.Config}.DescribePast(ctx, &adminpb.DescribePastRequest{FirstDated: max(r.FirstDated, tenant.GetCreated())})
 	if err != nil {
 		return nil, err
 	}
-	resp.ClusterId, resp.Revision = s.cfg.ClusterID, at.Revision
+	resp.ClusterId, resp.Revision = s.ClusterID, at.Revision
 	resp.OldestState, resp.OldestChange = s.oldest(ctx, &c, span, at)
 	if tenant != nil {
-		resp.ClusterId, resp.OfTenant = departure.ClusterID(s.cfg.ClusterID, tenant), true
-	} else if s.cfg.Placement != nil {
-		policy := s.cfg.Placement.Nodes().GetHeader().GetSettings().BackupPolicy()
+		resp.ClusterId, resp.OfTenant = departure.ClusterID(s.ClusterID, tenant), true
+	} else {
+		policy := s.Members.List().GetHeader().GetSettings().BackupPolicy()
 		resp.ScheduledBackups = s.scheduledBackups(policy, at.Compacted, time.UnixMilli(resp.UnixMs))
 		if c.view.Admin(c.User) == nil {
 			resp.BackupUrl = policy.URL
@@ -119,18 +114,15 @@ func (s pastServer) DescribePast(ctx context.Context, r *adminpb.DescribePastReq
 // provenance tells a caller whose audit records describe the changes of a span up to a revision.
 func (s pastServer) provenance(ctx context.Context, c *caller, span rangepb.Span, revision int64) (*adminpb.Provenance, error) {
 	own := c.space.Tenant()
-	p := &adminpb.Provenance{ClusterId: s.cfg.ClusterID, Incarnation: s.cfg.incarnation(), CallerPrefix: own.GetPrefix(), TenantPrefixes: map[string][]byte{}}
+	p := &adminpb.Provenance{ClusterId: s.ClusterID, Incarnation: s.ClusterVersion.Incarnation(), CallerPrefix: own.GetPrefix(), TenantPrefixes: map[string][]byte{}}
 	if own != nil {
 		p.TenantPrefixes[own.Name] = own.Prefix
 	} else if c.view.Admin(c.User) == nil {
-		for _, t := range tenantsOf(c.view).Overlapping(span.Start, span.End) {
+		for _, t := range c.view.Tenants().Overlapping(span.Start, span.End) {
 			p.TenantPrefixes[t.Name] = t.Prefix
 		}
 	}
-	if s.cfg.Follower == nil {
-		return p, nil
-	}
-	following, err := s.cfg.Follower.Status(ctx)
+	following, err := s.Follower.Status(ctx)
 	if following.GetSourceClusterId() != 0 {
 		p.SourceClusterId, p.CopiedUpTo = following.SourceClusterId, revision
 	} else if promotion := following.GetPromotion(); promotion.GetStep() == adminpb.FollowPromotion_STEP_DONE {
@@ -141,10 +133,10 @@ func (s pastServer) provenance(ctx context.Context, c *caller, span rangepb.Span
 
 // scheduledBackups returns nil if there are none. An error alone is no failure, since it may be that of a pruning.
 func (s pastServer) scheduledBackups(policy placementpb.BackupPolicy, compacted int64, now time.Time) *adminpb.ScheduledBackups {
-	if policy.URL == "" || s.cfg.BackupState == nil {
+	if policy.URL == "" {
 		return nil
 	}
-	state := s.cfg.BackupState().Of(policy.URL)
+	state := s.Cluster.BackupState().Of(policy.URL)
 	return &adminpb.ScheduledBackups{
 		Revision: state.GetRevision(), Failing: state.GetError() != "" && state.Age(now) > policy.Interval,
 		DueUnixMs: state.GetSuccessUnixMs() + policy.PauseAfterCompaction(compacted > state.GetRevision()).Milliseconds(),
@@ -160,7 +152,7 @@ func (s pastServer) KeyVersions(ctx context.Context, r *adminpb.KeyVersionsReque
 	if r.UpTo < 1 || r.Limit < 0 {
 		return nil, status.Error(codes.InvalidArgument, "hawser: up_to must be above zero, and limit must not be negative")
 	}
-	source, resp := s.storage.BackupSource(), new(adminpb.KeyVersionsResponse)
+	source, resp := s.Backups, new(adminpb.KeyVersionsResponse)
 	var newest int64
 	at, pinned, err := source.Keyspace.pin(ctx, source.LocalPin, span.Start, span.End, func(p *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
 		newest = p.Revision
@@ -194,7 +186,7 @@ func (s pastServer) KeyVersions(ctx context.Context, r *adminpb.KeyVersionsReque
 	if err = cmp.Or(err, pinned.Close(), s.checkAccessAt(&c, newest)); err != nil {
 		return nil, toGRPC(err)
 	}
-	ratesOf(s.kv.limiter, &c).spend(work{rows: int64(len(resp.Versions)), bytes: int64(size)})
+	ratesOf(s.Limiter, &c).spend(work{rows: int64(len(resp.Versions)), bytes: int64(size)})
 	return resp, nil
 }
 
@@ -213,19 +205,12 @@ type revisionDates struct {
 }
 
 // DescribePast returns only the date and the marks.
-func (d revisionDates) DescribePast(ctx context.Context, r *adminpb.DescribePastRequest) (_ *adminpb.DescribePastResponse, err error) {
-	resp := new(adminpb.DescribePastResponse)
-	if d.cfg.RevisionTimes != nil {
-		ctx, cancel := context.WithTimeout(ctx, d.cfg.RequestTimeout)
-		defer cancel()
-		if resp.Marks, err = d.cfg.RevisionTimes(ctx, r.FirstDated); err != nil {
-			return nil, toGRPC(err)
-		}
+func (d revisionDates) DescribePast(ctx context.Context, r *adminpb.DescribePastRequest) (*adminpb.DescribePastResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, d.cfg.RequestTimeout)
+	defer cancel()
+	marks, err := d.cfg.Cluster.RevisionTimes(ctx, r.FirstDated)
+	if err != nil {
+		return nil, toGRPC(err)
 	}
-	now := d.cfg.Now
-	if now == nil {
-		now = time.Now
-	}
-	resp.UnixMs = now().UnixMilli()
-	return resp, nil
+	return &adminpb.DescribePastResponse{Marks: marks, UnixMs: d.cfg.Cluster.Now().UnixMilli()}, nil
 }

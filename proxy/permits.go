@@ -2,17 +2,11 @@ package proxy
 
 import (
 	"github.com/hawser-kv/hawser/internal/access/permit"
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
 // This file keeps the changes of other users from restarting a request (R9).
-
-func sameAccess(v, earlier AuthView, user string) bool {
-	compared, ok := v.(extension.AccessView[AuthView])
-	return v == earlier || ok && compared.SameAccess(earlier, user)
-}
 
 // permit returns what a request carries that the caller may make. A denial is confirmed with the view's
 // plain permit instead. shared says that the request names a lease or a past revision: for a caller

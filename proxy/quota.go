@@ -19,6 +19,8 @@ func QuotaCharge(req *mvcc.Request) (bytes int64, charged bool) {
 // Policy is a server's part in prefix quotas. It is safe for concurrent use.
 type Policy interface {
 	admin.Policy
+	// HasHistoryQuotas reports whether puts need Admit although no prefix has a quota.
+	HasHistoryQuotas() bool
 	// Admit returns router.ErrNoSpace if the puts of a request do not fit into their quotas.
 	// Otherwise the caller calls done, unless it is nil, and says whether the result is ambiguous.
 	// Before it waits, it calls reserve, and gives up on an error.
@@ -27,10 +29,7 @@ type Policy interface {
 
 // hasQuotas reports whether a prefix has a quota, or a tenant one for its history.
 func (s *kvServer) hasQuotas() bool {
-	if s.historyQuotas != nil && s.historyQuotas.HasHistoryQuotas() {
-		return true
-	}
-	return s.policy != nil && len(s.policy.Current().GetQuotas()) > 0
+	return s.Policy.HasHistoryQuotas() || len(s.Policy.Current().GetQuotas()) > 0
 }
 
 // enterQuotas admits a write to the quotas of its prefixes. It comes before admission, so that a
@@ -41,12 +40,12 @@ func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request
 		return nil, nil
 	}
 	for {
-		if err = s.guard.allow(c, req, false); err == nil {
-			if err := s.router.CheckAvailable(req); err != nil && local {
+		if err = s.Guard.allow(c, req, false); err == nil {
+			if err := s.Router.CheckAvailable(req); err != nil && local {
 				return nil, err
 			}
 			user := c.principal()
-			return s.policy.Admit(ctx, req, func() (func(), error) {
+			return s.Policy.Admit(ctx, req, func() (func(), error) {
 				return s.gate.reserveKeys(ctx, user, req)
 			})
 		}
@@ -54,7 +53,7 @@ func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request
 			return nil, err
 		}
 		tenant := c.space.ID()
-		if *c, err = s.guard.who(ctx); err != nil {
+		if *c, err = s.Guard.who(ctx); err != nil {
 			return nil, err
 		} else if c.space.ID() != tenant {
 			return nil, errTenantChanged

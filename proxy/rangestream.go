@@ -28,7 +28,7 @@ type streamCall struct {
 // RangeStream reads keys in chunks (etcd/RS1 to etcd/RS6).
 func (s *kvServer) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServer) error {
 	ctx, req := client.Context(), &mvcc.Request{Range: r}
-	if err := mvcc.CheckRequest(req, s.limits); err != nil {
+	if err := mvcc.CheckRequest(req, mvcc.Limits{MaxTxnOps: s.MaxTxnOps}); err != nil {
 		return toGRPC(err)
 	}
 	if r.SortOrder != pb.RangeRequest_NONE && (r.SortTarget != pb.RangeRequest_KEY || r.SortOrder != pb.RangeRequest_ASCEND) {
@@ -37,11 +37,11 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServe
 	if r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0 {
 		return errStreamFilters
 	}
-	c, err := s.guard.who(ctx)
+	c, err := s.Guard.who(ctx)
 	if err != nil {
 		return toGRPC(err)
 	}
-	began, err := s.forward.beforeRead(ctx, s.gate, c.principal(), req)
+	began, err := s.forward.beforeRead(ctx, c.principal(), req)
 	if err != nil {
 		return toGRPC(err)
 	}
@@ -51,7 +51,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServe
 	}
 	// The source of a move has answered. It may not know RangeStream, so there is one chunk.
 	defer out.share.Release()
-	s.hdr.fillWithoutRevision(out.res.Range.Header)
+	s.signHeader(out.res.Range.Header)
 	return toGRPC(client.Send(&pb.RangeStreamResponse{RangeResponse: out.res.Range}))
 }
 
@@ -66,15 +66,15 @@ func (k keyCall) executeStream(ctx context.Context) error {
 		if !sameSpace(k.caller.space, k.space) {
 			return errTenantChanged
 		}
-		if err := k.s.guard.allow(&k.caller, k.stored, true); err != nil {
+		if err := k.s.Guard.allow(&k.caller, k.stored, true); err != nil {
 			if r.Serializable || !k.s.outdated(ctx, &k.caller) {
 				return err
 			}
-		} else if sent, err := k.sendChunks(ctx); sent || !k.s.guard.again(ctx, &k.caller, err) {
+		} else if sent, err := k.sendChunks(ctx); sent || !k.s.Guard.again(ctx, &k.caller, err) {
 			return err
 		}
 		var err error
-		if k.caller, err = k.s.guard.who(ctx); err != nil {
+		if k.caller, err = k.s.Guard.who(ctx); err != nil {
 			return err
 		}
 	}
@@ -89,8 +89,8 @@ func (k *keyCall) sendChunks(ctx context.Context) (sent bool, _ error) {
 	if err := s.checkStreamStart(ctx, c, r); err != nil {
 		return false, err
 	}
-	err := s.router.RangeStream(ctx, s.guard.permit(c, r.Revision > 0), r, s.maxRequestBytes, func(chunk *pb.RangeResponse) error {
-		if !sent && r.Serializable && s.guard.outdated(c) {
+	err := s.Router.RangeStream(ctx, s.Guard.permit(c, r.Revision > 0), r, s.MaxRequestBytes, func(chunk *pb.RangeResponse) error {
+		if !sent && r.Serializable && s.Guard.outdated(c) {
 			return router.ErrStalePermit
 		}
 		if err := s.forward.afterRead(ctx, k.stream.began, k.asked, chunk.Header); err != nil {
@@ -102,7 +102,7 @@ func (k *keyCall) sendChunks(ctx context.Context) (sent bool, _ error) {
 			return err
 		}
 		if chunk.Header != nil {
-			s.hdr.fillWithoutRevision(chunk.Header)
+			s.signHeader(chunk.Header)
 		}
 		return k.stream.client.Send(&pb.RangeStreamResponse{RangeResponse: chunk})
 	})

@@ -32,14 +32,11 @@ func isHealthProbe(r *pb.RangeRequest) bool {
 
 // awaitCaughtUp precedes the permission check, because etcdctl takes a denial for good health.
 func (s *kvServer) awaitCaughtUp(ctx context.Context) error {
-	if s.readiness == nil {
-		return nil
-	}
-	current, err := s.router.Confirm(ctx, placementpb.Unchecked)
+	current, err := s.Router.Confirm(ctx, placementpb.Unchecked)
 	if err != nil {
 		return toGRPC(err)
 	}
-	return awaitProbe(ctx, s.readiness, current)
+	return awaitProbe(ctx, s.Storage, current)
 }
 
 // failedProbePause is the least time that a failing health probe takes. etcd's client repeats it
@@ -61,14 +58,8 @@ func awaitProbe(ctx context.Context, r Readiness, revision int64) error {
 // fillIndexes sets the Raft indexes of a response that has its header. They include the revision,
 // because restore procedures derive the size of a revision bump from them.
 func (s *maintenanceServer) fillIndexes(ctx context.Context, resp *pb.StatusResponse) {
-	revision := resp.Header.Revision
-	if s.readiness == nil {
-		committed, applied := s.meta.Indexes()
-		resp.RaftIndex, resp.RaftAppliedIndex = committed+uint64(revision), applied+uint64(revision)
-		return
-	}
 	var behind bool
-	if resp.RaftIndex, resp.RaftAppliedIndex, behind = s.readiness.Status(ctx, revision); behind {
+	if resp.RaftIndex, resp.RaftAppliedIndex, behind = s.Storage.Status(ctx, resp.Header.Revision); behind {
 		resp.Errors = append(resp.Errors, status.Convert(ErrCatchingUp).Message())
 	}
 }

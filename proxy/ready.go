@@ -20,7 +20,7 @@ func (s *Server) isReady() bool {
 	case <-s.cfg.Ready:
 		return true
 	default:
-		return s.cfg.Ready == nil
+		return false
 	}
 }
 

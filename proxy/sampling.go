@@ -24,7 +24,6 @@ import (
 
 // sampling offers the operations of one client to the sampler, under their stored keys.
 type sampling struct {
-	// sampler is nil if the server keeps no statistics.
 	sampler *traffic.Sampler
 	ctx     context.Context
 	user    string
@@ -64,7 +63,7 @@ func (t *scanTotals) take(rows int64) (taken scanTotals) {
 
 // sampling returns that of a caller whose keys are already translated.
 func (s *kvServer) sampling(ctx context.Context, c *caller) sampling {
-	return sampling{sampler: s.sampler, ctx: ctx, user: c.User}
+	return sampling{sampler: s.Inspector.Sampler, ctx: ctx, user: c.User}
 }
 
 // untranslated returns s for the keys that a caller sends and receives.
@@ -73,18 +72,8 @@ func (s sampling) untranslated(c *caller) sampling {
 	return s
 }
 
-func (c *Config) sampler() *traffic.Sampler {
-	if c.Inspector == nil {
-		return nil
-	}
-	return c.Inspector.Sampler
-}
-
 // offer takes an operation on a key, or on the interval from there to end.
 func (s *sampling) offer(kind traffic.Kind, key, end []byte, cost traffic.Cost) {
-	if s.sampler == nil {
-		return
-	}
 	cost.IsRange = len(end) > 0
 	if s.inTxn {
 		cost.Batched = s.offered[kind]
@@ -227,9 +216,6 @@ const countPatience = 100 * time.Millisecond
 // heldCompares charges a write for the intervals that it has compared, which no scanner sees. A compare that
 // holds has read all of its keys, so they are counted afterwards. Both arguments may be nil.
 func (s *sampling) heldCompares(keyspace *router.Router, r *pb.TxnRequest, resp *pb.TxnResponse) {
-	if s.sampler == nil {
-		return
-	}
 	ops := r.GetFailure()
 	if resp.GetSucceeded() {
 		ops = r.GetSuccess()
@@ -294,7 +280,7 @@ func (s sampling) events(r *pb.WatchResponse) {
 
 // packed takes encoded events. It decodes only the keys of those that are sampled.
 func (s sampling) packed(events []byte) {
-	for s.sampler != nil && len(events) > 0 {
+	for len(events) > 0 {
 		_, _, tag := protowire.ConsumeTag(events)
 		encoded, n := protowire.ConsumeBytes(events[max(tag, 0):])
 		if tag < 0 || n < 0 {
@@ -308,22 +294,16 @@ func (s sampling) packed(events []byte) {
 	}
 }
 
-// sampleLeaseCall offers a call of the Lease service. It identifies the caller only if the call is sampled.
-func sampleLeaseCall(ctx context.Context, sampler *traffic.Sampler, guard *Guard, cost traffic.Cost) {
-	if sampler == nil {
-		return
-	}
-	if ticket, ok := sampler.DrawCost(traffic.Lease, cost); ok {
-		s := sampling{sampler: sampler, ctx: ctx, user: guard.auditCaller(ctx).User}
-		s.record(ticket, nil, false)
+// sampleCall offers a call of the Lease service. It identifies the caller only if the call is sampled.
+func (s *leaseServer) sampleCall(ctx context.Context, cost traffic.Cost) {
+	if ticket, ok := s.Inspector.Sampler.DrawCost(traffic.Lease, cost); ok {
+		caller := sampling{sampler: s.Inspector.Sampler, ctx: ctx, user: s.Guard.auditCaller(ctx).User}
+		caller.record(ticket, nil, false)
 	}
 }
 
 // countCall counts the latency and the outcome of a call, if it is one for keys.
 func countCall(sampler *traffic.Sampler, request any, took time.Duration, err error) {
-	if sampler == nil {
-		return
-	}
 	var reads bool
 	switch r := request.(type) {
 	case *pb.RangeRequest:

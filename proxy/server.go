@@ -22,7 +22,6 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/internal/h2split"
@@ -57,10 +56,9 @@ const httpLinesPerMinute = 10
 // Server serves etcd's API, the admin service and the HTTP endpoints, gRPC and
 // HTTP on the same listener.
 type Server struct {
-	cfg     Config
-	metrics *Metrics
-	grpc    *grpc.Server
-	http    *http.Server
+	cfg  Config
+	grpc *grpc.Server
+	http *http.Server
 	// http2 shares the HTTP/2 connections of Serve between grpc and the handler of http.
 	http2 h2split.Config
 	// metricsHTTP serves what ServeMetrics serves.
@@ -90,26 +88,19 @@ type Server struct {
 
 // NewServer returns a server that is not serving yet.
 func NewServer(cfg Config) (_ *Server, err error) {
-	cfg.EnsureDefaults()
-	if err := cfg.Validate(); err != nil {
-		return nil, err
+	cfg.fillDefaults()
+	if cfg.MaxRequestBytes < 0 || cfg.MaxRequestBytes > math.MaxInt32-grpcOverheadBytes {
+		return nil, errors.New("proxy: MaxRequestBytes is out of range")
 	}
-	s := &Server{cfg: cfg, metrics: cfg.Metrics, stop: make(chan struct{}), draining: make(chan struct{})}
+	s := &Server{cfg: cfg, stop: make(chan struct{}), draining: make(chan struct{})}
 	s.httpLog = cfg.Logger.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(c, time.Minute, httpLinesPerMinute, 0)
 	}))
 	s.refusals = newRefusalLog(cfg.Logger)
-	if s.metrics == nil {
-		s.metrics = NewMetrics()
-	}
-	s.metrics.describe(cfg.MemberID, cfg.Version)
-	if err := s.metrics.registry.Register(&collector{cfg: &s.cfg}); err != nil {
-		return nil, fmt.Errorf("proxy: metrics are in use by another server: %w", err)
-	}
+	cfg.Metrics.describe(cfg.MemberID, cfg.Version)
+	cfg.Metrics.registry.MustRegister(&collector{cfg: &s.cfg}, admissionCollector{cfg.Admission})
 
-	s.metrics.registry.MustRegister(admissionCollector{cfg.Admission})
-
-	if err := s.observers.open(&s.cfg, s.metrics); err != nil {
+	if err := s.observers.open(&s.cfg); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -118,17 +109,9 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		}
 	}()
 
-	around := newCalls(s.metrics, cfg.Meta, cfg.Members, cfg.SlowRequest, cfg.Logger)
-	around.refusals = s.refusals
-	around.withholding = withholding{cfg.Standby, cfg.Guard}
-	around.sampler = cfg.sampler()
-	around.user = func(ctx context.Context) string {
-		c, _ := cfg.Guard.who(ctx)
-		return c.User
-	}
 	limits, fresh := userRates{cfg.Limiter, cfg.Guard}, freshTokens{cfg.Guard, cfg.Router}
-	codec, lastConnection := newCountingCodec(s.metrics, cfg.Router.Responses()), new(atomic.Uint64)
-	around.inner = cfg.Guard.confineUnary(cfg.Guard.sameTenant(cfg.ClusterID, limits.unary))
+	codec, lastConnection := newCountingCodec(cfg.Metrics, cfg.Router.Responses()), new(atomic.Uint64)
+	around := newCalls(&s.cfg, s.refusals, cfg.Guard.confineUnary(cfg.Guard.sameTenant(cfg.ClusterID, limits.unary)))
 	// A fresh token is awaited first, so that the audit log can name its user.
 	unary := fresh.unary(s.observers.unary(around.unaryInterceptor))
 	stream := fresh.stream(s.observers.stream(around.streamInterceptor))
@@ -163,15 +146,13 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.metrics.registry.Register(s.admin.Collector(s.isReady)); err != nil {
-		return nil, fmt.Errorf("proxy: cluster metrics: %w", err)
-	}
+	cfg.Metrics.registry.MustRegister(s.admin.Collector(s.isReady))
 	if !cfg.NoGateway {
 		if s.gateway, err = s.newJSONGateway(services, calls, unary, stream); err != nil {
 			return nil, fmt.Errorf("proxy: JSON gateway: %w", err)
 		}
 	}
-	around.bindMethods(s.metrics, s.grpc, cfg.ExtensiveMetrics)
+	around.bindMethods(s.grpc)
 
 	handler := s.newHandler()
 	s.http = s.newHTTPServer(handler)
@@ -190,27 +171,25 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	return s, nil
 }
 
+// service is what each of a server's gRPC services is made of.
+type service struct {
+	*Config
+	gate    gate
+	forward forwarder
+}
+
 // register registers all services for clients, and returns those of etcd's API.
 func (s *Server) register() (*etcdServices, error) {
 	c := &s.cfg
-	hdr := &header{clusterID: c.ClusterID, memberID: c.MemberID, meta: c.Meta, revision: c.Router.LocalRevision}
-	admit := gate{Controller: c.Admission, probes: new(atomic.Int32), embedded: c.Embedded}
+	admit := gate{Config: c, probes: new(atomic.Int32)}
+	base := service{Config: c, gate: admit, forward: forwarder{Config: c, gate: admit, tokens: &certificateTokens{}}}
 	s.enableSpilling()
-	c.Router.Responses().Identify = admit.identify(c.Guard)
+	c.Router.Responses().Identify = admit.identify
 	c.Router.Responses().OnSending(stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch)
-	forward := forwarder{standby: c.Standby, guard: c.Guard, router: c.Router, hdr: hdr, tokens: &certificateTokens{}, timeout: c.RequestTimeout}
-	ext := c.extensions()
-	kv := &kvServer{
-		router: c.Router, gate: admit, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
-		awaitFloors: c.AwaitFloors,
-		limits:      mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
-		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness, policy: c.Policy, forward: forward, refusals: s.refusals, limiter: c.Limiter,
-		historyQuotas: ext.historyQuotas,
-	}
-	kv.tenants = &tenantMetrics{guard: c.Guard, compacted: c.Router.LocalCompacted, leads: func() bool { return c.Meta.Leader() == c.MemberID }}
-	s.metrics.registry.MustRegister(kv.tenants)
-	lease := gatedLeases{&leaseServer{sampler: c.sampler(), forward: forward, limiter: c.Limiter, gate: admit, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}}
-	s.admin = s.newAdmin()
+	kv := &kvServer{service: base, tenants: &tenantMetrics{Config: c}}
+	c.Metrics.registry.MustRegister(kv.tenants)
+	lease := gatedLeases{&leaseServer{service: base, leases: c.Router.Leasing(), renewals: newRenewals(), stopping: s.draining}}
+	s.admin = admin.New(s.adminConfig())
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
 	adminpb.RegisterEventsServer(s.grpc, s.admin)
 	adminpb.RegisterQuotasServer(s.grpc, s.admin)
@@ -218,12 +197,12 @@ func (s *Server) register() (*etcdServices, error) {
 	adminpb.RegisterTenantHistoryServer(s.grpc, s.admin)
 	adminpb.RegisterTenantImportsServer(s.grpc, s.admin)
 	adminpb.RegisterTenantMovesServer(s.grpc, s.admin)
-	departures := departureServer{FollowServer: s.admin, adminTenants: adminTenants{c.Guard, c.Router, ext.backups}, standby: forward.standby}
+	departures := departureServer{FollowServer: s.admin, adminTenants: adminTenants{c}}
 	adminpb.RegisterFollowServer(s.grpc, departures)
 	adminpb.RegisterTenantDeparturesServer(s.grpc, departures)
 	adminpb.RegisterPreflightServer(s.grpc, s.admin)
-	adminpb.RegisterHoldsServer(s.grpc, holdsServer{access: adminAccess{c.Guard}, storage: ext.backups})
-	adminpb.RegisterPastServer(s.grpc, pastServer{kv: kv, cfg: &s.cfg, storage: ext.backups})
+	adminpb.RegisterHoldsServer(s.grpc, holdsServer{access: adminAccess{c.Guard}, source: c.Backups})
+	adminpb.RegisterPastServer(s.grpc, pastServer{Config: c, kv: kv})
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 
@@ -234,22 +213,13 @@ func (s *Server) register() (*etcdServices, error) {
 	own := sessions{s.inProcess.client, s.draining}
 	services := &etcdServices{
 		kv: kv, watch: c.Watch, lease: lease,
-		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout, standby: c.Standby, gate: admit},
-		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, metrics: s.metrics, requestTimeout: c.RequestTimeout},
-		maintenance: &maintenanceServer{
-			fallback: c.Fallback, admission: c.Admission, readiness: c.Readiness, gate: admit, inspector: c.Inspector, policy: c.Policy, ext: ext,
-			hdr: hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
-			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, isLearner: c.Members.IsLearner,
-		},
+		auth: &authServer{service: base}, cluster: &clusterServer{service: base}, maintenance: &maintenanceServer{service: base},
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
 	}
 	services.register(kvHandlers{s.grpc, s.refusals})
 	s.auth = services.auth
 	return services, nil
 }
-
-// Metrics returns the server's metrics.
-func (s *Server) Metrics() *Metrics { return s.metrics }
 
 // RequestTimeout returns the time that the server allows a request.
 func (s *Server) RequestTimeout() time.Duration { return s.cfg.RequestTimeout }
@@ -315,16 +285,8 @@ func (s *Server) isStopped() bool {
 // returns when those under way have ended, or with ctx. Streams have to be ended
 // by who serves them (Watch).
 func (s *Server) Drain(ctx context.Context) error {
-	s.mu.Lock()
-	s.endStreamsLocked()
-	s.mu.stopped = true
-	listeners := s.mu.listeners
-	s.mu.listeners = nil
-	s.mu.Unlock()
 	s.health.Shutdown()
-	for _, l := range listeners {
-		l.Close()
-	}
+	s.closeListeners()
 	done := make(chan struct{})
 	go func() {
 		s.grpc.GracefulStop()
@@ -346,15 +308,7 @@ func (s *Server) Drain(ctx context.Context) error {
 
 // Stop ends everything at once. Call Drain first for a clean end.
 func (s *Server) Stop() {
-	s.mu.Lock()
-	s.endStreamsLocked()
-	s.mu.stopped = true
-	listeners := s.mu.listeners
-	s.mu.listeners = nil
-	s.mu.Unlock()
-	for _, l := range listeners {
-		l.Close()
-	}
+	s.closeListeners()
 	select {
 	case <-s.stop:
 	default:
@@ -373,17 +327,16 @@ func (s *Server) Stop() {
 	s.observers.close()
 }
 
-// endStreamsLocked ends the streams that the services of this package serve.
-func (s *Server) endStreamsLocked() {
-	select {
-	case <-s.draining:
-	default:
+// closeListeners stops taking connections, and ends the streams that the services of this package serve.
+func (s *Server) closeListeners() {
+	s.mu.Lock()
+	if !s.mu.stopped {
 		close(s.draining)
 	}
-}
-
-// FillHeader completes the header of a response that is made elsewhere (Watch).
-func FillHeader(clusterID, memberID uint64, meta Meta) func(*pb.ResponseHeader) {
-	h := &header{clusterID: clusterID, memberID: memberID, meta: meta}
-	return h.fillWithoutRevision
+	listeners := s.mu.listeners
+	s.mu.stopped, s.mu.listeners = true, nil
+	s.mu.Unlock()
+	for _, l := range listeners {
+		l.Close()
+	}
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	adminservice "github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -67,10 +68,9 @@ func TestMemberListHasNoRevision(t *testing.T) {
 // TestMemberListIsLinearizableUnlessAskedOtherwise: etcd/M4. Members that have never
 // started have no client URLs, and stand in the list all the same.
 func TestMemberListIsLinearizableUnlessAskedOtherwise(t *testing.T) {
-	old := Member{ID: 5, Name: "a", PeerURLs: []string{"http://a:2380"}}
-	started := old
-	started.ClientURLs = []string{"http://a:2379"}
-	members := &fakeMembers{known: []Member{old}, asked: []Member{started, {ID: 9, Name: "b", PeerURLs: []string{"http://b:2380"}}}}
+	old := &placementpb.Node{NodeId: 5, Name: "a", PeerUrls: []string{"http://a:2380"}}
+	started := &placementpb.Node{NodeId: 5, Name: "a", PeerUrls: old.PeerUrls, ClientUrls: []string{"http://a:2379"}}
+	members := &fakeMembers{known: []*placementpb.Node{old}, asked: []*placementpb.Node{started, {NodeId: 9, Name: "b", PeerUrls: []string{"http://b:2380"}}}}
 	_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) { c.Members = members })
 	c := pb.NewClusterClient(dial(t, addr))
 	list := func(linearizable bool) string {
@@ -132,19 +132,8 @@ func TestWhatIsMissingSaysSo(t *testing.T) {
 	conn := dial(t, addr)
 	ctx := t.Context()
 	auth, maint := pb.NewAuthClient(conn), pb.NewMaintenanceClient(conn)
-	for name, call := range map[string]func() error{
-		"Downgrade": func() error { _, err := maint.Downgrade(ctx, &pb.DowngradeRequest{}); return err },
-		"Snapshot": func() error {
-			s, err := maint.Snapshot(ctx, &pb.SnapshotRequest{})
-			if err == nil {
-				_, err = s.Recv()
-			}
-			return err
-		},
-	} {
-		if err := call(); status.Code(err) != codes.Unimplemented {
-			t.Errorf("%s: %v", name, err)
-		}
+	if _, err := maint.Downgrade(ctx, &pb.DowngradeRequest{}); status.Code(err) != codes.Unimplemented {
+		t.Errorf("Downgrade: %v", err)
 	}
 	if _, err := auth.Authenticate(ctx, &pb.AuthenticateRequest{Name: "root", Password: "x"}); !errors.Is(err, rpctypes.ErrGRPCAuthNotEnabled) {
 		t.Errorf("Authenticate: %v", err)

@@ -19,8 +19,8 @@ import (
 func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, req, resp any, err error) {
 	remote := audit.KeyText([]byte(clientAddress(ctx)))
 	fields := []zap.Field{zap.Duration("time spent", took), zap.String("remote", remote), zap.String("response type", method)}
-	if user := c.user(ctx); user != "" {
-		fields = append(fields, zap.String("user", audit.KeyText([]byte(user))))
+	if caller, _ := c.Guard.who(ctx); caller.User != "" {
+		fields = append(fields, zap.String("user", audit.KeyText([]byte(caller.User))))
 	}
 	if err != nil {
 		fields = append(fields, zap.String("error", audit.KeyText([]byte(status.Convert(err).Message()))))
@@ -48,5 +48,5 @@ func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, 
 	if spent.Node != 0 {
 		fields = append(fields, zap.String("forwarded to", strconv.FormatUint(spent.Node, 16)))
 	}
-	c.logger.Warn("request stats", fields...)
+	c.Logger.Warn("request stats", fields...)
 }

@@ -27,17 +27,10 @@ type SnapshotFile interface {
 // for every message above 32 KiB, so blobs of etcd's size are the slowest choice.
 const snapshotChunkBytes = 256 << 10
 
-// Snapshotter is a Storage that serves the Snapshot stream.
-type Snapshotter interface {
-	// SaveSnapshot builds a snapshot of the whole cluster at its current revision. It calls pause
-	// between short steps of the work.
-	SaveSnapshot(ctx context.Context, pause func()) (SnapshotFile, error)
-}
-
 // serveSnapshot builds a snapshot and sends it, followed by its SHA-256 (etcd/MA5).
-func serveSnapshot(storage Snapshotter, stream pb.Maintenance_SnapshotServer, pace *pacing.Pacer, logger *zap.Logger) error {
+func serveSnapshot(save func(ctx context.Context, pause func()) (SnapshotFile, error), stream pb.Maintenance_SnapshotServer, pace *pacing.Pacer, logger *zap.Logger) error {
 	start := time.Now()
-	file, err := storage.SaveSnapshot(stream.Context(), pace.Rest)
+	file, err := save(stream.Context(), pace.Rest)
 	if err == nil {
 		defer file.Close()
 		logger.Info("sending database snapshot to client", zap.Int64("total-bytes", file.Size()))

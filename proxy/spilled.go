@@ -23,8 +23,8 @@ func (s *Server) enableSpilling() {
 	pool := spill.NewPool(s.cfg.Scratch, spill.MaxBytes, func(err error) {
 		s.httpLog.Warn("cannot use a scratch file for a large response", zap.Error(err))
 	})
-	spills := s.metrics.counter("hawser_responses_spilled_total", "Scratch files created for responses that did not fit in memory.")
-	s.metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	spills := s.cfg.Metrics.counter("hawser_responses_spilled_total", "Scratch files created for responses that did not fit in memory.")
+	s.cfg.Metrics.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "hawser_responses_spilled_bytes", Help: "Disk space that the scratch files of responses hold.",
 	}, func() float64 { return float64(pool.Bytes()) }))
 	if s.cfg.Scratch.Dir == "" {

@@ -32,7 +32,7 @@ func serveWithoutMemory(t *testing.T, space scratch.Space) (*Server, pb.KVClient
 }
 
 func counted(t *testing.T, s *Server, name string) float64 {
-	families, err := s.metrics.registry.Gather()
+	families, err := s.cfg.Metrics.registry.Gather()
 	for _, f := range families {
 		if f.GetName() == name {
 			return f.Metric[0].GetCounter().GetValue()

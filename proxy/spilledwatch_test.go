@@ -24,10 +24,10 @@ func newEmptyWatchServer(responses *router.Responses) *watchServer {
 	service := watch.NewService(watch.NewFrontier(), watch.Config{Limits: watch.Limits{StreamBytes: 1 << 30, BufferBytes: 1 << 30}})
 	service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	service.Step()
-	return NewWatchServer(WatchConfig{
+	return newWatchServer(WatchConfig{
 		Service: service, Responses: responses, FillHeader: func(*pb.ResponseHeader) {},
 		Current: func(context.Context, uint64) (int64, int64, error) { return 1, -1, nil },
-	}).(*watchServer)
+	})
 }
 
 // twinServer sends a client's events as those of a twin whose tenant has switched at revision 2.
@@ -37,7 +37,7 @@ type twinServer struct {
 }
 
 func (s twinServer) Watch(stream pb.Watch_WatchServer) error {
-	w := relayedWatchers{server: s.watchServer, bound: &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard}}
+	w := relayedWatchers{server: s.watchServer, bound: &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard, sampler: s.cfg.Sampler}}
 	for {
 		responses, err := s.client.Next(stream.Context())
 		if err != nil {

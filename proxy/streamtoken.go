@@ -23,8 +23,8 @@ func (g *Guard) beginStream(ctx context.Context) context.Context {
 
 func (g *Guard) identify(ctx context.Context, token string, revision uint64) (auth.Identity, bool) {
 	token = standby.LocalToken(token)
-	if g.secretTokens != nil && ctx.Value(streamTokenKey{}) != nil {
-		return g.secretTokens.IdentifyOnStream(token, revision)
+	if ctx.Value(streamTokenKey{}) != nil {
+		return g.tokens.IdentifyOnStream(token, revision)
 	}
 	return g.tokens.Identify(token, revision)
 }

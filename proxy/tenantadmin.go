@@ -6,8 +6,6 @@ import (
 	"errors"
 	"math"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -17,23 +15,22 @@ import (
 )
 
 // adminTenants implements admin.Tenants.
-type adminTenants struct {
-	guard  *Guard
-	router *router.Router
-	// storage is nil on a server that serves no backups.
-	storage BackupStorage
-}
+type adminTenants struct{ *Config }
 
 func (a adminTenants) Current() (*placementpb.TenantSet, uint64) {
-	v := a.guard.auth.View()
-	return tenantsOf(v), v.Permit()
+	v := a.Guard.auth.View()
+	return v.Tenants(), v.Permit()
 }
 
-// Describe returns the tenants that overlap a prefix. After a revision bump, the cluster's compacted
-// revision is above their floors.
+// compactedOf returns a tenant's compacted revision. After a revision bump, the cluster's is above its floor.
+func (c *Config) compactedOf(tenants *placementpb.TenantSet, t *placementpb.Tenant) int64 {
+	return max(c.Guard.auth.Floor(tenants, t.Prefix, t.End()), c.Router.LocalCompacted(), 0)
+}
+
+// Describe returns the tenants that overlap a prefix.
 func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
-	v := a.guard.auth.View()
-	tenants := tenantsOf(v)
+	v := a.Guard.auth.View()
+	tenants := v.Tenants()
 	if tenants == nil {
 		return nil
 	}
@@ -55,9 +52,7 @@ func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 		if h := t.History; h != nil {
 			d.HistoryQuota = &adminpb.HistoryQuota{Bytes: h.Bytes, Refuse: h.Refuse}
 		}
-		if floors := a.guard.floors; floors != nil {
-			d.Compacted = max(floors.Floor(tenants, t.Prefix, t.End()), a.router.LocalCompacted(), 0)
-		}
+		d.Compacted = a.compactedOf(tenants, t)
 		all = append(all, d)
 	}
 	return all
@@ -65,11 +60,7 @@ func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 
 // Users returns the users without the role root.
 func (a adminTenants) Users() (all []admin.User) {
-	v := a.guard.auth.View()
-	known, ok := v.(TenantView)
-	if !ok {
-		return nil
-	}
+	v := a.Guard.auth.View()
 	keysOf := map[string][]*placementpb.AuthInterval{}
 	for _, role := range v.Roles() {
 		permissions, _ := v.PermissionsOf(role)
@@ -82,7 +73,7 @@ func (a adminTenants) Users() (all []admin.User) {
 			continue
 		}
 		c := caller{view: v, Identity: auth.Identity{User: name, Revision: v.Revision()}, space: spaceOf(v, name)}
-		u := admin.User{Name: name, ID: known.UserID(name), Tenant: c.space.ID(), ReadOnly: errors.Is(c.mayChangeTenant(), errPermissionDenied)}
+		u := admin.User{Name: name, ID: v.UserID(name), Tenant: c.space.ID(), ReadOnly: errors.Is(c.mayChangeTenant(), errPermissionDenied)}
 		roles, _ := v.RolesOf(name)
 		for _, role := range roles {
 			u.Keys = append(u.Keys, keysOf[role])
@@ -95,7 +86,7 @@ func (a adminTenants) Users() (all []admin.User) {
 // LiveKeys visits the keys under a tenant's prefix.
 func (a adminTenants) LiveKeys(ctx context.Context, t *placementpb.Tenant, visit func(*mvcc.Version)) error {
 	var v mvcc.Version
-	return a.scan(ctx, t, func(BackupSource) int64 { return math.MaxInt64 }, func(key, row []byte) error {
+	return a.scan(ctx, t, func() int64 { return math.MaxInt64 }, func(key, row []byte) error {
 		if err := cmp.Or(ctx.Err(), v.DecodeRow(key, row)); err != nil || v.Tombstone {
 			return err
 		}
@@ -106,8 +97,8 @@ func (a adminTenants) LiveKeys(ctx context.Context, t *placementpb.Tenant, visit
 
 // Unused reports whether a prefix has no version above its floor.
 func (a adminTenants) Unused(ctx context.Context, t *placementpb.Tenant) (bool, error) {
-	floor := func(source BackupSource) int64 {
-		tenants, all := source.Floors(router.Point{Revision: math.MaxInt64})
+	floor := func() int64 {
+		tenants, all := a.Backups.Floors(router.Point{Revision: math.MaxInt64})
 		return all.ByKey(tenants).Highest(t.Prefix, t.End())
 	}
 	found := errors.New("the prefix has a version")
@@ -119,12 +110,8 @@ func (a adminTenants) Unused(ctx context.Context, t *placementpb.Tenant) (bool, 
 }
 
 // scan visits the version rows under a tenant's prefix that a compaction at a floor keeps.
-func (a adminTenants) scan(ctx context.Context, t *placementpb.Tenant, floor func(BackupSource) int64, visit func(key, row []byte) error) error {
-	if a.storage == nil {
-		return errors.New("this server cannot scan a prefix")
-	}
-	source := a.storage.BackupSource()
-	_, pinned, err := source.Keyspace.PinSpan(ctx, source.LocalPin, t.Prefix, t.End(), func() int64 { return floor(source) })
+func (a adminTenants) scan(ctx context.Context, t *placementpb.Tenant, floor func() int64, visit func(key, row []byte) error) error {
+	_, pinned, err := a.Backups.Keyspace.PinSpan(ctx, a.Backups.LocalPin, t.Prefix, t.End(), floor)
 	if err != nil {
 		return err
 	}
@@ -133,32 +120,20 @@ func (a adminTenants) scan(ctx context.Context, t *placementpb.Tenant, floor fun
 }
 
 func (a adminTenants) Change(ctx context.Context, change *placementpb.TenantChange) error {
-	c, err := a.guard.who(ctx)
+	c, err := a.Guard.who(ctx)
 	if err == nil {
-		_, err = a.router.ChangeAuth(ctx, c.User, &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: change}})
+		_, err = a.Router.ChangeAuth(ctx, c.User, &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: change}})
 	}
 	return err
 }
 
-func (a adminTenants) Leases(ctx context.Context) ([]int64, error) {
-	return a.router.Leasing().List(ctx)
-}
-
 func (a adminTenants) Listed(ctx context.Context) (*placementpb.LeaseListed, error) {
-	return a.router.Leasing().Listed(ctx)
+	return a.Router.Leasing().Listed(ctx)
 }
 
 func (a adminTenants) Revoke(ctx context.Context, permit uint64, lease int64) error {
-	if err := a.router.Leasing().Revoke(ctx, permit, lease, nil); !errors.Is(err, mvcc.ErrLeaseNotFound) {
+	if err := a.Router.Leasing().Revoke(ctx, permit, lease, nil); !errors.Is(err, mvcc.ErrLeaseNotFound) {
 		return err
 	}
 	return nil
-}
-
-func (a adminTenants) Delete(ctx context.Context, permit uint64, r *pb.DeleteRangeRequest) (int64, error) {
-	res, err := a.router.Do(ctx, &mvcc.Request{DeleteRange: r, Permit: permit})
-	if err != nil {
-		return 0, err
-	}
-	return res.DeleteRange.Deleted, nil
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/internal/tenancy/departure"
+	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -19,20 +20,18 @@ import (
 // tenantBackups serves increments to the users of tenants. Each sees a cluster of its own, without users.
 type tenantBackups struct {
 	backups
-	guard     *Guard
-	clusterID uint64
-	turns     tenantTurns
+	turns tenantTurns
 }
 
-// forCaller implements admin.Config.TenantBackups.
+// forCaller implements admin.Config.Backups.
 func (b *tenantBackups) forCaller(ctx context.Context) (_ admin.Backups, clusterID uint64, _ error) {
-	c, err := b.guard.adminOrTenant(ctx)
+	c, err := b.Guard.adminOrTenant(ctx)
 	t := c.space.Tenant()
 	if err != nil || t == nil {
-		return nil, 0, toGRPC(err)
+		return b.backups, 0, toGRPC(err)
 	}
 	// No backup of the cluster, of a neighbour or from before an import may be continued.
-	return tenantBackup{b, c}, departure.ClusterID(b.clusterID, t), nil
+	return tenantBackup{b, c}, departure.ClusterID(b.ClusterID, t), nil
 }
 
 // tenantBackup is the admin.Backups of one caller.
@@ -50,7 +49,7 @@ func (tenantBackup) Auth(context.Context) (*placementpb.AuthSnapshot, error) {
 // checkAt rejects a revision, which the sequencer has just given, if the user had no access then (R16).
 func (b tenantBackup) checkAt(revision int64) error {
 	switch {
-	case b.all.guard.moved(&b.user):
+	case b.all.Guard.moved(&b.user):
 		return errLeftTenant
 	case revision < b.user.grantedAt():
 		return errGrantAhead
@@ -59,13 +58,13 @@ func (b tenantBackup) checkAt(revision int64) error {
 }
 
 // Pin fails, because a slow client would hold a pin in the engine, which all tenants share.
-func (tenantBackup) Pin(context.Context) (router.Point, mvcc.PinnedVersions, error) {
-	return router.Point{}, nil, status.Error(codes.FailedPrecondition, "hawser: a tenant's full backup is made from its snapshot; use a newer `hawser backup create`")
+func (tenantBackup) Pin(context.Context) (router.Point, retained.Floors, mvcc.PinnedVersions, error) {
+	return router.Point{}, nil, nil, status.Error(codes.FailedPrecondition, "hawser: a tenant's full backup is made from its snapshot; use a newer `hawser backup create`")
 }
 
 // Changes reads no history that the tenant has compacted.
-func (b tenantBackup) Changes(ctx context.Context, after int64, begin func(router.Point) error, visit func(*mvcc.Event) error) error {
-	t, keyspace := b.user.space.Tenant(), b.all.storage.BackupSource().Keyspace
+func (b tenantBackup) Changes(ctx context.Context, after int64, begin func(router.Point, retained.Floors) error, visit func(*mvcc.Event) error) error {
+	t, keyspace := b.user.space.Tenant(), b.all.Backups.Keyspace
 	end, err := b.all.turns.take(ctx, t.Id)
 	if err != nil {
 		return err
@@ -73,7 +72,7 @@ func (b tenantBackup) Changes(ctx context.Context, after int64, begin func(route
 	defer end()
 	span := rangepb.Span{Start: t.Prefix, End: t.End()}
 	at, pieces, err := keyspace.resolve(ctx, span)
-	if floor := b.all.guard.floorsFor(ctx, &b.user); floor != nil {
+	if floor := b.all.Guard.floorsFor(ctx, &b.user); floor != nil {
 		at.Compacted = max(at.Compacted, floor(span.Start, span.End))
 	}
 	switch err = cmp.Or(err, b.checkAt(at.Revision)); {
@@ -84,10 +83,10 @@ func (b tenantBackup) Changes(ctx context.Context, after int64, begin func(route
 	case after < max(at.Compacted, t.Created):
 		return mvcc.ErrCompacted
 	}
-	if err := begin(at); err != nil {
+	if err := begin(at, nil); err != nil {
 		return err
 	}
-	space := b.all.guard.newestSpace(&b.user)
+	space := b.all.Guard.newestSpace(&b.user)
 	return keyspace.changes(ctx, span, pieces, after, at.Revision, func(stored *mvcc.Event) error {
 		e, kv := *stored, stored.Kv
 		key, visible := space.Key(kv.Key)

@@ -45,7 +45,7 @@ func (g *Guard) checkFence(ctx context.Context, c *caller) error {
 
 // checkLeaseFence keeps root from revoking a lease of a fenced tenant.
 func (c *caller) checkLeaseFence(ctx context.Context, leases router.Leasing, id int64) error {
-	tenants := tenantsOf(c.view)
+	tenants := c.view.Tenants()
 	if !slices.ContainsFunc(tenants.All(), departure.Fenced) {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (c *caller) checkLeaseFence(ctx context.Context, leases router.Leasing, id 
 // any change of the users makes its permit stale.
 func requireUnshared(ctx context.Context, c caller) (caller, error) {
 	c.unshared = c.space.ID() == 0 && standby.WantsUnshared(ctx)
-	if c.unshared && tenantsOf(c.view).Len() > 0 {
+	if c.unshared && c.view.Tenants().Len() > 0 {
 		return c, standby.ErrHasTenants
 	}
 	return c, nil

@@ -34,7 +34,7 @@ func (c *caller) mayImport(txn *pb.TxnRequest) error {
 		return err
 	}
 	err := importmark.ErrOver
-	if t := soleTenant(tenantsOf(c.view), txn.Success); t.GetImport().GetLoading() {
+	if t := soleTenant(c.view.Tenants(), txn.Success); t.GetImport().GetLoading() {
 		err = cutover.Target(t).Check(txn)
 	}
 	if err != nil {

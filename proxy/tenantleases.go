@@ -26,7 +26,7 @@ func (c *caller) inOwnBlock(id int64) bool {
 
 // mayName keeps the tenants' blocks from the users outside all tenants, whether or not the lease exists.
 func (c *caller) mayName(id int64) error {
-	if tenantsOf(c.view).OfLease(id) != nil && isOutsider(c.view, c) {
+	if c.view.Tenants().OfLease(id) != nil && isOutsider(c.view, c) {
 		return errPermissionDenied
 	}
 	return nil
@@ -48,7 +48,7 @@ func (c *caller) sees(tenant uint64) bool {
 	if c.space.ID() != 0 {
 		return tenant == c.space.ID()
 	}
-	return tenantsOf(c.view).ByID(tenant) == nil || c.view.Admin(c.User) == nil
+	return c.view.Tenants().ByID(tenant) == nil || c.view.Admin(c.User) == nil
 }
 
 // mayRevoke checks the tenant of a lease. It asks the sequencer unless the id tells enough.
@@ -62,7 +62,7 @@ func (g *Guard) mayRevoke(ctx context.Context, leases router.Leasing, c *caller,
 	}
 	// Without a secret, all leases of tenants are in blocks. A new one makes the revoke's permit stale (R9).
 	hasSecret := func(t *placementpb.Tenant) bool { return len(t.LeaseSecret) > 0 }
-	if c.space.ID() == 0 && !slices.ContainsFunc(tenantsOf(c.view).All(), hasSecret) {
+	if c.space.ID() == 0 && !slices.ContainsFunc(c.view.Tenants().All(), hasSecret) {
 		return nil
 	}
 	l, err := leases.Get(ctx, placementpb.Unchecked, id, false)
@@ -75,7 +75,7 @@ func (g *Guard) mayRevoke(ctx context.Context, leases router.Leasing, c *caller,
 // mayAttach keeps the leases of a tenant's block to that tenant's keys, so its users need no check per key. The
 // keys of a tenant with a secret are exempt, because its wide ids are stored anywhere: mayLease checks those.
 func (c *caller) mayAttach(r *pb.PutRequest) error {
-	tenants := tenantsOf(c.view)
+	tenants := c.view.Tenants()
 	if holder := tenants.OfLease(r.Lease); holder != nil && !holder.Covers(r.Key, nil) && leaseowner.Presumed(tenants, r.Lease, r.Key) == 0 {
 		return errPermissionDenied
 	}
@@ -88,7 +88,7 @@ func (c *caller) newLeaseID() int64 {
 		return 1 + rand.Int64N(placementpb.TenantLeaseIDs-1)
 	}
 	for {
-		if id := rand.Int64(); id != 0 && tenantsOf(c.view).OfLease(id) == nil {
+		if id := rand.Int64(); id != 0 && c.view.Tenants().OfLease(id) == nil {
 			return id
 		}
 	}
@@ -110,7 +110,7 @@ func sameSpace(a, b tenant.Space) bool {
 
 // newestSpace returns the space of the caller's tenant with any secret that it has got since the check.
 func (g *Guard) newestSpace(c *caller) tenant.Space {
-	if t := tenantsOf(g.auth.View()).ByID(c.space.ID()); t != nil {
+	if t := g.auth.View().Tenants().ByID(c.space.ID()); t != nil {
 		return tenant.Of(t)
 	}
 	return c.space

@@ -17,10 +17,7 @@ var (
 // tenantMetrics exports at most two series for each existing tenant. It labels them by id, because
 // metrics need no login.
 type tenantMetrics struct {
-	guard *Guard
-	leads func() bool
-	// compacted returns the cluster's compacted revision, which may be above a tenant's floor.
-	compacted func() int64
+	*Config
 	// requests maps a tenant's id to an *atomic.Uint64.
 	requests sync.Map
 }
@@ -41,7 +38,7 @@ func (m *tenantMetrics) count(tenant uint64) {
 
 func (m *tenantMetrics) forgetRemoved() {
 	m.requests.Range(func(id, _ any) bool {
-		if tenantsOf(m.guard.auth.View()).ByID(id.(uint64)) == nil {
+		if m.Guard.auth.View().Tenants().ByID(id.(uint64)) == nil {
 			m.requests.Delete(id)
 		}
 		return true
@@ -53,18 +50,16 @@ func (*tenantMetrics) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (m *tenantMetrics) Collect(ch chan<- prometheus.Metric) {
-	tenants := tenantsOf(m.guard.auth.View())
+	tenants := m.Guard.auth.View().Tenants()
 	ch <- prometheus.MustNewConstMetric(descTenants, prometheus.GaugeValue, float64(tenants.Len()))
-	floors := m.guard.floors
-	reports := floors != nil && tenants != nil && m.leads()
+	reports := m.Meta.Leader() == m.MemberID
 	for _, t := range tenants.All() {
 		id := strconv.FormatUint(t.Id, 10)
 		if n, ok := m.requests.Load(t.Id); ok {
 			ch <- prometheus.MustNewConstMetric(descTenantRequests, prometheus.CounterValue, float64(n.(*atomic.Uint64).Load()), id)
 		}
 		if reports {
-			compacted := max(floors.Floor(tenants, t.Prefix, t.End()), m.compacted(), 0)
-			ch <- prometheus.MustNewConstMetric(descTenantCompacted, prometheus.GaugeValue, float64(compacted), id)
+			ch <- prometheus.MustNewConstMetric(descTenantCompacted, prometheus.GaugeValue, float64(m.compactedOf(tenants, t)), id)
 		}
 	}
 }

@@ -22,16 +22,7 @@ import (
 
 // This file has the guard's rules for tenants (R15). Package tenant translates.
 
-// TenantView is an AuthView that knows tenants.
-type TenantView interface {
-	Tenants() *placementpb.TenantSet
-	// TenantOf returns a user's tenant, or nil.
-	TenantOf(user string) *placementpb.Tenant
-	// UserID returns the id of a user who exists.
-	UserID(user string) uint64
-}
-
-// Floors is an Auth that knows the compacted revisions of tenants.
+// Floors are the compacted revisions of tenants.
 type Floors interface {
 	// Floor returns the highest floor in [start, end), or -1. An empty end is that of the keyspace.
 	Floor(tenants *placementpb.TenantSet, start, end []byte) int64
@@ -50,19 +41,7 @@ var (
 	errTenantBehind = status.Error(codes.Unavailable, "hawser: this server has not caught up with the creation of the tenant")
 )
 
-func tenantsOf(v AuthView) *placementpb.TenantSet {
-	if t, ok := v.(TenantView); ok {
-		return t.Tenants()
-	}
-	return nil
-}
-
-func spaceOf(v AuthView, user string) tenant.Space {
-	if t, ok := v.(TenantView); ok {
-		return tenant.Of(t.TenantOf(user))
-	}
-	return tenant.Space{}
-}
+func spaceOf(v AuthView, user string) tenant.Space { return tenant.Of(v.TenantOf(user)) }
 
 // principal names the caller for admission. The users of a tenant have one share between them.
 func (c *caller) principal() string {
@@ -101,12 +80,12 @@ func (g *Guard) moved(c *caller) bool {
 	if c.move != nil {
 		return now.GetId() != was.GetId() || !c.move.Covers(now)
 	}
-	return now.GetId() != was.GetId() || now.GetImport() != nil || now.GetCreated() != was.GetCreated() || !c.view.Enabled() && tenantsOf(v) != nil
+	return now.GetId() != was.GetId() || now.GetImport() != nil || now.GetCreated() != was.GetCreated() || !c.view.Enabled() && v.Tenants() != nil
 }
 
 // hasFloors reports whether some keys may be compacted further than the cluster.
 func (g *Guard) hasFloors(v AuthView) bool {
-	return g.floors != nil && (tenantsOf(v) != nil || g.floors.FloorRemains())
+	return v.Tenants() != nil || g.auth.FloorRemains()
 }
 
 // floorsFor returns the floors that bind a caller, or nil if there are none. A standby and a backup
@@ -115,7 +94,7 @@ func (g *Guard) floorsFor(ctx context.Context, c *caller) func(start, end []byte
 	if !g.hasFloors(c.view) {
 		return nil
 	}
-	floors, tenants := g.floors, tenantsOf(c.view)
+	floors, tenants := g.auth, c.view.Tenants()
 	if !standby.FromFollower(ctx) || c.view.Admin(c.User) != nil {
 		return func(start, end []byte) int64 { return floors.Floor(tenants, start, end) }
 	}
@@ -132,12 +111,12 @@ func (s *kvServer) aboveFloors(ctx context.Context, c *caller, req *mvcc.Request
 	if !tenant.NamesRevision(req) {
 		return req, nil
 	}
-	floor := s.guard.floorsFor(ctx, c)
+	floor := s.Guard.floorsFor(ctx, c)
 	if floor == nil {
 		return req, nil
 	}
 	if !req.IsSerializable() {
-		if _, err := s.router.Confirm(ctx, s.guard.permit(c, true)); err != nil {
+		if _, err := s.Router.Confirm(ctx, s.Guard.permit(c, true)); err != nil {
 			return nil, err
 		}
 	}
@@ -151,7 +130,7 @@ func (s *kvServer) streamAfterCreation(space tenant.Space, stored *pb.RangeReque
 	if t == nil {
 		return nil
 	}
-	if s.forward.standby.State().Mode != standby.Primary && s.router.LocalRevision() < t.Created {
+	if s.Standby.State().Mode != standby.Primary && s.Router.LocalRevision() < t.Created {
 		return tenant.ErrBehind
 	}
 	stored.Serializable = false
@@ -160,26 +139,20 @@ func (s *kvServer) streamAfterCreation(space tenant.Space, stored *pb.RangeReque
 
 // describeTenant replaces the sizes of a status with those of the caller's tenant.
 func (s *maintenanceServer) describeTenant(ctx context.Context, t *placementpb.Tenant, resp *pb.StatusResponse) (err error) {
-	leave, err := s.gate.enterLease(ctx, s.guard, admission.Read)
+	leave, err := s.gate.enterLease(ctx, admission.Read)
 	if err != nil {
 		return err
 	}
 	defer leave(&err)
-	resp.DbSize = 0
-	if s.inspector != nil {
-		usage, err := s.inspector.Usage(ctx, &adminpb.UsageRequest{Prefix: t.Prefix})
-		if err != nil {
-			return err
-		}
-		resp.DbSize = usage.GetRoot().GetBytes()
+	usage, err := s.Inspector.Usage(ctx, &adminpb.UsageRequest{Prefix: t.Prefix})
+	if err != nil {
+		return err
 	}
-	resp.DbSize = max(resp.DbSize, 1) // etcdctl divides by it
+	resp.DbSize = max(usage.GetRoot().GetBytes(), 1) // etcdctl divides by it
 	resp.DbSizeInUse = resp.DbSize
-	if s.policy != nil {
-		policy := s.policy.Current()
-		if at := policy.QuotaOf(t.Prefix); at >= 0 && policy.Quotas[at].GetBytes() > 0 {
-			resp.DbSizeQuota = policy.Quotas[at].GetBytes()
-		}
+	policy := s.Policy.Current()
+	if at := policy.QuotaOf(t.Prefix); at >= 0 && policy.Quotas[at].GetBytes() > 0 {
+		resp.DbSizeQuota = policy.Quotas[at].GetBytes()
 	}
 	return nil
 }
@@ -212,7 +185,7 @@ var tenantMethods = map[string]bool{
 }
 
 func (g *Guard) checkTenantMethod(ctx context.Context, method string) error {
-	if tenantsOf(g.auth.View()) == nil || tenantMethods[method] {
+	if g.auth.View().Tenants() == nil || tenantMethods[method] {
 		return nil
 	}
 	if c, _ := g.who(ctx); c.space.ID() != 0 { // the handler reports a bad token

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/traffic"
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
@@ -31,8 +32,6 @@ func (v *tenancyView) Tenants() *placementpb.TenantSet {
 	}
 	return placementpb.NewTenantSet([]*placementpb.Tenant{v.tenant})
 }
-
-func (*tenancyView) UserID(string) uint64 { return 0 }
 
 func (v *tenancyView) TenantOf(user string) *placementpb.Tenant {
 	if user != v.member {
@@ -64,28 +63,33 @@ func TestUncheckedWatcherEndsWithItsStreamAtTheFirstTenant(t *testing.T) {
 	}
 }
 
-// snapshotAfter is a storage and its file. It calls during while it builds that.
+// snapshotAfter is a storage that calls during while it builds its file.
 type snapshotAfter struct {
-	SnapshotFile
+	Storage
+	file   closingFile
 	during func()
+}
+
+type closingFile struct {
+	SnapshotFile
 	closed bool
 }
 
 func (s *snapshotAfter) SaveTenantSnapshot(context.Context, uint64, func()) (SnapshotFile, error) {
 	s.during()
-	return s, nil
+	return &s.file, nil
 }
 
-func (s *snapshotAfter) Close() error { s.closed = true; return nil }
+func (f *closingFile) Close() error { f.closed = true; return nil }
 
 // A snapshot may wait long for its turn, and then has the writes of that later time.
 func TestUserWhoLeavesGetsNoSnapshot(t *testing.T) {
 	for member, want := range map[string]error{"a": nil, "successor": errLeftTenant} {
 		state := &states{view: &tenancyView{tenant: someTenant, member: "a"}}
 		storage := &snapshotAfter{during: func() { state.view = &tenancyView{tenant: someTenant, member: member} }}
-		_, err := tenantSnapshots{storage, &snapshotTurns{}, NewGuard(state, nil, false), state.caller("a")}.SaveSnapshot(t.Context(), nil)
-		if !errors.Is(err, want) || storage.closed != (want != nil) {
-			t.Errorf("the tenant's user becomes %s: %v, file closed: %v", member, err, storage.closed)
+		_, err := tenantSnapshots{storage, &tenantTurns{}, NewGuard(state, nil, false), state.caller("a")}.SaveSnapshot(t.Context(), nil)
+		if !errors.Is(err, want) || storage.file.closed != (want != nil) {
+			t.Errorf("the tenant's user becomes %s: %v, file closed: %v", member, err, storage.file.closed)
 		}
 	}
 }
@@ -93,7 +97,7 @@ func TestUserWhoLeavesGetsNoSnapshot(t *testing.T) {
 // A file takes disk space until its client has read it, which may be never.
 func TestTenantHoldsOneSnapshotAtATime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var turns snapshotTurns
+		var turns tenantTurns
 		built := 0
 		save := func(ctx context.Context, tenant uint64) (SnapshotFile, error) {
 			state := &states{view: &tenancyView{tenant: &placementpb.Tenant{Id: tenant}, member: "a"}}
@@ -118,7 +122,8 @@ func TestTenantHoldsOneSnapshotAtATime(t *testing.T) {
 // acceptingStream takes every packed response.
 type acceptingStream struct{ pb.Watch_WatchServer }
 
-func (acceptingStream) SendMsg(any) error { return nil }
+func (acceptingStream) SendMsg(any) error        { return nil }
+func (acceptingStream) Context() context.Context { return context.Background() }
 
 func TestPackedEventsOfATenantNeedACurrentPermission(t *testing.T) {
 	for _, c := range []struct {
@@ -126,7 +131,7 @@ func TestPackedEventsOfATenantNeedACurrentPermission(t *testing.T) {
 		want      error
 	}{{"u", "/a/k", errLostPermission}, {"u", "/a", nil}, {"u", "/b", nil}, {"/", "/a/k", nil}, {"root", "/a/k", nil}} {
 		state := &states{view: &tenancyView{}}
-		stream := &boundStream{Watch_WatchServer: acceptingStream{}, guard: NewGuard(state, nil, false)}
+		stream := &boundStream{Watch_WatchServer: acceptingStream{}, sampler: traffic.NewSampler(time.Now()), guard: NewGuard(state, nil, false)}
 		events, err := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{Key: []byte(c.key)}}}})
 		if err := errors.Join(err, stream.bind(state.caller(c.user))); err != nil {
 			t.Fatal(err)

@@ -7,18 +7,14 @@ import (
 	"github.com/hawser-kv/hawser/internal/timing/turn"
 )
 
-// TenantSnapshotter is a Storage that serves the Snapshot stream to the users of tenants.
-type TenantSnapshotter interface {
-	// SaveTenantSnapshot is SaveSnapshot for the keys and leases of one tenant, as it sees them.
-	SaveTenantSnapshot(ctx context.Context, tenant uint64, pause func()) (SnapshotFile, error)
-}
-
-// tenantSnapshots is the Snapshotter of a tenant's user.
+// tenantSnapshots saves the snapshots of a tenant's user.
 type tenantSnapshots struct {
-	storage TenantSnapshotter
-	turns   *snapshotTurns
-	guard   *Guard
-	user    caller
+	storage Storage
+	// turns lets each tenant have one snapshot at a time on a server. A file takes disk space until
+	// it is read, and each one that waits to be built delays everybody's.
+	turns *tenantTurns
+	guard *Guard
+	user  caller
 }
 
 // SaveSnapshot fails if the user has left meanwhile, because the file may have later writes.
@@ -38,10 +34,6 @@ func (s tenantSnapshots) SaveSnapshot(ctx context.Context, pause func()) (Snapsh
 	}
 	return fileInTurn{file, end}, nil
 }
-
-// snapshotTurns lets each tenant have one snapshot at a time on a server. A file takes disk space until
-// it is read, and each one that waits to be built delays everybody's.
-type snapshotTurns = tenantTurns
 
 // tenantTurns lets each tenant make one call of a kind at a time, in the order of arrival. The zero value is
 // ready for use.

@@ -25,8 +25,7 @@ var errLostPermission = status.Error(codes.PermissionDenied, "hawser: the user m
 // first watcher. It translates the events, and ends when the user's tenant changes (R15).
 type boundStream struct {
 	pb.Watch_WatchServer
-	guard *Guard
-	// sampler may be nil.
+	guard   *Guard
 	sampler *traffic.Sampler
 	// unshared is set if the stream has standby.UnsharedHeader.
 	unshared bool
@@ -39,9 +38,6 @@ type boundStream struct {
 
 // sampling returns that of the stream's owner, for events with stored keys.
 func (s *boundStream) sampling(owner *caller) sampling {
-	if s.sampler == nil {
-		return sampling{}
-	}
 	return sampling{sampler: s.sampler, ctx: s.Context(), user: owner.User}
 }
 
@@ -74,7 +70,7 @@ func (s *boundStream) checkFence() error {
 	case owner == nil:
 	case owner.space.ID() != 0:
 		return s.guard.checkFence(s.Context(), owner)
-	case s.unshared && tenantsOf(s.guard.auth.View()).Len() > 0:
+	case s.unshared && s.guard.auth.View().Tenants().Len() > 0:
 		return standby.ErrHasTenants
 	}
 	return nil
@@ -165,13 +161,13 @@ func (s *boundStream) prepare(events [][]byte) (err error) {
 
 // isOutsider reports whether there are tenants, and the caller is neither root nor a user of one.
 func isOutsider(v AuthView, c *caller) bool {
-	return c.space.ID() == 0 && tenantsOf(v) != nil && v.Admin(c.User) != nil
+	return c.space.ID() == 0 && v.Tenants() != nil && v.Admin(c.User) != nil
 }
 
 // mayReadTenants checks the events of tenants' keys against a user's current roles. For other keys, a
 // watcher outlives its permission (etcd/W20).
 func mayReadTenants(v AuthView, user string, r *pb.WatchResponse) error {
-	tenants := tenantsOf(v)
+	tenants := v.Tenants()
 	for _, e := range r.Events {
 		key := e.Kv.GetKey()
 		from := tenants.Overlapping(key, nil)

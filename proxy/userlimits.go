@@ -132,7 +132,7 @@ func (rs rates) spendEvents(bytes int) {
 // It looks them up after each pause, so a limit that is lifted ends the wait.
 func (rs rates) pace(ctx context.Context, l *userlimit.Limiter, c *caller, pauseOf func(*userlimit.Rate, time.Time) time.Duration) (rates, error) {
 	for {
-		if rs = rs[:0]; l == nil || c == nil || !l.LimitsRates() {
+		if rs = rs[:0]; c == nil || !l.LimitsRates() {
 			return rs, nil
 		}
 		var pause time.Duration
@@ -206,7 +206,7 @@ func (s *chargedStream) SendMsg(m any) (err error) {
 // watcherLimit returns the function by which a watcher asks for a place among those of its user and
 // its tenant, or nil if there is no user.
 func watcherLimit(ctx context.Context, l *userlimit.Limiter, c caller, log *refusalLog) func() (release func(), ok bool) {
-	if l == nil || c.User == "" {
+	if c.User == "" {
 		return nil
 	}
 	return func() (func(), bool) {

@@ -1,11 +1,9 @@
 package proxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
-	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -32,37 +30,34 @@ type WatchConfig struct {
 	// what this node knows.
 	Current func(ctx context.Context, permit uint64) (revision, compacted int64, err error)
 	// Known returns the newest revision that this node has heard of, if the sequencer tells it of every
-	// revision at once. A progress request then waits for no query. May be nil.
+	// revision at once. A progress request then waits for no query.
 	Known func() (revision int64, ok bool)
-	// Guard says who may watch what. nil: everybody everything.
+	// Guard says who may watch what.
 	Guard *Guard
-	// Admission spaces out the bursts of a tenant's events. May be nil.
+	// Admission spaces out the bursts of a tenant's events.
 	Admission *admission.Controller
-	// Limiter bounds the watchers of each user. May be nil.
+	// Limiter bounds the watchers of each user.
 	Limiter *userlimit.Limiter
-	// Logger is told of watchers that a limit refuses. May be nil.
+	// Logger is told of watchers that a limit refuses.
 	Logger *zap.Logger
 	// Previous reads the version of a key at a revision, for prev_kv.
 	Previous watch.PreviousReader
-	// PreviousVersions reads many at once. nil: PreviousBatch does.
+	// PreviousVersions reads many at once.
 	PreviousVersions watch.VersionsReader
-	// PreviousBatch reads those of one revision at once. May be nil.
-	PreviousBatch watch.BatchReader
 	// FillHeader completes a header that has its revision.
 	FillHeader func(*pb.ResponseHeader)
 	// FragmentBytes is the size from which a response is split for a watcher
 	// that asked for fragments (etcd/W14).
 	FragmentBytes int
-	// Responses bounds the memory of large responses. nil: they are bounded by what gRPC
-	// sends alone.
+	// Responses bounds the memory of large responses.
 	Responses *router.Responses
-	// Sent is told how many events a response had that was sent. May be nil.
+	// Sent is told how many events a response had that was sent.
 	Sent func(events int)
-	// Sampler is offered the events that are sent. May be nil.
+	// Sampler is offered the events that are sent.
 	Sampler *traffic.Sampler
-	// Standby ends streams at a load, a revision bump and a fence. May be nil.
+	// Standby ends streams at a load, a revision bump and a fence.
 	Standby *standby.Gate
-	// Router is required if tenants can move in (R19).
+	// Router reads for the tenants that move in (R19).
 	Router *router.Router
 	// Stopping is closed when the server drains: streams end then.
 	Stopping <-chan struct{}
@@ -78,16 +73,7 @@ type watchServer struct {
 
 // NewWatchServer returns etcd's Watch service.
 func NewWatchServer(cfg WatchConfig) pb.WatchServer {
-	if cfg.PreviousVersions == nil {
-		cfg.PreviousVersions = cfg.PreviousBatch.Versions()
-	}
-	if cfg.Guard == nil {
-		cfg.Guard = NewGuard(off{}, nil, false)
-	}
-	if cfg.Responses == nil {
-		cfg.Responses = router.NewResponses(math.MaxInt64 / 4)
-	}
-	return &watchServer{cfg: cfg, refusals: newRefusalLog(cmp.Or(cfg.Logger, zap.NewNop()))}
+	return &watchServer{cfg: cfg, refusals: newRefusalLog(cfg.Logger)}
 }
 
 // Watch serves one stream: the caller's goroutine sends, and others read and handle the requests.
@@ -224,9 +210,6 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 // requestKnownProgress asks for progress up to the node's own revision, as a member of etcd does. It
 // reports false if the sequencer must be asked instead.
 func (s *watchServer) requestKnownProgress(client *watch.Client) bool {
-	if s.cfg.Known == nil {
-		return false
-	}
 	revision, ok := s.cfg.Known()
 	if ok {
 		client.RequestProgress(revision)
@@ -297,7 +280,7 @@ func (s *watchServer) send(ctx, served context.Context, stream *boundStream, cli
 func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead *watch.ReadAhead, responses []*watch.Response) (rest []*watch.Response, err error) {
 	owner := stream.owner.Load()
 	n, heavy := nextBurst(responses)
-	if heavy && owner != nil && owner.space.ID() != 0 && s.cfg.Admission != nil {
+	if heavy && owner != nil && owner.space.ID() != 0 {
 		t, err := admitBurst(ctx, s.cfg.Admission, owner)
 		if err != nil {
 			return nil, err
@@ -375,7 +358,7 @@ func (s *watchServer) sendResponse(ctx context.Context, wr *pb.WatchResponse, fr
 	} else {
 		err = s.sendWhole(ctx, wr, send)
 	}
-	if err == nil && s.cfg.Sent != nil && len(wr.Events) > 0 {
+	if err == nil && len(wr.Events) > 0 {
 		s.cfg.Sent(len(wr.Events))
 	}
 	return err

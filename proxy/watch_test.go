@@ -58,7 +58,7 @@ func TestWatchGoesOnWhenTheClientHasNothingMoreToAsk(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	call := &watchCall{ctx: ctx, requests: make(chan *pb.WatchRequest, 1), responses: make(chan *pb.WatchResponse)}
-	server := NewWatchServer(WatchConfig{
+	server := newWatchServer(WatchConfig{
 		Service:    s,
 		Current:    func(context.Context, uint64) (int64, int64, error) { return 1, 0, nil },
 		FillHeader: func(*pb.ResponseHeader) {},

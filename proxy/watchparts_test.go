@@ -97,7 +97,7 @@ func (c watchCase) run(t *testing.T, open watchOpener) []*pb.WatchResponse {
 	previous := make([]byte, c.previousBytes)
 	_, addr := startServer(t, newBackend(t, router.Config{Responses: responses}), func(cfg *Config) {
 		cfg.Scratch = scratch.Space{Dir: t.TempDir()}
-		cfg.Watch = NewWatchServer(WatchConfig{
+		cfg.Watch = newWatchServer(WatchConfig{
 			Service: service, Responses: responses, FillHeader: func(*pb.ResponseHeader) {}, FragmentBytes: 10 << 20,
 			Current: func(context.Context, uint64) (int64, int64, error) { return current, -1, nil },
 			Previous: func(key []byte, _ int64) (*mvccpb.KeyValue, error) {
@@ -295,7 +295,7 @@ type relayServer struct {
 }
 
 func (s relayServer) Watch(stream pb.Watch_WatchServer) error {
-	w := relayedWatchers{server: s.watchServer, bound: &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard}}
+	w := relayedWatchers{server: s.watchServer, bound: &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard, sampler: s.cfg.Sampler}}
 	owner, err := s.cfg.Guard.who(stream.Context())
 	if err != nil {
 		return err

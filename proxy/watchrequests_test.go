@@ -38,7 +38,7 @@ func openLimitedStream(t *testing.T, requests int, limits watch.Limits) *queried
 	service.Start()
 	t.Cleanup(service.Stop)
 	service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
-	server := NewWatchServer(WatchConfig{
+	server := newWatchServer(WatchConfig{
 		Service:    service,
 		FillHeader: func(*pb.ResponseHeader) {},
 		Known:      func() (int64, bool) { return 1, s.known.Load() },

@@ -107,11 +107,11 @@ func (w *writeWork) txn(r *pb.TxnRequest, resp *pb.TxnResponse) {
 // chargeWork charges a caller's rate limits for a stored request that has run. scanner and res may be nil. What
 // a read has scanned counts also if it failed.
 func (s *kvServer) chargeWork(ctx context.Context, c *caller, req *mvcc.Request, scanner *admission.Scanner, res *mvcc.Result) {
-	if !s.limiter.LimitsRates() {
+	if !s.Limiter.LimitsRates() {
 		return
 	}
 	var room [2]*userlimit.Rate
-	rs := rates(room[:0]).with(s.limiter, c)
+	rs := rates(room[:0]).with(s.Limiter, c)
 	if len(rs) == 0 {
 		return
 	}
@@ -135,9 +135,9 @@ func (s *kvServer) chargeWork(ctx context.Context, c *caller, req *mvcc.Request,
 
 // measure adds the unknown parts of a write, with one read. If that fails, each counts as the largest request.
 func (s *kvServer) measure(ctx context.Context, w *writeWork) {
-	res, err := s.router.Do(ctx, &mvcc.Request{Txn: &pb.TxnRequest{Success: w.unknown}, Permit: placementpb.Unchecked})
+	res, err := s.Router.Do(ctx, &mvcc.Request{Txn: &pb.TxnRequest{Success: w.unknown}, Permit: placementpb.Unchecked})
 	if err != nil {
-		w.bytes += int64(len(w.unknown) * s.maxRequestBytes)
+		w.bytes += int64(len(w.unknown) * s.MaxRequestBytes)
 		return
 	}
 	for _, answer := range res.Txn.Responses {

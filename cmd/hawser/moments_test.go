@@ -26,9 +26,19 @@ func newDatedRig(t *testing.T) *datedRig {
 	r := new(datedRig)
 	r.marks.Store(new(revtime.Marks))
 	r.undoRig = newUndoRig(t, testcluster.Options{TuneServer: func(c *proxy.Config) {
-		c.RevisionTimes = func(context.Context, int64) ([]byte, error) { return r.marks.Load().Encode(), nil }
+		c.Cluster = markedCluster{c.Cluster, r}
 	}})
 	return r
+}
+
+// markedCluster dates revisions by the marks of a rig.
+type markedCluster struct {
+	proxy.Cluster
+	rig *datedRig
+}
+
+func (c markedCluster) RevisionTimes(context.Context, int64) ([]byte, error) {
+	return c.rig.marks.Load().Encode(), nil
 }
 
 var noon = time.Date(2026, 1, 31, 12, 0, 0, 0, time.UTC)

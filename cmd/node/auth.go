@@ -92,10 +92,7 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		}
 		return hash, v.Revision()
 	})
-	if signed, ok := tokens.(proxyauth.SecretTokens); ok {
-		c.Version.SignTokens(signed.UseSecret)
-	}
+	c.Version.SignTokens(tokens.UseSecret)
 	c.Auth.Ended = tokens.End
-	var state fullAuth = authCopy{c.Auth, &c.Floors, &c.gates.Moves}
-	return proxy.NewGuard(state, tokens, certNames)
+	return proxy.NewGuard(authCopy{c.Auth, &c.Floors, &c.gates.Moves}, tokens, certNames)
 }

@@ -40,9 +40,9 @@ func (c *Frontend) knownRevision() (revision int64, ok bool) {
 	return c.Router.LocalRevision(), !c.canScopeCuts()
 }
 
-// localLeases returns the leases in this node's replica of the meta group, if it has one that is
+// LocalLeases returns the leases in this node's replica of the meta group, if it has one that is
 // initialized.
-func (c *Core) localLeases() *placementpb.LeaseListed {
+func (c *Core) LocalLeases() *placementpb.LeaseListed {
 	if c.Meta.SecondHand() {
 		return nil
 	}

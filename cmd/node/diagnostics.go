@@ -22,9 +22,9 @@ import (
 // collectTimeout is how long another member may take, apart from its CPU profile.
 const collectTimeout = 30 * time.Second
 
-// diagnose implements proxy.Config.Diagnose.
-func (n *process) diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
-	c := n.front
+// Diagnose implements proxy.Cluster.
+func (p placementAdmin) Diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
+	n, c := p.process, p.front
 	if r.NodeId == 0 || r.NodeId == c.NodeID {
 		return n.collectDiagnostics(ctx, r.CpuSeconds), nil
 	}

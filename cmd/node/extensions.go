@@ -9,8 +9,6 @@ import (
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
-	"github.com/hawser-kv/hawser/proxy"
-	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -18,48 +16,8 @@ import (
 	"github.com/hawser-kv/hawser/range/store"
 )
 
-// A released interface cannot gain methods, so components accept values without the later ones. A server needs them
-// all, and passes its values as these types. A missing or misspelt method then does not compile.
-type (
-	fullAuth interface {
-		proxy.Auth
-		proxy.Floors
-		extension.MoveGates[proxy.Moves]
-	}
-	fullStorage interface {
-		proxy.Storage
-		proxy.BackupStorage
-		proxy.CompactionHasher
-		proxy.Snapshotter
-		proxy.TenantSnapshotter
-	}
-	fullAlarms interface {
-		proxy.Alarms
-		proxy.LaggingAlarms
-	}
-	fullPolicy interface {
-		proxy.Policy
-		extension.HistoryQuotas
-	}
-	fullPlacement interface {
-		admin.Placement
-		admin.BackupProgress
-		admin.FollowProgress
-		admin.RangeChecker
-	}
-	fullFollower interface {
-		admin.Follower
-		admin.FollowChecker
-		extension.TenantFollowers[admin.Follower]
-	}
-)
-
-// The same holds for the values that reach a component in other ways.
+// A released interface cannot gain methods, so components accept values without the later ones. A server needs them all.
 var (
-	_ proxy.TenantView                     = authView{}
-	_ extension.AccessView[proxy.AuthView] = authView{}
-	_ extension.GrantView                  = authView{}
-
 	_ extension.TenantCompactions = (*client.Client)(nil)
 	_ extension.UserLeases        = (*client.Client)(nil)
 	_ client.Prober               = (*placementremote.Link)(nil)

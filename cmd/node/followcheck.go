@@ -19,7 +19,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
-	"github.com/hawser-kv/hawser/proxy/auth"
 )
 
 // sampleUser is the name in the token with which a check tries the source's JWT keys. It is nobody's, so
@@ -143,7 +142,7 @@ func (c followChecker) cluster() preflight.Cluster {
 		AutoCompaction: cfg.AutoCompactionWindow > 0 || cfg.AutoCompactionRevisions > 0,
 		Policies:       preflight.Policies{ScheduledBackups: c.front.backupPolicy().URL != ""},
 	}
-	if _, ownSecret := c.process.tokens.(auth.SecretTokens); !ownSecret {
+	if c.process.tokens.Portable() {
 		own.SampleToken, _ = c.process.tokens.Assign(sampleUser, 1) // There is none without a private key.
 	}
 	own.Tenant, own.Revision = c.tenant != nil, c.front.Router.LocalRevision()

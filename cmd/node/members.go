@@ -11,7 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
@@ -27,17 +26,10 @@ type members struct {
 	canListen func() error
 }
 
-// Members implements proxy.Members.
-func (m *members) Members(ctx context.Context, linearizable bool) ([]proxy.Member, error) {
-	list := m.List()
-	if linearizable {
-		res, err := ask(ctx, func(done func(*placementpb.NodeResult, error)) func() { return m.client.Register(nil, done) })
-		if err != nil {
-			return nil, err
-		}
-		list = res.Nodes
-	}
-	return proxy.MembersOf(list), nil
+// Current implements proxy.Members.
+func (m *members) Current(ctx context.Context) (*placementpb.NodeList, error) {
+	res, err := ask(ctx, func(done func(*placementpb.NodeResult, error)) func() { return m.client.Register(nil, done) })
+	return res.GetNodes(), err
 }
 
 // Change implements proxy.Members.

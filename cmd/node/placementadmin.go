@@ -2,16 +2,39 @@ package node
 
 import (
 	"context"
+	"iter"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/remote"
 )
 
-// placementAdmin implements admin.Placement.
-type placementAdmin struct{ front *Frontend }
+// placementAdmin implements proxy.Cluster.
+type placementAdmin struct {
+	front   *Frontend
+	process *process
+}
+
+func (p placementAdmin) Now() time.Time               { return p.front.clock.Now() }
+func (p placementAdmin) ContactLost() context.Context { return p.front.Meta.contact.WhenLost() }
+func (p placementAdmin) Stalled() error               { return p.front.ownStall() }
+func (p placementAdmin) Awaited() string              { return p.front.awaited() }
+
+func (p placementAdmin) NodeLoads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
+	return p.front.NodeLoads(ctx)
+}
+
+func (p placementAdmin) OpenMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus] {
+	return p.front.openMoves()
+}
+
+func (p placementAdmin) TransferLeader(ctx context.Context, rangeID, node uint64) error {
+	return remote.Leaders{Ranges: p.front.Keyspace.Ranges}.Transfer(ctx, rangeID, node)
+}
 
 func (p placementAdmin) Ask(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
 	if rejected := p.rejectBackupSettings(r.Settings); rejected != nil {
@@ -21,8 +44,6 @@ func (p placementAdmin) Ask(ctx context.Context, r *placementpb.PlacementRequest
 		return p.front.Client.Placement(r, done)
 	})
 }
-
-func (p placementAdmin) Nodes() *placementpb.NodeList { return p.front.Members.List() }
 
 func (p placementAdmin) MetaVoters() []uint64 { return p.front.Meta.VoterNodes() }
 

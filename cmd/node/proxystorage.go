@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/internal/risk"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -27,10 +28,8 @@ func (p *Proxy) services() ownServices {
 		place.Start(p.tasks, p.log)
 	}
 	return ownServices{
-		Meta: proxyMeta{&p.front.Meta, p}, Storage: proxyStorage{p}, Replicas: noReplicas{}, Stats: p.front.watchStats,
+		Meta: proxyMeta{&p.front.Meta, p}, Storage: proxyStorage{p},
 		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(nil), Scratch: place.forResponses(p.log),
-		LocalRead: func() error { return nil }, // a restart would not bring the cluster back
-		Leases:    func() *placementpb.LeaseListed { return nil },
 	}
 }
 
@@ -45,13 +44,6 @@ func (m proxyMeta) Indexes() (committed, applied uint64) {
 	return d.Committed, d.Applied
 }
 
-// noReplicas is the proxy.Replicas of a standalone proxy.
-type noReplicas struct{}
-
-func (noReplicas) Info(uint64, *adminpb.RangeInfo)                {}
-func (noReplicas) Raft(context.Context, uint64) *adminpb.RaftInfo { return nil }
-func (noReplicas) Loaded() []uint64                               { return nil }
-
 // proxyStorage is the proxy.Storage of a standalone proxy. Its sizes are those of the sequencer's node.
 type proxyStorage struct{ p *Proxy }
 
@@ -60,12 +52,26 @@ func (s proxyStorage) Size() (total, inUse int64) {
 	return d.DbSize, d.DbSizeInUse
 }
 
-func (proxyStorage) LiveKeys() int64                            { return 0 }
-func (proxyStorage) LowSpace() bool                             { return false }
-func (proxyStorage) Damaged() (ranges []uint64, outside bool)   { return nil, false }
-func (proxyStorage) WaitCompacted(context.Context, int64) error { return nil }
+func (proxyStorage) LiveKeys() int64                                  { return 0 }
+func (proxyStorage) LowSpace() bool                                   { return false }
+func (proxyStorage) Damaged() (ranges []uint64, outside bool)         { return nil, false }
+func (proxyStorage) WaitCompacted(context.Context, int64) error       { return nil }
+func (proxyStorage) AwaitFloors(context.Context, gc.Thresholds) error { return nil }
+func (proxyStorage) Info(uint64, *adminpb.RangeInfo)                  {}
+func (proxyStorage) Raft(context.Context, uint64) *adminpb.RaftInfo   { return nil }
+func (proxyStorage) Loaded() []uint64                                 { return nil }
+func (proxyStorage) BusiestRanges() []uint64                          { return nil }
+func (proxyStorage) LocalLeases() *placementpb.LeaseListed            { return nil }
+func (proxyStorage) Await(context.Context, int64) error               { return nil }
+func (s proxyStorage) Stats() proxy.Stats                             { return s.p.front.watchStats() }
 
-func (s proxyStorage) BackupSource() proxy.BackupSource { return s.p.front.BackupSource() }
+// ProbeRead always succeeds, because a restart would not bring the cluster back.
+func (proxyStorage) ProbeRead() error { return nil }
+
+func (s proxyStorage) Status(_ context.Context, revision int64) (index, applied uint64, behind bool) {
+	d := s.p.cluster.Description()
+	return d.Committed + uint64(revision), d.Applied + uint64(revision), false
+}
 
 func (proxyStorage) Defragment(context.Context) error {
 	return status.Error(codes.FailedPrecondition, "hawser: a proxy has no storage to defragment; send the request to the members (etcdctl defrag --cluster)")

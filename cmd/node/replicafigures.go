@@ -21,7 +21,7 @@ func replicasOf(c *Core) localReplicas {
 	return localReplicas{c.Ranges, c.Statistics.Monitor, &c.Integrity.Scrub, c.log}
 }
 
-// Info implements proxy.Replicas.
+// Info implements proxy.Storage.
 func (r localReplicas) Info(id uint64, info *adminpb.RangeInfo) {
 	r.Host.Info(id, info)
 	if info.Desc == nil {

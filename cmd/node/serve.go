@@ -11,27 +11,32 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/version"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/inspect"
-	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // ownServices are the parts of proxy.Config in which a member and a standalone proxy differ.
 type ownServices struct {
-	Meta          proxy.Meta
-	Storage       fullStorage
-	Replicas      proxy.Replicas
-	Readiness     proxy.Readiness
-	Inspector     *inspect.Inspector
-	QuotaBytes    int64
-	Stats         func() proxy.Stats
-	BusiestRanges func() []uint64
-	LocalRead     func() error
-	AwaitFloors   func(context.Context, gc.Thresholds) error
-	Leases        func() *placementpb.LeaseListed
-	Scratch       scratch.Space
+	Meta       proxy.Meta
+	Storage    proxy.Storage
+	Inspector  *inspect.Inspector
+	QuotaBytes int64
+	Scratch    scratch.Space
+}
+
+// memberStorage is the proxy.Storage of a member.
+type memberStorage struct {
+	*Core
+	admin.Replicas
+	proxy.Readiness
+}
+
+func (s memberStorage) ProbeRead() error { return s.engine.ProbeRead(keys.Node("founding")) }
+
+func (s memberStorage) AwaitFloors(ctx context.Context, floors gc.Thresholds) error {
+	return compacting{s.Core}.awaitFloors(ctx, floors)
 }
 
 // services returns what a member's data adds to etcd's services.
@@ -39,10 +44,8 @@ func (n *Node) services() ownServices {
 	c := n.core
 	c.Statistics.inspector = n.startInspector(c.measure)
 	return ownServices{
-		Meta: &c.Meta, Storage: c, Replicas: replicasOf(c), Stats: c.Stats, BusiestRanges: c.busiestRanges,
-		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Inspector: c.Statistics.inspector, Readiness: readiness{c},
-		LocalRead: func() error { return c.engine.ProbeRead(keys.Node("founding")) },
-		Leases:    c.localLeases, AwaitFloors: compacting{c}.awaitFloors, Scratch: c.scratch.forResponses(c.log),
+		Meta: &c.Meta, Storage: memberStorage{c, replicasOf(c), readiness{c}}, Inspector: c.Statistics.inspector,
+		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Scratch: c.scratch.forResponses(c.log),
 	}
 }
 
@@ -50,7 +53,7 @@ func (n *Node) services() ownServices {
 func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 	c := n.front
 	keepaliveInterval, keepaliveTimeout := n.cfg.ServerKeepalive()
-	var debug http.Handler
+	debug := http.NotFoundHandler()
 	if n.cfg.EnablePprof {
 		debug = http.HandlerFunc(serveProfile)
 		enableMutexProfile()
@@ -59,7 +62,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Guard: n.guard, Passwords: n.passwords,
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
 		Version: version.Get().Version, ClusterVersion: &c.Version,
-		Policy: fullPolicy(c.Policy), Limiter: &c.Policy.Limiter, History: c.Policy.History.Cluster,
+		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.History.Cluster,
 		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
 			Service: c.Watch, Router: c.Router, Current: c.currentOrLocal, Known: c.knownRevision, Guard: n.guard, Limiter: &c.Policy.Limiter, Logger: n.log,
@@ -74,26 +77,17 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 			Standby:          c.Standby.Gate,
 			Stopping:         n.draining,
 		}),
-		Meta: own.Meta, Storage: own.Storage, Replicas: own.Replicas, Stats: own.Stats, BusiestRanges: own.BusiestRanges,
-		AwaitFloors: own.AwaitFloors, Scratch: own.Scratch,
-		QuotaBytes: own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
-		Alarms: fullAlarms(c.Alarms), Awaited: c.awaited, Metrics: n.metrics, Ready: ready, Now: c.clock.Now,
-		RevisionTimes: c.revisionTimes,
-		BackupState:   c.BackupProgress.State,
-		Follower:      fullFollower(followChecker{followCalls{front: c, stopping: n.draining}, n}),
-		OpenMoves:     c.openMoves(),
-		Placement:     fullPlacement(placementAdmin{c}), NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Keyspace.Ranges}.Transfer,
-		MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps,
-		MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,
-		KeepaliveMinTime:     n.cfg.GRPCKeepAliveMinTime,
-		KeepaliveInterval:    keepaliveInterval, KeepaliveTimeout: keepaliveTimeout,
-		RequestTimeout: 5*time.Second + 2*n.cfg.ElectionTimeout, ElectionTimeout: n.cfg.ElectionTimeout,
-		ExtensiveMetrics: n.cfg.Metrics == "extensive", SlowRequest: n.cfg.WarningUnaryRequestDuration,
-		NoGateway: n.cfg.NoGRPCGateway, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist, Debug: debug,
-		NoConsole: n.cfg.NoConsole, Diagnose: n.diagnose,
-		Stalled:  c.ownStall,
-		Fallback: proxy.Fallback{Lost: c.Meta.contact.WhenLost, Listed: own.Leases},
-		Logger:   n.log,
+		Meta: own.Meta, Storage: own.Storage, Inspector: own.Inspector, Alarms: c.Alarms, Backups: c.BackupSource(),
+		Cluster: placementAdmin{c, n}, Follower: followChecker{followCalls{front: c, stopping: n.draining}, n},
+		Metrics: n.metrics, Logger: n.log, Ready: ready, Debug: debug,
+		Settings: proxy.Settings{
+			QuotaBytes: own.QuotaBytes, Scratch: own.Scratch,
+			MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps, MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,
+			KeepaliveMinTime: n.cfg.GRPCKeepAliveMinTime, KeepaliveInterval: keepaliveInterval, KeepaliveTimeout: keepaliveTimeout,
+			RequestTimeout: 5*time.Second + 2*n.cfg.ElectionTimeout, ElectionTimeout: n.cfg.ElectionTimeout,
+			ExtensiveMetrics: n.cfg.Metrics == "extensive", SlowRequest: n.cfg.WarningUnaryRequestDuration,
+			NoGateway: n.cfg.NoGRPCGateway, NoConsole: n.cfg.NoConsole, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist,
+		},
 	}
 	if err := configureObservers(&sc, &n.cfg.Config); err != nil {
 		return err

@@ -4,8 +4,8 @@ import (
 	"github.com/hawser-kv/hawser/proxy"
 )
 
-// busiestRanges returns the ranges that have metrics of their own.
-func (c *Core) busiestRanges() []uint64 {
+// BusiestRanges returns the ranges that have metrics of their own.
+func (c *Core) BusiestRanges() []uint64 {
 	if c.measures == nil {
 		return nil
 	}

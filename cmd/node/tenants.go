@@ -14,7 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
-// SaveTenantSnapshot implements proxy.TenantSnapshotter.
+// SaveTenantSnapshot implements proxy.Storage.
 func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) (proxy.SnapshotFile, error) {
 	file, err := c.saver.SaveTenant(ctx, export.Tenant{
 		ID: id,

@@ -8,39 +8,9 @@ package extension
 import (
 	"context"
 
-	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-)
-
-// Extensions for package proxy.
-type (
-	// MoveGates is an Auth that has the gates of the tenants that move in (R19).
-	MoveGates[Moves any] interface{ Moves() *Moves }
-	// AccessView is an AuthView that can tell that a user and its roles are as in an earlier one.
-	AccessView[View any] interface {
-		SameAccess(earlier View, user string) bool
-	}
-	// GrantView is an AuthView that knows the revision of a user's newest grant (R16).
-	GrantView interface{ GrantedAt(user string) int64 }
-	// HistoryQuotas is a Policy that may have to admit puts although no prefix has a quota.
-	HistoryQuotas interface{ HasHistoryQuotas() bool }
-)
-
-// Extensions for package admin.
-type (
-	// Floored is Backups, or a pin of theirs, that knows how much history it has of each tenant.
-	Floored[Point any] interface{ Floors(Point) retained.Floors }
-	// LeaseLister is Tenants that can tell whose each lease is.
-	LeaseLister interface {
-		Listed(context.Context) (*placementpb.LeaseListed, error)
-	}
-	// TenantFollowers is a Follower that has another for each tenant's move.
-	TenantFollowers[Follower any] interface {
-		ForTenant(*adminpb.MoveRequest) Follower
-	}
 )
 
 // Extensions for packages router and proxy/remote.

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -12,8 +13,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
+	"github.com/hawser-kv/hawser/internal/tenancy/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -40,10 +41,10 @@ var errUsersNewer = errors.New("the users are newer than the backup's revision")
 
 // Backups is what the Backup stream reads.
 type Backups interface {
-	// Pin pins all versions that are not compacted, at the current revision.
-	Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, error)
-	// Changes calls begin with the current revision, then visits the events from after to there.
-	Changes(ctx context.Context, after int64, begin func(router.Point) error, visit func(*mvcc.Event) error) error
+	// Pin pins all versions that are not compacted, at the current revision, and returns the floors that it has used.
+	Pin(ctx context.Context) (router.Point, retained.Floors, mvcc.PinnedVersions, error)
+	// Changes calls begin with the current revision and its floors, then visits the events from after to there.
+	Changes(ctx context.Context, after int64, begin func(router.Point, retained.Floors) error, visit func(*mvcc.Event) error) error
 	// Auth returns a state of authentication that has every change acknowledged before the call.
 	Auth(ctx context.Context) (*placementpb.AuthSnapshot, error)
 	// Pacer returns the function that one backup calls between its messages, to give way to clients.
@@ -51,54 +52,33 @@ type Backups interface {
 }
 
 // backupService streams backups.
-type backupService struct {
-	access    Access
-	backups   Backups
-	clusterID uint64
-	draining  <-chan struct{}
-	now       func() time.Time
-	// tenants is Config.TenantBackups.
-	tenants func(context.Context) (Backups, uint64, error)
-}
-
-// ofTenant is Config.TenantBackups, on any server.
-func (s *backupService) ofTenant(ctx context.Context) (_ Backups, clusterID uint64, _ error) {
-	if s.tenants == nil {
-		return nil, 0, s.access.CheckRoot(ctx)
-	}
-	return s.tenants(ctx)
-}
+type backupService struct{ *cluster }
 
 // Backup streams all versions, or the changes after a revision: of the cluster, or of the caller's tenant.
 func (s *backupService) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_BackupServer) error {
-	backups, clusterID, err := s.ofTenant(stream.Context())
-	if backups == nil {
-		backups, clusterID = s.backups, s.clusterID
-	}
+	backups, tenantClusterID, err := s.Backups(stream.Context())
 	switch {
 	case err != nil:
 		return err
-	case backups == nil:
-		return status.Error(codes.Unimplemented, "hawser: this server serves no backups; ask another one")
 	case r.AfterRevision < 0:
 		return status.Error(codes.InvalidArgument, "hawser: after_revision must not be negative")
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
-	out := &backupStream{Backups: backups, ctx: ctx, stream: stream, clusterID: clusterID, now: s.now, pause: backups.Pacer()}
+	out := &backupStream{Backups: backups, ctx: ctx, stream: stream, clusterID: cmp.Or(tenantClusterID, s.ClusterID), now: s.Cluster.Now, pause: backups.Pacer()}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	defer cancel(nil)
-	heartbeats.Go(func() { cancel(out.sendHeartbeats(s.draining)) })
+	heartbeats.Go(func() { cancel(out.sendHeartbeats(s.Draining)) })
 	err = out.sendAfter(r.AfterRevision)
 	switch {
 	case err == nil:
 		return out.send(&adminpb.BackupResponse{Versions: out.chunk})
 	case ctx.Err() != nil:
-		return s.access.Status(context.Cause(ctx))
+		return s.Access.Status(context.Cause(ctx))
 	case errors.Is(err, remote.ErrSourceLost):
 		return status.Errorf(codes.Unavailable, "hawser: %v; try again", err)
 	}
-	return s.access.Status(err)
+	return s.Access.Status(err)
 }
 
 // backupStream sends one backup.
@@ -169,12 +149,11 @@ func grantsAfter(auth *placementpb.AuthSnapshot, revision int64) bool {
 }
 
 // sendHeader returns errUsersNewer only while restarts remain. After that, the restore judges the dates.
-// The stream has all history from complete on, whatever the floors of source, which may be nil.
-func (b *backupStream) sendHeader(at router.Point, source extension.Floored[router.Point], complete int64) error {
-	header := &adminpb.BackupHeader{ClusterId: b.clusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: b.now().UnixNano()}
-	if source != nil {
-		floors := source.Floors(at)
-		header.Floors, header.Compacted = floors, min(floors.Highest(at.Compacted), complete)
+// The stream has all history from complete on, whatever the floors.
+func (b *backupStream) sendHeader(at router.Point, floors retained.Floors, complete int64) error {
+	header := &adminpb.BackupHeader{
+		ClusterId: b.clusterID, Revision: at.Revision, UnixNanos: b.now().UnixNano(),
+		Floors: floors, Compacted: min(floors.Highest(at.Compacted), complete),
 	}
 	auth, err := b.Auth(b.ctx)
 	if err == nil && b.restarts < backupRestarts && grantsAfter(auth, at.Revision) {
@@ -190,14 +169,12 @@ func (b *backupStream) sendHeader(at router.Point, source extension.Floored[rout
 }
 
 func (b *backupStream) sendAll() error {
-	at, pinned, err := b.Pin(b.ctx)
+	at, floors, pinned, err := b.Pin(b.ctx)
 	if err != nil {
 		return err
 	}
 	defer pinned.Close()
-	// A later look could miss the floor of a tenant that is just being dropped.
-	source, _ := pinned.(extension.Floored[router.Point])
-	if err := b.sendHeader(at, source, at.Revision); err != nil {
+	if err := b.sendHeader(at, floors, at.Revision); err != nil {
 		return err
 	}
 	var v mvcc.Version
@@ -210,8 +187,7 @@ func (b *backupStream) sendAll() error {
 }
 
 func (b *backupStream) sendChanges(after int64) error {
-	source, _ := b.Backups.(extension.Floored[router.Point])
-	begin := func(at router.Point) error { return b.sendHeader(at, source, after) }
+	begin := func(at router.Point, floors retained.Floors) error { return b.sendHeader(at, floors, after) }
 	return b.Changes(b.ctx, after, begin, func(e *mvcc.Event) error {
 		return b.add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},

@@ -13,27 +13,24 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// emptyPin has floors and no versions.
-type emptyPin struct{ floors retained.Floors }
+// emptyPin has no versions.
+type emptyPin struct{}
 
-func (p emptyPin) Floors(router.Point) retained.Floors  { return p.floors }
 func (emptyPin) DiskBytes() int64                       { return 0 }
 func (emptyPin) Each(func(key, row []byte) error) error { return nil }
 func (emptyPin) Close() error                           { return nil }
 
-// droppingBackups has forgotten a tenant right after its pin, and does not know the floor that it leaves yet.
+// droppingBackups tells its floors only with its pin.
 type droppingBackups struct {
 	Backups
 	adminpb.Admin_BackupServer
-	pin    emptyPin
+	floors retained.Floors
 	header *adminpb.BackupHeader
 }
 
-func (b *droppingBackups) Pin(context.Context) (router.Point, mvcc.PinnedVersions, error) {
-	return router.Point{Revision: 20, Compacted: -1}, b.pin, nil
+func (b *droppingBackups) Pin(context.Context) (router.Point, retained.Floors, mvcc.PinnedVersions, error) {
+	return router.Point{Revision: 20, Compacted: -1}, b.floors, emptyPin{}, nil
 }
-
-func (*droppingBackups) Floors(router.Point) retained.Floors { return nil }
 
 func (*droppingBackups) Auth(context.Context) (*placementpb.AuthSnapshot, error) {
 	return &placementpb.AuthSnapshot{}, nil
@@ -45,9 +42,9 @@ func (b *droppingBackups) Send(m *adminpb.BackupResponse) error {
 }
 
 func TestFullBackupRecordsTheFloorsOfItsPin(t *testing.T) {
-	b := &droppingBackups{pin: emptyPin{floors: retained.Floors{0: -1, 1: 10}}}
+	b := &droppingBackups{floors: retained.Floors{0: -1, 1: 10}}
 	out := &backupStream{Backups: b, stream: b, ctx: t.Context(), now: time.Now}
-	if err := out.sendAfter(0); err != nil || b.header.GetCompacted() != 10 || !maps.Equal(b.header.GetFloors(), b.pin.floors) {
-		t.Errorf("the header is %v, want the floors %v: %v", b.header, b.pin.floors, err)
+	if err := out.sendAfter(0); err != nil || b.header.GetCompacted() != 10 || !maps.Equal(b.header.GetFloors(), b.floors) {
+		t.Errorf("the header is %v, want the floors %v: %v", b.header, b.floors, err)
 	}
 }

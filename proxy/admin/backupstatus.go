@@ -11,24 +11,18 @@ import (
 // staleBackupMargin is added to three intervals, to allow for a full backup. The alert has the same.
 const staleBackupMargin = 10 * time.Minute
 
-// BackupProgress is a Placement that follows scheduled backups.
-type BackupProgress interface {
-	// BackupState returns the state as this server knows it, or nil. The result is immutable.
-	BackupState() *placementpb.BackupState
-}
-
-// backupStatusOf returns nil if backups are off.
-func backupStatusOf(p Placement, progress BackupProgress, now time.Time) *adminpb.BackupStatus {
-	url := p.Nodes().GetHeader().GetSettings().GetBackupUrl()
-	if progress == nil || url == "" {
+// backupStatus returns nil if backups are off.
+func (c *cluster) backupStatus() *adminpb.BackupStatus {
+	url := c.Members.List().GetHeader().GetSettings().GetBackupUrl()
+	if url == "" {
 		return nil
 	}
-	s := progress.BackupState().Of(url)
+	s := c.Cluster.BackupState().Of(url)
 	if s == nil {
 		return &adminpb.BackupStatus{Url: url}
 	}
 	return &adminpb.BackupStatus{
-		Url: url, AgeMs: uint64(s.Age(now).Milliseconds()), SuccessUnixMs: s.SuccessUnixMs, Revision: s.Revision, File: s.File,
+		Url: url, AgeMs: uint64(s.Age(c.Cluster.Now()).Milliseconds()), SuccessUnixMs: s.SuccessUnixMs, Revision: s.Revision, File: s.File,
 		Error: s.Error, NodeId: s.NodeId,
 	}
 }

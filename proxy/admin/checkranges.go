@@ -11,41 +11,26 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/check"
 )
-
-// RangeChecker is a Placement that can compare replicas.
-type RangeChecker interface{ Checker() *check.Checker }
 
 // checkService compares replicas.
 type checkService struct{ *cluster }
 
 // CheckRanges compares the replicas of ranges, and streams the results.
 func (s *checkService) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb.Admin_CheckRangesServer) error {
-	ctx, cancel := context.WithCancelCause(stream.Context())
+	ctx, cancel := s.whileServing(stream.Context(), status.Error(codes.Unavailable, "hawser: the server is stopping; repeat the check on another one"))
 	defer cancel(nil)
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return err
 	}
-	checker := s.ext.rangeChecker
-	if checker == nil {
-		return errNoPlacement
-	}
-	go func() {
-		select {
-		case <-s.draining:
-			cancel(status.Error(codes.Unavailable, "hawser: the server is stopping; repeat the check on another one"))
-		case <-ctx.Done():
-		}
-	}()
 	spans, err := s.spansToCheck(ctx, r.RangeIds)
 	if err != nil {
 		return err
 	}
-	err = checker.Checker().Run(ctx, spans, func(result *adminpb.RangeCheck, remaining int) error {
+	err = s.Cluster.Checker().Run(ctx, spans, func(result *adminpb.RangeCheck, remaining int) error {
 		resp := &adminpb.CheckRangesResponse{Result: result, RemainingRanges: uint64(remaining)}
 		if result == nil {
-			resp.Nodes = nodeNames(s.nodeList())
+			resp.Nodes = nodeNames(s.Members.List())
 		}
 		return stream.Send(resp)
 	})
@@ -53,17 +38,17 @@ func (s *checkService) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return s.access.Status(context.Cause(ctx))
+		return s.Access.Status(context.Cause(ctx))
 	}
 	return status.Errorf(codes.Unavailable, "hawser: the check has stopped: %v", err)
 }
 
 // spansToCheck returns the spans of some ranges, or of all, in key order.
 func (s *checkService) spansToCheck(ctx context.Context, ids []uint64) (spans []rangepb.Span, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
 	defer cancel()
-	if _, err := s.router.Confirm(ctx, placementpb.Unchecked); err != nil {
-		return nil, s.access.Status(err)
+	if _, err := s.Router.Confirm(ctx, placementpb.Unchecked); err != nil {
+		return nil, s.Access.Status(err)
 	}
 	dir, err := s.directory()
 	if err != nil {

@@ -59,7 +59,7 @@ func (c *clusterCollector) Describe(chan<- *prometheus.Desc) {}
 // Collect implements prometheus.Collector.
 func (c *clusterCollector) Collect(ch chan<- prometheus.Metric) {
 	s := c.status
-	if !c.ready() || s.leader() != s.memberID {
+	if !c.ready() || s.Leader() != s.MemberID {
 		return
 	}
 	c.mu.Lock()

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"iter"
 	"slices"
 	"sync"
 
@@ -22,7 +21,7 @@ type clusterView struct {
 	ranges     []*rangepb.RangeDescriptor
 	metaVoters []uint64
 	alarms     []*pb.AlarmMember
-	// version is the cluster's, and supported the highest of this server.
+	// version is the cluster's.
 	version placementpb.Version
 	// loads has the nodes that answered.
 	loads     map[uint64]*placementpb.NodeLoad
@@ -40,16 +39,12 @@ type clusterView struct {
 }
 
 // statusService surveys the cluster, for its status, range map and metrics.
-type statusService struct {
-	*cluster
-	alarms    func() []*pb.AlarmMember
-	openMoves iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]
-}
+type statusService struct{ *cluster }
 
 // ClusterStatus summarizes the cluster. It needs no quorum: it asks the sequencer and all nodes
 // at once, and reports what it knows when half of the caller's time has passed.
 func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
 	v, err := s.survey(ctx, false)
@@ -57,7 +52,7 @@ func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterSta
 		return nil, err
 	}
 	resp := v.status()
-	resp.ClusterId = s.clusterID
+	resp.ClusterId = s.ClusterID
 	if slices.ContainsFunc(resp.Problems, isShortOfSpace) {
 		resp.Problems = append(resp.Problems, s.spaceProblems(ctx, resp.Problems)...)
 	}
@@ -67,28 +62,25 @@ func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterSta
 // survey collects a view of the cluster, for a caller who is already authorized. withRanges adds
 // the planner's figures of every range.
 func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterView, error) {
-	if s.placement == nil {
-		return nil, errNoPlacement
-	}
 	asking, cancel := halfDeadline(ctx)
 	defer cancel()
-	asking, cancel = context.WithTimeout(asking, s.requestTimeout)
+	asking, cancel = context.WithTimeout(asking, s.RequestTimeout)
 	defer cancel()
 	var v clusterView
 	var calls sync.WaitGroup
 	calls.Go(func() { v.loads = s.loads(ctx) })
 	calls.Go(func() {
-		_, err := s.router.Confirm(asking, placementpb.Unchecked)
+		_, err := s.Router.Confirm(asking, placementpb.Unchecked)
 		v.quorum = err == nil
 	})
 	calls.Go(func() {
-		if result, err := s.members.Change(asking, &placementpb.MemberRequest{Permit: placementpb.Unchecked}); err == nil && !result.Refused {
+		if result, err := s.Members.Change(asking, &placementpb.MemberRequest{Permit: placementpb.Unchecked}); err == nil && !result.Refused {
 			v.memberJobs = result
 		}
 	})
 	if s.hasPlanner() {
 		calls.Go(func() {
-			result, err := s.placement.Ask(asking, &placementpb.PlacementRequest{Permit: placementpb.Unchecked, WithRanges: withRanges})
+			result, err := s.Cluster.Ask(asking, &placementpb.PlacementRequest{Permit: placementpb.Unchecked, WithRanges: withRanges})
 			if err == nil && s.placementError(result) == nil {
 				v.planner = result.Status
 			}
@@ -99,15 +91,16 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 	if err != nil {
 		return nil, err
 	}
-	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.placement.Nodes(), s.placement.MetaVoters(), s.alarms()
-	v.backup = backupStatusOf(s.placement, s.ext.backupProgress, s.now())
-	v.follow = followStatusOf(s.ext.followProgress, v.quorum)
-	v.moves = tenantMoves(s.openMoves)
-	if v.quorum {
-		v.sequencer = s.leader()
+	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.Members.List(), s.Cluster.MetaVoters(), s.Alarms()
+	v.backup, v.version = s.backupStatus(), s.ClusterVersion.Current()
+	if st := s.Cluster.FollowStatus(); st.GetPhase() != adminpb.FollowPhase_FOLLOW_PHASE_NONE {
+		v.follow, st.Stale = st, !v.quorum
 	}
-	if s.clusterVersion != nil {
-		v.version = s.clusterVersion.Current()
+	for t, st := range s.Cluster.OpenMoves() {
+		v.moves = append(v.moves, &adminpb.TenantMove{Tenant: t.Name, Status: st})
+	}
+	if v.quorum {
+		v.sequencer = s.Leader()
 	}
 	return &v, nil
 }

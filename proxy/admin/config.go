@@ -8,9 +8,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -25,38 +27,25 @@ type Config struct {
 	// Draining is closed when the server begins to stop, which ends long calls.
 	Draining <-chan struct{}
 
-	Access   Access
-	Router   Router
-	Replicas Replicas
-	Members  Members
+	Inspector *inspect.Inspector
+	History   *history.Cluster
+
+	Access         Access
+	Router         Router
+	Cluster        Cluster
+	ClusterVersion ClusterVersion
+	Replicas       Replicas
+	Members        Members
+	Policy         Policy
+	Tenants        Tenants
+	Follower       Follower
 	// Leader returns the sequencer's node, or 0.
 	Leader func() uint64
 	// Alarms returns the alarms that this server shows.
 	Alarms func() []*pb.AlarmMember
-
-	// The rest may be nil. A call that needs a missing part fails, or omits its figures.
-
-	Placement      Placement
-	ClusterVersion ClusterVersion
-	Backups        Backups
-	Policy         Policy
-	Tenants        Tenants
-	Follower       Follower
-	Inspector      *inspect.Inspector
-	History        *history.Cluster
-	// OpenMoves visits the tenants that follow a source, as this server knows them.
-	OpenMoves iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]
-	// Now returns the date on which the cluster agrees. nil: the wall clock.
-	Now func() time.Time
-	// NodeLoads returns the loads of the nodes that answer before ctx ends.
-	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad
-	// TransferLeader returns when the node leads the range.
-	TransferLeader func(ctx context.Context, rangeID, node uint64) error
-	// Diagnose serves a request that is already authorized and validated.
-	Diagnose func(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
-	// TenantBackups, unless nil, returns the backups of a tenant's user and their cluster id. It returns none for
-	// root, and rejects any other caller.
-	TenantBackups func(context.Context) (_ Backups, clusterID uint64, _ error)
+	// Backups returns the cluster's backups to root. To a tenant's user it returns the tenant's, and the cluster id
+	// that they record. It rejects any other caller.
+	Backups func(context.Context) (_ Backups, tenantClusterID uint64, _ error)
 }
 
 // Access authorizes callers and translates errors as the server does for etcd's services.
@@ -74,6 +63,7 @@ type Access interface {
 type Router interface {
 	Directory() *router.Directory
 	Confirm(ctx context.Context, permit uint64) (revision int64, err error)
+	Do(context.Context, *mvcc.Request) (*mvcc.Result, error)
 	HalfKey(ctx context.Context, permit, rangeID uint64) ([]byte, error)
 	Split(ctx context.Context, permit uint64, key []byte) (left, right *rangepb.RangeDescriptor, err error)
 }
@@ -90,8 +80,8 @@ type Replicas interface {
 
 // Members lists the members and their changes.
 type Members interface {
-	// Known returns the ids, names, URLs and releases of the members, without a quorum.
-	Known(ctx context.Context) ([]*placementpb.Node, error)
+	// List returns the members as this server knows them. The result is immutable.
+	List() *placementpb.NodeList
 	// Change sends one request to the sequencer. A refusal is a result, not an error.
 	Change(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error)
 	// ChangeAsRoot is Change for a caller who must be root. Its error is a gRPC status.
@@ -100,17 +90,30 @@ type Members interface {
 	Refusal(result *placementpb.MemberResult) error
 }
 
-// Placement is what the admin service needs to show and change where ranges are. It is safe for
-// concurrent use.
-type Placement interface {
+// Cluster is this server's view of the sequencer and the other nodes, and its way to ask them.
+type Cluster interface {
 	// Ask sends one request to the planner. A refusal is a result, not an error.
 	Ask(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error)
-	// Nodes returns the members as this server knows them. The result is immutable.
-	Nodes() *placementpb.NodeList
 	// MetaVoters returns the nodes that vote in the meta group, or nil if they are unknown.
 	MetaVoters() []uint64
 	// ReplicaFigures asks another node about its replicas of some ranges.
 	ReplicaFigures(ctx context.Context, node uint64, rangeIDs []uint64) ([]*placementpb.ReplicaFigures, error)
+	// NodeLoads returns the loads of the nodes that answer before ctx ends.
+	NodeLoads(ctx context.Context) map[uint64]*placementpb.NodeLoad
+	// TransferLeader returns when the node leads the range.
+	TransferLeader(ctx context.Context, rangeID, node uint64) error
+	// Checker returns what compares replicas.
+	Checker() *check.Checker
+	// Diagnose serves a request that is already authorized and validated.
+	Diagnose(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
+	// BackupState returns the progress of scheduled backups, or nil. The result is immutable.
+	BackupState() *placementpb.BackupState
+	// FollowStatus returns a new message with what this server knows, without waiting.
+	FollowStatus() *adminpb.FollowStatus
+	// OpenMoves visits the tenants that follow a source.
+	OpenMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]
+	// Now returns the date on which the cluster agrees.
+	Now() time.Time
 }
 
 // ClusterVersion reads and raises the cluster version.

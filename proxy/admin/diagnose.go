@@ -11,26 +11,17 @@ import (
 
 // Diagnose returns the flags, metrics and profiles of one server.
 func (s *nodeService) Diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
 	switch {
-	case s.diagnose == nil:
-		return nil, status.Error(codes.Unimplemented, "hawser: this server collects no diagnostics")
 	case r.CpuSeconds > adminpb.MaxProfileSeconds:
 		return nil, status.Errorf(codes.InvalidArgument, "hawser: cpu_seconds is %d; use at most %d", r.CpuSeconds, adminpb.MaxProfileSeconds)
-	case r.NodeId != 0 && s.nodeList().Get(r.NodeId) == nil:
+	case r.NodeId != 0 && s.Members.List().Get(r.NodeId) == nil:
 		return nil, status.Errorf(codes.NotFound, "hawser: there is no member %x", r.NodeId)
 	}
 	// A CPU profile must not hold up a shutdown.
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() {
-		select {
-		case <-s.draining:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	return s.diagnose(ctx, r)
+	ctx, cancel := s.whileServing(ctx, context.Canceled)
+	defer cancel(nil)
+	return s.Cluster.Diagnose(ctx, r)
 }

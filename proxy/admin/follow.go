@@ -3,13 +3,10 @@ package admin
 import (
 	"context"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// Follower carries out the calls of adminpb.Follow for a caller who is root.
+// Follower carries out the calls of adminpb.Follow and adminpb.Preflight for a caller who is root.
 type Follower interface {
 	Start(context.Context, *adminpb.StartFollowingRequest) (*adminpb.FollowStatus, error)
 	Promote(context.Context, *adminpb.PromoteRequest) (*adminpb.FollowStatus, error)
@@ -17,14 +14,10 @@ type Follower interface {
 	Fence(context.Context, *adminpb.FenceRequest) (*adminpb.FollowStatus, error)
 	// Status needs no quorum.
 	Status(context.Context) (*adminpb.FollowStatus, error)
-}
-
-// FollowChecker is a Follower that also carries out the call of adminpb.Preflight.
-type FollowChecker interface {
 	Check(context.Context, *adminpb.CheckFollowingRequest) (*adminpb.CheckFollowingResponse, error)
+	// ForTenant returns the Follower of a tenant's move.
+	ForTenant(*adminpb.MoveRequest) Follower
 }
-
-var errNoFollower = status.Error(codes.Unimplemented, "hawser: this server cannot follow another cluster")
 
 // followService starts, shows and ends the following of another cluster.
 type followService struct {
@@ -32,15 +25,11 @@ type followService struct {
 	adminpb.UnsafePreflightServer
 	access   Access
 	follower Follower
-	checker  FollowChecker
 }
 
 func (s *followService) asRoot(ctx context.Context, call func() (*adminpb.FollowStatus, error)) (*adminpb.FollowStatus, error) {
 	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
-	}
-	if s.follower == nil {
-		return nil, errNoFollower
 	}
 	result, err := call()
 	return result, s.access.Status(err)
@@ -76,9 +65,6 @@ func (s *followService) CheckFollowing(ctx context.Context, r *adminpb.CheckFoll
 	if err := s.access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	if s.checker == nil {
-		return nil, errNoFollower
-	}
-	result, err := s.checker.Check(ctx, r)
+	result, err := s.follower.Check(ctx, r)
 	return result, s.access.Status(err)
 }

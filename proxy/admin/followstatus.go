@@ -2,34 +2,13 @@ package admin
 
 import (
 	"fmt"
-	"iter"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // followerBehind is the lag above which a follower has a problem. The alert has the same.
 const followerBehind = time.Minute
-
-// FollowProgress is a Placement whose cluster can follow another.
-type FollowProgress interface {
-	// FollowStatus returns a new message with what this server knows, without waiting.
-	FollowStatus() *adminpb.FollowStatus
-}
-
-// followStatusOf returns nil unless the cluster is a follower or is fenced.
-func followStatusOf(progress FollowProgress, quorum bool) *adminpb.FollowStatus {
-	if progress == nil {
-		return nil
-	}
-	st := progress.FollowStatus()
-	if st.GetPhase() == adminpb.FollowPhase_FOLLOW_PHASE_NONE {
-		return nil
-	}
-	st.Stale = !quorum
-	return st
-}
 
 func (v *clusterView) followProblems() (found []*adminpb.Problem) {
 	add := func(kind string, critical bool, format string, args ...any) {
@@ -56,17 +35,6 @@ func (v *clusterView) followProblems() (found []*adminpb.Problem) {
 		add("source-fenced", true, "A failed promotion may have left its fence on the source, so that neither cluster accepts writes.")
 	}
 	return found
-}
-
-// tenantMoves collects the open moves, which may be nil.
-func tenantMoves(open iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus]) (moves []*adminpb.TenantMove) {
-	if open == nil {
-		return nil
-	}
-	for t, st := range open {
-		moves = append(moves, &adminpb.TenantMove{Tenant: t.Name, Status: st})
-	}
-	return moves
 }
 
 // moveProblems is followProblems for the tenants that follow a source.

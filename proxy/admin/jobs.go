@@ -10,12 +10,12 @@ import (
 
 // ListJobs returns the changes of members and the planner's work that are in progress.
 func (s *plannerService) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) (*adminpb.ListJobsResponse, error) {
-	result, err := s.members.ChangeAsRoot(ctx, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_LIST_JOBS})
+	result, err := s.Members.ChangeAsRoot(ctx, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_LIST_JOBS})
 	if err != nil {
 		return nil, err
 	}
 	if result.Refused {
-		return nil, s.members.Refusal(result)
+		return nil, s.Members.Refusal(result)
 	}
 	var planned *placementpb.PlacementResult
 	if s.hasPlanner() {

@@ -16,8 +16,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-var errNoPlacement = status.Error(codes.Unimplemented, "hawser: this server cannot reach the planner")
-
 // outcomeCodes are the gRPC codes of the outcomes that reject a request.
 var outcomeCodes = map[placementpb.PlacementOutcome]codes.Code{
 	placementpb.PlacementOutcome_PLACEMENT_OUTCOME_NOT_FOUND:  codes.NotFound,
@@ -32,28 +30,25 @@ type plannerService struct{ *cluster }
 // that rejects the request.
 func (s *plannerService) askPlanner(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
 	var result *placementpb.PlacementResult
-	err := s.access.AsRoot(ctx, func(permit uint64) (err error) {
-		if s.placement == nil {
-			return errNoPlacement
-		}
+	err := s.Access.AsRoot(ctx, func(permit uint64) (err error) {
 		r.Permit = permit
-		asking, cancel := context.WithTimeout(ctx, s.requestTimeout)
+		asking, cancel := context.WithTimeout(ctx, s.RequestTimeout)
 		defer cancel()
-		result, err = s.placement.Ask(asking, r)
+		result, err = s.Cluster.Ask(asking, r)
 		if err == nil && result.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
 			return router.ErrStalePermit
 		}
 		return err
 	})
 	if err != nil {
-		return nil, s.access.Status(err)
+		return nil, s.Access.Status(err)
 	}
 	return result, s.placementError(result)
 }
 
 func (s *cluster) placementError(result *placementpb.PlacementResult) error {
 	if result.Refused {
-		return s.members.Refusal(&placementpb.MemberResult{Reason: result.Reason})
+		return s.Members.Refusal(&placementpb.MemberResult{Reason: result.Reason})
 	}
 	if code, rejected := outcomeCodes[result.Outcome]; rejected {
 		return status.Error(code, "hawser: "+result.Message)
@@ -91,7 +86,7 @@ func (s *plannerService) MoveRange(ctx context.Context, r *adminpb.MoveRangeRequ
 
 // MergeRange merges a range with its right neighbour.
 func (s *plannerService) MergeRange(ctx context.Context, r *adminpb.MergeRangeRequest) (*adminpb.JobProgress, error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
 	if r.RightRangeId == 0 {
@@ -134,7 +129,7 @@ func (s *plannerService) PlanRebalance(ctx context.Context, _ *adminpb.PlanRebal
 	if err != nil {
 		return nil, err
 	}
-	resp := &adminpb.PlanRebalanceResponse{Nodes: nodeNames(s.nodeList())}
+	resp := &adminpb.PlanRebalanceResponse{Nodes: nodeNames(s.Members.List())}
 	for _, step := range result.Plan {
 		resp.Steps = append(resp.Steps, plannerJob(step))
 	}
@@ -150,14 +145,14 @@ func (s *plannerService) GetSettings(ctx context.Context, _ *adminpb.GetSettings
 	case codes.OK:
 		return &adminpb.SettingsResponse{Settings: clusterSettings(result.Status.GetReplicas(), result.Status.GetSettings())}, nil
 	case codes.Unavailable, codes.DeadlineExceeded:
-		return &adminpb.SettingsResponse{Settings: lastKnownSettings(s.nodeList()), Stale: true}, nil
+		return &adminpb.SettingsResponse{Settings: lastKnownSettings(s.Members.List()), Stale: true}, nil
 	}
 	return nil, err
 }
 
 // SetSettings changes all the given settings, or none.
 func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettingsRequest) (*adminpb.SettingsResponse, error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
 	given := cmp.Or(r.Settings, &adminpb.ClusterSettings{})

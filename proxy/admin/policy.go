@@ -4,9 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -22,35 +19,15 @@ type Policy interface {
 	Quotas(ctx context.Context, prefix []byte) []*adminpb.Quota
 }
 
-var errNoPolicy = status.Error(codes.Unimplemented, "hawser: this server has no quotas or limits")
-
 // policyService changes and lists quotas and limits.
 type policyService struct {
 	adminpb.UnsafeQuotasServer
-	planner *plannerService
-	policy  Policy
+	*plannerService
 }
 
 func (s *policyService) change(ctx context.Context, c *placementpb.PolicyChange) error {
-	if err := s.planner.access.CheckRoot(ctx); err != nil {
-		return err
-	}
-	_, err := s.planner.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET_POLICY, Policy: c})
+	_, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET_POLICY, Policy: c})
 	return err
-}
-
-// catchUp checks the caller. With a quorum, the server has every acknowledged change afterwards.
-func (s *policyService) catchUp(ctx context.Context) error {
-	if err := s.planner.access.CheckRoot(ctx); err != nil {
-		return err
-	}
-	if s.policy == nil {
-		return errNoPolicy
-	}
-	ctx, cancel := context.WithTimeout(ctx, measureTimeout/2)
-	defer cancel()
-	_, _ = s.planner.router.Confirm(ctx, placementpb.Unchecked) // without one, its copy is the best there is
-	return nil
 }
 
 // SetQuota sets, changes or removes the quota of a prefix.
@@ -61,20 +38,18 @@ func (s *policyService) SetQuota(ctx context.Context, r *adminpb.SetQuotaRequest
 
 // ListQuotas returns quotas with their use.
 func (s *policyService) ListQuotas(ctx context.Context, r *adminpb.ListQuotasRequest) (*adminpb.ListQuotasResponse, error) {
-	if err := s.catchUp(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	return &adminpb.ListQuotasResponse{Quotas: measuredQuotas(ctx, s.policy, r.Prefix)}, nil
+	s.catchUp(ctx)
+	return &adminpb.ListQuotasResponse{Quotas: s.measuredQuotas(ctx, r.Prefix)}, nil
 }
 
-// measuredQuotas returns the quotas that overlap a prefix. policy may be nil.
-func measuredQuotas(ctx context.Context, policy Policy, prefix []byte) []*adminpb.Quota {
-	if policy == nil {
-		return nil
-	}
+// measuredQuotas returns the quotas that overlap a prefix.
+func (s *cluster) measuredQuotas(ctx context.Context, prefix []byte) []*adminpb.Quota {
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
-	return policy.Quotas(ctx, prefix)
+	return s.Policy.Quotas(ctx, prefix)
 }
 
 // SetLimit sets, changes or removes the limits of a user.
@@ -88,11 +63,12 @@ func (s *policyService) SetLimit(ctx context.Context, r *adminpb.SetLimitRequest
 
 // ListLimits returns the limits of all users.
 func (s *policyService) ListLimits(ctx context.Context, _ *adminpb.ListLimitsRequest) (*adminpb.ListLimitsResponse, error) {
-	if err := s.catchUp(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
+	s.catchUp(ctx)
 	resp := &adminpb.ListLimitsResponse{}
-	for _, l := range s.policy.Current().GetLimits() {
+	for _, l := range s.Policy.Current().GetLimits() {
 		resp.Limits = append(resp.Limits, &adminpb.Limit{User: l.User, RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases})
 	}
 	return resp, nil

@@ -15,14 +15,11 @@ import (
 // to each of the other nodes. loads are the nodes that answer. A range stays as it is if the
 // call fails.
 func (s *rangeService) addRemoteFigures(ctx context.Context, ranges []*adminpb.RangeInfo, loads map[uint64]*placementpb.NodeLoad) {
-	if s.placement == nil {
-		return
-	}
 	byNode := make(map[uint64]map[uint64]*adminpb.RangeInfo)
 	for _, r := range ranges {
 		voters := r.Desc.Voters()
 		first := slices.IndexFunc(voters, func(v *rangepb.Replica) bool { return loads[v.NodeId] != nil })
-		if r.Desc.HasVoterOn(s.memberID) || first < 0 {
+		if r.Desc.HasVoterOn(s.MemberID) || first < 0 {
 			continue
 		}
 		node := voters[first].NodeId
@@ -39,7 +36,7 @@ func (s *rangeService) addRemoteFigures(ctx context.Context, ranges []*adminpb.R
 	var calls sync.WaitGroup
 	for node, wanted := range byNode {
 		calls.Go(func() {
-			figures, _ := s.placement.ReplicaFigures(ctx, node, slices.Collect(maps.Keys(wanted)))
+			figures, _ := s.Cluster.ReplicaFigures(ctx, node, slices.Collect(maps.Keys(wanted)))
 			for _, f := range figures {
 				if r := wanted[f.RangeId]; r != nil {
 					r.FiguresNodeId, r.Active, r.Damaged = node, f.Active, f.Damaged

@@ -29,7 +29,7 @@ func (s *statusService) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest
 
 // surveyForMap checks the caller and the request, and collects what a map is drawn from.
 func (s *statusService) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (v *clusterView, maxColumns int, err error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, 0, err
 	}
 	if r.MaxColumns > maxMapColumns {
@@ -114,7 +114,7 @@ func (s *statusService) Overview(ctx context.Context, r *adminpb.RangeMapRequest
 		return nil, err
 	}
 	o := &console.Overview{Status: v.status(), Ranges: v.rangeMap(columns)}
-	o.Status.ClusterId = s.clusterID
+	o.Status.ClusterId = s.ClusterID
 	if o.Status.Jobs != nil {
 		o.Jobs = jobList(v.memberJobs, v.planner)
 	}

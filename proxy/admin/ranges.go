@@ -20,40 +20,40 @@ import (
 const MaxBoundaryBytes = 4 << 10
 
 // rangeService lists and splits ranges, and transfers their leadership.
-type rangeService struct {
-	*cluster
-	transferLeader func(ctx context.Context, rangeID, node uint64) error
-}
+type rangeService struct{ *cluster }
 
 func (s *rangeService) info(d *rangepb.RangeDescriptor) *adminpb.RangeInfo {
 	info := &adminpb.RangeInfo{Desc: d}
-	if d.ReplicaOn(s.memberID) != nil {
-		s.replicas.Info(d.RangeId, info)
-		info.FiguresNodeId = s.memberID
+	if d.ReplicaOn(s.MemberID) != nil {
+		s.Replicas.Info(d.RangeId, info)
+		info.FiguresNodeId = s.MemberID
 	}
 	return info
 }
 
-// ListRanges returns the directory in key order.
+// ListRanges returns the directory in key order, with the leaders and figures of the ranges.
 func (s *rangeService) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequest) (*adminpb.ListRangesResponse, error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	rev, err := s.router.Confirm(ctx, placementpb.Unchecked)
+	rev, err := s.Router.Confirm(ctx, placementpb.Unchecked)
 	if err != nil {
-		return nil, s.access.Status(err)
+		return nil, s.Access.Status(err)
 	}
 	d, err := s.directory()
 	if err != nil {
 		return nil, err
 	}
-	resp := &adminpb.ListRangesResponse{Revision: rev}
+	resp := &adminpb.ListRangesResponse{Revision: rev, Nodes: nodeNames(s.Members.List())}
 	for _, r := range d.All() {
 		resp.Ranges = append(resp.Ranges, s.info(r))
 	}
-	if err := s.addLeaders(ctx, resp); err != nil {
-		return nil, s.access.Status(err)
+	loads := s.loads(ctx)
+	leaders := rangeLeaders(loads)
+	for _, r := range resp.Ranges {
+		r.LeaderNodeId = leaders[r.Desc.RangeId]
 	}
+	s.addRemoteFigures(ctx, resp.Ranges, loads)
 	return resp, nil
 }
 
@@ -63,7 +63,7 @@ func unknownRange(id uint64) error {
 
 // DescribeRange returns one range.
 func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRangeRequest) (*adminpb.DescribeRangeResponse, error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
 	d, err := s.directory()
@@ -74,11 +74,11 @@ func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRan
 	if desc == nil {
 		return nil, unknownRange(r.RangeId)
 	}
-	resp := &adminpb.DescribeRangeResponse{Range: s.info(desc), Raft: s.replicas.Raft(ctx, r.RangeId)}
+	resp := &adminpb.DescribeRangeResponse{Range: s.info(desc), Raft: s.Replicas.Raft(ctx, r.RangeId)}
 	if len(desc.End) > 0 {
 		resp.RightRangeId = d.Lookup(desc.End).GetRangeId()
 	}
-	if !desc.HasVoterOn(s.memberID) {
+	if !desc.HasVoterOn(s.MemberID) {
 		s.addRemoteFigures(ctx, []*adminpb.RangeInfo{resp.Range}, s.loads(ctx))
 	}
 	return resp, nil
@@ -86,7 +86,7 @@ func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRan
 
 // SplitRange splits at a key, or halves a range by size.
 func (s *rangeService) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequest) (*adminpb.SplitRangeResponse, error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
 	var key []byte
@@ -94,14 +94,14 @@ func (s *rangeService) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequ
 	case *adminpb.SplitRangeRequest_Key:
 		key = at.Key
 	case *adminpb.SplitRangeRequest_RangeId:
-		half, err := s.router.HalfKey(ctx, placementpb.Unchecked, at.RangeId)
+		half, err := s.Router.HalfKey(ctx, placementpb.Unchecked, at.RangeId)
 		switch {
 		case errors.Is(err, router.ErrUnknownRange):
 			return nil, unknownRange(at.RangeId)
 		case errors.Is(err, router.ErrTooFewKeys):
 			return nil, status.Errorf(codes.FailedPrecondition, "hawser: range %d has fewer than two keys and cannot be halved", at.RangeId)
 		case err != nil:
-			return nil, s.access.Status(err)
+			return nil, s.Access.Status(err)
 		}
 		key = half
 	}
@@ -115,26 +115,23 @@ func (s *rangeService) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequ
 		return nil, status.Errorf(codes.InvalidArgument, "hawser: the key to split at has %d bytes, and a range begins with at most %d", len(key), MaxBoundaryBytes)
 	}
 	var left, right *rangepb.RangeDescriptor
-	err := s.access.AsRoot(ctx, func(permit uint64) (err error) {
-		left, right, err = s.router.Split(ctx, permit, key)
+	err := s.Access.AsRoot(ctx, func(permit uint64) (err error) {
+		left, right, err = s.Router.Split(ctx, permit, key)
 		return err
 	})
 	if errors.Is(err, router.ErrBoundaryExists) {
 		return nil, status.Errorf(codes.AlreadyExists, "hawser: %s is the first key of a range already", adminpb.KeyText(key))
 	}
 	if err != nil {
-		return nil, s.access.Status(err)
+		return nil, s.Access.Status(err)
 	}
 	return &adminpb.SplitRangeResponse{Left: left, Right: right}, nil
 }
 
 // TransferLeader has a node lead a range.
 func (s *rangeService) TransferLeader(ctx context.Context, r *adminpb.TransferLeaderRequest) (*adminpb.TransferLeaderResponse, error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
-	}
-	if s.transferLeader == nil {
-		return nil, status.Error(codes.Unimplemented, "hawser: this server cannot reach the leaders of ranges")
 	}
 	d, err := s.directory()
 	if err != nil {
@@ -153,7 +150,7 @@ func (s *rangeService) TransferLeader(ctx context.Context, r *adminpb.TransferLe
 	if s.loads(ctx)[r.NodeId] == nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x does not answer", r.NodeId)
 	}
-	err = s.transferLeader(ctx, r.RangeId, r.NodeId)
+	err = s.Cluster.TransferLeader(ctx, r.RangeId, r.NodeId)
 	var re *rangepb.Error
 	switch {
 	case err == nil:
@@ -167,25 +164,5 @@ func (s *rangeService) TransferLeader(ctx context.Context, r *adminpb.TransferLe
 	case ctx.Err() != nil:
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
-	return nil, s.access.Status(err)
-}
-
-// addLeaders fills in who leads the ranges, the names of the nodes, and the figures of ranges
-// that other nodes hold.
-func (s *rangeService) addLeaders(ctx context.Context, resp *adminpb.ListRangesResponse) error {
-	members, err := s.members.Known(ctx)
-	if err != nil {
-		return err
-	}
-	resp.Nodes = make(map[uint64]string, len(members))
-	for _, m := range members {
-		resp.Nodes[m.NodeId] = m.Name
-	}
-	loads := s.loads(ctx)
-	leaders := rangeLeaders(loads)
-	for _, r := range resp.Ranges {
-		r.LeaderNodeId = leaders[r.Desc.RangeId]
-	}
-	s.addRemoteFigures(ctx, resp.Ranges, loads)
-	return nil
+	return nil, s.Access.Status(err)
 }

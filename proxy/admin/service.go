@@ -4,8 +4,6 @@
 package admin
 
 import (
-	"time"
-
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -22,7 +20,7 @@ type Service struct {
 	*tenantService
 	*backupService
 	*followService
-	moveService
+	*moveService
 	unimplemented
 }
 
@@ -33,29 +31,21 @@ type unimplemented struct {
 
 // New returns the service.
 func New(cfg Config) *Service {
-	if cfg.Now == nil {
-		cfg.Now = time.Now
-	}
-	c := &cluster{
-		clusterID: cfg.ClusterID, memberID: cfg.MemberID, requestTimeout: cfg.RequestTimeout, draining: cfg.Draining,
-		access: cfg.Access, router: cfg.Router, replicas: cfg.Replicas, members: cfg.Members, placement: cfg.Placement,
-		clusterVersion: cfg.ClusterVersion, leader: cfg.Leader, nodeLoads: cfg.NodeLoads, history: cfg.History, now: cfg.Now,
-		ext: extensionsOf(&cfg),
-	}
-	quotas := &policyService{planner: &plannerService{c}, policy: cfg.Policy}
-	backups := &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining, cfg.Now, cfg.TenantBackups}
+	c := &cluster{cfg}
+	planner := &plannerService{c}
+	quotas := &policyService{plannerService: planner}
 	return &Service{
-		rangeService:   &rangeService{c, cfg.TransferLeader},
-		nodeService:    &nodeService{c, cfg.Version, cfg.Diagnose, backups},
-		plannerService: &plannerService{c},
-		statusService:  &statusService{c, cfg.Alarms, cfg.OpenMoves},
+		rangeService:   &rangeService{c},
+		nodeService:    &nodeService{c},
+		plannerService: planner,
+		statusService:  &statusService{c},
 		upgradeService: &upgradeService{c},
 		checkService:   &checkService{c},
-		inspectService: &inspectService{access: cfg.Access, inspector: cfg.Inspector, policy: cfg.Policy, tenants: cfg.Tenants, history: cfg.History},
+		inspectService: &inspectService{cluster: c},
 		policyService:  quotas,
-		tenantService:  &tenantService{c: c, tenants: cfg.Tenants, quotas: quotas},
-		backupService:  backups,
-		moveService:    moveService{whole: &followService{access: cfg.Access, follower: cfg.Follower}, followers: c.ext.followers},
-		followService:  &followService{access: cfg.Access, follower: cfg.Follower, checker: c.ext.followChecker},
+		tenantService:  &tenantService{cluster: c, quotas: quotas},
+		backupService:  &backupService{c},
+		followService:  &followService{access: cfg.Access, follower: cfg.Follower},
+		moveService:    &moveService{cluster: c},
 	}
 }

@@ -37,7 +37,7 @@ func (emptyStream) RecvMsg(any) error          { return nil }
 // The service has no other parts here, so a call that used one before its check would panic. A call
 // that no job implements would return Unimplemented.
 func TestEveryCallIsImplementedAndChecksItsCallerFirst(t *testing.T) {
-	s := New(Config{Access: denyAll{}, Members: deniedMembers{}})
+	s := New(Config{Access: denyAll{}, Members: deniedMembers{}, Backups: func(context.Context) (Backups, uint64, error) { return nil, 0, errNotRoot }})
 	stream := emptyStream{ctx: t.Context()}
 	for _, m := range adminpb.Admin_ServiceDesc.Methods {
 		if _, err := m.Handler(s, t.Context(), stream.RecvMsg, nil); !errors.Is(err, errNotRoot) {

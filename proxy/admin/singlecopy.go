@@ -23,11 +23,11 @@ func (s *plannerService) checkReplicaTarget(ctx context.Context, replicas uint32
 	if copies <= 1 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.RequestTimeout)
 	defer cancel()
-	revision, err := s.router.Confirm(ctx, placementpb.Unchecked)
+	revision, err := s.Router.Confirm(ctx, placementpb.Unchecked)
 	if err != nil {
-		return s.access.Status(err)
+		return s.Access.Status(err)
 	}
 	if revision <= emptyRevision {
 		return nil

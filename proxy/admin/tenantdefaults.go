@@ -46,10 +46,7 @@ func tenantDefaults(stored *placementpb.TenantDefaults) *adminpb.TenantDefaults 
 
 // withDefaults returns a copy of a request with the defaults for what it leaves out, and the quota for its prefix or nil.
 func (s *tenantService) withDefaults(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantRequest, *placementpb.PrefixQuota, error) {
-	if s.c.placement == nil {
-		return r, nil, nil
-	}
-	current, err := s.quotas.planner.askPlanner(ctx, &placementpb.PlacementRequest{})
+	current, err := s.quotas.askPlanner(ctx, &placementpb.PlacementRequest{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -72,7 +69,7 @@ func (s *tenantService) withDefaults(ctx context.Context, r *adminpb.CreateTenan
 // setDefaultQuota gives a new tenant's prefix its quota, unless a quota overlaps it. That comes after the
 // creation, which may be rejected because the prefix is another tenant's.
 func (s *tenantService) setDefaultQuota(ctx context.Context, name string, quota *placementpb.PrefixQuota) error {
-	if quota == nil || s.quotas.policy == nil || slices.ContainsFunc(s.quotas.policy.Current().GetQuotas(), func(q *placementpb.PrefixQuota) bool {
+	if quota == nil || slices.ContainsFunc(s.Policy.Current().GetQuotas(), func(q *placementpb.PrefixQuota) bool {
 		return bytes.HasPrefix(q.Prefix, quota.Prefix) || bytes.HasPrefix(quota.Prefix, q.Prefix)
 	}) {
 		return nil

@@ -18,7 +18,7 @@ type unknownVersion struct{ ClusterVersion }
 func (unknownVersion) Current() placementpb.Version { return 0 }
 
 type storedDefaults struct {
-	Placement
+	Cluster
 	defaults *placementpb.TenantDefaults
 }
 
@@ -29,7 +29,7 @@ func (s storedDefaults) Ask(context.Context, *placementpb.PlacementRequest) (*pl
 func TestDefaultsApplyBeforeTheServerKnowsTheClusterVersion(t *testing.T) {
 	for _, stored := range []*placementpb.TenantDefaults{nil, {Leases: new(int64(7))}} {
 		s := New(Config{
-			Access: allowRoot{}, ClusterVersion: unknownVersion{}, Placement: storedDefaults{defaults: stored},
+			Access: allowRoot{}, ClusterVersion: unknownVersion{}, Cluster: storedDefaults{defaults: stored},
 			Leader: func() uint64 { return 0 },
 		})
 		got, _, err := s.tenantService.withDefaults(t.Context(), &adminpb.CreateTenantRequest{Name: "t"})

@@ -35,11 +35,8 @@ func measureHistory(ctx context.Context, h *history.Cluster, tenants []*placemen
 	return sizes
 }
 
-// addSizes gives the tenants their sizes. h may be nil.
+// addSizes gives the tenants their sizes.
 func addSizes(ctx context.Context, h *history.Cluster, described []*adminpb.Tenant) {
-	if h == nil {
-		return
-	}
 	var tenants []*placementpb.Tenant
 	var present []*adminpb.Tenant
 	for _, d := range described {
@@ -57,23 +54,21 @@ const retryPause = 50 * time.Millisecond
 
 // CompactTenants compacts one tenant, or all. If a range does not answer, it compacts what it can and fails.
 func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTenantsRequest) (*adminpb.CompactTenantsResponse, error) {
-	switch err := s.mayManageTenants(ctx); {
+	switch err := s.Access.CheckRoot(ctx); {
 	case err != nil:
 		return nil, err
-	case s.c.history == nil:
-		return nil, status.Error(codes.Unimplemented, "hawser: this server cannot compact tenants")
 	case r.All == (r.Name != ""):
 		return nil, status.Error(codes.InvalidArgument, "hawser: name one tenant, or ask for all")
 	}
 	var incomplete []string
-	err := s.c.access.AsRoot(ctx, func(permit uint64) error {
-		newest, err := s.c.router.Confirm(ctx, permit)
+	err := s.Access.AsRoot(ctx, func(permit uint64) error {
+		newest, err := s.Router.Confirm(ctx, permit)
 		if err != nil {
 			return err
 		}
-		tenants := s.c.history.Tenants().All()
+		tenants := s.History.Tenants().All()
 		if !r.All {
-			if tenants = []*placementpb.Tenant{s.c.history.Tenants().ByName(r.Name)}; tenants[0] == nil {
+			if tenants = []*placementpb.Tenant{s.History.Tenants().ByName(r.Name)}; tenants[0] == nil {
 				return noTenant(r.Name)
 			}
 		}
@@ -81,7 +76,7 @@ func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTe
 		background.Run(ctx, func(t *background.Task) {
 			var floors []*placementpb.Floor
 			if floors, incomplete, err = s.newestFloors(t, tenants, newest); err == nil && len(floors) > 0 {
-				err = s.c.history.Compact(t, permit, floors)
+				err = s.History.Compact(t, permit, floors)
 			}
 		})
 		return err
@@ -90,7 +85,7 @@ func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTe
 		return nil, status.Errorf(codes.Unavailable, "hawser: %d of the tenants, such as %q, may keep some history because a range did not answer; see `hawser cluster status`",
 			len(incomplete), incomplete[0])
 	}
-	return &adminpb.CompactTenantsResponse{}, s.c.access.Status(err)
+	return &adminpb.CompactTenantsResponse{}, s.Access.Status(err)
 }
 
 // newestFloors returns the floors that discard all history of tenants. These are their last changes, so that
@@ -103,7 +98,7 @@ func (s *tenantService) newestFloors(t *background.Task, tenants []*placementpb.
 	}
 	var changes []history.Change
 	for again := true; again; {
-		changes, err = s.c.history.LastChanges(t, cutoffs)
+		changes, err = s.History.LastChanges(t, cutoffs)
 		again = errors.Is(err, history.ErrNoAnswer) && t.Sleep(retryPause)
 	}
 	if t.Stopped() {

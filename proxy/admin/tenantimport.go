@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/risk"
 	"github.com/hawser-kv/hawser/internal/tenancy/cutover"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -26,14 +27,14 @@ func checkJump(r *adminpb.StepImportRequest, revision int64) error {
 
 // StepImport takes one step of a tenant's import (R18). The sequencer judges the attempt, and this server the contents.
 func (s *tenantService) StepImport(ctx context.Context, r *adminpb.StepImportRequest) (*adminpb.StepImportResponse, error) {
-	if err := s.mayManageTenants(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
 	var t *placementpb.Tenant
 	done := false
-	err := s.c.access.AsRoot(ctx, func(uint64) (err error) {
-		tenants, permit := s.tenants.Current()
-		revision, err := s.c.router.Confirm(ctx, permit)
+	err := s.Access.AsRoot(ctx, func(uint64) (err error) {
+		tenants, permit := s.Tenants.Current()
+		revision, err := s.Router.Confirm(ctx, permit)
 		if err != nil {
 			return err
 		}
@@ -47,9 +48,9 @@ func (s *tenantService) StepImport(ctx context.Context, r *adminpb.StepImportReq
 		return err
 	})
 	if err != nil {
-		return nil, s.c.access.Status(err)
+		return nil, s.Access.Status(err)
 	}
-	tenants, _ := s.tenants.Current()
+	tenants, _ := s.Tenants.Current()
 	if t = tenants.ByID(t.Id); t == nil {
 		return nil, noTenant(r.Name)
 	}
@@ -95,7 +96,7 @@ func (s *tenantService) stepImport(ctx context.Context, t *placementpb.Tenant, p
 	if err != nil {
 		return false, err
 	}
-	return true, s.tenants.Change(ctx, c)
+	return true, s.Tenants.Change(ctx, c)
 }
 
 func (s *tenantService) checkEmpty(ctx context.Context, t *placementpb.Tenant) error {
@@ -116,30 +117,21 @@ func (s *tenantService) checkWhole(ctx context.Context, t *placementpb.Tenant, r
 	return err
 }
 
-// rangeReader is a Router that reads keys.
-type rangeReader interface {
-	Range(ctx context.Context, permit uint64, r *pb.RangeRequest) (*pb.RangeResponse, error)
-}
-
 // contents counts the keys under a tenant's prefix, and its leases.
 func (s *tenantService) contents(ctx context.Context, t *placementpb.Tenant) (keys, leases int64, err error) {
 	if keys, err = s.countKeys(ctx, t); err != nil {
 		return 0, 0, err
 	}
-	listed, err := s.listLeases(ctx)
+	listed, err := s.Tenants.Listed(ctx)
 	return keys, int64(len(leasesOf(t, listed))), err
 }
 
 // countKeys counts the keys under a tenant's prefix.
 func (s *tenantService) countKeys(ctx context.Context, t *placementpb.Tenant) (int64, error) {
-	reader := s.c.ext.reader
-	if reader == nil {
-		return 0, status.Error(codes.Unimplemented, "hawser: this server reads no keys; ask another one")
+	first := &pb.RangeRequest{Key: t.Prefix, RangeEnd: rangeEndOf(t), KeysOnly: true, Limit: 1}
+	res, err := s.Router.Do(ctx, &mvcc.Request{Range: first, Permit: placementpb.Unchecked})
+	if err != nil {
+		return 0, err
 	}
-	end := t.End()
-	if end == nil {
-		end = []byte{0}
-	}
-	found, err := reader.Range(ctx, placementpb.Unchecked, &pb.RangeRequest{Key: t.Prefix, RangeEnd: end, KeysOnly: true, Limit: 1})
-	return max(found.GetCount(), int64(len(found.GetKvs()))), err
+	return max(res.Range.Count, int64(len(res.Range.Kvs))), nil
 }

@@ -51,12 +51,12 @@ func (u User) reaches(tenants *placementpb.TenantSet) bool {
 
 // currentTenants returns the tenants after every acknowledged change, to root.
 func (s *tenantService) currentTenants(ctx context.Context) (*placementpb.TenantSet, error) {
-	if err := s.mayManageTenants(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	_, err := s.c.router.Confirm(ctx, placementpb.Unchecked)
-	tenants, _ := s.tenants.Current()
-	return tenants, s.c.access.Status(err)
+	_, err := s.Router.Confirm(ctx, placementpb.Unchecked)
+	tenants, _ := s.Tenants.Current()
+	return tenants, s.Access.Status(err)
 }
 
 // checkCreation refuses the risks of a new tenant. unused reports that its prefix has no keys and no history.
@@ -67,15 +67,15 @@ func (s *tenantService) checkCreation(ctx context.Context, r *adminpb.CreateTena
 	}
 	t := &placementpb.Tenant{Name: r.Name, Prefix: r.Prefix}
 	if err := tenants.Conflict(t); err != nil {
-		return false, s.c.access.Status(err)
+		return false, s.Access.Status(err)
 	}
 	keys, err := s.countKeys(ctx, t)
 	if err != nil {
-		return false, s.c.access.Status(err)
+		return false, s.Access.Status(err)
 	}
-	leases, err := s.listLeases(ctx)
+	leases, err := s.Tenants.Listed(ctx)
 	if err != nil {
-		return false, s.c.access.Status(err)
+		return false, s.Access.Status(err)
 	}
 
 	var risks []risk.Risk
@@ -90,7 +90,7 @@ func (s *tenantService) checkCreation(ctx context.Context, r *adminpb.CreateTena
 	}
 	members := setOf(r.Users, r.ReadOnlyUsers)
 	var joining, outsiders []User
-	for _, u := range s.tenants.Users() {
+	for _, u := range s.Tenants.Users() {
 		if u.Tenant == 0 && members[u.Name] {
 			joining = append(joining, u)
 		} else if u.Tenant == 0 {
@@ -109,7 +109,7 @@ func (s *tenantService) checkCreation(ctx context.Context, r *adminpb.CreateTena
 func (s *tenantService) isUnused(ctx context.Context, t *placementpb.Tenant) bool {
 	ctx, cancel := scanContext(ctx)
 	defer cancel()
-	unused, err := s.tenants.Unused(ctx, t)
+	unused, err := s.Tenants.Unused(ctx, t)
 	return unused && err == nil
 }
 
@@ -126,16 +126,16 @@ func (s *tenantService) checkMembers(ctx context.Context, r *adminpb.SetTenantRe
 	if t == nil {
 		return noTenant(r.Name)
 	}
-	leases, err := s.listLeases(ctx)
+	leases, err := s.Tenants.Listed(ctx)
 	if err != nil {
-		return s.c.access.Status(err)
+		return s.Access.Status(err)
 	}
 
 	// stopped are the users who can renew some leases now, and not afterwards.
 	var stopped, leaving []User
 	var hadWriter, hasWriter bool
 	named, readers := setOf(r.Users), setOf(r.ReadOnlyUsers)
-	for _, u := range s.tenants.Users() {
+	for _, u := range s.Tenants.Users() {
 		was := u.Tenant == t.Id
 		is, reads := was, u.ReadOnly
 		if r.SetUsers {
@@ -178,15 +178,15 @@ func (s *tenantService) checkRemoval(ctx context.Context, r *adminpb.RemoveTenan
 	}
 	var risks []risk.Risk
 	if !r.DeleteKeys && !r.AllowLostLeases && t.Import == nil { // An open import has only copies.
-		leases, err := s.listLeases(ctx)
+		leases, err := s.Tenants.Listed(ctx)
 		if err != nil {
-			return s.c.access.Status(err)
+			return s.Access.Status(err)
 		}
 		if len(leasesOf(t, leases)) > 0 {
 			risks = s.leasedKeysRisk(ctx, t, "would be deleted, because the removal revokes the tenant's leases; to keep them, put them again without a lease")
 		}
 	}
-	leaving := slices.DeleteFunc(s.tenants.Users(), func(u User) bool { return u.Tenant != t.Id })
+	leaving := slices.DeleteFunc(s.Tenants.Users(), func(u User) bool { return u.Tenant != t.Id })
 	others := slices.DeleteFunc(slices.Clone(tenants.All()), func(other *placementpb.Tenant) bool { return other == t })
 	return risk.Check(append(risks, rolesRisk(leaving, placementpb.NewTenantSet(others), r.AllowExposedKeys)...)...)
 }
@@ -197,7 +197,7 @@ func (s *tenantService) leasedKeysRisk(ctx context.Context, t *placementpb.Tenan
 	ctx, cancel := scanContext(ctx)
 	defer cancel()
 	var leased int64
-	err := s.tenants.LiveKeys(ctx, t, func(v *mvcc.Version) {
+	err := s.Tenants.LiveKeys(ctx, t, func(v *mvcc.Version) {
 		if v.Lease != 0 {
 			leased++
 		}

@@ -29,12 +29,10 @@ type Tenants interface {
 	Unused(ctx context.Context, t *placementpb.Tenant) (bool, error)
 	// Change has the sequencer make a change as the caller. The server's copy has it afterwards.
 	Change(ctx context.Context, c *placementpb.TenantChange) error
-	// Leases returns the ids of all leases.
-	Leases(ctx context.Context) ([]int64, error)
+	// Listed returns all leases, and whose they are.
+	Listed(ctx context.Context) (*placementpb.LeaseListed, error)
 	// Revoke ends a lease, unless it has ended.
 	Revoke(ctx context.Context, permit uint64, lease int64) error
-	// Delete returns the number of keys that it has deleted.
-	Delete(ctx context.Context, permit uint64, r *pb.DeleteRangeRequest) (int64, error)
 }
 
 // removalStep is how long one call of RemoveTenant goes on revoking leases.
@@ -45,26 +43,15 @@ type tenantService struct {
 	adminpb.UnsafeTenantsServer
 	adminpb.UnsafeTenantHistoryServer
 	adminpb.UnsafeTenantImportsServer
-	c       *cluster
-	tenants Tenants
-	quotas  *policyService
-}
-
-func (s *tenantService) mayManageTenants(ctx context.Context) error {
-	if err := s.c.access.CheckRoot(ctx); err != nil {
-		return err
-	}
-	if s.tenants == nil {
-		return status.Error(codes.Unimplemented, "hawser: this server has no tenants")
-	}
-	return nil
+	*cluster
+	quotas *policyService
 }
 
 func (s *tenantService) changeTenant(ctx context.Context, c *placementpb.TenantChange) error {
-	if err := s.mayManageTenants(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return err
 	}
-	return s.c.access.Status(s.tenants.Change(ctx, c))
+	return s.Access.Status(s.Tenants.Change(ctx, c))
 }
 
 // tenantLimit returns the bounds that are present, or nil if none is.
@@ -117,20 +104,18 @@ func (s *tenantService) leaseSecret(ctx context.Context, name string) (*adminpb.
 	if err := s.changeTenant(ctx, leaseowner.AddSecret(&placementpb.Tenant{Name: name})); err != nil {
 		return nil, err
 	}
-	tenants, _ := s.tenants.Current()
+	tenants, _ := s.Tenants.Current()
 	return &adminpb.SetTenantResponse{LeaseSecret: tenants.ByName(name).GetLeaseSecret()}, nil
 }
 
 // ListTenants returns the tenants with their sizes. With a quorum, it shows every acknowledged change.
 func (s *tenantService) ListTenants(ctx context.Context, r *adminpb.ListTenantsRequest) (*adminpb.ListTenantsResponse, error) {
-	if err := s.mayManageTenants(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	asking, cancel := context.WithTimeout(ctx, measureTimeout/2)
-	defer cancel()
-	_, _ = s.c.router.Confirm(asking, placementpb.Unchecked) // without one, its copy is the best there is
+	s.catchUp(ctx)
 	resp := &adminpb.ListTenantsResponse{}
-	for _, t := range s.tenants.Describe(nil) {
+	for _, t := range s.Tenants.Describe(nil) {
 		if r.Name == "" || r.Name == t.Name {
 			resp.Tenants = append(resp.Tenants, t)
 		}
@@ -138,7 +123,7 @@ func (s *tenantService) ListTenants(ctx context.Context, r *adminpb.ListTenantsR
 	if r.Name != "" && len(resp.Tenants) == 0 {
 		return nil, noTenant(r.Name)
 	}
-	addSizes(ctx, s.c.history, resp.Tenants)
+	addSizes(ctx, s.History, resp.Tenants)
 	return resp, nil
 }
 
@@ -158,9 +143,9 @@ func (s *tenantService) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenan
 	}
 	resp := &adminpb.RemoveTenantResponse{Id: r.Id}
 	unused := false
-	err := s.c.access.AsRoot(ctx, func(uint64) (err error) {
+	err := s.Access.AsRoot(ctx, func(uint64) (err error) {
 		// Under this permit, nothing is deleted once the prefix can have another owner.
-		tenants, permit := s.tenants.Current()
+		tenants, permit := s.Tenants.Current()
 		t := tenants.ByName(r.Name)
 		if !t.GetRemoving() || resp.Id != 0 && resp.Id != t.Id {
 			return noTenant(r.Name)
@@ -171,30 +156,22 @@ func (s *tenantService) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenan
 		return err
 	})
 	if err == nil && resp.Done {
-		err = s.tenants.Change(ctx, &placementpb.TenantChange{
+		err = s.Tenants.Change(ctx, &placementpb.TenantChange{
 			Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: &placementpb.Tenant{Name: r.Name, Id: resp.Id}, Unused: unused,
 		})
 	}
-	return resp, s.c.access.Status(err)
-}
-
-func (s *tenantService) listLeases(ctx context.Context) (*placementpb.LeaseListed, error) {
-	if lister := s.c.ext.leaseLister; lister != nil {
-		return lister.Listed(ctx)
-	}
-	ids, err := s.tenants.Leases(ctx)
-	return &placementpb.LeaseListed{Leases: ids}, err
+	return resp, s.Access.Status(err)
 }
 
 // empty ends some leases of a tenant and, after the last, deletes its keys. It adds both to resp.
 func (s *tenantService) empty(ctx context.Context, t *placementpb.Tenant, permit uint64, keys bool, resp *adminpb.RemoveTenantResponse) (done bool, _ error) {
-	leases, err := s.listLeases(ctx)
+	leases, err := s.Tenants.Listed(ctx)
 	if err != nil {
 		return false, err
 	}
 	began := time.Now()
 	for _, id := range leasesOf(t, leases) {
-		if err := s.tenants.Revoke(ctx, permit, id); err != nil {
+		if err := s.Tenants.Revoke(ctx, permit, id); err != nil {
 			return false, err
 		}
 		if resp.RevokedLeases++; time.Since(began) > removalStep {
@@ -204,10 +181,18 @@ func (s *tenantService) empty(ctx context.Context, t *placementpb.Tenant, permit
 	if !keys {
 		return true, nil
 	}
-	end := t.End()
-	if end == nil {
-		end = []byte{0}
+	res, err := s.Router.Do(ctx, &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: t.Prefix, RangeEnd: rangeEndOf(t)}, Permit: permit})
+	if err != nil {
+		return false, err
 	}
-	resp.DeletedKeys, err = s.tenants.Delete(ctx, permit, &pb.DeleteRangeRequest{Key: t.Prefix, RangeEnd: end})
-	return err == nil, err
+	resp.DeletedKeys = res.DeleteRange.Deleted
+	return true, nil
+}
+
+// rangeEndOf returns the end of a tenant's keys as etcd's requests name it.
+func rangeEndOf(t *placementpb.Tenant) []byte {
+	if end := t.End(); end != nil {
+		return end
+	}
+	return []byte{0}
 }

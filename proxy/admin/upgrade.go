@@ -17,21 +17,17 @@ type upgradeService struct{ *cluster }
 
 // UpgradeStatus returns the cluster version and what each member supports. It needs no quorum.
 func (s *upgradeService) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusRequest) (*adminpb.UpgradeStatusResponse, error) {
-	if err := s.access.CheckRoot(ctx); err != nil {
+	if err := s.Access.CheckRoot(ctx); err != nil {
 		return nil, err
 	}
-	if s.clusterVersion == nil || s.clusterVersion.Current() == 0 {
+	if s.ClusterVersion.Current() == 0 {
 		return nil, errVersionUnknown
 	}
-	members, err := s.members.Known(ctx)
-	if err != nil {
-		return nil, s.access.Status(err)
-	}
 	resp := &adminpb.UpgradeStatusResponse{
-		ClusterVersion: uint32(s.clusterVersion.Current()), TargetVersion: uint32(s.clusterVersion.Supported()),
+		ClusterVersion: uint32(s.ClusterVersion.Current()), TargetVersion: uint32(s.ClusterVersion.Supported()),
 	}
 	loads := s.loads(ctx)
-	for _, m := range members {
+	for _, m := range s.Members.List().GetNodes() {
 		info := &adminpb.MemberVersion{NodeId: m.NodeId, Name: m.Name, Release: m.Version}
 		if load := loads[m.NodeId]; load != nil {
 			info.Alive = true
@@ -54,11 +50,11 @@ func (s *upgradeService) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpg
 		if blockers := upgradeBlockers(before); len(blockers) > 0 {
 			return nil, &placementpb.UpgradeError{Version: placementpb.Version(before.TargetVersion), Blockers: blockers}
 		}
-		if err := s.clusterVersion.Raise(ctx); err != nil {
-			return nil, s.access.Status(err)
+		if err := s.ClusterVersion.Raise(ctx); err != nil {
+			return nil, s.Access.Status(err)
 		}
 	}
-	return &adminpb.FinishUpgradeResponse{PreviousVersion: before.ClusterVersion, ClusterVersion: uint32(s.clusterVersion.Current())}, nil
+	return &adminpb.FinishUpgradeResponse{PreviousVersion: before.ClusterVersion, ClusterVersion: uint32(s.ClusterVersion.Current())}, nil
 }
 
 func upgradeBlockers(st *adminpb.UpgradeStatusResponse) (blockers []*placementpb.UpgradeBlocker) {

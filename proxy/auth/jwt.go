@@ -280,3 +280,14 @@ func (t *jwtTokens) EndToken(string) {}
 
 // Len is 0: they are with their owners.
 func (t *jwtTokens) Len() int { return 0 }
+
+// IdentifyOnStream is Identify, because no JWT is ever retired.
+func (t *jwtTokens) IdentifyOnStream(token string, revision uint64) (Identity, bool) {
+	return t.Identify(token, revision)
+}
+
+// UseSecret does nothing, because JWTs have their own keys.
+func (*jwtTokens) UseSecret([]byte) {}
+
+// Portable implements Tokens.
+func (*jwtTokens) Portable() bool { return true }

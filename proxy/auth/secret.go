@@ -9,31 +9,23 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// SecretTokens are Tokens that are signed with the cluster's secret.
-type SecretTokens interface {
-	Tokens
-	// UseSecret replaces the secret. A change retires every token, except those that this node
-	// issued itself. Calls must not overlap.
-	UseSecret(secret []byte)
-	// IdentifyOnStream is Identify for a token that was valid when its stream began. It
-	// accepts a retired token, because a client cannot replace the token of an open stream.
-	IdentifyOnStream(token string, revision uint64) (Identity, bool)
-}
-
 // secret is immutable; each change makes a new one.
 type secret struct{ bytes []byte }
 
-// UseSecret implements SecretTokens.
+// UseSecret implements Tokens.
 func (s *simple) UseSecret(b []byte) {
 	if !bytes.Equal(s.secret.Load().bytes, b) {
 		s.secret.Store(&secret{b})
 	}
 }
 
-// IdentifyOnStream implements SecretTokens.
+// IdentifyOnStream implements Tokens.
 func (s *simple) IdentifyOnStream(token string, revision uint64) (Identity, bool) {
 	return s.identify(token, revision, true)
 }
+
+// Portable implements Tokens. No other cluster has the secret.
+func (*simple) Portable() bool { return false }
 
 // retired reports whether a change of the secret has ended the token for new requests.
 func (s *simple) retired(t *simpleToken) bool {
@@ -54,5 +46,3 @@ func (s *secret) signingKey(hash []byte) []byte {
 // bcryptBody matches a hash with a whole salt and digest. The last character of the digest
 // encodes only four bits.
 var bcryptBody = regexp.MustCompile(`^\$[^$]{1,2}\$\d\d\$[./A-Za-z0-9]{52}[.CGKOSWaeimquy26]`)
-
-var _ SecretTokens = (*simple)(nil)

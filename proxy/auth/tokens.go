@@ -33,6 +33,14 @@ type Tokens interface {
 	// Identify says whose the token is, and false if it is not good. revision is the
 	// current auth revision.
 	Identify(token string, revision uint64) (Identity, bool)
+	// IdentifyOnStream is Identify for a token that was valid when its stream began. It
+	// accepts a retired token, because a client cannot replace the token of an open stream.
+	IdentifyOnStream(token string, revision uint64) (Identity, bool)
+	// UseSecret replaces the cluster's secret. A change retires every token that it has signed,
+	// except those that this node issued itself. Calls must not overlap.
+	UseSecret(secret []byte)
+	// Portable reports whether another cluster with the same options accepts the tokens.
+	Portable() bool
 	// End voids the tokens of a user, or of all; those that cannot be voided carry
 	// their revision.
 	End(user string, all bool)

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -109,13 +107,7 @@ func (s session) Confirm(_ context.Context, permit uint64) (int64, error) {
 	return a.GetRevision(), err
 }
 
-func (s session) Range(_ context.Context, permit uint64, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	res, err := s.run(&mvcc.Request{Range: r, Permit: permit})
-	if err != nil {
-		return nil, err
-	}
-	return res.Range, nil
-}
+func (s session) Do(_ context.Context, req *mvcc.Request) (*mvcc.Result, error) { return s.run(req) }
 
 func (s session) Current() (*placementpb.TenantSet, uint64) {
 	view := s.front.Auth.View()
@@ -134,12 +126,4 @@ func (s session) Revoke(_ context.Context, permit uint64, lease int64) error {
 	return cmp.Or(background.AwaitErr(s.t, guestTimeout, func(done func(error)) func() {
 		return s.front.Router.Leasing().StartRevoke(permit, lease, s.t.Group().Exec, done)
 	}), errRevoked)
-}
-
-func (s session) Delete(_ context.Context, permit uint64, r *pb.DeleteRangeRequest) (int64, error) {
-	res, err := s.run(&mvcc.Request{DeleteRange: r, Permit: permit})
-	if err != nil {
-		return 0, err
-	}
-	return res.DeleteRange.Deleted, nil
 }

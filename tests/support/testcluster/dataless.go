@@ -86,14 +86,15 @@ func StartDataless(tb testing.TB, n *Node, opt DatalessOptions) *Dataless {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	p.wire(conn, opt)
+	p.wire(conn, *n.server.Load(), opt)
 	p.serve()
 	p.conn = conn
 	tb.Cleanup(p.Close)
 	return p
 }
 
-func (p *Dataless) wire(conn grpc.ClientConnInterface, opt DatalessOptions) {
+// wire gives the proxy its own keyspace. It shares the other parts with the node, whose configuration sc is.
+func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt DatalessOptions) {
 	var err error
 	p.client, err = placementclient.New(placementclient.Config{
 		ClusterID: p.core.ClusterID, NodeID: datalessID, FirstSession: 1, Link: p.core.Placement,
@@ -118,18 +119,15 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, opt DatalessOptions) {
 	if err != nil {
 		p.tb.Fatal(err)
 	}
-	sc := proxy.Config{
-		ClusterID: p.core.ClusterID, MemberID: p.core.NodeID,
-		Members: p.core.Members,
-		Version: "test",
-		Router:  p.Router,
-		Watch: proxy.NewWatchServer(proxy.WatchConfig{
-			Service: p.Watch, Current: p.current, Previous: p.History.Previous, PreviousVersions: p.History.PreviousVersions,
-			FillHeader:    proxy.FillHeader(p.core.ClusterID, p.core.NodeID, &p.core.Meta),
-			FragmentBytes: 2 << 20, Responses: p.Router.Responses(),
-		}),
-		Meta: &p.core.Meta, Storage: p.core, Alarms: p.core.Alarms, Replicas: p.core.Ranges, RequestTimeout: farOff,
-	}
+	sc.Settings, sc.Metrics = proxy.Settings{RequestTimeout: farOff}, proxy.NewMetrics()
+	sc.Router, sc.Admission = p.Router, p.Admission
+	sc.Watch = proxy.NewWatchServer(proxy.WatchConfig{
+		Service: p.Watch, Current: p.current, Previous: p.History.Previous, PreviousVersions: p.History.PreviousVersions,
+		Known:      func() (int64, bool) { return 0, false },
+		FillHeader: proxy.FillHeader(sc.ClusterID, sc.MemberID, sc.Meta), FragmentBytes: 2 << 20,
+		Router: p.Router, Responses: p.Router.Responses(), Admission: p.Admission, Guard: sc.Guard, Limiter: sc.Limiter,
+		Standby: sc.Standby, Sampler: sc.Inspector.Sampler, Sent: sc.Metrics.SentEvents, Logger: sc.Logger,
+	})
 	if opt.TuneServer != nil {
 		opt.TuneServer(&sc)
 	}

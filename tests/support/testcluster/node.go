@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -73,6 +74,8 @@ type Node struct {
 	tb  testing.TB
 	opt Options
 	dir string
+	// server is the configuration of its latest server.
+	server atomic.Pointer[proxy.Config]
 
 	mu struct {
 		sync.Mutex
@@ -100,6 +103,12 @@ func Start(tb testing.TB, opt Options) *Node {
 // newNode returns a node that does not run yet. It is closed with the test.
 func newNode(tb testing.TB, opt Options, dir string) *Node {
 	n := &Node{tb: tb, opt: opt, dir: dir}
+	n.opt.TuneServer = func(c *proxy.Config) {
+		if opt.TuneServer != nil {
+			opt.TuneServer(c)
+		}
+		n.server.Store(c)
+	}
 	n.mu.up = make(chan struct{})
 	tb.Cleanup(func() {
 		if n.Inside() != nil {

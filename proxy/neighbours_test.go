@@ -1,0 +1,151 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"iter"
+	"math"
+	"net/http"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.uber.org/zap"
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/inspect"
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/traffic"
+	"github.com/hawser-kv/hawser/proxy/userlimit"
+	"github.com/hawser-kv/hawser/proxy/watch"
+)
+
+// config returns that of a server on the backend: a cluster of one member, without users or quotas.
+func (b *backend) config(change ...func(*Config)) *Config {
+	passwords, err := auth.NewPasswords(bcrypt.MinCost)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	ready := make(chan struct{})
+	close(ready)
+	c := &Config{
+		ClusterID: clusterID, MemberID: memberID, Version: "v0-test",
+		Router: b.router, Watch: pb.UnimplementedWatchServer{}, Guard: NewGuard(off{}, names{}, false), Passwords: passwords,
+		Standby: standby.New(standby.Config{}), Limiter: new(userlimit.Limiter), Inspector: inspect.New(inspect.Config{}),
+		Metrics: NewMetrics(), Logger: zap.NewNop(), Ready: ready, Debug: http.NotFoundHandler(),
+		Storage: fakeStorage{backend: b}, Cluster: &fakeCluster{}, ClusterVersion: unknownVersion{}, Meta: b, Alarms: &b.alarms, Policy: noPolicy{},
+		Members: &fakeMembers{known: []*placementpb.Node{
+			{NodeId: memberID, Name: "default", PeerUrls: []string{"http://localhost:2380"}, ClientUrls: []string{"http://localhost:2379"}},
+		}},
+	}
+	for _, f := range change {
+		f(c)
+	}
+	c.fillDefaults()
+	c.Admission = cmp.Or(c.Admission, newAdmission(admission.Config{MaxWait: c.RequestTimeout / 2}, c.Router.HasRoomFor))
+	return c
+}
+
+// newWatchServer is NewWatchServer with stand-ins for the parts that cfg lacks.
+func newWatchServer(cfg WatchConfig) *watchServer {
+	cfg.Guard = cmp.Or(cfg.Guard, NewGuard(off{}, names{}, false))
+	cfg.Responses = cmp.Or(cfg.Responses, router.NewResponses(math.MaxInt64/4))
+	cfg.Standby, cfg.Limiter, cfg.Sampler = standby.New(standby.Config{}), new(userlimit.Limiter), traffic.NewSampler(time.Now())
+	cfg.Logger, cfg.Sent = zap.NewNop(), func(int) {}
+	cfg.PreviousVersions = func(iter.Seq2[[]byte, int64]) map[watch.KeyAt]*mvccpb.KeyValue { return nil }
+	if cfg.Known == nil {
+		cfg.Known = func() (int64, bool) { return 0, false }
+	}
+	return NewWatchServer(cfg).(*watchServer)
+}
+
+// fakeStorage is a backend's data, which is never behind.
+type fakeStorage struct {
+	*backend
+	unsupported
+	stats Stats
+}
+
+// unsupported has the methods that no test calls.
+type unsupported struct{ Storage }
+
+func (fakeStorage) Await(context.Context, int64) error    { return nil }
+func (fakeStorage) ProbeRead() error                      { return nil }
+func (fakeStorage) LocalLeases() *placementpb.LeaseListed { return nil }
+func (s fakeStorage) Stats() Stats                        { return s.stats }
+func (s fakeStorage) BusiestRanges() []uint64             { return s.Loaded() }
+
+func (s fakeStorage) Status(_ context.Context, revision int64) (index, applied uint64, behind bool) {
+	index, applied = s.Indexes()
+	return index + uint64(revision), applied + uint64(revision), false
+}
+
+func (fakeStorage) CompactionHash(context.Context, int64, int64) (*mvcc.CompactionHash, error) {
+	return nil, nil
+}
+
+// fakeCluster never loses contact with the sequencer.
+type fakeCluster struct {
+	Cluster
+	awaited string
+}
+
+func (*fakeCluster) ContactLost() context.Context                               { return context.Background() }
+func (*fakeCluster) Stalled() error                                             { return nil }
+func (c *fakeCluster) Awaited() string                                          { return c.awaited }
+func (*fakeCluster) Now() time.Time                                             { return time.Now() }
+func (*fakeCluster) NodeLoads(context.Context) map[uint64]*placementpb.NodeLoad { return nil }
+func (*fakeCluster) MetaVoters() []uint64                                       { return nil }
+func (*fakeCluster) FollowStatus() *adminpb.FollowStatus                        { return nil }
+
+func (*fakeCluster) OpenMoves() iter.Seq2[*placementpb.Tenant, *adminpb.FollowStatus] {
+	return func(func(*placementpb.Tenant, *adminpb.FollowStatus) bool) {}
+}
+
+func (*fakeCluster) ReplicaFigures(context.Context, uint64, []uint64) ([]*placementpb.ReplicaFigures, error) {
+	return nil, nil
+}
+
+type unknownVersion struct{ admin.ClusterVersion }
+
+func (unknownVersion) Current() placementpb.Version { return 0 }
+
+type noPolicy struct{ Policy }
+
+func (noPolicy) Current() *placementpb.Policy { return nil }
+func (noPolicy) HasHistoryQuotas() bool       { return false }
+
+// off is the state of a server without authentication or tenants.
+type off struct{}
+
+func (off) View() AuthView                   { return off{} }
+func (off) Changed(AuthView) <-chan struct{} { return nil }
+func (off) Moves() *Moves                    { return new(Moves) }
+func (off) FloorRemains() bool               { return false }
+func (off) FlooredTo() int64                 { return 0 }
+
+func (off) Floor(*placementpb.TenantSet, []byte, []byte) int64 { return -1 }
+func (off) Allows(string, uint64, []byte, []byte, bool) error  { return nil }
+
+func (off) Enabled() bool                            { return false }
+func (off) Revision() uint64                         { return 1 }
+func (off) Permit() uint64                           { return 0 }
+func (off) Admin(string) error                       { return nil }
+func (off) Password(string) (_ []byte, none, _ bool) { return nil, false, false }
+func (off) RolesOf(string) ([]string, bool)          { return nil, false }
+func (off) Users() []string                          { return nil }
+func (off) Roles() []string                          { return nil }
+func (off) UserID(string) uint64                     { return 0 }
+func (off) GrantedAt(string) int64                   { return 0 }
+func (off) SameAccess(AuthView, string) bool         { return false }
+func (off) Tenants() *placementpb.TenantSet          { return nil }
+func (off) TenantOf(string) *placementpb.Tenant      { return nil }
+
+func (off) PermissionsOf(string) ([]*placementpb.AuthPermission, bool) { return nil, false }
