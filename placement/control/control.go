@@ -62,9 +62,9 @@ type Ranges interface {
 	PollReplicas(id uint64)
 	// OrderSplit asks one of the nodes for a boundary, the leader if possible, and reports
 	// whether any could be asked.
-	OrderSplit(id uint64, nodes []uint64, byLoad bool) bool
+	OrderSplit(id uint64, nodes []uint64, byLoad bool, parts int) bool
 	// StartMerge begins to merge a range with its right neighbour (R11), if both are fit for it.
-	StartMerge(id uint64)
+	StartMerge(id uint64) bool
 	// MergeDecided reports whether the range is part of a merge that cannot be given up.
 	MergeDecided(id uint64) bool
 	// CancelMerge gives up an undecided merge with the right neighbour, if there is one.

@@ -58,9 +58,6 @@ func (x *rangeState) forgetObsolete() {
 	x.corrupt = slices.DeleteFunc(slices.Clone(x.corrupt), func(id uint64) bool { return x.Desc.Replica(id) == nil })
 }
 
-// SplitParts returns SplitOrder.Parts for the split of a range that is being ordered.
-func (d *Directory) SplitParts(id uint64) uint32 { return uint32(d.table.get(id).splitOrders.parts) }
-
 // Split divides what is known of a range between it and its new right side.
 func (d *Directory) Split(left, right Range) {
 	x, now := d.table.edit(d.table.get(left.Desc.RangeId)), d.view.now

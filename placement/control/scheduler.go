@@ -156,7 +156,7 @@ func (p *scheduler) start(x *rangeEntry, a planner.Action) {
 	}
 }
 
-// orderSplit has a live voter of a range choose a boundary. The host finds parts through Directory.SplitParts.
+// orderSplit has a live voter of a range choose a boundary.
 func (p *scheduler) orderSplit(x *rangeEntry, byLoad bool, parts int) {
 	var live []uint64
 	for _, replica := range x.Desc.Voters() {
@@ -170,7 +170,7 @@ func (p *scheduler) orderSplit(x *rangeEntry, byLoad bool, parts int) {
 	}
 	o := &p.table.edit(x).splitOrders
 	o.parts = parts
-	if p.host.OrderSplit(x.id(), live, byLoad) {
+	if p.host.OrderSplit(x.id(), live, byLoad, parts) {
 		o.byLoad = byLoad
 		switch {
 		case !byLoad:

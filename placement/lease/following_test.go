@@ -3,7 +3,7 @@ package lease
 import "testing"
 
 func TestResetRevivesAndRestartSpreads(t *testing.T) {
-	table := NewTable(Config{SpreadAbove: 10, SpreadRate: 10})
+	table := newTable(Config{SpreadAbove: 10, SpreadRate: 10})
 	for id := range int64(30) {
 		table.Grant(id+1, 5).Record(1, 1)
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 func TestKeptOrderOfLeasesEqualsASort(t *testing.T) {
-	table, random := NewTable(Config{TickMillis: listingMillis / 4}), rand.New(rand.NewPCG(1, 2))
+	table, random := newTable(Config{TickMillis: listingMillis / 4}), rand.New(rand.NewPCG(1, 2))
 	afresh := 0
 	for step := range 20_000 {
 		id := 1 + random.Int64N(50)

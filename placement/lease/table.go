@@ -75,12 +75,10 @@ func (c *Config) EnsureDefaults() {
 // Table is all leases of a cluster as S judges them, on a clock of its own that begins
 // at 0 and advances with Tick. It is not safe for concurrent use.
 type Table struct {
-	// Spared, unless nil, reports whether a lease gets its TTL again instead of expiring.
-	Spared func(id int64) bool
-
-	cfg Config
-	now int64 // milliseconds
-	all map[int64]*Lease
+	cfg    Config
+	spared func(id int64) bool
+	now    int64 // milliseconds
+	all    map[int64]*Lease
 	// timers has each lease that has not expired, by when it is to be looked at.
 	timers   timers
 	expiring expiring
@@ -123,10 +121,10 @@ const (
 	gone
 )
 
-// NewTable returns a table without leases.
-func NewTable(cfg Config) *Table {
+// NewTable returns a table without leases. spared reports whether a lease gets its TTL again instead of expiring.
+func NewTable(cfg Config, spared func(id int64) bool) *Table {
 	cfg.EnsureDefaults()
-	return &Table{cfg: cfg, all: map[int64]*Lease{}, expiring: newExpiring(), slow: map[int64]slowRevoke{}}
+	return &Table{cfg: cfg, spared: spared, all: map[int64]*Lease{}, expiring: newExpiring(), slow: map[int64]slowRevoke{}}
 }
 
 // ID of the lease.
@@ -285,7 +283,7 @@ func (t *Table) Tick(writes int64) (due Due) {
 	}
 	for l := t.timers.first(); l != nil && l.timer <= t.now; l = t.timers.first() {
 		switch {
-		case l.deadline <= t.now && t.Spared != nil && t.Spared(l.id):
+		case l.deadline <= t.now && t.spared(l.id):
 			l.deadline = t.now + seconds(l.ttl)
 			t.schedule(l)
 		case l.deadline <= t.now:

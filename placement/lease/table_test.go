@@ -24,7 +24,7 @@ type simple struct {
 func TestLeasesExpireAsInTheModel(t *testing.T) {
 	for seed := range uint64(30) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		table := NewTable(Config{TickMillis: 1000, LateTicks: 1, MinTTL: 2, MaxExpiring: 1 << 20, TurnMillis: 1 << 40, RetryMillis: 1 << 40, NoteMillis: 10_000})
+		table := newTable(Config{TickMillis: 1000, LateTicks: 1, MinTTL: 2, MaxExpiring: 1 << 20, TurnMillis: 1 << 40, RetryMillis: 1 << 40, NoteMillis: 10_000})
 		m := simple{deadline: map[int64]int64{}, ttl: map[int64]int64{}, over: map[int64]bool{}}
 		for step := range 3000 {
 			id := rnd.Int64N(60) - 20
@@ -83,7 +83,7 @@ func TestLeasesExpireAsInTheModel(t *testing.T) {
 // Expired leases are given out in batches of one place each, a few at a time, in the order
 // in which they expired, and again when they are not revoked.
 func TestExpiredLeasesAreGivenOutTogether(t *testing.T) {
-	table := NewTable(Config{TickMillis: 1000, LateTicks: -1, MaxTogether: 3, MaxExpiring: 2, TurnMillis: 2000, RetryMillis: 2000})
+	table := newTable(Config{TickMillis: 1000, LateTicks: -1, MaxTogether: 3, MaxExpiring: 2, TurnMillis: 2000, RetryMillis: 2000})
 	for id := range int64(12) {
 		if l := table.Grant(id+1, 2); id%2 == 0 {
 			l.Record(7, 1)
@@ -118,7 +118,7 @@ func TestExpiredLeasesAreGivenOutTogether(t *testing.T) {
 // The leases of a range that nobody leads cannot end. They hold up more of that range, not those
 // of others.
 func TestLeasesThatCannotEndHoldUpNoOthers(t *testing.T) {
-	table := NewTable(Config{TickMillis: 1000, LateTicks: -1, MaxTogether: 3, MaxExpiring: 2, RetryMillis: 2000})
+	table := newTable(Config{TickMillis: 1000, LateTicks: -1, MaxTogether: 3, MaxExpiring: 2, RetryMillis: 2000})
 	for id := range int64(100) {
 		table.Grant(id+1, 2).Record(7, 1)
 	}
@@ -163,7 +163,7 @@ func TestLostRangesDelayNoOtherLease(t *testing.T) {
 		"many healthy ranges":     func(i uint64) []uint64 { return []uint64{healthy + i%1000, lost} },
 		"many lost ranges":        func(i uint64) []uint64 { return []uint64{lost + i%1000} },
 	} {
-		table := NewTable(Config{})
+		table := newTable(Config{})
 		for i := range uint64(128_000) {
 			l := table.Grant(int64(i+1), 2)
 			for _, id := range rangesOf(i) {
@@ -215,7 +215,7 @@ func TestExpiryFollowsTheWritesOfOthers(t *testing.T) {
 	for _, tt := range []struct {
 		writes, want int64
 	}{{0, 10_000}, {10, 25}, {100, 200}} {
-		table := NewTable(Config{TickMillis: 1000, LateTicks: -1, MaxTogether: 10, MaxExpiring: 4, MinPerTick: 25})
+		table := newTable(Config{TickMillis: 1000, LateTicks: -1, MaxTogether: 10, MaxExpiring: 4, MinPerTick: 25})
 		for id := range int64(20_000) {
 			table.Grant(id+1, 2)
 		}
@@ -240,7 +240,7 @@ func TestExpiryFollowsTheWritesOfOthers(t *testing.T) {
 // A new S extends leases, and spreads those that would expire together.
 func TestRestoredLeasesAreSpread(t *testing.T) {
 	for _, n := range []int{999, 3000} {
-		table := NewTable(Config{TickMillis: 100, LateTicks: -1, ExtensionMillis: 1000, MaxExpiring: 1 << 20, RetryMillis: 1 << 40})
+		table := newTable(Config{TickMillis: 100, LateTicks: -1, ExtensionMillis: 1000, MaxExpiring: 1 << 20, RetryMillis: 1 << 40})
 		for id := range int64(n) {
 			table.Restore(id+1, 60, 5, nil)
 		}
@@ -266,7 +266,7 @@ func TestRestoredLeasesAreSpread(t *testing.T) {
 
 // A lease does not end early because ticks come late, and many at once.
 func TestLateTicksEndNoLeaseEarly(t *testing.T) {
-	table := NewTable(Config{TickMillis: 100})
+	table := newTable(Config{TickMillis: 100})
 	table.Grant(1, 2) // the worker has stood still, and is told of five ticks now
 	for range 5 + 19 {
 		if due := table.Tick(0); len(due.Expired) > 0 {
@@ -280,7 +280,7 @@ func TestLateTicksEndNoLeaseEarly(t *testing.T) {
 
 // The leases that expire first come first.
 func TestIDsAreInTheOrderOfExpiry(t *testing.T) {
-	table := NewTable(Config{})
+	table := newTable(Config{})
 	for _, l := range [][2]int64{{5, 30}, {-3, 10}, {9, 20}, {4, 20}} {
 		table.Grant(l[0], l[1])
 	}
@@ -299,7 +299,7 @@ func TestALeaseIsSmall(t *testing.T) {
 		return m.HeapAlloc
 	}
 	before := heap()
-	table := NewTable(Config{})
+	table := newTable(Config{})
 	rnd := rand.New(rand.NewPCG(1, 1))
 	for range n {
 		table.Grant(rnd.Int64(), cmp.Or(rnd.Int64N(100), 1)).Record(1, 1)
@@ -313,7 +313,7 @@ func TestALeaseIsSmall(t *testing.T) {
 }
 
 func BenchmarkRenew(b *testing.B) {
-	table := NewTable(Config{})
+	table := newTable(Config{})
 	for id := range int64(1_000_000) {
 		table.Grant(id+1, 1_000_000)
 	}
@@ -325,3 +325,6 @@ func BenchmarkRenew(b *testing.B) {
 		}
 	}
 }
+
+// newTable returns a table that spares no lease.
+func newTable(cfg Config) *Table { return NewTable(cfg, func(int64) bool { return false }) }

@@ -41,9 +41,9 @@ func (s Alarms) Has(a Alarm) bool {
 	return found
 }
 
-// HasKind reports that an alarm of the kind is raised for some member.
-func (s Alarms) HasKind(kind placementpb.AlarmKind) bool {
-	return slices.ContainsFunc(s, func(a Alarm) bool { return a.Kind == kind })
+// NoSpace reports whether NOSPACE is raised for some member.
+func (s Alarms) NoSpace() bool {
+	return slices.ContainsFunc(s, func(a Alarm) bool { return a.Kind == placementpb.AlarmKind_ALARM_KIND_NOSPACE })
 }
 
 // Change returns the alarms after a change; ok is false if it changes nothing.

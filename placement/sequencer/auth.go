@@ -2,14 +2,11 @@ package sequencer
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/access/permit"
-	"github.com/hawser-kv/hawser/internal/tenancy/departure"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -108,9 +105,9 @@ func (a *authentication) replace(all *placementpb.AuthSnapshot, number uint64) {
 	a.committed, a.replaced, a.history = next, number, permit.Since(next.Revision())
 }
 
-// fill puts into the cut what changed after the number.
+// fill puts the whole state into a first cut, and into another what changed after the number.
 func (a *authentication) fill(cut *placementpb.Cut, after uint64) {
-	if a.replaced > after {
+	if cut.First || a.replaced > after {
 		cut.Auth = a.committed.Snapshot()
 		return
 	}
@@ -123,69 +120,5 @@ func (a *authentication) fill(cut *placementpb.Cut, after uint64) {
 
 // forget drops the changes that no node's newest cut lacks.
 func (a *authentication) forget(sent uint64) {
-	for len(a.recent) > 0 && a.recent[0].number <= sent {
-		a.recent[0] = authChange{}
-		a.recent = a.recent[1:]
-	}
-}
-
-// changeAuth changes authentication (R9). The user's right to do so is judged here,
-// like the change itself, on all that was proposed: so one who has just lost the
-// role root changes nothing any more. Without a change it answers with the auth revision.
-func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
-	a := &s.authentication
-	if r.Change == nil { // a question, for which nobody needs a right
-		s.speech.authResult(n, &placementpb.AuthResult{
-			Id: r.Id, Revision: s.bound.revision(), AuthRevision: a.committed.Revision(), Enabled: a.committed.Enabled(),
-		}, s.speech.rounds.needed(), 0)
-		return
-	}
-	next := a.proposed
-	err := a.proposed.Admin(r.User)
-	if c := r.Change.GetTenant(); (addsLeaseSecret(c) || departure.IsOwnStep(c)) && grantsFor(a.proposed, r.User, a.proposed.Tenants().ByID(c.Tenant.GetId())) {
-		err = nil
-	}
-	if err == nil {
-		err = s.moves.allows(r.Change.GetTenant())
-	}
-	if err == nil && r.Change.GetTenant() != nil {
-		r.Change, err = s.completeTenantChange(r.Change.GetTenant())
-	}
-	if err == nil {
-		r.Change = &placementpb.AuthChange{Change: r.Change.Change, At: s.bound.revision()} // R16
-		// A cluster without tenants logs nothing new.
-		r.Change.Personal = a.proposed.Tenants().Len() > 0 || r.Change.GetTenant() != nil
-		next, _, err = a.proposed.Apply(r.Change)
-	}
-	switch {
-	case err != nil:
-		var refused *placementpb.AuthError
-		if !errors.As(err, &refused) {
-			panic(fmt.Sprintf("sequencer: change of authentication: %v", err))
-		}
-		// It must come from an S that still leads, and may rest on a change that is
-		// not committed (I6).
-		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Refused: true, Refusal: refused.Refusal, Message: refused.Message}, s.speech.rounds.needed(), a.barrier)
-	case next == a.proposed:
-		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Revision: s.bound.revision()}, s.speech.rounds.needed(), a.barrier)
-	case !s.bound.passSource(r.Change.GetTenant(), &s.proposals): // its node asks again
-		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_BUSY}, 0, s.proposals.newest)
-	default:
-		proposeAuth(s, n, r, next)
-	}
-}
-
-// proposeAuth proposes the valid change of a request. next is the state after it.
-func proposeAuth(s *Sequencer, n *node, r *placementpb.AuthRequest, next *auth.State) {
-	a := &s.authentication
-	s.moves.proposed.Apply(r.Change)
-	s.leasing.endImport(r.Change.GetTenant())
-	if t := fenceSwitched(r.Change.GetTenant(), a.proposed, next); t != nil {
-		s.leasing.restartTenant(t.Id)
-	}
-	a.proposed = next
-	s.floors.proposed.AuthChanged(r.Change)
-	s.policy.proposed = meta.PolicyAfterAuth(s.policy.proposed, r.Change)
-	a.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Auth{Auth: r.Change}},
-		proposal{node: n, session: n.session, request: r.Id})
+	a.recent = slices.DeleteFunc(a.recent, func(c authChange) bool { return c.number <= sent })
 }

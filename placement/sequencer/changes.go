@@ -81,7 +81,7 @@ func (c *changes) oweLastCuts(serving bool, nodes []*node) {
 	c.now = true
 	for _, n := range nodes {
 		if n.began && n.scope.whole < c.newest {
-			n.scope.wholeDue, c.sent = true, 0
+			c.oweWhole(n)
 		}
 	}
 }
@@ -98,10 +98,30 @@ func (c *changes) forgetSent() {
 	c.removals = slices.DeleteFunc(c.removals, func(r removal) bool { return r.number <= c.sent })
 }
 
-// elsewhere notes that something changed that is in every cut.
-func (c *changes) elsewhere() {
+// publish notes a committed change to anything but the ranges, and returns its number. The next Ready sends
+// it to all nodes, ahead of the answers in speech.replyInOrder (R9, etcd/S8).
+func (c *changes) publish() uint64 {
 	c.newest++
-	c.urgent = c.newest
+	c.urgent, c.now = c.newest, true
+	return c.newest
+}
+
+// resume has the next Ready check whether a node's deferred cut is due.
+func (c *changes) resume(n *node) {
+	if n.began {
+		c.sent = min(c.sent, n.cut)
+	}
+}
+
+// oweWhole has a node's next cut be whole.
+func (c *changes) oweWhole(n *node) { n.scope.wholeDue, c.sent = true, 0 }
+
+// oweRevision has a node get the newest R with the next Cut, whichever ranges have changed.
+func (c *changes) oweRevision(n *node) {
+	if n.scope.partial && n.cut < c.newest {
+		n.scope.owed = true
+		c.resume(n)
+	}
 }
 
 func (c *changes) toFront(e *change) {

@@ -45,7 +45,7 @@ func TestCutHasWhatChangedSince(t *testing.T) {
 	c.touch(xs[3])    // 3
 	xs[1].last = 7
 	c.touch(xs[1])    // 4
-	c.elsewhere()     // 5
+	c.publish()       // 5
 	c.describe(xs[3]) // 6
 	for _, s := range []struct {
 		after uint64

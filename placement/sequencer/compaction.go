@@ -7,6 +7,12 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 // Always committed <= proposed <= R. S judges by the one and tells nodes of the
 // other, but in a refusal that waits for the barrier.
 type compaction struct {
+	*core
+	users  *authentication
+	owners *leaseOwners
+	floors *floors
+	holds  *holds
+
 	proposed, committed int64
 	// barrier is the number of the newest proposal that compacts.
 	barrier uint64
@@ -26,23 +32,40 @@ func (c *compaction) judge(revision, newest int64) (reason placementpb.RefusalRe
 	return 0, 0
 }
 
-// compact raises the compacted revision (etcd/C1), or floors (R15). "Compacted" and "future"
+// asked raises the compacted revision (etcd/C1), or floors (R15). "Compacted" and "future"
 // are decided here only, so a refusal must come from an S that still leads.
-func (s *Sequencer) compact(n *node, c *placementpb.CompactRequest) {
-	if !s.authentication.permits(c.Permit) {
-		s.speech.refuseCompact(n, c, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, s.bound.revision(), 0, 0)
+func (c *compaction) asked(n *node, r *placementpb.CompactRequest) {
+	if !c.users.permits(r.Permit) {
+		c.speech.tell(n, compactRefusal(r, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, c.bound.revision()))
 		return
 	}
-	if s.movesFloors(c) {
-		s.raiseFloors(n, c)
+	if c.movesFloors(r) {
+		c.raiseFloors(n, r)
 		return
 	}
-	if reason, barrier := s.compaction.judge(c.Revision, s.bound.revision()); reason != 0 {
-		s.speech.refuseCompact(n, c, reason, s.bound.revision(), s.speech.rounds.needed(), barrier)
+	if reason, barrier := c.judge(r.Revision, c.bound.revision()); reason != 0 {
+		c.speech.answer(n, compactRefusal(r, reason, c.bound.revision()), barrier)
 		return
 	}
-	s.compaction.proposed = c.Revision
-	s.compaction.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Compact{
-		Compact: &placementpb.Compact{Revision: c.Revision}}},
-		proposal{node: n, session: n.session, request: c.Id})
+	c.propose(r.Revision, c.acknowledgement(askerOf(n, r.Id)))
+}
+
+// propose proposes to compact the whole keyspace, and calls done when that is published.
+func (c *compaction) propose(revision int64, done func()) {
+	c.proposed = revision
+	c.barrier = c.proposals.propose(&placementpb.MetaCommand_Compact{Compact: &placementpb.Compact{Revision: revision}}, func() {
+		c.changes.publish()
+		c.committed = revision
+	}, done)
+}
+
+// acknowledgement returns the function that answers a compaction once it is published.
+func (c *compaction) acknowledgement(by asker) func() {
+	return func() {
+		c.speech.acknowledge(by, &placementpb.FromSequencer_Compact{Compact: &placementpb.CompactResult{Id: by.id, Revision: c.bound.revision()}})
+	}
+}
+
+func compactRefusal(r *placementpb.CompactRequest, reason placementpb.RefusalReason, newest int64) placementpb.FromSequencerBody {
+	return &placementpb.FromSequencer_Compact{Compact: &placementpb.CompactResult{Id: r.Id, Refused: true, Reason: reason, Revision: newest}}
 }

@@ -54,20 +54,7 @@ func (s *Sequencer) sendCuts() {
 			if cut == nil {
 				continue
 			}
-			cut.Revision, cut.Compacted = s.bound.revision(), s.compaction.committed
-			s.authentication.fill(cut, n.cut)
-			s.version.fill(cut, n.cut, s.control.Upgrade.Step())
-			s.alarms.fill(cut, n.cut)
-			s.backup.fill(cut, n.cut)
-			s.holds.fill(cut, n.cut)
-			s.policy.fill(cut, n.cut)
-			s.floors.fill(cut, n.cut)
-			s.following.fill(cut, n.cut)
-			s.membership.fill(cut, n.cut)
-			s.speech.cut(n, cut)
-			if invariants.Enabled {
-				verifyCut(&s.directory, n, cut)
-			}
+			s.sendCut(n, cut)
 			if n.cut < c.urgent {
 				s.out.UrgentCuts = true
 			}
@@ -77,36 +64,26 @@ func (s *Sequencer) sendCuts() {
 	}
 }
 
-// firstCut begins a subscription: R, the directory, m of all ranges and
-// authentication in one message, with alarms and nodes; then the node is told which active ranges need a leader.
-func (s *Sequencer) firstCut(n *node) {
-	cut := &placementpb.Cut{First: true, Revision: s.bound.revision(), Compacted: s.compaction.committed}
-	s.directory.fill(cut)
-	cut.Auth = s.authentication.committed.Snapshot()
-	s.version.fill(cut, 0, s.control.Upgrade.Step())
-	cut.Alarms = s.alarms.committed.List()
-	cut.Backup = s.backup.committed
-	s.holds.fill(cut, 0)
-	cut.Timeline = s.times.timeline
-	cut.Moves = s.moves.all()
-	s.policy.fill(cut, 0)
-	cut.Floors = append(s.floors.committed.List(), s.floors.former...)
-	s.following.fill(cut, 0)
-	cut.Nodes = s.membership.committedList()
-	s.speech.cut(n, cut)
-	n.cut, n.began = s.changes.newest, true
-	n.scope.whole, n.scope.examined = n.cut, n.cut
+// sendCut completes a cut that has its ranges, and sends it.
+func (s *Sequencer) sendCut(n *node, cut *placementpb.Cut) {
+	s.fillCut(n, cut)
+	s.speech.tell(n, &placementpb.FromSequencer_Cut{Cut: cut})
 	if invariants.Enabled {
 		verifyCut(&s.directory, n, cut)
 	}
+}
+
+// firstCut begins a subscription with the whole state in one message. Then the node is told which active
+// ranges need a leader.
+func (s *Sequencer) firstCut(n *node) {
+	cut := &placementpb.Cut{First: true}
+	s.directory.fill(cut)
+	s.sendCut(n, cut)
+	n.cut, n.began = s.changes.newest, true
+	n.scope.whole, n.scope.examined = n.cut, n.cut
 	s.directory.all(func(x *ledger) {
-		if x.committed == nil || !x.active || x.open || !s.speech.settled(x.outbox.barrier) {
-			return
-		}
-		for _, r := range x.committed.Replicas {
-			if r.NodeId == n.id {
-				s.speech.wake(n, x)
-			}
+		if x.active && !x.open && s.speech.settled(x.outbox.barrier) && x.committed.ReplicaOn(n.id) != nil {
+			s.speech.wake(n, x)
 		}
 	})
 }

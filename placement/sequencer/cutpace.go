@@ -21,24 +21,12 @@ func (n *node) deferred(urgent uint64) bool {
 	return n.pace.relaxed && n.pace.sent >= limit && n.cut >= urgent
 }
 
-// paceCuts takes a node's wish.
-func (s *Sequencer) paceCuts(n *node, relaxed bool) {
-	n.pace.relaxed = relaxed
-	s.resumeCuts(n)
-}
-
 // tickCuts lets out the cuts that were deferred, and those that a node's scope has held back.
 func (s *Sequencer) tickCuts() {
 	s.changes.tick()
 	for _, n := range s.sessions.order {
 		s.tickScope(n)
 		n.pace.sent = 0
-		s.resumeCuts(n)
-	}
-}
-
-func (s *Sequencer) resumeCuts(n *node) {
-	if n.began {
-		s.changes.sent = min(s.changes.sent, n.cut)
+		s.changes.resume(n)
 	}
 }

@@ -86,23 +86,13 @@ func (s *Sequencer) scopeCuts(n *node, asked *placementpb.CutScope) {
 		sc.ranges[id] = struct{}{}
 	}
 	sc.partial = s.takesPartialCuts(n)
-	s.cutWhole(n)
+	s.changes.oweWhole(n)
 }
 
 // takesPartialCuts is false in the meta group, whose members store every cut for a recovery. It is
 // also false on a follower, where forwarded writes wait for R.
 func (s *Sequencer) takesPartialCuts(n *node) bool {
 	return n.scope.asked.GetPartial() && s.control.OutsideMeta(n.id) && !s.following.readOnly()
-}
-
-func (s *Sequencer) cutWhole(n *node) { n.scope.wholeDue, s.changes.sent = true, 0 }
-
-// oweCut has a node get the newest R with the next Cut, whichever ranges have changed.
-func (s *Sequencer) oweCut(n *node) {
-	if n.scope.partial && n.cut < s.changes.newest {
-		n.scope.owed = true
-		s.resumeCuts(n)
-	}
 }
 
 // tickScope brings a node R on every tick, and a whole cut when the last is old or writes have paused.
@@ -117,7 +107,7 @@ func (s *Sequencer) tickScope(n *node) {
 		return
 	}
 	if sc.age++; !sc.partial || sc.age >= wholeCutTimeouts*timeout || s.changes.quietTicks >= timeout {
-		s.cutWhole(n)
+		s.changes.oweWhole(n)
 	}
-	s.oweCut(n)
+	s.changes.oweRevision(n)
 }

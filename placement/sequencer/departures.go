@@ -1,8 +1,6 @@
 package sequencer
 
 import (
-	"slices"
-
 	"github.com/hawser-kv/hawser/internal/tenancy/departure"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/lease"
@@ -42,14 +40,7 @@ func (o *leaseOwners) spared(id int64) bool { return o.loading(id) || o.fenced(o
 // restartTenant gives a tenant's leases their whole TTL. That includes the expired ones, whose revokes carry no
 // permit, and so would pass a fence.
 func (g *leasing) restartTenant(tenant uint64) {
-	var ids []int64
-	g.table.EachID(func(id int64) {
-		if g.owners.tenantOf(id) == tenant {
-			ids = append(ids, id)
-		}
-	})
-	slices.Sort(ids)
-	for _, id := range ids {
+	for _, id := range g.ofTenant(tenant) {
 		if l := g.table.Get(id); l.Expired() {
 			g.table.Adopt(id, l.TTL())
 			g.note(lease.Note{ID: id})

@@ -62,6 +62,17 @@ func (d *directory) lookup(key []byte) (x *ledger) {
 	return x
 }
 
+// Right implements control.Ranges.
+func (d *directory) Right(id uint64) uint64 {
+	if end := d.get(id).desc.End; len(end) > 0 {
+		return d.lookup(end).id
+	}
+	return 0
+}
+
+// Absorbed implements control.Ranges.
+func (d *directory) Absorbed(id uint64) bool { return id != 0 && id < d.nextID && d.get(id) == nil }
+
 // from visits x and the ranges after it while f says so.
 func (d *directory) from(x *ledger, f func(*ledger) bool) {
 	d.byStart.AscendGreaterOrEqual(startEntry{start: x.desc.Start}, func(e startEntry) bool { return f(e.ledger) })

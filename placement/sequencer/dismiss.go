@@ -37,11 +37,11 @@ func (d *Dismissal) Send() bool {
 	p.flushReplies()
 	for _, n := range s.sessions.order {
 		if n.began {
-			m := p.to(n)
+			m := p.to(n, nil)
 			m.Dismissed = true
 			p.emit(n, m)
 			s.sessions.end(n, n.session)
-			s.closeRanges(n)
+			s.sessionOver(n)
 		}
 	}
 	return true

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -15,9 +14,7 @@ const maxFastRanges = 128
 // confirmation (R13). A mark counts from its commit until its removal is proposed. The next
 // sequencer pays for the marks with a fence.
 type fastRanges struct {
-	proposals *proposals
-	speech    *speech
-	ranges    *control.Directory
+	*core
 
 	// marks are those of the proposed state, by range id.
 	marks map[uint64]fastMark
@@ -49,7 +46,7 @@ func (f *fastRanges) covers(x *ledger) bool {
 // eligible reports whether the range is led here, and has a quorum without this node.
 func (f *fastRanges) eligible(x *ledger) bool {
 	v := &f.speech.voters
-	return !f.suspended && x.open && x.reg.node == v.self && v.holds(x.desc) && f.ranges.Sound(x.id)
+	return !f.suspended && x.open && x.reg.node == v.self && v.holds(x.desc) && f.control.Directory.Sound(x.id)
 }
 
 // unmark removes the range's mark, if it has one.
@@ -62,10 +59,10 @@ func (f *fastRanges) unmark(x *ledger) {
 
 // review removes the marks that are no longer justified. The sequencer must be serving, because
 // inherited marks go too.
-func (f *fastRanges) review(d *directory) {
+func (f *fastRanges) review() {
 	before := len(f.marks)
 	maps.DeleteFunc(f.marks, func(id uint64, m fastMark) bool {
-		x := d.get(id)
+		x := f.directory.get(id)
 		return x == nil || x.reg.term != m.term || !f.eligible(x)
 	})
 	if len(f.marks) < before || f.inherited {
@@ -93,10 +90,14 @@ func (f *fastRanges) propose() {
 		set.Ranges = append(set.Ranges, &placementpb.RangeTerm{RangeId: id, Term: f.marks[id].term})
 	}
 	command := &placementpb.MetaCommand_FastRanges{FastRanges: set}
-	if last := f.proposals.open(); last != nil && last.command.GetFastRanges() != nil {
-		last.command.Command = command
+	if last := f.proposals.openCommand(); last.GetFastRanges() != nil {
+		last.Command = command
 	} else {
-		f.proposals.propose(&placementpb.MetaCommand{Command: command}, proposal{})
+		f.proposals.propose(command, func() {
+			if f.suspended { // A change of the meta group may have waited for this.
+				f.control.ReconcileSoon()
+			}
+		})
 	}
 	f.barrier, f.inherited = f.proposals.newest, false
 }

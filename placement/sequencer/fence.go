@@ -53,9 +53,7 @@ func (f *fence) poll(n *node, d *directory, p *speech) {
 	}
 	for _, mark := range f.open {
 		if d.get(mark.RangeId).desc.ReplicaOn(n.id) != nil {
-			m := p.to(n)
-			m.Body = &placementpb.FromSequencer_FencePoll{FencePoll: mark}
-			p.emit(n, m)
+			p.tell(n, &placementpb.FromSequencer_FencePoll{FencePoll: mark})
 		}
 	}
 }

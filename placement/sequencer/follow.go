@@ -2,6 +2,7 @@ package sequencer
 
 import (
 	"bytes"
+	"maps"
 	"math"
 	"slices"
 
@@ -17,11 +18,19 @@ import (
 //
 // While either state is read-only, nothing is granted, and the committed bound is R.
 type following struct {
-	s *Sequencer
+	*core
+	replicated[*placementpb.FollowState]
+	registrations *registrations
+	leasing       *leasing
+	users         *authentication
+	policy        *policy
+	compaction    *compaction
+	floors        *floors
+	alarms        *alarms
+	endSession    func(n *node, session uint64)
+	// release judges the messages again that wait for the bound.
+	release func()
 
-	proposed, committed *placementpb.FollowState
-	// changed numbers the newest committed change among all changes.
-	changed uint64
 	// revision is R with all proposed entries applied, while read-only; otherwise at most R.
 	revision int64
 	// ingested: data was ingested since the sessions were last ended.
@@ -30,13 +39,6 @@ type following struct {
 	// namedBefore.
 	named       map[int64]int64
 	namedBefore int64
-}
-
-func (f *following) load(st *meta.State) {
-	f.proposed, f.committed = st.Follow(), st.Follow()
-	if f.readOnly() {
-		f.startAt(st.Bound)
-	}
 }
 
 func (f *following) startAt(revision int64) {
@@ -48,7 +50,7 @@ func (f *following) readOnly() bool { return f.proposed.ReadOnly() || f.committe
 // defersRaise reports whether the sequencer serves without raising the bound first. A raise would
 // move R at the next failover, past revisions that the source has yet to send.
 func (f *following) defersRaise() bool {
-	return f.readOnly() || f.s.cfg.KeepFirstRevision && f.s.bound.committed == meta.FirstRevision
+	return f.readOnly() || f.cfg.KeepFirstRevision && f.bound.committed == meta.FirstRevision
 }
 
 // rejects returns the reason to reject a client's write, or 0. While the mode changes, the writer
@@ -80,72 +82,52 @@ func (f *following) rejects(m *placementpb.ToSequencer) placementpb.RefusalReaso
 // asked judges a request. None is judged while a change of the state is undecided.
 func (f *following) asked(n *node, r *placementpb.FollowRequest) {
 	switch {
-	case r.Tenant != 0:
-		f.s.moves.asked(n, r)
 	case f.proposed != f.committed:
-		f.refuse(n, r.Id, placementpb.RefusalReason_REFUSAL_REASON_BUSY)
+		f.speech.tell(n, followRefusal(r.Id, placementpb.RefusalReason_REFUSAL_REASON_BUSY))
 	case r.Change != nil:
 		f.change(n, r.Id, r.Change)
 	case r.Ingest != nil:
 		f.ingest(n, r.Id, r.Ingest)
 	case r.ListLeases:
-		f.listLeases(n, r.Id)
+		result := f.status(r.Id)
+		f.leasing.describe(result, f.leasing.ids(func(int64) bool { return true }))
+		f.answer(n, result, f.proposals.newest)
 	default:
 		f.answer(n, f.status(r.Id), 0)
 	}
 }
 
 func (f *following) status(id uint64) *placementpb.FollowResult {
-	return &placementpb.FollowResult{Id: id, State: f.committed, Revision: f.s.bound.revision(), Compacted: f.s.compaction.committed}
-}
-
-func (f *following) message(n *node, r *placementpb.FollowResult) *placementpb.FromSequencer {
-	m := f.s.speech.to(n)
-	m.Body = &placementpb.FromSequencer_Follow{Follow: r}
-	return m
+	return &placementpb.FollowResult{Id: id, State: f.committed, Revision: f.bound.revision(), Compacted: f.compaction.committed}
 }
 
 // answer sends what needs no entry, once it is confirmed that this sequencer leads.
 func (f *following) answer(n *node, r *placementpb.FollowResult, barrier uint64) {
-	m := f.message(n, r)
-	f.s.speech.reply(n, m, f.s.speech.confirmation(n, m), barrier)
+	f.speech.answerQuickly(n, &placementpb.FromSequencer_Follow{Follow: r}, barrier)
 }
 
-// refuse rejects a request for a reason that passes, or that depends on no state.
-func (f *following) refuse(n *node, id uint64, reason placementpb.RefusalReason) {
-	f.s.speech.reply(n, f.message(n, &placementpb.FollowResult{Id: id, Refused: true, Reason: reason}), 0, 0)
+// followRefusal rejects a request for a reason that passes, or that depends on no state.
+func followRefusal(id uint64, reason placementpb.RefusalReason) placementpb.FromSequencerBody {
+	return &placementpb.FromSequencer_Follow{Follow: &placementpb.FollowResult{Id: id, Refused: true, Reason: reason}}
 }
 
 // refuseForGood rejects a request, and says what the state is.
 func (f *following) refuseForGood(n *node, id uint64, reason placementpb.RefusalReason) {
 	r := f.status(id)
 	r.Refused, r.Reason = true, reason
-	f.answer(n, r, f.s.proposals.newest)
+	f.answer(n, r, f.proposals.newest)
 }
 
-func (f *following) listLeases(n *node, id uint64) {
-	r := f.status(id)
-	f.addLeases(r, func(int64) bool { return true })
-	f.answer(n, r, f.s.proposals.newest)
-}
-
-// addLeases puts the wanted leases into an answer.
-func (f *following) addLeases(r *placementpb.FollowResult, wanted func(lease int64) bool) {
-	table := f.s.leasing.table
-	table.EachID(func(id int64) {
-		if wanted(id) {
-			r.LeaseIds = append(r.LeaseIds, id)
-		}
-	})
-	slices.Sort(r.LeaseIds)
-	for _, id := range r.LeaseIds {
-		r.LeaseTtls = append(r.LeaseTtls, table.Get(id).TTL())
+// describe puts leases into the answer to a follower's writer.
+func (g *leasing) describe(r *placementpb.FollowResult, ids []int64) {
+	r.LeaseIds, r.LeaseTenants = ids, g.owners.records.Column(ids)
+	for _, id := range ids {
+		r.LeaseTtls = append(r.LeaseTtls, g.table.Get(id).TTL())
 	}
-	r.LeaseTenants = f.s.leasing.owners.records.Column(r.LeaseIds)
 }
 
 // newest is R with all proposed entries applied.
-func (f *following) newest() int64 { return max(f.revision, f.s.bound.revision()) }
+func (f *following) newest() int64 { return max(f.revision, f.bound.revision()) }
 
 // judgeChange returns the reason to reject a change, or 0.
 func (f *following) judgeChange(c *placementpb.FollowChange) placementpb.RefusalReason {
@@ -163,7 +145,7 @@ func (f *following) judgeChange(c *placementpb.FollowChange) placementpb.Refusal
 		c.Bump > 0 && (!old.ReadOnly() || next.ReadOnly()),
 		begins && next.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING && next.Mode != placementpb.FollowMode_FOLLOW_MODE_FOLLOWING:
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
-	case begins && (f.newest() != meta.FirstRevision || f.s.leasing.table.Len() > 0):
+	case begins && (f.newest() != meta.FirstRevision || f.leasing.table.Len() > 0):
 		return placementpb.RefusalReason_REFUSAL_REASON_NOT_EMPTY
 	case old.GetIncompleteUntil() != 0 && next.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING && next.Mode != placementpb.FollowMode_FOLLOW_MODE_STOPPED:
 		return placementpb.RefusalReason_REFUSAL_REASON_INCOMPLETE
@@ -173,7 +155,7 @@ func (f *following) judgeChange(c *placementpb.FollowChange) placementpb.Refusal
 
 // change proposes the next state, if it replaces the current one.
 func (f *following) change(n *node, id uint64, c *placementpb.FollowChange) {
-	s, old := f.s, f.committed
+	old := f.committed
 	if by := c.State.GetChangeId(); len(by) > 0 && bytes.Equal(by, old.GetChangeId()) {
 		f.answer(n, f.status(id), 0) // a repeat
 		return
@@ -196,7 +178,7 @@ func (f *following) change(n *node, id uint64, c *placementpb.FollowChange) {
 	enters := next.ReadOnly() && !old.ReadOnly()
 	switch {
 	case enters:
-		cmd.Revision = s.bound.handOver()
+		cmd.Revision = f.bound.handOver()
 		f.startAt(cmd.Revision)
 	case c.Bump > 0:
 		f.revision += c.Bump
@@ -204,52 +186,46 @@ func (f *following) change(n *node, id uint64, c *placementpb.FollowChange) {
 	}
 	f.propose(n, id, cmd)
 	if enters {
-		s.release() // what waits for the bound must not raise it again
+		f.release() // what waits for the bound must not raise it again
 	}
 }
 
-// propose adds an entry, whose request is answered when it is applied, and returns its number.
-func (f *following) propose(n *node, id uint64, cmd *placementpb.FollowCommand) uint64 {
-	s := f.s
-	barrier := s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Follow{Follow: cmd}},
-		proposal{node: n, session: n.session, request: id})
+// propose adds an entry, whose request is answered when it is applied.
+func (f *following) propose(n *node, id uint64, cmd *placementpb.FollowCommand) {
+	by := askerOf(n, id)
+	barrier := f.proposals.propose(&placementpb.MetaCommand_Follow{Follow: cmd}, func() { f.applied(by, cmd) })
 	if cmd.State != nil {
 		f.proposed = cmd.State
 	}
 	if cmd.Compact != 0 {
-		s.compaction.proposed, s.compaction.barrier = cmd.Compact, barrier
+		f.compaction.proposed, f.compaction.barrier = cmd.Compact, barrier
 	}
-	return barrier
 }
 
 // applied takes a committed entry. Only now does R rise, so that it never falls at a failover.
-func (f *following) applied(p *proposal) {
-	s, cmd := f.s, p.command.GetFollow()
+func (f *following) applied(by asker, cmd *placementpb.FollowCommand) {
 	if cmd.Revision != 0 {
-		s.bound.load(cmd.Revision)
-	}
-	for _, x := range p.ledgers {
-		s.changes.touch(x)
+		f.bound.load(cmd.Revision)
 	}
 	// A cut goes out before the answer, so that the asking node knows what it has changed.
 	if cmd.Transaction == nil || cmd.Compact != 0 || cmd.Auth != nil || cmd.State != nil {
-		s.changes.elsewhere()
+		f.changes.publish()
 	}
-	s.changes.now = true
+	f.changes.now = true
 	if cmd.Compact != 0 {
-		s.compaction.committed = cmd.Compact
+		f.compaction.committed = cmd.Compact
 	}
 	if cmd.Auth != nil {
-		s.authentication.replace(cmd.Auth, s.changes.newest)
+		f.users.replace(cmd.Auth, f.changes.newest)
 		for _, left := range cmd.FormerFloors {
-			s.floors.authCommitted(tenantfloors.Removal(left), s.changes.newest)
+			f.floors.authCommitted(tenantfloors.Removal(left), f.changes.newest)
 		}
-		s.policy.commit(meta.PolicyForUsers(s.policy.committed, s.authentication.committed), &s.changes)
+		f.policy.dropLimits(meta.PolicyForUsers(f.policy.committed, f.users.committed))
 	}
-	result := &placementpb.FollowResult{Id: p.request}
+	result := &placementpb.FollowResult{Id: by.id}
 	if cmd.State != nil {
 		switched := cmd.State.ReadOnly() != f.committed.ReadOnly()
-		f.committed, f.changed = cmd.State, s.changes.newest
+		f.committed, f.changed = cmd.State, f.changes.newest
 		if switched {
 			f.restartLeases()
 		}
@@ -257,29 +233,21 @@ func (f *following) applied(p *proposal) {
 			f.endSessions() // the request is repeated in the next session
 			return
 		}
-		result = f.status(p.request)
+		result = f.status(by.id)
 	}
-	m := f.message(p.node, result)
-	m.Session = p.session
-	s.speech.replyInOrder(p.node, m, 0)
+	f.speech.replyInOrder(by.node, f.speech.toSession(by.session, &placementpb.FromSequencer_Follow{Follow: result}), 0)
 }
 
 // restartLeases gives all leases their whole TTL, and ends the revokes that have not committed.
 func (f *following) restartLeases() {
-	g := &f.s.leasing
+	g := f.leasing
 	if f.committed.ReadOnly() {
 		g.table.Reset()
 	} else {
 		g.table.Restart()
 	}
 	clear(g.closed)
-	var waiting []int64
-	// In any order: sorted below.
-	for id := range g.renewals {
-		waiting = append(waiting, id)
-	}
-	slices.Sort(waiting)
-	for _, id := range waiting {
+	for _, id := range slices.Sorted(maps.Keys(g.renewals)) {
 		g.reopen(id)
 	}
 }
@@ -288,19 +256,21 @@ func (f *following) restartLeases() {
 // values that it has replaced.
 func (f *following) endSessions() {
 	f.ingested = false
-	for _, n := range f.s.sessions.order {
+	for _, n := range f.sessions.order {
 		if n.session != 0 && !n.ended {
-			f.s.endSession(n, n.session)
+			f.endSession(n, n.session)
 		}
 	}
 }
 
-// fill puts the state into a cut if it changed after the number. It also lowers the marks of an
-// undecided ingest to R.
 func (f *following) fill(cut *placementpb.Cut, after uint64) {
-	if cut.First || f.changed > after {
+	if f.belongsIn(cut, after) {
 		cut.Follow = f.committed
 	}
+}
+
+// lowerMarks lowers the marks of an undecided ingest to R.
+func (f *following) lowerMarks(cut *placementpb.Cut) {
 	if f.revision > cut.Revision {
 		for _, m := range cut.Marks {
 			m.Revision = min(m.Revision, cut.Revision)

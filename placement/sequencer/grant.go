@@ -13,35 +13,17 @@ func (s *Sequencer) grant(n *node, raw *placementpb.ToSequencer, g *placementpb.
 		// which they were asked (R4), also with a refusal. A registration is
 		// answered at once; what is held may then be granted above its r0, and its
 		// leader makes that Resolve.
-		s.hold(n, raw)
-		s.proposals.raise(s.bound.exhausted(count))
+		s.awaitBound(n, raw, count)
 		return
 	}
 	x := s.directory.get(g.RangeId)
-	switch {
-	case x == nil:
-		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_RANGE)
-		return
-	case !x.openFor(n, n.session, g.Term):
-		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_NOT_REGISTERED)
-		return
-	case x.desc.Epoch != g.Epoch:
-		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH)
-		return
-	case x.frozen():
-		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_BUSY)
-		return
-	case !g.WellFormed():
-		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_INVALID)
-		return
-	case !s.authentication.permitsAll(g):
-		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT)
+	if reason := s.judgeGrant(x, n, g); reason != 0 {
+		s.speech.refuseGrant(x, n, g, reason)
 		return
 	}
 	// A raise would move R at the next failover, and an unwritten cluster could no longer follow (R14).
 	if !s.bound.covers(count) && !s.rejectsAll(g) {
-		s.hold(n, raw)
-		s.proposals.raise(s.bound.exhausted(count))
+		s.awaitBound(n, raw, count)
 		return
 	}
 	m, grant := s.speech.grantMessage(n, g)
@@ -68,6 +50,31 @@ func (s *Sequencer) grant(n *node, raw *placementpb.ToSequencer, g *placementpb.
 		round = s.speech.confirmation(n, m)
 	}
 	s.speech.say(&x.outbox, n, m, round)
+}
+
+// judgeGrant says why a whole request is refused, 0 if it is not. x is its range, or nil.
+func (s *Sequencer) judgeGrant(x *ledger, n *node, g *placementpb.GrantRequest) placementpb.RefusalReason {
+	switch {
+	case x == nil:
+		return placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_RANGE
+	case !x.openFor(n, n.session, g.Term):
+		return placementpb.RefusalReason_REFUSAL_REASON_NOT_REGISTERED
+	case x.desc.Epoch != g.Epoch:
+		return placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH
+	case x.frozen():
+		return placementpb.RefusalReason_REFUSAL_REASON_BUSY
+	case !g.WellFormed():
+		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	case !s.authentication.permitsAll(g):
+		return placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT
+	}
+	return 0
+}
+
+// awaitBound holds a request until a raise of the bound is applied that covers count more revisions.
+func (s *Sequencer) awaitBound(n *node, m *placementpb.ToSequencer, count int64) {
+	s.hold(n, m)
+	s.proposals.raise(s.bound.exhausted(count))
 }
 
 // rejectsAll reports whether none of a request's writes would get a revision.

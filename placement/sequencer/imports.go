@@ -1,8 +1,6 @@
 package sequencer
 
 import (
-	"slices"
-
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -43,14 +41,7 @@ func (g *leasing) endImport(c *placementpb.TenantChange) {
 		return
 	}
 	tenant := g.owners.users.proposed.Tenants().ByName(c.Tenant.Name)
-	var ids []int64
-	g.table.EachID(func(id int64) {
-		if g.owners.tenantOf(id) == tenant.Id {
-			ids = append(ids, id)
-		}
-	})
-	slices.Sort(ids)
-	for _, id := range ids {
+	for _, id := range g.ofTenant(tenant.Id) {
 		if l := g.table.Get(id); !l.Expired() && g.table.Renew(l) {
 			g.note(lease.Note{ID: id})
 		}

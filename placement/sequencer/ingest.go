@@ -20,13 +20,12 @@ const maxUnreported = 2
 
 // ingest proposes what the writer has taken from the source, as one entry (R14).
 func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
-	s := f.s
 	switch {
 	case in.Writer == 0 || in.Writer != f.committed.GetWriter() || !f.committed.Ingests():
 		f.refuseForGood(n, id, placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT)
 		return
 	case in.Through != 0 && in.Through <= f.revision:
-		f.answer(n, &placementpb.FollowResult{Id: id}, s.proposals.newest) // a repeat
+		f.answer(n, &placementpb.FollowResult{Id: id}, f.proposals.newest) // a repeat
 		return
 	}
 	var users *auth.State
@@ -41,39 +40,43 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 		reason = placementpb.RefusalReason_REFUSAL_REASON_BUSY
 	}
 	if reason != 0 {
-		f.refuse(n, id, reason)
+		f.speech.tell(n, followRefusal(id, reason))
 		return
 	}
 
 	cmd := &placementpb.FollowCommand{Revision: in.Through}
 	f.revision = max(f.revision, in.Through)
-	if in.Compact > max(s.compaction.proposed, 0) {
+	if in.Compact > max(f.compaction.proposed, 0) {
 		cmd.Compact = in.Compact
 	}
 	floored := len(in.Floors) > 0 && f.takeFloors(in.Floors, cmd)
 	cmd.State = f.loadState(in, floored)
 	if users != nil {
 		cmd.Auth = users.Snapshot()
-		cmd.FormerFloors = tenantfloors.Vanished(s.authentication.proposed.Tenants(), users.Tenants(), f.revision)
+		cmd.FormerFloors = tenantfloors.Vanished(f.users.proposed.Tenants(), users.Tenants(), f.revision)
 		for _, left := range cmd.FormerFloors {
-			delete(s.floors.proposed, left.Tenant)
+			delete(f.floors.proposed, left.Tenant)
 		}
-		s.authentication.proposed, s.policy.proposed = users, meta.PolicyForUsers(s.policy.proposed, users)
+		f.users.proposed, f.policy.proposed = users, meta.PolicyForUsers(f.policy.proposed, users)
 	}
 	f.takeLeases(in, cmd)
 	if len(in.Participants) > 0 {
 		cmd.Transaction = &placementpb.Transaction{Revision: in.Through, Participants: in.Participants}
 	}
-	barrier := f.propose(n, id, cmd)
+	f.propose(n, id, cmd)
+	entry := f.proposals.open()
 	for _, p := range in.Participants {
-		f.decide(s.directory.get(p.RangeId), cmd.Transaction.Decided(p), barrier)
+		x, part := f.directory.get(p.RangeId), cmd.Transaction.Decided(p)
+		x.mark(part.Revision)
+		f.decide(x, part)
+		f.ingested, entry.then = true, append(entry.then, func() { f.changes.touch(x) })
 	}
 }
 
 // loadState returns the state after an ingest that begins, extends or ends the placeholders of a load, and otherwise nil.
 // floored means that the ingest compacts every key at the floor of the load's snapshot.
 func (f *following) loadState(in *placementpb.Ingest, floored bool) *placementpb.FollowState {
-	old, compacted := f.committed, max(in.Compact, f.s.compaction.proposed, 0)
+	old, compacted := f.committed, max(in.Compact, f.compaction.proposed, 0)
 	until, loadedTo, flooredTo := max(old.IncompleteUntil, in.IncompleteUntil), old.LoadedTo, old.FlooredTo
 	switch {
 	case until <= compacted:
@@ -96,8 +99,8 @@ func (f *following) loadState(in *placementpb.Ingest, floored bool) *placementpb
 // takeFloors proposes the floors of a snapshot, adds those of removed tenants to the command that follows, and reports
 // whether it could take them all (R17).
 func (f *following) takeFloors(list []*placementpb.Floor, cmd *placementpb.FollowCommand) (all bool) {
-	s, users := f.s, f.s.authentication.proposed
-	set, known := tenantfloors.FromList(list, users.Tenants()), s.floors.former.ByKey()
+	users := f.users.proposed
+	set, known := tenantfloors.FromList(list, users.Tenants()), f.floors.former.ByKey()
 	var left []*placementpb.Floor
 	for _, floor := range set.Former {
 		if users.Tenants().ByID(floor.Tenant) != nil { // Its row would replace that tenant's floor.
@@ -107,13 +110,12 @@ func (f *following) takeFloors(list []*placementpb.Floor, cmd *placementpb.Follo
 			left = append(left, floor)
 		}
 	}
-	if set.Highest() > s.bound.revision() || !s.floors.former.HasRoom(len(left)) {
+	if set.Highest() > f.bound.revision() || !f.floors.former.HasRoom(len(left)) {
 		return false
 	}
-	if risen := slices.DeleteFunc(set.Current.List(), func(floor *placementpb.Floor) bool { return s.judgeFloor(floor) != 0 }); len(risen) > 0 {
-		s.floors.proposed.Set(risen)
-		raise := &placementpb.MetaCommand_RaiseFloors{RaiseFloors: &placementpb.RaiseFloors{Floors: risen}}
-		s.compaction.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: raise}, proposal{})
+	if risen := slices.DeleteFunc(set.Current.List(), func(floor *placementpb.Floor) bool { return f.compaction.judgeFloor(floor) != 0 }); len(risen) > 0 {
+		f.floors.proposed.Set(risen)
+		f.compaction.proposeFloors(&placementpb.RaiseFloors{Floors: risen}, func() {})
 	}
 	if len(left) > 0 { // Members apply them only together with users.
 		cmd.Auth, cmd.FormerFloors = users.Snapshot(), left
@@ -126,30 +128,17 @@ func (f *following) takeFloors(list []*placementpb.Floor, cmd *placementpb.Follo
 func (f *following) activate(participants []*placementpb.Participant) (committed bool) {
 	committed = true
 	for _, p := range participants {
-		x := f.s.directory.get(p.RangeId)
+		x := f.directory.get(p.RangeId)
 		if !x.active {
-			f.s.activate(x)
+			f.registrations.activate(x)
 		}
-		committed = committed && f.s.speech.settled(x.activation)
+		committed = committed && f.speech.settled(x.activation)
 	}
 	return committed
 }
 
-// decide gives a range its part of the ingest that was just proposed.
-func (f *following) decide(x *ledger, entry *placementpb.Decided, barrier uint64) {
-	s, last := f.s, f.s.proposals.open()
-	f.ingested = true
-	x.mark(entry.Revision)
-	x.decided, x.outbox.barrier = append(x.decided, decided{entry: entry}), barrier
-	last.ledgers, last.decided = append(last.ledgers, x), append(last.decided, entry)
-	if x.open { // otherwise the next registration delivers it
-		s.speech.decided(x, s.sessions.get(x.reg.node), entry)
-	}
-}
-
 // judgeIngest returns the reason to reject the current writer's ingest, or 0.
 func (f *following) judgeIngest(in *placementpb.Ingest) placementpb.RefusalReason {
-	s := f.s
 	badLease := func(l *placementpb.MetaLease) bool { return l.Lease == 0 || l.Ttl <= 0 || l.Ttl > lease.MaxTTL }
 	switch {
 	case in.Through != 0 && in.After != f.revision, in.Through > math.MaxInt64/2, slices.ContainsFunc(in.Leases, badLease),
@@ -157,12 +146,12 @@ func (f *following) judgeIngest(in *placementpb.Ingest) placementpb.RefusalReaso
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	case in.Compact > max(f.revision, in.Through):
 		return placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION
-	case s.alarms.noSpace && len(in.Participants) > 0 && !in.Frees:
+	case f.alarms.noSpace && len(in.Participants) > 0 && !in.Frees:
 		return placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE
 	}
 	seen := make(map[uint64]bool, len(in.Participants))
 	for _, p := range in.Participants {
-		x := s.directory.get(p.RangeId)
+		x := f.directory.get(p.RangeId)
 		switch {
 		case x == nil || x.desc.Epoch != p.Epoch:
 			return placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH
@@ -170,7 +159,7 @@ func (f *following) judgeIngest(in *placementpb.Ingest) placementpb.RefusalReaso
 			return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 		case x.frozen() || x.backlog() > maxUnreported:
 			return placementpb.RefusalReason_REFUSAL_REASON_BUSY
-		case !x.active && (len(x.outbox.items) > 0 || !s.speech.settled(x.outbox.barrier)):
+		case !x.active && (len(x.outbox.items) > 0 || !f.speech.settled(x.outbox.barrier)):
 			// Its leader must hear of the deactivation before it is woken.
 			return placementpb.RefusalReason_REFUSAL_REASON_BUSY
 		}
@@ -203,7 +192,7 @@ func (x *ledger) backlog() (n int) {
 // takeLeases applies an ingest to the lease table, and adds what changes to the command. A lease that
 // only a put names is created, for the tenant that presumably has it.
 func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCommand) {
-	g := &f.s.leasing
+	g := f.leasing
 	adopt := func(id, ttl int64, tenant uint64) {
 		user := g.owners.owner[id]
 		g.owners.remove(id)
@@ -218,7 +207,7 @@ func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCo
 	}
 	var presumed leaseowner.Records
 	for _, u := range in.LeaseUses {
-		presumed.Set(u.Lease, leaseowner.Presumed(f.s.authentication.proposed.Tenants(), u.Lease, u.Prefix))
+		presumed.Set(u.Lease, leaseowner.Presumed(f.users.proposed.Tenants(), u.Lease, u.Prefix))
 	}
 	for _, p := range in.Participants {
 		for _, id := range p.Leases {

@@ -13,33 +13,57 @@ import (
 //
 // Only a report of the next replica set version ends an intent, never a timeout.
 
-// beginIntent proposes a change of a range's replicas, and reports whether it did. An intent waits
+// intents carries out the changes of replicas that the controller chooses.
+type intents struct {
+	*core
+	registrations *registrations
+	fast          *fastRanges
+}
+
+// BeginIntent proposes a change of a range's replicas, and reports whether it did. An intent waits
 // for a leader, so that it does not block splits of an unavailable range.
-func (s *Sequencer) beginIntent(x *ledger, change *rangepb.ReplicaChange) bool {
+func (s *intents) BeginIntent(id uint64, change *rangepb.ReplicaChange) bool {
+	x := s.directory.get(id)
 	if !x.open || x.splitPending() {
 		return false
 	}
 	s.fast.unmark(x) // in an earlier entry than the intent
 	x.intent = &placementpb.ReplicaIntent{RangeId: x.id, Version: x.desc.ReplicaSetVersion, Change: change}
-	c := s.proposals.replicaChanges()
+	c := s.entry()
 	c.Begun, x.intentBarrier = append(c.Begun, x.intent), s.proposals.newest
 	s.control.Directory.Put(x.forControl())
 	return true
 }
 
-// replicaChanges returns the entry that takes ended and begun intents: the newest proposal.
-func (q *proposals) replicaChanges() *placementpb.ChangeReplicas {
-	if last := q.open(); last != nil && last.command.GetChangeReplicas() != nil {
-		return last.command.GetChangeReplicas()
+// entry returns the command that takes ended and begun intents: that of the newest proposal.
+func (s *intents) entry() *placementpb.ChangeReplicas {
+	c := s.proposals.openCommand().GetChangeReplicas()
+	if c == nil {
+		c = &placementpb.ChangeReplicas{}
+		s.proposals.propose(&placementpb.MetaCommand_ChangeReplicas{ChangeReplicas: c}, func() { s.applied(c) })
 	}
-	c := &placementpb.ChangeReplicas{}
-	q.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_ChangeReplicas{ChangeReplicas: c}}, proposal{})
 	return c
 }
 
-// replicasReported takes a leader's report. Its descriptor is committed in the range's log,
+// PollReplicas polls the registered leader. If that stays silent, all replicas are woken:
+// it may have stopped while the others sleep without a leader.
+func (s *intents) PollReplicas(id uint64) {
+	x := s.directory.get(id)
+	if !x.open || !s.speech.settled(x.intentBarrier) {
+		return
+	}
+	poll := &placementpb.ReplicaPoll{RangeId: id, Intent: x.intent, HandOver: s.control.Directory.TakeHandOver(id)}
+	s.toLeader(x, &placementpb.FromSequencer_ReplicaPoll{ReplicaPoll: poll})
+	if x.unansweredPolls >= s.cfg.WakeTicks {
+		x.unansweredPolls = 0
+		s.registrations.wakeAll(x)
+	}
+	x.unansweredPolls++
+}
+
+// reported takes a leader's report. Its descriptor is committed in the range's log,
 // so it is true even if that leader has been deposed since.
-func (s *Sequencer) replicasReported(report *placementpb.ReplicaReport) {
+func (s *intents) reported(report *placementpb.ReplicaReport) {
 	x := s.directory.get(report.Desc.GetRangeId())
 	if x == nil {
 		return
@@ -47,7 +71,7 @@ func (s *Sequencer) replicasReported(report *placementpb.ReplicaReport) {
 	x.unansweredPolls = 0
 	if x.intent != nil && s.speech.settled(x.intentBarrier) && meta.EndsIntent(x.desc, x.intent, report.Desc) {
 		x.desc, x.intent = report.Desc, nil
-		c := s.proposals.replicaChanges()
+		c := s.entry()
 		c.Ended = append(c.Ended, report.Desc)
 		s.control.Directory.Put(x.forControl())
 	}
@@ -56,8 +80,8 @@ func (s *Sequencer) replicasReported(report *placementpb.ReplicaReport) {
 	}
 }
 
-// replicasApplied publishes the new descriptors, and sends the new intents to the leaders.
-func (s *Sequencer) replicasApplied(c *placementpb.ChangeReplicas) {
+// applied publishes the new descriptors, and sends the new intents to the leaders.
+func (s *intents) applied(c *placementpb.ChangeReplicas) {
 	for _, desc := range c.Ended {
 		x := s.directory.get(desc.RangeId)
 		x.committed = desc

@@ -57,8 +57,7 @@ func (g *leasing) record(pairs []*placementpb.MetaLeasePair) uint64 {
 		p.joined++
 		return g.proposals.newest
 	}
-	return g.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_RecordLeases{
-		RecordLeases: &placementpb.RecordLeases{Pairs: pairs}}}, proposal{})
+	return g.proposals.propose(&placementpb.MetaCommand_RecordLeases{RecordLeases: &placementpb.RecordLeases{Pairs: pairs}})
 }
 
 // judgeCommit says why a transaction is refused for its leases, 0 if it is not.

@@ -17,6 +17,10 @@ type leaseOwners struct {
 	count, ofTenant map[uint64]int64
 }
 
+func newLeaseOwners(p *policy, users *authentication) leaseOwners {
+	return leaseOwners{policy: p, users: users, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}}
+}
+
 // judge returns the reason why a grant's id or tenant is not for its user, or 0 (R15).
 func (o *leaseOwners) judge(q *placementpb.LeaseGrant) placementpb.RefusalReason {
 	users := o.users.proposed

@@ -19,23 +19,15 @@ import (
 // the lease. What is closed is known in memory only: with another S, or another session
 // of the owner's node, the lease is open, and the owner's commit is refused.
 type leasing struct {
-	table *lease.Table
-
-	speech    *speech
-	proposals *proposals
-	directory *directory
-	sessions  *sessions
-	alarms    *alarms
-	bound     *bound
-	owners    leaseOwners
-	proxies   proxyCloses
-	// down reports whether a member is known to be down. Its session may still be open.
-	down func(nodeID uint64) bool
+	*core
+	alarms *alarms
+	owners leaseOwners
+	table  *lease.Table
 
 	// closed are the leases that are being revoked, by id.
 	closed map[int64]closing
 	// renewals wait for the fate of a lease that is closed or has expired (etcd/L4).
-	renewals map[int64][]*leaseAsker
+	renewals map[int64][]renewal
 	// gone are the leases whose revoke is proposed and not committed, with the number
 	// of the proposal: that they are not found rests on it (I6).
 	gone map[int64]uint64
@@ -49,39 +41,25 @@ type leasing struct {
 	turn int
 }
 
-// leaseAsker is who waits for an answer about a lease.
-type leaseAsker struct {
-	node    *node
-	session uint64
-	id      uint64 // of the call
-	since   int64  // on the lease clock
-}
-
-func (g *leasing) init(s *Sequencer) {
-	*g = leasing{
-		table: lease.NewTable(s.cfg.Leases), speech: &s.speech, proposals: &s.proposals, directory: &s.directory, sessions: &s.sessions, alarms: &s.alarms, bound: &s.bound,
-		closed: map[int64]closing{}, renewals: map[int64][]*leaseAsker{}, gone: map[int64]uint64{},
-		former: map[uint64]formerRange{}, down: func(nodeID uint64) bool { return s.control.Down(nodeID) },
-		proxies: proxyCloses{silenceMillis: int64(s.cfg.ElectionTicks) * s.cfg.TickMillis},
-		owners:  leaseOwners{policy: &s.policy, users: &s.authentication, owner: map[int64]uint64{}, count: map[uint64]int64{}, ofTenant: map[uint64]int64{}},
-	}
-	g.table.Spared = g.owners.spared
+// renewal is a keep-alive, and the time of its arrival on the lease clock.
+type renewal struct {
+	asker
+	since int64
 }
 
 // load takes the leases of the meta state: all of them live as long again as when they
 // were renewed last, and the time beside it that it took to get a new S.
 func (g *leasing) load(st *meta.State) {
+	g.table = lease.NewTable(g.cfg.Leases, g.owners.spared)
+	g.closed, g.renewals, g.gone, g.former = map[int64]closing{}, map[int64][]renewal{}, map[int64]uint64{}, map[uint64]formerRange{}
 	for _, r := range st.FormerRanges() {
 		g.former[r.Desc.RangeId] = formerRange{r.Desc, r.Ends}
 	}
 	g.table.Reserve(st.Leases())
 	st.EachLease(func(id int64, l *meta.Lease) {
-		var pairs []lease.Pair
-		if len(l.Pairs) > 0 {
-			pairs = make([]lease.Pair, len(l.Pairs))
-			for i, p := range l.Pairs {
-				pairs[i] = lease.Pair(p)
-			}
+		pairs := make([]lease.Pair, len(l.Pairs))
+		for i, p := range l.Pairs {
+			pairs[i] = lease.Pair(p)
 		}
 		g.table.Restore(id, l.TTL, l.Remaining, pairs)
 		g.owners.add(id, l.Owner, l.Tenant)
@@ -89,46 +67,28 @@ func (g *leasing) load(st *meta.State) {
 	g.table.Restored()
 }
 
-// receive applies the rule for a message about leases.
-func (g *leasing) receive(n *node, m *placementpb.ToSequencer) {
-	switch b := m.Body.(type) {
-	case *placementpb.ToSequencer_LeaseGrant:
-		g.grant(n, b.LeaseGrant)
-	case *placementpb.ToSequencer_LeaseKeepAlive:
-		g.keepAlive(n, b.LeaseKeepAlive)
-	case *placementpb.ToSequencer_LeaseQuery:
-		g.query(n, b.LeaseQuery)
-	case *placementpb.ToSequencer_LeaseList:
-		g.list(n, b.LeaseList)
-	case *placementpb.ToSequencer_LeaseClose:
-		g.close(n, b.LeaseClose)
-	case *placementpb.ToSequencer_LeaseOpen:
-		g.open(b.LeaseOpen)
-	}
+// ids returns the wanted leases, ascending.
+func (g *leasing) ids(wanted func(id int64) bool) (ids []int64) {
+	g.table.EachID(func(id int64) {
+		if wanted(id) {
+			ids = append(ids, id)
+		}
+	})
+	slices.Sort(ids)
+	return ids
 }
 
-// refuseUnjudged answers a message about leases that S does not judge now. A lease that
-// was to be opened is open with the next S.
-func (g *leasing) refuseUnjudged(n *node, m *placementpb.ToSequencer, reason placementpb.RefusalReason) {
-	var id uint64
-	switch b := m.Body.(type) {
-	case *placementpb.ToSequencer_LeaseGrant:
-		id = b.LeaseGrant.Id
-	case *placementpb.ToSequencer_LeaseKeepAlive:
-		id = b.LeaseKeepAlive.Id
-	case *placementpb.ToSequencer_LeaseQuery:
-		id = b.LeaseQuery.Id
-	case *placementpb.ToSequencer_LeaseList:
-		refused := g.speech.to(n)
-		refused.Body = &placementpb.FromSequencer_Leases{Leases: &placementpb.LeaseListed{Id: b.LeaseList.Id, Refused: true, Reason: reason}}
-		g.speech.reply(n, refused, 0, 0)
-		return
-	case *placementpb.ToSequencer_LeaseClose:
-		id = b.LeaseClose.Id
-	default:
-		return
+// ofTenant returns a tenant's leases, ascending.
+func (g *leasing) ofTenant(tenant uint64) []int64 {
+	return g.ids(func(id int64) bool { return g.owners.tenantOf(id) == tenant })
+}
+
+// grantBarrier returns the barrier of an answer that shows that a lease exists (I6).
+func (g *leasing) grantBarrier(l *lease.Lease) uint64 {
+	if l.Pending {
+		return g.proposals.newest
 	}
-	g.speech.reply(n, g.speech.leaseAnswer(n, &placementpb.LeaseAnswer{Id: id, Refused: true, Reason: reason}), 0, 0)
+	return 0
 }
 
 // grant grants a lease (etcd/L1).
@@ -146,11 +106,7 @@ func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
 		return
 	}
 	if l := g.table.Get(q.Lease); l != nil {
-		var barrier uint64
-		if l.Pending {
-			barrier = g.proposals.newest
-		}
-		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_LEASE_EXISTS, barrier)
+		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_LEASE_EXISTS, g.grantBarrier(l))
 		return
 	}
 	owner, allowed := g.owners.admit(q.User)
@@ -161,16 +117,17 @@ func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
 	g.owners.add(q.Lease, owner, q.Tenant)
 	l := g.table.Grant(q.Lease, q.Ttl)
 	l.Pending = true
-	answer := g.speech.leaseAnswer(n, &placementpb.LeaseAnswer{Id: q.Id, Granted: l.TTL(), Revision: g.bound.revision()})
-	row := &placementpb.MetaLease{Lease: l.ID(), Ttl: l.TTL(), Owner: owner, Tenant: q.Tenant}
-	if p := g.proposals.joinable(grantsLeases); p != nil {
-		c := p.command.GetGrantLeases()
-		c.Leases, p.answers = append(c.Leases, row), append(p.answers, Envelope{n.id, answer})
+	p := g.proposals.joinable(grantsLeases)
+	if p != nil {
 		p.joined++
-		return
+	} else {
+		c := &placementpb.GrantLeases{}
+		g.proposals.propose(&placementpb.MetaCommand_GrantLeases{GrantLeases: c}, func() { g.granted(c) })
+		p = g.proposals.open()
 	}
-	g.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_GrantLeases{
-		GrantLeases: &placementpb.GrantLeases{Leases: []*placementpb.MetaLease{row}}}}, proposal{answers: []Envelope{{n.id, answer}}})
+	c, answer := p.command.GetGrantLeases(), &placementpb.LeaseAnswer{Id: q.Id, Granted: l.TTL(), Revision: g.bound.revision()}
+	c.Leases = append(c.Leases, &placementpb.MetaLease{Lease: l.ID(), Ttl: l.TTL(), Owner: owner, Tenant: q.Tenant})
+	p.answers = append(p.answers, Envelope{n.id, g.speech.to(n, &placementpb.FromSequencer_Lease{Lease: answer})})
 }
 
 // granted says that grants are committed: the life of a lease begins when its client
@@ -190,8 +147,11 @@ func (g *leasing) granted(c *placementpb.GrantLeases) {
 // refuse answers a question about a lease. What is refused must come from an S that
 // still leads: a deposed one does not know what its successor has granted.
 func (g *leasing) refuse(n *node, id uint64, reason placementpb.RefusalReason, barrier uint64) {
-	m := g.speech.leaseAnswer(n, &placementpb.LeaseAnswer{Id: id, Refused: true, Reason: reason})
-	g.speech.reply(n, m, g.speech.confirmation(n, m), barrier)
+	g.speech.answerQuickly(n, leaseRefusal(id, reason), barrier)
+}
+
+func leaseRefusal(id uint64, reason placementpb.RefusalReason) placementpb.FromSequencerBody {
+	return &placementpb.FromSequencer_Lease{Lease: &placementpb.LeaseAnswer{Id: id, Refused: true, Reason: reason}}
 }
 
 func (g *leasing) notFound(n *node, id uint64, leaseID int64) {
@@ -201,10 +161,10 @@ func (g *leasing) notFound(n *node, id uint64, leaseID int64) {
 // keepAlive renews a lease. Of one that is being revoked, or has expired, the answer
 // waits for its fate (etcd/L4), or is to ask again.
 func (g *leasing) keepAlive(n *node, q *placementpb.LeaseKeepAlive) {
-	g.renew(&leaseAsker{n, n.session, q.Id, g.table.Now()}, q.Lease)
+	g.renew(renewal{askerOf(n, q.Id), g.table.Now()}, q.Lease)
 }
 
-func (g *leasing) renew(by *leaseAsker, id int64) {
+func (g *leasing) renew(by renewal, id int64) {
 	l := g.table.Get(id)
 	switch _, closed := g.closed[id]; {
 	case by.node.session != by.session:
@@ -217,15 +177,11 @@ func (g *leasing) renew(by *leaseAsker, id int64) {
 		return
 	}
 	g.counts.Renewed++
-	var barrier uint64
-	if l.Pending {
-		barrier = g.proposals.newest
-	}
+	barrier := g.grantBarrier(l)
 	if g.table.Renew(l) {
 		barrier = g.note(lease.Note{ID: id})
 	}
-	m := g.speech.leaseAnswer(by.node, &placementpb.LeaseAnswer{Id: by.id, Granted: l.TTL()})
-	g.speech.reply(by.node, m, g.speech.confirmation(by.node, m), barrier)
+	g.speech.answerQuickly(by.node, &placementpb.FromSequencer_Lease{Lease: &placementpb.LeaseAnswer{Id: by.id, Granted: l.TTL()}}, barrier)
 }
 
 // query says how long a lease lives and where keys may be attached to it.
@@ -235,22 +191,15 @@ func (g *leasing) query(n *node, q *placementpb.LeaseQuery) {
 		g.notFound(n, q.Id, q.Lease)
 		return
 	}
-	var barrier uint64
-	if l.Pending {
-		barrier = g.proposals.newest
-	}
-	m := g.speech.leaseAnswer(n, &placementpb.LeaseAnswer{
-		Id: q.Id, Granted: l.TTL(), Remaining: g.table.Remaining(l), Spans: g.spans(l.Pairs()), Tenant: g.owners.records[q.Lease]})
-	g.speech.reply(n, m, g.speech.confirmation(n, m), barrier)
+	answer := &placementpb.LeaseAnswer{Id: q.Id, Granted: l.TTL(), Remaining: g.table.Remaining(l), Spans: g.spans(l.Pairs()), Tenant: g.owners.records[q.Lease]}
+	g.speech.answerQuickly(n, &placementpb.FromSequencer_Lease{Lease: answer}, g.grantBarrier(l))
 }
 
 // list names all leases (etcd/L7).
 func (g *leasing) list(n *node, q *placementpb.LeaseList) {
-	m, ids := g.speech.to(n), g.table.IDs()
-	m.Body = &placementpb.FromSequencer_Leases{Leases: &placementpb.LeaseListed{
-		Id: q.Id, Leases: ids, Tenants: g.owners.records.Column(ids), Users: leaseowner.Records(g.owners.owner).Column(ids),
-	}}
-	g.speech.reply(n, m, g.speech.confirmation(n, m), g.proposals.newest)
+	ids := g.table.IDs()
+	answer := &placementpb.LeaseListed{Id: q.Id, Leases: ids, Tenants: g.owners.records.Column(ids), Users: leaseowner.Records(g.owners.owner).Column(ids)}
+	g.speech.answerQuickly(n, &placementpb.FromSequencer_Leases{Leases: answer}, g.proposals.newest)
 }
 
 // spans are those outside of which no key is attached to leases with the pairs.
@@ -284,8 +233,11 @@ func (g *leasing) spans(pairs []lease.Pair) (spans []*placementpb.LeaseSpan) {
 	return joined
 }
 
-// revoked says that the end of leases is committed.
+// revoked says that the transaction with the number is committed, which ends these leases, if any.
 func (g *leasing) revoked(ids []int64, number uint64) {
+	if len(ids) == 0 {
+		return
+	}
 	for _, id := range ids {
 		if g.gone[id] == number {
 			delete(g.gone, id)
@@ -297,7 +249,7 @@ func (g *leasing) revoked(ids []int64, number uint64) {
 // close closes leases for their owner: one, or is refused; of several those that can be.
 func (g *leasing) close(n *node, q *placementpb.LeaseClose) {
 	id := owner(q.Owner)
-	if id.node != n.id || id.session != n.session {
+	if !id.of(n) {
 		// The node's own owners only: the end of the session opens the lease.
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_ABORTED, 0)
 		return
@@ -327,7 +279,7 @@ func (g *leasing) close(n *node, q *placementpb.LeaseClose) {
 		}
 	}
 	answer.Spans = g.spans(pairs)
-	g.speech.reply(n, g.speech.leaseAnswer(n, answer), 0, 0)
+	g.speech.tell(n, &placementpb.FromSequencer_Lease{Lease: answer})
 }
 
 // open opens leases that the owner has closed.
@@ -352,15 +304,7 @@ func (g *leasing) reopen(id int64) {
 // sessionOver opens what owners of sessions of the node that are over have closed: no
 // commit of theirs will be judged.
 func (g *leasing) sessionOver(n *node) {
-	var over []int64
-	// In any order: sorted below.
-	for id, c := range g.closed {
-		if c.by.node == n.id && n.past(c.by.session) {
-			over = append(over, id)
-		}
-	}
-	slices.Sort(over)
-	for _, id := range over {
+	for _, id := range sortedKeys(g.closed, func(c closing) bool { return c.by.node == n.id && n.past(c.by.session) }) {
 		g.revokeFailed(id)
 	}
 }
@@ -386,7 +330,7 @@ func (g *leasing) expire(batches []*lease.Batch) {
 	}
 	var nodes []*node
 	for _, n := range g.sessions.order {
-		if n.began && n.revokes && !g.down(n.id) {
+		if n.began && n.revokes && !g.control.Down(n.id) {
 			nodes = append(nodes, n)
 		}
 	}
@@ -409,24 +353,20 @@ func (g *leasing) expire(batches []*lease.Batch) {
 		for i, l := range b.Leases {
 			expired.Leases[i] = l.ID()
 		}
-		m := g.speech.to(n)
-		m.Body = &placementpb.FromSequencer_LeaseExpired{LeaseExpired: expired}
-		g.speech.emit(n, m)
+		g.speech.tell(n, &placementpb.FromSequencer_LeaseExpired{LeaseExpired: expired})
 	}
 }
 
 // note proposes a note of what is left of a lease and returns the number of the
 // proposal; notes of one Ready share an entry.
 func (g *leasing) note(n lease.Note) uint64 {
-	row := &placementpb.LeaseCheckpoint{Lease: n.ID, Remaining: n.Remaining}
-	if last := g.proposals.open(); last != nil {
-		if c, ok := last.command.Command.(*placementpb.MetaCommand_CheckpointLeases); ok {
-			c.CheckpointLeases.Leases = append(c.CheckpointLeases.Leases, row)
-			return g.proposals.newest
-		}
+	c := g.proposals.openCommand().GetCheckpointLeases()
+	if c == nil {
+		c = &placementpb.CheckpointLeases{}
+		g.proposals.propose(&placementpb.MetaCommand_CheckpointLeases{CheckpointLeases: c})
 	}
-	return g.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_CheckpointLeases{
-		CheckpointLeases: &placementpb.CheckpointLeases{Leases: []*placementpb.LeaseCheckpoint{row}}}}, proposal{})
+	c.Leases = append(c.Leases, &placementpb.LeaseCheckpoint{Lease: n.ID, Remaining: n.Remaining})
+	return g.proposals.newest
 }
 
 // missing returns those of the leases that do not live, and the barrier on which that

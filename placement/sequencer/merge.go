@@ -19,6 +19,18 @@ import (
 // mergeTicks bounds each of the two phases, and so how long writes to the right range wait.
 const mergeTicks = 20
 
+// merges carries out the merges that the controller starts.
+type merges struct {
+	*core
+	registrations *registrations
+	splits        *splits
+	leasing       *leasing
+	deferrals     *deferrals
+
+	// polling are those that still collect reports.
+	polling []*merge
+}
+
 // merge is an attempt to merge two ranges, until its entry is applied or it is given up.
 type merge struct {
 	left, right *ledger
@@ -56,9 +68,10 @@ func sameNodes(a, b *rangepb.RangeDescriptor) bool {
 		!slices.ContainsFunc(a.Replicas, func(r *rangepb.Replica) bool { return b.ReplicaOn(r.NodeId) == nil })
 }
 
-// startMerge begins to merge x with its right neighbour, and reports whether it did. The
+// StartMerge begins to merge a range with its right neighbour, and reports whether it did. The
 // attempt ends by itself, in a merge or a thaw.
-func (s *Sequencer) startMerge(x *ledger) bool {
+func (s *merges) StartMerge(id uint64) bool {
+	x := s.directory.get(id)
 	if s.phase != serving || len(x.desc.End) == 0 || !x.mergeable() {
 		return false
 	}
@@ -67,18 +80,31 @@ func (s *Sequencer) startMerge(x *ledger) bool {
 		return false
 	}
 	if !x.active {
-		s.activate(x)
+		s.registrations.activate(x)
 	}
 	m := &merge{left: x, right: y, activation: x.outbox.barrier}
 	x.merge, y.merge = m, m
 	s.control.Directory.Put(x.forControl())
 	s.control.Directory.Put(y.forControl())
-	s.merges = append(s.merges, m)
+	s.polling = append(s.polling, m)
 	// The left replicas need only their current span: they apply the merge in log order.
 	m.await(x, 0)
 	m.await(y, y.last)
-	s.pollMerge(m)
+	s.poll(m)
 	return true
+}
+
+// MergeDecided implements control.Ranges.
+func (s *merges) MergeDecided(id uint64) bool {
+	x := s.directory.get(id)
+	return x.merging() && (x.merge == nil || x.merge.proposed)
+}
+
+// CancelMerge implements control.Ranges.
+func (s *merges) CancelMerge(id uint64) {
+	if m := s.directory.get(id).merge; m != nil && m.left.id == id {
+		s.thaw(m)
+	}
 }
 
 // await requires a report from every replica of a range.
@@ -89,19 +115,17 @@ func (m *merge) await(x *ledger, resolved int64) {
 	}
 }
 
-func (s *Sequencer) pollMerge(m *merge) {
+func (s *merges) poll(m *merge) {
 	for _, a := range m.missing {
 		if n := s.sessions.get(a.node); n != nil && n.began {
-			poll := s.speech.to(n)
-			poll.Body = &placementpb.FromSequencer_MergePoll{MergePoll: a.position}
-			s.speech.emit(n, poll)
+			s.speech.tell(n, &placementpb.FromSequencer_MergePoll{MergePoll: a.position})
 		}
 	}
 }
 
-// mergeReported takes a replica's report. One that answers an earlier poll counts only if it
+// reported takes a replica's report. One that answers an earlier poll counts only if it
 // covers everything that is required now.
-func (s *Sequencer) mergeReported(n *node, p *placementpb.ReplicaPosition) {
+func (s *merges) reported(n *node, p *placementpb.ReplicaPosition) {
 	x := s.directory.get(p.RangeId)
 	if x == nil || x.merge == nil || x.merge.proposed {
 		return
@@ -111,10 +135,10 @@ func (s *Sequencer) mergeReported(n *node, p *placementpb.ReplicaPosition) {
 		return a.node == n.id && a.position.RangeId == p.RangeId && a.position.Epoch == p.Epoch &&
 			a.position.ReplicaSetVersion == p.ReplicaSetVersion && a.position.Resolved <= p.Resolved
 	})
-	s.advanceMerge(m)
+	s.advance(m)
 }
 
-func (s *Sequencer) advanceMerge(m *merge) {
+func (s *merges) advance(m *merge) {
 	y := m.right
 	switch {
 	case len(m.missing) > 0:
@@ -122,27 +146,27 @@ func (s *Sequencer) advanceMerge(m *merge) {
 		// Every replica is up and close behind, so the freeze will be short.
 		m.frozen, m.ticks = true, 0
 		m.await(y, y.last)
-		s.pollMerge(m)
+		s.poll(m)
 	case len(y.outbox.items) == 0 && s.speech.settled(y.outbox.barrier) && s.speech.settled(m.activation):
 		// Later answers to y's leader bypass the outbox, and must not overtake earlier ones.
-		s.proposeMerge(m)
+		s.propose(m)
 	}
 }
 
-// tickMerges repeats the polls, and thaws what has taken too long.
-func (s *Sequencer) tickMerges() {
-	for _, m := range slices.Clone(s.merges) {
+// tick repeats the polls, and thaws what has taken too long.
+func (s *merges) tick() {
+	for _, m := range slices.Clone(s.polling) {
 		if m.ticks++; m.ticks >= mergeTicks {
 			s.thaw(m)
 			continue
 		}
-		s.pollMerge(m)
-		s.advanceMerge(m)
+		s.poll(m)
+		s.advance(m)
 	}
 }
 
 // thaw gives up an attempt that is not proposed.
-func (s *Sequencer) thaw(m *merge) {
+func (s *merges) thaw(m *merge) {
 	s.stopPolling(m)
 	m.left.merge, m.right.merge = nil, nil
 	s.control.Directory.Put(m.left.forControl())
@@ -150,35 +174,27 @@ func (s *Sequencer) thaw(m *merge) {
 	s.control.Directory.Thawed(m.left.id)
 }
 
-func (s *Sequencer) stopPolling(m *merge) {
-	s.merges = slices.DeleteFunc(s.merges, func(other *merge) bool { return other == m })
+func (s *merges) stopPolling(m *merge) {
+	s.polling = slices.DeleteFunc(s.polling, func(other *merge) bool { return other == m })
 }
 
-// proposeMerge decides the merge. From here on requests that name either old range are rejected.
-func (s *Sequencer) proposeMerge(m *merge) {
+// propose decides the merge. From here on requests that name either old range are rejected.
+func (s *merges) propose(m *merge) {
 	x, y := m.left, m.right
 	s.stopPolling(m)
 	m.proposed = true
 	cmd := &placementpb.Merge{
 		Merged: placementpb.MergedDescriptor(x.desc, y.desc), Right: y.desc, RightMark: y.last, Revision: max(x.last, y.last),
 	}
-	entry := cmd.Decided()
 	x.mark(cmd.Revision)
-	x.decided = append(x.decided, decided{entry: entry})
-	barrier := s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Merge{Merge: cmd}},
-		proposal{ledgers: []*ledger{x}, decided: []*placementpb.Decided{entry}})
-	x.outbox.barrier, s.directory.barrier = barrier, barrier
-	if x.open { // otherwise the next registration delivers it
-		s.speech.decided(x, s.sessions.get(x.reg.node), entry)
-	}
+	s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand_Merge{Merge: cmd}, func() { s.applied(x, cmd) })
+	s.decide(x, cmd.Decided())
 
 	s.directory.merge(x, y, cmd.Merged)
 	s.leasing.former[y.id] = formerRange{y.desc, y.ends}
 	y.active, y.open, y.asking = false, false, nil
-	s.wakes.remove(y)
-	for _, r := range s.splitting.take(y) {
-		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, barrier)
-	}
+	s.registrations.wakes.remove(y)
+	s.splits.refuseAsBusy(s.splits.waiting.take(y)...)
 	s.control.Directory.Merged(x.forControl(), y.id)
 }
 
@@ -193,8 +209,8 @@ func (d *directory) merge(x, y *ledger, merged *rangepb.RangeDescriptor) {
 	delete(d.byID.rest, y.id)
 }
 
-// mergeApplied publishes the merge: one cut widens the left range and removes the right one.
-func (s *Sequencer) mergeApplied(x *ledger, cmd *placementpb.Merge) {
+// applied publishes the merge: one cut widens the left range and removes the right one.
+func (s *merges) applied(x *ledger, cmd *placementpb.Merge) {
 	y := x.merge.right
 	x.merge, x.committed = nil, cmd.Merged
 	s.control.Directory.Put(x.forControl())

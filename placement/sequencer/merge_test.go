@@ -117,7 +117,7 @@ func (w *mergeWorld) grant(id uint64, leases ...int64) *placementpb.Grant {
 
 func (w *mergeWorld) start() {
 	w.t.Helper()
-	if !w.seq.startMerge(w.seq.directory.get(1)) {
+	if !w.seq.merges.StartMerge(1) {
 		w.t.Fatal("the merge does not start")
 	}
 	w.settle()
@@ -170,7 +170,7 @@ func TestMergeFreezesTheRightRangeAndEndsWithItsReport(t *testing.T) {
 		t.Errorf("cut %v", cut)
 	}
 	x := w.seq.directory.get(1)
-	if !x.merging() || w.seq.startMerge(x) {
+	if !x.merging() || w.seq.merges.StartMerge(x.id) {
 		t.Error("the merge is over before its report")
 	}
 	w.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Report{Report: &placementpb.Report{RangeId: 1, MetaIndex: d.MetaIndex}}})
@@ -246,7 +246,7 @@ func TestMergeOfInactiveRangesActivatesTheLeftOne(t *testing.T) {
 	w := newMergeWorld(t)
 	w.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deactivate{Deactivate: &placementpb.Deactivate{
 		RangeId: 2, Term: 1, Resolved: w.seq.directory.get(2).last}}})
-	if x := w.seq.directory.get(2); x.active || !w.seq.startMerge(x) {
+	if x := w.seq.directory.get(2); x.active || !w.seq.merges.StartMerge(x.id) {
 		t.Fatalf("no merge of %s", x)
 	}
 	w.settle()
@@ -270,12 +270,12 @@ func TestMergeNeedsTheSameVotersAndNoOtherChange(t *testing.T) {
 	} {
 		w := newMergeWorld(t)
 		x := w.seq.directory.get(1)
-		if change(x, w.seq.directory.get(2)); w.seq.startMerge(x) || x.merging() {
+		if change(x, w.seq.directory.get(2)); w.seq.merges.StartMerge(x.id) || x.merging() {
 			t.Errorf("a merge starts despite %s", name)
 		}
 	}
 	w := newMergeWorld(t)
-	if w.seq.startMerge(w.seq.directory.get(3)) {
+	if w.seq.merges.StartMerge(3) {
 		t.Error("the last range merges")
 	}
 	w.start()

@@ -15,12 +15,13 @@ import (
 // moves is the rules of tenants that follow a source (R19). A tenant has a follow state as a cluster does, and
 // its move is open in every mode but NONE. Each change of the state is a change of the tenant.
 type moves struct {
-	s                   *Sequencer
-	proposed, committed movestate.Table
-}
+	*core
+	users       *authentication
+	authChanges *authChanges
+	following   *following
+	leasing     *leasing
 
-func newMoves(s *Sequencer, stored movestate.Table) moves {
-	return moves{s, maps.Clone(stored), maps.Clone(stored)}
+	proposed, committed movestate.Table
 }
 
 // all returns the committed states, for a first cut.
@@ -39,15 +40,15 @@ func (m *moves) status(id, tenant uint64) *placementpb.FollowResult {
 
 // asked judges a request that names a tenant. None is judged while a change of its state is undecided.
 func (m *moves) asked(n *node, r *placementpb.FollowRequest) {
-	f, old, result := &m.s.following, m.committed[r.Tenant], m.status(r.Id, r.Tenant)
+	old, result := m.committed[r.Tenant], m.status(r.Id, r.Tenant)
 	switch by := r.Change.GetState().GetChangeId(); {
 	case m.proposed[r.Tenant] != old:
-		f.refuse(n, r.Id, placementpb.RefusalReason_REFUSAL_REASON_BUSY)
+		m.speech.tell(n, followRefusal(r.Id, placementpb.RefusalReason_REFUSAL_REASON_BUSY))
 		return
 	case r.ListLeases:
-		f.addLeases(result, func(lease int64) bool { return m.s.leasing.owners.tenantOf(lease) == r.Tenant })
+		m.leasing.describe(result, m.leasing.ofTenant(r.Tenant))
 	case r.Change == nil, len(by) > 0 && bytes.Equal(by, old.GetChangeId()): // a read, or a repeat
-		f.answer(n, result, 0)
+		m.following.answer(n, result, 0)
 		return
 	default:
 		if result.Reason = m.change(n, r); result.Reason == 0 {
@@ -55,16 +56,16 @@ func (m *moves) asked(n *node, r *placementpb.FollowRequest) {
 		}
 		result.Refused = true
 	}
-	f.answer(n, result, m.s.proposals.newest)
+	m.following.answer(n, result, m.proposals.newest)
 }
 
 // change proposes the next state, or returns why not. The same entry begins the tenant's import at a start, and ends
 // it at a promotion.
 func (m *moves) change(n *node, r *placementpb.FollowRequest) placementpb.RefusalReason {
-	s, old, next := m.s, m.committed[r.Tenant], proto.CloneOf(r.Change.State)
-	t := s.authentication.proposed.Tenants().ByID(r.Tenant)
+	old, next := m.committed[r.Tenant], proto.CloneOf(r.Change.State)
+	t := m.users.proposed.Tenants().ByID(r.Tenant)
 	switch {
-	case t == nil || next == nil || len(next.Detail) > placementpb.MaxFollowDetailBytes, s.following.readOnly():
+	case t == nil || next == nil || len(next.Detail) > placementpb.MaxFollowDetailBytes, m.following.readOnly():
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	case next.Version != old.GetVersion():
 		return placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT
@@ -82,24 +83,19 @@ func (m *moves) change(n *node, r *placementpb.FollowRequest) placementpb.Refusa
 		c.Action, c.NextAttempt, next.BumpedTo = placementpb.TenantChange_ACTION_BEGIN_IMPORT, next.Version, 0
 	case forced, old.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING && !next.ReadOnly():
 		c.Action, c.Tenant.Import = placementpb.TenantChange_ACTION_END_IMPORT, &placementpb.TenantImport{Attempt: old.Writer}
-		next.BumpedTo = s.bound.revision()
+		next.BumpedTo = m.bound.revision()
 	}
-	change, err := s.completeTenantChange(c)
+	change, users, err := m.authChanges.complete(&placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: c}})
 	if err != nil {
 		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 	}
-	change.At, change.Personal = s.bound.revision(), true
-	users, _, err := s.authentication.proposed.Apply(change)
-	if err != nil {
-		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
-	}
-	proposeAuth(s, n, &placementpb.AuthRequest{Id: r.Id, Change: change}, users)
+	m.authChanges.propose(askerOf(n, r.Id), change, users)
 	return 0
 }
 
 // allows keeps the import of an open move to the move's writer, and the tenant from being removed.
 func (m *moves) allows(c *placementpb.TenantChange) error {
-	t := m.s.authentication.proposed.Tenants().ByName(c.GetTenant().GetName())
+	t := m.users.proposed.Tenants().ByName(c.GetTenant().GetName())
 	state, attempt := m.proposed[t.GetId()], uint64(0)
 	switch c.GetAction() {
 	case placementpb.TenantChange_ACTION_BEGIN_IMPORT:

@@ -27,7 +27,7 @@ func (g *leasing) reopenOverdue() {
 	for _, id := range slices.Sorted(maps.Keys(g.closed)) {
 		c := g.closed[id]
 		age := g.table.Now() - c.since
-		if g.abandoned(c) || age >= renewalMillis && g.down(c.by.node) || age >= closeMillis && !g.table.Spare(g.table.Get(id), c.by.attempt()) {
+		if g.abandoned(c) || age >= renewalMillis && g.control.Down(c.by.node) || age >= closeMillis && !g.table.Spare(g.table.Get(id), c.by.attempt()) {
 			g.revokeFailed(id)
 		}
 	}
@@ -37,13 +37,7 @@ func (g *leasing) reopenOverdue() {
 // owner is revoking a lease and earlier attempts ran out of time. The range keeps the latch and
 // asks again. Leases that are revoked together have few keys, and get no extra time.
 func (g *leasing) spares(id ownerID) bool {
-	var closed []int64
-	// In any order: only a single match is used.
-	for leaseID, c := range g.closed {
-		if c.by == id {
-			closed = append(closed, leaseID)
-		}
-	}
+	closed := sortedKeys(g.closed, func(c closing) bool { return c.by == id })
 	if len(closed) != 1 {
 		return false
 	}

@@ -367,7 +367,7 @@ func TestBlockedRebalanceEndsWhenThePlannerIsOff(t *testing.T) {
 func TestSettingsAndDrainsWaitForARegisteredQuorum(t *testing.T) {
 	for _, r := range []*placementpb.PlacementRequest{{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: 1}, {Action: actionDrain, NodeId: 5}} {
 		m := newElasticModel(t, 1, 5, 3, 1)
-		for _, member := range m.seq.membership.proposed[2:] {
+		for _, member := range m.seq.membership.proposed.Nodes[2:] {
 			member.Incarnation = nil
 		}
 		for range 50 {
@@ -378,7 +378,7 @@ func TestSettingsAndDrainsWaitForARegisteredQuorum(t *testing.T) {
 		}
 		m.seq.membership.proposed.Get(3).Incarnation = incarnationOf(3)
 		m.askPlacement(r)
-		if m.seq.membership.proposedList().Generation() == 0 {
+		if m.seq.membership.proposed.Generation() == 0 {
 			t.Errorf("%s has changed nothing", r.Action)
 		}
 	}
@@ -393,7 +393,7 @@ func TestMemberChangesWaitForARegisteredQuorum(t *testing.T) {
 	} {
 		r.PeerUrls = []string{"new"}
 		m := newElasticModel(t, 1, 5, 3, 1)
-		for _, member := range m.seq.membership.proposed[2:] {
+		for _, member := range m.seq.membership.proposed.Nodes[2:] {
 			member.Incarnation = nil
 		}
 		ask := func() *placementpb.MemberResult {

@@ -3,17 +3,15 @@ package sequencer
 import (
 	"errors"
 
-	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// policy is the quotas and limits. Changes are validated against the proposed ones, and nodes are
-// told the committed ones. The sequencer enforces only the limit on leases.
+// policy is the quotas and limits. The sequencer enforces only the limit on leases.
 type policy struct {
-	proposed, committed *placementpb.Policy
-	// changed numbers the newest committed change among all changes.
-	changed uint64
+	*core
+	replicated[*placementpb.Policy]
+	users *authentication
 }
 
 // fill puts the policy into a cut if it changed after the number. A first cut omits an empty one.
@@ -24,13 +22,13 @@ func (p *policy) fill(cut *placementpb.Cut, after uint64) {
 }
 
 // asked proposes an operator's change, if it is valid.
-func (p *policy) asked(r *placementpb.PlacementRequest, users *authentication, proposals *proposals) *placementpb.PlacementResult {
+func (p *policy) asked(r *placementpb.PlacementRequest) *placementpb.PlacementResult {
 	result := &placementpb.PlacementResult{Id: r.Id}
-	if !users.permits(r.Permit) {
+	if !p.users.permits(r.Permit) {
 		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT
 		return result
 	}
-	next, err := meta.ChangePolicy(p.proposed, r.Policy, users.proposed)
+	next, err := meta.ChangePolicy(p.proposed, r.Policy, p.users.proposed)
 	if err != nil {
 		result.Outcome, result.Message = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_INVALID, err.Error()
 		if errors.As(err, new(meta.NotFoundError)) {
@@ -39,23 +37,13 @@ func (p *policy) asked(r *placementpb.PlacementRequest, users *authentication, p
 		return result
 	}
 	p.proposed = next
-	proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Policy{Policy: r.Policy}}, proposal{})
+	p.proposals.propose(&placementpb.MetaCommand_Policy{Policy: r.Policy}, func() { p.commit(next, &p.changes) })
 	return result
 }
 
-// applied takes a committed change.
-func (p *policy) applied(c *placementpb.PolicyChange, users *auth.State, changes *changes) {
-	next, err := meta.ChangePolicy(p.committed, c, users)
-	if err != nil {
-		panic("sequencer: a change of policy was applied and is rejected: " + err.Error())
-	}
-	p.commit(next, changes)
-}
-
-// commit tells all nodes of a policy, unless they have it.
-func (p *policy) commit(next *placementpb.Policy, changes *changes) {
+// dropLimits takes the committed policy after users were deleted, and tells all nodes if it has changed.
+func (p *policy) dropLimits(next *placementpb.Policy) {
 	if next != p.committed {
-		changes.elsewhere()
-		p.committed, p.changed, changes.now = next, changes.newest, true
+		p.commit(next, &p.changes)
 	}
 }

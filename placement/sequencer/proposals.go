@@ -35,14 +35,12 @@ const (
 // proposal is one entry and what S does when it is applied.
 type proposal struct {
 	command *placementpb.MetaCommand
+	// then is what its proposers do when it is applied.
+	then []func()
 	// ledgers it concerns.
 	ledgers []*ledger
 	// decided entries it makes; they get its index.
 	decided []*placementpb.Decided
-	// node and session are answered under the id of their request.
-	node    *node
-	session uint64
-	request uint64
 	// joined counts the requests after the first, and bytes the effects of transactions.
 	joined, bytes int
 	// answers leave when it is applied, unless the session that they answer is over.
@@ -51,13 +49,16 @@ type proposal struct {
 	separate []separatePart
 }
 
-// propose adds an entry and returns its number.
-func (q *proposals) propose(cmd *placementpb.MetaCommand, p proposal) uint64 {
-	if !commutes(cmd) {
+// propose adds an entry and returns its number. then is called when the entry is applied, if the term lasts.
+func (q *proposals) propose(cmd placementpb.Command, then ...func()) uint64 {
+	return q.add(proposal{command: &placementpb.MetaCommand{Command: cmd}, then: then})
+}
+
+func (q *proposals) add(p proposal) uint64 {
+	if !commutes(p.command) {
 		q.flushReports()
 	}
-	cmd.Epoch = q.epoch
-	p.command = cmd
+	p.command.Epoch = q.epoch
 	q.newest++
 	q.queue = append(q.queue, p)
 	q.unsent++
@@ -67,8 +68,7 @@ func (q *proposals) propose(cmd *placementpb.MetaCommand, p proposal) uint64 {
 // raise proposes to raise the bound (R2), if there is one to propose.
 func (q *proposals) raise(bound int64) {
 	if bound != 0 {
-		q.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_RaiseBound{
-			RaiseBound: &placementpb.RaiseBound{Bound: bound}}}, proposal{})
+		q.propose(&placementpb.MetaCommand_RaiseBound{RaiseBound: &placementpb.RaiseBound{Bound: bound}})
 	}
 }
 
@@ -79,6 +79,14 @@ func (q *proposals) open() *proposal {
 		return nil
 	}
 	return &q.queue[len(q.queue)-1]
+}
+
+// openCommand returns the command of the open entry, or nil.
+func (q *proposals) openCommand() *placementpb.MetaCommand {
+	if p := q.open(); p != nil {
+		return p.command
+	}
+	return nil
 }
 
 // commutes reports whether a command neither depends on reports, nor ends a lease or changes a range
@@ -125,6 +133,7 @@ func (q *proposals) report(x *ledger, metaIndex uint64) {
 	} else {
 		q.reports.command = &placementpb.MetaCommand{Command: &placementpb.MetaCommand_Reported{Reported: r}}
 	}
+	q.reports.then = append(q.reports.then, func() { x.forget(metaIndex) })
 	if q.reports.ledgers = append(q.reports.ledgers, x); len(q.reports.ledgers) >= maxReports {
 		q.flushReports()
 	}
@@ -134,7 +143,7 @@ func (q *proposals) report(x *ledger, metaIndex uint64) {
 func (q *proposals) flushReports() {
 	if p := q.reports; p.command != nil {
 		q.reports = proposal{}
-		q.propose(p.command, p)
+		q.add(p)
 	}
 }
 

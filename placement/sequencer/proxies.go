@@ -14,9 +14,8 @@ import (
 
 // isProxy reports whether a session may belong to a standalone proxy. Members always offer to
 // revoke leases.
-func (s *Sequencer) isProxy(n *node) bool {
-	members := s.membership.proposedList()
-	return !n.revokes && members.Get(n.id) == nil && !members.Removed(n.id)
+func (m *membership) isProxy(n *node) bool {
+	return !n.revokes && m.proposed.Get(n.id) == nil && !m.proposed.Removed(n.id)
 }
 
 // DropProxies ends the sessions of the proxies that are not connected, so that none of their
@@ -27,12 +26,12 @@ func (s *Sequencer) DropProxies(connected func(nodeID uint64) bool) {
 		return
 	}
 	for _, n := range slices.Clone(s.sessions.order) {
-		if connected(n.id) || !s.isProxy(n) {
+		if connected(n.id) || !s.membership.isProxy(n) {
 			continue
 		}
 		if !n.ended {
 			s.sessions.end(n, n.session)
-			s.closeRanges(n)
+			s.sessionOver(n)
 		}
 		if !s.refersTo(n) {
 			s.sessions.forget(n)

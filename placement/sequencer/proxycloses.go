@@ -10,45 +10,37 @@ import (
 // heartbeatsPerSilence is how many heartbeats a proxy gets before it counts as silent.
 const heartbeatsPerSilence = 4
 
-// proxyCloses finds the closes (R8) of standalone proxies that have died without ending their
-// streams. Proxies otherwise get no heartbeats, and a revoke normally ends before the first is due.
-type proxyCloses struct {
-	// silenceMillis is the election timeout.
-	silenceMillis int64
-}
-
-// watches reports whether the closes of a node end with its silence.
-func (p proxyCloses) watches(n *node) bool {
-	return n != nil && !n.revokes
-}
+// watched reports whether the closes (R8) of a node, which may be nil, end with its silence. That finds
+// standalone proxies that have died without ending their streams. Proxies otherwise get no heartbeats, and
+// a revoke normally ends before the first is due.
+func watched(n *node) bool { return n != nil && !n.revokes }
 
 // abandoned reports whether the proxy that closed a lease has been silent since, for an election
 // timeout. It sends the heartbeats that are due.
 func (g *leasing) abandoned(c closing) bool {
 	n := g.sessions.get(c.by.node)
-	if !g.proxies.watches(n) {
+	if !watched(n) {
 		return false
 	}
 	now, heard := g.table.Now(), max(c.since, n.answeredAt)
-	pause := g.proxies.silenceMillis / heartbeatsPerSilence
+	timeout := int64(g.cfg.ElectionTicks) * g.cfg.TickMillis
+	pause := timeout / heartbeatsPerSilence
 	if n.began && now-max(heard, n.askedAt) >= pause {
 		n.askedAt = now
-		m := g.speech.to(n)
-		m.Body = &placementpb.FromSequencer_Heartbeat{Heartbeat: &placementpb.Heartbeat{}}
-		g.speech.emit(n, m)
+		g.speech.tell(n, &placementpb.FromSequencer_Heartbeat{Heartbeat: &placementpb.Heartbeat{}})
 	}
-	return now-heard > pause+g.proxies.silenceMillis
+	return now-heard > pause+timeout
 }
 
 // revokeFailed opens a lease whose revoke can no longer commit. If that was a proxy's, it also
 // releases its latches: range leaders cannot tell whether a proxy lives.
 func (g *leasing) revokeFailed(id int64) {
 	by := g.closed[id].by
-	if l := g.table.Get(id); l != nil && g.proxies.watches(g.sessions.get(by.node)) {
+	if l := g.table.Get(id); l != nil && watched(g.sessions.get(by.node)) {
 		owner := &placementpb.TxnID{NodeId: by.node, Session: by.session, Number: by.number}
 		for _, x := range g.rangesOf(g.spans(l.Pairs())) {
 			if x.open {
-				g.speech.unlatch(x, g.sessions.get(x.reg.node), owner)
+				g.unlatch(x, owner)
 			}
 		}
 	}

@@ -4,13 +4,12 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // query answers with R and m of the ranges (R5).
 func (s *Sequencer) query(n *node, q *placementpb.Query) {
 	if !s.authentication.permits(q.Permit) {
-		s.speech.refuseQuery(n, q, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, nil, 0)
+		s.speech.tell(n, &placementpb.FromSequencer_Query{Query: &placementpb.QueryAnswer{Id: q.Id, Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT}})
 		return
 	}
 	a := new(struct { // one allocation
@@ -20,22 +19,21 @@ func (s *Sequencer) query(n *node, q *placementpb.Query) {
 	})
 	marks := slices.Grow(a.marks[:0], len(q.Ranges))[:len(q.Ranges)]
 	if reason := s.directory.marks(q.Ranges, marks); reason != 0 {
-		var newer []*rangepb.RangeDescriptor
+		refused := &placementpb.QueryAnswer{Id: q.Id, Refused: true, Reason: reason}
 		if reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH {
-			newer = s.directory.newer(q.Ranges)
+			refused.Descriptors = s.directory.newer(q.Ranges)
 		}
 		// The descriptors may rest on an entry that is not committed (I6).
-		s.speech.refuseQuery(n, q, reason, newer, s.directory.barrier)
+		s.speech.refuse(n, &placementpb.FromSequencer_Query{Query: refused}, s.directory.barrier)
 		return
 	}
-	s.oweCut(n)
+	s.changes.oweRevision(n)
 	missing, barrier := s.leasing.missing(q.Leases)
-	m := s.speech.to(n)
 	a.answer = placementpb.QueryAnswer{
 		Id: q.Id, Revision: s.bound.revision(), Compacted: s.compaction.committed, Marks: marks, Missing: missing,
 	}
-	m.Body, a.body.Query = &a.body, &a.answer
-	s.speech.reply(n, m, s.speech.confirmation(n, m), barrier)
+	a.body.Query = &a.answer
+	s.speech.answerQuickly(n, &a.body, barrier)
 }
 
 // QueryNow answers a query at once, without messages, or says that it cannot:

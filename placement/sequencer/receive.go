@@ -1,6 +1,9 @@
 package sequencer
 
-import "github.com/hawser-kv/hawser/proto/placementpb"
+import (
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
 
 // Receive judges one message of a node, in the order in which they arrive. It
 // keeps the message.
@@ -8,7 +11,7 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 // A message without its own session of this term is not judged; the node is
 // told with a message without a body that it must subscribe anew.
 func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
-	if s.phase == idle || m.NodeId == 0 || m.ClusterId != s.clusterID && s.clusterID != 0 {
+	if s.phase == idle || m.NodeId == 0 || m.ClusterId != s.speech.clusterID && s.speech.clusterID != 0 {
 		return
 	}
 	if _, ok := m.Body.(*placementpb.ToSequencer_Subscribe); ok {
@@ -26,29 +29,23 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 	if m.Session < n.session {
 		return
 	}
-	if m.GetHeartbeatAck() != nil {
+	switch b := m.Body.(type) {
+	case *placementpb.ToSequencer_HeartbeatAck:
 		n.answeredAt = s.leasing.table.Now()
-		s.heard(n)
-		return
-	}
-	if scope := m.GetCutScope(); scope != nil {
-		s.scopeCuts(n, scope)
-		return
-	}
-	if pace := m.GetCutPace(); pace != nil {
-		s.paceCuts(n, pace.Relaxed)
-		return
-	}
-	if deferral := m.GetDeferral(); deferral != nil {
-		s.deferrals.receive(n, deferral)
-		return
-	}
-	if report := m.GetFenceReport(); report != nil {
-		s.fence.reported(report)
+		s.membership.heard(n)
+	case *placementpb.ToSequencer_CutScope:
+		s.scopeCuts(n, b.CutScope)
+	case *placementpb.ToSequencer_CutPace:
+		n.pace.relaxed = b.CutPace.Relaxed
+		s.changes.resume(n)
+	case *placementpb.ToSequencer_Deferral:
+		s.deferrals.receive(n, b.Deferral)
+	case *placementpb.ToSequencer_FenceReport:
+		s.fence.reported(b.FenceReport)
 		s.maybeServe()
-		return
+	default:
+		s.judge(n, m)
 	}
-	s.judge(n, m)
 }
 
 // judge judges a message, or keeps or refuses it because S does not serve.
@@ -72,7 +69,7 @@ func (s *Sequencer) judge(n *node, m *placementpb.ToSequencer) {
 	}
 }
 
-// judgeServing applies the rule for the message.
+// judgeServing passes a message to the subject that has the rule for it.
 func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 	if reason := s.following.rejects(m); reason != 0 {
 		s.refuse(n, m, reason)
@@ -84,37 +81,37 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 	case *placementpb.ToSequencer_Query:
 		s.query(n, b.Query)
 	case *placementpb.ToSequencer_Register:
-		s.register(n, b.Register)
+		s.registrations.register(n, b.Register)
 	case *placementpb.ToSequencer_TxnCommit:
 		s.commit(n, m, b.TxnCommit)
 	case *placementpb.ToSequencer_TxnAbort:
 		s.abort(n, b.TxnAbort)
 	case *placementpb.ToSequencer_Report:
-		s.report(b.Report)
+		s.registrations.report(b.Report)
 	case *placementpb.ToSequencer_Deactivate:
-		s.deactivate(n, b.Deactivate)
+		s.registrations.deactivate(n, b.Deactivate)
 	case *placementpb.ToSequencer_Split:
-		s.askSplit(n, b.Split)
+		s.splits.asked(n, b.Split)
 	case *placementpb.ToSequencer_Compact:
-		s.compact(n, b.Compact)
+		s.compaction.asked(n, b.Compact)
 	case *placementpb.ToSequencer_Auth:
-		s.changeAuth(n, b.Auth)
+		s.authChanges.asked(n, b.Auth)
 	case *placementpb.ToSequencer_Upgrade:
-		s.speech.upgradeResult(n, s.control.Upgrade.Ask(b.Upgrade))
+		s.version.asked(n, b.Upgrade)
 	case *placementpb.ToSequencer_VersionReport:
-		s.versionReported(n, b.VersionReport)
+		s.version.reported(n, b.VersionReport)
 	case *placementpb.ToSequencer_Alarm:
-		s.alarms.asked(n, b.Alarm, &s.proposals, &s.speech)
+		s.alarms.asked(n, b.Alarm)
 	case *placementpb.ToSequencer_Node:
-		s.membership.asked(n, b.Node, &s.proposals, &s.speech)
+		s.membership.asked(n, b.Node)
 	case *placementpb.ToSequencer_Member:
-		s.askMembers(n, b.Member)
+		s.operator.askedForMembers(n, b.Member)
 	case *placementpb.ToSequencer_ReplicaReport:
-		s.replicasReported(b.ReplicaReport)
+		s.intents.reported(b.ReplicaReport)
 	case *placementpb.ToSequencer_MergeReport:
-		s.mergeReported(n, b.MergeReport)
+		s.merges.reported(n, b.MergeReport)
 	case *placementpb.ToSequencer_Placement:
-		s.askPlacement(n, b.Placement)
+		s.operator.askedForPlacement(n, b.Placement)
 	case *placementpb.ToSequencer_StoreReport:
 		s.control.Directory.StoreReported(n.id, b.StoreReport)
 	case *placementpb.ToSequencer_Hold:
@@ -122,11 +119,25 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 	case *placementpb.ToSequencer_Times:
 		s.times.asked(n, b.Times)
 	case *placementpb.ToSequencer_BackupReport:
-		s.backup.reported(n, b.BackupReport, &s.proposals, s.speech.voters.self)
+		s.backup.reported(n, b.BackupReport)
 	case *placementpb.ToSequencer_Follow:
-		s.following.asked(n, b.Follow)
-	default:
-		s.leasing.receive(n, m)
+		if b.Follow.Tenant != 0 {
+			s.moves.asked(n, b.Follow)
+		} else {
+			s.following.asked(n, b.Follow)
+		}
+	case *placementpb.ToSequencer_LeaseGrant:
+		s.leasing.grant(n, b.LeaseGrant)
+	case *placementpb.ToSequencer_LeaseKeepAlive:
+		s.leasing.keepAlive(n, b.LeaseKeepAlive)
+	case *placementpb.ToSequencer_LeaseQuery:
+		s.leasing.query(n, b.LeaseQuery)
+	case *placementpb.ToSequencer_LeaseList:
+		s.leasing.list(n, b.LeaseList)
+	case *placementpb.ToSequencer_LeaseClose:
+		s.leasing.close(n, b.LeaseClose)
+	case *placementpb.ToSequencer_LeaseOpen:
+		s.leasing.open(b.LeaseOpen)
 	}
 }
 
@@ -168,53 +179,33 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 	switch b := m.Body.(type) {
 	case *placementpb.ToSequencer_Grant:
 		s.speech.refuseGrant(s.directory.get(b.Grant.RangeId), n, b.Grant, reason)
-	case *placementpb.ToSequencer_Query:
-		s.speech.refuseQuery(n, b.Query, reason, nil, 0)
 	case *placementpb.ToSequencer_TxnCommit:
-		s.speech.refuseCommit(&s.directory, &s.sessions, n, b.TxnCommit, reason, 0)
+		s.refuseCommit(n, b.TxnCommit, reason, 0)
 	case *placementpb.ToSequencer_Deactivate:
 		s.speech.deactivated(s.directory.get(b.Deactivate.RangeId), n, b.Deactivate, true)
 	case *placementpb.ToSequencer_Split:
-		s.speech.refuseSplit(&splitRequest{node: n, session: n.session, id: b.Split.Id}, reason, s.directory.barrier)
-	case *placementpb.ToSequencer_Compact:
-		s.speech.refuseCompact(n, b.Compact, reason, s.bound.revision(), 0, 0)
-	case *placementpb.ToSequencer_Auth:
-		s.speech.authResult(n, &placementpb.AuthResult{Id: b.Auth.Id, Refused: true, Reason: reason}, 0, 0)
-	case *placementpb.ToSequencer_Upgrade:
-		s.speech.upgradeResult(n, &placementpb.UpgradeResult{Id: b.Upgrade.Id, Refused: true, Reason: reason})
-	case *placementpb.ToSequencer_Alarm:
-		s.speech.alarmResult(n, &placementpb.AlarmResult{Id: b.Alarm.Id, Refused: true, Reason: reason}, 0, 0)
-	case *placementpb.ToSequencer_Node:
-		s.speech.nodeResult(n, &placementpb.NodeResult{Id: b.Node.Id, Refused: true, Reason: reason}, 0, 0)
-	case *placementpb.ToSequencer_Member:
-		s.speech.memberResult(n, &placementpb.MemberResult{Id: b.Member.Id, Refused: true, Reason: reason}, 0, 0)
-	case *placementpb.ToSequencer_Placement:
-		s.speech.placementResult(n, &placementpb.PlacementResult{Id: b.Placement.Id, Refused: true, Reason: reason}, 0, 0)
-	case *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_MergeReport: // the next poll brings another
-	case *placementpb.ToSequencer_BackupReport, *placementpb.ToSequencer_Hold: // its node repeats it
-	case *placementpb.ToSequencer_Times:
-		s.times.answer(n, &placementpb.TimesResult{Id: b.Times.Id, Refused: true, Reason: reason}, 0)
-	case *placementpb.ToSequencer_Follow:
-		s.following.refuse(n, b.Follow.Id, reason)
+		s.speech.refuseSplit(askerOf(n, b.Split.Id), reason, s.directory.barrier)
 	default:
-		s.leasing.refuseUnjudged(n, m, reason)
+		if body := refusal(m, reason, s.bound.revision()); body != nil {
+			s.speech.tell(n, body)
+		}
 	}
 }
 
 // subscribe begins a session (R6). The newest session of a node wins.
 func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
-	if s.membership.committed.IsOther(m.NodeId, m.GetSubscribe().GetIncarnation()) {
+	if meta.Nodes(s.membership.committed.Nodes).IsOther(m.NodeId, m.GetSubscribe().GetIncarnation()) {
 		// Its sessions may begin anew, too, and be below those that S knows.
-		s.speech.refuseNode(m.NodeId, m.Session, placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION)
+		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION)
 		return
 	}
-	if s.membership.committedList().Removed(m.NodeId) {
-		s.speech.refuseNode(m.NodeId, m.Session, placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE)
+	if s.membership.committed.Removed(m.NodeId) {
+		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE)
 		return
 	}
 	support := supportOf(m.GetSubscribe())
 	if support.Max < s.version.committed.Number() {
-		s.speech.refuseNode(m.NodeId, m.Session, placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION)
+		s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION)
 		return
 	}
 	n, newer := s.sessions.begin(m.NodeId, m.Session)
@@ -222,16 +213,16 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 	if !newer {
 		// A node subscribes once with each number. It ignores this unless the number is its current one.
 		if incarnation != "" && incarnation == n.incarnation && (m.Session < n.session || !n.ended) {
-			s.speech.refuseNode(m.NodeId, m.Session, placementpb.RefusalReason_REFUSAL_REASON_SESSION_REUSED)
+			s.speech.refuseSession(m, placementpb.RefusalReason_REFUSAL_REASON_SESSION_REUSED)
 		}
 		return
 	}
 	n.support, n.incarnation = support, incarnation
 	n.revokes = m.GetSubscribe().GetRevokesLeases()
 	s.control.Upgrade.RaiseIfPrepared()
-	s.heard(n)
+	s.membership.heard(n)
 	s.sessions.setReplica(n, m.GetSubscribe().GetMetaReplica())
-	s.closeRanges(n)
+	s.sessionOver(n)
 	if s.phase == serving {
 		s.firstCut(n)
 		return
@@ -248,19 +239,13 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 // judged any more.
 func (s *Sequencer) endSession(n *node, session uint64) {
 	s.sessions.end(n, session)
-	s.closeRanges(n)
+	s.sessionOver(n)
 	s.speech.hello(n.id, session)
 }
 
-// closeRanges closes what was open for a session of the node that is over: what
-// S says to it goes nowhere. The ranges stay active until they register again.
-func (s *Sequencer) closeRanges(n *node) {
-	s.directory.all(func(x *ledger) {
-		if x.open && x.reg.node == n.id {
-			x.open = false
-			s.wakes.add(x)
-		}
-	})
+// sessionOver gives up what a session of the node held: its ranges, and the leases that it was revoking.
+func (s *Sequencer) sessionOver(n *node) {
+	s.registrations.sessionOver(n)
 	s.leasing.sessionOver(n)
 }
 
@@ -268,8 +253,8 @@ func (s *Sequencer) closeRanges(n *node) {
 // lead or there is no cluster yet. The driver sends it to every node it can
 // reach once S leads, and once the cluster is bootstrapped.
 func (s *Sequencer) Hello() *placementpb.FromSequencer {
-	if s.phase == idle || s.clusterID == 0 {
+	if s.phase == idle || s.speech.clusterID == 0 {
 		return nil
 	}
-	return &placementpb.FromSequencer{ClusterId: s.clusterID, Epoch: s.epoch}
+	return s.speech.toSession(0, nil)
 }

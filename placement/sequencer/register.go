@@ -1,69 +1,113 @@
 package sequencer
 
 import (
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
+// registrations opens ranges for their leaders (R3), and keeps track of which ranges are active (R10).
+type registrations struct {
+	*core
+	splits *splits
+	fast   *fastRanges
+
+	wakes wakes
+	// opening are ranges with a registration, or a split, that waits for an entry to be
+	// applied which may be about something else.
+	opening []*ledger
+}
+
+// load fills the directory from the meta state. No range is open.
+func (g *registrations) load(st *meta.State) {
+	g.directory.nextID = st.NextRangeID
+	for _, r := range st.Ranges() {
+		x := newLedger(r.Desc)
+		x.committed, x.ends = r.Desc, r.Ends
+		x.active, x.intent, x.startPinned = r.Active, r.Intent, r.StartPinned
+		// R2, section 3: an active range may have been granted anything up to
+		// the old bound.
+		x.last = r.Mark
+		if r.Active {
+			x.last = st.Bound
+			g.wakes.add(x)
+		}
+		for _, d := range r.Decided {
+			x.decided = append(x.decided, decided{entry: d})
+		}
+		g.directory.insert(x)
+		g.control.Directory.Put(x.forControl())
+		g.changes.touch(x)
+	}
+}
+
+// Leader implements control.Ranges.
+func (g *registrations) Leader(id uint64) uint64 {
+	if x := g.directory.get(id); x.open {
+		return x.reg.node
+	}
+	return 0
+}
+
 // register opens the range for its leader (R3): at once, or when nothing
 // proposed for it is undecided any more and it is active.
-func (s *Sequencer) register(n *node, r *placementpb.Register) {
-	x := s.directory.get(r.RangeId)
+func (g *registrations) register(n *node, r *placementpb.Register) {
+	x := g.directory.get(r.RangeId)
 	if x == nil {
-		s.speech.refuseRegister(x, n, r, "unknown range")
+		g.speech.refuseRegister(x, n, r, "unknown range")
 		return
 	}
 	if r.Epoch > x.desc.Epoch {
-		s.speech.refuseRegister(x, n, r, "unknown epoch")
+		g.speech.refuseRegister(x, n, r, "unknown epoch")
 		return
 	}
 	reg := registration{n.id, n.session, r.Term}
 	if reg.below(x.reg) || x.asking != nil && reg.below(*x.asking) {
-		s.speech.refuseRegister(x, n, r, newerLeader)
+		g.speech.refuseRegister(x, n, r, newerLeader)
 		return
 	}
 	if r.OnlyActive && !x.active && x.asking == nil && len(x.splits) == 0 {
 		// Nobody wants to write, and the word that the range sleeps may have been lost. It
 		// waits in the outbox for a deactivation under way.
-		s.speech.registered(x, n, n.session, &placementpb.Registered{
+		g.speech.registered(x, n, n.session, &placementpb.Registered{
 			RangeId: x.id, Term: r.Term, R0: x.last, Epoch: x.desc.Epoch, Inactive: true})
 		return
 	}
 	if x.asking != nil && *x.asking != reg {
-		s.refuseAsking(x)
+		g.refuseAsking(x)
 	}
 	x.asking = &reg
-	s.maybeOpen(x)
+	g.maybeOpen(x)
 }
 
 // maybeOpen takes the step of R3 b for a registration that waits, if it can. A
 // sleeping range is made active first, also for a split that waits for it.
-func (s *Sequencer) maybeOpen(x *ledger) {
-	if x.asking == nil && len(x.splits) == 0 || s.phase != serving {
+func (g *registrations) maybeOpen(x *ledger) {
+	if x.asking == nil && len(x.splits) == 0 || g.phase != serving {
 		return
 	}
-	if !s.speech.settled(x.outbox.barrier) {
+	if !g.speech.settled(x.outbox.barrier) {
 		if !x.opening {
-			x.opening, s.opening = true, append(s.opening, x)
+			x.opening, g.opening = true, append(g.opening, x)
 		}
 		return
 	}
 	if !x.active {
-		s.activate(x)
+		g.activate(x)
 		return
 	}
 	if x.asking == nil {
 		return
 	}
 	reg := *x.asking
-	n := s.sessions.get(reg.node)
+	n := g.sessions.get(reg.node)
 	if reg.below(x.reg) || n.session != reg.session {
-		s.refuseAsking(x)
+		g.refuseAsking(x)
 		return
 	}
 	x.asking = nil
 	// From here every other registration is closed.
 	x.reg, x.open = reg, true
-	s.wakes.remove(x)
+	g.wakes.remove(x)
 
 	answer := &placementpb.Registered{RangeId: x.id, Term: reg.term, R0: x.last, Epoch: x.desc.Epoch}
 	for _, d := range x.decided {
@@ -71,19 +115,59 @@ func (s *Sequencer) maybeOpen(x *ledger) {
 			answer.Decided = append(answer.Decided, d.entry)
 		}
 	}
-	s.speech.registered(x, n, reg.session, answer)
+	g.speech.registered(x, n, reg.session, answer)
 
-	for _, r := range s.splitting.take(x) {
-		s.split(x, r)
+	for _, r := range g.splits.waiting.take(x) {
+		g.splits.split(x, r)
 	}
-	s.control.Directory.Ready(x.id)
+	g.control.Directory.Ready(x.id)
+}
+
+// applied continues the registrations that may have waited for an entry, which concerns the given ranges.
+func (g *registrations) applied(ranges []*ledger) {
+	for _, x := range ranges {
+		g.maybeOpen(x)
+	}
+	opening := g.opening
+	g.opening = nil
+	for _, x := range opening {
+		x.opening = false
+		g.maybeOpen(x)
+	}
+}
+
+// sessionOver closes the ranges of a node whose session is over. They stay active until they register again.
+func (g *registrations) sessionOver(n *node) {
+	g.directory.all(func(x *ledger) {
+		if x.open && x.reg.node == n.id {
+			x.open = false
+			g.wakes.add(x)
+		}
+	})
+}
+
+// tick wakes the active ranges again that nobody leads.
+func (g *registrations) tick() {
+	for _, id := range g.wakes.tick() {
+		g.wakeAll(g.directory.get(id))
+	}
+}
+
+// wakeAll asks the nodes of all replicas that have a session to load the range.
+// Nodes without one are told when their session begins.
+func (g *registrations) wakeAll(x *ledger) {
+	for _, r := range x.committed.GetReplicas() {
+		if n := g.sessions.get(r.NodeId); n != nil && n.began {
+			g.speech.wake(n, x)
+		}
+	}
 }
 
 // refuseAsking refuses the registration that waits: a newer one is known.
-func (s *Sequencer) refuseAsking(x *ledger) {
+func (g *registrations) refuseAsking(x *ledger) {
 	reg := *x.asking
 	x.asking = nil
-	s.speech.registered(x, s.sessions.get(reg.node), reg.session, &placementpb.Registered{
+	g.speech.registered(x, g.sessions.get(reg.node), reg.session, &placementpb.Registered{
 		RangeId: x.id, Term: reg.term, Refused: true, Reason: newerLeader, Epoch: x.desc.Epoch})
 }
 
@@ -92,30 +176,33 @@ const newerLeader = "a newer leader is known"
 
 // activate proposes to mark the range active; activations of one Ready share
 // an entry.
-func (s *Sequencer) activate(x *ledger) {
+func (g *registrations) activate(x *ledger) {
 	x.active = true
-	s.wakes.add(x)
-	if last := s.proposals.open(); last != nil {
-		if a, ok := last.command.Command.(*placementpb.MetaCommand_Activate); ok {
-			a.Activate.RangeIds = append(a.Activate.RangeIds, x.id)
-			last.ledgers = append(last.ledgers, x)
-			x.outbox.barrier, x.activation = s.proposals.newest, s.proposals.newest
-			return
-		}
+	g.wakes.add(x)
+	if g.proposals.openCommand().GetActivate() == nil {
+		g.proposals.propose(&placementpb.MetaCommand_Activate{Activate: &placementpb.Activate{}})
 	}
-	s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Activate{
-		Activate: &placementpb.Activate{RangeIds: []uint64{x.id}}}}, proposal{ledgers: []*ledger{x}})
-	x.outbox.barrier, x.activation = s.proposals.newest, s.proposals.newest
+	p := g.proposals.open()
+	a := p.command.GetActivate()
+	a.RangeIds, p.ledgers, p.then = append(a.RangeIds, x.id), append(p.ledgers, x), append(p.then, func() { g.wakeAll(x) })
+	x.outbox.barrier, x.activation = g.proposals.newest, g.proposals.newest
+}
+
+// Activate implements control.Ranges.
+func (g *registrations) Activate(id uint64) {
+	if x := g.directory.get(id); !x.active && g.speech.settled(x.outbox.barrier) {
+		g.activate(x)
+	}
 }
 
 // report notes that a decided entry is committed in the range's log (R7).
-func (s *Sequencer) report(r *placementpb.Report) {
-	x := s.directory.get(r.RangeId)
+func (g *registrations) report(r *placementpb.Report) {
+	x := g.directory.get(r.RangeId)
 	if x == nil {
 		return
 	}
 	if r.FollowersBehind {
-		s.fast.unmark(x)
+		g.fast.unmark(x)
 	}
 	for i := range x.decided {
 		d := &x.decided[i]
@@ -124,30 +211,29 @@ func (s *Sequencer) report(r *placementpb.Report) {
 		}
 		d.reporting = true
 		if d.entry.GetMerge() != nil {
-			s.control.Directory.Put(x.forControl())
+			g.control.Directory.Put(x.forControl())
 		}
 		// Nothing that S says of the range rests on the report, so its outbox
 		// does not wait for it.
-		s.proposals.report(x, r.MetaIndex)
+		g.proposals.report(x, r.MetaIndex)
 		if d.entry.GetTxn().GetOwner() == nil {
-			s.proposals.flushReports()
+			g.proposals.flushReports()
 		}
 		return
 	}
 }
 
 // deactivate puts a range to sleep (R10).
-func (s *Sequencer) deactivate(n *node, d *placementpb.Deactivate) {
-	x := s.directory.get(d.RangeId)
+func (g *registrations) deactivate(n *node, d *placementpb.Deactivate) {
+	x := g.directory.get(d.RangeId)
 	if x == nil || !x.openFor(n, n.session, d.Term) || x.last != d.Resolved ||
-		x.unreported() || !s.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 || s.control.Directory.Busy(x.id) ||
+		x.unreported() || !g.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 || g.control.Directory.Busy(x.id) ||
 		x.merge != nil && x.merge.left == x {
-		s.speech.deactivated(x, n, d, true)
+		g.speech.deactivated(x, n, d, true)
 		return
 	}
 	x.active, x.open = false, false
-	s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Deactivate{
-		Deactivate: &placementpb.DeactivateRange{RangeId: x.id, Mark: x.last}}}, proposal{ledgers: []*ledger{x}})
-	x.outbox.barrier = s.proposals.newest
-	s.speech.deactivated(x, n, d, false)
+	x.outbox.barrier = g.proposals.propose(&placementpb.MetaCommand_Deactivate{Deactivate: &placementpb.DeactivateRange{RangeId: x.id, Mark: x.last}},
+		func() { g.maybeOpen(x) })
+	g.speech.deactivated(x, n, d, false)
 }

@@ -1,8 +1,6 @@
 package sequencer
 
 import (
-	"slices"
-
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -13,21 +11,12 @@ const renewalMillis = 1000
 // returnRenewals rejects the keep-alives that have waited too long. Their nodes repeat them for as
 // long as their clients wait.
 func (g *leasing) returnRenewals() {
-	waits := func(by *leaseAsker) bool { return g.table.Now()-by.since < renewalMillis }
-	var overdue []int64
-	// In any order: sorted below.
-	for id, waiting := range g.renewals {
-		if !waits(waiting[0]) {
-			overdue = append(overdue, id)
-		}
-	}
-	slices.Sort(overdue)
-	for _, id := range overdue {
+	waits := func(by renewal) bool { return g.table.Now()-by.since < renewalMillis }
+	for _, id := range sortedKeys(g.renewals, func(waiting []renewal) bool { return !waits(waiting[0]) }) {
 		waiting := g.renewals[id]
 		for ; len(waiting) > 0 && !waits(waiting[0]); waiting = waiting[1:] {
-			if by := waiting[0]; by.node.in(by.session) {
-				answer := &placementpb.LeaseAnswer{Id: by.id, Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_LEASE_CLOSED}
-				g.speech.reply(by.node, g.speech.leaseAnswer(by.node, answer), 0, 0)
+			if by := waiting[0]; by.waits() {
+				g.speech.tell(by.node, leaseRefusal(by.id, placementpb.RefusalReason_REFUSAL_REASON_LEASE_CLOSED))
 			}
 		}
 		if g.renewals[id] = waiting; len(waiting) == 0 {

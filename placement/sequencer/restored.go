@@ -1,7 +1,5 @@
 package sequencer
 
-import "github.com/hawser-kv/hawser/proto/placementpb"
-
 const (
 	// bumpEpochUnixMs is 2024-01-01. A late one keeps revisions exact in JSON's numbers, and within
 	// what a tenant's import accepts.
@@ -10,14 +8,6 @@ const (
 	minBump     = 1_000_000_000
 	microsPerMs = 1000
 )
-
-// restoreBump is the bump that a restore has left to the first sequencer, because the members restore at
-// different times and must still agree.
-type restoreBump struct {
-	s *Sequencer
-	// pending is as meta.Header.BumpPending. Nothing is served meanwhile.
-	pending bool
-}
 
 // bumpedRevision returns the revision with which a cluster that was restored at a revision begins: the
 // microseconds since an epoch. No cluster assigns revisions as fast for long, so it is above those of
@@ -30,10 +20,10 @@ func bumpedRevision(restored, nowUnixMs int64) int64 {
 	return restored + elapsed
 }
 
-// propose raises the bound and compacts there, which ends the bump. After a failover between the two
-// entries, the successor bumps again.
-func (b *restoreBump) propose() {
-	s := b.s
+// bump does what a restore has left to the first sequencer, because the members restore at different times
+// and must still agree. It raises the bound and compacts there, and then continues the start. After a failover
+// between the two entries, the successor bumps again.
+func (s *Sequencer) bump() {
 	var nowUnixMs int64
 	if s.cfg.UnixMillis != nil {
 		nowUnixMs = s.cfg.UnixMillis()
@@ -41,18 +31,11 @@ func (b *restoreBump) propose() {
 	revision := max(bumpedRevision(s.compaction.committed, nowUnixMs), s.bound.proposed+1)
 	s.bound.proposed = revision
 	s.proposals.raise(revision)
-	s.compaction.proposed = revision
-	command := &placementpb.MetaCommand_Compact{Compact: &placementpb.Compact{Revision: revision}}
-	s.compaction.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: command}, proposal{})
-}
-
-// applied continues the start above the bumped revision.
-func (b *restoreBump) applied(revision int64) {
-	s := b.s
-	b.pending = false
-	s.compaction.committed = revision
-	s.bound.load(revision)
-	if s.phase == starting {
-		s.start()
-	}
+	s.compaction.propose(revision, func() {
+		s.bumpPending = false
+		s.bound.load(revision)
+		if s.phase == starting {
+			s.start()
+		}
+	})
 }

@@ -25,7 +25,10 @@ func TestPendingBumpSurvivesAFailoverAfterAnyEntry(t *testing.T) {
 	const now = bumpEpochUnixMs + 100_000_000_000
 	for _, handsOver := range []bool{false, true} {
 		for applied := range 5 {
-			state := bootstrapped(0, meta.NewBootstrap(1, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}}))
+			state, first := meta.New(), meta.NewBootstrap(1, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})
+			if _, err := state.Apply(0, 0, &placementpb.MetaCommand{Command: &placementpb.MetaCommand_Bootstrap{Bootstrap: first}}); err != nil {
+				t.Fatal(err)
+			}
 			state.Bound, state.Compacted, state.BumpPending = 10, 10, true
 			s := New(Config{UnixMillis: func() int64 { return now }, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) }})
 			var index uint64

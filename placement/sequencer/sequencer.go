@@ -11,9 +11,7 @@ package sequencer
 
 import (
 	"fmt"
-	"slices"
 
-	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -21,56 +19,23 @@ import (
 
 // Sequencer is the sequencer (S). It is not safe for concurrent use.
 //
-// It holds the rules; what they judge by, and what waits, is in the nouns below,
-// each with its own invariant. Everything S judges by is its state with all
-// entries proposed in this term already applied (R0); what a committed entry is
-// needed for has "committed" in its name.
+// It keeps the sessions, grants revisions to writes and transactions, and sends cuts. Every other request goes
+// to one of its subjects. Everything S judges by is its state with all entries proposed in this term already
+// applied (R0); what a committed entry is needed for has "committed" in its name.
 type Sequencer struct {
-	cfg   Config
+	core
+	subjects
+
 	epoch uint64 // e; 0: not leading
-	phase phase
-
-	clusterID uint64
-
-	bound          bound
-	bump           restoreBump
-	compaction     compaction
-	authentication authentication
-	version        clusterVersion
-	alarms         alarms
-	backup         backupProgress
-	holds          holds
-	times          revisionTimes
-	policy         policy
-	floors         floors
-	membership     membership
-	directory      directory
-	sessions       sessions
-	proposals      proposals
-	speech         speech
-	changes        changes
-	leasing        leasing
-	fast           fastRanges
-	fence          fence
-	following      following
-	moves          moves
-
-	// control decides on members, placement and upgrades. Each term has its own.
-	control        *control.Controller
-	wakeTaskRunner func()
-
+	fence fence
+	// bumpPending is as in meta.Header. Nothing is served meanwhile.
+	bumpPending bool
 	// owners of transactions that are proposed and not applied.
 	owners map[ownerID]struct{}
 	// held messages wait for S to serve, or for the bound.
-	held      []*placementpb.ToSequencer
-	wakes     wakes
-	splitting splitting
-	deferrals deferrals
-	// merges are those that still collect reports.
-	merges []*merge
-	// opening are ranges with a registration, or a split, that waits for an entry to be
-	// applied which may be about something else.
-	opening []*ledger
+	held           []*placementpb.ToSequencer
+	deferrals      deferrals
+	wakeTaskRunner func()
 
 	out Output
 }
@@ -99,36 +64,25 @@ func (p phase) String() string {
 // New returns a Sequencer that does not lead.
 func New(cfg Config) *Sequencer {
 	cfg.EnsureDefaults()
-	s := &Sequencer{cfg: cfg}
+	s := &Sequencer{core: core{cfg: cfg}}
 	s.reset()
 	return s
 }
 
+// reset forgets the term.
 func (s *Sequencer) reset() {
 	*s = Sequencer{
-		cfg:   s.cfg,
-		bound: newBound(&s.cfg),
-
-		authentication: newAuthentication(auth.New()),
-		sessions:       newSessions(s.cfg.MaxAborted),
-		speech:         speech{rounds: newRounds(s.speech.rounds.sole)},
-		owners:         map[ownerID]struct{}{},
-		wakeTaskRunner: s.wakeTaskRunner,
-		wakes:          newWakes(s.cfg.WakeTicks),
-		splitting:      splitting{after: s.cfg.SplitTicks},
-		deferrals:      newDeferrals(s.cfg.ElectionTicks),
+		core:   core{cfg: s.cfg, bound: newBound(&s.cfg), sessions: newSessions(s.cfg.MaxAborted), speech: speech{rounds: newRounds(s.speech.rounds.sole)}},
+		owners: map[ownerID]struct{}{}, deferrals: newDeferrals(s.cfg.ElectionTicks), wakeTaskRunner: s.wakeTaskRunner,
 	}
 	s.directory.init()
 	s.changes.init()
-	s.leasing.init(s)
-	s.following.s = s
-	s.holds = newHolds(s, nil)
 	s.control = control.New(control.Config{
 		Replicas: s.cfg.Replicas, AskedReplicas: s.cfg.AskedReplicas, PromoteTicks: s.cfg.PromoteTicks, UpgradeTicks: s.cfg.UpgradeTicks,
 		MinRangeMaxBytes: s.cfg.MinRangeMaxBytes, TickMillis: s.cfg.TickMillis, ElectionTicks: s.cfg.ElectionTicks,
-	}, clusterHost{s}, rangeHost{s})
+	}, controlledCluster{&s.core, &s.membership, &s.version}, controlledRanges{&s.directory, &s.registrations, &s.intents, &s.splits, &s.merges})
 	s.control.Tasks.SetRunner(s.wakeTaskRunner)
-	s.fast = fastRanges{proposals: &s.proposals, speech: &s.speech, ranges: s.control.Directory, marks: map[uint64]fastMark{}}
+	s.load(meta.New())
 }
 
 // SetVoters says who can lead the meta group. sole: only this node; then every round is
@@ -155,23 +109,37 @@ func (s *Sequencer) Lead(term uint64, st *meta.State) {
 	s.epoch, s.phase = term, starting
 	s.speech.epoch, s.proposals.epoch = term, term
 	s.load(st)
-	if s.clusterID == 0 {
-		if s.cfg.Bootstrap != nil {
-			s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Bootstrap{Bootstrap: s.cfg.Bootstrap}}, proposal{})
-		}
-		return
+	switch {
+	case st.ClusterID != 0:
+		s.start()
+	case s.cfg.Bootstrap != nil:
+		s.bootstrap()
 	}
-	s.start()
+}
+
+// bootstrap proposes the first entry of a cluster, and starts with the state that it makes.
+func (s *Sequencer) bootstrap() {
+	cmd := &placementpb.MetaCommand_Bootstrap{Bootstrap: s.cfg.Bootstrap}
+	s.proposals.propose(cmd, func() {
+		st := meta.New()
+		if _, err := st.Apply(0, 0, &placementpb.MetaCommand{Command: cmd}); err != nil {
+			panic(fmt.Sprintf("sequencer: %v", err)) // It was applied a moment ago.
+		}
+		s.load(st)
+		if s.phase == starting {
+			s.start()
+		}
+	})
 }
 
 // start proposes the first raise of the bound, or does without it (R14). The cluster version of a new,
 // restored or migrated cluster comes first, and then a pending bump.
 func (s *Sequencer) start() {
 	if s.version.proposed.Number() < s.cfg.minVersion {
-		s.version.raise(s.cfg.minVersion, s.cfg.NewSecret, &s.proposals)
+		s.version.ProposeVersion(s.cfg.minVersion)
 	}
-	if s.bump.pending {
-		s.bump.propose()
+	if s.bumpPending {
+		s.bump()
 		return
 	}
 	if s.following.defersRaise() {
@@ -181,50 +149,35 @@ func (s *Sequencer) start() {
 	s.proposals.raise(s.bound.raise(1))
 }
 
-func (s *Sequencer) load(st *meta.State) {
-	s.clusterID, s.speech.clusterID = st.ClusterID, st.ClusterID
-	s.bound.load(st.Bound)
-	s.bump = restoreBump{s: s, pending: st.BumpPending}
-	s.compaction = compaction{proposed: st.Compacted, committed: st.Compacted}
-	s.authentication = newAuthentication(st.Auth())
-	s.version = clusterVersion{proposed: st.VersionRecord(), committed: st.VersionRecord()}
-	s.alarms = newAlarms(st.Alarms())
-	s.backup = backupProgress{proposed: st.Backup(), committed: st.Backup()}
-	s.holds = newHolds(s, st.Holds)
-	s.times = revisionTimes{s: s, proposed: slices.Clone(st.Times), timeline: st.Timeline}
-	s.policy = policy{proposed: st.Policy(), committed: st.Policy()}
-	s.floors = newFloors(st.Floors(), st.FormerFloors)
-	s.membership = newMembership(st.Members())
-	s.directory.nextID = st.NextRangeID
-	for _, r := range st.Ranges() {
-		x := newLedger(r.Desc)
-		x.committed = r.Desc
-		x.active, x.intent, x.startPinned = r.Active, r.Intent, r.StartPinned
-		// R2, section 3: an active range may have been granted anything up to
-		// the old bound.
-		x.last = r.Mark
-		if r.Active {
-			x.last = st.Bound
-			s.wakes.add(x)
-		}
-		for _, d := range r.Decided {
-			x.decided = append(x.decided, decided{entry: d})
-		}
-		s.directory.insert(x)
-		s.control.Directory.Put(x.forControl())
-		x.ends = r.Ends
-		s.changes.touch(x)
+// Applied says that the command of the entry at index of the meta log is applied to the meta state. All applied
+// commands come here, in order; those of other terms are ignored. Whoever proposed the entry now applies it, and
+// what waited for it may leave (R0 b).
+func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
+	if s.phase == idle || cmd.Epoch != s.epoch {
+		return
 	}
-	s.leasing.load(st)
-	s.following.load(st)
-	s.moves = newMoves(s, st.Moves)
-	s.fence, s.fast.inherited = fenceOf(st), st.FastRanges() != nil
+	p := s.proposals.applied(index, cmd)
+	s.speech.applied++
+	if raise := cmd.GetRaiseBound(); raise != nil {
+		s.bound.commit(raise.Bound)
+		if s.phase == serving {
+			s.release()
+		}
+	}
+	for _, apply := range p.then {
+		apply()
+	}
+	s.maybeServe()
+	for _, a := range p.answers {
+		s.speech.emit(s.sessions.get(a.NodeID), a.Message)
+	}
+	s.registrations.applied(p.ledgers)
 }
 
 // maybeServe begins to grant and answer once the cluster version and the first raise of the bound are
 // applied (R2), the fence is lifted (R13) and no bump is pending.
 func (s *Sequencer) maybeServe() {
-	if s.phase != starting || !s.version.reached(s.cfg.minVersion) || s.bump.pending || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
+	if s.phase != starting || !s.version.reached(s.cfg.minVersion) || s.bumpPending || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
 		return
 	}
 	s.phase = serving
@@ -237,7 +190,7 @@ func (s *Sequencer) maybeServe() {
 	var ranges []*ledger
 	s.directory.all(func(x *ledger) { ranges = append(ranges, x) })
 	for _, x := range ranges {
-		s.maybeOpen(x)
+		s.registrations.maybeOpen(x)
 	}
 }
 
@@ -252,9 +205,6 @@ func (s *Sequencer) StepDown() {
 // Leading says whether S leads (serving or not).
 func (s *Sequencer) Leading() bool { return s.phase != idle }
 
-// Serving says whether S grants and answers.
-func (s *Sequencer) Serving() bool { return s.phase == serving }
-
 // Confirmed says that the round is confirmed, and with it all before it (R1).
 func (s *Sequencer) Confirmed(round uint64) {
 	if s.phase != idle {
@@ -268,7 +218,7 @@ func (s *Sequencer) Confirmed(round uint64) {
 func (s *Sequencer) HandOver() {
 	switch s.phase {
 	case starting, serving:
-		if s.clusterID == 0 || s.bump.pending { // Nothing was granted, and the bound must not fall below the bump.
+		if s.speech.clusterID == 0 || s.bumpPending { // Nothing was granted, and the bound must not fall below the bump.
 			s.phase = handedOver
 			return
 		}
@@ -284,8 +234,11 @@ func (s *Sequencer) HandOver() {
 		// its requests (R4).
 		s.release()
 		s.control.Tasks.Abandon()
-		s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_HandOver{
-			HandOver: &placementpb.HandOver{Last: max(s.bound.handOver(), s.following.revision)}}}, proposal{})
+		last := max(s.bound.handOver(), s.following.revision)
+		s.proposals.propose(&placementpb.MetaCommand_HandOver{HandOver: &placementpb.HandOver{Last: last}}, func() {
+			s.bound.commit(last)
+			s.phase = handedOver
+		})
 	}
 }
 
@@ -298,7 +251,7 @@ func (s *Sequencer) HandedOver() bool { return s.phase == idle || s.phase == han
 func (s *Sequencer) Resume() {
 	if s.phase == handedOver {
 		s.phase = starting
-		if !s.bump.pending { // Otherwise its entries are still on their way.
+		if !s.bumpPending { // Otherwise its entries are still on their way.
 			s.start()
 		}
 	}
@@ -333,17 +286,13 @@ func (s *Sequencer) Tick() {
 	s.tickCuts()
 	s.proposals.flushReports()
 	s.control.Tick()
-	s.tickMerges()
+	s.merges.tick()
 	s.holds.tick()
 	s.times.tick()
 	s.deferrals.tick()
 	if !s.cfg.SeparateLeaseTicks {
 		s.TickLeases()
 	}
-	for _, id := range s.wakes.tick() {
-		s.speech.wakeAll(&s.sessions, s.directory.get(id))
-	}
-	for _, r := range s.splitting.tick() {
-		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
-	}
+	s.registrations.tick()
+	s.splits.tick()
 }

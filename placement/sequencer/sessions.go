@@ -2,6 +2,7 @@ package sequencer
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/hawser-kv/hawser/placement/control"
@@ -82,6 +83,9 @@ func owner(id *placementpb.TxnID) ownerID {
 	return ownerID{id.GetNodeId(), id.GetSession(), id.GetNumber()}
 }
 
+// of reports whether the owner belongs to the node's current session.
+func (id ownerID) of(n *node) bool { return id.node == n.id && id.session == n.session }
+
 func newSessions(maxAborted int) sessions {
 	return sessions{nodes: map[uint64]*node{}, maxAborted: maxAborted}
 }
@@ -97,12 +101,7 @@ func (n *node) past(session uint64) bool {
 // forgetPast drops the aborted owners of sessions that are over: their commits
 // would not be judged.
 func (n *node) forgetPast() {
-	// In any order: each is judged by itself.
-	for o := range n.aborted {
-		if n.past(o.session) {
-			delete(n.aborted, o)
-		}
-	}
+	maps.DeleteFunc(n.aborted, func(o ownerID, _ struct{}) bool { return n.past(o.session) })
 }
 
 // get returns the node, nil if it is not known.

@@ -41,7 +41,7 @@ func TestSpeech(t *testing.T) {
 			return boxes[name]
 		}
 		message := func() (*placementpb.FromSequencer, uint64) {
-			m := p.to(n)
+			m := p.to(n, nil)
 			if s := num("session"); s != 0 {
 				m.Session = s
 			}

@@ -6,14 +6,50 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// askSplit judges a request to split the range that holds the key (R11).
+// splits divides ranges (R11).
+type splits struct {
+	*core
+	users         *authentication
+	registrations *registrations
+	merges        *merges
+	deferrals     *deferrals
+
+	waiting splitting
+}
+
+// OrderSplit implements control.Ranges.
+func (s *splits) OrderSplit(id uint64, nodes []uint64, byLoad bool, parts int) bool {
+	var n *node
+	for _, nodeID := range nodes {
+		if holder := s.sessions.get(nodeID); holder != nil && (n == nil || nodeID == s.registrations.Leader(id)) {
+			n = holder
+		}
+	}
+	if n == nil {
+		return false
+	}
+	order := &placementpb.SplitOrder{RangeId: id, Epoch: s.directory.get(id).desc.Epoch, ByLoad: byLoad, Parts: uint32(parts)}
+	s.speech.reply(n, s.speech.to(n, &placementpb.FromSequencer_SplitOrder{SplitOrder: order}), 0, s.directory.barrier)
+	return true
+}
+
+// tick refuses the requests that have waited too long for a leader.
+func (s *splits) tick() { s.refuseAsBusy(s.waiting.tick()...) }
+
+// refuseAsBusy tells the nodes to ask again, once they can know the proposed directory.
+func (s *splits) refuseAsBusy(requests ...*splitRequest) {
+	for _, r := range requests {
+		s.speech.refuseSplit(r.asker, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
+	}
+}
+
+// asked judges a request to split the range that holds the key (R11).
 // The split goes through the outbox of the range, so the range must be open:
 // a sleeping one is made active and woken, and the request waits.
-func (s *Sequencer) askSplit(n *node, q *placementpb.SplitRequest) {
-	r := &splitRequest{node: n, session: n.session, id: q.Id, key: q.Key}
-	r.automatic = q.Automatic
-	if !q.Automatic && !s.authentication.permits(q.Permit) {
-		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, 0)
+func (s *splits) asked(n *node, q *placementpb.SplitRequest) {
+	r := &splitRequest{asker: askerOf(n, q.Id), key: q.Key, automatic: q.Automatic}
+	if !q.Automatic && !s.users.permits(q.Permit) {
+		s.speech.refuseSplit(r.asker, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, 0)
 		return
 	}
 	x := s.directory.lookup(q.Key)
@@ -25,15 +61,15 @@ func (s *Sequencer) askSplit(n *node, q *placementpb.SplitRequest) {
 		s.split(x, r)
 		return
 	}
-	s.splitting.add(x, r)
-	s.maybeOpen(x)
+	s.waiting.add(x, r)
+	s.registrations.maybeOpen(x)
 }
 
 // split decides a split of an open range: from now on the range has the new
 // epoch, so that no grant and no transaction of the old one is accepted, and
 // the leader learns of the new one with the decided entry.
-func (s *Sequencer) split(x *ledger, r *splitRequest) {
-	if !r.node.in(r.session) {
+func (s *splits) split(x *ledger, r *splitRequest) {
+	if !r.waits() {
 		return // who asked is gone
 	}
 	switch y := s.directory.lookup(r.key); {
@@ -42,43 +78,42 @@ func (s *Sequencer) split(x *ledger, r *splitRequest) {
 		return
 	case y != x:
 		// Split meanwhile, elsewhere: who asks again comes to y.
-		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
+		s.refuseAsBusy(r)
 		return
 	}
 	if x.splitPending() || x.intent != nil || x.merging() || s.deferrals.cover(x) {
-		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
+		s.refuseAsBusy(r)
 		return
 	}
 	y := s.directory.split(x, r.key)
 	y.desc.AutomaticStart = r.automatic
 	s.control.Directory.Split(x.forControl(), y.forControl())
 	left, right := x.desc, y.desc
-	entry := &placementpb.Decided{
+	s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand_Split{Split: &placementpb.Split{Left: left, Right: right, Revision: x.last}}, func() {
+		x.committed, y.committed = left, right
+		s.changes.describe(x)
+		s.changes.describe(y)
+		s.speech.emit(r.node, s.speech.toSession(r.session, &placementpb.FromSequencer_Split{Split: &placementpb.SplitResult{Id: r.id, Left: left, Right: right}}))
+	})
+	s.decide(x, &placementpb.Decided{
 		RangeId: x.id, Revision: x.last,
 		Entry: &placementpb.Decided_Split{Split: &placementpb.DecidedSplit{Key: r.key, Left: left, Right: right}},
-	}
-	x.decided = append(x.decided, decided{entry: entry})
-	barrier := s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Split{
-		Split: &placementpb.Split{Left: left, Right: right, Revision: x.last}}},
-		proposal{ledgers: []*ledger{x, y}, decided: []*placementpb.Decided{entry}, node: r.node, session: r.session, request: r.id})
-	x.outbox.barrier, y.outbox.barrier = barrier, barrier
-	s.directory.barrier = barrier
-
-	s.speech.decided(x, s.sessions.get(x.reg.node), entry)
+	})
+	p := s.proposals.open()
+	p.ledgers, y.outbox.barrier = append(p.ledgers, y), s.directory.barrier
 }
 
 // boundaryExists refuses a split at the start of x. If an operator asks for a boundary that the
 // planner chose, it is pinned first, and the answer waits for that entry.
-func (s *Sequencer) boundaryExists(x *ledger, r *splitRequest) {
+func (s *splits) boundaryExists(x *ledger, r *splitRequest) {
 	if !r.automatic && x.desc.AutomaticStart && !x.startPinned {
 		x.startPinned = true
 		s.control.Directory.Put(x.forControl())
-		s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_PinBoundary{
-			PinBoundary: &placementpb.PinBoundary{RangeId: x.id}}}, proposal{})
+		s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand_PinBoundary{PinBoundary: &placementpb.PinBoundary{RangeId: x.id}})
 		// x is in the directory, so a merge that would absorb it is not proposed yet.
 		if m := x.merge; m != nil && m.right == x && !s.control.Directory.MergeRequested(m.left.id, x.id) {
-			s.thaw(m)
+			s.merges.thaw(m)
 		}
 	}
-	s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BOUNDARY_EXISTS, s.directory.barrier)
+	s.speech.refuseSplit(r.asker, placementpb.RefusalReason_REFUSAL_REASON_BOUNDARY_EXISTS, s.directory.barrier)
 }

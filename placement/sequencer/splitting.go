@@ -14,11 +14,9 @@ type splitting struct {
 
 // splitRequest is a split that someone asked for.
 type splitRequest struct {
-	node    *node
-	session uint64
-	id      uint64
-	key     []byte
-	ticks   int // waited
+	asker
+	key   []byte
+	ticks int // waited
 	// automatic: the planner ordered it.
 	automatic bool
 }

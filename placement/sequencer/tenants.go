@@ -15,33 +15,33 @@ import (
 
 // completeTenantChange returns the change to propose. A new tenant gets the next id to which no lease or floor
 // belongs. Creating or dropping a tenant compacts its prefix at the newest revision, unless that is unused.
-func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placementpb.AuthChange, error) {
+func (a *authChanges) completeTenantChange(c *placementpb.TenantChange) *placementpb.TenantChange {
 	c = proto.CloneOf(c)
 	c.Floor = nil
 	if c.Tenant != nil {
 		c.Tenant.LeaseSecret = nil
 	}
 	if addsLeaseSecret(c) || isImportStep(c) {
-		c.Tenant.LeaseSecret, c.Tenant.Created = s.cfg.NewSecret()[:leaseid.SecretBytes], s.bound.revision() // each step takes what it needs
+		c.Tenant.LeaseSecret, c.Tenant.Created = a.cfg.NewSecret()[:leaseid.SecretBytes], a.bound.revision() // each step takes what it needs
 	}
-	if t := s.authentication.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL {
-		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: s.bound.revision()}
+	if t := a.users.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL {
+		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: a.bound.revision()}
 		if c.Unused {
-			c.Floor.Revision = max(s.floors.proposed.Of(t), 1)
+			c.Floor.Revision = max(a.floors.proposed.Of(t), 1)
 		}
 	}
 	if c.Action == placementpb.TenantChange_ACTION_CREATE && c.Tenant != nil {
 		used := map[uint64]bool{}
-		c.Tenant.Id, c.Tenant.Created = s.authentication.proposed.LastTenant()+1, s.bound.revision()
+		c.Tenant.Id, c.Tenant.Created = a.users.proposed.LastTenant()+1, a.bound.revision()
 		// While the removal of a predecessor is not committed, its floor is unknown.
-		if t := c.Tenant; c.Unused && len(s.authentication.committed.Tenants().Overlapping(t.Prefix, t.End())) == 0 {
-			t.Created = max(s.floors.outside(t.Prefix, t.End()), s.compaction.proposed, 1)
+		if t := c.Tenant; c.Unused && len(a.users.committed.Tenants().Overlapping(t.Prefix, t.End())) == 0 {
+			t.Created = max(a.floors.outside(t.Prefix, t.End()), a.compaction.proposed, 1)
 		}
-		for _, left := range s.floors.former {
+		for _, left := range a.floors.former {
 			used[left.Tenant] = true
 		}
-		s.leasing.table.EachID(func(lease int64) {
-			if id := s.leasing.owners.tenantOf(lease); id >= c.Tenant.Id {
+		a.leasing.table.EachID(func(lease int64) {
+			if id := a.leasing.owners.tenantOf(lease); id >= c.Tenant.Id {
 				used[id] = true
 			}
 		})
@@ -49,7 +49,7 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 			c.Tenant.Id++
 		}
 	}
-	return &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: c}}, nil
+	return c
 }
 
 func addsLeaseSecret(c *placementpb.TenantChange) bool {
@@ -90,8 +90,12 @@ func (f *floors) authCommitted(c *placementpb.AuthChange, number uint64) {
 	}
 }
 
-// fill puts into the cut what rose after the number.
+// fill puts all floors into a first cut, and into another those that rose after the number.
 func (f *floors) fill(cut *placementpb.Cut, after uint64) {
+	if cut.First {
+		cut.Floors = append(f.committed.List(), f.former...)
+		return
+	}
 	for _, c := range f.recent {
 		if c.number > after {
 			cut.Floors = append(cut.Floors, c.risen...)
@@ -106,75 +110,71 @@ func (f *floors) forget(sent uint64) {
 
 // movesFloors reports whether a compaction is for a part of the keyspace. The last tenant may have
 // left the floor of the other keys above the cluster's compacted revision.
-func (s *Sequencer) movesFloors(c *placementpb.CompactRequest) bool {
-	return c.Tenant != 0 || c.Retention != nil || s.authentication.proposed.Tenants().Len() > 0 ||
-		s.floors.proposed.Of(nil) > s.compaction.proposed
+func (c *compaction) movesFloors(r *placementpb.CompactRequest) bool {
+	return r.Tenant != 0 || r.Retention != nil || c.users.proposed.Tenants().Len() > 0 ||
+		c.floors.proposed.Of(nil) > c.proposed
 }
 
 // raiseFloors answers a compaction for which movesFloors holds. An answer without an entry may rest
 // on any proposal, so it waits for all (I6).
-func (s *Sequencer) raiseFloors(n *node, c *placementpb.CompactRequest) {
+func (c *compaction) raiseFloors(n *node, r *placementpb.CompactRequest) {
 	refuse := func(reason placementpb.RefusalReason) {
-		s.speech.refuseCompact(n, c, reason, s.bound.revision(), s.speech.rounds.needed(), s.proposals.newest)
+		c.speech.answer(n, compactRefusal(r, reason, c.bound.revision()), c.proposals.newest)
 	}
-	if c.Retention == nil && s.leasing.owners.fenced(c.Tenant) { // its answer would have a revision from after the fence (R20)
+	if r.Retention == nil && c.owners.fenced(r.Tenant) { // its answer would have a revision from after the fence (R20)
 		refuse(placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT)
 		return
 	}
-	asked := c.Retention.GetFloors()
-	if c.Retention == nil {
-		asked = []*placementpb.Floor{{Tenant: c.Tenant, Revision: c.Revision}}
+	asked := r.Retention.GetFloors()
+	if r.Retention == nil {
+		asked = []*placementpb.Floor{{Tenant: r.Tenant, Revision: r.Revision}}
 	}
 	cmd := &placementpb.RaiseFloors{}
 	for _, f := range asked {
-		switch reason := s.judgeFloor(f); {
+		switch reason := c.judgeFloor(f); {
 		case reason == 0:
-			s.floors.proposed[f.Tenant] = f.Revision
+			c.floors.proposed[f.Tenant] = f.Revision
 			cmd.Floors = append(cmd.Floors, f)
-		case c.Retention == nil:
+		case r.Retention == nil:
 			refuse(reason)
 			return
 		}
 	}
 	// The cluster follows at the pace of the retention task: each of its compactions costs every node
 	// a checkpoint.
-	tenants := s.authentication.proposed.Tenants()
-	if c.Retention != nil || tenants.Len() == 0 {
-		if lowest := s.holds.restrain(s.floors.proposed.Lowest(tenants)); lowest > s.compaction.proposed {
-			s.compaction.proposed, cmd.Compacted = lowest, &lowest
+	tenants := c.users.proposed.Tenants()
+	if r.Retention != nil || tenants.Len() == 0 {
+		if lowest := c.holds.restrain(c.floors.proposed.Lowest(tenants)); lowest > c.proposed {
+			c.proposed, cmd.Compacted = lowest, &lowest
 		}
 	}
 	if len(cmd.Floors) == 0 && cmd.Compacted == nil {
 		refuse(placementpb.RefusalReason_REFUSAL_REASON_COMPACTED)
 		return
 	}
-	s.compaction.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_RaiseFloors{RaiseFloors: cmd}},
-		proposal{node: n, session: n.session, request: c.Id})
+	c.proposeFloors(cmd, c.acknowledgement(askerOf(n, r.Id)))
+}
+
+// proposeFloors proposes floors that have risen in the proposed state, and calls done when they are published.
+func (c *compaction) proposeFloors(cmd *placementpb.RaiseFloors, done func()) {
+	c.barrier = c.proposals.propose(&placementpb.MetaCommand_RaiseFloors{RaiseFloors: cmd}, func() {
+		if cmd.Compacted != nil {
+			c.committed = *cmd.Compacted
+		}
+		c.floors.committed.Set(cmd.Floors)
+		c.floors.recent = append(c.floors.recent, floorChange{c.changes.publish(), cmd.Floors})
+	}, done)
 }
 
 // judgeFloor returns the reason why a floor cannot rise to a revision, or 0.
-func (s *Sequencer) judgeFloor(f *placementpb.Floor) placementpb.RefusalReason {
-	switch t := s.authentication.proposed.Tenants().ByID(f.Tenant); {
+func (c *compaction) judgeFloor(f *placementpb.Floor) placementpb.RefusalReason {
+	switch t := c.users.proposed.Tenants().ByID(f.Tenant); {
 	case t == nil && f.Tenant != 0:
 		return placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT
-	case f.Revision <= max(s.floors.proposed.Of(t), s.compaction.proposed):
+	case f.Revision <= max(c.floors.proposed.Of(t), c.proposed):
 		return placementpb.RefusalReason_REFUSAL_REASON_COMPACTED
-	case f.Revision > s.bound.revision():
+	case f.Revision > c.bound.revision():
 		return placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION
 	}
 	return 0
-}
-
-// compactionApplied takes a committed compaction of either kind, which is the newest change.
-func (s *Sequencer) compactionApplied(cmd *placementpb.MetaCommand) {
-	raise := cmd.GetRaiseFloors()
-	if raise == nil {
-		s.compaction.committed = cmd.GetCompact().Revision
-		return
-	}
-	if raise.Compacted != nil {
-		s.compaction.committed = *raise.Compacted
-	}
-	s.floors.committed.Set(raise.Floors)
-	s.floors.recent = append(s.floors.recent, floorChange{s.changes.newest, raise.Floors})
 }

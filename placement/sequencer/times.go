@@ -10,7 +10,7 @@ import (
 
 // revisionTimes dates revisions. It looks at R once a tick, so a grant does no work for it.
 type revisionTimes struct {
-	s       *Sequencer
+	*core
 	sampler revtime.Sampler
 	// proposed are the stored marks and those on their way.
 	proposed revtime.Marks
@@ -20,11 +20,11 @@ type revisionTimes struct {
 
 // observe samples R. The result is zero without a clock.
 func (t *revisionTimes) observe() revtime.Mark {
-	if t.s.cfg.UnixMillis == nil {
+	if t.cfg.UnixMillis == nil {
 		return revtime.Mark{}
 	}
 	// Rounded up, because the revision may be from within this millisecond.
-	now := revtime.Mark{UnixMs: t.s.cfg.UnixMillis() + 1, Revision: t.s.bound.revision()}
+	now := revtime.Mark{UnixMs: t.cfg.UnixMillis() + 1, Revision: t.bound.revision()}
 	t.sampler.Observe(now)
 	return now
 }
@@ -45,8 +45,7 @@ func (t *revisionTimes) flush() {
 	for _, m := range marks {
 		t.proposed.Add(m, func(revtime.Mark) {})
 	}
-	command := &placementpb.MetaCommand_Times{Times: &placementpb.RevisionTimes{Marks: marks.Encode()}}
-	t.s.proposals.propose(&placementpb.MetaCommand{Command: command}, proposal{})
+	t.proposals.propose(&placementpb.MetaCommand_Times{Times: &placementpb.RevisionTimes{Marks: marks.Encode()}})
 }
 
 // asked answers with the marks from a revision on. The last one is the present.
@@ -58,11 +57,5 @@ func (t *revisionTimes) asked(n *node, r *placementpb.TimesRequest) {
 			marks.Add(m, func(revtime.Mark) {})
 		}
 	}
-	t.answer(n, &placementpb.TimesResult{Id: r.Id, Marks: marks.Encode()}, t.s.speech.rounds.needed())
-}
-
-func (t *revisionTimes) answer(n *node, r *placementpb.TimesResult, round uint64) {
-	m := t.s.speech.to(n)
-	m.Body = &placementpb.FromSequencer_Times{Times: r}
-	t.s.speech.reply(n, m, round, 0)
+	t.speech.answer(n, &placementpb.FromSequencer_Times{Times: &placementpb.TimesResult{Id: r.Id, Marks: marks.Encode()}}, 0)
 }

@@ -10,40 +10,17 @@ import (
 // commit decides a transaction over ranges (R7).
 func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb.TxnCommit) {
 	id := owner(t.Owner)
-	if id.node != n.id || id.session != n.session {
-		// The node's own owners only: then the end of a session is the end of
-		// its owners, and an abort need not be remembered longer.
-		s.speech.refuseCommit(&s.directory, &s.sessions, n, t, placementpb.RefusalReason_REFUSAL_REASON_ABORTED, 0)
-		return
-	}
-	if _, ok := s.owners[id]; ok {
+	if _, ok := s.owners[id]; ok && id.of(n) {
 		return // proposed already; nothing is ever proposed twice (R0)
 	}
-	if _, ok := n.aborted[id]; ok {
-		s.speech.refuseCommit(&s.directory, &s.sessions, n, t, placementpb.RefusalReason_REFUSAL_REASON_ABORTED, 0)
-		return
-	}
-	if !s.authentication.permits(t.Permit) {
-		s.speech.refuseCommit(&s.directory, &s.sessions, n, t, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, 0)
-		return
-	}
-	if reason := s.directory.checkCommit(t); reason != 0 {
-		s.speech.refuseCommit(&s.directory, &s.sessions, n, t, reason, 0)
-		return
-	}
-	if s.alarms.noSpace && !t.Frees {
-		s.speech.refuseCommit(&s.directory, &s.sessions, n, t, placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE, 0)
-		return
-	}
-	if reason, barrier := s.leasing.judgeCommit(t); reason != 0 {
-		s.speech.refuseCommit(&s.directory, &s.sessions, n, t, reason, barrier)
+	if reason, barrier := s.judgeCommit(n, t); reason != 0 {
+		s.refuseCommit(n, t, reason, barrier)
 		return
 	}
 	var first, revision int64
 	if count := t.Revisions(); count > 0 {
 		if len(s.held) > 0 || !s.bound.covers(count) {
-			s.hold(n, raw)
-			s.proposals.raise(s.bound.exhausted(count))
+			s.awaitBound(n, raw, count)
 			return
 		}
 		var raise int64
@@ -55,23 +32,24 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 	if p != nil {
 		p.share(revision)
 	} else {
-		s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Transaction{
-			Transaction: &placementpb.Transaction{Owner: t.Owner, Revision: revision, Revokes: t.Revokes}}}, proposal{})
+		s.proposals.propose(&placementpb.MetaCommand_Transaction{Transaction: &placementpb.Transaction{Owner: t.Owner, Revision: revision, Revokes: t.Revokes}})
 		p = s.proposals.open()
 	}
-	answer := s.speech.to(n)
-	answer.Body = &placementpb.FromSequencer_Txn{Txn: &placementpb.TxnResult{Owner: t.Owner, Revision: cmp.Or(revision, s.bound.revision())}}
+	answer := s.speech.to(n, &placementpb.FromSequencer_Txn{Txn: &placementpb.TxnResult{Owner: t.Owner, Revision: cmp.Or(revision, s.bound.revision())}})
 	p.answers = append(p.answers, Envelope{n.id, answer})
 	// An abort of the owner now waits for the decision.
 	s.owners[id] = struct{}{}
 	barrier := s.proposals.newest
+	p.then = append(p.then, func() {
+		delete(s.owners, id)
+		s.leasing.revoked(t.Revokes, barrier)
+	})
 	for _, part := range t.Participants {
 		x := s.directory.get(part.RangeId)
 		x.outbox.barrier = barrier
 		p.ledgers = append(p.ledgers, x)
-		to := s.sessions.get(x.reg.node)
 		if !part.Writes() {
-			s.speech.unlatch(x, to, t.Owner)
+			s.unlatch(x, t.Owner)
 			continue
 		}
 		if invariants.Enabled {
@@ -82,11 +60,40 @@ func (s *Sequencer) commit(n *node, raw *placementpb.ToSequencer, t *placementpb
 		s.changes.touch(x)
 		if isNew {
 			x.decided = append(x.decided, decided{entry: entry})
-			s.speech.decided(x, to, entry)
+			s.toLeader(x, &placementpb.FromSequencer_Decided{Decided: entry})
 		}
 	}
 	s.leasing.committed(t, barrier)
 	s.control.Directory.Committed(t.Participants)
+}
+
+// judgeCommit says why a node's transaction is refused, 0 if it is not, and the barrier on which that rests.
+func (s *Sequencer) judgeCommit(n *node, t *placementpb.TxnCommit) (reason placementpb.RefusalReason, barrier uint64) {
+	// A node commits only its own owners: then the end of a session is the end of
+	// its owners, and an abort need not be remembered longer.
+	if _, aborted := n.aborted[owner(t.Owner)]; aborted || !owner(t.Owner).of(n) {
+		return placementpb.RefusalReason_REFUSAL_REASON_ABORTED, 0
+	}
+	if !s.authentication.permits(t.Permit) {
+		return placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, 0
+	}
+	if reason := s.directory.checkCommit(t); reason != 0 {
+		return reason, 0
+	}
+	if s.alarms.noSpace && !t.Frees {
+		return placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE, 0
+	}
+	return s.leasing.judgeCommit(t)
+}
+
+// refuseCommit refuses a transaction and lets go its latches. The refusal rests on the barrier.
+func (s *Sequencer) refuseCommit(n *node, t *placementpb.TxnCommit, reason placementpb.RefusalReason, barrier uint64) {
+	for _, part := range t.Participants {
+		if x := s.directory.get(part.RangeId); x != nil && x.open && x.reg.term == part.Term && x.reg.session == part.Session {
+			s.unlatch(x, t.Owner)
+		}
+	}
+	s.speech.refuse(n, &placementpb.FromSequencer_Txn{Txn: &placementpb.TxnResult{Owner: t.Owner, Refused: true, Reason: reason}}, barrier)
 }
 
 // checkCommit says why a transaction cannot be decided, 0 if it can. Then every
@@ -134,6 +141,6 @@ func (s *Sequencer) abort(n *node, a *placementpb.TxnAbort) {
 		return
 	}
 	if x := s.directory.get(a.RangeId); x != nil && x.open && x.reg.node == n.id && x.reg.session == n.session {
-		s.speech.unlatch(x, s.sessions.get(x.reg.node), a.Owner)
+		s.unlatch(x, a.Owner)
 	}
 }

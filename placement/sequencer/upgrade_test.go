@@ -251,7 +251,7 @@ func TestTokenSecretIsRotatedAndOutlivesTheSequencer(t *testing.T) {
 	c := newUpgradeCluster(t, upgraded(), upgraded())
 	c.require()
 	first := c.nodes[1].told.TokenSecret
-	c.seq.version.rotateSecret(c.seq.cfg.NewSecret, &c.seq.proposals)
+	c.seq.version.rotateSecret()
 	c.settle()
 	second := c.nodes[1].told.TokenSecret
 	if len(first) == 0 || bytes.Equal(first, second) {

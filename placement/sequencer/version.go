@@ -9,16 +9,14 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// clusterVersion is the cluster version with the token secret, as proposed and as committed;
-// nil stands for version 1. Requests are judged by the proposed one, and nodes are told the
-// committed one.
+// clusterVersion is the cluster version with the token secret. A new, restored or very old cluster has
+// none until its sequencer starts.
 type clusterVersion struct {
-	proposed, committed *placementpb.ClusterVersion
-	// barrier is the number of the newest proposal that changes it.
-	barrier uint64
-	// changed numbers the newest committed change among all changes, and stepChanged the newest
-	// step of an upgrade.
-	changed, stepChanged uint64
+	*core
+	replicated[*placementpb.ClusterVersion]
+	endSession func(n *node, session uint64)
+	// stepChanged numbers the newest step of an upgrade among all changes.
+	stepChanged uint64
 }
 
 // reached reports whether a version, or a higher one, is committed.
@@ -27,51 +25,52 @@ func (v *clusterVersion) reached(version placementpb.Version) bool {
 }
 
 // fill puts the version and the step into a first cut, and into another if they changed after the number.
-func (v *clusterVersion) fill(cut *placementpb.Cut, after uint64, step *placementpb.UpgradeStep) {
+func (v *clusterVersion) fill(cut *placementpb.Cut, after uint64) {
 	if cut.First || v.stepChanged > after {
-		cut.Upgrade = step
+		cut.Upgrade = v.control.Upgrade.Step()
 	}
-	if cut.First || v.changed > after {
+	if v.belongsIn(cut, after) {
 		cut.ClusterVersion = v.committed
 	}
 }
 
-// applied tells all nodes of a committed change.
-func (v *clusterVersion) applied(record *placementpb.ClusterVersion, changes *changes) {
-	v.committed = record
-	changes.elsewhere()
-	v.changed = changes.newest
-	changes.now = true
+// asked takes a request to upgrade. The answer follows the cut that tells the nodes of a new version.
+func (v *clusterVersion) asked(n *node, r *placementpb.UpgradeRequest) {
+	v.speech.replyInOrder(n, v.speech.to(n, &placementpb.FromSequencer_Upgrade{Upgrade: v.control.Upgrade.Ask(r)}), 0)
 }
 
-// announceStep tells all nodes of a new step of an upgrade.
-func (v *clusterVersion) announceStep(changes *changes) {
-	changes.elsewhere()
-	v.stepChanged = changes.newest
-	changes.now = true
-}
+// AnnounceUpgrade implements control.Cluster.
+func (v *clusterVersion) AnnounceUpgrade() { v.stepChanged = v.changes.publish() }
 
-// raise proposes a higher version. An existing token secret stays, and so do all logins. The first secret
+// ProposeVersion proposes a higher version. An existing token secret stays, and so do all logins. The first secret
 // also gives the cluster its incarnation.
-func (v *clusterVersion) raise(version placementpb.Version, newSecret func() []byte, proposals *proposals) {
+func (v *clusterVersion) ProposeVersion(version placementpb.Version) {
 	secret, incarnation := v.proposed.GetTokenSecret(), v.proposed.GetIncarnation()
 	if secret == nil {
-		secret = newSecret()
+		secret = v.cfg.NewSecret()
 		sum := sha256.Sum256(slices.Concat([]byte("incarnation"), secret))
 		incarnation = binary.BigEndian.Uint64(sum[:])
 	}
-	v.propose(&placementpb.ClusterVersion{Version: uint32(version), TokenSecret: secret, Incarnation: incarnation}, proposals)
+	v.propose(&placementpb.ClusterVersion{Version: uint32(version), TokenSecret: secret, Incarnation: incarnation})
 }
 
 // rotateSecret proposes a new token secret. Every node with a session or a meta replica learns the new one.
-func (v *clusterVersion) rotateSecret(newSecret func() []byte, proposals *proposals) {
-	v.propose(&placementpb.ClusterVersion{Version: v.proposed.Version, TokenSecret: newSecret(), Incarnation: v.proposed.Incarnation}, proposals)
+func (v *clusterVersion) rotateSecret() {
+	v.propose(&placementpb.ClusterVersion{Version: v.proposed.Version, TokenSecret: v.cfg.NewSecret(), Incarnation: v.proposed.Incarnation})
 }
 
-func (v *clusterVersion) propose(record *placementpb.ClusterVersion, proposals *proposals) {
+// propose proposes a record. Its commit ends the sessions that the version does not allow, such as that
+// of a proxy which connected during the raise. Their next Subscribe is refused.
+func (v *clusterVersion) propose(record *placementpb.ClusterVersion) {
 	v.proposed = record
-	v.barrier = proposals.propose(
-		&placementpb.MetaCommand{Command: &placementpb.MetaCommand_ClusterVersion{ClusterVersion: v.proposed}}, proposal{})
+	v.proposals.propose(&placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}, func() {
+		for _, n := range v.sessions.order {
+			if !n.ended && n.support.Lacks(record.Number()) {
+				v.endSession(n, n.session)
+			}
+		}
+		v.commit(record, &v.changes)
+	})
 }
 
 func supportOf(s *placementpb.Subscribe) control.Support {
@@ -79,19 +78,9 @@ func supportOf(s *placementpb.Subscribe) control.Support {
 	return control.Support{Max: supported, Stored: min(placementpb.VersionOf(s.GetStoredVersion()), supported)}
 }
 
-// versionReported takes a node's answer to a step.
-func (s *Sequencer) versionReported(n *node, r *placementpb.VersionReport) {
+// reported takes a node's answer to a step.
+func (v *clusterVersion) reported(n *node, r *placementpb.VersionReport) {
 	n.support.Attempt = r.Attempt
 	n.support.Stored = min(placementpb.VersionOf(r.StoredVersion), n.support.Max)
-	s.control.Upgrade.RaiseIfPrepared()
-}
-
-// endOutdatedSessions ends the sessions that a committed version does not allow, such as that
-// of a proxy which connected during the raise. Their next Subscribe is refused.
-func (s *Sequencer) endOutdatedSessions(version placementpb.Version) {
-	for _, n := range s.sessions.order {
-		if !n.ended && n.support.Lacks(version) {
-			s.endSession(n, n.session)
-		}
-	}
+	v.control.Upgrade.RaiseIfPrepared()
 }

@@ -9,8 +9,7 @@ import (
 
 // metaVoters are the voters of the meta group, as of the last Reconcile. Reconcile is the only
 // source of configuration changes, so this is at most one change behind, and the quorums of
-// adjacent configurations intersect. The zero value allows no shortcut; it is kept below
-// cluster version 3.
+// adjacent configurations intersect. The zero value allows no shortcut.
 type metaVoters struct {
 	// self is the sequencer's node.
 	self uint64
@@ -65,8 +64,7 @@ func (p *speech) confirmProbes(nodes []*node) {
 		if n.unconfirmed == 0 {
 			continue
 		}
-		m := p.to(n)
-		m.Body = &placementpb.FromSequencer_Confirmed{Confirmed: &placementpb.Confirmed{Probe: n.unconfirmed}}
+		m := p.to(n, &placementpb.FromSequencer_Confirmed{Confirmed: &placementpb.Confirmed{Probe: n.unconfirmed}})
 		p.replyInOrder(n, m, p.rounds.needed())
 		n.unconfirmed = 0
 	}

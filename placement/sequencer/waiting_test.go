@@ -18,10 +18,10 @@ func TestProposalsAreSentOnceAndAppliedInOrder(t *testing.T) {
 		t.Fatal("an entry is open before any is proposed")
 	}
 	decided := &placementpb.Decided{}
-	if n := q.propose(raiseCommand(5), proposal{decided: []*placementpb.Decided{decided}}); n != 1 {
+	if n := q.add(proposal{command: raiseCommand(5), decided: []*placementpb.Decided{decided}}); n != 1 {
 		t.Fatalf("number %d", n)
 	}
-	if n := q.propose(raiseCommand(6), proposal{}); n != 2 || q.open().command.GetRaiseBound().Bound != 6 {
+	if n := q.propose(raiseCommand(6).Command); n != 2 || q.open().command.GetRaiseBound().Bound != 6 {
 		t.Fatalf("number %d, open %v", n, q.open())
 	}
 	sent := q.send(nil)
@@ -31,13 +31,13 @@ func TestProposalsAreSentOnceAndAppliedInOrder(t *testing.T) {
 	if again := q.send(nil); len(again) != 0 || q.open() != nil {
 		t.Fatalf("sent again: %v", again)
 	}
-	q.propose(raiseCommand(7), proposal{})
+	q.propose(raiseCommand(7).Command)
 	if p := q.applied(33, sent[0]); p.command != sent[0] || decided.MetaIndex != 33 {
 		t.Fatalf("applied %v, decided at %d", p.command, decided.MetaIndex)
 	}
 	wantPanic(t, "proposed was", func() { q.applied(34, &placementpb.MetaCommand{Command: &placementpb.MetaCommand_Compact{}}) })
 	q = proposals{epoch: 4}
-	q.propose(raiseCommand(7), proposal{})
+	q.propose(raiseCommand(7).Command)
 	wantPanic(t, "never proposed", func() { q.applied(35, raiseCommand(7)) })
 }
 
@@ -75,7 +75,7 @@ func TestSplitsWaitInOrderAndNotForEver(t *testing.T) {
 	q := splitting{after: 2}
 	r := make([]*splitRequest, 5)
 	for i := range r {
-		r[i] = &splitRequest{id: uint64(i)}
+		r[i] = &splitRequest{asker: asker{id: uint64(i)}}
 	}
 	q.add(xs[1], r[0])
 	q.add(xs[2], r[1])

@@ -1,24 +1,68 @@
 package sequencer
 
 import (
+	"cmp"
+
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // This file has the words of S: which message says what, and in which waiting
 // room of speech it goes. What is about a range's leader goes through the
 // range's outbox, all else does not.
 
-// to returns an empty message to the node's session.
-func (p *speech) to(n *node) *placementpb.FromSequencer {
-	return &placementpb.FromSequencer{ClusterId: p.clusterID, Epoch: p.epoch, Session: n.session}
+// to returns a message to the node's session.
+func (p *speech) to(n *node, body placementpb.FromSequencerBody) *placementpb.FromSequencer {
+	return p.toSession(n.session, body)
+}
+
+func (p *speech) toSession(session uint64, body placementpb.FromSequencerBody) *placementpb.FromSequencer {
+	return &placementpb.FromSequencer{ClusterId: p.clusterID, Epoch: p.epoch, Session: session, Body: body}
+}
+
+// tell sends a message that waits for nothing.
+func (p *speech) tell(n *node, body placementpb.FromSequencerBody) { p.emit(n, p.to(n, body)) }
+
+// refuse sends a refusal that a deposed S may give too, once the barrier is applied.
+func (p *speech) refuse(n *node, body placementpb.FromSequencerBody, barrier uint64) {
+	p.reply(n, p.to(n, body), 0, barrier)
+}
+
+// answer sends an answer once the barrier is applied, and a round has confirmed that S still leads (R1).
+func (p *speech) answer(n *node, body placementpb.FromSequencerBody, barrier uint64) {
+	p.reply(n, p.to(n, body), p.rounds.needed(), barrier)
+}
+
+// answerQuickly is answer, but lets the node confirm S where that saves a round.
+func (p *speech) answerQuickly(n *node, body placementpb.FromSequencerBody, barrier uint64) {
+	m := p.to(n, body)
+	p.reply(n, m, p.confirmation(n, m), barrier)
+}
+
+// asker is a request that is answered later, unless its session is over by then.
+type asker struct {
+	node        *node
+	session, id uint64
+}
+
+func askerOf(n *node, id uint64) asker { return asker{n, n.session, id} }
+
+// waits reports whether the session is not over.
+func (a asker) waits() bool { return a.node.in(a.session) }
+
+// acknowledge answers the request whose change was just published, behind the cuts that carry it.
+func (p *speech) acknowledge(by asker, body placementpb.FromSequencerBody) {
+	p.replyInOrder(by.node, p.toSession(by.session, body), p.rounds.needed())
 }
 
 // hello tells a node that S of this epoch does not know its session.
 func (p *speech) hello(nodeID, session uint64) {
-	p.ready = append(p.ready, Envelope{nodeID, &placementpb.FromSequencer{
-		ClusterId: p.clusterID, Epoch: p.epoch, Session: session,
-	}})
+	p.ready = append(p.ready, Envelope{nodeID, p.toSession(session, nil)})
+}
+
+// refuseSession refuses a subscription. Nothing holds this back: the reason is committed, and never changes.
+func (p *speech) refuseSession(m *placementpb.ToSequencer, reason placementpb.RefusalReason) {
+	body := &placementpb.FromSequencer_Node{Node: &placementpb.NodeResult{Refused: true, Reason: reason}}
+	p.ready = append(p.ready, Envelope{m.NodeId, p.toSession(m.Session, body)})
 }
 
 // about says something to a leader of a range, or of one that S does not know.
@@ -59,20 +103,9 @@ func (p *speech) refuseGrant(x *ledger, n *node, g *placementpb.GrantRequest, re
 	p.about(x, n, m)
 }
 
-func (p *speech) refuseQuery(n *node, q *placementpb.Query, reason placementpb.RefusalReason, newer []*rangepb.RangeDescriptor, barrier uint64) {
-	m := p.to(n)
-	m.Body = &placementpb.FromSequencer_Query{Query: &placementpb.QueryAnswer{
-		Id: q.Id, Refused: true, Reason: reason, Descriptors: newer,
-	}}
-	p.reply(n, m, 0, barrier)
-}
-
 // registered answers a registration of the session, which may be over.
 func (p *speech) registered(x *ledger, n *node, session uint64, r *placementpb.Registered) {
-	m := p.to(n)
-	m.Session = session
-	m.Body = &placementpb.FromSequencer_Registered{Registered: r}
-	p.about(x, n, m)
+	p.about(x, n, p.toSession(session, &placementpb.FromSequencer_Registered{Registered: r}))
 }
 
 // refuseRegister refuses a registration of the range, nil if S knows none.
@@ -84,92 +117,49 @@ func (p *speech) refuseRegister(x *ledger, n *node, r *placementpb.Register, rea
 	p.registered(x, n, n.session, answer)
 }
 
-func (p *speech) decided(x *ledger, n *node, d *placementpb.Decided) {
-	m := p.to(n)
-	m.Body = &placementpb.FromSequencer_Decided{Decided: d}
-	p.say(&x.outbox, n, m, 0)
-}
-
-// unlatch tells the range's leader that the owner's latch is over.
-func (p *speech) unlatch(x *ledger, n *node, owner *placementpb.TxnID) {
-	m := p.to(n)
-	m.Body = &placementpb.FromSequencer_Unlatch{Unlatch: &placementpb.Unlatch{RangeId: x.id, Owner: owner}}
-	p.say(&x.outbox, n, m, 0)
-}
-
 func (p *speech) deactivated(x *ledger, n *node, d *placementpb.Deactivate, refused bool) {
-	m := p.to(n)
-	m.Body = &placementpb.FromSequencer_Deactivated{Deactivated: &placementpb.Deactivated{
-		RangeId: d.RangeId, Term: d.Term, Refused: refused}}
-	p.about(x, n, m)
+	p.about(x, n, p.to(n, &placementpb.FromSequencer_Deactivated{Deactivated: &placementpb.Deactivated{RangeId: d.RangeId, Term: d.Term, Refused: refused}}))
 }
 
 // wake asks a node to load a range.
 func (p *speech) wake(n *node, x *ledger) {
-	m := p.to(n)
-	m.Body = &placementpb.FromSequencer_Wake{Wake: &placementpb.Wake{RangeId: x.id}}
-	p.emit(n, m)
-}
-
-// wakeAll asks the nodes of all replicas that have a session to load the range.
-// Nodes without one are told when their session begins.
-func (p *speech) wakeAll(t *sessions, x *ledger) {
-	if x.committed == nil {
-		return
-	}
-	for _, r := range x.committed.Replicas {
-		if n := t.get(r.NodeId); n != nil && n.began {
-			p.wake(n, x)
-		}
-	}
+	p.tell(n, &placementpb.FromSequencer_Wake{Wake: &placementpb.Wake{RangeId: x.id}})
 }
 
 // refuseSplit refuses with a barrier, for BOUNDARY_EXISTS may rest on a split
 // that is only proposed (I6).
-func (p *speech) refuseSplit(r *splitRequest, reason placementpb.RefusalReason, barrier uint64) {
-	m := p.to(r.node)
-	m.Session = r.session
-	m.Body = &placementpb.FromSequencer_Split{Split: &placementpb.SplitResult{Id: r.id, Refused: true, Reason: reason}}
-	p.reply(r.node, m, 0, barrier)
+func (p *speech) refuseSplit(by asker, reason placementpb.RefusalReason, barrier uint64) {
+	p.reply(by.node, p.toSession(by.session, &placementpb.FromSequencer_Split{Split: &placementpb.SplitResult{Id: by.id, Refused: true, Reason: reason}}), 0, barrier)
 }
 
-// refuseCompact refuses a compaction while R is newest.
-func (p *speech) refuseCompact(n *node, c *placementpb.CompactRequest, reason placementpb.RefusalReason, newest int64, round, barrier uint64) {
-	m := p.to(n)
-	m.Body = &placementpb.FromSequencer_Compact{Compact: &placementpb.CompactResult{
-		Id: c.Id, Refused: true, Reason: reason, Revision: newest}}
-	p.reply(n, m, round, barrier)
-}
-
-// authResult answers a change of authentication that needs no entry.
-func (p *speech) authResult(n *node, r *placementpb.AuthResult, round, barrier uint64) {
-	m := p.to(n)
-	m.Body = &placementpb.FromSequencer_Auth{Auth: r}
-	p.reply(n, m, round, barrier)
-}
-
-// refuseCommit refuses a transaction and lets go its latches. The refusal rests on the
-// barrier.
-func (p *speech) refuseCommit(d *directory, s *sessions, n *node, t *placementpb.TxnCommit, reason placementpb.RefusalReason, barrier uint64) {
-	for _, part := range t.Participants {
-		if x := d.get(part.RangeId); x != nil && x.open && x.reg.term == part.Term && x.reg.session == part.Session {
-			p.unlatch(x, s.get(x.reg.node), t.Owner)
-		}
+// refusal returns the answer that refuses a request while R is revision, if that is all that its refusal
+// takes. It returns nil for a message that has no answer: its node repeats it, or the next poll brings another.
+func refusal(m *placementpb.ToSequencer, reason placementpb.RefusalReason, revision int64) placementpb.FromSequencerBody {
+	switch b := m.Body.(type) {
+	case *placementpb.ToSequencer_Query:
+		return &placementpb.FromSequencer_Query{Query: &placementpb.QueryAnswer{Id: b.Query.Id, Refused: true, Reason: reason}}
+	case *placementpb.ToSequencer_Compact:
+		return compactRefusal(b.Compact, reason, revision)
+	case *placementpb.ToSequencer_Auth:
+		return &placementpb.FromSequencer_Auth{Auth: &placementpb.AuthResult{Id: b.Auth.Id, Refused: true, Reason: reason}}
+	case *placementpb.ToSequencer_Alarm:
+		return &placementpb.FromSequencer_Alarm{Alarm: &placementpb.AlarmResult{Id: b.Alarm.Id, Refused: true, Reason: reason}}
+	case *placementpb.ToSequencer_Node:
+		return &placementpb.FromSequencer_Node{Node: &placementpb.NodeResult{Id: b.Node.Id, Refused: true, Reason: reason}}
+	case *placementpb.ToSequencer_Member:
+		return &placementpb.FromSequencer_Member{Member: &placementpb.MemberResult{Id: b.Member.Id, Refused: true, Reason: reason}}
+	case *placementpb.ToSequencer_Placement:
+		return &placementpb.FromSequencer_Placement{Placement: &placementpb.PlacementResult{Id: b.Placement.Id, Refused: true, Reason: reason}}
+	case *placementpb.ToSequencer_Upgrade:
+		return &placementpb.FromSequencer_Upgrade{Upgrade: &placementpb.UpgradeResult{Id: b.Upgrade.Id, Refused: true, Reason: reason}}
+	case *placementpb.ToSequencer_Times:
+		return &placementpb.FromSequencer_Times{Times: &placementpb.TimesResult{Id: b.Times.Id, Refused: true, Reason: reason}}
+	case *placementpb.ToSequencer_Follow:
+		return followRefusal(b.Follow.Id, reason)
+	case *placementpb.ToSequencer_LeaseList:
+		return &placementpb.FromSequencer_Leases{Leases: &placementpb.LeaseListed{Id: b.LeaseList.Id, Refused: true, Reason: reason}}
+	case *placementpb.ToSequencer_LeaseGrant, *placementpb.ToSequencer_LeaseKeepAlive, *placementpb.ToSequencer_LeaseQuery, *placementpb.ToSequencer_LeaseClose:
+		return leaseRefusal(cmp.Or(m.GetLeaseGrant().GetId(), m.GetLeaseKeepAlive().GetId(), m.GetLeaseQuery().GetId(), m.GetLeaseClose().GetId()), reason)
 	}
-	m := p.to(n)
-	m.Body = &placementpb.FromSequencer_Txn{Txn: &placementpb.TxnResult{Owner: t.Owner, Refused: true, Reason: reason}}
-	p.reply(n, m, 0, barrier)
-}
-
-// leaseAnswer answers a question about a lease.
-func (p *speech) leaseAnswer(n *node, a *placementpb.LeaseAnswer) *placementpb.FromSequencer {
-	m := p.to(n)
-	m.Body = &placementpb.FromSequencer_Lease{Lease: a}
-	return m
-}
-
-func (p *speech) cut(n *node, c *placementpb.Cut) {
-	m := p.to(n)
-	m.Body = &placementpb.FromSequencer_Cut{Cut: c}
-	p.emit(n, m)
+	return nil
 }

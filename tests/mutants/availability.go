@@ -26,7 +26,7 @@ var availabilityMutants = []mutant{
 	{
 		name: "fast-ranges-off-ignored", rule: "promise 1",
 		change: "Ranges are fast in spite of fast-ranges=off.",
-		edits:  []edit{{"placement/sequencer/control.go", " || s.membership.committedHeader.GetSettings().GetFastRangesOff()", ""}},
+		edits:  []edit{{"placement/sequencer/control.go", " || s.membership.settings().GetFastRangesOff()", ""}},
 	},
 	{
 		name: "join-ignores-promises", rule: "promise 1",

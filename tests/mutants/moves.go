@@ -147,7 +147,7 @@ var moveMutants = []mutant{
 	{
 		name: "tenant-consents-itself", rule: "R20",
 		change: "A tenant's user gives root's consent.",
-		edits:  []edit{{"placement/sequencer/auth.go", "departure.IsOwnStep(c)", "departure.IsOwnStep(c) || departure.IsStep(c)"}},
+		edits:  []edit{{"placement/sequencer/authchanges.go", "departure.IsOwnStep(c)", "departure.IsOwnStep(c) || departure.IsStep(c)"}},
 	},
 	{
 		name: "release-ignores-token", rule: "R20",

@@ -10,7 +10,7 @@ var protocolMutants = []mutant{
 	{
 		name: "unconfirmed-query", rule: "R1",
 		change: "The sequencer answers a query without confirming that it still leads.",
-		edits:  []edit{{"placement/sequencer/query.go", "s.speech.confirmation(n, m)", "0"}},
+		edits:  []edit{{"placement/sequencer/query.go", "s.speech.answerQuickly(n, &a.body, barrier)", "s.speech.reply(n, s.speech.to(n, &a.body), 0, barrier)"}},
 	},
 	{
 		name: "one-witness-is-enough", rule: "R1",
@@ -49,7 +49,7 @@ var protocolMutants = []mutant{
 	{
 		name: "reports-overtaken", rule: "R7",
 		change: "A deactivation or a merge is proposed before the collected reports.",
-		edits:  []edit{{"placement/sequencer/proposals.go", "if !commutes(cmd) {", "if false {"}},
+		edits:  []edit{{"placement/sequencer/proposals.go", "if !commutes(p.command) {\n\t\tq.flushReports()", "if false {\n\t\tq.flushReports()"}},
 		test:   &unitTest{"./placement/sequencer", "TestReportsShareAnEntry"},
 	},
 	{
@@ -115,7 +115,7 @@ var protocolMutants = []mutant{
 	{
 		name: "grant-before-activation", rule: "R10",
 		change: "An inactive range opens before its activation is committed.",
-		edits:  []edit{{"placement/sequencer/register.go", "s.activate(x)\n\t\treturn", "barrier := x.outbox.barrier; s.activate(x); x.outbox.barrier = barrier"}},
+		edits:  []edit{{"placement/sequencer/register.go", "g.activate(x)\n\t\treturn", "barrier := x.outbox.barrier; g.activate(x); x.outbox.barrier = barrier"}},
 	},
 	{
 		name: "commit-across-split", rule: "R11",
@@ -135,7 +135,7 @@ var protocolMutants = []mutant{
 	{
 		name: "no-fence", rule: "R13", required: true,
 		change: "A new sequencer serves without waiting for its predecessor's fast ranges.",
-		edits:  []edit{{"placement/sequencer/sequencer.go", "= fenceOf(st), ", "= fence{}, "}},
+		edits:  []edit{{"placement/sequencer/subjects.go", "s.fence = fenceOf(st)", ""}},
 	},
 	{
 		name: "fast-before-mark-commits", rule: "R13",
@@ -145,7 +145,7 @@ var protocolMutants = []mutant{
 	{
 		name: "failover-raises-followed-bound", rule: "R14",
 		change: "A new sequencer raises the bound of a read-only cluster.",
-		edits:  []edit{{"placement/sequencer/follow.go", "return f.readOnly() || f.s.cfg.KeepFirstRevision", "return f.s.cfg.KeepFirstRevision"}},
+		edits:  []edit{{"placement/sequencer/follow.go", "return f.readOnly() || f.cfg.KeepFirstRevision", "return f.cfg.KeepFirstRevision"}},
 	},
 	{
 		name: "handover-skips-sync", rule: "R4",

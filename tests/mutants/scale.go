@@ -10,7 +10,7 @@ var scaleMutants = []mutant{
 	{
 		name: "outsider-never-heard", rule: "R12",
 		change: "The sequencer ignores the answers to its heartbeats, so members outside the meta group count as down.",
-		edits:  []edit{{"placement/sequencer/receive.go", "s.heard(n)\n\t\treturn", "return"}},
+		edits:  []edit{{"placement/sequencer/receive.go", "s.membership.heard(n)\n\tcase", "case"}},
 	},
 	{
 		name: "removed-meta-replica-trusted", rule: "R12",

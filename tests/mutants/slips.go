@@ -5,7 +5,7 @@ var slipMutants = []mutant{
 	{
 		name: "keepalive-unconfirmed", rule: "R1",
 		change: "A deposed sequencer renews a lease without confirming that it still leads.",
-		edits:  []edit{{"placement/sequencer/leasing.go", "g.speech.reply(by.node, m, g.speech.confirmation(by.node, m), barrier)", "g.speech.reply(by.node, m, 0, barrier)"}},
+		edits:  []edit{{"placement/sequencer/leasing.go", "g.speech.answerQuickly(by.node, ", "g.speech.refuse(by.node, "}},
 	},
 	{
 		name: "split-stores-old-mark", rule: "R11",

@@ -5,25 +5,25 @@ var tenantMutants = []mutant{
 	{
 		name: "root-compacts-tenants", rule: "R15",
 		change: "A compaction that names no tenant is the whole cluster's, although there are tenants.",
-		edits:  []edit{{"placement/sequencer/compaction.go", "if s.movesFloors(c) {", "if c.Tenant != 0 || c.Retention != nil {"}},
+		edits:  []edit{{"placement/sequencer/compaction.go", "if c.movesFloors(r) {", "if r.Tenant != 0 || r.Retention != nil {"}},
 	},
 	{
 		name: "cluster-passes-floor", rule: "R15",
 		change: "The cluster's compacted revision follows the floor of the keys outside, whatever those of the tenants.",
 		edits: []edit{
-			{"placement/sequencer/tenants.go", "s.floors.proposed.Lowest(tenants)", "s.floors.proposed.Of(nil)"},
+			{"placement/sequencer/tenants.go", "c.floors.proposed.Lowest(tenants)", "c.floors.proposed.Of(nil)"},
 			{"placement/meta/floors.go", "passed = passed || passes(t)", "_ = t"},
 		},
 	},
 	{
 		name: "cluster-never-follows-floors", rule: "R15",
 		change: "While there are tenants, the cluster's compacted revision stays where it is.",
-		edits:  []edit{{"placement/sequencer/tenants.go", "if c.Retention != nil || tenants.Len() == 0 {", "if tenants.Len() == 0 {"}},
+		edits:  []edit{{"placement/sequencer/tenants.go", "if r.Retention != nil || tenants.Len() == 0 {", "if tenants.Len() == 0 {"}},
 	},
 	{
 		name: "first-cut-lacks-floors", rule: "R15",
 		change: "A server that subscribes again forgets the tenants' compactions.",
-		edits:  []edit{{"placement/sequencer/cut.go", "append(s.floors.committed.List(), ", "append([]*placementpb.Floor(nil), "}},
+		edits:  []edit{{"placement/sequencer/tenants.go", "append(f.committed.List(), ", "append([]*placementpb.Floor(nil), "}},
 	},
 	{
 		name: "floors-wait-for-a-session", rule: "R15",
@@ -116,7 +116,7 @@ var tenantMutants = []mutant{
 	{
 		name: "grants-are-backdated", rule: "R16",
 		change: "Every grant counts as made at the first revision.",
-		edits:  []edit{{"placement/sequencer/auth.go", "At: s.bound.revision()}", "At: 1}"}},
+		edits:  []edit{{"placement/sequencer/authchanges.go", "At: a.bound.revision()}", "At: 1}"}},
 	},
 	{
 		name: "keys-overtake-users", rule: "R16",

@@ -54,7 +54,7 @@ var version4Mutants = []mutant{
 	{
 		name: "tenant-inherits-history", rule: "R15",
 		change: "A tenant's created revision is the compacted revision instead of R.",
-		edits:  []edit{{"placement/sequencer/tenants.go", "LastTenant()+1, s.bound.revision()", "LastTenant()+1, max(s.compaction.proposed, 1)"}},
+		edits:  []edit{{"placement/sequencer/tenants.go", "LastTenant()+1, a.bound.revision()", "LastTenant()+1, max(a.compaction.proposed, 1)"}},
 	},
 	{
 		name: "tenant-inherits-lease", rule: "R15",
@@ -74,8 +74,10 @@ var version4Mutants = []mutant{
 	{
 		name: "floor-cut-is-deferred", rule: "R15",
 		change: "The cut with a tenant's compaction may be deferred or left out, like one with only R and m.",
-		edits: []edit{{"placement/sequencer/applied.go", "s.changes.elsewhere()\n\t\ts.compactionApplied(p.command)",
-			"if r := p.command.GetRaiseFloors(); r != nil && r.Compacted == nil { s.changes.newest++ } else { s.changes.elsewhere() }; s.compactionApplied(p.command)"}},
+		edits: []edit{
+			{"placement/sequencer/tenants.go", "c.floors.recent = append(c.floors.recent, floorChange{c.changes.publish(), cmd.Floors})", "urgent := c.changes.urgent; c.floors.recent = append(c.floors.recent, floorChange{c.changes.publish(), cmd.Floors}); if cmd.Compacted == nil { c.changes.urgent = urgent }"},
+			{"placement/sequencer/subjects.go", "if !cut.First && n.cut >= s.changes.urgent {", "if false {"},
+		},
 	},
 	{
 		name: "probe-ignores-log", rule: "promise 3",
