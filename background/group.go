@@ -38,14 +38,6 @@ func NewGroup(runtime Runtime) *Group {
 	return &Group{runtime: runtime, grid: beat.NewGrid(runtime.Now()), ctx: ctx, cancel: cancel}
 }
 
-// RunAlone runs one task on the system runtime, and tells failed of its error. It returns the
-// task's group.
-func RunAlone(run func(*Task) error, failed func(error)) *Group {
-	g := NewGroup(System{})
-	g.GoChecked(run, failed)
-	return g
-}
-
 // Now returns the time on the group's clock.
 func (g *Group) Now() time.Time { return g.runtime.Now() }
 

@@ -68,7 +68,7 @@ func (x *Cluster) useIndex(usable bool) {
 		return
 	}
 	x.history.Regain()
-	x.core.Compactor.Again() // the new index has rows below the GC threshold
+	x.core.Compactor.Kick() // the new index has rows below the GC threshold
 }
 
 func (x *Cluster) directory() *router.Directory { return x.core.Router.Directory() }

@@ -26,10 +26,6 @@ func (s compacting) Forgotten() int64 { return s.c.MVCC.Forgotten() }
 
 func (s compacting) Backlog() int64 { return s.c.MVCC.Backlog() }
 
-func (s compacting) SetForgotten(rev int64) error {
-	return s.c.engine.Fault.Write(func() error { return s.c.MVCC.SetForgotten(rev) })
-}
-
 func (s compacting) Thresholds() gc.Thresholds { return s.c.MVCC.GC.Thresholds() }
 
 func (s compacting) Removed() gc.Thresholds { return s.c.MVCC.GC.Removed() }
@@ -75,14 +71,6 @@ func (s compacting) MaterialiseStep(maxKeys int) (did mvcc.Materialised, err err
 		return err
 	})
 	return did, err
-}
-
-func (s compacting) CompactStep(maxEvents int) (done bool, err error) {
-	err = s.c.engine.Fault.Write(func() error {
-		done, err = s.c.MVCC.CompactStep(maxEvents)
-		return err
-	})
-	return done, err
 }
 
 // deferrable reports whether the pending deletions are those of one revision, so that no backlog

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 )
 
@@ -216,12 +217,12 @@ func TestCompactorMeetsTheFault(t *testing.T) {
 	n, disk := startOnFaultyDisk(t)
 	disk.broken.Store(true)
 	data := compacting{n.core}
-	if err := data.SetForgotten(2); !errors.Is(err, errorfs.ErrInjected) {
+	if err := data.BeginPass(gc.Uniform(2)); !errors.Is(err, errorfs.ErrInjected) {
 		t.Errorf("first write: %v, want %v", err, errorfs.ErrInjected)
 	}
 	disk.broken.Store(false)
 	disk.watched.Store(true)
-	if _, err := data.CompactStep(100); !errors.Is(err, errorfs.ErrInjected) {
+	if _, err := data.StepPass(100); !errors.Is(err, errorfs.ErrInjected) {
 		t.Errorf("a step after the fault: %v, want %v", err, errorfs.ErrInjected)
 	}
 	if err := await(t, "the stop", n.Close); !errors.Is(err, errorfs.ErrInjected) {

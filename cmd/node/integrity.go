@@ -10,7 +10,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/check"
-	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/integrity"
 )
@@ -116,8 +115,6 @@ func (s nodesServer) MarkCorrupt(_ context.Context, r *placementpb.MarkCorruptRe
 func (s nodesServer) CompactionHash(ctx context.Context, r *placementpb.CompactionHashRequest) (*placementpb.CompactionHashResponse, error) {
 	return s.core.Integrity.Compactions.ServeHash(ctx, r)
 }
-
-var _ compactor.Preparer = compacting{}
 
 func (s compacting) Requested(rev int64) { s.c.MVCC.CompactionHashes.Observe(rev) }
 

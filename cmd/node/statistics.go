@@ -39,6 +39,7 @@ func (c *Core) wireStatistics() {
 		// The quota's count of compressed values is only as new as the sizes.
 		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },
 	}
+	cfg.ReadBytes = func(uint64) int64 { return 0 }
 	if m := c.measures; m != nil {
 		cfg.ReadBytes = func(rangeID uint64) int64 { return m.loads.of(rangeID).readBytes.Load() }
 	}
@@ -113,8 +114,6 @@ func (n *monitoredNode) Reads(rangeID uint64) int64 {
 func (n *monitoredNode) Leads(rangeID uint64) bool { return n.c.Ranges.Readers.LedIn(rangeID) != 0 }
 
 func (n *monitoredNode) WorkerOf(rangeID uint64) int { return n.c.Store.WorkerOf(rangeID) }
-
-func (n *monitoredNode) Members() int { return len(n.c.Members.Known()) }
 
 func (n *monitoredNode) Usage() stats.Usage {
 	if n.c.cfg.Usage != nil {

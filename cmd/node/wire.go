@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -196,7 +197,7 @@ func (c *Core) hostConfig() host.Config {
 			CatchingUp: func() bool { return c.catchUp.State().Behind },
 			Installing: c.installing,
 			Patching:   func(span rangepb.Span) func() { return c.Integrity.Compactions.Patching(span) },
-			Installed:  func() { c.Compactor.Again() },
+			Installed:  func() { c.Compactor.Kick() },
 		}
 	}
 	return hc
@@ -233,10 +234,11 @@ func (c *Core) wireCompaction() {
 	cc.Store, cc.Logger = compacting{c}, c.log
 	cc.CompleteByKey, cc.Floors = c.Integrity.Compactions.CompleteByKey, compacting{c}.removable
 	cc.Yield = c.Keyspace.Admission.Yield
-	if c.cfg.Engine.SpareCPU != nil {
-		cc.SpareCPU = c.cfg.Engine.SpareCPU
+	if cc.SpareCPU == nil { // Only a server measures its CPU.
+		cc.SpareCPU = func() bool { return false }
 	}
 	cc.Hurry, cc.SkipDelay, cc.Hold = c.reclaimer.Urgent, compacting{c}.nearQuota, c.Integrity.Compactions.Hold
+	cc.Stepped, cc.Finished = func(time.Duration) {}, func(time.Duration) {}
 	if c.measures != nil {
 		cc.Stepped, cc.Finished = c.measures.stepped, c.measures.compacted
 	}

@@ -20,43 +20,30 @@ import (
 // ErrStopped ends the waiting for a compaction when the node stops.
 var ErrStopped = errors.New("compactor: stopped")
 
-// Store is the engine's data, as the compactor needs it (mvcc.Store). If it is also a gc.Store, each
-// span has its own threshold.
+// Store is the engine's data, as the compactor needs it.
 type Store interface {
-	// Forgotten is the revision below which versions may be gone.
+	gc.Store
+	// Forgotten is the revision below which no key can be read.
 	Forgotten() int64
-	// SetForgotten raises it, durably, before anything is removed.
-	SetForgotten(revision int64) error
-	// CompactStep removes a bounded amount and says whether all is done.
-	CompactStep(maxEvents int) (done bool, err error)
 	// Backlog estimates what is left for further steps, in events.
 	Backlog() int64
-}
-
-// Preparer is a Store that reads what a compaction will remove.
-type Preparer interface {
 	// Requested is told the revision of every Request.
 	Requested(revision int64)
-	// Prepare does a bounded part of what must precede SetForgotten(revision), and reports
-	// whether more remains.
+	// Prepare does a bounded part of what must precede the removal of all keys' history below a
+	// revision, and reports whether more remains.
 	Prepare(revision int64) (more bool)
 }
 
 // Config says what a Compactor works on and how gently.
 type Config struct {
 	Store Store
-	// Complete returns the revision up to which every range of this node is
-	// complete: nothing at or below it is still to be applied. Only what lies
-	// below it may be removed, for the revision index would not name what
-	// comes later.
-	Complete func() int64
-	// CompleteByKey, if set, replaces Complete with a revision for each key.
+	// CompleteByKey returns for each key the revision up to which its range is complete here: nothing
+	// at or below it is still to be applied. Only what lies below it may be removed, for the revision
+	// index would not name what comes later.
 	CompleteByKey func() gc.Thresholds
 	// Floors returns how far keys may be removed beyond the revision of Request. It may fall again.
-	// May be nil.
 	Floors func() gc.Thresholds
-	// Hold reports that Complete cannot be relied on. Nothing is forgotten or removed meanwhile.
-	// May be nil.
+	// Hold reports that CompleteByKey cannot be relied on. Nothing is forgotten or removed meanwhile.
 	Hold func() bool
 	// BatchLimit is the number of revisions one step removes. Default 1000.
 	BatchLimit int
@@ -75,21 +62,19 @@ type Config struct {
 	GraceTicks int
 	// DelayTicks is how long a threshold stays behind a compaction, so that reads in flight finish.
 	DelayTicks int
-	// SkipDelay says that room may soon be short, which ends the delay. May be nil.
+	// SkipDelay says that room may soon be short, which ends the delay.
 	SkipDelay func() bool
 	// GatherTicks separates the starts of passes that read mostly other spans' events, so that each
 	// serves many spans.
 	GatherTicks int
-	// Hurry says that room is short: nothing is spread or put off. May be nil.
+	// Hurry says that room is short: nothing is spread or put off.
 	Hurry func() bool
 	// Yield returns the least pause after a step that took so long, unless the work is urgent.
-	// Default: none.
 	Yield func(took time.Duration) time.Duration
 	// SpareCPU reports that work that somebody waits for needs no pauses, if Pause is the default.
-	// Default: never.
 	SpareCPU func() bool
 	// Stepped is told how long a step took, and Finished how long a compaction did,
-	// rests included. Under Run only. Both or none.
+	// rests included. Under Run only.
 	Stepped, Finished func(time.Duration)
 	Logger            *zap.Logger
 }
@@ -99,14 +84,9 @@ type Config struct {
 // Safe for concurrent use,
 // except that one caller at a time may Step.
 type Compactor struct {
-	cfg   Config
-	store gc.Store
-	// preparer is the store, or nil if it needs no preparation.
-	preparer Preparer
-	kick     background.Signal
-	// own is the group of Start.
-	own *background.Group
-	// preparing is true between the steps of a Preparer, which are not spread.
+	cfg  Config
+	kick background.Signal
+	// preparing is true between the steps of Store.Prepare, which are not spread.
 	preparing atomic.Bool
 	// passing is true while the store has a pass, and passes counts those that have ended.
 	passing atomic.Bool
@@ -126,7 +106,7 @@ type Compactor struct {
 	}
 }
 
-// New returns a compactor that does nothing before Start, or Step.
+// New returns a compactor that does nothing before Run, or Step.
 func New(cfg Config) *Compactor {
 	if cfg.BatchLimit <= 0 {
 		cfg.BatchLimit = 1000
@@ -137,31 +117,12 @@ func New(cfg Config) *Compactor {
 	if cfg.Spread == 0 {
 		cfg.Spread = time.Minute
 	}
-	if cfg.Yield == nil {
-		cfg.Yield = func(time.Duration) time.Duration { return 0 }
-	}
-	if cfg.SpareCPU == nil {
-		cfg.SpareCPU = func() bool { return false }
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
-	store, ok := cfg.Store.(gc.Store)
-	if !ok {
-		store = &uniformStore{Store: cfg.Store}
-	}
-	if cfg.CompleteByKey == nil {
-		cfg.CompleteByKey = func() gc.Thresholds { return gc.Uniform(max(cfg.Complete(), cfg.Store.Forgotten())) }
-	}
-	preparer, _ := cfg.Store.(Preparer)
-	return &Compactor{cfg: cfg, store: store, preparer: preparer}
+	return &Compactor{cfg: cfg}
 }
 
 // Request tells the compacted revision. It only grows.
 func (c *Compactor) Request(revision int64) {
-	if c.preparer != nil {
-		c.preparer.Requested(revision)
-	}
+	c.cfg.Store.Requested(revision)
 	c.mu.Lock()
 	grew := revision > c.mu.requested
 	c.mu.requested = max(c.mu.requested, revision)
@@ -172,16 +133,7 @@ func (c *Compactor) Request(revision int64) {
 	}
 }
 
-// Again says that rows came by a snapshot: what of them is garbage by a compaction that
-// has ended here is removed, too.
-func (c *Compactor) Again() {
-	if s, ok := c.store.(*uniformStore); ok { // a gc.Store notices by itself
-		s.again()
-	}
-	c.Kick()
-}
-
-// Kick has the compactor look whether it can go on: the frontier moved.
+// Kick has the compactor look whether it can go on: the frontier moved, or a snapshot has brought garbage.
 func (c *Compactor) Kick() { c.kick.Notify() }
 
 // Waiting says whether some garbage is still to be removed, now or later.
@@ -189,7 +141,7 @@ func (c *Compactor) Waiting() bool {
 	c.mu.Lock()
 	wanted := c.mu.schedule.wanted
 	c.mu.Unlock()
-	return c.passing.Load() || wanted.Exceeds(c.store.Removed())
+	return c.passing.Load() || wanted.Exceeds(c.cfg.Store.Removed())
 }
 
 // Wanted returns the newest compacted revision that was requested.
@@ -219,7 +171,7 @@ func (c *Compactor) Step() (more bool, err error) {
 	}
 	c.stepping.Lock()
 	defer c.stepping.Unlock()
-	if c.held() {
+	if c.cfg.Hold() {
 		c.tell(c.flushing(), nil)
 		return false, nil // each Tick brings a Kick
 	}
@@ -227,15 +179,15 @@ func (c *Compactor) Step() (more bool, err error) {
 	if !c.passing.Load() {
 		flushing := c.flushing()
 		to := c.due()
-		if !to.Exceeds(c.store.Removed()) {
+		if !to.Exceeds(c.cfg.Store.Removed()) {
 			c.preparing.Store(false)
 			c.tell(flushing, nil)
 			return false, nil
 		}
-		if c.held() || c.prepare(to.Lowest(nil, nil)) { // a snapshot may have come meanwhile
+		if c.cfg.Hold() || c.prepare(to.Lowest(nil, nil)) { // a snapshot may have come meanwhile
 			return c.preparing.Load(), nil
 		}
-		if err := c.store.BeginPass(to); err != nil {
+		if err := c.cfg.Store.BeginPass(to); err != nil {
 			return false, c.fail(fmt.Errorf("compactor: forget revisions below %d: %w", to.Highest(nil, nil), err))
 		}
 		c.target = to
@@ -244,9 +196,9 @@ func (c *Compactor) Step() (more bool, err error) {
 		c.mu.schedule.began()
 		c.mu.Unlock()
 	}
-	pass, err := c.store.StepPass(c.cfg.BatchLimit)
+	pass, err := c.cfg.Store.StepPass(c.cfg.BatchLimit)
 	if err != nil {
-		return false, c.fail(fmt.Errorf("compactor: remove revisions below %d: %w", c.store.Thresholds().Highest(nil, nil), err))
+		return false, c.fail(fmt.Errorf("compactor: remove revisions below %d: %w", c.cfg.Store.Thresholds().Highest(nil, nil), err))
 	}
 	if !pass.Ended {
 		return true, nil
@@ -255,21 +207,17 @@ func (c *Compactor) Step() (more bool, err error) {
 	return c.Waiting(), nil
 }
 
-func (c *Compactor) held() bool { return c.cfg.Hold != nil && c.cfg.Hold() }
-
 // prepare does a step of what must precede the removal of all keys' history below a revision, and
 // reports whether more remains.
 func (c *Compactor) prepare(revision int64) (more bool) {
-	if c.preparer != nil && revision > c.cfg.Store.Forgotten() {
-		more = c.preparer.Prepare(revision)
-	}
+	more = revision > c.cfg.Store.Forgotten() && c.cfg.Store.Prepare(revision)
 	c.preparing.Store(more)
 	return more
 }
 
 // ended records a pass, and tells those who waited for it.
 func (c *Compactor) ended(pass gc.Pass) {
-	revision := c.store.Removed().Lowest(nil, nil)
+	revision := c.cfg.Store.Removed().Lowest(nil, nil)
 	c.mu.Lock()
 	rose := revision > c.mu.finished
 	c.mu.finished = max(c.mu.finished, revision)
@@ -294,7 +242,7 @@ func (c *Compactor) AwaitStep() {
 func (c *Compactor) IsRemoving(start, end []byte) bool {
 	c.stepping.Lock()
 	defer c.stepping.Unlock()
-	return c.passing.Load() && gc.Min(c.target, gc.Within(start, end, gc.Unbounded, 0)).Exceeds(c.store.Removed())
+	return c.passing.Load() && gc.Min(c.target, gc.Within(start, end, gc.Unbounded, 0)).Exceeds(c.cfg.Store.Removed())
 }
 
 // fail ends all waits, unless the error is a shortage.
@@ -305,9 +253,7 @@ func (c *Compactor) fail(err error) error {
 	return err
 }
 
-func (c *Compactor) hurried() bool { return c.cfg.Hurry != nil && c.cfg.Hurry() }
-
 // urgent says whether somebody waits for the removal of all keys' garbage, or room is short.
 func (c *Compactor) urgent() bool {
-	return c.hasWaiter(func(w *waiter) bool { return !w.partial() }) || c.hurried()
+	return c.hasWaiter(func(w *waiter) bool { return !w.partial() }) || c.cfg.Hurry()
 }

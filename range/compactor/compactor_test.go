@@ -40,7 +40,7 @@ func (s *fakeStore) CompactStep(int) (bool, error) {
 func TestNothingIsForgottenAheadOfTheFrontier(t *testing.T) {
 	s := &fakeStore{}
 	complete := int64(9)
-	c := New(Config{Store: s, Complete: func() int64 { return complete }})
+	c := newUniform(s, func() int64 { return complete }, Config{})
 	c.Request(10)
 	if more, err := c.Step(); more || err != nil {
 		t.Fatalf("step = %v, %v with the frontier below", more, err)
@@ -65,7 +65,7 @@ func TestNothingIsForgottenAheadOfTheFrontier(t *testing.T) {
 // also one that a later compaction overtook, and after a restart in the middle.
 func TestWhoWaitsForRemovalIsToldWhenItIsDone(t *testing.T) {
 	s := &fakeStore{forgotten: 10, steps: 2} // a restart in the middle
-	c := New(Config{Store: s, Complete: func() int64 { return 100 }})
+	c := newUniform(s, func() int64 { return 100 }, Config{})
 	c.Request(10)
 	var told []string
 	c.WhenRemoved(5, func(err error) { told = append(told, "5") })
@@ -96,7 +96,7 @@ func TestWhoWaitsForRemovalIsToldWhenItIsDone(t *testing.T) {
 func TestFaultEndsTheWaiting(t *testing.T) {
 	fault := errors.New("engine failed")
 	s := &fakeStore{fail: fault}
-	c := New(Config{Store: s, Complete: func() int64 { return 100 }, Pause: -1})
+	c := newUniform(s, func() int64 { return 100 }, Config{Pause: -1})
 	got := make(chan error, 2)
 	c.Request(10)
 	c.WhenRemoved(10, func(err error) { got <- err })
@@ -115,7 +115,7 @@ func TestFaultEndsTheWaiting(t *testing.T) {
 }
 
 func TestStopEndsTheWaiting(t *testing.T) {
-	c := New(Config{Store: &fakeStore{}, Complete: func() int64 { return 0 }})
+	c := newUniform(&fakeStore{}, func() int64 { return 0 }, Config{})
 	var got error
 	c.Request(10)
 	c.WhenRemoved(10, func(err error) { got = err })
@@ -148,7 +148,7 @@ func TestWritersHaveTwoThirdsOfTheTime(t *testing.T) {
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			s := &slowStore{step: c.step}
-			comp := New(Config{Store: s, Complete: func() int64 { return 100 }, Pause: 10 * time.Millisecond, Spread: -1})
+			comp := newUniform(s, func() int64 { return 100 }, Config{Pause: 10 * time.Millisecond, Spread: -1})
 			ended := make(chan error, 1)
 			comp.Request(10)
 			comp.WhenRemoved(10, func(err error) { ended <- err })
@@ -175,7 +175,7 @@ func TestAWaiterGetsSpareCPUUnlessThePauseIsSet(t *testing.T) {
 		waiter, spare bool
 		pauses        bool
 	}{{0, true, true, false}, {0, true, false, true}, {0, false, true, true}, {time.Second, true, true, true}} {
-		comp := New(Config{Store: &slowStore{}, Complete: func() int64 { return 100 }, Pause: c.pause, SpareCPU: func() bool { return c.spare }})
+		comp := newUniform(&slowStore{}, func() int64 { return 100 }, Config{Pause: c.pause, SpareCPU: func() bool { return c.spare }})
 		comp.Request(10)
 		if c.waiter {
 			comp.WhenRemoved(10, func(error) {})
@@ -226,7 +226,7 @@ func TestMuchToDoIsSpread(t *testing.T) {
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			s := &longStore{slowStore{step: time.Millisecond}, c.steps, make(chan struct{})}
-			comp := New(Config{Store: s, Complete: func() int64 { return 100 }, Hurry: func() bool { return c.short }})
+			comp := newUniform(s, func() int64 { return 100 }, Config{Hurry: func() bool { return c.short }})
 			comp.Start(func(err error) { t.Error(err) })
 			defer comp.Stop()
 			for _, revision := range []int64{10, 20} { // the time begins anew
@@ -288,7 +288,7 @@ func (s *busyStore) CompactStep(events int) (bool, error) {
 func TestRemovalKeepsUp(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := &busyStore{began: time.Now()}
-		c := New(Config{Store: s, Complete: s.revision})
+		c := newUniform(s, s.revision, Config{})
 		c.Start(func(err error) { t.Error(err) })
 		for range 30 {
 			<-time.After(20 * time.Second)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func stepToRest(t *testing.T, c *Compactor) {
+func stepToRest(t *testing.T, c *tested) {
 	t.Helper()
 	for more := true; more; {
 		var err error
@@ -17,7 +17,7 @@ func stepToRest(t *testing.T, c *Compactor) {
 
 func TestGracePeriodsDoNotStarveCompactions(t *testing.T) {
 	s := &fakeStore{}
-	c := New(Config{Store: s, GraceTicks: 3, Complete: func() int64 { return 100 }})
+	c := newUniform(s, func() int64 { return 100 }, Config{GraceTicks: 3})
 	for rev := int64(1); rev <= 10; rev++ {
 		c.BeginGrace()
 		c.Request(rev)
@@ -30,14 +30,14 @@ func TestGracePeriodsDoNotStarveCompactions(t *testing.T) {
 }
 
 func TestWhatEndsAGracePeriod(t *testing.T) {
-	for name, end := range map[string]func(*Compactor){
-		"time":                  (*Compactor).Tick,
-		"a physical compaction": func(c *Compactor) { c.WhenRemoved(10, func(error) {}) },
-		"lack of room":          func(c *Compactor) { c.cfg.Hurry = func() bool { return true } },
+	for name, end := range map[string]func(*tested){
+		"time":                  (*tested).Tick,
+		"a physical compaction": func(c *tested) { c.WhenRemoved(10, func(error) {}) },
+		"lack of room":          func(c *tested) { c.cfg.Hurry = func() bool { return true } },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, complete := &fakeStore{}, int64(10)
-			c := New(Config{Store: s, GraceTicks: 1, Complete: func() int64 { return complete }})
+			c := newUniform(s, func() int64 { return complete }, Config{GraceTicks: 1})
 			expect := func(when string, want int64) {
 				t.Helper()
 				if stepToRest(t, c); s.forgotten != want {

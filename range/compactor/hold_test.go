@@ -4,7 +4,7 @@ import "testing"
 
 func TestHoldStopsForgettingAndAPassInProgress(t *testing.T) {
 	s, hold := &fakeStore{}, true
-	c := New(Config{Store: s, Complete: func() int64 { return 100 }, Hold: func() bool { return hold }})
+	c := newUniform(s, func() int64 { return 100 }, Config{Hold: func() bool { return hold }})
 	c.Request(10)
 	for _, want := range []struct {
 		hold      bool

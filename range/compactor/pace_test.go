@@ -18,7 +18,7 @@ func lastPass(cfg Config, writesPerSecond int64) time.Duration {
 	const took = 3 * time.Millisecond
 	store := &backlogStore{}
 	cfg.Store = store
-	c := New(cfg)
+	c := newTested(cfg)
 	elapsed := time.Minute
 	for pass := 0; pass < 20 && elapsed < 2*time.Hour; pass++ {
 		store.events = writesPerSecond * int64(max(elapsed, time.Minute)/time.Second)

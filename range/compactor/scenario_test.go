@@ -37,7 +37,7 @@ func TestScenarios(t *testing.T) {
 // play is one scenario, and the store that its compactor works on.
 type play struct {
 	t    *testing.T
-	c    *Compactor
+	c    *tested
 	out  strings.Builder
 	disk error
 
@@ -94,9 +94,7 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 		d.MaybeScanArgs(t, "forgotten", &p.forgotten)
 		d.MaybeScanArgs(t, "backlog", &p.backlog)
 		p.target = p.forgotten
-		p.c = New(Config{
-			Store: p, Complete: func() int64 { return p.frontier }, BatchLimit: 10, Hurry: func() bool { return p.hurry },
-		})
+		p.c = newUniform(p, func() int64 { return p.frontier }, Config{BatchLimit: 10, Hurry: func() bool { return p.hurry }})
 	case "frontier":
 		p.frontier = number(0)
 		p.c.Kick()
@@ -106,7 +104,8 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 		p.c.Request(number(0))
 	case "again":
 		p.backlog += number(0)
-		p.c.Again()
+		p.c.cfg.Store.(*uniformStore).again()
+		p.c.Kick()
 	case "wait":
 		name, revision := d.CmdArgs[0].Key, number(1)
 		p.c.WhenRemoved(revision, func(err error) {

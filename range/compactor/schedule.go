@@ -69,7 +69,7 @@ func (s *schedule) ended(pass gc.Pass, gatherTicks int) {
 
 // BeginGrace says that events of an old revision are about to become readable. A compaction
 // that becomes ready in the next Config.GraceTicks waits until those have passed, unless
-// somebody waits for it (WhenRemoved) or room is short. Call it before Config.Complete rises.
+// somebody waits for it (WhenRemoved) or room is short. Call it before Config.CompleteByKey rises.
 func (c *Compactor) BeginGrace() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +97,7 @@ func (c *Compactor) Tick() {
 // delay is at most one tick while room is short, or nearly. That lets writes in flight arrive, so that one pass
 // serves all ranges.
 func (c *Compactor) delay() int64 {
-	if c.hurried() || c.cfg.SkipDelay != nil && c.cfg.SkipDelay() {
+	if c.cfg.Hurry() || c.cfg.SkipDelay() {
 		return min(int64(c.cfg.DelayTicks), 1)
 	}
 	return int64(c.cfg.DelayTicks)
@@ -105,13 +105,10 @@ func (c *Compactor) delay() int64 {
 
 // refresh reads and returns what compactions allow to remove now.
 func (c *Compactor) refresh() (wanted gc.Thresholds) {
-	if c.cfg.Floors != nil {
-		wanted = c.cfg.Floors()
-	}
-	delay := c.delay()
+	floors, delay := c.cfg.Floors(), c.delay()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	wanted = gc.Max(wanted, gc.Uniform(c.mu.requested))
+	wanted = gc.Max(floors, gc.Uniform(c.mu.requested))
 	c.mu.schedule.wanted = wanted
 	c.mu.schedule.age(delay)
 	return wanted
@@ -119,7 +116,7 @@ func (c *Compactor) refresh() (wanted gc.Thresholds) {
 
 // due returns the targets of a pass that may begin now. A key gets the revision of a compaction or 0.
 func (c *Compactor) due() gc.Thresholds {
-	removed, hurried := c.store.Removed(), c.hurried()
+	removed, hurried := c.cfg.Store.Removed(), c.cfg.Hurry()
 	c.mu.Lock()
 	s := &c.mu.schedule
 	s.taken = false

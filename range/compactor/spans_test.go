@@ -8,13 +8,17 @@ import (
 
 // spanStore ends each pass in one step.
 type spanStore struct {
-	fakeStore
+	unprepared
 	thresholds, removed gc.Thresholds
 	skipped             int64
 	passes              int
 }
 
 func (s *spanStore) Thresholds() gc.Thresholds { return s.thresholds }
+
+func (s *spanStore) Forgotten() int64 { return s.thresholds.Lowest(nil, nil) }
+
+func (*spanStore) Backlog() int64 { return 0 }
 
 func (s *spanStore) Removed() gc.Thresholds { return s.removed }
 
@@ -33,7 +37,7 @@ func (s *spanStore) StepPass(int) (gc.Pass, error) {
 func twoSpans(a, others int64) gc.Thresholds { return gc.Within([]byte("a"), []byte("b"), a, others) }
 
 type spansTest struct {
-	*Compactor
+	*tested
 	t                *testing.T
 	store            *spanStore
 	floors, complete gc.Thresholds
@@ -43,7 +47,7 @@ const testDelay, testGather = 2 * slowTicks, 10 * slowTicks
 
 func newSpansTest(t *testing.T) *spansTest {
 	s := &spansTest{t: t, store: &spanStore{}, complete: gc.Uniform(1000)}
-	s.Compactor = New(Config{
+	s.tested = newTested(Config{
 		Store: s.store, DelayTicks: testDelay, GatherTicks: testGather,
 		Floors: func() gc.Thresholds { return s.floors }, CompleteByKey: func() gc.Thresholds { return s.complete },
 	})
@@ -53,9 +57,9 @@ func newSpansTest(t *testing.T) *spansTest {
 // expect passes ticks, and then compares what is removed.
 func (s *spansTest) expect(ticks int, a, others int64) {
 	s.t.Helper()
-	for stepToRest(s.t, s.Compactor); ticks > 0; ticks-- {
+	for stepToRest(s.t, s.tested); ticks > 0; ticks-- {
 		s.Tick()
-		stepToRest(s.t, s.Compactor)
+		stepToRest(s.t, s.tested)
 	}
 	if want := twoSpans(a, others); s.store.removed.String() != want.String() {
 		s.t.Fatalf("removed %v, want %v", s.store.removed, want)
@@ -127,7 +131,7 @@ func TestPassesThatSkipMuchAreGathered(t *testing.T) {
 		for tick := range int64(10 * testGather) {
 			s.floors = twoSpans(tick, 0)
 			s.Tick()
-			stepToRest(t, s.Compactor)
+			stepToRest(t, s.tested)
 		}
 		if s.store.passes != want {
 			t.Errorf("%d passes that skip %d events, want %d", s.store.passes, skipped, want)

@@ -74,10 +74,10 @@ func (c *Compactor) Run(t *background.Task) error {
 				return false, err
 			}
 			done := c.passes.Load() > passes
-			if c.cfg.Stepped != nil && (more || done) {
+			if more || done {
 				c.cfg.Stepped(t.Now().Sub(began))
 			}
-			if done && c.cfg.Finished != nil {
+			if done {
 				c.cfg.Finished(t.Now().Sub(since))
 			}
 			if done || !more {
@@ -96,15 +96,5 @@ func (c *Compactor) Run(t *background.Task) error {
 	}.Run(t)
 }
 
-// Start calls Run on a goroutine until Stop. failed is called with a fault of the engine.
-func (c *Compactor) Start(failed func(error)) { c.own = background.RunAlone(c.Run, failed) }
-
-// Stop ends what Start began, and fails the calls of WhenRemoved that still wait. The rest of the
-// garbage is removed after the next start.
-func (c *Compactor) Stop() {
-	if c.own != nil {
-		c.own.Stop()
-		c.own.Wait()
-	}
-	c.tell(nil, ErrStopped)
-}
+// Stop fails the waits for a removal. The rest of the garbage is removed after the next start.
+func (c *Compactor) Stop() { c.tell(nil, ErrStopped) }

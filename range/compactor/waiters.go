@@ -75,7 +75,7 @@ func (c *Compactor) tell(flushed []*waiter, fault error) {
 		fault = c.mu.err
 	}
 	c.mu.err = fault
-	removed := c.store.Removed()
+	removed := c.cfg.Store.Removed()
 	c.mu.waiters = slices.DeleteFunc(c.mu.waiters, func(w *waiter) bool {
 		switch {
 		case !w.want.Exceeds(removed) || slices.Contains(flushed, w):

@@ -65,12 +65,6 @@ type Config struct {
 	Cores int
 	// Background says how long flushes, LSM compactions and scans rest. Default: a budget of its own for Cores.
 	Background *workbudget.Budget
-	// IdleCores reports whether CPU is so plentiful that flushes and LSM compactions need no rests. It
-	// is called a few times a second, never concurrently. May be nil.
-	IdleCores func() bool
-	// SpareCPU reports whether the work that Breaks paces needs no rests. It must be cheap and safe for
-	// concurrent use. May be nil.
-	SpareCPU func() bool
 	// NoSync never waits for the disk (--unsafe-no-fsync): a power failure loses
 	// what was acknowledged, and may damage the rest.
 	NoSync bool

@@ -6,17 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/loglimit"
 )
 
-// Logger returns a logger for a Pebble that is opened without Open. It logs a repeated error once a
-// minute. Its Fatalf ends the process or panics with a FatalError, as an Engine's does, but it cannot
-// stop that Pebble's writes.
-func Logger(l *zap.Logger) pebble.Logger { return newLogger(l) }
-
+// newLogger returns a logger for Pebble that logs a repeated error once a minute.
 func newLogger(l *zap.Logger) logger {
 	return logger{l.Named("engine").Sugar(), &loglimit.Limiter{Interval: time.Minute}, time.Now, new(halter)}
 }

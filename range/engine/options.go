@@ -27,8 +27,6 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 		c.Background = workbudget.New(background.Uptime, new(monitor.Monitor), float64(cmp.Or(c.Cores, 2)))
 	}
 	e.pace = newPacer(c.Background)
-	e.pace.idleCores = c.IdleCores
-	e.pace.spareCPU = c.SpareCPU
 	if c.Simulated {
 		e.pace.sleep = func(time.Duration) {}
 		e.pace.untimed = true

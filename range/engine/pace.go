@@ -48,21 +48,16 @@ type pacer struct {
 	waiting atomic.Int32
 	// wanted says whether there is another reason to hurry; nil if there is none.
 	wanted atomic.Pointer[func() bool]
-	// idleCores is Config.IdleCores.
-	idleCores func() bool
-	// spareCPU is Config.SpareCPU.
-	spareCPU func() bool
-	now      func() time.Time
-	sleep    func(time.Duration)
-	wal      walPriority
-	budget   *workbudget.Budget
+	now    func() time.Time
+	sleep  func(time.Duration)
+	wal    walPriority
+	budget *workbudget.Budget
 	// untimed leaves the WAL without priority, for a disk whose time is not real.
 	untimed bool
 	mu      struct {
 		sync.Mutex
 		looked          time.Time
 		flushes, merges bool
-		idleCores       bool
 	}
 }
 
@@ -92,16 +87,10 @@ func (p *pacer) isWanted() bool {
 	return wanted != nil && (*wanted)()
 }
 
-// mayRest says whether who writes a table of a category may rest.
-func (p *pacer) mayRest(c vfs.DiskWriteCategory) bool {
-	calm, idleCores := p.look(c)
-	return calm && !idleCores
-}
-
 // awaitShare returns when the WAL leaves room for some bytes of a table, or the table cannot wait.
 func (p *pacer) awaitShare(c vfs.DiskWriteCategory, bytes int) (waited bool) {
 	for !p.wal.admit(c, bytes) {
-		if calm, _ := p.look(c); !calm {
+		if !p.mayRest(c) {
 			break
 		}
 		p.sleep(sharePause)
@@ -110,30 +99,27 @@ func (p *pacer) awaitShare(c vfs.DiskWriteCategory, bytes int) (waited bool) {
 	return waited
 }
 
-// look reports whether the tables of a category can take their time, and if so whether cores are idle.
-func (p *pacer) look(c vfs.DiskWriteCategory) (calm, idleCores bool) {
+// mayRest reports whether the tables of a category can take their time.
+func (p *pacer) mayRest(c vfs.DiskWriteCategory) bool {
 	behind := p.behind.Load()
 	if behind == nil || p.waiting.Load() > 0 || p.isWanted() {
-		return false, false
+		return false
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now := p.now(); now.Sub(p.mu.looked) >= lookInterval {
 		p.mu.flushes, p.mu.merges = (*behind)()
-		p.mu.idleCores = p.idleCores != nil && p.idleCores()
 		p.mu.looked = now
 	}
 	if c == flushCategory {
-		return !p.mu.flushes, p.mu.idleCores
+		return !p.mu.flushes
 	}
-	return !p.mu.merges, p.mu.idleCores
+	return !p.mu.merges
 }
 
-// restIfShort rests as the budget says. With spare CPU it only lets other goroutines pass.
+// restIfShort rests as the budget says. With spare CPU that is no time, and it only lets other goroutines pass.
 func (p *pacer) restIfShort(worked time.Duration) {
-	if p.spareCPU == nil || !p.spareCPU() {
-		p.sleep(p.budget.ChargeAwaited(worked))
-	}
+	p.sleep(p.budget.ChargeAwaited(worked))
 	runtime.Gosched()
 }
 

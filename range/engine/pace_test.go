@@ -226,10 +226,17 @@ func TestBreaksFollowTheWork(t *testing.T) {
 	}
 }
 
+type idleCPU struct{}
+
+func (idleCPU) IdleCores() float64 { return 8 }
+func (idleCPU) CPUContended() bool { return false }
+
 func TestScansRestOnlyWhileCPUIsShort(t *testing.T) {
 	for _, spare := range []bool{false, true} {
 		p, rested := slowPacer()
-		p.spareCPU = func() bool { return spare }
+		if spare {
+			p.budget = workbudget.New(func() time.Duration { return 0 }, idleCPU{}, 8)
+		}
 		(&Engine{pace: p}).Breaks().Rest()
 		if got := rested.Load() > 0; got == spare {
 			t.Errorf("with spare CPU %t, a scan rests: %t", spare, got)

@@ -26,7 +26,7 @@ import (
 func openPebble(t *testing.T, fs vfs.FS) *pebble.DB {
 	t.Helper()
 	opts := mvcc.EngineOptions(fs)
-	opts.Logger = Logger(zap.NewNop())
+	opts.Logger = newLogger(zap.NewNop())
 	db, err := pebble.Open("db", opts)
 	if err != nil {
 		t.Fatal(err)

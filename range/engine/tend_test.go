@@ -95,19 +95,15 @@ func TestAGivenCacheIsNotWithheld(t *testing.T) {
 	}
 }
 
-func TestFlushesRestOnlyWhileCPUIsShort(t *testing.T) {
-	for _, idle := range []bool{false, true} {
-		e, err := Open(Config{
-			FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, Cores: 8, IdleCores: func() bool { return idle },
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		_, most := e.Options.CompactionConcurrencyRange()
-		if rests := e.pace.mayRest(flushCategory); rests == idle || most != 4 {
-			t.Errorf("idle cores: %t; rests: %t; %d LSM compactions", idle, rests, most)
-		}
-		(&blobStore{Engine: e, t: t}).close()
+func TestFlushesRestAndCoresBoundCompactions(t *testing.T) {
+	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, Cores: 8})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer (&blobStore{Engine: e, t: t}).close()
+	_, most := e.Options.CompactionConcurrencyRange()
+	if rests := e.pace.mayRest(flushCategory); !rests || most != 4 {
+		t.Errorf("rests: %t; %d LSM compactions", rests, most)
 	}
 }
 

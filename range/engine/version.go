@@ -9,13 +9,8 @@ import (
 // These formats are dataFormat with one more meaning: the directory may hold what a cluster
 // version allows, so releases that do not support that version must not open it.
 const (
-	raisedFormat         = 3 // cluster version 2
-	thirdVersionFormat   = 4
-	fourthVersionFormat  = 5
-	fifthVersionFormat   = 6
-	sixthVersionFormat   = 7
-	seventhVersionFormat = 8
-	newestFormat         = seventhVersionFormat
+	raisedFormat = 3 // cluster version 2
+	newestFormat = 8 // cluster version 7
 )
 
 // formatFor returns the format of a data directory at a cluster version, 0 for the newest.

@@ -27,10 +27,10 @@ type Store interface {
 type Config struct {
 	Store Store
 	// Finished is called when a deletion is written out, from the goroutine that
-	// steps: who waited for it can go on. May be nil.
+	// steps: who waited for it can go on.
 	Finished func()
 	// Damaged takes what a step has met, no shortage, and says whether it was damage of
-	// one deletion, which steps leave out from now on. May be nil: none is.
+	// one deletion, which steps leave out from now on.
 	Damaged func(error) bool
 	// StepKeys is how many keys a step writes out, some microseconds each. Default
 	// 500.
@@ -40,39 +40,28 @@ type Config struct {
 	// for none at all.
 	Pause time.Duration
 	// Awaited says that somebody waits for what is pending: then a pause is a quarter of
-	// the step before it. May be nil.
+	// the step before it.
 	Awaited func() bool
 	// Deferrable says that slow progress harms nobody. Unless the work is awaited, it then gets an
-	// eighth of the time. May be nil.
+	// eighth of the time.
 	Deferrable func() bool
 	Logger     *zap.Logger
 }
 
 // Materialiser is a state machine in small steps. Run drives it. Kick is safe for concurrent use.
 type Materialiser struct {
-	cfg  Config
-	kick background.Signal
-	// own is the group of Start.
-	own    *background.Group
+	cfg    Config
+	kick   background.Signal
 	failed atomic.Bool
 }
 
-// New returns a materialiser that does nothing before Start, or Step.
+// New returns a materialiser that does nothing before Run, or Step.
 func New(cfg Config) *Materialiser {
 	if cfg.StepKeys <= 0 {
 		cfg.StepKeys = 500
 	}
 	if cfg.Pause == 0 {
 		cfg.Pause = time.Millisecond
-	}
-	if cfg.Finished == nil {
-		cfg.Finished = func() {}
-	}
-	if cfg.Damaged == nil {
-		cfg.Damaged = func(error) bool { return false }
-	}
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
 	}
 	return &Materialiser{cfg: cfg}
 }
@@ -118,9 +107,9 @@ func (m *Materialiser) pause(took time.Duration) time.Duration {
 	switch {
 	case m.cfg.Pause < 0:
 		return 0
-	case m.cfg.Awaited != nil && m.cfg.Awaited():
+	case m.cfg.Awaited():
 		return took / 4
-	case m.cfg.Deferrable != nil && m.cfg.Deferrable():
+	case m.cfg.Deferrable():
 		return max(m.cfg.Pause, took, min(7*took, maxDeferral))
 	}
 	return max(m.cfg.Pause, took)
@@ -134,15 +123,4 @@ func (m *Materialiser) Run(t *background.Task) error {
 		Wake: &m.kick, Step: m.Step, Pause: m.pause, Transient: shortage.Is,
 		Retrying: func(err error) { m.cfg.Logger.Warn("large deletion paused by resource exhaustion", zap.Error(err)) },
 	}.Run(t)
-}
-
-// Start calls Run on a goroutine until Stop. failed is called with a fault of the engine.
-func (m *Materialiser) Start(failed func(error)) { m.own = background.RunAlone(m.Run, failed) }
-
-// Stop ends what Start began. The rest is written out after the next start.
-func (m *Materialiser) Stop() {
-	if m.own != nil {
-		m.own.Stop()
-		m.own.Wait()
-	}
 }

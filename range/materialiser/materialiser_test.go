@@ -1,11 +1,15 @@
 package materialiser
 
 import (
+	"cmp"
 	"errors"
 	"sync"
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -47,7 +51,7 @@ func (s *store) MaterialiseStep(maxKeys int) (did mvcc.Materialised, err error) 
 func TestAllIsWrittenOut(t *testing.T) {
 	s := &store{revs: []int64{5, 9}, left: []int{25, 3}}
 	finished := make(chan struct{}, 10)
-	m := New(Config{Store: s, StepKeys: 10, Finished: func() { finished <- struct{}{} }})
+	m := newTested(Config{Store: s, StepKeys: 10, Finished: func() { finished <- struct{}{} }})
 	m.Start(func(err error) { t.Error(err) })
 	<-finished
 	<-finished
@@ -69,7 +73,7 @@ func TestAllIsWrittenOut(t *testing.T) {
 func TestAFaultEndsIt(t *testing.T) {
 	fault := errors.New("the disk is gone")
 	s := &store{revs: []int64{5}, left: []int{25}, err: fault}
-	m := New(Config{Store: s})
+	m := newTested(Config{Store: s})
 	failed := make(chan error, 1)
 	m.Start(func(err error) { failed <- err })
 	if err := <-failed; !errors.Is(err, fault) {
@@ -87,7 +91,7 @@ func TestDamageOfOneDeletionEndsNothing(t *testing.T) {
 	damage := errors.New("damaged")
 	s := &store{revs: []int64{5, 9}, left: []int{25, 3}, err: damage}
 	finished := make(chan struct{}, 1)
-	m := New(Config{
+	m := newTested(Config{
 		Store: s, StepKeys: 10,
 		Finished: func() { finished <- struct{}{} },
 		Damaged: func(err error) bool {
@@ -112,7 +116,7 @@ func TestDamageOfOneDeletionEndsNothing(t *testing.T) {
 // least.
 func TestPauses(t *testing.T) {
 	awaited := false
-	m := New(Config{Store: &store{}, Pause: 4 * time.Millisecond, Awaited: func() bool { return awaited }})
+	m := newTested(Config{Store: &store{}, Pause: 4 * time.Millisecond, Awaited: func() bool { return awaited }})
 	for _, c := range []struct {
 		awaited    bool
 		took, want time.Duration
@@ -126,17 +130,47 @@ func TestPauses(t *testing.T) {
 			t.Errorf("awaited %t: a pause of %s after %s, want %s", c.awaited, got, c.took, c.want)
 		}
 	}
-	if got := New(Config{Store: &store{}, Pause: -1}).pause(time.Second); got != 0 {
+	if got := newTested(Config{Store: &store{}, Pause: -1}).pause(time.Second); got != 0 {
 		t.Errorf("a pause of %s where none is wanted", got)
 	}
 }
 
 func TestDeferrableWorkYieldsUnlessAwaited(t *testing.T) {
 	awaited := false
-	m := New(Config{Store: &store{}, Awaited: func() bool { return awaited }, Deferrable: func() bool { return true }})
+	m := newTested(Config{Store: &store{}, Awaited: func() bool { return awaited }, Deferrable: func() bool { return true }})
 	short, long := m.pause(8*time.Millisecond), m.pause(200*time.Millisecond)
 	awaited = true
 	if urgent := m.pause(8 * time.Millisecond); short != 56*time.Millisecond || long != maxDeferral || urgent != 2*time.Millisecond {
 		t.Errorf("the pauses are %s, %s after a slow step, and %s when awaited", short, long, urgent)
 	}
+}
+
+// tested is a materialiser that runs on a goroutine of its own.
+type tested struct {
+	*Materialiser
+	group *background.Group
+}
+
+// newTested completes a configuration with neighbours that never ask for anything.
+func newTested(cfg Config) tested {
+	for _, f := range []*func() bool{&cfg.Awaited, &cfg.Deferrable} {
+		if *f == nil {
+			*f = func() bool { return false }
+		}
+	}
+	if cfg.Finished == nil {
+		cfg.Finished = func() {}
+	}
+	if cfg.Damaged == nil {
+		cfg.Damaged = func(error) bool { return false }
+	}
+	cfg.Logger = cmp.Or(cfg.Logger, zap.NewNop())
+	return tested{New(cfg), background.NewGroup(background.System{})}
+}
+
+func (m tested) Start(failed func(error)) { m.group.GoChecked(m.Run, failed) }
+
+func (m tested) Stop() {
+	m.group.Stop()
+	m.group.Wait()
 }

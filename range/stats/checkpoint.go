@@ -62,7 +62,7 @@ func (s *sizes) markUnsavedLocked(b *bucket) {
 // save continues the checkpoint, just after a refresh. The last call writes all that has changed.
 func (m *Monitor) save(last bool) {
 	c := m.checkpoint
-	if c == nil || m.replay != nil || len(m.replicas) == 0 || !m.sizes.worthSaving() {
+	if m.replay != nil || len(m.replicas) == 0 || !m.sizes.worthSaving() {
 		return
 	}
 	complete := int64(math.MaxInt64)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -90,7 +91,9 @@ func (f *fixture) restart(bucketBytes int64) {
 	f.m = New(Config{Storage: storage, Data: f, Node: f, BucketBytes: bucketBytes, After: func(d time.Duration, fn func()) func() {
 		f.timers = append(f.timers, timer{f.now + d, fn})
 		return func() {}
-	}})
+	},
+		ReadBytes: func(uint64) int64 { return 0 }, Hurry: func() bool { return false }, Tenants: func() *placementpb.TenantSet { return nil }, Logger: zap.NewNop(),
+	})
 	f.m.Start()
 }
 
@@ -185,7 +188,6 @@ func (f *fixture) Replicas(dst []*rangepb.RangeDescriptor) []*rangepb.RangeDescr
 func (f *fixture) Reads(uint64) int64         { return 0 }
 func (f *fixture) Leads(uint64) bool          { return true }
 func (f *fixture) WorkerOf(uint64) int        { return 0 }
-func (f *fixture) Members() int               { return f.members }
 func (f *fixture) Compaction() uint64         { return f.Removed() }
 func (f *fixture) Session() ([2]uint64, bool) { return [2]uint64{1, f.session}, true }
 

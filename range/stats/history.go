@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/internal/tenancy/history"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -31,19 +30,10 @@ func (s *sizes) In(span rangepb.Span) (found []history.Bucket) {
 	return found
 }
 
-// pendingDeletions is Data with span deletions, which have no tombstones at first.
-type pendingDeletions interface {
-	PendingIn(start, end []byte) []mvcc.PendingSpan
-}
-
-var _ pendingDeletions = (*mvcc.Store)(nil)
-
 // lastPendingDeletion returns the highest revision of a pending deletion in [start, end), or 0.
 func (s *sizes) lastPendingDeletion(start, end []byte) (revision int64) {
-	if data, ok := s.data.(pendingDeletions); ok {
-		for _, p := range data.PendingIn(start, end) {
-			revision = max(revision, p.Revision)
-		}
+	for _, p := range s.data.PendingIn(start, end) {
+		revision = max(revision, p.Revision)
 	}
 	return revision
 }

@@ -107,12 +107,6 @@ const (
 	minOverloadWrites = 500
 )
 
-// PercentSince returns the utilization of the CPU or of the busiest worker, whichever is higher.
-func (u Usage) PercentSince(before Usage) int {
-	s := u.sharesSince(before)
-	return int(100 * max(s.CPU, s.Worker))
-}
-
 func (u Usage) sharesSince(before Usage) load.Shares {
 	elapsed := float64(u.Elapsed - before.Elapsed)
 	if elapsed <= 0 {

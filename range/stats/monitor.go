@@ -30,8 +30,6 @@ type Node interface {
 	WorkerOf(rangeID uint64) int
 	// Usage is zero if the node does not measure time.
 	Usage() Usage
-	// Members is the number of nodes in the cluster. The Monitor does not need it.
-	Members() int
 	// Compaction returns a number that grows whenever a compaction has removed its garbage.
 	Compaction() uint64
 	// Session identifies the session with the sequencer. ok is false if no report may be sent.
@@ -54,16 +52,14 @@ type Config struct {
 	MinOverloadWrites int64
 	// NodeID names the local replica in a descriptor.
 	NodeID uint64
-	// ReadBytes counts the bytes that Node.Reads have returned. May be nil.
+	// ReadBytes counts the bytes that Node.Reads have returned.
 	ReadBytes func(rangeID uint64) int64
-	// Hurry reports whether sizes must follow a compaction at full speed. May be nil.
+	// Hurry reports whether sizes must follow a compaction at full speed.
 	Hurry func() bool
-	// Tenants returns the tenants, at whose prefixes buckets begin and end. May be nil.
+	// Tenants returns the tenants, at whose prefixes buckets begin and end.
 	Tenants func() *placementpb.TenantSet
-	// Storage may be nil, and then every start scans all keys.
 	Storage *Storage
-	// Logger may be nil.
-	Logger *zap.Logger
+	Logger  *zap.Logger
 }
 
 const (
@@ -129,9 +125,9 @@ type Monitor struct {
 	usage      Usage
 	durations  [windowTicks]time.Duration
 	reporter   reporter
-	// checkpoint is nil without Storage, and replay once it has ended.
 	checkpoint *checkpoint
-	replay     *replay
+	// replay is nil once it has ended.
+	replay *replay
 
 	descriptors []*rangepb.RangeDescriptor // scratch
 	segments    []extent                   // scratch
@@ -162,22 +158,13 @@ type replica struct {
 
 // New returns a Monitor with the stored sizes. It counts events, but does nothing else before Start.
 func New(cfg Config) *Monitor {
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
-	if cfg.ReadBytes == nil {
-		cfg.ReadBytes = func(uint64) int64 { return 0 }
-	}
 	m := &Monitor{
-		cfg: cfg, sizes: newSizes(cfg.Data, cmp.Or(cfg.BucketBytes, 2<<20)),
+		cfg: cfg, sizes: newSizes(cfg.Data, cfg.Storage.MVCC.GC, cmp.Or(cfg.BucketBytes, 2<<20)),
 		rescanBudget: rescanBurst, unreadable: map[string]int{},
 	}
 	m.Buckets, m.Gauge, m.Sampler = m.sizes, &m.gauge, &m.sampler
-	if cfg.Storage != nil {
-		m.sizes.gc = cfg.Storage.MVCC.GC
-		m.checkpoint = &checkpoint{Storage: cfg.Storage, sizes: m.sizes}
-		m.replay = m.checkpoint.load()
-	}
+	m.checkpoint = &checkpoint{Storage: cfg.Storage, sizes: m.sizes}
+	m.replay = m.checkpoint.load()
 	m.inbox.writes = map[uint64]*writes{}
 	return m
 }
@@ -199,7 +186,7 @@ func (m *Monitor) Stop() {
 	wasRunning := m.inbox.running
 	m.inbox.running = false
 	m.inbox.Unlock()
-	if wasRunning && m.checkpoint != nil {
+	if wasRunning {
 		m.refresh()
 		m.save(true)
 	}
@@ -265,7 +252,7 @@ func (m *Monitor) tick() {
 	m.after(tickInterval, m.tick)
 	m.ticks++
 	m.rescanBudget = min(m.rescanBudget+rescanRate, rescanBurst)
-	if m.cfg.Hurry != nil && m.cfg.Hurry() {
+	if m.cfg.Hurry() {
 		m.rescanBudget = rescanBurst
 	}
 	m.refresh()
@@ -303,11 +290,8 @@ func (m *Monitor) refresh() {
 		r := m.byID[d.RangeId]
 		return r == nil || r.desc != d
 	})
-	if m.cfg.Tenants != nil {
-		tenants := m.cfg.Tenants()
-		changed, m.tenants = changed || tenants != m.tenants, tenants
-	}
-	if changed {
+	if tenants := m.cfg.Tenants(); changed || tenants != m.tenants {
+		m.tenants = tenants
 		m.setReplicas(m.descriptors)
 	}
 	for _, s := range m.sizes.invalidateReplaced() {

@@ -75,7 +75,7 @@ func (s *sizes) eachLive(buckets []*bucket, visit func(*bucket)) {
 
 // mayHaveShrunkLocked reports whether a GC threshold in a bucket is above what its last scan found collected.
 func (s *sizes) mayHaveShrunkLocked(b *bucket) bool {
-	return s.gc == nil || s.gc.Thresholds().Hides(b.collected, b.start, s.endLocked(find(s.mu.buckets, b.start)))
+	return s.gc.Thresholds().Hides(b.collected, b.start, s.endLocked(find(s.mu.buckets, b.start)))
 }
 
 // mergeAroundLocked merges a small bucket with its neighbours, as long as the result is small.

@@ -27,10 +27,7 @@ func (s *sizes) scan(old *bucket, compaction uint64) (rest *bucket, cost int64, 
 	s.mu.scan = scanLog{bucket: old}
 	s.mu.Unlock()
 
-	var collected int64
-	if s.gc != nil {
-		collected = s.gc.Removed().Lowest(old.start, end)
-	}
+	collected := s.gc.Removed().Lowest(old.start, end)
 	pending := s.lastPendingDeletion(old.start, end) // before the scan, which otherwise sees its tombstones
 	found, stop, err := s.read(old.start, end)
 

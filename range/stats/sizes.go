@@ -16,6 +16,7 @@ import (
 type Data interface {
 	ScanFootprints(start, end []byte, visit func(key []byte, f mvcc.Footprint) bool) error
 	SeekKeys(start, end []byte, visit func(key []byte, deleted bool) (next []byte)) error
+	PendingIn(start, end []byte) []mvcc.PendingSpan
 	DiskBytes(start, end []byte) (uint64, error)
 }
 
@@ -150,8 +151,8 @@ type scanLog struct {
 	spanDeleted int64
 }
 
-func newSizes(data Data, target int64) *sizes {
-	s := &sizes{data: data, target: target}
+func newSizes(data Data, collector gc.Store, target int64) *sizes {
+	s := &sizes{data: data, gc: collector, target: target}
 	all := &segment{totals: totals{unmeasured: 1}}
 	s.mu.segments = []*segment{all}
 	s.mu.buckets = []*bucket{{start: []byte{}, segment: all}}

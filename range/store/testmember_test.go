@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
-	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -28,7 +27,7 @@ func must(t testing.TB, err error) {
 func openDB(t testing.TB, fs vfs.FS) *pebble.DB {
 	t.Helper()
 	db, err := pebble.Open("db", &pebble.Options{
-		FS: fs, Logger: engine.Logger(zap.NewNop()), FormatMajorVersion: pebble.FormatNewest})
+		FS: fs, Logger: quietLogger{}, FormatMajorVersion: pebble.FormatNewest})
 	must(t, err)
 	return db
 }
@@ -311,4 +310,20 @@ func (r *rig) put(id uint64, text string) *put {
 	p := &put{text: text}
 	r.store.Post(id, p)
 	return p
+}
+
+// quietLogger is Pebble's logger in these tests. A fatal error panics, as in an engine.Engine.
+type quietLogger struct{}
+
+func (quietLogger) Infof(string, ...any)  {}
+func (quietLogger) Errorf(string, ...any) {}
+
+func (quietLogger) Fatalf(format string, args ...any) {
+	fatal := &engine.FatalError{Message: fmt.Sprintf(format, args...), Locked: true}
+	for _, arg := range args {
+		if err, ok := arg.(error); ok {
+			fatal.Cause = err
+		}
+	}
+	panic(fatal)
 }
