@@ -33,7 +33,7 @@ func highestCeiling(tenants *placementpb.TenantSet) (highest int64) {
 // of the keys outside them (R15).
 func (f *Frontend) autoCompact(t *background.Task, revision int64) error {
 	if f.tenants().Len() > 0 {
-		changes, err := f.Policy.History.LastChanges(t, []metering.Cutoff{{Revision: revision, Enough: revision}})
+		changes, err := f.Policy.Meters.LastChanges(t, []metering.Cutoff{{Revision: revision, Enough: revision}})
 		if err != nil || changes[0].Revision == 0 {
 			return err
 		}

@@ -3,7 +3,6 @@ package node
 import (
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -56,10 +55,7 @@ func (c *Core) Applied(chunk rangepb.FeedChunk, events []mvcc.Event) {
 		c.measures.loads.of(chunk.RangeID).applied(len(events), bytes)
 	}
 	c.Statistics.Applied(chunk.RangeID, events)
-	if invariants.Enabled {
-		c.Policy.History.Meter.NoteCounted(chunk.RangeID, chunk.UpTo)
-	}
-	c.Policy.Meter.Applied(chunk, events)
+	c.Policy.Meters.Meter.Counted(chunk.RangeID, chunk.UpTo)
 	c.Watch.Applied(chunk, events)
 	c.Remote.Applied(chunk, events)
 	c.Materialiser.Kick()

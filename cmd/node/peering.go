@@ -214,8 +214,8 @@ func (p *peering) begin(ctx context.Context) error {
 	adminpb.RegisterDiagnosticsServer(p.server, diagnosticsServer{n: p.n})
 	placementpb.RegisterNodesServer(p.server, nodesServer{core: c})
 	placementpb.RegisterAvailabilityServer(p.server, availabilityServer{core: c})
-	placementpb.RegisterMeterServer(p.server, meterServer{core: c})
-	placementpb.RegisterHistoryMeterServer(p.server, historyServer{core: c})
+	placementpb.RegisterMeterServer(p.server, c.Policy.Meters.Meter)
+	placementpb.RegisterHistoryMeterServer(p.server, c.Policy.Meters.Meter)
 	placementpb.RegisterJoinsServer(p.server, doorServer{door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins)})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c, demandsCertificates: demandsClientCertificates(&p.n.cfg.Config)})
 	placementremote.NewServer(placementremote.ServerConfig{

@@ -4,19 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"sync/atomic"
-	"time"
 
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
+	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/space/prefixquota"
@@ -25,12 +20,10 @@ import (
 // policy is a server's copy of the quotas and limits, and the parts that enforce them. It
 // implements proxy.Policy.
 type policy struct {
-	Gate    *prefixquota.Gate
-	Limiter userlimit.Limiter
-	// Meter is nil on a standalone proxy.
-	Meter *prefixquota.Meter
-	// History measures the history of tenants, and enforces its quotas.
-	History *tenantHistory
+	// Gate enforces the quotas of prefixes, and HistoryGate those of the tenants' history.
+	Gate, HistoryGate *prefixquota.Gate
+	Limiter           userlimit.Limiter
+	Meters            *metering.Cluster
 
 	front   *Frontend
 	current atomic.Pointer[placementpb.Policy]
@@ -41,32 +34,11 @@ type policy struct {
 }
 
 func newPolicy(f *Frontend) *policy {
-	p := &policy{front: f}
-	replicas := prefixquota.Cluster{
-		ClusterID: f.ClusterID, NodeID: f.NodeID,
-		Ranges: func(span rangepb.Span) (ranges []*rangepb.RangeDescriptor) {
-			if directory := f.Router.Directory(); directory != nil {
-				for _, piece := range directory.Pieces([]mvcc.Access{{Start: span.Start, End: span.End}}) {
-					ranges = append(ranges, directory.ByID(piece.RangeID))
-				}
-			}
-			return ranges
-		},
-		Query: func(ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
-			return f.Client.Query(placementpb.Unchecked, ranges, done)
-		},
-		Call: func(node uint64, in *placementpb.MeasureSpansRequest, out *placementpb.MeasureSpansResponse, timeout time.Duration, done func(error)) func() {
-			return f.Keyspace.Ranges.Call(node, placementpb.Meter_MeasureSpans_FullMethodName, in, out, timeout, done)
-		},
-		Local: func(ctx context.Context, r *placementpb.MeasureSpansRequest) *placementpb.MeasureSpansResponse {
-			return p.Meter.Measure(ctx, r)
-		},
-		Read: func(req *mvcc.Request, done func(*mvcc.Result, error)) func() {
-			return f.Router.Start(req, p.group.Load().Exec, done)
-		},
-		Silent: func(node uint64) bool { return f.Keyspace.Ranges.Silent(node) },
-	}
-	p.Gate, p.History = prefixquota.NewGate(replicas), newTenantHistory(f, replicas)
+	p := &policy{front: f, Meters: newMeters(f)}
+	p.HistoryGate = prefixquota.NewHistoryGate(p.Meters)
+	p.Gate = prefixquota.NewGate(p.Meters, func(req *mvcc.Request, done func(*mvcc.Result, error)) func() {
+		return f.Router.Start(req, p.group.Load().Exec, done)
+	})
 	return p
 }
 
@@ -74,10 +46,9 @@ func newPolicy(f *Frontend) *policy {
 func (p *policy) Start(g *background.Group) {
 	p.group.Store(g)
 	p.Gate.Start(g, p.reports)
-	p.History.Gate.Start(g, func() bool { return false })
-	if p.Meter != nil {
-		p.Meter.Start(g)
-		p.History.Meter.Start(g)
+	p.HistoryGate.Start(g, func() bool { return false })
+	if meter := p.Meters.Meter; meter != nil { // A standalone proxy has none.
+		meter.Start(g)
 	}
 }
 
@@ -96,15 +67,12 @@ func (p *policy) Cut(cut *placementpb.Cut) {
 		p.tenants = tenants
 		p.Limiter.Set(userlimit.WithTenants(p.Current(), tenants))
 	}
-	if p.Meter != nil {
-		p.Meter.Cut(cut)
-	}
 	p.Gate.Cut(cut)
-	p.History.Gate.Cut(cut)
+	p.HistoryGate.Cut(cut)
 }
 
 // HasHistoryQuotas reports whether Admit is needed although no prefix has a quota.
-func (p *policy) HasHistoryQuotas() bool { return p.History.Gate.HasQuotas() }
+func (p *policy) HasHistoryQuotas() bool { return p.HistoryGate.HasQuotas() }
 
 // Admit implements proxy.Policy. A request passes the prefix quotas, and then the history quotas.
 func (p *policy) Admit(ctx context.Context, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error) {
@@ -112,7 +80,7 @@ func (p *policy) Admit(ctx context.Context, req *mvcc.Request, reserve func() (r
 	if err != nil {
 		return nil, err
 	}
-	second, err := p.pass(ctx, p.History.Gate.Gate, req, reserve)
+	second, err := p.pass(ctx, p.HistoryGate, req, reserve)
 	switch {
 	case first == nil:
 		return second, err
@@ -175,42 +143,4 @@ func (p *policy) Quotas(ctx context.Context, prefix []byte) (quotas []*adminpb.Q
 		}
 	})
 	return quotas
-}
-
-// meteredData implements prefixquota.Data.
-type meteredData struct{ c *Core }
-
-func (d meteredData) Resolved(s *placementpb.QuotaSpan) (int64, bool) {
-	if !d.c.canMeasure(&adminpb.MeasurePiece{RangeId: s.RangeId, Epoch: s.Epoch, Start: s.Start, End: s.End}) {
-		return 0, false
-	}
-	return d.c.Ranges.Readers.Resolved(s.RangeId)
-}
-
-func (d meteredData) Replacements() int64 { return d.c.Ranges.Readers.Replacements() }
-
-func (d meteredData) UpperBound(span rangepb.Span) (bytes, keys int64, ok bool) {
-	return d.c.Statistics.UpperBound(span)
-}
-
-func (d meteredData) ScanLive(start, end []byte, visit func(*mvccpb.KeyValue) bool) error {
-	view, err := d.c.MVCC.View(math.MaxInt64)
-	if err != nil {
-		return err
-	}
-	err = view.Scan(start, end, mvcc.ScanOptions{}, func(kv *mvccpb.KeyValue) (bool, error) { return visit(kv), nil })
-	return errors.Join(err, view.Close())
-}
-
-// meterServer implements placementpb.MeterServer.
-type meterServer struct {
-	placementpb.UnimplementedMeterServer
-	core *Core
-}
-
-func (s meterServer) MeasureSpans(ctx context.Context, r *placementpb.MeasureSpansRequest) (*placementpb.MeasureSpansResponse, error) {
-	if r.ClusterId != s.core.ClusterID {
-		return nil, status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", s.core.ClusterID, r.ClusterId)
-	}
-	return s.core.Policy.Meter.Measure(ctx, r), nil
 }

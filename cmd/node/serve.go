@@ -42,7 +42,7 @@ func (s memberStorage) AwaitFloors(ctx context.Context, floors gc.Thresholds) er
 // services returns what a member's data adds to etcd's services.
 func (n *Node) services() ownServices {
 	c := n.core
-	c.Statistics.inspector = n.startInspector(c.measure)
+	c.Statistics.inspector = n.startInspector(false)
 	return ownServices{
 		Meta: &c.Meta, Storage: memberStorage{c, replicasOf(c), readiness{c}}, Inspector: c.Statistics.inspector,
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Scratch: c.scratch.forResponses(c.log),
@@ -62,7 +62,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Guard: n.guard, Passwords: n.passwords,
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
 		Version: version.Get().Version, ClusterVersion: &c.Version,
-		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.History.Cluster,
+		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.Meters,
 		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
 			Service: c.Watch, Router: c.Router, Current: c.currentOrLocal, Known: c.knownRevision, Guard: n.guard, Limiter: &c.Policy.Limiter, Logger: n.log,

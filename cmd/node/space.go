@@ -6,7 +6,6 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/space/alarm"
-	"github.com/hawser-kv/hawser/space/prefixquota"
 	"github.com/hawser-kv/hawser/space/quota"
 	"github.com/hawser-kv/hawser/space/reclaim"
 )
@@ -26,8 +25,7 @@ func wireSpace(c *Core) {
 		Alarms:         set, Logger: c.log,
 	})
 	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
-	c.Policy.Meter, c.Policy.History.Meter = prefixquota.NewMeter(meteredData{c}), newHistoryMeter(c)
-	c.Policy.Meter.Sizes = meteredData{c}
+	c.Policy.Meters.Meter = newMeter(c)
 	c.reclaimer = reclaim.NewDisk(reclaim.Config{
 		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes, ReserveBytes: c.engine.ReserveBytes(),
 		LogBytes: func() int64 { return c.Ranges.LogBytes() },

@@ -34,7 +34,7 @@ func (c *Core) wireStatistics() {
 	c.Statistics.installs = new(atomic.Int32)
 	cfg := stats.Config{
 		NodeID: c.NodeID, Storage: sizeStorageOf(c), BucketBytes: c.cfg.BucketBytes,
-		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants,
+		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants, Policy: c.Policy.Current,
 		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
 		// The quota's count of compressed values is only as new as the sizes.
 		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },
@@ -76,8 +76,10 @@ func sizeStorageOf(c *Core) *stats.Storage {
 // installing prepares for a range's snapshot. done has the range measured again.
 func (c *Core) installing(rangeID uint64) (done func()) {
 	release := c.Integrity.Compactions.Installing(rangeID)
+	measure := c.Policy.Meters.Meter.Installing(rangeID)
 	c.Statistics.installs.Add(1)
 	return func() {
+		defer measure()
 		defer c.Statistics.installs.Add(-1)
 		release()
 		if d := c.Ranges.Readers.Descriptor(rangeID); d != nil {

@@ -38,7 +38,7 @@ func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) 
 // startRetention starts compaction by age. As in etcd, the keys outside the tenants have none without
 // auto-compaction.
 func startRetention(g *background.Group, c *Core) {
-	history := c.Policy.History
+	history := c.Policy.Meters
 	retention.Task{
 		Floors: &c.Floors, Tenants: c.tenants, Revision: c.Frontier.Revision, LastChanges: history.LastChanges,
 		Window: c.cfg.AutoCompactionWindow, Compact: c.autoCompact, Logger: c.log,

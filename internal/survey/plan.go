@@ -25,37 +25,28 @@ type Part struct {
 	planned []uint64
 }
 
-// AcceptStale makes a part start over with all its voters, and ask for whatever they have.
-func (p *Part) AcceptStale() { p.Resolve, p.voters, p.refusals = 0, slices.Clone(p.planned), 0 }
-
 // Plan divides spans among their ranges.
 type Plan struct {
-	// NodeID is this server, and Silent reports whether a member is known not to answer.
-	NodeID uint64
-	Silent func(node uint64) bool
-
-	// Parts are in the order of Add.
+	// Parts are in the order of their subjects and spans.
 	Parts []*Part
-	// Epochs is the query for the sequencer.
-	Epochs []*placementpb.RangeEpoch
 
-	// position is each range's in Epochs.
+	cluster *Cluster
+	// epochs is the query for the sequencer.
+	epochs []*placementpb.RangeEpoch
+	// position is each range's in epochs.
 	position map[uint64]int
 	// torn says that the directory was unknown, or has changed between two spans.
 	torn bool
 }
 
-// Add adds a subject's span, with the ranges that overlap it.
-func (p *Plan) Add(subject int, span rangepb.Span, ranges []*rangepb.RangeDescriptor) {
-	if p.position == nil {
-		p.position = map[uint64]int{}
-	}
+// add adds a subject's span, with the ranges that overlap it.
+func (p *Plan) add(subject int, span rangepb.Span, ranges []*rangepb.RangeDescriptor) {
 	p.torn = p.torn || len(ranges) == 0
 	for _, d := range ranges {
 		if at, seen := p.position[d.RangeId]; !seen {
-			p.position[d.RangeId] = len(p.Epochs)
-			p.Epochs = append(p.Epochs, &placementpb.RangeEpoch{RangeId: d.RangeId, Epoch: d.Epoch})
-		} else if p.Epochs[at].Epoch != d.Epoch {
+			p.position[d.RangeId] = len(p.epochs)
+			p.epochs = append(p.epochs, &placementpb.RangeEpoch{RangeId: d.RangeId, Epoch: d.Epoch})
+		} else if p.epochs[at].Epoch != d.Epoch {
 			p.torn = true
 		}
 		voters := p.voters(d)
@@ -69,9 +60,9 @@ func (p *Plan) voters(d *rangepb.RangeDescriptor) []uint64 {
 	var own, others, silent []uint64
 	for _, r := range d.Voters() {
 		switch {
-		case r.NodeId == p.NodeID:
+		case r.NodeId == p.cluster.NodeID:
 			own = append(own, r.NodeId)
-		case p.Silent(r.NodeId):
+		case p.cluster.Silent(r.NodeId):
 			silent = append(silent, r.NodeId)
 		default:
 			others = append(others, r.NodeId)
@@ -85,11 +76,11 @@ func (p *Plan) Concentrate() {
 	shares := map[uint64]int{}
 	for _, part := range p.Parts {
 		voters := part.voters
-		if len(voters) == 0 || voters[0] == p.NodeID {
+		if len(voters) == 0 || voters[0] == p.cluster.NodeID {
 			continue
 		}
 		for i, node := range voters {
-			if shares[node] > shares[voters[0]] && !p.Silent(node) {
+			if shares[node] > shares[voters[0]] && !p.cluster.Silent(node) {
 				voters[0], voters[i] = node, voters[0]
 			}
 		}
@@ -97,10 +88,10 @@ func (p *Plan) Concentrate() {
 	}
 }
 
-// Confirm takes the sequencer's answer to Epochs, and reports whether the plan is current. If so, its parts ask for
+// confirm takes the sequencer's answer to epochs, and reports whether the plan is current. If so, its parts ask for
 // all writes that were acknowledged before the query (R5).
-func (p *Plan) Confirm(answer *placementpb.QueryAnswer) bool {
-	if p.torn || answer.Refused || len(answer.Marks) != len(p.Epochs) {
+func (p *Plan) confirm(answer *placementpb.QueryAnswer) bool {
+	if p.torn || answer.Refused || len(answer.Marks) != len(p.epochs) {
 		return false
 	}
 	for _, part := range p.Parts {

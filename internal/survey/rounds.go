@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -35,6 +36,28 @@ type Rounds[Answer any] struct {
 	Take func(answer Answer, i int, p *Part) Verdict
 	// Asked has the result of each member's last call. One that has failed is not asked again. It may begin as nil.
 	Asked map[uint64]error
+}
+
+// EachPart returns the Rounds of calls that have one answer for each part.
+func EachPart[Answer any](ask func(*background.Task, uint64, []*Part) ([]Answer, error), take func(Answer, *Part) Verdict) *Rounds[[]Answer] {
+	return &Rounds[[]Answer]{
+		Ask: func(t *background.Task, node uint64, parts []*Part) ([]Answer, error) {
+			answers, err := ask(t, node, parts)
+			if err == nil && len(answers) != len(parts) {
+				return nil, fmt.Errorf("malformed answer from node %x", node)
+			}
+			return answers, err
+		},
+		Take: func(answers []Answer, i int, p *Part) Verdict { return take(answers[i], p) },
+	}
+}
+
+// RunStale is Run for parts that start over with all their voters, and ask for whatever those have.
+func (r *Rounds[Answer]) RunStale(t *background.Task, parts []*Part) (unanswered []*Part, _ error) {
+	for _, p := range parts {
+		p.Resolve, p.voters, p.refusals = 0, slices.Clone(p.planned), 0
+	}
+	return r.Run(t, parts)
 }
 
 // Run asks until each part is done or has no voter left, and returns the latter. A part that is run again goes on with

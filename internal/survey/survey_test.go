@@ -13,13 +13,13 @@ import (
 
 // planOf returns node 3's plan for ranges with these voters. Node 1 is silent.
 func planOf(voters ...[]uint64) *Plan {
-	p := &Plan{NodeID: 3, Silent: func(node uint64) bool { return node == 1 }}
+	p := &Plan{cluster: &Cluster{NodeID: 3, Silent: func(node uint64) bool { return node == 1 }}, position: map[uint64]int{}}
 	for i, nodes := range voters {
 		d := &rangepb.RangeDescriptor{RangeId: uint64(i), Epoch: 1}
 		for _, node := range nodes {
 			d.Replicas = append(d.Replicas, &rangepb.Replica{NodeId: node})
 		}
-		p.Add(i, rangepb.Span{}, []*rangepb.RangeDescriptor{d})
+		p.add(i, rangepb.Span{}, []*rangepb.RangeDescriptor{d})
 	}
 	return p
 }
@@ -48,8 +48,7 @@ func TestOrderOfCalls(t *testing.T) {
 				left, err := rounds.Run(task, planOf([]uint64{1, 2, 3}).Parts)
 				if len(left) > 0 {
 					got += " stale "
-					left[0].AcceptStale()
-					_, err = rounds.Run(task, left)
+					_, err = rounds.RunStale(task, left)
 				}
 				if err != nil || got != want {
 					t.Errorf("asked %q, want %q; error %v", got, want, err)
@@ -71,11 +70,11 @@ func TestConcentratePrefersThisNodeAndThenBusyOnes(t *testing.T) {
 
 func TestConfirmNeedsOneEpochOfEachRange(t *testing.T) {
 	p, answer := planOf(nil, nil), &placementpb.QueryAnswer{Revision: 7, Marks: []int64{5, 9}}
-	if !p.Confirm(answer) || p.Parts[0].Resolve != 5 || p.Parts[1].Resolve != 7 {
+	if !p.confirm(answer) || p.Parts[0].Resolve != 5 || p.Parts[1].Resolve != 7 {
 		t.Errorf("the parts need revisions %d and %d, want 5 and 7", p.Parts[0].Resolve, p.Parts[1].Resolve)
 	}
-	p.Add(2, rangepb.Span{}, []*rangepb.RangeDescriptor{{RangeId: 1, Epoch: 2}})
-	if p.Confirm(answer) {
+	p.add(2, rangepb.Span{}, []*rangepb.RangeDescriptor{{RangeId: 1, Epoch: 2}})
+	if p.confirm(answer) {
 		t.Error("a plan with two epochs of a range is confirmed")
 	}
 }

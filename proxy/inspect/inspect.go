@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
+
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -17,28 +19,19 @@ import (
 	"github.com/hawser-kv/hawser/internal/eventlog"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
 // Config is what an Inspector is made of.
 type Config struct {
-	ClusterID, ID uint64
-	// Name names a standalone proxy.
-	Name string
+	// Meters measure the replicas, and are the way to the other members.
+	Meters *history.Cluster
+	// Standalone says that this server is a proxy, and Name names it.
+	Standalone bool
+	Name       string
 	// Members returns the members as this server knows them.
 	Members func() []*placementpb.Node
-	// Directory returns the ranges as this server knows them, or nil.
-	Directory func() *router.Directory
-	// Query asks the sequencer for the current revision, and the last of each range.
-	Query func(context.Context, []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error)
-	// Call sends a request to another member.
-	Call func(ctx context.Context, node uint64, method string, in, out proto.Message) error
-	// Silent reports whether a member is known not to answer. It may be nil.
-	Silent func(node uint64) bool
-	// Measure reads the local replicas. It is nil on a standalone proxy.
-	Measure func(context.Context, *adminpb.MeasureRequest) (*adminpb.MeasureResponse, error)
-	// Events reads the member's own event log. It is nil on a standalone proxy.
+	// Events reads the member's own event log. A standalone proxy does not call it.
 	Events func(*adminpb.ListEventsRequest) *adminpb.ListEventsResponse
 }
 
@@ -55,28 +48,20 @@ type Inspector struct {
 
 	cfg     Config
 	proxies proxies
-	// reading is held for reading while Measure runs, so that stopping can wait for it.
-	reading struct {
-		sync.RWMutex
-		stopped bool
-	}
 }
 
 // New returns an Inspector. Its samples are bounded in time only while Run runs.
 func New(cfg Config) *Inspector {
-	if cfg.Silent == nil {
-		cfg.Silent = func(uint64) bool { return false }
-	}
 	return &Inspector{cfg: cfg, Sampler: traffic.NewSampler(time.Now())}
 }
 
-// Run does the background work until stop is closed. After it returns, Measure is not called.
+// Run does the background work until stop is closed.
 func (x *Inspector) Run(stop <-chan struct{}) {
 	var polling sync.WaitGroup
 	defer polling.Wait()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	if x.standalone() {
+	if x.cfg.Standalone {
 		polling.Go(func() { x.poll(ctx) })
 	}
 	t := time.NewTicker(time.Second)
@@ -84,9 +69,6 @@ func (x *Inspector) Run(stop <-chan struct{}) {
 	for {
 		select {
 		case <-stop:
-			x.reading.Lock()
-			defer x.reading.Unlock()
-			x.reading.stopped = true
 			return
 		case <-t.C:
 			x.Sampler.Tick(time.Now())
@@ -95,7 +77,12 @@ func (x *Inspector) Run(stop <-chan struct{}) {
 	}
 }
 
-func (x *Inspector) standalone() bool { return x.cfg.Measure == nil }
+// call sends a request to another member. It ends with ctx, or after timeout.
+func (x *Inspector) call(ctx context.Context, node uint64, method string, in, out proto.Message, timeout time.Duration) error {
+	answered := make(chan error, 1)
+	defer context.AfterFunc(ctx, x.cfg.Meters.Call(node, method, in, out, timeout, func(err error) { answered <- err }))()
+	return <-answered
+}
 
 // bound is an argument with its largest allowed value.
 type bound struct {
@@ -158,7 +145,7 @@ func (x *Inspector) Events(ctx context.Context, r *adminpb.ListEventsRequest) (*
 
 // gather returns one sample for each server, members first.
 func (x *Inspector) gather(ctx context.Context, r *adminpb.SampleRequest) []*adminpb.ServerSample {
-	r.ClusterId = x.cfg.ClusterID
+	r.ClusterId = x.cfg.Meters.ClusterID
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	members := x.cfg.Members()
@@ -167,10 +154,10 @@ func (x *Inspector) gather(ctx context.Context, r *adminpb.SampleRequest) []*adm
 	for i, m := range members {
 		asking.Go(func() {
 			resp, err := &adminpb.SampleResponse{}, error(nil)
-			if m.NodeId == x.cfg.ID {
+			if m.NodeId == x.cfg.Meters.NodeID {
 				resp = x.sampleWithProxies(ctx, r)
 			} else {
-				err = x.cfg.Call(ctx, m.NodeId, adminpb.Inspection_Sample_FullMethodName, r, resp)
+				err = x.call(ctx, m.NodeId, adminpb.Inspection_Sample_FullMethodName, r, resp, answerTimeout)
 			}
 			if err != nil || len(resp.Servers) == 0 {
 				resp = &adminpb.SampleResponse{Servers: []*adminpb.ServerSample{{}}}
@@ -181,7 +168,7 @@ func (x *Inspector) gather(ctx context.Context, r *adminpb.SampleRequest) []*adm
 	}
 	asking.Wait()
 	var all, proxies []*adminpb.ServerSample
-	if x.standalone() {
+	if x.cfg.Standalone {
 		proxies = append(proxies, x.sample(r))
 	}
 	for _, a := range answers {
@@ -211,7 +198,7 @@ func answerOf(m *placementpb.Node, err error) *adminpb.ServerAnswer {
 
 // sample returns this server's own traffic or events.
 func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
-	s := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: x.cfg.ID, Name: x.cfg.Name, Proxy: x.standalone()}}
+	s := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: x.cfg.Meters.NodeID, Name: x.cfg.Name, Proxy: x.cfg.Standalone}}
 	if top := r.GetTop(); top != nil {
 		s.Top = x.Sampler.Top(top, time.Now())
 	}
@@ -219,7 +206,7 @@ func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 		now := time.Now()
 		s.Periods = x.Sampler.HeatFor(heat, now, time.UnixMilli(cmp.Or(r.UnixMs, now.UnixMilli())))
 	}
-	if events := r.GetEvents(); events != nil && x.cfg.Events != nil {
+	if events := r.GetEvents(); events != nil && !x.cfg.Standalone {
 		s.Events = x.cfg.Events(events)
 	}
 	return s

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -22,7 +23,7 @@ type peerServer struct {
 }
 
 func (s peerServer) admit(clusterID uint64) error {
-	if ours := s.x.cfg.ClusterID; clusterID != ours || s.x.standalone() {
+	if ours := s.x.cfg.Meters.ClusterID; clusterID != ours || s.x.cfg.Standalone {
 		return status.Errorf(codes.FailedPrecondition, "this server is no member of cluster %x", clusterID)
 	}
 	return nil
@@ -35,17 +36,15 @@ func (s peerServer) Measure(ctx context.Context, r *adminpb.MeasureRequest) (*ad
 	return s.x.measureHere(ctx, r)
 }
 
+// measureHere asks this node's meter. Operators see its failures, unless the request or the node has ended.
 func (x *Inspector) measureHere(ctx context.Context, r *adminpb.MeasureRequest) (*adminpb.MeasureResponse, error) {
-	x.reading.RLock()
-	defer x.reading.RUnlock()
-	if x.reading.stopped {
-		return nil, status.Error(codes.Unavailable, "the member is stopping")
-	}
-	resp, err := x.cfg.Measure(ctx, r)
-	if err != nil {
+	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+	defer cancel()
+	resp, err := x.cfg.Meters.Meter.MeasureUsage(ctx, r)
+	if err != nil && !errors.Is(err, context.Canceled) {
 		return nil, status.Error(codes.Internal, strings.ToValidUTF8("cannot read its replicas: "+err.Error(), "?"))
 	}
-	return resp, nil
+	return resp, err
 }
 
 func (s peerServer) Sample(ctx context.Context, r *adminpb.SampleRequest) (*adminpb.SampleResponse, error) {

@@ -136,14 +136,12 @@ func (x *Inspector) sampleWithProxies(ctx context.Context, r *adminpb.SampleRequ
 
 // poll serves the requests for a standalone proxy through one member, or another if that fails.
 func (x *Inspector) poll(ctx context.Context) {
-	turn, request := x.cfg.ID, &adminpb.PollResponse{}
+	turn, request := x.cfg.Meters.NodeID, &adminpb.PollResponse{}
 	for ctx.Err() == nil {
-		in := &adminpb.PollRequest{ClusterId: x.cfg.ClusterID, Sample: x.sample(request.Request), Answers: request.Number}
+		in := &adminpb.PollRequest{ClusterId: x.cfg.Meters.ClusterID, Sample: x.sample(request.Request), Answers: request.Number}
 		out, err := &adminpb.PollResponse{}, context.Canceled
 		if members := x.cfg.Members(); len(members) > 0 {
-			call, cancel := context.WithTimeout(ctx, pollTimeout+answerTimeout)
-			err = x.cfg.Call(call, members[turn%uint64(len(members))].NodeId, adminpb.Inspection_Poll_FullMethodName, in, out)
-			cancel()
+			err = x.call(ctx, members[turn%uint64(len(members))].NodeId, adminpb.Inspection_Poll_FullMethodName, in, out, pollTimeout+answerTimeout)
 		}
 		if request = out; err != nil {
 			turn, request = turn+1, &adminpb.PollResponse{}

@@ -8,6 +8,10 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
+
+	"github.com/hawser-kv/hawser/internal/survey"
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
 
 	"google.golang.org/protobuf/proto"
 
@@ -36,12 +40,14 @@ func TestTopCountsEachServerOnce(t *testing.T) {
 		}
 		return err
 	}
+	start := func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) func() {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		go func() { done(call(ctx, node, method, in, out)) }()
+		return cancel
+	}
 	for _, id := range []uint64{1, 2, 4, 5} {
-		cfg := Config{ClusterID: 7, ID: id, Members: func() []*placementpb.Node { return members }, Call: call}
-		if id < 4 {
-			cfg.Measure = func(context.Context, *adminpb.MeasureRequest) (*adminpb.MeasureResponse, error) { return nil, nil }
-		}
-		servers[id] = New(cfg)
+		meters := &history.Cluster{Cluster: survey.Cluster{ClusterID: 7, NodeID: id, Call: start}}
+		servers[id] = New(Config{Meters: meters, Standalone: id >= 4, Members: func() []*placementpb.Node { return members }})
 		ticket, _ := servers[id].Sampler.Draw(traffic.Write, 0)
 		servers[id].Sampler.Record(ticket, traffic.Operation{Key: fmt.Append(nil, id)})
 	}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/survey"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -34,29 +33,36 @@ const (
 )
 
 // Usage returns the keys and bytes of a prefix and of the levels below it.
-func (x *Inspector) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
+func (x *Inspector) Usage(ctx context.Context, r *adminpb.UsageRequest) (resp *adminpb.UsageResponse, err error) {
 	if err := check(
 		bound{"the length of the prefix", len(r.Prefix), maxPrefixBytes},
 		bound{"the depth", int(r.Depth), maxDepth}, bound{"the limit", int(r.Limit), maxEntries},
 	); err != nil {
 		return nil, err
 	}
+	background.Run(ctx, func(t *background.Task) { resp, err = x.usage(t, r) })
+	if ctx.Err() != nil {
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+	return resp, err
+}
+
+// usage starts over while ranges are missing that may only have changed.
+func (x *Inspector) usage(t *background.Task, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
 	asked := map[uint64]error{}
 	for attempt := 1; ; attempt++ {
-		directory := x.cfg.Directory()
 		s := &measurement{x: x, asked: asked}
-		if err := s.plan(ctx, r.Prefix); err != nil {
-			return nil, err
+		if s.plan(t, r.Prefix); len(s.parts) == 0 {
+			return nil, status.Error(codes.Unavailable, "hawser: the directory of ranges is not known yet")
 		}
-		resp := &adminpb.UsageResponse{Root: s.tree(ctx, r), Revision: s.revision}
-		if ctx.Err() != nil {
-			return nil, status.FromContextError(ctx.Err()).Err()
-		}
-		if len(s.missing) > 0 && attempt < usageAttempts && (directory != x.cfg.Directory() || s.refused) {
+		resp := &adminpb.UsageResponse{Root: s.tree(t, r), Revision: s.revision}
+		if len(s.missing) > 0 && attempt < usageAttempts && (s.refused || slices.ContainsFunc(s.missing, x.cfg.Meters.Reshaped)) {
 			continue
 		}
-		slices.Sort(s.missing)
-		resp.MissingRanges = s.missing
+		for _, p := range s.missing {
+			resp.MissingRanges = append(resp.MissingRanges, p.Range.RangeId)
+		}
+		slices.Sort(resp.MissingRanges)
 		for _, m := range x.cfg.Members() {
 			if err, ok := asked[m.NodeId]; ok {
 				resp.Servers = append(resp.Servers, answerOf(m, err))
@@ -71,50 +77,31 @@ type measurement struct {
 	x        *Inspector
 	revision int64
 	// parts are in key order, without those of the missing ranges.
-	parts   []*survey.Part
-	missing []uint64
+	parts, missing []*survey.Part
 	// asked has the members that were asked, with the error of those that failed.
 	asked map[uint64]error
 	// refused says that a replica has refused its part.
 	refused bool
 }
 
-// plan finds the ranges of the prefix, and what each must have resolved (R5).
-func (s *measurement) plan(ctx context.Context, prefix []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
-	for {
-		directory := s.x.cfg.Directory()
-		if directory == nil {
-			return status.Error(codes.Unavailable, "hawser: the directory of ranges is not known yet")
-		}
-		span := rangepb.Span{Start: prefix, End: adminpb.EntryEnd(prefix, false)}
-		var ranges []*rangepb.RangeDescriptor
-		for _, p := range directory.Pieces([]mvcc.Access{{Start: span.Start, End: span.End}}) {
-			ranges = append(ranges, directory.ByID(p.RangeID))
-		}
-		plan := survey.Plan{NodeID: s.x.cfg.ID, Silent: s.x.cfg.Silent}
-		plan.Add(0, span, ranges)
+// plan finds the ranges of the prefix, and what each must have resolved (R5). Without the sequencer, there is no revision.
+func (s *measurement) plan(t *background.Task, prefix []byte) {
+	for left := t.Countdown(queryTimeout); ; {
+		plan, answer := s.x.cfg.Meters.Plan(t, left(), []rangepb.Span{{Start: prefix, End: adminpb.EntryEnd(prefix, false)}})
 		plan.Concentrate()
-		s.parts = plan.Parts
-		if answer, err := s.x.cfg.Query(ctx, plan.Epochs); err == nil && plan.Confirm(answer) {
-			s.revision = answer.Revision
-			return nil
-		}
-		select {
-		case <-time.After(10 * time.Millisecond): // for a newer directory
-		case <-ctx.Done():
-			return nil // without a revision
+		s.parts, s.revision = plan.Parts, answer.GetRevision()
+		if answer != nil || !t.Sleep(10*time.Millisecond) || left() <= 0 { // The pause is for a newer directory.
+			return
 		}
 	}
 }
 
 // tree measures the prefix level by level. The members name the children of one level, and all of
 // them measure those in the next.
-func (s *measurement) tree(ctx context.Context, r *adminpb.UsageRequest) *adminpb.UsageEntry {
+func (s *measurement) tree(t *background.Task, r *adminpb.UsageRequest) *adminpb.UsageEntry {
 	root := &adminpb.UsageEntry{Prefix: r.Prefix}
 	level, room := []*adminpb.UsageEntry{root}, maxEntries
-	for depth := r.Depth; len(level) > 0 && ctx.Err() == nil; depth-- {
+	for depth := r.Depth; len(level) > 0 && !t.Stopped(); depth-- {
 		children := 0
 		if depth > 0 {
 			prefixes := 0
@@ -133,9 +120,9 @@ func (s *measurement) tree(ctx context.Context, r *adminpb.UsageRequest) *adminp
 			}
 		}
 		missing := len(s.missing)
-		answers := s.measure(ctx, request)
+		answers := s.measure(t, request)
 		if len(s.missing) > missing && depth < r.Depth {
-			return s.tree(ctx, r) // the levels above include what is now missing
+			return s.tree(t, r) // the levels above include what is now missing
 		}
 		var next []*adminpb.UsageEntry
 		for i, e := range level {
@@ -192,11 +179,11 @@ func finish(e *adminpb.UsageEntry, depth uint32) {
 }
 
 // measure returns answers that cover each part once. Parts that no voter can read become missing.
-func (s *measurement) measure(ctx context.Context, entries []*adminpb.MeasureEntry) (answers []*adminpb.MeasureResponse) {
+func (s *measurement) measure(t *background.Task, entries []*adminpb.MeasureEntry) (answers []*adminpb.MeasureResponse) {
 	rounds := survey.Rounds[*adminpb.MeasureResponse]{
 		Asked: s.asked,
-		Ask: func(_ *background.Task, node uint64, share []*survey.Part) (*adminpb.MeasureResponse, error) {
-			return s.ask(ctx, node, share, entries)
+		Ask: func(t *background.Task, node uint64, share []*survey.Part) (*adminpb.MeasureResponse, error) {
+			return s.ask(t, node, share, entries)
 		},
 		// An answer is the sum over a member's parts, so it counts once, and only if it has them all.
 		Take: func(resp *adminpb.MeasureResponse, i int, p *survey.Part) survey.Verdict {
@@ -212,31 +199,22 @@ func (s *measurement) measure(ctx context.Context, entries []*adminpb.MeasureEnt
 			return survey.Done
 		},
 	}
-	var unanswered []*survey.Part
-	background.Run(ctx, func(t *background.Task) { unanswered, _ = rounds.Run(t, s.parts) }) // Usage checks ctx
+	unanswered, _ := rounds.Run(t, s.parts) // Usage checks whether the task has stopped.
 	lost := map[*survey.Part]bool{}
 	for _, p := range unanswered {
-		lost[p] = true
-		s.missing = append(s.missing, p.Range.RangeId)
+		lost[p], s.missing = true, append(s.missing, p)
 	}
 	s.parts = slices.DeleteFunc(s.parts, func(p *survey.Part) bool { return lost[p] })
 	return answers
 }
 
 // ask has one member measure the entries in its share of the parts.
-func (s *measurement) ask(ctx context.Context, node uint64, share []*survey.Part, entries []*adminpb.MeasureEntry) (resp *adminpb.MeasureResponse, err error) {
-	r := &adminpb.MeasureRequest{ClusterId: s.x.cfg.ClusterID, Revision: s.revision, Entries: entries}
+func (s *measurement) ask(t *background.Task, node uint64, share []*survey.Part, entries []*adminpb.MeasureEntry) (*adminpb.MeasureResponse, error) {
+	r := &adminpb.MeasureRequest{ClusterId: s.x.cfg.Meters.ClusterID, Revision: s.revision, Entries: entries}
 	for _, p := range share {
 		r.Pieces = append(r.Pieces, &adminpb.MeasurePiece{RangeId: p.Range.RangeId, Epoch: p.Range.Epoch, Start: p.Span.Start, End: p.Span.End, Resolve: p.Resolve})
 	}
-	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
-	defer cancel()
-	if node == s.x.cfg.ID {
-		resp, err = s.x.measureHere(ctx, r)
-	} else {
-		resp = &adminpb.MeasureResponse{}
-		err = s.x.cfg.Call(ctx, node, adminpb.Inspection_Measure_FullMethodName, r, resp)
-	}
+	resp, err := survey.Ask(t, &s.x.cfg.Meters.Cluster, node, adminpb.Inspection_Measure_FullMethodName, s.x.measureHere, r, &adminpb.MeasureResponse{}, measureTimeout)
 	switch {
 	case err != nil:
 		return nil, err

@@ -119,7 +119,7 @@ func TestCrashInTheMiddleOfARoundLosesNoEvent(t *testing.T) {
 	}
 	f.restart(1500)
 	f.pass(time.Second)
-	for i, b := range f.m.Buckets.In(rangepb.Span{}) {
+	for i, b := range f.m.In(rangepb.Span{}) {
 		if b.Versions == 0 || b.Versions%3 != 0 || b.Garbage != b.Versions || b.Latest <= f.rev-filledKeys {
 			t.Fatalf("bucket %d: %+v", i, b)
 		}

@@ -30,6 +30,7 @@ type fixture struct {
 	timers []timer
 
 	ranges  []*rangepb.RangeDescriptor
+	policy  *placementpb.Policy
 	session uint64
 	members int
 	// busy has the share of time that each worker spends in rounds.
@@ -88,7 +89,7 @@ func (f *fixture) restart(bucketBytes int64) {
 			return write()
 		},
 	}
-	f.m = New(Config{Storage: storage, Data: f, Node: f, BucketBytes: bucketBytes, After: func(d time.Duration, fn func()) func() {
+	f.m = New(Config{Storage: storage, Data: f, Node: f, BucketBytes: bucketBytes, Policy: func() *placementpb.Policy { return f.policy }, After: func(d time.Duration, fn func()) func() {
 		f.timers = append(f.timers, timer{f.now + d, fn})
 		return func() {}
 	},

@@ -7,8 +7,12 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
+// maxSavedRatio is the most raw bytes per saved byte: a value is compressed only if that saves a fifth.
+const maxSavedRatio = 5
+
 // In implements history.Buckets. It vouches for no bucket that a snapshot has just outdated.
-func (s *sizes) In(span rangepb.Span) (found []history.Bucket) {
+func (m *Monitor) In(span rangepb.Span) (found []history.Bucket) {
+	s := m.sizes
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := s.mu.buckets[find(s.mu.buckets, span.Start):]
@@ -22,8 +26,12 @@ func (s *sizes) In(span rangepb.Span) (found []history.Bucket) {
 			if b.memo == nil {
 				b.memo = new(history.Memo)
 			}
-			one.Memo, one.Latest = b.memo, b.latest
+			one.Memo, one.Latest, one.Written = b.memo, b.latest, b.written
 			one.Bytes, one.Versions, one.Garbage, one.Largest = b.bytes, b.versions, b.garbage, b.largest
+			// A compressed value may be counted a third too small, and nothing bounds the guesses after a crash.
+			if one.MostBytes = b.bytes + min(b.bytes, maxSavedRatio*b.saved)/2; b.guessed > 0 {
+				one.MostBytes = -1
+			}
 		}
 		found = append(found, one)
 	}

@@ -33,18 +33,24 @@ func (f *fixture) withTenants(n int) (tenants []*placementpb.Tenant) {
 
 // measureHistory asks a meter over the fixture. scanned counts the versions that it has read.
 func (f *fixture) measureHistory(method placementpb.MeasureHistoryRequest_Method, spans ...*placementpb.HistorySpan) (_ []*placementpb.SpanHistory, scanned int) {
-	meter := history.Meter{
-		Buckets: f.m.Buckets, Ready: func(*placementpb.HistorySpan) bool { return true }, Replacements: func() int64 { return 0 },
-		Scan: func(start, end []byte, visit func(revision, superseded, bytes int64, tombstone bool)) error {
-			return f.Sizes.Scan(start, end, func(revision, superseded, bytes int64, tombstone bool) {
-				scanned++
-				visit(revision, superseded, bytes, tombstone)
-			})
-		},
+	meter := f.meter()
+	meter.Scan = func(start, end []byte, visit func(revision, superseded, bytes int64, tombstone bool)) error {
+		return f.Sizes.Scan(start, end, func(revision, superseded, bytes int64, tombstone bool) {
+			scanned++
+			visit(revision, superseded, bytes, tombstone)
+		})
 	}
-	meter.NoteCounted(0, f.rev)
-	spansHistory := meter.Measure(f.t.Context(), &placementpb.MeasureHistoryRequest{Method: method, Spans: spans}).Spans
-	return spansHistory, scanned
+	resp, err := meter.MeasureHistory(f.t.Context(), &placementpb.MeasureHistoryRequest{Method: method, Spans: spans})
+	must(f.t, err)
+	return resp.Spans, scanned
+}
+
+// meter returns one over the fixture.
+func (f *fixture) meter() *history.Meter {
+	return &history.Meter{
+		Buckets: f.m, View: f.View, Replacements: func() int64 { return 0 },
+		Resolved: func(uint64, uint64, rangepb.Span) (int64, bool) { return f.rev, true },
+	}
 }
 
 // tenantModel is all changes of a tenant, in order.

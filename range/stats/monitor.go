@@ -10,10 +10,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hawser-kv/hawser/proto/adminpb"
+
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/capacity/load"
-	"github.com/hawser-kv/hawser/internal/tenancy/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -58,6 +59,8 @@ type Config struct {
 	Hurry func() bool
 	// Tenants returns the tenants, at whose prefixes buckets begin and end.
 	Tenants func() *placementpb.TenantSet
+	// Policy returns the quotas, whose prefixes do the same. Its result is immutable, and may be nil.
+	Policy func() *placementpb.Policy
 	Storage *Storage
 	Logger  *zap.Logger
 }
@@ -77,8 +80,6 @@ const (
 
 // Monitor keeps the statistics of one node. All methods are safe for concurrent use.
 type Monitor struct {
-	// Buckets is what is known of the keys without reading them.
-	Buckets history.Buckets
 	// Gauge is the load of the node, as of the last tick.
 	Gauge interface {
 		Utilization() *placementpb.Utilization
@@ -116,6 +117,7 @@ type Monitor struct {
 	replicas []*replica
 	byID     map[uint64]*replica
 	tenants  *placementpb.TenantSet
+	policy   *placementpb.Policy
 	// urgent and compacted are the buckets that wait for a scan.
 	urgent, compacted []*bucket
 	compaction        uint64
@@ -162,7 +164,7 @@ func New(cfg Config) *Monitor {
 		cfg: cfg, sizes: newSizes(cfg.Data, cfg.Storage.MVCC.GC, cmp.Or(cfg.BucketBytes, 2<<20)),
 		rescanBudget: rescanBurst, unreadable: map[string]int{},
 	}
-	m.Buckets, m.Gauge, m.Sampler = m.sizes, &m.gauge, &m.sampler
+	m.Gauge, m.Sampler = &m.gauge, &m.sampler
 	m.checkpoint = &checkpoint{Storage: cfg.Storage, sizes: m.sizes}
 	m.replay = m.checkpoint.load()
 	m.inbox.writes = map[uint64]*writes{}
@@ -290,8 +292,8 @@ func (m *Monitor) refresh() {
 		r := m.byID[d.RangeId]
 		return r == nil || r.desc != d
 	})
-	if tenants := m.cfg.Tenants(); changed || tenants != m.tenants {
-		m.tenants = tenants
+	if tenants, policy := m.cfg.Tenants(), m.cfg.Policy(); changed || tenants != m.tenants || policy != m.policy {
+		m.tenants, m.policy = tenants, policy
 		m.setReplicas(m.descriptors)
 	}
 	for _, s := range m.sizes.invalidateReplaced() {
@@ -338,6 +340,9 @@ func (m *Monitor) setReplicas(descriptors []*rangepb.RangeDescriptor) {
 	}
 	for _, t := range m.tenants.All() {
 		boundaries = append(boundaries, t.Prefix, t.End())
+	}
+	for _, q := range m.policy.GetQuotas() {
+		boundaries = append(boundaries, q.Prefix, adminpb.EntryEnd(q.Prefix, false))
 	}
 	slices.SortFunc(boundaries, bytes.Compare)
 	boundaries = slices.CompactFunc(boundaries, bytes.Equal)

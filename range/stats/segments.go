@@ -7,7 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/process/invariants"
 )
 
-// segment is the buckets from one boundary of a range or a tenant to the next.
+// segment is the buckets from one boundary of a range, a tenant or a quota to the next.
 type segment struct {
 	start, end []byte
 	// foreign is set if it belongs to no local replica.
@@ -80,7 +80,7 @@ func (s *sizes) divideLocked(key []byte) {
 	left.bytes /= 2
 	left.versions /= 2
 	left.saved /= 2
-	left.newest = 0
+	left.newest, left.memo = 0, nil
 	left.state = min(left.state, divided)
 	right := &bucket{start: key, segment: left.segment, contents: left.contents}
 	s.mu.buckets = slices.Insert(s.mu.buckets, at+1, right)

@@ -44,8 +44,9 @@ type contents struct {
 	garbage int64
 	// latest is at least the revision of the last change.
 	latest int64
-	// memo is nil until the bucket's history is measured.
-	memo *history.Memo
+	// memo is nil until the meter asks for the bucket. It relies on written, so buckets must not share it.
+	memo    *history.Memo
+	written history.Written
 	// guessed is how far bytes and saved may be off, because a replay has estimated them.
 	guessed int64
 	// firstApplied is the revision of the first applied event that it has counted, or 0.
@@ -213,6 +214,9 @@ func (s *sizes) apply(events []mvcc.Event) {
 		e := &events[i]
 		if e.Span {
 			s.deleteSpanLocked(e.Kv.Key, e.SpanEnd, e.Revision)
+			for _, b := range overlapping(s.mu.buckets, e.Kv.Key, e.SpanEnd) {
+				b.written.Add(e)
+			}
 			continue
 		}
 		c := changeOf(e)
@@ -222,6 +226,7 @@ func (s *sizes) apply(events []mvcc.Event) {
 		}
 		b := s.mu.buckets[at]
 		s.updateLocked(b, func() { b.add(c) })
+		b.written.Add(e)
 		if b == scan.bucket {
 			scan.changes = append(scan.changes, c)
 		}

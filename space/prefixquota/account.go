@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
 )
 
 // Share divides a quota. One share is the most that a server admits without a new measurement, and
@@ -13,20 +15,20 @@ const Share = 16
 // account is one server's view of one quota. It is a state machine behind a lock.
 type account struct {
 	prefix []byte
-	ranges rangeHistory
+	ranges history.RangeRecords
 
 	mu sync.Mutex
 	// quota is zero once it is removed.
-	quota Amount
+	quota history.Amount
 	// admitted sums the charges of all admitted requests, and ended of those that have finished.
-	admitted, ended Amount
+	admitted, ended history.Amount
 	// used is at least what the prefix held after basis began. basis.number is 0 without any.
-	used  Amount
+	used  history.Amount
 	basis measurement
 	// begun counts the measurements.
 	begun uint64
 	// exact is the result of the measurement numbered exactNumber, the newest exact one.
-	exact       Amount
+	exact       history.Amount
 	exactNumber uint64
 	// waiting are in order of arrival. blocked says that a measurement has left some waiting.
 	waiting []*waiter
@@ -39,10 +41,8 @@ type account struct {
 // measurement is the state of an account when a measurement began.
 type measurement struct {
 	number uint64
-	ended  Amount
+	ended  history.Amount
 	exact  bool
-	// estimated: its result has an estimate for a lost range.
-	estimated bool
 }
 
 // waiter is a request that needs a newer measurement.
@@ -55,14 +55,14 @@ type waiter struct {
 }
 
 // unmeasured is what this server has admitted that used may lack.
-func (a *account) unmeasured() Amount { return a.admitted.minus(a.basis.ended) }
+func (a *account) unmeasured() history.Amount { return a.admitted.Minus(a.basis.ended) }
 
 // demand is a charge, and what the key that it replaces was found to hold.
-type demand struct{ charge, replaces Amount }
+type demand struct{ charge, replaces history.Amount }
 
 // ceiling is how far a request may fill the prefix, with its whole charge counted. What it does not
 // add to has no bound.
-func (a *account) ceiling(d demand) Amount {
+func (a *account) ceiling(d demand) history.Amount {
 	bound := func(quota, charge, replaces int64) int64 {
 		if quota == 0 || charge <= replaces {
 			return 0
@@ -73,30 +73,30 @@ func (a *account) ceiling(d demand) Amount {
 	if d.charge.Keys == 0 {
 		bytes += bytes / Share
 	}
-	return Amount{bound(bytes, d.charge.Bytes, d.replaces.Bytes), bound(a.quota.Keys, d.charge.Keys, d.replaces.Keys)}
+	return history.Amount{Bytes: bound(bytes, d.charge.Bytes, d.replaces.Bytes), Keys: bound(a.quota.Keys, d.charge.Keys, d.replaces.Keys)}
 }
 
 // within compares an amount with bounds, of which 0 is none.
-func within(n, bounds Amount) bool {
+func within(n, bounds history.Amount) bool {
 	return (bounds.Bytes == 0 || n.Bytes <= bounds.Bytes) && (bounds.Keys == 0 || n.Keys <= bounds.Keys)
 }
 
 // covers reports whether the last measurement allows for so much that it has not seen.
-func (a *account) covers(unmeasured, ceiling Amount) bool {
-	return within(Amount{unmeasured.Bytes * Share, unmeasured.Keys * Share}, a.quota) && within(a.used.plus(unmeasured), ceiling)
+func (a *account) covers(unmeasured, ceiling history.Amount) bool {
+	return within(history.Amount{Bytes: unmeasured.Bytes * Share, Keys: unmeasured.Keys * Share}, a.quota) && within(a.used.Plus(unmeasured), ceiling)
 }
 
 // take admits a request if the last measurement allows it. One that is larger than a share must be
 // the only unmeasured one.
 func (a *account) take(d demand) bool {
 	c, before, ceiling := d.charge, a.unmeasured(), a.ceiling(d)
-	after := before.plus(c)
-	alone := before == Amount{} && within(a.used.plus(c), ceiling)
-	if a.quota != (Amount{}) && (a.basis.number == 0 || !alone && !a.covers(after, ceiling)) {
+	after := before.Plus(c)
+	alone := before == history.Amount{} && within(a.used.Plus(c), ceiling)
+	if a.quota != (history.Amount{}) && (a.basis.number == 0 || !alone && !a.covers(after, ceiling)) {
 		return false
 	}
-	a.admitted = a.admitted.plus(c)
-	a.low = a.low || !a.covers(after.plus(after), ceiling)
+	a.admitted = a.admitted.Plus(c)
+	a.low = a.low || !a.covers(after.Plus(after), ceiling)
 	return true
 }
 
@@ -109,33 +109,35 @@ func (a *account) claimRefresh() bool {
 	return true
 }
 
-func (a *account) wantsRefresh() bool { return a.quota != Amount{} && (a.low || len(a.waiting) > 0) }
+func (a *account) wantsRefresh() bool {
+	return a.quota != history.Amount{} && (a.low || len(a.waiting) > 0)
+}
 
 // begin starts a measurement. It is exact if an overestimate could hold requests back.
 func (a *account) begin(exact bool) measurement {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	share := Amount{a.quota.Bytes / Share, a.quota.Keys / Share}
+	share := history.Amount{Bytes: a.quota.Bytes / Share, Keys: a.quota.Keys / Share}
 	a.begun, a.low = a.begun+1, false
-	exact = exact || !within(a.used.plus(a.unmeasured()).plus(share), a.quota) || slices.ContainsFunc(a.waiting, a.exceeds)
+	exact = exact || !within(a.used.Plus(a.unmeasured()).Plus(share), a.quota) || slices.ContainsFunc(a.waiting, a.exceeds)
 	return measurement{number: a.begun, ended: a.ended, exact: exact}
 }
 
 // measured takes the result of a measurement, and decides the requests that waited for it.
-func (a *account) measured(m measurement, used Amount) {
+func (a *account) measured(m measurement, used history.Use) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if m.exact && !m.estimated && m.number > a.exactNumber {
-		a.exact, a.exactNumber = used, m.number
+	if m.exact && !used.Estimated && m.number > a.exactNumber {
+		a.exact, a.exactNumber = used.Amount, m.number
 	}
 	if m.number > a.basis.number {
-		a.used, a.basis = used, m
+		a.used, a.basis = used.Amount, m
 		a.settle()
 	}
 }
 
 // exceeds reports whether the last measurement alone leaves too little for a request.
-func (a *account) exceeds(w *waiter) bool { return !within(a.used.plus(w.charge), a.ceiling(w.demand)) }
+func (a *account) exceeds(w *waiter) bool { return !within(a.used.Plus(w.charge), a.ceiling(w.demand)) }
 
 // settle admits the waiting requests in order. It rejects one only on an exact measurement that
 // began after it arrived, so every delete that its client has seen is counted.
@@ -157,13 +159,13 @@ func (a *account) settle() {
 }
 
 // end says that an admitted request has finished, so that later measurements include it.
-func (a *account) end(c Amount) {
+func (a *account) end(c history.Amount) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.ended = a.ended.plus(c)
+	a.ended = a.ended.Plus(c)
 }
 
-func (a *account) setQuota(quota Amount) {
+func (a *account) setQuota(quota history.Amount) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if quota != a.quota {

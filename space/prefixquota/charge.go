@@ -5,24 +5,20 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// Amount is a number of live keys, and the size of those keys and their values.
-type Amount struct{ Bytes, Keys int64 }
-
-func (a Amount) plus(b Amount) Amount  { return Amount{a.Bytes + b.Bytes, a.Keys + b.Keys} }
-func (a Amount) minus(b Amount) Amount { return Amount{a.Bytes - b.Bytes, a.Keys - b.Keys} }
-
 // charge is the most that a request can add to one quota. With no Keys, it only updates keys that
 // exist.
 type charge struct {
 	// quota is a position in the policy.
 	quota int
-	Amount
+	history.Amount
 	// key is set if the charge is for a single put.
 	key []byte
 }
@@ -44,7 +40,7 @@ func appendPut(dst []charge, p *placementpb.Policy, put *pb.PutRequest, guards [
 	if quota < 0 {
 		return dst
 	}
-	c := charge{quota, Amount{Bytes: int64(len(put.Key) + len(put.Value)), Keys: 1}, put.Key}
+	c := charge{quota, history.Amount{Bytes: int64(len(put.Key) + len(put.Value)), Keys: 1}, put.Key}
 	if put.IgnoreValue || put.IgnoreLease || slices.ContainsFunc(guards, func(g *pb.Compare) bool { return provesExistence(g, put.Key) }) {
 		c.Keys = 0
 	}
@@ -77,7 +73,7 @@ func provesExistence(c *pb.Compare, key []byte) bool {
 func appendTxn(dst []charge, p *placementpb.Policy, t *pb.TxnRequest) []charge {
 	from := len(dst)
 	dst = appendBranch(appendBranch(dst, p, t.GetSuccess(), t.GetCompare()), p, t.GetFailure(), nil)
-	return combine(dst, from, func(a, b Amount) Amount { return Amount{max(a.Bytes, b.Bytes), max(a.Keys, b.Keys)} })
+	return combine(dst, from, history.Amount.Max)
 }
 
 func appendBranch(dst []charge, p *placementpb.Policy, ops []*pb.RequestOp, guards []*pb.Compare) []charge {
@@ -89,11 +85,11 @@ func appendBranch(dst []charge, p *placementpb.Policy, ops []*pb.RequestOp, guar
 			dst = appendTxn(dst, p, nested)
 		}
 	}
-	return combine(dst, from, Amount.plus)
+	return combine(dst, from, history.Amount.Plus)
 }
 
 // combine sorts all[from:], and leaves one charge for each quota there.
-func combine(all []charge, from int, join func(a, b Amount) Amount) []charge {
+func combine(all []charge, from int, join func(a, b history.Amount) history.Amount) []charge {
 	slices.SortFunc(all[from:], func(a, b charge) int { return cmp.Compare(a.quota, b.quota) })
 	kept := all[:from]
 	for _, c := range all[from:] {

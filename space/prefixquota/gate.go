@@ -1,7 +1,7 @@
 // Package prefixquota enforces the quotas of prefixes. See DESIGN.md.
 //
 // A [Gate] admits puts on the server where they enter, against the last measurement of their
-// prefix. A [Meter] measures on the members that have the replicas.
+// prefix. Package history measures.
 package prefixquota
 
 import (
@@ -10,6 +10,9 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/mvcc"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/timing/doubling"
@@ -39,8 +42,13 @@ const (
 
 // Gate admits the puts of one server's clients. It is safe for concurrent use.
 type Gate struct {
-	cluster Cluster
-	table   atomic.Pointer[table]
+	meters *history.Cluster
+	read   func(*mvcc.Request, func(*mvcc.Result, error)) (cancel func())
+	// ofHistory says that the quotas are those of the tenants' history. Only Cut uses tenants, whose quotas it then has.
+	ofHistory bool
+	tenants   *placementpb.TenantSet
+
+	table atomic.Pointer[table]
 	// revision is that of the last cut.
 	revision atomic.Int64
 	group    atomic.Pointer[background.Group]
@@ -53,37 +61,48 @@ type table struct {
 	accounts []*account
 }
 
-// NewGate returns a gate without quotas.
-func NewGate(cluster Cluster) *Gate { return &Gate{cluster: cluster} }
+// NewGate returns the gate of the prefix quotas. read starts a linearizable read of one key.
+func NewGate(meters *history.Cluster, read func(*mvcc.Request, func(*mvcc.Result, error)) (cancel func())) *Gate {
+	return &Gate{meters: meters, read: read}
+}
 
-// Cut takes the cuts of the sequencer, one at a time.
+// HasQuotas reports whether there is any quota.
+func (g *Gate) HasQuotas() bool { return g.table.Load() != nil }
+
+// Cut takes the cuts of the sequencer, one at a time, after the copy of the auth state has.
 func (g *Gate) Cut(cut *placementpb.Cut) {
 	g.revision.Store(cut.Revision)
-	if !cut.First && cut.Policy == nil {
-		return
+	if g.ofHistory {
+		g.followTenants()
+	} else if cut.First || cut.Policy != nil {
+		g.setPolicy(cut.Policy)
 	}
+}
+
+// setPolicy replaces the quotas. Those that stay keep their accounts.
+func (g *Gate) setPolicy(policy *placementpb.Policy) {
 	var old table
 	if t := g.table.Load(); t != nil {
 		old = *t
 	}
 	var next *table
-	if len(cut.Policy.GetQuotas()) > 0 {
-		next = &table{policy: cut.Policy}
+	if len(policy.GetQuotas()) > 0 {
+		next = &table{policy: policy}
 	}
-	for _, q := range cut.Policy.GetQuotas() {
+	for _, q := range policy.GetQuotas() {
 		var a *account
 		if at, found := old.policy.FindQuota(q.Prefix); found {
 			a = old.accounts[at]
 		} else {
 			a = &account{prefix: q.Prefix}
 		}
-		a.setQuota(Amount{q.GetBytes(), q.GetKeys()})
+		a.setQuota(history.Amount{Bytes: q.GetBytes(), Keys: q.GetKeys()})
 		next.accounts = append(next.accounts, a)
 	}
 	g.table.Store(next)
 	for _, a := range old.accounts {
-		if _, found := cut.Policy.FindQuota(a.prefix); !found {
-			a.setQuota(Amount{})
+		if _, found := policy.FindQuota(a.prefix); !found {
+			a.setQuota(history.Amount{})
 		}
 	}
 	g.changed.Notify()
@@ -111,21 +130,22 @@ func (g *Gate) refresh(t *background.Task, a *account) {
 
 // measure measures accounts together. The result is nil for those that could not be measured, or
 // only estimated.
-func (g *Gate) measure(t *background.Task, accounts []*account, exact bool) []*Amount {
-	if g.cluster.Exceeded != nil {
-		return g.decide(t, accounts)
-	}
-	targets, begun := make([]target, len(accounts)), make([]measurement, len(accounts))
+func (g *Gate) measure(t *background.Task, accounts []*account, exact bool) (results []*history.Use) {
+	targets, begun := make([]history.Target, len(accounts)), make([]measurement, len(accounts))
 	for i, a := range accounts {
-		begun[i] = a.begin(exact)
-		targets[i] = target{prefix: a.prefix, exact: begun[i].exact, ranges: &a.ranges}
+		begun[i] = a.begin(exact || g.ofHistory)
+		targets[i] = history.Target{Prefix: a.prefix, Exact: begun[i].exact, Ranges: &a.ranges}
 	}
-	results := g.cluster.survey(t, targets)
+	if g.ofHistory {
+		results = g.meters.Exceeded(t, targets)
+	} else {
+		results = g.meters.Live(t, targets)
+	}
 	for i, used := range results {
-		if begun[i].estimated = targets[i].estimated; used != nil {
-			accounts[i].measured(begun[i], *used)
+		if used == nil {
+			continue
 		}
-		if targets[i].estimated {
+		if accounts[i].measured(begun[i], *used); used.Estimated {
 			results[i] = nil
 		}
 	}
@@ -165,7 +185,7 @@ func (g *Gate) Start(group *background.Group, reports func() bool) {
 // Status is a quota with its use.
 type Status struct {
 	Prefix      []byte
-	Quota, Used Amount
+	Quota, Used history.Amount
 	// Measured is false if Used is unknown.
 	Measured bool
 	// Rejected counts the requests that this server has rejected.
@@ -202,8 +222,8 @@ func (g *Gate) Measure(t *background.Task, prefix []byte) []Status {
 	accounts := g.overlapping(prefix)
 	all := statusOf(accounts)
 	for i, used := range g.measure(t, accounts, true) {
-		if all[i].Used, all[i].Measured = (Amount{}), used != nil; used != nil {
-			all[i].Used = *used
+		if all[i].Used, all[i].Measured = (history.Amount{}), used != nil; used != nil {
+			all[i].Used = used.Amount
 		}
 	}
 	return all

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/background"
@@ -32,7 +34,7 @@ func (g *Gate) Enter(req *mvcc.Request) *Ticket {
 	if len(charges) == 0 {
 		return nil
 	}
-	if g.cluster.Exceeded != nil {
+	if g.ofHistory {
 		t.clip(charges, req)
 	}
 	k := &Ticket{gate: g, table: t, charges: charges}
@@ -89,7 +91,7 @@ func (k *Ticket) Wait(t *background.Task, timeout time.Duration) error {
 // awaitOverwrite gives a put that does not fit as a new key a second chance, if its key exists.
 func (k *Ticket) awaitOverwrite(t *background.Task, left func() time.Duration, c charge) error {
 	old, err := background.Await(t, left(), func(done func(*mvcc.Result, error)) func() {
-		return k.gate.cluster.Read(&mvcc.Request{Range: &pb.RangeRequest{Key: c.key}, Permit: placementpb.Unchecked}, done)
+		return k.gate.read(&mvcc.Request{Range: &pb.RangeRequest{Key: c.key}, Permit: placementpb.Unchecked}, done)
 	})
 	switch {
 	case err != nil:
@@ -97,7 +99,7 @@ func (k *Ticket) awaitOverwrite(t *background.Task, left func() time.Duration, c
 	case len(old.Range.Kvs) == 0:
 		return ErrFull
 	}
-	return k.await(t, left(), demand{c.Amount, Amount{int64(len(c.key) + len(old.Range.Kvs[0].Value)), 1}})
+	return k.await(t, left(), demand{c.Amount, history.Amount{Bytes: int64(len(c.key) + len(old.Range.Kvs[0].Value)), Keys: 1}})
 }
 
 // await waits for the decision on the next charge.
@@ -113,7 +115,7 @@ func (k *Ticket) await(t *background.Task, timeout time.Duration, d demand) erro
 			a.mu.Lock()
 			defer a.mu.Unlock()
 			if a.waiting = slices.DeleteFunc(a.waiting, func(o *waiter) bool { return o == w }); took {
-				a.ended = a.ended.plus(d.charge)
+				a.ended = a.ended.Plus(d.charge)
 			}
 		}
 	})

@@ -105,7 +105,7 @@ internal/tenancy/bulkload                                                  !net 
 internal/tenancy/cutover proto/placementpb                                 !time !net !os !google.golang.org/grpc
 internal/tenancy/departure proto/placementpb                               !time !net !os !google.golang.org/grpc
 internal/tenancy/floors internal/storage/gc proto/placementpb proto/rangepb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-internal/tenancy/history mvcc proto/placementpb proto/rangepb              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/tenancy/history mvcc proto/adminpb proto/placementpb proto/rangepb              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/tenancy/hold  proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/tenancy/importmark                                                !time !net !os !google.golang.org/grpc
 internal/tenancy/leaseid                                                   !time !net !os !google.golang.org/grpc
@@ -173,7 +173,7 @@ placement              placement/... proto/rangepb proto/placementpb range/keys 
 
 # keeping a node within its storage space
 space/alarm            placement/retry proto/placementpb                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-space/prefixquota      internal/process/invariants mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+space/prefixquota      internal/tenancy/history mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/quota                                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/budget                                                               !time !net !os
 space/reclaim          internal/extension range/engine                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -194,7 +194,7 @@ proxy/tenant           proxy/internal/spill mvcc proto/placementpb         !time
 proxy/userlimit        proxy/userlimit/internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/internal/callstats proto/adminpb                                     !net !os
 proxy/traffic          proto/adminpb proxy/internal/callstats              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/inspect          internal/eventlog proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/inspect          internal/tenancy/history internal/eventlog proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/auth             internal/textfile proto/placementpb                                   !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/check            internal/storage/gc mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2

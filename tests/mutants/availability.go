@@ -87,7 +87,7 @@ var availabilityMutants = []mutant{
 	{
 		name: "quota-waits-for-lost-range", rule: "promise 1",
 		change: "A prefix with a quota takes no puts while one of its ranges cannot be measured.",
-		edits:  []edit{{"space/prefixquota/survey.go", "if c.reshaped(p) {", "if true {"}},
+		edits:  []edit{{"internal/tenancy/history/livesurvey.go", "if c.Reshaped(p) {", "if true {"}},
 	},
 	{
 		name: "snapshot-never-urgent", rule: "promise 2",

@@ -249,9 +249,11 @@ func (p *peer) Call(method string, in, out proto.Message, done func(error)) (can
 				x.answer(out, r, nil)
 			}))
 		case *placementpb.MeasureSpansRequest:
-			x.answer(out, core.Policy.Meter.Measure(context.Background(), m), nil)
+			resp, err := core.Policy.Meters.Meter.MeasureSpans(context.Background(), m)
+			x.answer(out, resp, err)
 		case *placementpb.MeasureHistoryRequest:
-			x.answer(out, core.Policy.History.Meter.Measure(context.Background(), m), nil)
+			resp, err := core.Policy.Meters.Meter.MeasureHistory(context.Background(), m)
+			x.answer(out, resp, err)
 		case *placementpb.LoadRequest:
 			x.answer(out, core.NodeLoad(), nil)
 		case *placementpb.OutagesRequest:

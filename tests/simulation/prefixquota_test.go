@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
@@ -28,11 +30,11 @@ const (
 // tenant is a prefix, and what its clients have seen.
 type tenant struct {
 	prefix string
-	quota  prefixquota.Amount
+	quota  metering.Amount
 	// fills says that its writers want more than the quota.
 	fills              bool
 	accepted, rejected int
-	peak               prefixquota.Amount
+	peak               metering.Amount
 }
 
 func (e *tenant) key(i int) []byte { return fmt.Appendf(nil, "%s%04d", e.prefix, i) }
@@ -89,7 +91,7 @@ func (y *tenancy) write(t *background.Task, n *simNode, e *tenant) {
 }
 
 // audit reads a tenant and checks the bound on the overshoot.
-func (y *tenancy) audit(t *background.Task, n *simNode, e *tenant) (held prefixquota.Amount, ok bool) {
+func (y *tenancy) audit(t *background.Task, n *simNode, e *tenant) (held metering.Amount, ok bool) {
 	res, err := y.do(t, n, &mvcc.Request{Range: &pb.RangeRequest{Key: []byte(e.prefix), RangeEnd: adminpb.EntryEnd([]byte(e.prefix), false)}})
 	if err != nil {
 		return held, false
@@ -97,7 +99,7 @@ func (y *tenancy) audit(t *background.Task, n *simNode, e *tenant) (held prefixq
 	for _, kv := range res.Range.Kvs {
 		held.Bytes, held.Keys = held.Bytes+int64(len(kv.Key)+len(kv.Value)), held.Keys+1
 	}
-	e.peak = prefixquota.Amount{Bytes: max(e.peak.Bytes, held.Bytes), Keys: max(e.peak.Keys, held.Keys)}
+	e.peak = metering.Amount{Bytes: max(e.peak.Bytes, held.Bytes), Keys: max(e.peak.Keys, held.Keys)}
 	exceeds := func(n, quota int64) bool {
 		return quota > 0 && n > quota+int64(len(y.servers))*(quota/prefixquota.Share)
 	}
@@ -144,14 +146,14 @@ func newTenancy(t *testing.T, seed uint64) *tenancy {
 	c.mover.left = 0
 	must(t, c.until("the start", 20*time.Second, func() bool { return c.mover.doing == "" && c.proxies[0].proxy.ready }))
 	y := &tenancy{calm: c, servers: slices.Concat(c.nodes, c.proxies), writing: map[*simNode]int{}, tenants: []*tenant{
-		{prefix: "bytes/", quota: prefixquota.Amount{Bytes: 8 << 10}, fills: true},
+		{prefix: "bytes/", quota: metering.Amount{Bytes: 8 << 10}, fills: true},
 		{prefix: "free/"},
-		{prefix: "keys/", quota: prefixquota.Amount{Keys: 64}, fills: true},
-		{prefix: "roomy/", quota: prefixquota.Amount{Bytes: 256 << 10, Keys: 2 * tenantKeys}},
+		{prefix: "keys/", quota: metering.Amount{Keys: 64}, fills: true},
+		{prefix: "roomy/", quota: metering.Amount{Bytes: 256 << 10, Keys: 2 * tenantKeys}},
 	}}
 	quotas := 0
 	for _, e := range y.tenants {
-		if e.quota != (prefixquota.Amount{}) {
+		if e.quota != (metering.Amount{}) {
 			quotas++
 			quota := &placementpb.PrefixQuota{Prefix: []byte(e.prefix), Bytes: proto.Int64(e.quota.Bytes), Keys: proto.Int64(e.quota.Keys)}
 			c.mover.run(&placementpb.PlacementRequest{

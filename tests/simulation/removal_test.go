@@ -4,15 +4,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/background"
+
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // compact raises the floor of a tenant.
 func (e estate) compact(name string, revision int64) {
 	done := false
-	e.home().core.Policy.History.Raise(placementpb.Unchecked, []*placementpb.Floor{{Tenant: e.tenant(name).Id, Revision: revision}}, func(err error) {
+	home := e.home()
+	home.tasks.group.Go(func(t *background.Task) {
+		e.failedIf(home.core.Policy.Meters.Raise(t, placementpb.Unchecked, []*placementpb.Floor{{Tenant: home.core.Auth.View().Tenants().ByName(name).Id, Revision: revision}}))
 		done = true
-		e.failedIf(err)
 	})
 	e.until(e.t, time.Minute, "a compaction", func() bool { return done })
 }

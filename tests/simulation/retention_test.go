@@ -223,7 +223,7 @@ func (e estate) admit(n *simNode, key string) (revision int64, err error) {
 	req, done := &mvcc.Request{Put: &pb.PutRequest{Key: []byte(key), Value: make([]byte, 1<<10)}, Permit: placementpb.Unchecked}, false
 	n.tasks.group.Go(func(t *background.Task) {
 		defer func() { done = true }()
-		if ticket := n.front().Policy.History.Gate.Enter(req); ticket != nil {
+		if ticket := n.front().Policy.HistoryGate.Enter(req); ticket != nil {
 			defer ticket.Done(false)
 			if err = ticket.Wait(t, tenantTimeout); err != nil {
 				return

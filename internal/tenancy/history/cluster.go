@@ -1,14 +1,13 @@
 package history
 
 import (
-	"context"
 	"errors"
-	"time"
+
+	"github.com/hawser-kv/hawser/internal/survey"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 const (
@@ -21,27 +20,21 @@ const (
 // ErrNoAnswer means that the sequencer has not confirmed the ranges and floors in time.
 var ErrNoAnswer = errors.New("history: the sequencer does not answer")
 
-// Cluster is a server's way to the history of all tenants. Its fields are required. A nil tenant
+// Cluster is a server's way to the meters of all members. Its fields are required. A nil tenant
 // stands for the keys outside all tenants. It is safe for concurrent use.
 type Cluster struct {
-	ClusterID, NodeID uint64
-	// Tenants, Floors and Ranges are as the server knows them. Ranges returns those that overlap a span.
+	survey.Cluster
+	// Meter is this node's. A standalone proxy has no replica, and never asks its own.
+	Meter *Meter
+	// Tenants and Floors are as the server knows them.
 	Tenants func() *placementpb.TenantSet
 	Floors  func() placementpb.Floors
-	Ranges  func(rangepb.Span) []*rangepb.RangeDescriptor
 	// Holds returns those that keep history below a floor.
 	Holds func() []*placementpb.Hold
-	// Query asks the sequencer for the last revision of each range (R5).
-	Query func([]*placementpb.RangeEpoch, func(*placementpb.QueryAnswer, error)) (cancel func())
-	// Call asks another member's Meter, and calls done exactly once.
-	Call func(node uint64, in *placementpb.MeasureHistoryRequest, out *placementpb.MeasureHistoryResponse, timeout time.Duration, done func(error)) (cancel func())
-	// Local asks this node's Meter. It is not called on a standalone proxy.
-	Local func(context.Context, *placementpb.MeasureHistoryRequest) *placementpb.MeasureHistoryResponse
-	// Silent reports whether a member is known not to answer.
-	Silent func(node uint64) bool
-	// Raise asks the sequencer to raise floors, and Timeout bounds the wait. mvcc.ErrCompacted means that none rose.
-	Raise   func(permit uint64, floors []*placementpb.Floor, done func(error)) (cancel func())
-	Timeout time.Duration
+	// ReadOnly reports whether this cluster follows another, which enforces the history quotas.
+	ReadOnly func() bool
+	// Raise asks the sequencer to raise floors. mvcc.ErrCompacted means that none rose.
+	Raise func(t *background.Task, permit uint64, floors []*placementpb.Floor) error
 }
 
 // Cutoff asks for a tenant's last change at or below a revision. If the tenant has changed since,
@@ -98,7 +91,7 @@ func whole(tenants []*placementpb.Tenant) []Cutoff {
 
 // Compact raises those of the floors that can rise.
 func (c *Cluster) Compact(t *background.Task, permit uint64, floors []*placementpb.Floor) error {
-	err := background.AwaitErr(t, c.Timeout, func(done func(error)) func() { return c.Raise(permit, floors, done) })
+	err := c.Raise(t, permit, floors)
 	if errors.Is(err, mvcc.ErrCompacted) {
 		return nil
 	}

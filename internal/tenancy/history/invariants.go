@@ -1,7 +1,13 @@
 package history
 
 import (
+	"context"
+	"math"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
 	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -9,16 +15,27 @@ import (
 // verifiedVersions is how many versions the checks of one request read.
 const verifiedVersions = 8192
 
-// NoteCounted tells the invariants build that the buckets have a range's events up to a revision.
-// That comes a moment after the replica has resolved it.
-func (m *Meter) NoteCounted(rangeID uint64, revision int64) { m.counted.Store(rangeID, revision) }
+// verifyLive compares a result with the keys that have not changed since the revision that it covers.
+func (m *Meter) verifyLive(ctx context.Context, s *placementpb.QuotaSpan, used Amount) error {
+	replacements, live := m.Replacements(), Amount{}
+	err := m.readAt(ctx, math.MaxInt64, func(view mvcc.View) error {
+		return view.Scan(s.Start, spanOf(s).End, mvcc.ScanOptions{}, func(kv *mvccpb.KeyValue) (bool, error) {
+			if kv.ModRevision <= s.Resolve {
+				live = live.Plus(Amount{int64(len(kv.Key) + len(kv.Value)), 1})
+			}
+			return live.Keys < verifiedVersions, nil
+		})
+	})
+	if err == nil && live.Max(used) != used && m.Replacements() == replacements && m.ready(s) {
+		invariants.Failf("%v holds %v, above its measurement of %v", spanOf(s), live, used)
+	}
+	return err
+}
 
 // verifyBuckets compares what lets a measurement skip a bucket with the bucket's versions. Bytes are
 // not compared, because the estimate for a value changes when it moves to a blob file.
-func (x *reading) verifyBuckets(span rangepb.Span, s *placementpb.HistorySpan, replacements int64) {
-	noted, _ := x.meter.counted.Load(s.RangeId)
-	counted, _ := noted.(int64)
-	upTo := min(counted, s.Resolve)
+func (x *reading) verifyBuckets(span rangepb.Span, s *placementpb.HistorySpan) {
+	upTo, replacements := s.Resolve, x.meter.Replacements()
 	if upTo <= s.Floor {
 		return
 	}
@@ -38,7 +55,7 @@ func (x *reading) verifyBuckets(span rangepb.Span, s *placementpb.HistorySpan, r
 			}
 		})
 		x.verified += int64(plain.rows)
-		if err != nil || x.meter.Replacements() != replacements {
+		if err != nil || x.meter.Replacements() != replacements || !x.meter.ready(s) {
 			return
 		}
 		if b.Latest < max(changed, freed) || b.Garbage == 0 && freed > 0 {

@@ -1,31 +1,30 @@
-// Package history measures the history of each tenant, finds its last change, and enforces history
-// quotas (R15). See DESIGN.md.
+// Package history measures what lies under prefixes: live data for their quotas, the history and the last change
+// of each tenant (R15), and usage for operators. See DESIGN.md.
 //
-// A [Meter] reads the replicas of one member. A [Cluster] asks the meters, and a [Gate] admits puts.
+// A [Meter] reads the replicas of one member, and a [Cluster] asks the meters.
 // Nothing here is stored, and every revision that it reports comes from a version row.
 package history
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"slices"
+	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/process/invariants"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
-
-// rowsPerRequest is the number of versions after which a request begins no further span, or estimates.
-const rowsPerRequest = 512 << 10
 
 // Buckets divides a node's keys into parts of a few MiB, whose totals follow the applied events.
 type Buckets interface {
 	// In returns the parts that make up a span, in key order.
 	In(rangepb.Span) []Bucket
+	// Measure answers entries from the keys in spans, which ascend.
+	Measure(ctx context.Context, view mvcc.View, spans []rangepb.Span, entries []*adminpb.MeasureEntry) (*adminpb.MeasureResponse, error)
 }
 
 // Bucket is one such part. Without a Memo, only its Span is known.
@@ -37,47 +36,43 @@ type Bucket struct {
 	Bytes, Versions int64
 	// Garbage is at least the number of versions that are not live, and Largest the size of any.
 	Garbage, Largest int64
+	// MostBytes is at least the size of its live keys and values, or negative if that is unknown.
+	MostBytes int64
+	Written   Written
 }
 
-// Memo keeps the last scan of a bucket. The zero value has none.
-type Memo struct{ last atomic.Pointer[sizes] }
-
-// sizes is the result of a scan. It is immutable.
-type sizes struct {
-	span                   rangepb.Span
-	latest, floor          int64
-	live, history, unfreed int64
-	steps                  []step
+// Memo keeps the last scans of a bucket. The zero value has none.
+type Memo struct {
+	versions atomic.Pointer[sizes]
+	live     atomic.Pointer[liveScan]
 }
 
-// remembered returns the last scan, if its history is still that above a floor. Its unfreed bytes may
-// have been removed since.
-func (b *Bucket) remembered(floor int64) *sizes {
-	if b.Memo == nil {
-		return nil
-	}
-	s := b.Memo.last.Load()
-	if s == nil || s.latest != b.Latest || s.floor != floor || !bytes.Equal(s.span.Start, b.Span.Start) || !bytes.Equal(s.span.End, b.Span.End) {
-		return nil
-	}
-	return s
-}
-
-// Meter measures the history in a node's replicas. Its fields are required. It is safe for concurrent use.
+// Meter measures a node's replicas. Its fields are required. It is safe for concurrent use.
 type Meter struct {
-	Buckets Buckets
+	placementpb.UnsafeMeterServer
+	placementpb.UnsafeHistoryMeterServer
+
+	ClusterID uint64
+	Buckets   Buckets
+	// View opens the keyspace at a revision.
+	View func(revision int64) (*mvcc.StateView, error)
 	// Scan visits the versions of [start, end). superseded is the revision of the key's next change, or 0.
 	Scan func(start, end []byte, visit func(revision, superseded, bytes int64, tombstone bool)) error
-	// Ready reports whether the replicas can be read for all of a span, and have resolved what it asks for.
-	Ready func(*placementpb.HistorySpan) bool
+	// Resolved returns the resolved revision of a replica, if it has reached an epoch and all of a span can be read.
+	Resolved func(rangeID, epoch uint64, span rangepb.Span) (revision int64, ok bool)
 	// Replacements changes whenever a snapshot or a removal begins to replace a replica's data.
 	Replacements func() int64
 
 	// reading is held for reading during a scan, and guards stopped.
 	reading sync.RWMutex
 	stopped bool
-	// counted is kept only in the invariants build.
-	counted sync.Map
+	// counted has, for each range, the revision up to which the buckets have its events.
+	counted struct {
+		sync.Mutex
+		upTo map[uint64]int64
+	}
+	// installing has the ids of the ranges whose buckets a snapshot may have outdated.
+	installing sync.Map
 }
 
 // Start starts a task after whose end the data is not read any more.
@@ -90,159 +85,89 @@ func (m *Meter) Start(g *background.Group) {
 	})
 }
 
-// Measure answers a request. It may read the disk, and waits for nothing else.
-func (m *Meter) Measure(ctx context.Context, r *placementpb.MeasureHistoryRequest) *placementpb.MeasureHistoryResponse {
-	resp, x := &placementpb.MeasureHistoryResponse{}, reading{meter: m, ctx: ctx, method: r.Method}
-	for _, s := range r.Spans {
-		resp.Spans = append(resp.Spans, x.answer(s))
-	}
-	return resp
+// Counted says that the buckets have a range's events up to a revision. That comes a moment after the
+// replica has resolved it.
+func (m *Meter) Counted(rangeID uint64, revision int64) {
+	m.counted.Lock()
+	defer m.counted.Unlock()
+	m.countedLocked(rangeID, revision)
 }
 
-// reading is the work on one request.
-type reading struct {
-	meter  *Meter
-	ctx    context.Context
-	method placementpb.MeasureHistoryRequest_Method
-	rows   int
-	// verified counts the versions that the invariants build has read beyond those.
-	verified int64
+func (m *Meter) countedLocked(rangeID uint64, revision int64) {
+	if m.counted.upTo == nil {
+		m.counted.upTo = map[uint64]int64{}
+	}
+	m.counted.upTo[rangeID] = revision
 }
 
-func (x *reading) answer(s *placementpb.HistorySpan) *placementpb.SpanHistory {
-	if x.rows >= rowsPerRequest && x.method != estimate {
-		return &placementpb.SpanHistory{Deferred: true}
-	}
-	span, answer := rangepb.Span{Start: s.Start}, &placementpb.SpanHistory{}
-	if len(s.End) > 0 {
-		span.End = s.End
-	}
-	replacements := x.meter.Replacements()
-	if span.IsEmpty() || x.method < lastChange || x.method > estimate || !x.meter.Ready(s) {
-		return &placementpb.SpanHistory{Refused: true}
-	}
-	if invariants.Enabled {
-		x.verifyBuckets(span, s, replacements)
-	}
-	var err error
-	if buckets := x.meter.Buckets.In(span); x.method == lastChange {
-		answer.LastChange, err = x.lastChange(buckets, s)
-	} else {
-		err = x.measure(buckets, s.Floor, answer)
-	}
-	if err != nil || x.meter.Replacements() != replacements {
-		return &placementpb.SpanHistory{Refused: true}
-	}
-	return answer
+// Installing refuses a range from the beginning of a snapshot's installation until the buckets know of it.
+func (m *Meter) Installing(rangeID uint64) (done func()) {
+	m.installing.Store(rangeID, true)
+	return func() { m.installing.Delete(rangeID) }
 }
 
-// lastChange reads the buckets that can have a later change than it has found, and returns 0 for none
-// above the floor. Those that have changed since the cut-off come last, because there may be many.
-func (x *reading) lastChange(buckets []Bucket, s *placementpb.HistorySpan) (int64, error) {
-	busy := func(b Bucket) bool { return b.Latest > s.Cutoff }
-	rank := func(b Bucket) int64 {
-		if busy(b) {
-			return -1
-		}
-		return b.Latest
-	}
-	slices.SortStableFunc(buckets, func(a, b Bucket) int { return cmp.Compare(rank(b), rank(a)) })
-	last, enough := s.Floor, max(s.Enough, s.Floor)
-	for _, b := range buckets {
-		if b.Memo != nil && (b.Latest <= last || busy(b) && last > enough) {
-			continue
-		}
-		if err := x.scan(b.Span, func(revision, superseded, _ int64, _ bool) {
-			for _, change := range [...]int64{revision, superseded} {
-				if change <= s.Cutoff {
-					last = max(last, change)
-				}
-			}
-		}); err != nil {
-			return 0, err
-		}
-	}
-	if last == s.Floor {
-		return 0, nil
-	}
-	return last, nil
+// piece is the keys of one range that a request asks about.
+type piece interface {
+	GetRangeId() uint64
+	GetEpoch() uint64
+	GetResolve() int64
+	GetStart() []byte
+	GetEnd() []byte
 }
 
-// measure adds up the sizes of buckets, and reads only those that the method needs.
-func (x *reading) measure(buckets []Bucket, floor int64, sum *placementpb.SpanHistory) error {
-	var steps []step
-	for _, b := range buckets {
-		known, s := b.Memo != nil, b.remembered(floor)
-		switch {
-		case known && b.Garbage == 0:
-			s = &sizes{live: b.Bytes}
-		case x.method != estimate && known && b.Latest <= floor:
-			continue
-		case s != nil && (x.method != estimate || s.unfreed == 0):
-		case x.method == bound && known:
-			s = &sizes{history: min(b.Bytes, b.Garbage*b.Largest)}
-		case x.method == estimate && known && x.rows >= rowsPerRequest:
-			s = b.guess(floor)
-		default:
-			var err error
-			if s, err = x.read(b, floor); err != nil {
-				return err
-			}
-		}
-		sum.LiveBytes, sum.HistoryBytes, sum.UnfreedBytes = sum.LiveBytes+s.live, sum.HistoryBytes+s.history, sum.UnfreedBytes+s.unfreed
-		if x.method == exact {
-			steps = append(steps, s.steps...)
-		}
+func spanOf(p piece) rangepb.Span {
+	if len(p.GetEnd()) == 0 {
+		return rangepb.Span{Start: p.GetStart()}
 	}
-	for _, s := range condense(steps) {
-		sum.Steps = append(sum.Steps, &placementpb.HistoryStep{Revision: s.revision, Bytes: s.bytes})
-	}
-	return nil
+	return rangepb.Span{Start: p.GetStart(), End: p.GetEnd()}
 }
 
-// guess takes all versions of a bucket to have one size.
-func (b *Bucket) guess(floor int64) *sizes {
-	old := int64(float64(b.Bytes) * min(float64(b.Garbage)/float64(max(b.Versions, 1)), 1))
-	if b.Latest <= floor {
-		return &sizes{live: b.Bytes - old, unfreed: old}
+// ready reports whether the replicas and the buckets have what a piece asks for.
+func (m *Meter) ready(p piece) bool {
+	resolved, ok := m.Resolved(p.GetRangeId(), p.GetEpoch(), spanOf(p))
+	if _, installing := m.installing.Load(p.GetRangeId()); !ok || installing || spanOf(p).IsEmpty() {
+		return false
 	}
-	return &sizes{live: b.Bytes - old, history: old}
+	m.counted.Lock()
+	defer m.counted.Unlock()
+	counted, known := m.counted.upTo[p.GetRangeId()]
+	if !known { // It has applied nothing since the start.
+		counted = resolved
+		m.countedLocked(p.GetRangeId(), resolved)
+	}
+	return min(resolved, counted) >= p.GetResolve()
 }
 
-// read scans a bucket, and remembers the result.
-func (x *reading) read(b Bucket, floor int64) (*sizes, error) {
-	s := &sizes{span: b.Span, latest: b.Latest, floor: floor}
-	err := x.scan(b.Span, func(revision, superseded, bytes int64, tombstone bool) {
-		freedAt := superseded
-		if tombstone {
-			freedAt = revision
-		}
-		switch {
-		case freedAt == 0:
-			s.live += bytes
-		case freedAt > floor:
-			s.history += bytes
-			if s.steps = append(s.steps, step{freedAt, bytes}); len(s.steps) == maxLooseSteps {
-				s.steps = condense(s.steps)
-			}
-		case !tombstone || revision < floor: // a tombstone at the floor stays, for a watch from there
-			s.unfreed += bytes
-		}
-	})
-	if s.steps = slices.Clone(condense(s.steps)); err == nil && b.Memo != nil {
-		b.Memo.last.Store(s)
-	}
-	return s, err
+// measure runs f if the meter is ready for a piece, and reports whether its result holds.
+func (m *Meter) measure(p piece, f func(rangepb.Span) error) bool {
+	replacements := m.Replacements()
+	return m.ready(p) && f(spanOf(p)) == nil && m.Replacements() == replacements
 }
 
-func (x *reading) scan(span rangepb.Span, visit func(revision, superseded, bytes int64, tombstone bool)) error {
-	x.meter.reading.RLock()
-	defer x.meter.reading.RUnlock()
-	if x.meter.stopped || x.ctx.Err() != nil {
+// read runs a scan, unless the meter or the request has ended.
+func (m *Meter) read(ctx context.Context, scan func() error) error {
+	m.reading.RLock()
+	defer m.reading.RUnlock()
+	if m.stopped || ctx.Err() != nil {
 		return context.Canceled
 	}
-	return x.meter.Scan(span.Start, span.End, func(revision, superseded, bytes int64, tombstone bool) {
-		x.rows++
-		visit(revision, superseded, bytes, tombstone)
+	return scan()
+}
+
+// readAt is read with a view at a revision.
+func (m *Meter) readAt(ctx context.Context, revision int64, scan func(mvcc.View) error) error {
+	return m.read(ctx, func() error {
+		view, err := m.View(revision)
+		if err != nil {
+			return err
+		}
+		return errors.Join(scan(view), view.Close())
 	})
+}
+
+func (m *Meter) checkCluster(id uint64) error {
+	if id != m.ClusterID {
+		return fmt.Errorf("this node belongs to cluster %x, not %x", m.ClusterID, id)
+	}
+	return nil
 }

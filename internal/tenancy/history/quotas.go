@@ -2,34 +2,35 @@ package history
 
 import (
 	"bytes"
+	"math"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// Exceeded decides which of the tenants with these prefixes are refused; nil is no decision. It compacts those that have
-// chosen that, to half of their quota. readOnly says that another cluster enforces the quotas.
-func (c *Cluster) Exceeded(t *background.Task, prefixes [][]byte, readOnly bool) []*bool {
-	verdicts := make([]*bool, len(prefixes))
+// Exceeded decides which of the tenants with these prefixes are refused. Such a tenant uses more than any
+// quota, and the others nothing; nil is no decision. It compacts those that have chosen that, to half of their quota.
+func (c *Cluster) Exceeded(t *background.Task, targets []Target) []*Use {
+	verdicts := make([]*Use, len(targets))
 	var suspects []*placementpb.Tenant
 	position := map[*placementpb.Tenant]int{}
-	all := c.Tenants()
-	for i, prefix := range prefixes {
-		verdicts[i] = new(false)
-		if from := all.Overlapping(prefix, nil); !readOnly && len(from) > 0 && bytes.Equal(from[0].Prefix, prefix) && from[0].History.GetBytes() > 0 {
+	all, readOnly := c.Tenants(), c.ReadOnly()
+	for i, target := range targets {
+		verdicts[i] = &Use{}
+		if from := all.Overlapping(target.Prefix, nil); !readOnly && len(from) > 0 && bytes.Equal(from[0].Prefix, target.Prefix) && from[0].History.GetBytes() > 0 {
 			suspects, position[from[0]] = append(suspects, from[0]), i
 		}
 	}
-	decide := func(tenants []*placementpb.Tenant, verdict *bool) {
+	postpone := func(tenants []*placementpb.Tenant) {
 		for _, tenant := range tenants {
-			verdicts[position[tenant]] = verdict
+			verdicts[position[tenant]] = nil
 		}
 	}
 	var results []result
 	for _, method := range [...]placementpb.MeasureHistoryRequest_Method{bound, exact} {
 		measured, err := c.survey(t, method, whole(suspects))
 		if err != nil {
-			decide(suspects, nil)
+			postpone(suspects)
 			return verdicts
 		}
 		above := suspects[:0]
@@ -45,14 +46,14 @@ func (c *Cluster) Exceeded(t *background.Task, prefixes [][]byte, readOnly bool)
 	var floors []*placementpb.Floor
 	for i, tenant := range suspects {
 		if tenant.History.GetRefuse() {
-			verdicts[position[tenant]] = new(true)
+			verdicts[position[tenant]].Bytes = math.MaxInt64 / 2
 		} else {
 			compacted = append(compacted, tenant)
 			floors = append(floors, &placementpb.Floor{Tenant: tenant.Id, Revision: leaving(results[i].steps, tenant.History.GetBytes()/2)})
 		}
 	}
 	if len(floors) > 0 && c.Compact(t, placementpb.Unchecked, floors) != nil {
-		decide(compacted, nil)
+		postpone(compacted)
 	}
 	return verdicts
 }

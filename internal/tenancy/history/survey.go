@@ -3,7 +3,6 @@ package history
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -59,36 +58,30 @@ func (c *Cluster) survey(t *background.Task, method placementpb.MeasureHistoryRe
 	for _, p := range parts {
 		open[p.Subject]++
 	}
-	rounds := survey.Rounds[[]*placementpb.SpanHistory]{
-		Ask: func(t *background.Task, node uint64, parts []*survey.Part) ([]*placementpb.SpanHistory, error) {
-			r := &placementpb.MeasureHistoryRequest{ClusterId: c.ClusterID, Method: method}
-			for _, p := range parts {
-				r.Spans = append(r.Spans, question(p, subjects[p.Subject], floors[p.Subject]))
-			}
-			return c.ask(t, node, r, callTimeout/haste)
-		},
-		Take: func(answers []*placementpb.SpanHistory, i int, p *survey.Part) survey.Verdict {
-			switch {
-			case answers[i].Deferred:
-				return survey.Deferred
-			case answers[i].Refused && stale:
-				return survey.Next
-			case answers[i].Refused:
-				return survey.Behind
-			case !stale:
-				open[p.Subject]--
-			}
-			results[p.Subject].add(answers[i])
-			return survey.Done
-		},
-	}
-	behind, err := rounds.Run(t, parts)
-	if err == nil {
-		stale = true
-		for _, p := range behind {
-			p.AcceptStale()
+	rounds := survey.EachPart(func(t *background.Task, node uint64, parts []*survey.Part) ([]*placementpb.SpanHistory, error) {
+		r := &placementpb.MeasureHistoryRequest{ClusterId: c.ClusterID, Method: method}
+		for _, p := range parts {
+			r.Spans = append(r.Spans, question(p, subjects[p.Subject], floors[p.Subject]))
 		}
-		_, err = rounds.Run(t, behind)
+		resp, err := survey.Ask(t, &c.Cluster, node, placementpb.HistoryMeter_MeasureHistory_FullMethodName, c.Meter.MeasureHistory, r, &placementpb.MeasureHistoryResponse{}, callTimeout/haste)
+		return resp.GetSpans(), err
+	}, func(answer *placementpb.SpanHistory, p *survey.Part) survey.Verdict {
+		switch {
+		case answer.Deferred:
+			return survey.Deferred
+		case answer.Refused && stale:
+			return survey.Next
+		case answer.Refused:
+			return survey.Behind
+		case !stale:
+			open[p.Subject]--
+		}
+		results[p.Subject].add(answer)
+		return survey.Done
+	})
+	behind, err := rounds.Run(t, parts)
+	if stale = true; err == nil {
+		_, err = rounds.RunStale(t, behind)
 	}
 	for i := range results {
 		results[i].Incomplete = results[i].Incomplete || open[i] > 0
@@ -105,16 +98,14 @@ func question(p *survey.Part, cutoff Cutoff, floor int64) *placementpb.HistorySp
 
 // plan divides the subjects among their ranges, and returns the floor of each. With an error, the parts ask for whatever
 // a replica has.
-func (c *Cluster) plan(t *background.Task, subjects []Cutoff, timeout time.Duration) (_ []*survey.Part, subjectFloors []int64, _ error) {
-	plan := survey.Plan{NodeID: c.NodeID, Silent: c.Silent}
-	for i, s := range subjects {
-		for _, span := range spansOf(s.Tenant, c.Tenants()) {
-			plan.Add(i, span, c.Ranges(span))
-		}
+func (c *Cluster) plan(t *background.Task, subjects []Cutoff, timeout time.Duration) (_ []*survey.Part, subjectFloors []int64, err error) {
+	var spans [][]rangepb.Span
+	for _, s := range subjects {
+		spans = append(spans, spansOf(s.Tenant, c.Tenants()))
 	}
-	answer, err := background.Await(t, timeout, func(done func(*placementpb.QueryAnswer, error)) func() { return c.Query(plan.Epochs, done) })
-	if err != nil || !plan.Confirm(answer) {
-		answer, err = nil, ErrNoAnswer
+	plan, answer := c.Plan(t, timeout, spans...)
+	if answer == nil {
+		err = ErrNoAnswer
 	}
 	floors := c.Floors() // after the answer, which follows the cuts of all acknowledged compactions
 	for _, s := range subjects {
@@ -138,21 +129,4 @@ func spansOf(tenant *placementpb.Tenant, all *placementpb.TenantSet) (spans []ra
 		}
 	}
 	return append(spans, rangepb.Span{Start: start})
-}
-
-// ask returns one member's answers to a request.
-func (c *Cluster) ask(t *background.Task, node uint64, r *placementpb.MeasureHistoryRequest, timeout time.Duration) (_ []*placementpb.SpanHistory, err error) {
-	resp := &placementpb.MeasureHistoryResponse{}
-	if node == c.NodeID {
-		resp = c.Local(t.Context(), r)
-	} else {
-		err = background.AwaitErr(t, background.Forever, func(done func(error)) func() { return c.Call(node, r, resp, timeout, done) })
-	}
-	if err != nil {
-		return nil, err
-	}
-	if len(resp.Spans) != len(r.Spans) {
-		return nil, fmt.Errorf("malformed answer from node %x", node)
-	}
-	return resp.Spans, nil
 }

@@ -31,7 +31,8 @@ type rolling struct {
 	load      *load
 }
 
-func startRolling(t *testing.T, binary string, members int, flags ...string) *rolling {
+// startQuiet is startRolling without the ranges and the load.
+func startQuiet(t *testing.T, binary string, members int, flags ...string) *rolling {
 	dir := testcluster.Dir(t)
 	r := &rolling{t: t, link: filepath.Join(dir, "hawser")}
 	r.install(binary)
@@ -40,6 +41,11 @@ func startRolling(t *testing.T, binary string, members int, flags ...string) *ro
 		r.endpoints = append(r.endpoints, m.ClientURL())
 	}
 	enableAuth(t, connect(t, "", "", r.endpoints[0]))
+	return r
+}
+
+func startRolling(t *testing.T, binary string, members int, flags ...string) *rolling {
+	r := startQuiet(t, binary, members, flags...)
 	r.expect(0, "", "range", "split", "/app/data/1", "/app/data/2", "/app/data/3")
 	r.load = startLoad(t, r.endpoints)
 	r.load.progress()

@@ -1,33 +1,32 @@
 package prefixquota
 
 import (
-	"math"
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// This file has the gate whose Cluster has Exceeded. An account then holds nothing, or too much.
+// NewHistoryGate returns the gate of the tenants' history quotas. Its measurements are verdicts, so an account
+// holds nothing or too much. It thus admits one share, or one request, between two verdicts.
+func NewHistoryGate(meters *history.Cluster) *Gate { return &Gate{meters: meters, ofHistory: true} }
 
-// decide is measure for such a gate.
-func (g *Gate) decide(t *background.Task, accounts []*account) []*Amount {
-	prefixes, begun := make([][]byte, len(accounts)), make([]measurement, len(accounts))
-	for i, a := range accounts {
-		prefixes[i], begun[i] = a.prefix, a.begin(true)
+// followTenants takes the history quotas of the tenants, if those have changed.
+func (g *Gate) followTenants() {
+	tenants := g.meters.Tenants()
+	if tenants == g.tenants {
+		return
 	}
-	results := make([]*Amount, len(accounts))
-	for i, exceeded := range g.cluster.Exceeded(t, prefixes) {
-		if exceeded == nil {
-			continue
+	g.tenants = tenants
+	policy := &placementpb.Policy{}
+	for _, t := range tenants.All() {
+		if t.History.GetBytes() > 0 {
+			policy.Quotas = append(policy.Quotas, &placementpb.PrefixQuota{Prefix: t.Prefix, Bytes: t.History.Bytes})
 		}
-		if results[i] = new(Amount); *exceeded {
-			results[i].Bytes = math.MaxInt64 / 2
-		}
-		accounts[i].measured(begun[i], *results[i])
 	}
-	return results
+	g.setPolicy(policy)
 }
 
 // keptValueBytes is the assumed size of the value that a put with ignore_value stores again. It is etcd's

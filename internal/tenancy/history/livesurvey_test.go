@@ -1,8 +1,9 @@
-package prefixquota
+package history
 
 import (
-	"context"
 	"testing"
+
+	"github.com/hawser-kv/hawser/internal/survey"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -13,7 +14,7 @@ import (
 func TestRangeThatIsMergedDuringASurveyIsNotEstimated(t *testing.T) {
 	for _, merges := range []bool{false, true} {
 		id := uint64(2)
-		c := Cluster{
+		c := Cluster{Cluster: survey.Cluster{
 			NodeID: 1,
 			Ranges: func(rangepb.Span) []*rangepb.RangeDescriptor {
 				return []*rangepb.RangeDescriptor{{RangeId: id, Epoch: 1, Replicas: []*rangepb.Replica{{NodeId: 1}}}}
@@ -22,16 +23,16 @@ func TestRangeThatIsMergedDuringASurveyIsNotEstimated(t *testing.T) {
 				done(&placementpb.QueryAnswer{Revision: 5, Marks: []int64{5}}, nil)
 				return func() {}
 			},
-			Local: func(context.Context, *placementpb.MeasureSpansRequest) *placementpb.MeasureSpansResponse {
-				if merges {
-					id = 1
-				}
-				return &placementpb.MeasureSpansResponse{Spans: []*placementpb.SpanUsage{{Refused: true}}}
-			},
-		}
-		var results []*Amount
+		}}
+		c.Meter = &Meter{Replacements: func() int64 { return 0 }, Resolved: func(uint64, uint64, rangepb.Span) (int64, bool) {
+			if merges {
+				id = 1
+			}
+			return 0, false
+		}}
+		var results []*Use
 		background.Run(t.Context(), func(task *background.Task) {
-			results = c.survey(task, []target{{prefix: []byte("a/"), ranges: &rangeHistory{}}})
+			results = c.Live(task, []Target{{Prefix: []byte("a/"), Ranges: &RangeRecords{}}})
 		})
 		if estimated := results[0] != nil; estimated == merges {
 			t.Errorf("merged %t: estimated %t", merges, estimated)

@@ -1,10 +1,10 @@
-package prefixquota
+package history
 
 import "sync"
 
-// rangeHistory remembers the measurements of one prefix by range, so that a lost range does not
+// RangeRecords remembers the measurements of one prefix by range, so that a lost range does not
 // block the puts to the rest of the prefix. It is safe for concurrent use.
-type rangeHistory struct {
+type RangeRecords struct {
 	mu     sync.Mutex
 	ranges map[uint64]rangeRecord
 }
@@ -15,13 +15,13 @@ type rangeRecord struct {
 	lost bool
 }
 
-func (h *rangeHistory) get(rangeID uint64) rangeRecord {
+func (h *RangeRecords) get(rangeID uint64) rangeRecord {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.ranges[rangeID]
 }
 
-func (h *rangeHistory) set(rangeID uint64, r rangeRecord) {
+func (h *RangeRecords) set(rangeID uint64, r rangeRecord) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.ranges == nil {
@@ -30,14 +30,10 @@ func (h *rangeHistory) set(rangeID uint64, r rangeRecord) {
 	h.ranges[rangeID] = r
 }
 
-func (h *rangeHistory) measured(rangeID uint64, used Amount) { h.set(rangeID, rangeRecord{last: used}) }
-
 // estimate marks a range as lost. It returns the larger of its last measurement and what its
 // replicas have, which are behind.
-func (h *rangeHistory) estimate(rangeID uint64, stale Amount) Amount {
+func (h *RangeRecords) estimate(rangeID uint64, stale Amount) Amount {
 	last := h.get(rangeID).last
 	h.set(rangeID, rangeRecord{last: last, lost: true})
-	return larger(last, stale)
+	return last.Max(stale)
 }
-
-func larger(a, b Amount) Amount { return Amount{max(a.Bytes, b.Bytes), max(a.Keys, b.Keys)} }

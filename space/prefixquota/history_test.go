@@ -3,9 +3,10 @@ package prefixquota
 import (
 	"testing"
 
+	"github.com/hawser-kv/hawser/internal/tenancy/history"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -16,10 +17,11 @@ func TestPutsThatKeepTheirValueCannotOutrunADecision(t *testing.T) {
 	inner := &pb.TxnRequest{Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}}}
 	outer := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: inner}}}}
 	for name, req := range map[string]*mvcc.Request{"put": {Put: put}, "nested transaction": {Txn: outer}} {
-		g := NewGate(Cluster{Exceeded: func(*background.Task, [][]byte) []*bool { return []*bool{new(false)} }})
+		g := NewHistoryGate(nil)
 		quota := &placementpb.PrefixQuota{Prefix: []byte("a/"), Bytes: new(int64(64 << 20))}
-		g.Cut(&placementpb.Cut{Policy: &placementpb.Policy{Quotas: []*placementpb.PrefixQuota{quota}}})
-		g.decide(nil, g.table.Load().accounts)
+		g.setPolicy(&placementpb.Policy{Quotas: []*placementpb.PrefixQuota{quota}})
+		a := g.table.Load().accounts[0]
+		a.measured(a.begin(true), history.Use{})
 		admitted := 0
 		for admitted < 100 && g.Enter(req).Admitted() {
 			admitted++

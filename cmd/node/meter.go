@@ -1,0 +1,72 @@
+package node
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/survey"
+	metering "github.com/hawser-kv/hawser/internal/tenancy/history"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// newMeters returns a server's way to the meters of all members.
+func newMeters(f *Frontend) *metering.Cluster {
+	return &metering.Cluster{
+		Cluster: survey.Cluster{
+			ClusterID: f.ClusterID, NodeID: f.NodeID,
+			Ranges: func(span rangepb.Span) (ranges []*rangepb.RangeDescriptor) {
+				if directory := f.Router.Directory(); directory != nil {
+					for _, piece := range directory.Pieces([]mvcc.Access{{Start: span.Start, End: span.End}}) {
+						ranges = append(ranges, directory.ByID(piece.RangeID))
+					}
+				}
+				return ranges
+			},
+			Query: func(ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
+				return f.Client.Query(placementpb.Unchecked, ranges, done)
+			},
+			Call: func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) func() {
+				return f.Keyspace.Ranges.Call(node, method, in, out, timeout, done)
+			},
+			Silent: func(node uint64) bool { return f.Keyspace.Ranges.Silent(node) },
+		},
+		Tenants: f.tenants, Floors: f.Floors.All,
+		ReadOnly: func() bool { return f.Follow.State().ReadOnly() },
+		Holds: func() []*placementpb.Hold {
+			floor := f.highestFloor()
+			return slices.DeleteFunc(slices.Clone(f.Holds.List()), func(h *placementpb.Hold) bool { return h.Revision >= floor })
+		},
+		Raise: func(t *background.Task, permit uint64, floors []*placementpb.Floor) error {
+			request := &placementpb.CompactRequest{Permit: permit, Retention: &placementpb.RaiseFloors{Floors: floors}}
+			res, err := background.Await(t, f.cfg.Router.RequestTimeout, func(done func(*placementpb.CompactResult, error)) func() {
+				return f.Router.StartCompactTenants(request, done)
+			})
+			if err == nil {
+				_, err = f.Router.CompactOutcome(0, res)
+			}
+			return err
+		},
+	}
+}
+
+func (f *Frontend) tenants() *placementpb.TenantSet { return f.Auth.View().Tenants() }
+
+// newMeter returns the meter of a node's replicas.
+func newMeter(c *Core) *metering.Meter {
+	return &metering.Meter{
+		ClusterID: c.ClusterID, Buckets: c.Statistics.Monitor, View: c.MVCC.View, Scan: c.MVCC.Sizes.Scan,
+		Replacements: func() int64 { return c.Ranges.Readers.Replacements() },
+		// After a split, the span may take two replicas.
+		Resolved: func(rangeID, epoch uint64, span rangepb.Span) (int64, bool) {
+			readers := c.Ranges.Readers
+			d := readers.Descriptor(rangeID)
+			resolved, _ := readers.Resolved(rangeID)
+			return resolved, d != nil && d.Epoch >= epoch && !c.Ranges.Damaged.Has(rangeID) && readers.Have([]rangepb.Span{span})
+		},
+	}
+}
