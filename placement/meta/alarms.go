@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -35,12 +36,6 @@ func (s Alarms) find(a Alarm) (at int, found bool) {
 	})
 }
 
-// Has reports that the alarm is raised.
-func (s Alarms) Has(a Alarm) bool {
-	_, found := s.find(a)
-	return found
-}
-
 // NoSpace reports whether NOSPACE is raised for some member.
 func (s Alarms) NoSpace() bool {
 	return slices.ContainsFunc(s, func(a Alarm) bool { return a.Kind == placementpb.AlarmKind_ALARM_KIND_NOSPACE })
@@ -67,56 +62,30 @@ func (s Alarms) List() *placementpb.AlarmList {
 	return l
 }
 
-// alarms is the part with the alarms (R9).
-type alarms struct{ raised Alarms }
-
 // Alarms returns those that are raised.
-func (s *State) Alarms() Alarms { return s.alarms.raised }
+func (s *State) Alarms() Alarms { return s.alarms }
 
-func (s *alarms) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error) {
-	c, ok := cmd.Command.(*placementpb.MetaCommand_Alarm)
-	if !ok {
-		return false, nil
-	}
-	a := AlarmOf(c.Alarm.GetAlarm())
+func (s *State) changeAlarm(e *entry, c *placementpb.AlarmChange) error {
+	a := AlarmOf(c.GetAlarm())
 	if a.Kind == 0 {
-		return true, e.invalid("an alarm without a kind")
+		return e.invalid("an alarm without a kind")
 	}
-	next, ok := s.raised.Change(a, c.Alarm.Disarm)
+	next, ok := s.alarms.Change(a, c.Disarm)
 	if !ok || len(next) > MaxAlarms {
-		return true, e.invalid("alarm %s of member %x, disarm=%t, with %d raised", a.Kind, a.Member, c.Alarm.Disarm, len(s.raised))
+		return e.invalid("alarm %s of member %x, disarm=%t, with %d raised", a.Kind, a.Member, c.Disarm, len(s.alarms))
 	}
-	s.raised = next
-	if c.Alarm.Disarm {
-		e.drop(a.row())
+	s.alarms = next
+	if key := rowKey(alarmRow, uint64(uint32(a.Kind)), a.Member); c.Disarm {
+		e.drop(key)
 	} else {
-		e.set(a.row(), a.message())
+		e.set(key, a.message())
 	}
-	return true, nil
+	return nil
 }
 
-func (a Alarm) row() []byte { return rowKey(alarmRow, uint64(uint32(a.Kind)), a.Member) }
-
-func (s *alarms) rows() []rowKind {
-	return []rowKind{{alarmRow, 2, func(r *row) error {
-		m := &placementpb.Alarm{}
-		if err := r.decode(m); err != nil {
-			return err
-		}
-		a := AlarmOf(m)
-		if uint64(uint32(a.Kind)) != r.ids[0] || a.Member != r.ids[1] || a.Kind == 0 {
-			return r.corrupt("alarm %d of member %x", m.Kind, m.MemberId)
-		}
-		if next, ok := s.raised.Change(a, false); ok { // rows of another key are other alarms
-			s.raised = next
-		}
-		return nil
-	}}}
-}
-
-func (s *alarms) check() error {
-	if len(s.raised) > MaxAlarms {
-		return corruptState("%d alarms", len(s.raised))
+func (s *State) loadAlarm(m *placementpb.Alarm) error {
+	if s.alarms, _ = s.alarms.Change(AlarmOf(m), false); m.Kind == 0 || len(s.alarms) > MaxAlarms {
+		return fmt.Errorf("alarm %d of member %x, among %d", m.Kind, m.MemberId, len(s.alarms))
 	}
 	return nil
 }

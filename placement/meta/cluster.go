@@ -13,8 +13,10 @@ const FirstRevision int64 = 1
 // etcd (etcd/X6).
 const NeverCompacted int64 = -1
 
-// Header is what is one for the cluster. All of it is one row. Its bound and
-// compacted revision are the cluster's to change, the rest is the directory's.
+// Header is what is one for the cluster. All of it is one row.
+//
+// Always FirstRevision <= Bound and Compacted <= Bound; Compacted never falls,
+// and Bound only to the last revision handed out (R2).
 type Header struct {
 	// ClusterID is 0 until the Bootstrap command is applied.
 	ClusterID uint64
@@ -37,62 +39,52 @@ func (e *entry) setHeader(h *Header) {
 	})
 }
 
-// cluster is the part that moves the bound and the compacted revision.
-//
-// Always FirstRevision <= Bound and Compacted <= Bound; Compacted never falls,
-// and Bound only to the last revision handed out (R2).
-type cluster struct{ header *Header }
-
-func (c cluster) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error) {
-	h := c.header
-	switch m := cmd.Command.(type) {
-	case *placementpb.MetaCommand_RaiseBound:
-		if m.RaiseBound.Bound <= h.Bound {
-			return true, e.invalid("raise of bound %d to %d", h.Bound, m.RaiseBound.Bound)
-		}
-		h.Bound = m.RaiseBound.Bound
-
-	case *placementpb.MetaCommand_HandOver:
-		if m.HandOver.Last > h.Bound || m.HandOver.Last < FirstRevision {
-			return true, e.invalid("hand-over at %d over the bound %d", m.HandOver.Last, h.Bound)
-		}
-		h.Bound = m.HandOver.Last
-
-	case *placementpb.MetaCommand_Compact:
-		if m.Compact.Revision <= h.Compacted || m.Compact.Revision > h.Bound {
-			return true, e.invalid("compaction at %d: compacted %d, bound %d", m.Compact.Revision, h.Compacted, h.Bound)
-		}
-		h.Compacted = m.Compact.Revision
-		h.BumpPending = false
-
-	default:
-		return false, nil
+// bootstrap is the first command of a cluster.
+func (s *State) bootstrap(e *entry, b *placementpb.Bootstrap) error {
+	if wrong := checkNodes(b.Nodes); wrong != "" {
+		return e.invalid("bootstrap with %s", wrong)
 	}
+	if err := s.directory.bootstrap(e, b); err != nil {
+		return err
+	}
+	s.nodes = b.Nodes
+	for _, n := range b.Nodes {
+		e.setNode(n)
+	}
+	return nil
+}
+
+func (h *Header) raiseBound(e *entry, c *placementpb.RaiseBound) error {
+	if c.Bound <= h.Bound {
+		return e.invalid("raise of bound %d to %d", h.Bound, c.Bound)
+	}
+	h.Bound = c.Bound
 	e.setHeader(h)
-	return true, nil
+	return nil
 }
 
-func (c cluster) rows() []rowKind {
-	return []rowKind{{headerRow, 0, func(r *row) error {
-		m := &placementpb.MetaHeader{}
-		if err := r.decode(m); err != nil {
-			return err
-		}
-		if m.Format > formatVersion {
-			return &durable.NewerFormatError{What: "meta header", Format: m.Format, Known: formatVersion}
-		}
-		*c.header = Header{ClusterID: m.ClusterId, Bound: m.Bound, Compacted: m.Compacted, NextRangeID: m.NextRangeId, BumpPending: m.BumpPending}
-		return nil
-	}}}
+func (h *Header) handOver(e *entry, c *placementpb.HandOver) error {
+	if c.Last > h.Bound || c.Last < FirstRevision {
+		return e.invalid("hand-over at %d over the bound %d", c.Last, h.Bound)
+	}
+	h.Bound = c.Last
+	e.setHeader(h)
+	return nil
 }
 
-func (c cluster) check() error {
-	h := c.header
-	if h.ClusterID == 0 {
-		return corruptState("rows without a header")
+func (h *Header) compact(e *entry, c *placementpb.Compact) error {
+	if c.Revision <= h.Compacted || c.Revision > h.Bound {
+		return e.invalid("compaction at %d: compacted %d, bound %d", c.Revision, h.Compacted, h.Bound)
 	}
-	if h.Bound < FirstRevision || h.Compacted > h.Bound {
-		return corruptState("bound %d, compacted %d", h.Bound, h.Compacted)
+	h.Compacted, h.BumpPending = c.Revision, false
+	e.setHeader(h)
+	return nil
+}
+
+func (h *Header) loadHeader(m *placementpb.MetaHeader) error {
+	if m.Format > formatVersion {
+		return &durable.NewerFormatError{What: "meta header", Format: m.Format, Known: formatVersion}
 	}
+	*h = Header{ClusterID: m.ClusterId, Bound: m.Bound, Compacted: m.Compacted, NextRangeID: m.NextRangeId, BumpPending: m.BumpPending}
 	return nil
 }

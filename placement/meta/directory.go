@@ -2,6 +2,7 @@ package meta
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
@@ -23,8 +24,6 @@ type directory struct {
 	former map[uint64]*Range
 	// leases end with transactions, which also say where they are used.
 	leases *leases
-	// nodes are those of a new cluster, until they register.
-	nodes *nodes
 }
 
 // Range is one range in the meta state.
@@ -82,32 +81,7 @@ func (d *directory) sorted() []*Range {
 	return all
 }
 
-func (d *directory) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error) {
-	switch c := cmd.Command.(type) {
-	case *placementpb.MetaCommand_Bootstrap:
-		return true, d.bootstrap(e, c.Bootstrap)
-	case *placementpb.MetaCommand_Activate:
-		return true, d.activate(e, c.Activate)
-	case *placementpb.MetaCommand_Deactivate:
-		return true, d.deactivate(e, c.Deactivate)
-	case *placementpb.MetaCommand_Transaction:
-		return true, d.transaction(e, c.Transaction)
-	case *placementpb.MetaCommand_Split:
-		return true, d.split(e, c.Split)
-	case *placementpb.MetaCommand_Merge:
-		return true, d.merge(e, c.Merge)
-	case *placementpb.MetaCommand_PinBoundary:
-		return true, d.pinBoundary(e, c.PinBoundary)
-	case *placementpb.MetaCommand_Reported:
-		return true, d.reported(e, c.Reported)
-	case *placementpb.MetaCommand_ChangeReplicas:
-		return true, d.changeReplicas(e, c.ChangeReplicas)
-	}
-	return false, nil
-}
-
-// bootstrap is the first command of a cluster. It is the directory's because most of
-// what may not fit is in the ranges; other parts begin empty, but for the nodes.
+// bootstrap takes the id and the ranges of a new cluster.
 func (d *directory) bootstrap(e *entry, b *placementpb.Bootstrap) error {
 	if d.header.ClusterID != 0 {
 		return e.invalid("bootstrap of cluster %x, which is %x", b.ClusterId, d.header.ClusterID)
@@ -117,9 +91,6 @@ func (d *directory) bootstrap(e *entry, b *placementpb.Bootstrap) error {
 	}
 	if err := checkTiling(b.Ranges); err != nil {
 		return e.invalid("%v", err)
-	}
-	if wrong := checkNodes(b.Nodes); wrong != "" {
-		return e.invalid("bootstrap with %s", wrong)
 	}
 	ranges := make(map[uint64]*Range, len(b.Ranges))
 	next := uint64(1)
@@ -135,7 +106,6 @@ func (d *directory) bootstrap(e *entry, b *placementpb.Bootstrap) error {
 	for _, desc := range b.Ranges {
 		e.setRange(ranges[desc.RangeId])
 	}
-	d.nodes.bootstrap(e, b.Nodes)
 	return nil
 }
 
@@ -299,44 +269,10 @@ func (e *entry) setDecided(d *placementpb.Decided) {
 	e.set(rowKey(decidedRow, d.RangeId, d.MetaIndex), d)
 }
 
-// rows are loaded decided entries first: 'd' sorts before 'r'. So does 'e'.
-func (d *directory) rows() []rowKind {
-	return []rowKind{{decidedRow, 2, d.loadDecided}, {formerEndRow, 2, d.loadFormerEnd}, {formerRangeRow, 1, d.loadFormerRange}, {rangeRow, 1, d.loadRange}}
-}
-
-func (d *directory) loadFormerEnd(r *row) error {
-	m := &placementpb.MetaFormerEnd{}
-	if err := r.decode(m); err != nil {
-		return err
-	}
-	if m.RangeId != r.ids[0] || m.Epoch != r.ids[1] {
-		return r.corrupt("former end of r%d epoch %d", m.RangeId, m.Epoch)
-	}
-	of := d.loading(m.RangeId)
-	of.Ends = append(of.Ends, FormerEnd{m.Epoch, m.End})
-	return nil
-}
-
-func (d *directory) loadDecided(r *row) error {
-	m := &placementpb.Decided{}
-	if err := r.decode(m); err != nil {
-		return err
-	}
-	if m.RangeId != r.ids[0] || m.MetaIndex != r.ids[1] {
-		return r.corrupt("decided entry %d of r%d", m.MetaIndex, m.RangeId)
-	}
-	of := d.loading(m.RangeId)
-	of.Decided = append(of.Decided, m)
-	return nil
-}
-
-func (d *directory) loadRange(r *row) error {
-	m := &placementpb.MetaRange{}
-	if err := r.decode(m); err != nil {
-		return err
-	}
-	if m.Desc == nil || m.Desc.RangeId != r.ids[0] {
-		return r.corrupt("descriptor of r%d", m.Desc.GetRangeId())
+// loadRange runs after the range's decided entries and former ends are loaded.
+func (d *directory) loadRange(m *placementpb.MetaRange) error {
+	if m.Desc == nil {
+		return errors.New("a range without a descriptor")
 	}
 	of := d.loading(m.Desc.RangeId)
 	of.Desc, of.Active, of.Mark, of.Intent, of.StartPinned = m.Desc, m.Active, m.Mark, m.Intent, m.StartPinned

@@ -8,18 +8,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// followRow holds the FollowState. It is absent until the cluster first follows or is fenced.
-const followRow byte = 'i'
-
-// following is the part with the follow state. Its command also changes the other parts, so that a
-// revision, its data and its leases commit together (R14).
-type following struct {
-	record *placementpb.FollowState
-	state  *State
-}
-
 // Follow returns the follow state, or nil. The result is immutable.
-func (s *State) Follow() *placementpb.FollowState { return s.following.record }
+func (s *State) Follow() *placementpb.FollowState { return s.follow }
 
 // PolicyForUsers returns the policy without the limits of users that do not exist. It returns p if
 // there are none.
@@ -31,29 +21,26 @@ func PolicyForUsers(p *placementpb.Policy, users *auth.State) *placementpb.Polic
 	return &placementpb.Policy{Quotas: p.Quotas, Limits: slices.DeleteFunc(slices.Clone(p.Limits), gone)}
 }
 
-func (f *following) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error) {
-	c, s := cmd.GetFollow(), f.state
-	if c == nil {
-		return false, nil
-	}
-	if err := f.checkCommand(e, c); err != nil {
-		return true, err
+// applyFollow changes several parts of the state, so that a revision, its data and its leases commit together (R14).
+func (s *State) applyFollow(e *entry, c *placementpb.FollowCommand) error {
+	if err := s.checkFollow(e, c); err != nil {
+		return err
 	}
 	if c.Auth != nil {
 		users, err := auth.FromSnapshot(c.Auth)
 		if err != nil {
-			return true, e.invalid("ingest of authentication: %v", err)
+			return e.invalid("ingest of authentication: %v", err)
 		}
-		f.replaceAuth(e, users)
+		s.replaceAuth(e, users)
 		for _, left := range c.FormerFloors {
-			s.floors.authChanged(e, tenantfloors.Removal(left))
+			s.dropFloor(e, tenantfloors.Removal(left))
 		}
 	}
 	if c.State != nil {
-		if !f.record.ReadOnly() && c.State.ReadOnly() {
-			f.forgetCheckpoints(e)
+		if !s.follow.ReadOnly() && c.State.ReadOnly() {
+			s.leases.forgetCheckpoints(e)
 		}
-		f.record = c.State
+		s.follow = c.State
 		e.set(rowKey(followRow), c.State)
 	}
 	if c.Revision != 0 {
@@ -72,27 +59,26 @@ func (f *following) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, er
 	}
 	if c.Transaction != nil {
 		if err := s.directory.transaction(e, c.Transaction); err != nil {
-			return true, err
+			return err
 		}
 	}
 	for _, id := range c.DropLeases {
 		s.leases.revoke(e, id)
 	}
-	return true, nil
+	return nil
 }
 
-// checkCommand finds what would keep a part of the command from being applied.
-func (f *following) checkCommand(e *entry, c *placementpb.FollowCommand) error {
-	s := f.state
+// checkFollow finds what would keep a part of the command from being applied.
+func (s *State) checkFollow(e *entry, c *placementpb.FollowCommand) error {
 	ingests := c.Transaction != nil || len(c.Leases)+len(c.DropLeases) > 0 || c.Auth != nil
 	bound := s.Bound
 	if c.Revision != 0 {
 		bound = c.Revision
 	}
 	switch {
-	case ingests && !f.record.Ingests():
-		return e.invalid("ingest in mode %s", f.record.GetMode())
-	case bound < max(FirstRevision, s.Compacted) || bound < s.Bound && f.record.ReadOnly():
+	case ingests && !s.follow.Ingests():
+		return e.invalid("ingest in mode %s", s.follow.GetMode())
+	case bound < max(FirstRevision, s.Compacted) || bound < s.Bound && s.follow.ReadOnly():
 		return e.invalid("follow at revision %d: compacted %d, bound %d", bound, s.Compacted, s.Bound)
 	case c.Compact != 0 && (c.Compact <= s.Compacted || c.Compact > bound):
 		return e.invalid("compaction at %d: compacted %d, bound %d", c.Compact, s.Compacted, bound)
@@ -121,8 +107,8 @@ func (f *following) checkCommand(e *entry, c *placementpb.FollowCommand) error {
 }
 
 // forgetCheckpoints gives all leases their whole TTL. No checkpoint is made while read-only.
-func (f *following) forgetCheckpoints(e *entry) {
-	all := f.state.leases.all
+func (ls *leases) forgetCheckpoints(e *entry) {
+	all := ls.all
 	var noted []int64
 	// In any order: sorted below.
 	for id, l := range all {
@@ -136,37 +122,3 @@ func (f *following) forgetCheckpoints(e *entry) {
 		e.setLease(id, all[id])
 	}
 }
-
-func (f *following) replaceAuth(e *entry, users *auth.State) {
-	s := f.state
-	old := s.Auth().Snapshot()
-	for _, t := range old.Tenants {
-		e.drop(rowKey(tenantRow, t.Id))
-	}
-	for _, u := range old.Users {
-		e.drop(rowKey(userRow, u.Id))
-	}
-	for _, r := range old.Roles {
-		e.drop(rowKey(roleRow, r.Id))
-	}
-	for _, p := range old.Permissions {
-		e.drop(rowKey(permissionRow, p.RoleId, p.Id))
-	}
-	e.setAuth(users.Snapshot())
-	s.authentication.state = users
-	for _, l := range s.policy.current.Limits {
-		if users.User(l.User) == nil {
-			e.drop(namedRow(limitRow, []byte(l.User)))
-		}
-	}
-	s.policy.current = PolicyForUsers(s.policy.current, users)
-}
-
-func (f *following) rows() []rowKind {
-	return []rowKind{{followRow, 0, func(r *row) error {
-		f.record = &placementpb.FollowState{}
-		return r.decode(f.record)
-	}}}
-}
-
-func (f *following) check() error { return nil }

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -64,13 +65,13 @@ func FuzzRow(f *testing.F) {
 		// A right checksum: what is behind it is attacked.
 		v := append([]byte{formatVersion}, message...)
 		v = sealedRows.Seal(v, 0, key)
-		s := New()
+		l := loader{New(), auth.NewLoader()}
 		var corrupt *CorruptError
 		var newer *durable.NewerFormatError
-		if err := s.loadRow(prefix, key, v); err != nil && !errors.As(err, &corrupt) && !errors.As(err, &newer) {
+		if err := l.take(row{key, v}); err != nil && !errors.As(err, &corrupt) && !errors.As(err, &newer) {
 			t.Fatal(err)
 		}
-		if err := s.check(); err != nil && !errors.As(err, &corrupt) {
+		if err := l.finish(); err != nil && !errors.As(err, &corrupt) {
 			t.Fatal(err)
 		}
 	})

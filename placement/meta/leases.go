@@ -2,6 +2,7 @@ package meta
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -63,18 +64,6 @@ func (l *Lease) on(rangeID uint64) (place int, found bool) {
 	return place, place >= 0
 }
 
-func (ls *leases) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error) {
-	switch c := cmd.Command.(type) {
-	case *placementpb.MetaCommand_GrantLeases:
-		return true, ls.grant(e, c.GrantLeases)
-	case *placementpb.MetaCommand_RecordLeases:
-		return true, ls.record(e, c.RecordLeases.Pairs)
-	case *placementpb.MetaCommand_CheckpointLeases:
-		return true, ls.checkpoint(e, c.CheckpointLeases)
-	}
-	return false, nil
-}
-
 func (ls *leases) grant(e *entry, g *placementpb.GrantLeases) error {
 	for i, l := range g.Leases {
 		same := func(o *placementpb.MetaLease) bool { return o.Lease == l.Lease }
@@ -103,13 +92,13 @@ func (ls *leases) checkpoint(e *entry, c *placementpb.CheckpointLeases) error {
 	return nil
 }
 
-func (ls *leases) record(e *entry, pairs []*placementpb.MetaLeasePair) error {
-	for _, p := range pairs {
+func (ls *leases) record(e *entry, c *placementpb.RecordLeases) error {
+	for _, p := range c.Pairs {
 		if err := ls.checkPair(e, p); err != nil {
 			return err
 		}
 	}
-	for _, p := range pairs {
+	for _, p := range c.Pairs {
 		ls.add(e, p)
 	}
 	return nil
@@ -161,31 +150,19 @@ func (e *entry) setLease(id int64, l *Lease) {
 	e.set(rowKey(leaseRow, uint64(id)), &placementpb.MetaLease{Lease: id, Ttl: l.TTL, Remaining: l.Remaining, Owner: l.Owner, Tenant: l.Tenant})
 }
 
-// rows: leases are loaded before their pairs, for 'l' sorts before 'n'.
-func (ls *leases) rows() []rowKind {
-	return []rowKind{{leaseRow, 1, ls.loadLease}, {leasePairRow, 2, ls.loadPair}}
-}
-
-func (ls *leases) loadLease(r *row) error {
-	m := &placementpb.MetaLease{}
-	if err := r.decode(m); err != nil {
-		return err
-	}
-	if m.Lease != int64(r.ids[0]) || m.Lease == 0 || m.Ttl <= 0 || m.Remaining < 0 || m.Remaining > m.Ttl {
-		return r.corrupt("lease %x with %d s of %d", uint64(m.Lease), m.Remaining, m.Ttl)
+func (ls *leases) loadLease(m *placementpb.MetaLease) error {
+	if m.Lease == 0 || m.Ttl <= 0 || m.Remaining < 0 || m.Remaining > m.Ttl {
+		return fmt.Errorf("lease %x with %d s of %d", uint64(m.Lease), m.Remaining, m.Ttl)
 	}
 	ls.all[m.Lease] = &Lease{TTL: m.Ttl, Remaining: m.Remaining, Owner: m.Owner, Tenant: m.Tenant}
 	return nil
 }
 
-func (ls *leases) loadPair(r *row) error {
-	m := &placementpb.MetaLeasePair{}
-	if err := r.decode(m); err != nil {
-		return err
-	}
+// loadPair runs after the leases are loaded.
+func (ls *leases) loadPair(m *placementpb.MetaLeasePair) error {
 	l := ls.all[m.Lease]
-	if m.Lease != int64(r.ids[0]) || m.RangeId != r.ids[1] || l == nil {
-		return r.corrupt("lease %x on r%d", uint64(m.Lease), m.RangeId)
+	if l == nil {
+		return fmt.Errorf("lease %x on r%d", uint64(m.Lease), m.RangeId)
 	}
 	l.Pairs = append(l.Pairs, LeasePair{m.RangeId, m.Epoch})
 	ls.pairs[m.RangeId]++

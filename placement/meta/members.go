@@ -8,39 +8,24 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// membershipRow holds the MembershipHeader. A cluster whose members never changed has none,
-// unless it was restored with settings.
-const membershipRow byte = 'c'
-
-// members is the part that adds, changes and removes members. Their rows belong to nodes.
-//
-// Generations follow each other without a gap, a removed id never returns, and no two
-// members ever have the same meta replica id.
-type members struct {
-	nodes  *nodes
-	header *placementpb.MembershipHeader
-}
-
 // Members returns the members with their generation. The result is immutable.
 func (s *State) Members() *placementpb.NodeList {
-	return &placementpb.NodeList{Nodes: s.nodes.all, Header: s.members.header}
+	return &placementpb.NodeList{Nodes: s.nodes, Header: s.membership}
 }
 
-func (m *members) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error) {
-	c, ok := cmd.Command.(*placementpb.MetaCommand_ChangeMembers)
-	if !ok {
-		return false, nil
-	}
-	before, next := &placementpb.NodeList{Nodes: m.nodes.all, Header: m.header}, c.ChangeMembers
+// changeMembers adds, changes and removes members. Generations follow each other without a gap, a removed id never
+// returns, and no two members ever have the same meta replica id.
+func (s *State) changeMembers(e *entry, next *placementpb.NodeList) error {
+	before := s.Members()
 	if wrong := CheckMembers(next); wrong != "" {
-		return true, e.invalid("members with %s", wrong)
+		return e.invalid("members with %s", wrong)
 	}
 	if next.Generation() != before.Generation()+1 {
-		return true, e.invalid("members of generation %d after %d", next.Generation(), before.Generation())
+		return e.invalid("members of generation %d after %d", next.Generation(), before.Generation())
 	}
 	for _, n := range before.Nodes {
 		if !next.Removed(n.NodeId) && next.MetaReplica(n.NodeId) != before.MetaReplica(n.NodeId) {
-			return true, e.invalid("member %x loses its meta replica id", n.NodeId)
+			return e.invalid("member %x loses its meta replica id", n.NodeId)
 		}
 	}
 	for _, n := range before.Nodes {
@@ -53,9 +38,9 @@ func (m *members) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err 
 			e.setNode(n)
 		}
 	}
-	m.nodes.all, m.header = next.Nodes, next.Header
+	s.nodes, s.membership = next.Nodes, next.Header
 	e.set(rowKey(membershipRow), next.Header)
-	return true, nil
+	return nil
 }
 
 // CheckMembers says what is wrong with members that have changed at least once, or returns
@@ -80,18 +65,13 @@ func CheckMembers(l *placementpb.NodeList) string {
 	return ""
 }
 
-func (m *members) rows() []rowKind {
-	return []rowKind{{membershipRow, 0, func(r *row) error {
-		m.header = &placementpb.MembershipHeader{}
-		return r.decode(m.header)
-	}}}
-}
-
-func (m *members) check() error {
-	if m.header == nil || proto.Equal(m.header, &placementpb.MembershipHeader{Settings: m.header.Settings}) && m.header.Settings != nil {
-		return nil
+// checkMembers verifies the loaded members. Before their first change, only a restore with settings gives them a header.
+func (s *State) checkMembers() error {
+	wrong := checkNodes(s.nodes)
+	if h := s.membership; h != nil && (h.Settings == nil || !proto.Equal(h, &placementpb.MembershipHeader{Settings: h.Settings})) {
+		wrong = CheckMembers(s.Members())
 	}
-	if wrong := CheckMembers(&placementpb.NodeList{Nodes: m.nodes.all, Header: m.header}); wrong != "" {
+	if wrong != "" {
 		return corruptState("members with %s", wrong)
 	}
 	return nil

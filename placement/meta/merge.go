@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -10,12 +11,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// formerRangeRow holds the last descriptor of a range that was merged away, for as long as a
-// lease pair names it. A merge therefore rewrites no pairs.
-const formerRangeRow byte = 'f'
-
-// FormerRanges returns the ranges that were merged away and that lease pairs still name, by id.
-// Only Desc and Ends are set. The caller must not modify them.
+// FormerRanges returns the ranges that were merged away and that lease pairs still name, by id. They are kept
+// so that a merge rewrites no pairs. Only Desc and Ends are set. The caller must not modify them.
 func (s *State) FormerRanges() []*Range {
 	var all []*Range
 	for _, id := range slices.Sorted(maps.Keys(s.directory.former)) {
@@ -76,14 +73,10 @@ func dropEnds(e *entry, r *Range) {
 }
 
 // loadFormerRange runs after the range's former ends are loaded.
-func (d *directory) loadFormerRange(r *row) error {
-	desc := &rangepb.RangeDescriptor{}
-	if err := r.decode(desc); err != nil {
-		return err
-	}
+func (d *directory) loadFormerRange(desc *rangepb.RangeDescriptor) error {
 	of := d.loading(desc.RangeId)
-	if desc.RangeId != r.ids[0] || len(of.Decided) > 0 {
-		return r.corrupt("former range r%d with %d decided entries", desc.RangeId, len(of.Decided))
+	if len(of.Decided) > 0 {
+		return fmt.Errorf("former range r%d with %d decided entries", desc.RangeId, len(of.Decided))
 	}
 	delete(d.ranges, desc.RangeId)
 	of.Desc, d.former[desc.RangeId] = desc, of

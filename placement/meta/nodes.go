@@ -41,9 +41,6 @@ func (s Nodes) With(n *placementpb.Node) Nodes {
 	return slices.Insert(slices.Clone(s), at, n)
 }
 
-// List returns the nodes as a message.
-func (s Nodes) List() *placementpb.NodeList { return &placementpb.NodeList{Nodes: s} }
-
 // Register returns the nodes after one of them has said what it is, and what is on
 // record of it then: its peer URLs are those that it had before. If nothing changes, the
 // nodes are the same and the record is nil. A refusal is not 0.
@@ -96,19 +93,8 @@ func checkNode(n *placementpb.Node) string {
 	return ""
 }
 
-// nodes is the part with the members of the cluster.
-type nodes struct{ all Nodes }
-
 // Nodes returns the members of the cluster.
-func (s *State) Nodes() Nodes { return s.nodes.all }
-
-// bootstrap takes the nodes of a new cluster, which are checked.
-func (s *nodes) bootstrap(e *entry, all []*placementpb.Node) {
-	s.all = all
-	for _, n := range all {
-		e.setNode(n)
-	}
-}
+func (s *State) Nodes() Nodes { return s.nodes }
 
 // checkNodes says whether they are a list by id.
 func checkNodes(all []*placementpb.Node) string {
@@ -123,39 +109,14 @@ func checkNodes(all []*placementpb.Node) string {
 	return ""
 }
 
-func (s *nodes) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error) {
-	c, ok := cmd.Command.(*placementpb.MetaCommand_RegisterNode)
-	if !ok {
-		return false, nil
-	}
-	next, record, refusal := s.all.Register(c.RegisterNode)
+func (s *State) registerNode(e *entry, n *placementpb.Node) error {
+	next, record, refusal := s.nodes.Register(n)
 	if record == nil {
-		return true, e.invalid("registration of node %x, refused for %s", c.RegisterNode.GetNodeId(), refusal)
+		return e.invalid("registration of node %x, refused for %s", n.GetNodeId(), refusal)
 	}
-	s.all = next
+	s.nodes = next
 	e.setNode(record)
-	return true, nil
+	return nil
 }
 
 func (e *entry) setNode(n *placementpb.Node) { e.set(rowKey(nodeRow, n.NodeId), n) }
-
-func (s *nodes) rows() []rowKind {
-	return []rowKind{{nodeRow, 1, func(r *row) error {
-		n := &placementpb.Node{}
-		if err := r.decode(n); err != nil {
-			return err
-		}
-		if n.NodeId != r.ids[0] {
-			return r.corrupt("node %x", n.NodeId)
-		}
-		s.all = append(s.all, n) // rows come by id
-		return nil
-	}}}
-}
-
-func (s *nodes) check() error {
-	if wrong := checkNodes(s.all); wrong != "" {
-		return corruptState("%s", wrong)
-	}
-	return nil
-}

@@ -15,12 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// The ids of these rows are a hash of the prefix or of the user's name.
-const (
-	quotaRow byte = 'q'
-	limitRow byte = 't'
-)
-
 // NotFoundError rejects a change that names a quota, limit or user that does not exist.
 type NotFoundError struct{ error }
 
@@ -163,53 +157,45 @@ func CheckPolicy(p *placementpb.Policy, users *auth.State) error {
 	return nil
 }
 
-// policy is the part with the quotas and limits. Every limit is that of an existing user.
-type policy struct {
-	current        *placementpb.Policy
-	authentication *authentication
-}
-
-// Policy returns the quotas and limits. The result is immutable and not nil.
-func (s *State) Policy() *placementpb.Policy { return s.policy.current }
+// Policy returns the quotas, and the limits of existing users. The result is immutable and not nil.
+func (s *State) Policy() *placementpb.Policy { return s.policy }
 
 func namedRow(kind byte, name []byte) []byte {
 	sum := sha256.Sum256(name)
 	return rowKey(kind, binary.BigEndian.Uint64(sum[:]), binary.BigEndian.Uint64(sum[8:]))
 }
 
-func (p *policy) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error) {
-	c := cmd.GetPolicy()
-	if c == nil {
-		return false, nil
-	}
-	next, err := ChangePolicy(p.current, c, p.authentication.state)
+func (s *State) changePolicy(e *entry, c *placementpb.PolicyChange) error {
+	next, err := ChangePolicy(s.policy, c, s.auth)
 	if err != nil {
-		return true, e.invalid("change of policy: %v", err)
+		return e.invalid("change of policy: %v", err)
 	}
-	p.current = next
-	var key []byte
-	var row proto.Message // nil drops it
+	s.policy = next
 	if q := c.GetQuota(); q != nil {
-		key = namedRow(quotaRow, q.Prefix)
 		if at, found := next.FindQuota(q.Prefix); found {
-			row = next.Quotas[at]
+			e.set(namedRow(quotaRow, q.Prefix), next.Quotas[at])
+		} else {
+			e.drop(namedRow(quotaRow, q.Prefix))
 		}
+	} else if user := c.GetLimit().User; next.LimitOf(user) != nil {
+		e.set(namedRow(limitRow, []byte(user)), next.LimitOf(user))
 	} else {
-		key = namedRow(limitRow, []byte(c.GetLimit().User))
-		if l := next.LimitOf(c.GetLimit().User); l != nil {
-			row = l
-		}
+		e.drop(namedRow(limitRow, []byte(user)))
 	}
-	e.set(key, row)
-	return true, nil
+	return nil
 }
 
-// authChanged drops the limit of a deleted user.
-func (p *policy) authChanged(e *entry, c *placementpb.AuthChange) {
-	if next := PolicyAfterAuth(p.current, c); next != p.current {
-		p.current = next
-		e.drop(namedRow(limitRow, []byte(c.GetDeleteUser().Name)))
+// dropLimits takes the policy after users were deleted.
+func (s *State) dropLimits(e *entry, next *placementpb.Policy) {
+	if next == s.policy {
+		return
 	}
+	for _, l := range s.policy.Limits {
+		if next.LimitOf(l.User) == nil {
+			e.drop(namedRow(limitRow, []byte(l.User)))
+		}
+	}
+	s.policy = next
 }
 
 func (e *entry) setPolicy(p *placementpb.Policy) {
@@ -221,25 +207,11 @@ func (e *entry) setPolicy(p *placementpb.Policy) {
 	}
 }
 
-func (p *policy) rows() []rowKind {
-	return []rowKind{
-		{quotaRow, 2, func(r *row) error {
-			q := &placementpb.PrefixQuota{}
-			p.current.Quotas = append(p.current.Quotas, q)
-			return r.decode(q)
-		}},
-		{limitRow, 2, func(r *row) error {
-			l := &placementpb.UserLimit{}
-			p.current.Limits = append(p.current.Limits, l)
-			return r.decode(l)
-		}},
-	}
-}
-
-func (p *policy) check() error {
-	slices.SortFunc(p.current.Quotas, func(a, b *placementpb.PrefixQuota) int { return bytes.Compare(a.Prefix, b.Prefix) })
-	slices.SortFunc(p.current.Limits, func(a, b *placementpb.UserLimit) int { return strings.Compare(a.User, b.User) })
-	if err := CheckPolicy(p.current, p.authentication.state); err != nil {
+// sortPolicy orders the loaded quotas and limits, and verifies them.
+func (s *State) sortPolicy() error {
+	slices.SortFunc(s.policy.Quotas, func(a, b *placementpb.PrefixQuota) int { return bytes.Compare(a.Prefix, b.Prefix) })
+	slices.SortFunc(s.policy.Limits, func(a, b *placementpb.UserLimit) int { return strings.Compare(a.User, b.User) })
+	if err := CheckPolicy(s.policy, s.auth); err != nil {
 		return corruptState("policy: %v", err)
 	}
 	return nil

@@ -50,7 +50,7 @@ func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restore
 		one.Mark = r.Revision
 		e.setRange(one)
 	}
-	e.setAuth(r.Auth.CreatedBy(r.Revision).Snapshot())
+	authRows(r.Auth.CreatedBy(r.Revision).Snapshot(), e.set)
 	for _, f := range r.Floors.List() {
 		e.set(rowKey(floorRow, f.Tenant), f)
 	}
@@ -76,20 +76,4 @@ func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restore
 		}
 	}
 	return nil
-}
-
-func (e *entry) setAuth(all *placementpb.AuthSnapshot) {
-	e.set(rowKey(authRow), all.Header)
-	for _, t := range all.Tenants {
-		e.set(rowKey(tenantRow, t.Id), t)
-	}
-	for _, u := range all.Users {
-		e.set(rowKey(userRow, u.Id), u)
-	}
-	for _, r := range all.Roles {
-		e.set(rowKey(roleRow, r.Id), r)
-	}
-	for _, p := range all.Permissions {
-		e.set(rowKey(permissionRow, p.RoleId, p.Id), p)
-	}
 }

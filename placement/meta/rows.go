@@ -14,75 +14,42 @@ import (
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
-// Rows of the meta state in the engine, below keys.Group(MetaGroupID, KindState):
-//
-//	'H'                                  Holds
-//	'M' | tenant id (8)                  FollowState of a tenant
-//	'T' | Unix milliseconds (8)          RevisionTimes
-//	'a'                                  AuthHeader
-//	'c'                                  MembershipHeader
-//	'h'                                  MetaHeader
-//	'r' | range id (8)                   MetaRange
-//	'd' | range id (8) | meta index (8)  Decided
-//	'e' | range id (8) | epoch (8)       MetaFormerEnd
-//	'f' | range id (8)                   RangeDescriptor of a former range
-//	'i'                                  FollowState
-//	'k'                                  BackupState
-//	'l' | lease (8)                      MetaLease
-//	'm' | node id (8)                    Node
-//	'n' | lease (8) | range id (8)       MetaLeasePair
-//	'o' | role id (8)                    AuthRole
-//	'p' | role id (8) | id (8)           AuthPermission
-//	'q' | hash of the prefix (16)        PrefixQuota
-//	's' | tenant id (8)                  Floor
-//	't' | hash of the name (16)          UserLimit
-//	'u' | user id (8)                    AuthUser
-//	'w' | kind (8) | member id (8)       Alarm
-//	'x' | tenant id (8)                  Tenant
-//	'y'                                  Timeline
-//
-// Numbers are big endian. A value is a message, sealed (sealedRows).
+// The kinds of rows of the meta state, with their messages and the ids in their keys. A key is
+// keys.Group(MetaGroupID, KindState), the kind, and the ids as 8 bytes each, big endian. A value is the message,
+// sealed (sealedRows). Rows are loaded in this order, which is that of their keys.
 const (
-	headerRow  byte = 'h'
-	rangeRow   byte = 'r'
-	decidedRow byte = 'd'
-
-	formerEndRow byte = 'e'
-	leaseRow     byte = 'l'
-	leasePairRow byte = 'n'
-
-	authRow       byte = 'a'
-	roleRow       byte = 'o'
-	permissionRow byte = 'p'
-	userRow       byte = 'u'
-	tenantRow     byte = 'x'
-
-	alarmRow byte = 'w'
-
-	nodeRow byte = 'm'
+	formerFloorRow byte = 'F' // Floor of a removed tenant: revision, tenant
+	holdsRow       byte = 'H' // Holds
+	moveRow        byte = 'M' // FollowState of a tenant: tenant
+	timeRow        byte = 'T' // RevisionTimes with one mark: Unix milliseconds
+	authRow        byte = 'a' // AuthHeader
+	membershipRow  byte = 'c' // MembershipHeader, once the members or the settings have changed
+	decidedRow     byte = 'd' // Decided: range, meta index
+	formerEndRow   byte = 'e' // MetaFormerEnd: range, epoch
+	formerRangeRow byte = 'f' // RangeDescriptor of a range that was merged away, while a lease pair names it: range
+	fastRow        byte = 'g' // FastRanges, while there are any
+	headerRow      byte = 'h' // MetaHeader
+	followRow      byte = 'i' // FollowState of the cluster
+	backupRow      byte = 'k' // BackupState
+	leaseRow       byte = 'l' // MetaLease: lease
+	nodeRow        byte = 'm' // Node: node
+	leasePairRow   byte = 'n' // MetaLeasePair: lease, range
+	roleRow        byte = 'o' // AuthRole: role
+	permissionRow  byte = 'p' // AuthPermission: role, permission
+	quotaRow       byte = 'q' // PrefixQuota: two words of a hash of the prefix
+	rangeRow       byte = 'r' // MetaRange: range
+	floorRow       byte = 's' // Floor: tenant
+	limitRow       byte = 't' // UserLimit: two words of a hash of the user's name
+	userRow        byte = 'u' // AuthUser: user
+	versionRow     byte = 'v' // ClusterVersion
+	alarmRow       byte = 'w' // Alarm: kind, member
+	tenantRow      byte = 'x' // Tenant: tenant
+	timelineRow    byte = 'y' // Timeline, which only releases up to 0.8.0 propose
 )
 
-// rowKind is a kind of rows of one part.
-type rowKind struct {
-	// kind is the byte after the prefix, one for all parts; ids, at most two,
-	// follow it.
-	kind byte
-	ids  int
-	// load takes one row. Errors are those of row.decode and row.corrupt.
-	load func(*row) error
-}
-
-// row is one that is being loaded.
-type row struct {
-	key, value []byte
-	ids        [2]uint64
-}
-
-// decode reads the value, whose key and checksum must fit.
-func (r *row) decode(m proto.Message) error { return decodeRow(r.key, r.value, m) }
-
-func (r *row) corrupt(format string, args ...any) error {
-	return &CorruptError{What: fmt.Sprintf("meta row %x", r.key), Reason: fmt.Sprintf(format, args...)}
+// corruptRow is the error for a row that is damaged.
+func corruptRow(key []byte, reason string) error {
+	return &CorruptError{What: fmt.Sprintf("meta row %x", key), Reason: reason}
 }
 
 // corruptState is the error for rows that contradict each other.
@@ -120,7 +87,6 @@ func encodeRow(buffer, key []byte, m proto.Message) ([]byte, error) {
 }
 
 func decodeRow(key, value []byte, m proto.Message) error {
-	what := func() string { return fmt.Sprintf("meta row %x", key) }
 	sealed := sealedTogether
 	if len(value) > 0 && value[0] == formatVersion {
 		sealed = sealedRows
@@ -129,12 +95,12 @@ func decodeRow(key, value []byte, m proto.Message) error {
 	var damaged *durable.DamagedError
 	switch {
 	case errors.As(err, &damaged):
-		return &CorruptError{What: what(), Reason: damaged.Reason}
+		return corruptRow(key, damaged.Reason)
 	case err != nil:
 		return err
 	}
 	if err := proto.Unmarshal(payload, m); err != nil {
-		return &CorruptError{What: what(), Reason: err.Error()}
+		return corruptRow(key, err.Error())
 	}
 	return nil
 }
@@ -144,7 +110,7 @@ func decodeRow(key, value []byte, m proto.Message) error {
 func (s *State) Stage(b *pebble.Batch, c Changes) error {
 	var buffer []byte
 	for _, r := range c.rows {
-		if r.message == nil {
+		if r.deleted {
 			if err := b.Delete(r.key, nil); err != nil {
 				return err
 			}
@@ -160,61 +126,4 @@ func (s *State) Stage(b *pebble.Batch, c Changes) error {
 		buffer = v
 	}
 	return nil
-}
-
-// Load reads the state from the engine; a new engine gives the state before
-// Bootstrap. Damaged rows, and rows that contradict each other, are a
-// *CorruptError; rows of a newer version a *durable.NewerFormatError.
-func Load(r pebble.Reader) (*State, error) {
-	s := New()
-	if err := s.load(r); err != nil {
-		return nil, err
-	}
-	return s, nil
-}
-
-// load reads the rows of all parts into a new state.
-func (s *State) load(r pebble.Reader) error {
-	prefix := keys.Group(keys.MetaGroupID, keys.KindState)
-	upper := slices.Clone(prefix)
-	upper[len(upper)-1]++
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: upper})
-	if err != nil {
-		return fmt.Errorf("meta state: %w", err)
-	}
-	rows := 0
-	for ok := it.First(); ok && err == nil; ok = it.Next() {
-		var v []byte
-		if v, err = it.ValueAndErr(); err == nil {
-			err = s.loadRow(len(prefix), it.Key(), v)
-		}
-		rows++
-	}
-	if err == nil {
-		err = it.Error()
-	}
-	if cerr := it.Close(); err == nil {
-		err = cerr
-	}
-	if err != nil || rows == 0 {
-		return err
-	}
-	return s.check()
-}
-
-// loadRow gives a row to its part. The key begins with the prefix of the state.
-func (s *State) loadRow(prefixLen int, key, value []byte) error {
-	r := &row{key: key, value: value}
-	if len(key) == prefixLen {
-		return r.corrupt("no kind")
-	}
-	k, ok := s.kinds[key[prefixLen]]
-	ids := key[prefixLen+1:]
-	if !ok || len(ids) != 8*k.ids {
-		return r.corrupt("unknown kind of row")
-	}
-	for i := range k.ids {
-		r.ids[i] = binary.BigEndian.Uint64(ids[8*i:])
-	}
-	return k.load(r)
 }

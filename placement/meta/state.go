@@ -25,8 +25,7 @@ import (
 // use. Descriptors and decided entries are immutable once they are in it and
 // may be shared.
 //
-// It is made of parts, each with its commands, its kinds of rows and its check;
-// State hands each command and each row to the part that knows it.
+// A new part of it needs a field, a case in apply for its command, and a case in loader.take for its rows.
 type State struct {
 	Header
 	// Holds are the holds on history, or nil. They are immutable.
@@ -40,82 +39,34 @@ type State struct {
 	// Moves are the follow states of tenants (R19).
 	Moves movestate.Table
 
-	directory      directory
-	leases         leases
-	authentication authentication
-	version        version
-	alarms         alarms
-	nodes          nodes
-	members        members
-	fast           fast
-	backup         backup
-	policy         policy
-	following      following
-	floors         floors
-
-	parts []part
-	kinds map[byte]rowKind
-}
-
-// part is one sub-state. Each command and each kind of row belongs to one part.
-type part interface {
-	// apply applies the command of an entry, if it is one of the part's, and
-	// adds the rows that it changes to the entry. An error is one of
-	// entry.invalid, and then nothing has changed.
-	apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error)
-	// rows are the kinds of its rows. They are loaded in the order of their keys.
-	rows() []rowKind
-	// check verifies, when all rows are loaded, what every applied state keeps.
-	// An error is one of corruptState.
-	check() error
+	directory directory
+	leases    leases
+	auth      *auth.State
+	floors    placementpb.Floors
+	policy    *placementpb.Policy
+	alarms    Alarms
+	nodes     Nodes
+	// These are nil until their first command.
+	membership *placementpb.MembershipHeader
+	version    *placementpb.ClusterVersion
+	fast       *placementpb.FastRanges
+	backup     *placementpb.BackupState
+	follow     *placementpb.FollowState
 }
 
 // New returns the state before Bootstrap.
 func New() *State {
-	s := &State{kinds: map[byte]rowKind{}, Moves: movestate.Table{}}
-	s.Header = Header{Compacted: NeverCompacted, NextRangeID: 1}
-	s.directory = directory{header: &s.Header, ranges: map[uint64]*Range{}, former: map[uint64]*Range{}, leases: &s.leases, nodes: &s.nodes}
+	s := &State{
+		Header: Header{Compacted: NeverCompacted, NextRangeID: 1},
+		Moves:  movestate.Table{}, auth: auth.New(), floors: placementpb.Floors{}, policy: &placementpb.Policy{},
+	}
+	s.directory = directory{header: &s.Header, ranges: map[uint64]*Range{}, former: map[uint64]*Range{}, leases: &s.leases}
 	s.leases = leases{directory: &s.directory, all: map[int64]*Lease{}, pairs: map[uint64]int{}}
-
-	// A new part is a type and a line here. Checks run in this order.
-	s.add(cluster{&s.Header})
-	s.add(&s.directory)
-	s.add(&s.leases)
-	s.authentication = authentication{state: auth.New(), loading: auth.NewLoader(), changed: func(e *entry, c *placementpb.AuthChange) {
-		s.policy.authChanged(e, c)
-		s.floors.authChanged(e, c)
-		moves{s}.authChanged(e, c)
-	}}
-	s.add(&s.authentication)
-	s.add(&s.version)
-	s.add(&s.alarms)
-	s.add(&s.nodes)
-	s.members.nodes = &s.nodes
-	s.add(&s.members)
-	s.add(&s.fast)
-	s.add(&s.backup)
-	s.add(holds{s})
-	s.add(timeline{s})
-	s.add(times{s})
-	s.add(moves{s})
-	s.policy = policy{current: &placementpb.Policy{}, authentication: &s.authentication}
-	s.add(&s.policy)
-	s.following.state = s
-	s.add(&s.following)
-	s.floors = floors{all: placementpb.Floors{}, state: s}
-	s.add(&s.floors)
 	return s
 }
 
-func (s *State) add(p part) {
-	s.parts = append(s.parts, p)
-	for _, k := range p.rows() {
-		if _, ok := s.kinds[k.kind]; ok {
-			panic(fmt.Sprintf("meta: two parts have rows of kind %q", k.kind))
-		}
-		s.kinds[k.kind] = k
-	}
-}
+// Backup returns the progress of scheduled backups, or nil. The result is immutable.
+func (s *State) Backup() *placementpb.BackupState { return s.backup }
 
 // Changes says which rows a command changed.
 type Changes struct {
@@ -126,10 +77,11 @@ type Changes struct {
 	rows []rowChange
 }
 
-// rowChange is a row and what it says now; nil: it is deleted.
+// rowChange is a row and what it says now.
 type rowChange struct {
 	key     []byte
 	message proto.Message
+	deleted bool
 }
 
 // entry is the one of the meta log that is being applied.
@@ -140,11 +92,13 @@ type entry struct {
 
 // set changes a row. The message must not change any more.
 func (e *entry) set(key []byte, m proto.Message) {
-	e.changes.rows = append(e.changes.rows, rowChange{key, m})
+	e.changes.rows = append(e.changes.rows, rowChange{key: key, message: m})
 }
 
 // drop deletes a row.
-func (e *entry) drop(key []byte) { e.set(key, nil) }
+func (e *entry) drop(key []byte) {
+	e.changes.rows = append(e.changes.rows, rowChange{key: key, deleted: true})
+}
 
 // invalid returns the error for a command that does not fit the state.
 func (e *entry) invalid(format string, args ...any) error {
@@ -164,22 +118,79 @@ func (s *State) Apply(index, term uint64, cmd *placementpb.MetaCommand) (Changes
 	if _, ok := cmd.Command.(*placementpb.MetaCommand_Bootstrap); !ok && s.ClusterID == 0 {
 		return Changes{}, e.invalid("%T before bootstrap", cmd.Command)
 	}
-	for _, p := range s.parts {
-		if mine, err := p.apply(e, cmd); err != nil {
-			return Changes{}, err
-		} else if mine {
-			return e.changes, nil
-		}
+	if err := s.apply(e, cmd.Command); err != nil {
+		return Changes{}, err
 	}
-	return Changes{}, e.invalid("unknown command %T", cmd.Command)
+	return e.changes, nil
 }
 
-// check verifies what every applied state keeps.
-func (s *State) check() error {
-	for _, p := range s.parts {
-		if err := p.check(); err != nil {
-			return err
+// apply changes the state, and adds the rows that change to the entry. After an error nothing has changed.
+func (s *State) apply(e *entry, cmd placementpb.Command) error {
+	switch c := cmd.(type) {
+	case *placementpb.MetaCommand_Bootstrap:
+		return s.bootstrap(e, c.Bootstrap)
+	case *placementpb.MetaCommand_RaiseBound:
+		return s.raiseBound(e, c.RaiseBound)
+	case *placementpb.MetaCommand_HandOver:
+		return s.handOver(e, c.HandOver)
+	case *placementpb.MetaCommand_Compact:
+		return s.compact(e, c.Compact)
+	case *placementpb.MetaCommand_RaiseFloors:
+		return s.raiseFloors(e, c.RaiseFloors)
+	case *placementpb.MetaCommand_Activate:
+		return s.directory.activate(e, c.Activate)
+	case *placementpb.MetaCommand_Deactivate:
+		return s.directory.deactivate(e, c.Deactivate)
+	case *placementpb.MetaCommand_Transaction:
+		return s.directory.transaction(e, c.Transaction)
+	case *placementpb.MetaCommand_Reported:
+		return s.directory.reported(e, c.Reported)
+	case *placementpb.MetaCommand_Split:
+		return s.directory.split(e, c.Split)
+	case *placementpb.MetaCommand_PinBoundary:
+		return s.directory.pinBoundary(e, c.PinBoundary)
+	case *placementpb.MetaCommand_Merge:
+		return s.directory.merge(e, c.Merge)
+	case *placementpb.MetaCommand_ChangeReplicas:
+		return s.directory.changeReplicas(e, c.ChangeReplicas)
+	case *placementpb.MetaCommand_GrantLeases:
+		return s.leases.grant(e, c.GrantLeases)
+	case *placementpb.MetaCommand_RecordLeases:
+		return s.leases.record(e, c.RecordLeases)
+	case *placementpb.MetaCommand_CheckpointLeases:
+		return s.leases.checkpoint(e, c.CheckpointLeases)
+	case *placementpb.MetaCommand_Auth:
+		return s.changeAuth(e, c.Auth)
+	case *placementpb.MetaCommand_Policy:
+		return s.changePolicy(e, c.Policy)
+	case *placementpb.MetaCommand_Alarm:
+		return s.changeAlarm(e, c.Alarm)
+	case *placementpb.MetaCommand_RegisterNode:
+		return s.registerNode(e, c.RegisterNode)
+	case *placementpb.MetaCommand_ChangeMembers:
+		return s.changeMembers(e, c.ChangeMembers)
+	case *placementpb.MetaCommand_ClusterVersion:
+		return s.setVersion(e, c.ClusterVersion)
+	case *placementpb.MetaCommand_FastRanges:
+		return s.setFastRanges(e, c.FastRanges)
+	case *placementpb.MetaCommand_Follow:
+		return s.applyFollow(e, c.Follow)
+	case *placementpb.MetaCommand_Times:
+		return s.addTimes(e, c.Times)
+	case *placementpb.MetaCommand_Backup:
+		if c.Backup.GetUrl() == "" {
+			return e.invalid("a backup without a location")
 		}
+		s.backup = c.Backup
+		e.set(rowKey(backupRow), c.Backup)
+	case *placementpb.MetaCommand_Holds:
+		s.Holds = c.Holds
+		e.set(rowKey(holdsRow), c.Holds)
+	case *placementpb.MetaCommand_Timeline:
+		s.Timeline = c.Timeline
+		e.set(rowKey(timelineRow), c.Timeline)
+	default:
+		return e.invalid("unknown command %T", cmd)
 	}
 	return nil
 }
