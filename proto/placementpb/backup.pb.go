@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/backup.proto
 
-// The progress of scheduled backups. All of it needs cluster version 3.
+// The progress of scheduled backups.
 
 package placementpb
 

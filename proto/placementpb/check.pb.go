@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/check.proto
 
-// The comparison of replicas by hash. It needs cluster version 2.
+// The comparison of replicas by hash.
 
 package placementpb
 
@@ -86,8 +86,6 @@ type HashReplicaRequest struct {
 	Compacted int64                  `protobuf:"varint,8,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	// resolve is what the replica must have resolved (R5).
 	Resolve int64 `protobuf:"varint,9,opt,name=resolve,proto3" json:"resolve,omitempty"`
-	// Releases up to 0.5.0 ignore the fields below.
-	//
 	// background has the node work at the scrub's pace.
 	Background bool `protobuf:"varint,10,opt,name=background,proto3" json:"background,omitempty"`
 	// shared has it also check the derived state that belongs to no range.
@@ -95,7 +93,7 @@ type HashReplicaRequest struct {
 	// verdict ends a comparison: the node records it for [start, end), and reads nothing. It is sent
 	// only to a node that has answered with derived_checked.
 	Verdict HashReplicaRequest_Verdict `protobuf:"varint,12,opt,name=verdict,proto3,enum=hawser.placementpb.HashReplicaRequest_Verdict" json:"verdict,omitempty"`
-	// floors are encoded gc.Thresholds, which replace compacted where they are higher. They need cluster version 5.
+	// floors are encoded gc.Thresholds, which replace compacted where they are higher.
 	Floors        []byte `protobuf:"bytes,40,opt,name=floors,proto3" json:"floors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -230,7 +228,7 @@ type HashReplicaResponse struct {
 	// bytes is the size of their keys and values.
 	Bytes uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// derived_checked says that the derived state now matches the versions, and derived_error why that
-	// is unknown. Releases up to 0.5.0 send neither.
+	// is unknown.
 	DerivedChecked bool   `protobuf:"varint,4,opt,name=derived_checked,json=derivedChecked,proto3" json:"derived_checked,omitempty"`
 	DerivedError   string `protobuf:"bytes,5,opt,name=derived_error,json=derivedError,proto3" json:"derived_error,omitempty"`
 	// rebuilt counts the mismatches that were repaired.

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/clock.proto
 
-// How servers agree on the time. Releases up to 0.6.0 ignore these messages.
+// How servers agree on the time.
 
 package placementpb
 

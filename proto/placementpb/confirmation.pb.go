@@ -4,8 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/confirmation.proto
 
-// How answers are confirmed without a round of the sequencer's own (R1, R13). All of it needs
-// cluster version 3.
+// How answers are confirmed without a round of the sequencer's own (R1, R13).
 
 package placementpb
 

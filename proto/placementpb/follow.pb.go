@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/follow.proto
 
-// The state of a cluster that follows another one, or is fenced (R14). It needs cluster version 3.
+// The state of a cluster that follows another one, or is fenced (R14).
 
 package placementpb
 
@@ -111,7 +111,7 @@ type FollowState struct {
 	LoadedTo int64 `protobuf:"varint,10,opt,name=loaded_to,json=loadedTo,proto3" json:"loaded_to,omitempty"`
 	// floored_to is the incomplete_until of the last load whose placeholders all lie at or below the floors of their keys.
 	FlooredTo int64 `protobuf:"varint,11,opt,name=floored_to,json=flooredTo,proto3" json:"floored_to,omitempty"`
-	// tenant, unless 0, has this state instead of the cluster (R19). That needs cluster version 5. Its bumped_to is the
+	// tenant, unless 0, has this state instead of the cluster (R19). Its bumped_to is the
 	// tenant's first revision after the promotion.
 	Tenant uint64 `protobuf:"varint,40,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// The tenant's keys at the cluster's revision copied_at are those of the source at its revision copied.
@@ -337,7 +337,7 @@ type FollowChange struct {
 	// take_over gives writer a new token.
 	TakeOver bool `protobuf:"varint,2,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	// bump is added to the revision, which is then compacted. Only for a change to NONE.
-	// A tenant's writer has skipped the revisions before, and a bump only marks its promotion as forced. That needs cluster version 6.
+	// A tenant's writer has skipped the revisions before, and a bump only marks its promotion as forced.
 	Bump          int64 `protobuf:"varint,3,opt,name=bump,proto3" json:"bump,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

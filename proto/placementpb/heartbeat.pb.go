@@ -4,8 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/heartbeat.proto
 
-// How the sequencer keeps in touch with members that have no replica of the meta group. It needs
-// cluster version 4.
+// How the sequencer keeps in touch with members that have no replica of the meta group.
 
 package placementpb
 

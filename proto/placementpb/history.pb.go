@@ -200,7 +200,7 @@ func (x *RevisionSample) GetRevision() int64 {
 }
 
 // RevisionTimes dates revisions. As a command of the meta log it adds marks, and as a durable
-// row it has one. It needs cluster version 7.
+// row it has one.
 type RevisionTimes struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// marks each say which revision was the newest at a date. A mark is two signed varints: the

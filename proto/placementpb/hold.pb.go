@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/hold.proto
 
-// Holds keep history for backups and standbys while tenants compact (R17). They need cluster version 5.
+// Holds keep history for backups and standbys while tenants compact (R17).
 
 package placementpb
 

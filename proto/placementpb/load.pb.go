@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/load.proto
 
-// The measure of a node's load. Releases up to 0.6.0 send none of it.
+// The measure of a node's load.
 
 package placementpb
 

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/merge.proto
 
-// The merge of a range with its right neighbour (R11). All of it needs cluster version 2.
+// The merge of a range with its right neighbour (R11).
 
 package placementpb
 

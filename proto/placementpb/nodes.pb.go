@@ -33,7 +33,7 @@ type IntroduceRequest struct {
 	To          uint64 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	// members as the caller knows them, if they have ever changed.
 	Members *NodeList `protobuf:"bytes,70,opt,name=members,proto3" json:"members,omitempty"`
-	// has_quorum: a sequencer answers the caller. Releases up to 0.5.0 leave it out.
+	// has_quorum: a sequencer answers the caller.
 	HasQuorum     bool `protobuf:"varint,71,opt,name=has_quorum,json=hasQuorum,proto3" json:"has_quorum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -127,9 +127,9 @@ type IntroduceResponse struct {
 	MetaVoters []uint64 `protobuf:"fixed64,5,rep,packed,name=meta_voters,json=metaVoters,proto3" json:"meta_voters,omitempty"`
 	// stored_version is the cluster version of that node's data directory. Releases up to 0.8.0 leave it out.
 	StoredVersion uint32 `protobuf:"varint,6,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
-	// members as the node that is asked knows them. Releases up to 0.5.0 send them only if they have changed.
+	// members as the node that is asked knows them.
 	Members *NodeList `protobuf:"bytes,70,opt,name=members,proto3" json:"members,omitempty"`
-	// has_quorum: a sequencer answers the node that is asked. Releases up to 0.5.0 leave it out.
+	// has_quorum: a sequencer answers the node that is asked.
 	HasQuorum     bool `protobuf:"varint,71,opt,name=has_quorum,json=hasQuorum,proto3" json:"has_quorum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -330,20 +330,18 @@ type NodeLoad struct {
 	// disk has too little room, or it has no file descriptors left.
 	Leaving bool `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	// catching_up: the node's votes cannot be counted on yet. lagging_ranges are the ranges that it
-	// waits for, ascending. Earlier releases send neither.
+	// waits for, ascending.
 	CatchingUp    bool     `protobuf:"varint,10,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
 	LaggingRanges []uint64 `protobuf:"varint,11,rep,packed,name=lagging_ranges,json=laggingRanges,proto3" json:"lagging_ranges,omitempty"`
 	// stalled_replicas wait for entries, or for their range's quorum, in ascending order of ranges.
-	// corrupt_replicas have stopped. fence is that of a sequencer on this node. Earlier releases send
-	// none of these.
+	// corrupt_replicas have stopped. fence is that of a sequencer on this node.
 	StalledReplicas []*StalledReplica `protobuf:"bytes,12,rep,name=stalled_replicas,json=stalledReplicas,proto3" json:"stalled_replicas,omitempty"`
 	CorruptReplicas []*ReplicaRef     `protobuf:"bytes,13,rep,name=corrupt_replicas,json=corruptReplicas,proto3" json:"corrupt_replicas,omitempty"`
 	Fence           *SequencerFence   `protobuf:"bytes,14,opt,name=fence,proto3" json:"fence,omitempty"`
 	// unreported are the descriptors of local replicas with a later replica set than the directory,
 	// in ascending order of ranges. A range that loses its quorum by such a change cannot report it.
 	Unreported []*rangepb.RangeDescriptor `protobuf:"bytes,15,rep,name=unreported,proto3" json:"unreported,omitempty"`
-	// scrub is absent in releases up to 0.5.0.
-	Scrub *ScrubSummary `protobuf:"bytes,16,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	Scrub      *ScrubSummary              `protobuf:"bytes,16,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	// max_version and stored_version are as in Subscribe.
 	MaxVersion    uint32 `protobuf:"varint,20,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	StoredVersion uint32 `protobuf:"varint,21,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
@@ -352,7 +350,7 @@ type NodeLoad struct {
 	DiskStalled   bool `protobuf:"varint,23,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
 	// disk_reserve is as in StoreReport.
 	DiskReserve uint64 `protobuf:"varint,60,opt,name=disk_reserve,json=diskReserve,proto3" json:"disk_reserve,omitempty"`
-	// clock_skew_ms is how far the wall clock is ahead of the cluster's date. Releases up to 0.6.0 omit it.
+	// clock_skew_ms is how far the wall clock is ahead of the cluster's date.
 	ClockSkewMs *int64       `protobuf:"zigzag64,30,opt,name=clock_skew_ms,json=clockSkewMs,proto3,oneof" json:"clock_skew_ms,omitempty"`
 	Utilization *Utilization `protobuf:"bytes,40,opt,name=utilization,proto3" json:"utilization,omitempty"`
 	// certificate_faults say why new TLS connections fail. Each begins with the flag of its file.
@@ -529,7 +527,7 @@ type LedRange struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	RangeId uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
 	Term    uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	// write_load is in small writes per second, over about a minute. Releases up to 0.6.0 omit it.
+	// write_load is in small writes per second, over about a minute.
 	WriteLoad     float32 `protobuf:"fixed32,3,opt,name=write_load,json=writeLoad,proto3" json:"write_load,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

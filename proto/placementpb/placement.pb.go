@@ -1338,7 +1338,7 @@ func (*ToSequencer_Deferral) isToSequencer_Body() {}
 
 func (*ToSequencer_Times) isToSequencer_Body() {}
 
-// TimesRequest asks the sequencer for the marks from a revision on. It needs cluster version 7.
+// TimesRequest asks the sequencer for the marks from a revision on.
 type TimesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2127,7 +2127,7 @@ func (*FromSequencer_Follow) isFromSequencer_Body() {}
 
 func (*FromSequencer_Times) isFromSequencer_Body() {}
 
-// CutPace says how soon the node needs the cuts of this session (cluster version 2). A session
+// CutPace says how soon the node needs the cuts of this session. A session
 // begins with prompt cuts.
 type CutPace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2174,7 +2174,7 @@ func (x *CutPace) GetRelaxed() bool {
 	return false
 }
 
-// CutScope says which ranges a node needs in every cut of this session (cluster version 4). A
+// CutScope says which ranges a node needs in every cut of this session. A
 // session begins with whole cuts.
 type CutScope struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2349,7 +2349,6 @@ type Cut struct {
 	// auth_changes are what changed in it since the cut before, in order.
 	AuthChanges []*AuthChange `protobuf:"bytes,21,rep,name=auth_changes,json=authChanges,proto3" json:"auth_changes,omitempty"`
 	// cluster_version comes with the first cut of a subscription, and when it has changed.
-	// A sequencer that supports only version 1 never sends it.
 	ClusterVersion *ClusterVersion `protobuf:"bytes,22,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
 	// upgrade asks for a VersionReport.
 	Upgrade *UpgradeStep `protobuf:"bytes,23,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
@@ -3414,7 +3413,7 @@ type Step struct {
 	// revision; in a TxnCommit, which of those of the transaction it is, from 1.
 	Revision int64  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Effects  []byte `protobuf:"bytes,2,opt,name=effects,proto3" json:"effects,omitempty"`
-	// owner replaces the entry's owner where transactions share an entry. It needs cluster version 5.
+	// owner replaces the entry's owner where transactions share an entry.
 	Owner         *TxnID `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4938,7 +4937,7 @@ type AuthChange struct {
 	// ignore it, and leave since at 0 in the rows that they change.
 	At int64 `protobuf:"varint,20,opt,name=at,proto3" json:"at,omitempty"`
 	// personal: while there are tenants, the change ends only the JWTs of the users whose rows it
-	// writes (R15). The sequencer sets it from cluster version 5.
+	// writes (R15).
 	Personal      bool `protobuf:"varint,80,opt,name=personal,proto3" json:"personal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5152,7 +5151,6 @@ type AuthChange_RevokePermission struct {
 }
 
 type AuthChange_Tenant struct {
-	// tenant needs cluster version 4.
 	Tenant *TenantChange `protobuf:"bytes,12,opt,name=tenant,proto3,oneof"`
 }
 
@@ -5777,7 +5775,7 @@ type AuthSnapshot struct {
 	Permissions []*AuthPermission      `protobuf:"bytes,3,rep,name=permissions,proto3" json:"permissions,omitempty"`
 	Users       []*AuthUser            `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`
 	Tenants     []*Tenant              `protobuf:"bytes,5,rep,name=tenants,proto3" json:"tenants,omitempty"`
-	// configuration is set only in backups. Here, earlier releases store it and ignore it.
+	// configuration is set only in backups.
 	Configuration *Configuration `protobuf:"bytes,130,opt,name=configuration,proto3" json:"configuration,omitempty"`
 	// outside_floors is set only in backups of a cluster that has removed tenants. It has their floors, and that of the
 	// keys which were never a tenant's (R17).
@@ -5964,7 +5962,7 @@ type AuthUser struct {
 	// changed is the auth revision of its last personal change, or 0.
 	Changed uint64 `protobuf:"varint,80,opt,name=changed,proto3" json:"changed,omitempty"`
 	// A user who may change nothing of its tenant has these in place of tenant and roles, so that a release
-	// which does not know them gives it no access. They need cluster version 5.
+	// which does not know them gives it no access.
 	ReadOnlyTenant uint64          `protobuf:"varint,82,opt,name=read_only_tenant,json=readOnlyTenant,proto3" json:"read_only_tenant,omitempty"`
 	ReadOnlyRoles  []*AuthHeldRole `protobuf:"bytes,83,rep,name=read_only_roles,json=readOnlyRoles,proto3" json:"read_only_roles,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -6572,10 +6570,10 @@ type Node struct {
 	Zone string `protobuf:"bytes,80,opt,name=zone,proto3" json:"zone,omitempty"`
 	// draining: it gives up its replicas of ranges and receives none.
 	Draining bool `protobuf:"varint,81,opt,name=draining,proto3" json:"draining,omitempty"`
-	// auto_promote: the learner has added itself, and the sequencer promotes it. Since version 3.
+	// auto_promote: the learner has added itself, and the sequencer promotes it.
 	AutoPromote bool `protobuf:"varint,90,opt,name=auto_promote,json=autoPromote,proto3" json:"auto_promote,omitempty"`
 	// successor is the id of the learner that takes the peer URLs and auto_promote of this leaving
-	// member once it is removed. Since version 3.
+	// member once it is removed.
 	Successor     uint64 `protobuf:"varint,91,opt,name=successor,proto3" json:"successor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6761,8 +6759,7 @@ type MembershipHeader struct {
 	// removed are the ids of former members, in the order of their removal.
 	Removed  []uint64  `protobuf:"varint,4,rep,packed,name=removed,proto3" json:"removed,omitempty"`
 	Settings *Settings `protobuf:"bytes,5,opt,name=settings,proto3" json:"settings,omitempty"`
-	// former_voters is the most voters that the cluster had before a removal, for its status. Releases up
-	// to 0.7.0 keep it unchanged.
+	// former_voters is the most voters that the cluster had before a removal, for its status.
 	FormerVoters  uint32 `protobuf:"varint,6,opt,name=former_voters,json=formerVoters,proto3" json:"former_voters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6898,11 +6895,9 @@ type PlacementResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// refused: the sequencer did not consider the request.
-	Refused bool          `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
-	Reason  RefusalReason `protobuf:"varint,3,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
-	// blockers come with REFUSAL_REASON_CLUSTER_VERSION.
-	Blockers []*UpgradeBlocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
-	Outcome  PlacementOutcome  `protobuf:"varint,5,opt,name=outcome,proto3,enum=hawser.placementpb.PlacementOutcome" json:"outcome,omitempty"`
+	Refused bool             `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
+	Reason  RefusalReason    `protobuf:"varint,3,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
+	Outcome PlacementOutcome `protobuf:"varint,5,opt,name=outcome,proto3,enum=hawser.placementpb.PlacementOutcome" json:"outcome,omitempty"`
 	// message explains an outcome other than DONE and PENDING to the operator.
 	Message string `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
 	// job is the work that is PENDING.
@@ -6964,13 +6959,6 @@ func (x *PlacementResult) GetReason() RefusalReason {
 		return x.Reason
 	}
 	return RefusalReason_REFUSAL_REASON_UNSPECIFIED
-}
-
-func (x *PlacementResult) GetBlockers() []*UpgradeBlocker {
-	if x != nil {
-		return x.Blockers
-	}
-	return nil
 }
 
 func (x *PlacementResult) GetOutcome() PlacementOutcome {
@@ -7124,8 +7112,6 @@ type MemberResult struct {
 	Pending bool      `protobuf:"varint,4,opt,name=pending,proto3" json:"pending,omitempty"`
 	Nodes   *NodeList `protobuf:"bytes,5,opt,name=nodes,proto3" json:"nodes,omitempty"`
 	Jobs    []*Job    `protobuf:"bytes,6,rep,name=jobs,proto3" json:"jobs,omitempty"`
-	// blockers come with REFUSAL_REASON_CLUSTER_VERSION.
-	Blockers []*UpgradeBlocker `protobuf:"bytes,7,rep,name=blockers,proto3" json:"blockers,omitempty"`
 	// message may come with REFUSAL_REASON_UNHEALTHY. It names a range without a quorum, and the remedy.
 	Message       string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -7200,13 +7186,6 @@ func (x *MemberResult) GetNodes() *NodeList {
 func (x *MemberResult) GetJobs() []*Job {
 	if x != nil {
 		return x.Jobs
-	}
-	return nil
-}
-
-func (x *MemberResult) GetBlockers() []*UpgradeBlocker {
-	if x != nil {
-		return x.Blockers
 	}
 	return nil
 }
@@ -7375,7 +7354,6 @@ type ReplicaPoll struct {
 	RangeId uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
 	Intent  *ReplicaIntent         `protobuf:"bytes,2,opt,name=intent,proto3" json:"intent,omitempty"`
 	// hand_over asks it to let another voter lead, because it does not hear a learner on a live member.
-	// Releases up to 0.5.0 ignore it.
 	HandOver      bool `protobuf:"varint,45,opt,name=hand_over,json=handOver,proto3" json:"hand_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8621,8 +8599,6 @@ type FollowResult struct {
 	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Refused bool                   `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
 	Reason  RefusalReason          `protobuf:"varint,3,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
-	// blockers come with REFUSAL_REASON_CLUSTER_VERSION.
-	Blockers []*UpgradeBlocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
 	// state, revision and compacted are absent from the answer to an ingest.
 	State     *FollowState `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
 	Revision  int64        `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -8687,13 +8663,6 @@ func (x *FollowResult) GetReason() RefusalReason {
 	return RefusalReason_REFUSAL_REASON_UNSPECIFIED
 }
 
-func (x *FollowResult) GetBlockers() []*UpgradeBlocker {
-	if x != nil {
-		return x.Blockers
-	}
-	return nil
-}
-
 func (x *FollowResult) GetState() *FollowState {
 	if x != nil {
 		return x.State
@@ -8749,7 +8718,7 @@ type FollowCommand struct {
 	DropLeases  []int64       `protobuf:"varint,5,rep,packed,name=drop_leases,json=dropLeases,proto3" json:"drop_leases,omitempty"`
 	Auth        *AuthSnapshot `protobuf:"bytes,6,opt,name=auth,proto3" json:"auth,omitempty"`
 	Compact     int64         `protobuf:"varint,7,opt,name=compact,proto3" json:"compact,omitempty"`
-	// former_floors stay of the tenants that auth drops. They need cluster version 5.
+	// former_floors stay of the tenants that auth drops.
 	FormerFloors  []*Floor `protobuf:"bytes,50,rep,name=former_floors,json=formerFloors,proto3" json:"former_floors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9277,22 +9246,18 @@ type MetaCommand_FastRanges struct {
 }
 
 type MetaCommand_Timeline struct {
-	// timeline needs cluster version 5.
 	Timeline *Timeline `protobuf:"bytes,60,opt,name=timeline,proto3,oneof"`
 }
 
 type MetaCommand_Times struct {
-	// times needs cluster version 7.
 	Times *RevisionTimes `protobuf:"bytes,61,opt,name=times,proto3,oneof"`
 }
 
 type MetaCommand_Backup struct {
-	// backup needs cluster version 3.
 	Backup *BackupState `protobuf:"bytes,150,opt,name=backup,proto3,oneof"`
 }
 
 type MetaCommand_Holds struct {
-	// holds needs cluster version 5.
 	Holds *Holds `protobuf:"bytes,51,opt,name=holds,proto3,oneof"`
 }
 
@@ -9301,12 +9266,10 @@ type MetaCommand_Policy struct {
 }
 
 type MetaCommand_Follow struct {
-	// follow needs cluster version 3.
 	Follow *FollowCommand `protobuf:"bytes,160,opt,name=follow,proto3,oneof"`
 }
 
 type MetaCommand_RaiseFloors struct {
-	// raise_floors needs cluster version 4.
 	RaiseFloors *RaiseFloors `protobuf:"bytes,170,opt,name=raise_floors,json=raiseFloors,proto3,oneof"`
 }
 
@@ -9756,7 +9719,7 @@ type Reported struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	RangeId   uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
 	MetaIndex uint64                 `protobuf:"varint,2,opt,name=meta_index,json=metaIndex,proto3" json:"meta_index,omitempty"`
-	// more are further reports, which have none of their own. They need cluster version 5.
+	// more are further reports, which have none of their own.
 	More          []*Reported `protobuf:"bytes,3,rep,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10055,7 +10018,7 @@ type MetaLease struct {
 	Remaining int64 `protobuf:"varint,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
 	// owner is the id of the user who asked for it, or 0.
 	Owner uint64 `protobuf:"varint,4,opt,name=owner,proto3" json:"owner,omitempty"`
-	// tenant is the id of the tenant that has the lease outside its block, or 0. It needs cluster version 5 (R15).
+	// tenant is the id of the tenant that has the lease outside its block, or 0 (R15).
 	Tenant        uint64 `protobuf:"varint,90,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -11078,17 +11041,16 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\rformer_voters\x18\x06 \x01(\rR\fformerVoters\"}\n" +
 	"\rConfiguration\x128\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x122\n" +
-	"\x06policy\x18\x02 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\"\xb7\x03\n" +
+	"\x06policy\x18\x02 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\"\xfd\x02\n" +
 	"\x0fPlacementResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x12>\n" +
-	"\bblockers\x18\x04 \x03(\v2\".hawser.placementpb.UpgradeBlockerR\bblockers\x12>\n" +
 	"\aoutcome\x18\x05 \x01(\x0e2$.hawser.placementpb.PlacementOutcomeR\aoutcome\x12\x18\n" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x122\n" +
 	"\x03job\x18\a \x01(\v2 .hawser.placementpb.PlacementJobR\x03job\x124\n" +
 	"\x04plan\x18\b \x03(\v2 .hawser.placementpb.PlacementJobR\x04plan\x12;\n" +
-	"\x06status\x18\t \x01(\v2#.hawser.placementpb.PlacementStatusR\x06status\"\xb0\x03\n" +
+	"\x06status\x18\t \x01(\v2#.hawser.placementpb.PlacementStatusR\x06statusJ\x04\b\x04\x10\x05\"\xb0\x03\n" +
 	"\rMemberRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12@\n" +
 	"\x06action\x18\x02 \x01(\x0e2(.hawser.placementpb.MemberRequest.ActionR\x06action\x12\x17\n" +
@@ -11107,16 +11069,15 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0eACTION_PROMOTE\x10\x04\x12\x11\n" +
 	"\rACTION_REMOVE\x10\x05\x12\x0f\n" +
 	"\vACTION_JOIN\x10\x06\x12\x12\n" +
-	"\x0eACTION_REPLACE\x10\a\"\xc8\x02\n" +
+	"\x0eACTION_REPLACE\x10\a\"\x8e\x02\n" +
 	"\fMemberResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x12\x18\n" +
 	"\apending\x18\x04 \x01(\bR\apending\x122\n" +
 	"\x05nodes\x18\x05 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\x12+\n" +
-	"\x04jobs\x18\x06 \x03(\v2\x17.hawser.placementpb.JobR\x04jobs\x12>\n" +
-	"\bblockers\x18\a \x03(\v2\".hawser.placementpb.UpgradeBlockerR\bblockers\x12\x18\n" +
-	"\amessage\x18\b \x01(\tR\amessage\"\x87\x02\n" +
+	"\x04jobs\x18\x06 \x03(\v2\x17.hawser.placementpb.JobR\x04jobs\x12\x18\n" +
+	"\amessage\x18\b \x01(\tR\amessageJ\x04\b\a\x10\b\"\x87\x02\n" +
 	"\x03Job\x120\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1c.hawser.placementpb.Job.KindR\x04kind\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1c\n" +
@@ -11227,19 +11188,18 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"lease_uses\x18Z \x03(\v2\x1c.hawser.placementpb.LeaseUseR\tleaseUses\"8\n" +
 	"\bLeaseUse\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x03R\x05lease\x12\x16\n" +
-	"\x06prefix\x18\x02 \x01(\fR\x06prefix\"\x85\x03\n" +
+	"\x06prefix\x18\x02 \x01(\fR\x06prefix\"\xcb\x02\n" +
 	"\fFollowResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
-	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x12>\n" +
-	"\bblockers\x18\x04 \x03(\v2\".hawser.placementpb.UpgradeBlockerR\bblockers\x125\n" +
+	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x125\n" +
 	"\x05state\x18\x05 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x05state\x12\x1a\n" +
 	"\brevision\x18\x06 \x01(\x03R\brevision\x12\x1c\n" +
 	"\tcompacted\x18\a \x01(\x03R\tcompacted\x12\x1b\n" +
 	"\tlease_ids\x18\b \x03(\x03R\bleaseIds\x12\x1d\n" +
 	"\n" +
 	"lease_ttls\x18\t \x03(\x03R\tleaseTtls\x12#\n" +
-	"\rlease_tenants\x18Z \x03(\x04R\fleaseTenants\"\x8d\x03\n" +
+	"\rlease_tenants\x18Z \x03(\x04R\fleaseTenantsJ\x04\b\x04\x10\x05\"\x8d\x03\n" +
 	"\rFollowCommand\x125\n" +
 	"\x05state\x18\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x05state\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12A\n" +
@@ -11788,94 +11748,91 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	152, // 154: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
 	144, // 155: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
 	0,   // 156: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	149, // 157: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	153, // 158: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	154, // 159: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	154, // 160: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	155, // 161: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 162: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 163: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 164: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	79,  // 165: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	149, // 166: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 167: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	156, // 168: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	80,  // 169: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	139, // 170: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	157, // 171: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	139, // 172: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 173: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	72,  // 174: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 175: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 176: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	28,  // 177: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	28,  // 178: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 179: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	93,  // 180: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 181: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	158, // 182: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	97,  // 183: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	26,  // 184: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	115, // 185: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 186: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 187: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
-	98,  // 188: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
-	0,   // 189: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	149, // 190: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	146, // 191: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	146, // 192: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	107, // 193: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	115, // 194: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	61,  // 195: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	145, // 196: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	102, // 197: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	103, // 198: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	104, // 199: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	105, // 200: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	106, // 201: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	107, // 202: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	108, // 203: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	109, // 204: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	110, // 205: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	48,  // 206: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	140, // 207: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	71,  // 208: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	111, // 209: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	112, // 210: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	113, // 211: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	72,  // 212: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	73,  // 213: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	83,  // 214: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	147, // 215: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	159, // 216: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	160, // 217: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	133, // 218: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	161, // 219: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
-	142, // 220: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	143, // 221: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	162, // 222: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	100, // 223: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	148, // 224: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	139, // 225: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	72,  // 226: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	28,  // 227: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	26,  // 228: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	139, // 229: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 230: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	109, // 231: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
-	115, // 232: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	116, // 233: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	114, // 234: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	139, // 235: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	80,  // 236: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	122, // 237: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	73,  // 238: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	121, // 239: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	240, // [240:240] is the sub-list for method output_type
-	240, // [240:240] is the sub-list for method input_type
-	240, // [240:240] is the sub-list for extension type_name
-	240, // [240:240] is the sub-list for extension extendee
-	0,   // [0:240] is the sub-list for field type_name
+	153, // 157: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	154, // 158: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	154, // 159: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	155, // 160: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 161: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 162: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 163: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	79,  // 164: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	7,   // 165: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	156, // 166: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	80,  // 167: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	139, // 168: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	157, // 169: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	139, // 170: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 171: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	72,  // 172: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 173: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	73,  // 174: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	28,  // 175: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	28,  // 176: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 177: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	93,  // 178: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 179: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	158, // 180: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	97,  // 181: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	26,  // 182: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	115, // 183: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 184: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 185: hawser.placementpb.Ingest.floors:type_name -> hawser.placementpb.Floor
+	98,  // 186: hawser.placementpb.Ingest.lease_uses:type_name -> hawser.placementpb.LeaseUse
+	0,   // 187: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	146, // 188: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	146, // 189: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	107, // 190: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	115, // 191: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	61,  // 192: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	145, // 193: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	102, // 194: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	103, // 195: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	104, // 196: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	105, // 197: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	106, // 198: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	107, // 199: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	108, // 200: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	109, // 201: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	110, // 202: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	48,  // 203: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	140, // 204: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	71,  // 205: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	111, // 206: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	112, // 207: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	113, // 208: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	72,  // 209: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	73,  // 210: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	83,  // 211: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	147, // 212: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	159, // 213: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	160, // 214: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	133, // 215: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	161, // 216: hawser.placementpb.MetaCommand.times:type_name -> hawser.placementpb.RevisionTimes
+	142, // 217: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	143, // 218: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	162, // 219: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	100, // 220: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	148, // 221: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	139, // 222: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	72,  // 223: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	28,  // 224: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 225: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	139, // 226: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 227: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	109, // 228: hawser.placementpb.Reported.more:type_name -> hawser.placementpb.Reported
+	115, // 229: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	116, // 230: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	114, // 231: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	139, // 232: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	80,  // 233: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	122, // 234: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	73,  // 235: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	121, // 236: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	237, // [237:237] is the sub-list for method output_type
+	237, // [237:237] is the sub-list for method input_type
+	237, // [237:237] is the sub-list for extension type_name
+	237, // [237:237] is the sub-list for extension extendee
+	0,   // [0:237] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }

@@ -4,8 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/planning.proto
 
-// What the planner learns from the nodes, and what operators ask of it. All of it needs
-// cluster version 2.
+// What the planner learns from the nodes, and what operators ask of it.
 
 package placementpb
 
@@ -115,7 +114,7 @@ const (
 	PlacementRequest_ACTION_REBALANCE PlacementRequest_Action = 7
 	// ACTION_CANCEL cancels job_id.
 	PlacementRequest_ACTION_CANCEL PlacementRequest_Action = 8
-	// ACTION_SET_POLICY changes a quota or limit. It needs cluster version 3.
+	// ACTION_SET_POLICY changes a quota or limit.
 	PlacementRequest_ACTION_SET_POLICY PlacementRequest_Action = 30
 )
 
@@ -253,16 +252,15 @@ type Settings struct {
 	RepairAfterMs *uint64 `protobuf:"varint,3,opt,name=repair_after_ms,json=repairAfterMs,proto3,oneof" json:"repair_after_ms,omitempty"`
 	// planner_off stops all work that nobody asked for.
 	PlannerOff *bool `protobuf:"varint,4,opt,name=planner_off,json=plannerOff,proto3,oneof" json:"planner_off,omitempty"`
-	// fast_ranges_off has every grant confirmed, so that no sequencer inherits a fence (R13). It needs
-	// cluster version 4.
+	// fast_ranges_off has every grant confirmed, so that no sequencer inherits a fence (R13).
 	FastRangesOff *bool `protobuf:"varint,5,opt,name=fast_ranges_off,json=fastRangesOff,proto3,oneof" json:"fast_ranges_off,omitempty"`
 	// copysets limits the nodes with which a node shares ranges. While it is absent, the planner sets
-	// it during a rebalance, or when the limit is already kept. It needs cluster version 4.
+	// it during a rebalance, or when the limit is already kept.
 	Copysets *bool `protobuf:"varint,6,opt,name=copysets,proto3,oneof" json:"copysets,omitempty"`
 	// asked_replicas is the number that the operator has given for the header's replicas, or 0 for auto,
 	// which is stored there as 5. While it is absent, the sequencer's --replicas stands in.
 	AskedReplicas *uint32 `protobuf:"varint,7,opt,name=asked_replicas,json=askedReplicas,proto3,oneof" json:"asked_replicas,omitempty"`
-	// The settings of scheduled backups need cluster version 3. backup_url is empty for off.
+	// backup_url is empty for off.
 	BackupUrl            *string `protobuf:"bytes,10,opt,name=backup_url,json=backupUrl,proto3,oneof" json:"backup_url,omitempty"`
 	BackupIntervalMs     *uint64 `protobuf:"varint,11,opt,name=backup_interval_ms,json=backupIntervalMs,proto3,oneof" json:"backup_interval_ms,omitempty"`
 	BackupFullIntervalMs *uint64 `protobuf:"varint,12,opt,name=backup_full_interval_ms,json=backupFullIntervalMs,proto3,oneof" json:"backup_full_interval_ms,omitempty"`
@@ -270,11 +268,10 @@ type Settings struct {
 	BackupRetentionMs *uint64 `protobuf:"varint,13,opt,name=backup_retention_ms,json=backupRetentionMs,proto3,oneof" json:"backup_retention_ms,omitempty"`
 	BackupHoldMs      *uint64 `protobuf:"varint,14,opt,name=backup_hold_ms,json=backupHoldMs,proto3,oneof" json:"backup_hold_ms,omitempty"`
 	// backup_recipients are age public keys, separated by commas.
-	BackupRecipients *string `protobuf:"bytes,15,opt,name=backup_recipients,json=backupRecipients,proto3,oneof" json:"backup_recipients,omitempty"`
-	// tenant_defaults can be set from cluster version 5.
-	TenantDefaults *TenantDefaults `protobuf:"bytes,80,opt,name=tenant_defaults,json=tenantDefaults,proto3" json:"tenant_defaults,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	BackupRecipients *string         `protobuf:"bytes,15,opt,name=backup_recipients,json=backupRecipients,proto3,oneof" json:"backup_recipients,omitempty"`
+	TenantDefaults   *TenantDefaults `protobuf:"bytes,80,opt,name=tenant_defaults,json=tenantDefaults,proto3" json:"tenant_defaults,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -520,7 +517,7 @@ type StoreReport struct {
 	// corrupt lists the local replicas that are known to be corrupt, in every report.
 	Corrupt []*ReplicaRef `protobuf:"bytes,5,rep,name=corrupt,proto3" json:"corrupt,omitempty"`
 	// disk_free_known tells a full disk from one that cannot be read. disk_stalled: a sync has not
-	// returned for an election timeout. Releases up to 0.5.0 send neither, nor stuck_snapshots.
+	// returned for an election timeout.
 	DiskFreeKnown bool `protobuf:"varint,6,opt,name=disk_free_known,json=diskFreeKnown,proto3" json:"disk_free_known,omitempty"`
 	DiskStalled   bool `protobuf:"varint,7,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
 	// stuck_snapshots are some of those that the node tries to send, in every report.
@@ -528,8 +525,7 @@ type StoreReport struct {
 	// delivered_snapshots are some of the replicas that have taken one from the node since its last report.
 	DeliveredSnapshots []*ReplicaRef `protobuf:"bytes,45,rep,name=delivered_snapshots,json=deliveredSnapshots,proto3" json:"delivered_snapshots,omitempty"`
 	Utilization        *Utilization  `protobuf:"bytes,50,opt,name=utilization,proto3" json:"utilization,omitempty"`
-	// disk_reserve is the free space below which the node rejects puts. Releases up to 0.7.0 omit it,
-	// and keep 256 MiB.
+	// disk_reserve is the free space below which the node rejects puts.
 	DiskReserve   uint64 `protobuf:"varint,60,opt,name=disk_reserve,json=diskReserve,proto3" json:"disk_reserve,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -892,7 +888,7 @@ type SplitOrder struct {
 	ByLoad bool `protobuf:"varint,3,opt,name=by_load,json=byLoad,proto3" json:"by_load,omitempty"`
 	// parts is set with by_load if CPU is the limit. The range is to end in so many parts of equal
 	// load, and the left side gets half of them, rounded down. The boundary must cut few
-	// transactions. Releases up to 0.7.0 ignore it, and halve the load.
+	// transactions.
 	Parts         uint32 `protobuf:"varint,4,opt,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/policy.proto
 
-// Prefix quotas and user limits. Changing them needs cluster version 3.
+// Prefix quotas and user limits.
 
 package placementpb
 

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/proxies.proto
 
-// What a standalone proxy asks of the members. All of it needs cluster version 2.
+// What a standalone proxy asks of the members.
 
 package placementpb
 

@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ClusterRecord is the row from which a member outside the meta group starts (cluster version 4).
+// ClusterRecord is the row from which a member outside the meta group starts.
 type ClusterRecord struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Members *NodeList              `protobuf:"bytes,1,opt,name=members,proto3" json:"members,omitempty"`

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: proto/placementpb/tenant.proto
 
-// Tenants and their compactions (R15). They need cluster version 4.
+// Tenants and their compactions (R15).
 
 package placementpb
 
@@ -136,20 +136,18 @@ type Tenant struct {
 	// removing: it has no users, and stays only until its leases and perhaps its keys are gone.
 	Removing bool `protobuf:"varint,6,opt,name=removing,proto3" json:"removing,omitempty"`
 	// limit bounds the load of all its users together. It names no user.
-	Limit *UserLimit `protobuf:"bytes,7,opt,name=limit,proto3" json:"limit,omitempty"`
-	// history needs cluster version 5.
+	Limit   *UserLimit    `protobuf:"bytes,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	History *HistoryQuota `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
-	// departure is absent without consent or a fence. It needs cluster version 5.
+	// departure is absent without consent or a fence.
 	Departure *TenantDeparture `protobuf:"bytes,61,opt,name=departure,proto3" json:"departure,omitempty"`
 	// lease_secret selects the stored ids of its leases outside the block. It is empty until one is needed, and
-	// then never changes. It needs cluster version 5, and no user of a tenant may learn it.
+	// then never changes. No user of a tenant may learn it.
 	LeaseSecret []byte `protobuf:"bytes,90,opt,name=lease_secret,json=leaseSecret,proto3" json:"lease_secret,omitempty"`
-	// import, while present, closes the tenant to its users (R18). It needs cluster version 5.
+	// import, while present, closes the tenant to its users (R18).
 	Import *TenantImport `protobuf:"bytes,91,opt,name=import,proto3" json:"import,omitempty"`
-	// import_ceiling bounds the revisions of the sources of its imports (R18). It needs cluster version 5.
+	// import_ceiling bounds the revisions of the sources of its imports (R18).
 	ImportCeiling int64 `protobuf:"varint,50,opt,name=import_ceiling,json=importCeiling,proto3" json:"import_ceiling,omitempty"`
 	// source_revisions: the versions of its last import have the source's mod revisions, which its users see (R18).
-	// It needs cluster version 6.
 	SourceRevisions bool `protobuf:"varint,51,opt,name=source_revisions,json=sourceRevisions,proto3" json:"source_revisions,omitempty"`
 	// cutover is absent unless the tenant continues the last state of that import's source. It needs source_revisions.
 	Cutover       *Cutover `protobuf:"bytes,52,opt,name=cutover,proto3" json:"cutover,omitempty"`
@@ -466,11 +464,11 @@ type TenantChange struct {
 	Tenant   *Tenant  `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Users    []string `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
 	SetUsers bool     `protobuf:"varint,4,opt,name=set_users,json=setUsers,proto3" json:"set_users,omitempty"`
-	// floor is what stays of a tenant that is dropped, from cluster version 5. Only the sequencer sets it.
+	// floor is what stays of a tenant that is dropped. Only the sequencer sets it.
 	Floor *Floor `protobuf:"bytes,40,opt,name=floor,proto3" json:"floor,omitempty"`
 	// move replaces the tenant's follow state (R19). Only the sequencer sets it. It holds credentials.
 	Move *FollowState `protobuf:"bytes,41,opt,name=move,proto3" json:"move,omitempty"`
-	// If set_read_only, exactly these users may only read, and they join the tenant. That needs cluster version 5.
+	// If set_read_only, exactly these users may only read, and they join the tenant.
 	ReadOnlyUsers  []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
 	SetReadOnly    bool     `protobuf:"varint,81,opt,name=set_read_only,json=setReadOnly,proto3" json:"set_read_only,omitempty"`
 	SourceRevision int64    `protobuf:"varint,90,opt,name=source_revision,json=sourceRevision,proto3" json:"source_revision,omitempty"`

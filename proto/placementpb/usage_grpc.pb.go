@@ -4,7 +4,7 @@
 // - protoc             (unknown)
 // source: proto/placementpb/usage.proto
 
-// How a server learns what a prefix with a quota holds. It needs cluster version 3.
+// How a server learns what a prefix with a quota holds.
 
 package placementpb
 

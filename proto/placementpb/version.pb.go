@@ -84,7 +84,7 @@ func (UpgradeObstacle) EnumDescriptor() ([]byte, []int) {
 type ClusterVersion struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	// token_secret signs simple tokens, from version 2 on. Never log or export it.
+	// token_secret signs simple tokens. Never log or export it.
 	TokenSecret []byte `protobuf:"bytes,2,opt,name=token_secret,json=tokenSecret,proto3" json:"token_secret,omitempty"`
 	// incarnation is drawn with the first secret, and outlasts its rotation. No copy keeps it, so it differs between two
 	// restores that have the same cluster ID. It is 0 in a cluster that release 0.8.0 or earlier has founded.
