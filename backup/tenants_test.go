@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 func TestReadOnlyUserStaysOneInEtcdsFormat(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 func TestMissedChangesEndOnlyTheirUsersTokensWhileTenantsExist(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 // TestScenarios applies commands to a state on an engine (testdata/scenarios).
@@ -24,7 +24,7 @@ import (
 //	  bootstrap c,h [nodes=1:a,2:b] | bound 50 | hand-over 30 | compact 5
 //	  activate 1 2 | deactivate 2 mark=20 | reported 1 index=4
 //	  grant-leases 7:60 8:2 | checkpoint-leases 7:30 | record-leases 7:1@1
-//	  a change of authentication (placement/auth/authtext)
+//	  a change of authentication (tests/support/authtext)
 //	  raise KIND MEMBER | disarm KIND MEMBER      (an alarm)
 //	  register ID NAME LETTER     (a node; the letter is its incarnation)
 //	  txn 9 1@1 2@1 [lease=7] [revokes=7] | split 1 key=c at=9 [id=3] [left=2] [right=2]

@@ -14,9 +14,9 @@ import (
 
 	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 func bootstrap(boundaries ...string) *placementpb.MetaCommand {

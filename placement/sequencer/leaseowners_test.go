@@ -7,8 +7,8 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseowner"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 func TestLeaseSecretMakesItsUsersPermitsStale(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 // Releases up to 0.5.0 know only the fields tenant and roles.

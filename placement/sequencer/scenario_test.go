@@ -8,10 +8,10 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 // TestScenarios plays the conversations of testdata/scenarios: one meta log, some
@@ -380,7 +380,7 @@ func parseMessage(t *testing.T, from, line string) *placementpb.ToSequencer {
 		m.Body = &placementpb.ToSequencer_Split{Split: &placementpb.SplitRequest{Id: get("id"), Key: []byte(text("key")), Permit: get("permit")}}
 	case "compact":
 		m.Body = &placementpb.ToSequencer_Compact{Compact: &placementpb.CompactRequest{Id: get("id"), Revision: int64(get("rev")), Permit: get("permit")}}
-	case "auth": // auth id=1 [user=root] [CHANGE] (placement/auth/authtext)
+	case "auth": // auth id=1 [user=root] [CHANGE] (tests/support/authtext)
 		rest := strings.Fields(line)[1:]
 		for len(rest) > 0 && strings.Contains(rest[0], "=") {
 			rest = rest[1:]

@@ -150,7 +150,6 @@ range/materialiser     mvcc range/shortage                                  !net
 
 # placement
 placement/auth         proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/auth/authtext placement/auth proto/placementpb                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/lease        internal/process/invariants -                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/meta         internal/tenancy/floors durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 placement/control      internal/capacity/load space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2

@@ -9,9 +9,9 @@ import (
 	"github.com/hawser-kv/hawser/internal/access/permit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
 

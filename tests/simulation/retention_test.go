@@ -12,10 +12,10 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/space/prefixquota"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 // estate is a quiet world with tenants, whose prefixes are their names and a slash.

@@ -15,7 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/internal/tenancy/importmark"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 // maxSourceRest is the longest time for which a source changes nothing.

@@ -10,8 +10,8 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/auth/authtext"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/support/authtext"
 )
 
 // handoverPause is the longest time between two handovers at the source.
