@@ -31,12 +31,7 @@ func (lossyBackend) Compact(_ uint64, _ int64, done func(*placementpb.CompactRes
 
 func TestAmbiguousRequestsAreLoggedOnceWithTheirCause(t *testing.T) {
 	b := lossyBackend{newBackend(t, router.Config{})}
-	lossy, err := router.New(router.Config{Ranges: b, Sequencer: b, Frontier: b})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(lossy.Stop)
-	b.cut(lossy)
+	lossy := b.newRouter(router.Config{Ranges: b, Sequencer: b})
 	core, logs := observer.New(zap.WarnLevel)
 	_, addr := startServer(t, b.backend, func(c *Config) {
 		c.Logger = zap.New(core)

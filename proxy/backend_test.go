@@ -2,9 +2,11 @@ package proxy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"sort"
 	"sync"
@@ -19,17 +21,21 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // backend is what a server stands on in these tests: ranges and sequencer in
 // one, answering at once, over a real mvcc.Store. neighbours_test.go has the rest
 // of what Config asks for.
 type backend struct {
+	// Sequencer is nil. It stands for the requests that no test makes.
+	router.Sequencer
 	t      testing.TB
 	db     *pebble.DB
 	store  *mvcc.Store
@@ -80,14 +86,30 @@ func newBackend(t testing.TB, cfg router.Config, boundaries ...string) *backend 
 }
 
 func (b *backend) newRouter(cfg router.Config) *router.Router {
-	cfg.Ranges, cfg.Sequencer, cfg.Frontier = b, b, b
-	r, err := router.New(cfg)
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	cfg.Ranges, cfg.Sequencer = cmp.Or[router.Ranges](cfg.Ranges, b), cmp.Or[router.Sequencer](cfg.Sequencer, b)
+	cfg.Peers, cfg.Frontier, cfg.Now = alone{}, b, time.Now
+	cfg.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return errors.New("not resolved here") }
+	cfg.Fenced = func() bool { return false }
+	cfg.NewHashSorter = func() mvcc.Sorter { return nil }
+	cfg.Floors = func() gc.Thresholds { return gc.Thresholds{} }
+	cfg.QueryWindow = func() time.Duration { return 0 }
+	cfg.Slack = func() time.Duration { return 0 }
+	cfg.DepositBytes = math.MaxInt
+	r := router.New(cfg)
 	b.t.Cleanup(r.Stop)
 	b.cut(r)
 	return r
+}
+
+// alone is the rest of the cluster for a node that leads every range.
+type alone struct{ router.Peers }
+
+func (alone) CommonLeader([]uint64) (node uint64, here bool) { return 1, true }
+func (alone) Reader(uint64) (node uint64)                    { return 0 }
+
+func (alone) DelegateRevoke(_ uint64, _ int64, _ *stages.Record, done func(rangepb.WriteAnswer)) func() {
+	done(rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped}})
+	return func() {}
 }
 
 // impatient has a server's requests time out as soon as they wait for anything.
@@ -166,7 +188,25 @@ func (b *backend) PrepareSplit([]byte) {}
 
 func (b *backend) Nudge(uint64) {}
 
-func (b *backend) Wake(uint64) {}
+func (b *backend) Prefetch(mvcc.OpenView, []mvcc.Access, bool) {}
+
+func (b *backend) Confirm(rev int64, _ []rangepb.Piece) (int64, error) { return rev, nil }
+func (b *backend) Advance(rev int64, _ []rangepb.Piece) (int64, error) { return rev, nil }
+func (b *backend) PendingSpans() int                                   { return 0 }
+func (b *backend) DeletingSpan(rangepb.Span)                           {}
+
+// QueryLeases says that no lease lives.
+func (b *backend) QueryLeases(permit uint64, ranges []*placementpb.RangeEpoch, leases []int64, done func(*placementpb.QueryAnswer, error)) func() {
+	return b.Query(permit, ranges, func(a *placementpb.QueryAnswer, err error) {
+		a.Missing = leases
+		done(a, err)
+	})
+}
+
+func (b *backend) QueryLease(_ int64, done func(*placementpb.LeaseAnswer, error)) func() {
+	done(&placementpb.LeaseAnswer{Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND}, nil)
+	return func() {}
+}
 
 func (b *backend) Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
 	if b.silent.Load() {
@@ -232,7 +272,8 @@ func (b *backend) Split(_ uint64, key []byte, done func(*placementpb.SplitResult
 	return func() {}
 }
 
-func (b *backend) Compact(_ uint64, rev int64, done func(*placementpb.CompactResult, error)) func() {
+func (b *backend) CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) func() {
+	rev := r.Revision
 	b.mu.Lock()
 	res := &placementpb.CompactResult{Revision: b.mu.next - 1}
 	switch {

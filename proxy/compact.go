@@ -89,7 +89,7 @@ func (k keyCall) executeCompaction(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		revision, err := s.Router.CompactTenant(ctx, s.Guard.permit(&c, true), c.space.ID(), call.request.Revision)
+		revision, err := s.Router.Compact(ctx, s.Guard.permit(&c, true), c.space.ID(), call.request.Revision)
 		if err == nil {
 			call.by = c
 			call.response.Header = &pb.ResponseHeader{Revision: revision}

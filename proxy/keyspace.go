@@ -11,8 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
-	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
-	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
@@ -25,8 +23,7 @@ import (
 type KeyspaceConfig struct {
 	// Ranges says how nodes are reached. Descriptor, Lookup and After are filled in.
 	Ranges remote.Config
-	// Router has the way to the sequencer, and the clock. Ranges, Peers, Deposit, Frontier, PendingSpans and
-	// DeletingSpan are filled in.
+	// Router has the way to the sequencer, and the clock. Ranges, Peers and Frontier are filled in.
 	Router router.Config
 	// Admission may lack its clock and its cores.
 	Admission admission.Config
@@ -36,8 +33,6 @@ type KeyspaceConfig struct {
 	History *remote.History
 	// Deletions are this node's large deletions. nil: the node stores nothing.
 	Deletions Deletions
-	// Deposits takes the deposits for this node's ranges. nil: it stores nothing.
-	Deposits func(m *depositpb.DepositRequest, done func(error))
 	// Damaged reports whether this node's replica of a range has stopped. May be nil.
 	Damaged func(rangeID uint64) bool
 	// PaceCuts tells the sequencer whether this node can wait for its cuts, and reports whether
@@ -88,7 +83,7 @@ const releaseTimeouts = 2
 
 // NewKeyspace returns a keyspace that serves from the first cut on. The caller starts and stops
 // Watch, stops Router and closes Ranges.
-func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
+func NewKeyspace(cfg KeyspaceConfig) *Keyspace {
 	k := &Keyspace{History: cfg.History, Frontier: watch.NewFrontier(), nodeID: cfg.Ranges.NodeID, damaged: cfg.Damaged, follow: cfg.Follow}
 	if k.History == nil {
 		k.History = &remote.History{}
@@ -117,30 +112,13 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 	k.Feeds.Previous = k.Watch.PreviousDemand()
 	k.Frontier.OnDemand(k.Ranges.IsRemote)
 
-	cfg.Router.Ranges, cfg.Router.Frontier, cfg.Router.Logger = k.Ranges, routerFrontier{k.Frontier, k.Ranges, &k.pace, k}, cfg.Logger
+	cfg.Router.Ranges, cfg.Router.Peers, cfg.Router.Frontier = k.Ranges, k.Ranges, routerFrontier{k.Frontier, k.Ranges, &k.pace, k, cfg.Deletions}
 	if cfg.WrapRanges != nil {
 		cfg.Router.Ranges = cfg.WrapRanges(k.Ranges)
 	}
-	cfg.Router.Peers = remote.Delegator{Ranges: k.Ranges}
-	deposits := &depositrpc.Client{
-		ClusterID: cfg.Ranges.ClusterID, Local: cfg.Deposits, Call: k.Ranges.Call, Timeout: time.Minute,
-		Leader: func(rangeID uint64) (uint64, bool) { return cfg.Router.Peers.CommonLeader([]uint64{rangeID}) },
-	}
-	cfg.Router.Deposit = deposits.Send
-	cfg.Router.DeletingSpan = k.Watch.Follow
-	cfg.Router.PendingSpans = func() int {
-		n := k.Feeds.PendingSpans()
-		if cfg.Deletions != nil {
-			n += cfg.Deletions.PendingSpans()
-		}
-		return n
-	}
-	if k.Router, err = router.New(cfg.Router); err != nil {
-		k.Ranges.Close()
-		return nil, err
-	}
+	k.Router = router.New(cfg.Router)
 	k.Admission = newAdmission(cfg.Admission, k.Router.HasRoomFor)
-	return k, nil
+	return k
 }
 
 // newAdmission returns a controller, by default on the system's clock and processors. hasRoom is Router.HasRoomFor.
@@ -224,10 +202,23 @@ func (k *Keyspace) Nudge(rangeID uint64) {
 // routerFrontier implements router.Frontier.
 type routerFrontier struct {
 	*watch.Frontier
-	ranges   *remote.Ranges
-	pace     *cutPace
-	keyspace *Keyspace
+	ranges    *remote.Ranges
+	pace      *cutPace
+	keyspace  *Keyspace
+	deletions Deletions
 }
+
+// PendingSpans implements router.Frontier.
+func (f routerFrontier) PendingSpans() int {
+	n := f.keyspace.Feeds.PendingSpans()
+	if f.deletions != nil {
+		n += f.deletions.PendingSpans()
+	}
+	return n
+}
+
+// DeletingSpan implements router.Frontier.
+func (f routerFrontier) DeletingSpan(span rangepb.Span) { f.keyspace.Watch.Follow(span) }
 
 // Revision implements router.Frontier.
 func (f routerFrontier) Revision() (rev, compacted int64) {
@@ -235,7 +226,7 @@ func (f routerFrontier) Revision() (rev, compacted int64) {
 	return f.Frontier.Revision()
 }
 
-// Confirm implements router.Confirmer.
+// Confirm implements router.Frontier.
 func (f routerFrontier) Confirm(rev int64, pieces []rangepb.Piece) (int64, error) {
 	err := f.ranges.ResolvedAll(pieces, func(rangeID uint64, resolved int64) { rev = min(rev, f.CompleteAt(rangeID, resolved)) })
 	if err != nil {

@@ -72,7 +72,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		if t := c.space.Tenant(); t != nil {
 			record = leaseowner.ToRecord(t, stored)
 		}
-		ttl, revision, err := s.leases.GrantFor(ctx, c.User, record, stored, r.TTL)
+		ttl, revision, err := s.leases.Grant(ctx, c.User, record, stored, r.TTL)
 		foreign := errors.Is(err, router.ErrForeignLease)
 		if foreign {
 			s.Guard.catchUp(ctx, s.Router)
@@ -131,7 +131,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 				check = func(keys [][]byte) error { return s.Guard.count(c.mayAll(keys, true)) }
 			}
 			if err = s.Guard.mayRevoke(ctx, s.leases, &c, id); err == nil {
-				revoked, err = s.leases.RevokeAt(ctx, s.Guard.permit(&c, true), id, check)
+				revoked, err = s.leases.Revoke(ctx, s.Guard.permit(&c, true), id, check)
 			}
 			if !s.Guard.again(ctx, &c, err) && !s.Guard.missedLease(&c, err) {
 				return err

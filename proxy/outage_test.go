@@ -51,12 +51,7 @@ func (b *withLostRange) Await(id, _ uint64, _ int64, done func(error)) {
 func TestRequestsForALostRangeLeaveAdmission(t *testing.T) {
 	b := &withLostRange{backend: newBackend(t, router.Config{}, "m")}
 	b.lost.Store(true)
-	r, err := router.New(router.Config{Ranges: b, Sequencer: b, ElectionTimeout: 40 * time.Millisecond, RequestTimeout: time.Hour})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(r.Stop)
-	b.cut(r)
+	r := b.newRouter(router.Config{Ranges: b, Sequencer: b, ElectionTimeout: 40 * time.Millisecond, RequestTimeout: time.Hour})
 	gate := newAdmission(admission.Config{MaxWait: time.Hour}, r.HasRoomFor)
 	_, addr := startServer(t, b.backend, func(c *Config) { c.Router, c.Admission = r, gate })
 	kv, value := pb.NewKVClient(dial(t, addr)), make([]byte, 256<<10)

@@ -42,6 +42,7 @@ var (
 	diskLimit     = limit{"the store's quota or disk is full", "--quota-backend-bytes"}
 	watcherCount  = limit{"the user has too many watchers", "hawser limit set --watchers"}
 	userRate      = limit{"the user exceeds a rate limit", "hawser limit set --requests-per-second, --bytes-per-second"}
+	writesHeld    = limit{"unanswered writes hold the memory", "--memory-limit-bytes"}
 )
 
 // limits are the limits behind our errors. The first row that errors.Is accepts counts.
@@ -60,15 +61,12 @@ var limits = []struct {
 	{router.ErrHeadroomWithheld, limit{"the node is too busy for a list beyond the response budget", "--memory-limit-bytes"}},
 	{spill.ErrBusy, limit{"other responses hold the scratch space", responseMemory}},
 	{admission.ErrMemoryFull, limit{"waiting requests hold the memory", "--memory-limit-bytes"}},
-	{admission.ErrWritesHeld, routerLimits[router.WritesHeld]},
+	{admission.ErrWritesHeld, writesHeld},
 	{admission.ErrOverloaded, limit{"the node cannot serve the request in time", noSetting}},
 	{auth.ErrTooManyWaiting, limit{"too many password checks are waiting", "--bcrypt-cost"}},
-}
-
-var routerLimits = map[router.Overload]limit{
-	router.ResponsesFull: {"other responses hold the memory", responseMemory},
-	router.WritesHeld:    {"unanswered writes hold the memory", "--memory-limit-bytes"},
-	router.SpansPending:  {"too many large deletions are in progress", noSetting},
+	{router.ErrNoRoom, limit{"other responses hold the memory", responseMemory}},
+	{router.ErrWritesHeld, writesHeld},
+	{router.ErrManySpans, limit{"too many large deletions are in progress", noSetting}},
 }
 
 // limitOf returns the limit that caused one of our errors.
@@ -77,9 +75,6 @@ func limitOf(err error) (_ limit, ok bool) {
 		if errors.Is(err, row.cause) {
 			return row.limit, true
 		}
-	}
-	if l, ok := routerLimits[router.OverloadOf(err)]; ok {
-		return l, true
 	}
 	if large, ok := errors.AsType[*router.ResponseTooLargeError](err); ok {
 		if large.Max == maxSendBytes {

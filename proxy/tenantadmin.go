@@ -132,7 +132,7 @@ func (a adminTenants) Listed(ctx context.Context) (*placementpb.LeaseListed, err
 }
 
 func (a adminTenants) Revoke(ctx context.Context, permit uint64, lease int64) error {
-	if err := a.Router.Leasing().Revoke(ctx, permit, lease, nil); !errors.Is(err, mvcc.ErrLeaseNotFound) {
+	if _, err := a.Router.Leasing().Revoke(ctx, permit, lease, nil); !errors.Is(err, mvcc.ErrLeaseNotFound) {
 		return err
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/internal/tenancy/leaseid"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -17,7 +18,8 @@ func (writersView) Admin(string) error { return errPermissionDenied }
 func (writersView) Allows(string, uint64, []byte, []byte, bool) error { return nil }
 
 func TestRevokeAsksTheSequencerOnlyIfTheIDHidesTheOwner(t *testing.T) {
-	asks := router.ErrNoLeases // the answer of a router without a sequencer
+	asks := mvcc.ErrLeaseNotFound // the answer of a sequencer without leases
+	leases := newBackend(t, router.Config{}).router.Leasing()
 	withSecret := &placementpb.Tenant{Id: 1, Name: "a", Prefix: []byte("/a/"), LeaseSecret: make([]byte, leaseid.SecretBytes)}
 	inBlock := someTenant.LeaseBase() + 1
 	for _, tc := range []struct {
@@ -31,7 +33,7 @@ func TestRevokeAsksTheSequencerOnlyIfTheIDHidesTheOwner(t *testing.T) {
 	} {
 		state := &states{view: writersView{&tenancyView{tenant: tc.tenant, member: "a"}}}
 		c := state.caller(tc.user)
-		if err := (&Guard{auth: state}).mayRevoke(t.Context(), new(router.Router).Leasing(), &c, tc.id); !errors.Is(err, tc.want) {
+		if err := (&Guard{auth: state}).mayRevoke(t.Context(), leases, &c, tc.id); !errors.Is(err, tc.want) {
 			t.Errorf("user %s revokes %x beside tenant %v: got %v, want %v", tc.user, tc.id, tc.tenant, err, tc.want)
 		}
 	}

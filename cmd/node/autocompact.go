@@ -39,12 +39,8 @@ func (f *Frontend) autoCompact(t *background.Task, revision int64) error {
 		}
 		revision = changes[0].Revision
 	}
-	res, err := background.Await(t, f.cfg.Router.RequestTimeout, func(done func(*placementpb.CompactResult, error)) func() {
-		return f.Router.StartCompact(placementpb.Unchecked, revision, done)
-	})
-	if err == nil {
-		_, err = f.Router.CompactOutcome(revision, res)
-	}
+	request := &placementpb.CompactRequest{Permit: placementpb.Unchecked, Revision: revision}
+	err := background.AwaitErr(t, f.cfg.Router.RequestTimeout, func(done func(error)) func() { return f.Router.StartCompact(request, done) })
 	return unlessReadOnly(err)
 }
 

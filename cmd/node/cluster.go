@@ -28,7 +28,6 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 	x := &Cluster{core: c}
 	here := history{host: c.Ranges, ranges: c.Ranges.History, missed: x.missed, lost: x.loseHistory}
 	x.history.Here, x.history.HereEvents, x.history.HerePrevious = here, here.events, here.previous
-	c.cfg.Router.Slack = c.cfg.slack.left
 	newSorter := func() mvcc.Sorter { return scratch.NewSorter(c.scratch.forWork(), scratch.DefaultSortBytes) }
 	c.cfg.Router.NewHashSorter = newSorter
 	c.MVCC.CompactionHashes.NewSorter = newSorter
@@ -37,9 +36,10 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 	}
 	err = c.openKeyspace(proxy.KeyspaceConfig{
 		Ranges: remote.Config{
-			Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,
+			Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposit: c.Deposits.Submit,
+			ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,
 		},
-		Admission: c.cfg.Requests, History: &x.history, Deletions: c.MVCC, Deposits: c.Deposits.Submit, Damaged: c.Ranges.Damaged.Has,
+		Admission: c.cfg.Requests, History: &x.history, Deletions: c.MVCC, Damaged: c.Ranges.Damaged.Has,
 	})
 	x.Keyspace = c.Keyspace
 	return x, err

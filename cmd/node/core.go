@@ -240,9 +240,6 @@ type Core struct {
 func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 	cfg.ensureDefaults()
 	cfg.secured = cmp.Or(cfg.secured, new(securedPorts))
-	if cfg.slack == nil {
-		cfg.slack = new(writeSlack)
-	}
 	if cfg.Random == nil {
 		cfg.Random = rand.Reader
 	}

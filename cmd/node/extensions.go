@@ -18,12 +18,10 @@ import (
 
 // A released interface cannot gain methods, so components accept values without the later ones. A server needs them all.
 var (
-	_ extension.TenantCompactions = (*client.Client)(nil)
-	_ extension.UserLeases        = (*client.Client)(nil)
-	_ client.Prober               = (*placementremote.Link)(nil)
-	_ client.Recaller             = (*placementremote.Link)(nil)
-	_ raftgroup.Restorer          = (*placement.Service)(nil)
-	_ extension.Spanner           = readiness{}
+	_ client.Prober      = (*placementremote.Link)(nil)
+	_ client.Recaller    = (*placementremote.Link)(nil)
+	_ raftgroup.Restorer = (*placement.Service)(nil)
+	_ extension.Spanner  = readiness{}
 
 	_ extension.ExciseGuard[pebble.KeyRange] = (*engine.Engine)(nil)
 	_ extension.VersionPinner                = (*host.Host)(nil)

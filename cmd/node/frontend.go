@@ -113,6 +113,10 @@ func (c *CoreConfig) ensureDefaults() {
 	if c.Router.QueryWindow == nil {
 		c.Router.QueryWindow = c.pacer.QueryWindow
 	}
+	if c.slack == nil {
+		c.slack = new(writeSlack)
+	}
+	c.Router.Slack = c.slack.left
 	c.Router.EnsureDefaults()
 }
 
@@ -165,13 +169,10 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	kc.Ranges.ClusterID, kc.Ranges.NodeID, kc.Ranges.Conn = f.ClusterID, f.NodeID, f.conn
 	kc.Ranges.SilentAfter, kc.Ranges.Home = f.cfg.electionTimeout(), f.Meta.Leader
 	kc.Router, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Router, f.cfg.Watch, f.paceCuts, f.log
-	kc.Router.Sequencer, kc.Router.Leases = f.Client, f.Client
+	kc.Router.Sequencer = f.Client
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
 	kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.Router.Slack, f.cfg.pacer
 	kc.Router.Floors, kc.Watch.Floors = floorsOf(f), floorsOf(f)
-	kc.Router.Defer = func(d *placementpb.Deferral) {
-		f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deferral{Deferral: d}})
-	}
 	kc.Router.Fenced, kc.Router.Now = f.Standby.fenced, f.cfg.Now
 	if f.peers != nil {
 		kc.Ranges.Congested = f.peers.Congested
@@ -180,10 +181,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	if f.peers != nil && f.peers.TuneKeyspace != nil {
 		f.peers.TuneKeyspace(&kc)
 	}
-	k, err := proxy.NewKeyspace(kc)
-	if err != nil {
-		return err
-	}
+	k := proxy.NewKeyspace(kc)
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
 	f.cfg.pacer.Count(f.Router.Pending)
 	f.Follow = ingest.New(ingest.Config{

@@ -35,12 +35,7 @@ func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, floors.Set
 // raiseCopiedFloors implements follow.Config.RaiseFloors.
 func (f *Frontend) raiseCopiedFloors(t *background.Task, writer uint64, floors []*placementpb.Floor) error {
 	request := &placementpb.CompactRequest{Permit: placementpb.Unchecked, Writer: writer, Retention: &placementpb.RaiseFloors{Floors: floors}}
-	res, err := background.Await(t, ingest.Timeout, func(done func(*placementpb.CompactResult, error)) func() {
-		return f.Router.StartCompactTenants(request, done)
-	})
-	if err == nil {
-		_, err = f.Router.CompactOutcome(0, res)
-	}
+	err := background.AwaitErr(t, ingest.Timeout, func(done func(error)) func() { return f.Router.StartCompact(request, done) })
 	if errors.Is(err, mvcc.ErrCompacted) { // nothing has risen
 		return nil
 	}

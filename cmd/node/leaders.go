@@ -4,7 +4,6 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/remote"
 )
 
 // wireLeaders makes the components that move leaders to and from this node.
@@ -30,7 +29,7 @@ func wireLeaders(c *Core) {
 	c.Leaders = leaders.New(leaders.Config{
 		NodeID: c.NodeID, Plan: c.cfg.Leaders, ElectionTimeout: c.cfg.electionTimeout(),
 		Survey: surveyOf(c.Frontend), Local: c.Ranges.Leaders,
-		Transfer:          remote.Leaders{Ranges: c.Cluster.Ranges}.StartTransfer,
+		Transfer:          c.Cluster.Ranges.StartTransfer,
 		Voters:            func(rangeID uint64) []*rangepb.Replica { return c.Cluster.Descriptor(rangeID).Voters() },
 		Sequencer:         c.Meta.Leader,
 		TransferSequencer: func(done func(error)) { c.Placement.Transfer(0, done) },

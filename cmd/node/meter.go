@@ -43,13 +43,7 @@ func newMeters(f *Frontend) *metering.Cluster {
 		},
 		Raise: func(t *background.Task, permit uint64, floors []*placementpb.Floor) error {
 			request := &placementpb.CompactRequest{Permit: permit, Retention: &placementpb.RaiseFloors{Floors: floors}}
-			res, err := background.Await(t, f.cfg.Router.RequestTimeout, func(done func(*placementpb.CompactResult, error)) func() {
-				return f.Router.StartCompactTenants(request, done)
-			})
-			if err == nil {
-				_, err = f.Router.CompactOutcome(0, res)
-			}
-			return err
+			return background.AwaitErr(t, f.cfg.Router.RequestTimeout, func(done func(error)) func() { return f.Router.StartCompact(request, done) })
 		},
 	}
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/remote"
 )
 
 // placementAdmin implements proxy.Cluster.
@@ -33,7 +32,7 @@ func (p placementAdmin) OpenMoves() iter.Seq2[*placementpb.Tenant, *adminpb.Foll
 }
 
 func (p placementAdmin) TransferLeader(ctx context.Context, rangeID, node uint64) error {
-	return remote.Leaders{Ranges: p.front.Keyspace.Ranges}.Transfer(ctx, rangeID, node)
+	return p.front.Keyspace.Ranges.Transfer(ctx, rangeID, node)
 }
 
 func (p placementAdmin) Ask(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {

@@ -5,9 +5,11 @@ import (
 
 	"github.com/hawser-kv/hawser/availability"
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
 )
@@ -23,6 +25,8 @@ type ProxyIdentity struct {
 // parts, and of peers Sequencer, Followed, Conn and TuneKeyspace. The caller starts Client and the tasks.
 func OpenProxyFrontend(cfg CoreConfig, id ProxyIdentity, peers *Peers) (*Frontend, error) {
 	cfg.ensureDefaults()
+	cfg.Router.NewHashSorter = func() mvcc.Sorter { return nil }
+	cfg.Router.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return &rangepb.Error{Kind: rangepb.Unresolved} }
 	f := newFrontend(cfg, id.ClusterID, id.NodeID, nil)
 	f.peers = peers
 	f.knowMembers(nil, id.Members)

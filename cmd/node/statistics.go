@@ -185,9 +185,9 @@ func reportStall(c *Core) {
 }
 
 func (n *monitoredNode) Split(key []byte, done func()) (cancel func()) {
-	return n.c.Router.StartSplitWith(n.c.Client.SplitAutomatically, key, func(res *placementpb.SplitResult, err error) {
-		if err != nil || res.Refused {
-			n.c.log.Debug("automatic split failed", zap.Stringer("reason", res.GetReason()), zap.Error(err))
+	return n.c.Router.StartSplit(n.c.Client.SplitAutomatically, key, func(_ *placementpb.SplitResult, err error) {
+		if err != nil {
+			n.c.log.Debug("automatic split failed", zap.Error(err))
 		}
 		done()
 	})

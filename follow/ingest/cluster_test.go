@@ -32,7 +32,7 @@ func (f fixture) rejectsWrites(n *testcluster.Node) {
 	}
 	_, err = r.Do(f.ctx, &mvcc.Request{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{put("k00"), put("k39")}}, Permit: unchecked})
 	f.is("transaction", err, router.ErrReadOnly)
-	_, err = r.Compact(f.ctx, unchecked, 1)
+	_, err = r.Compact(f.ctx, unchecked, 0, 1)
 	f.is("compaction", err, router.ErrReadOnly)
 	_, err = r.ChangeAuth(f.ctx, "", &placementpb.AuthChange{Change: &placementpb.AuthChange_AddRole{AddRole: &placementpb.AuthAddRole{Name: "r"}}})
 	f.is("auth change", err, router.ErrReadOnly)

@@ -6,43 +6,8 @@
 package extension
 
 import (
-	"context"
-
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-)
-
-// Extensions for packages router and proxy/remote.
-type (
-	// UserLeases is a way to the sequencer that can say whose lease it asks for.
-	UserLeases interface {
-		GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
-	}
-	// TenantCompactions is a way to the sequencer that can name a tenant or floors.
-	TenantCompactions interface {
-		CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func())
-	}
-	// Advancer is a Frontier that may be far behind the replicas on other nodes.
-	Advancer interface {
-		// Advance returns rev, or a later revision at which those replicas can serve the pieces. It then
-		// sets what each remote piece must have resolved. It may block.
-		Advance(rev int64, pieces []rangepb.Piece) (int64, error)
-	}
-	// Prefetcher is a view some of whose keys are elsewhere: it asks for those of the spans
-	// beforehand that it will be read for one by one.
-	Prefetcher interface {
-		Prefetch(spans []mvcc.Access)
-		// PrefetchHeads is Prefetch for a reader that looks at no value.
-		PrefetchHeads(spans []mvcc.Access)
-	}
-	// FetchPacer is a mvcc.Pacer that also limits the chunks in flight. See admission.Scanner.
-	FetchPacer interface {
-		Fetch() func(ctx context.Context, read func() (bytes int)) error
-		Omitted(rows, bytes int64)
-	}
-	// OverloadPacer is a Pacer that knows whether its admission is rejecting requests.
-	OverloadPacer interface{ Overloaded() bool }
 )
 
 // Extensions for the components that store data.

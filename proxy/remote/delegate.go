@@ -3,19 +3,20 @@ package remote
 import (
 	"errors"
 	"slices"
+	"time"
 
+	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/stages"
 )
 
-// Delegator sends whole requests to other nodes. It implements router.Peers.
-type Delegator struct{ Ranges *Ranges }
+// This file sends whole requests to other nodes, for router.Peers.
 
 // CommonLeader returns the node that is believed to lead all of the ranges, or 0.
-func (d Delegator) CommonLeader(rangeIDs []uint64) (node uint64, here bool) {
-	r := d.Ranges
+func (r *Ranges) CommonLeader(rangeIDs []uint64) (node uint64, here bool) {
 	for i, id := range rangeIDs {
 		leader := r.leader(id)
 		if i > 0 && leader != node {
@@ -29,8 +30,7 @@ func (d Delegator) CommonLeader(rangeIDs []uint64) (node uint64, here bool) {
 // Reader returns a node that can serve a range, or 0 if this one does. It prefers the leader,
 // which is the first to resolve a write, and avoids nodes that were slow or are busier. The
 // sequencer's node needs no query, so it has the larger head start.
-func (d Delegator) Reader(rangeID uint64) (node uint64) {
-	r := d.Ranges
+func (r *Ranges) Reader(rangeID uint64) (node uint64) {
 	if r.IsHere(rangeID) {
 		return 0
 	}
@@ -51,11 +51,10 @@ func (d Delegator) Reader(rangeID uint64) (node uint64) {
 }
 
 // Overlap calls read for each of n at the same time.
-func (d Delegator) Overlap(n int, read func(i int) error) error { return d.Ranges.parallel(n, n, read) }
+func (r *Ranges) Overlap(n int, read func(i int) error) error { return r.parallel(n, n, read) }
 
 // Delegate has a node run a request whose first range is rangeID.
-func (d Delegator) Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func()) {
-	r := d.Ranges
+func (r *Ranges) Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func()) {
 	m := &rangepb.WriteRequest{ClusterId: r.cfg.ClusterID, RangeId: rangeID, Delegated: true}
 	answered := func(out *rangepb.WriteResponse, err error) {
 		res, a := answerOf(rangeID, req, out, err)
@@ -77,8 +76,7 @@ func (d Delegator) Delegate(node, rangeID uint64, req *mvcc.Request, done func(*
 var errNoDelegate = errors.New("remote: no other node is known to have the sequencer")
 
 // DelegateRevoke has the sequencer's node revoke a lease.
-func (d Delegator) DelegateRevoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) (withdraw func()) {
-	r := d.Ranges
+func (r *Ranges) DelegateRevoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) (withdraw func()) {
 	node := r.home()
 	if node == 0 || node == r.cfg.NodeID {
 		done(rangepb.WriteAnswer{Err: failed(rangepb.Dropped, 0, errNoDelegate)})
@@ -96,4 +94,34 @@ func (d Delegator) DelegateRevoke(permit uint64, lease int64, timing *stages.Rec
 		}
 		done(rangepb.WriteAnswer{Revision: out.GetRevision(), RevokedKeys: out.GetRevokedKeys(), Err: err})
 	})
+}
+
+var errNoLeader = errors.New("deposit failed: no leader is known")
+
+// depositTimeout ends a deposit that its sender has not cancelled.
+const depositTimeout = time.Minute
+
+// Deposit sends effects to the leader of a range. It asks one node only, since no other leader has the
+// owner's latch. It fills in the cluster's id, and does not block.
+func (r *Ranges) Deposit(m *depositpb.DepositRequest, done func(error)) (cancel func()) {
+	switch node := r.leader(m.RangeId); {
+	case node == r.cfg.NodeID && r.cfg.Local != nil:
+		r.cfg.Deposit(m, done)
+	case node == r.cfg.NodeID || node == 0:
+		done(errNoLeader)
+	default:
+		m.ClusterId = r.cfg.ClusterID
+		answer := &depositpb.DepositResponse{}
+		return r.Call(node, depositpb.Deposits_Deposit_FullMethodName, m, answer, depositTimeout, func(err error) {
+			switch {
+			case err != nil:
+			case answer.LinkFull:
+				err = deposit.ErrLinkFull
+			case answer.Failure != "":
+				err = errors.New(answer.Failure)
+			}
+			done(err)
+		})
+	}
+	return nothing
 }

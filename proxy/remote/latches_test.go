@@ -5,7 +5,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -53,7 +52,7 @@ func TestALatchBringsTheHeadsOfAFewKeys(t *testing.T) {
 			v, err := r.View(newest, []rangepb.Piece{{RangeID: 1, Epoch: 1, Resolve: a.Resolved, Heads: a.Heads}})
 			must(t, err)
 			defer v.Close()
-			v.(extension.Prefetcher).PrefetchHeads(spans)
+			r.Prefetch(v, spans, true)
 			present, err := v.Get([]byte("a"))
 			must(t, err)
 			absent, err := v.Get([]byte("b"))

@@ -5,18 +5,15 @@ import (
 	"time"
 )
 
-// Leaders hands ranges over, whichever node leads them.
-type Leaders struct{ Ranges *Ranges }
-
 // electionPause is how often a transfer that has woken its range looks for the leader.
 const electionPause = 20 * time.Millisecond
 
 // Transfer has whoever leads a range hand it over to the replica on a node, and waits
 // until that one leads, or ctx ends. It may be asked for twice. The error is that of ctx, or
 // a *rangepb.Error: NotLeader if nobody says that it leads. A range that sleeps is woken first.
-func (l Leaders) Transfer(ctx context.Context, rangeID, to uint64) error {
+func (r *Ranges) Transfer(ctx context.Context, rangeID, to uint64) error {
 	answered := make(chan error, 1)
-	defer l.StartTransfer(rangeID, to, func(err error) { answered <- err })()
+	defer r.StartTransfer(rangeID, to, func(err error) { answered <- err })()
 	select {
 	case err := <-answered:
 		return err
@@ -26,8 +23,7 @@ func (l Leaders) Transfer(ctx context.Context, rangeID, to uint64) error {
 }
 
 // StartTransfer is Transfer without blocking. done runs once. After cancel no node is asked.
-func (l Leaders) StartTransfer(rangeID, to uint64, done func(error)) (cancel func()) {
-	r := l.Ranges
+func (r *Ranges) StartTransfer(rangeID, to uint64, done func(error)) (cancel func()) {
 	var rounds cancellation
 	var try func(round int)
 	try = func(round int) {

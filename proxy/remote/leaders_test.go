@@ -29,7 +29,7 @@ func TestLeaderIsAskedToHandItsRangeOver(t *testing.T) {
 	cfg.Local, cfg.Transfer = here, here.transfer
 	r := newRanges(t, cfg)
 	r.learnLeader(1, 1)
-	if err := (Leaders{r}).Transfer(t.Context(), 1, 2); err != nil || len(asked) != 2 || asked[0] != 1 || asked[1] != 4 {
+	if err := r.Transfer(t.Context(), 1, 2); err != nil || len(asked) != 2 || asked[0] != 1 || asked[1] != 4 {
 		t.Errorf("%v, asked %v", err, asked)
 	}
 	if next := r.nodes(1, true)[0]; next != 2 {
@@ -39,12 +39,12 @@ func TestLeaderIsAskedToHandItsRangeOver(t *testing.T) {
 	kept := &rangepb.Error{Kind: rangepb.Dropped, RangeID: 1}
 	cfg = l.config(wire{2: at(2, hint), 4: at(4, kept)})
 	var re *rangepb.Error
-	if err := (Leaders{newRanges(t, cfg)}).Transfer(t.Context(), 1, 2); !errors.As(err, &re) || re.Kind != rangepb.Dropped {
+	if err := newRanges(t, cfg).Transfer(t.Context(), 1, 2); !errors.As(err, &re) || re.Kind != rangepb.Dropped {
 		t.Errorf("a range that is kept: %v", err)
 	}
 	cfg = l.config(wire{2: at(2, &rangepb.Error{Kind: rangepb.NotLeader, RangeID: 1})})
 	cfg.ReadTimeout = time.Nanosecond
-	if err := (Leaders{newRanges(t, cfg)}).Transfer(t.Context(), 1, 2); !notLeader(err) {
+	if err := newRanges(t, cfg).Transfer(t.Context(), 1, 2); !notLeader(err) {
 		t.Errorf("a range that nobody leads: %v", err)
 	}
 }
@@ -58,7 +58,7 @@ func TestSilentLeaderHandsNothingOver(t *testing.T) {
 	cfg.Local, cfg.Transfer = silent, silent.transfer
 	r := newRanges(t, cfg)
 	r.learnLeader(1, 1)
-	if err := (Leaders{r}).Transfer(ctx, 1, 2); !errors.Is(err, context.Canceled) {
+	if err := r.Transfer(ctx, 1, 2); !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
 }
@@ -75,7 +75,7 @@ func TestRangeThatSleepsIsWokenToBeHandedOver(t *testing.T) {
 	}
 	cfg := newLayout([]string{""}, []uint64{2}).config(wire{2: n})
 	cfg.ReadTimeout = time.Minute
-	if err := (Leaders{newRanges(t, cfg)}).Transfer(t.Context(), 1, 2); err != nil {
+	if err := newRanges(t, cfg).Transfer(t.Context(), 1, 2); err != nil {
 		t.Error(err)
 	}
 }

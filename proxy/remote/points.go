@@ -9,7 +9,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -18,7 +17,7 @@ import (
 const (
 	// batchKeyBytes ends a batch that has long keys.
 	batchKeyBytes = 256 << 10
-	// prefetchBytes is how much Prefetch holds before it stops asking for what did not fit in an
+	// prefetchBytes is how much prefetch holds before it stops asking for what did not fit in an
 	// answer. Keys that are left then have large values, and are read when they are needed.
 	prefetchBytes = 16 << 20
 	// headReads are in flight at once for Heads.
@@ -90,9 +89,19 @@ func (v *view) batchesOf(keys [][]byte, most int) (batches []*pointBatch) {
 	return batches
 }
 
-// Prefetch asks for the keys among the spans that are not known yet, all at once: one by one each would cost a
+// Prefetch implements router.Ranges. A view of this node alone needs none.
+func (r *Ranges) Prefetch(open mvcc.OpenView, spans []mvcc.Access, headsOnly bool) {
+	if v, ok := open.(*view); ok {
+		if headsOnly {
+			v.useHeads()
+		}
+		v.prefetch(spans)
+	}
+}
+
+// prefetch asks for the keys among the spans that are not known yet, all at once: one by one each would cost a
 // message and its answer.
-func (v *view) Prefetch(spans []mvcc.Access) {
+func (v *view) prefetch(spans []mvcc.Access) {
 	if len(spans) < 2 {
 		return
 	}
@@ -132,11 +141,11 @@ func (v *view) Prefetch(spans []mvcc.Access) {
 	}
 }
 
-// PrefetchHeads is Prefetch for a reader that looks at no value. From now on, Get omits those of remote keys.
+// useHeads has Get omit the values of remote keys from now on.
 // Heads that came with a latch are not read again.
-func (v *view) PrefetchHeads(spans []mvcc.Access) {
+func (v *view) useHeads() {
 	v.headsOnly = true
-	v.points = make(map[string]*mvccpb.KeyValue, len(spans))
+	v.points = make(map[string]*mvccpb.KeyValue)
 	for i := range v.parts {
 		switch p := &v.parts[i]; {
 		case p.piece.Heads == nil:
@@ -146,7 +155,6 @@ func (v *view) PrefetchHeads(spans []mvcc.Access) {
 			v.verifyHeads(&p.piece)
 		}
 	}
-	v.Prefetch(spans)
 }
 
 // scanKeys visits those of the keys, which ascend, that are live. Remote ones are read in batches.
@@ -237,7 +245,6 @@ func (v *view) Heads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
 }
 
 var (
-	_ mvcc.HeadsReader     = (*view)(nil)
-	_ mvcc.SpansScanner    = (*view)(nil)
-	_ extension.Prefetcher = (*view)(nil)
+	_ mvcc.HeadsReader  = (*view)(nil)
+	_ mvcc.SpansScanner = (*view)(nil)
 )

@@ -21,6 +21,7 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -55,6 +56,8 @@ type Config struct {
 	// Transfer has the replica of this node, if it leads a range, hand it over to another
 	// node. nil if Local is.
 	Transfer func(rangeID, node uint64, done func(error))
+	// Deposit gives a deposit to the replica of this node. nil if Local is.
+	Deposit func(m *depositpb.DepositRequest, done func(error))
 	// RetryReads fails the reads that wait for the local replica of a range, so that they are
 	// routed again. May be nil.
 	RetryReads func(rangeID uint64)

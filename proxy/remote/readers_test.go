@@ -17,12 +17,12 @@ func TestGetsSpreadOverTheVotersThatAnswer(t *testing.T) {
 	defer r.Close()
 	r.learnLeader(d.RangeId, 3)
 	r.contacts.get(5).end(errRemoved)
-	if node := (Delegator{r}).Reader(d.RangeId); node != 3 {
+	if node := r.Reader(d.RangeId); node != 3 {
 		t.Errorf("a lone get went to node %d, not to the leader", node)
 	}
 	inFlight := map[uint64]int{}
 	for range 13 {
-		node := Delegator{r}.Reader(d.RangeId)
+		node := r.Reader(d.RangeId)
 		r.contacts.get(node).calls.Add(1)
 		inFlight[node]++
 	}

@@ -122,7 +122,7 @@ func TestRoundTripsOfReads(t *testing.T) {
 				for _, key := range keys {
 					spans = append(spans, mvcc.Access{Start: key, End: pointOf(key).End})
 				}
-				v.Prefetch(spans)
+				r.Prefetch(v, spans, false)
 				for _, key := range keys {
 					if kv, err := v.Get(key); err != nil || kv == nil {
 						return n, err

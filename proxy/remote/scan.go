@@ -7,7 +7,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -47,7 +46,7 @@ func (v *view) ScanSpans(spans []mvcc.Access, opt mvcc.ScanOptions, fn func(*mvc
 func (v *view) scanParts(parts []part, span rangepb.Span, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
 	ctx, cancel := context.WithCancel(v.ctx)
 	s := &scan{v: v, ctx: ctx, span: span, opt: opt, left: opt.Limit, bounded: opt.Limit > 0}
-	s.pacer, _ = opt.Pacer.(extension.FetchPacer)
+	s.pacer, _ = opt.Pacer.(fetchPacer)
 	defer s.fetches.Wait()
 	defer cancel()
 	if s.width = aheadParts; s.bounded {
@@ -68,6 +67,12 @@ func (v *view) scanParts(parts []part, span rangepb.Span, opt mvcc.ScanOptions, 
 	return nil
 }
 
+// fetchPacer is a mvcc.Pacer that also limits the chunks in flight. See admission.Scanner.
+type fetchPacer interface {
+	Fetch() func(ctx context.Context, read func() (bytes int)) error
+	Omitted(rows, bytes int64)
+}
+
 // scan is where a scan stands.
 type scan struct {
 	v    *view
@@ -75,7 +80,7 @@ type scan struct {
 	span rangepb.Span
 	opt  mvcc.ScanOptions
 	// pacer may be nil.
-	pacer extension.FetchPacer
+	pacer fetchPacer
 	// left is how many rows the caller may still take, if that is bounded.
 	left    int64
 	bounded bool

@@ -462,8 +462,8 @@ func compareOnce(t *testing.T, rnd *rand.Rand, r *Ranges, l *layout, store *mvcc
 			spans = append(spans, mvcc.Access{Start: key, End: append(bytes.Clone(key), 0)})
 		}
 	}
-	if p, ok := v.(interface{ Prefetch([]mvcc.Access) }); ok {
-		p.Prefetch(spans)
+	if p, ok := v.(*view); ok {
+		p.prefetch(spans)
 	}
 	for range 2 {
 		for _, s := range spans {

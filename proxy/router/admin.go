@@ -4,136 +4,98 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
-// ask is a request to the sequencer (S) that is repeated while S refuses it for a reason that
-// passes. send gets the number of the try, from 1, and a callback for S's answer.
-type ask[T refusable] struct {
-	r       *Router
-	send    func(attempt int, done func(T, error)) (withdraw func())
-	call    sequencerCall
-	done    func(T, error)
-	attempt int
-	ended   atomic.Bool
-	// idempotent has the request repeated also when its answer is lost.
-	idempotent bool
-}
-
-type refusable interface {
-	GetRefused() bool
-	GetReason() placementpb.RefusalReason
-}
-
-func (o *ask[T]) start() {
-	if o.ended.Load() {
-		return
+// ask makes a request to the sequencer (S), and repeats it while S refuses it for a reason that passes. An
+// idempotent one is also repeated when its answer is lost. try gets the number of the attempt, from 1.
+// Any other refusal is returned both as the answer and as the error.
+func ask[T refusable](r *Router, t *task, idempotent bool, try func(attempt int) (T, error)) (none T, _ error) {
+	for attempt := 1; ; attempt++ {
+		seen := r.dir.Load()
+		answer, err := try(attempt)
+		switch {
+		case err == nil:
+			if err := refusalOf(answer); !errors.As(err, new(retry)) {
+				return answer, err
+			}
+		case t.err() != nil:
+			return none, t.err()
+		case errors.As(err, new(retry)):
+		case kindOf(err) != 0: // A range's error comes before S is asked.
+			return none, err
+		case !idempotent:
+			return none, fmt.Errorf("%w (%w)", ErrUnknownFate, err)
+		}
+		if err := r.backOff(t, seen, attempt); err != nil {
+			return none, err
+		}
 	}
-	o.attempt++
-	seen := o.r.dir.Load()
-	try := o.call.begin()
-	withdraw := o.send(o.attempt, func(res T, err error) {
-		if err == nil && res.GetRefused() {
-			switch res.GetReason() {
-			case placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING,
-				placementpb.RefusalReason_REFUSAL_REASON_BUSY,
-				placementpb.RefusalReason_REFUSAL_REASON_LEASE_CLOSED,
-				placementpb.RefusalReason_REFUSAL_REASON_NOT_REGISTERED,
-				placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH:
-				o.r.retryLater(seen, o.attempt, o.start)
-				return
-			case placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY:
-				if o.ended.CompareAndSwap(false, true) {
-					o.done(res, ErrReadOnly)
-				}
-				return
-			}
-		}
-		if err != nil && !errors.As(err, new(*rangepb.Error)) { // a range's comes before S is asked
-			if o.idempotent {
-				o.r.retryLater(seen, o.attempt, o.start)
-				return
-			}
-			err = fmt.Errorf("%w (%w)", ErrUnknownFate, err)
-		}
-		if o.ended.CompareAndSwap(false, true) {
-			o.done(res, err)
-		}
+}
+
+// askSequencer is ask for a single call whose caller waits. One that changes something waits for the
+// meta log, and is not idempotent.
+func askSequencer[T refusable](ctx context.Context, r *Router, isWrite bool, call func(done func(T, error)) (withdraw func())) (T, error) {
+	timing := stages.From(ctx)
+	if isWrite {
+		timing.Enter(stages.Replication)
+	} else {
+		timing.Enter(stages.Grant)
+	}
+	defer timing.Leave()
+	return block(ctx, r, isWrite, func(t *task) (T, error) {
+		return ask(r, t, !isWrite, func(int) (T, error) { return await(t, call) })
 	})
-	o.call.made(try, withdraw)
 }
 
-func (o *ask[T]) cancel() {
-	o.ended.Store(true)
-	o.call.abandon()
-}
-
-// Compact forgets the revisions below rev (etcd/C1) and returns the current
-// revision. mvcc.ErrCompacted, mvcc.ErrFutureRev.
-func (r *Router) Compact(ctx context.Context, permit uint64, rev int64) (int64, error) {
-	res, err := waitForSequencer(ctx, r, true, func(done func(*placementpb.CompactResult, error)) func() {
-		return r.StartCompact(permit, rev, done)
+// Compact forgets the revisions below rev (etcd/C1) of a tenant's keys or, with 0, of those outside all
+// tenants (R15). It returns the current revision. mvcc.ErrCompacted, mvcc.ErrFutureRev.
+func (r *Router) Compact(ctx context.Context, permit, tenant uint64, rev int64) (int64, error) {
+	res, err := askSequencer(ctx, r, true, func(done func(*placementpb.CompactResult, error)) func() {
+		return r.cfg.Sequencer.CompactTenants(&placementpb.CompactRequest{Permit: permit, Tenant: tenant, Revision: rev}, done)
 	})
 	if err != nil {
 		return 0, err
 	}
-	return r.CompactOutcome(rev, res)
-}
-
-// CompactOutcome turns the answer to StartCompact into the results of Compact.
-func (r *Router) CompactOutcome(rev int64, res *placementpb.CompactResult) (int64, error) {
-	if res.Refused {
-		switch res.Reason {
-		case placementpb.RefusalReason_REFUSAL_REASON_COMPACTED:
-			return 0, mvcc.ErrCompacted
-		case placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION:
-			return 0, mvcc.ErrFutureRev
-		case placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:
-			return 0, ErrStalePermit
-		}
-		return 0, fmt.Errorf("router: compaction at %d refused: %s", rev, res.Reason)
-	}
-	r.sawRevision(res.Revision)
+	r.Saw(res.Revision)
 	return res.Revision, nil
 }
 
-// StartCompact is Compact for callers that do not wait: done is called once, on any
-// goroutine, with S's answer as it is, unless cancel was called before.
-func (r *Router) StartCompact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) (cancel func()) {
-	o := &ask[*placementpb.CompactResult]{r: r, done: done,
-		send: func(_ int, f func(*placementpb.CompactResult, error)) func() {
-			return r.cfg.Sequencer.Compact(permit, rev, f)
-		}}
-	o.start()
-	return o.cancel
+// StartCompact is Compact for a caller who does not wait, and who may also raise floors. done is called
+// once, on any goroutine, unless cancel was called before.
+func (r *Router) StartCompact(req *placementpb.CompactRequest, done func(error)) (cancel func()) {
+	call := func(done func(*placementpb.CompactResult, error)) func() {
+		return r.cfg.Sequencer.CompactTenants(req, done)
+	}
+	return start(r, r.cfg.Go, func(t *task) (*placementpb.CompactResult, error) {
+		return ask(r, t, false, func(int) (*placementpb.CompactResult, error) { return await(t, call) })
+	}, func(res *placementpb.CompactResult, err error) {
+		if err == nil {
+			r.Saw(res.Revision)
+		}
+		done(err)
+	})
 }
 
 // ChangeAuth changes authentication as the user, who must have the role root if it is
 // on; nil asks for the auth revision. It returns S's answer, or its refusal as a
 // *placementpb.AuthError.
 func (r *Router) ChangeAuth(ctx context.Context, user string, change *placementpb.AuthChange) (*placementpb.AuthResult, error) {
-	res, err := waitForSequencer(ctx, r, change != nil, func(done func(*placementpb.AuthResult, error)) func() {
-		o := &ask[*placementpb.AuthResult]{r: r, done: done, idempotent: change == nil,
-			send: func(_ int, f func(*placementpb.AuthResult, error)) func() {
-				return r.cfg.Sequencer.ChangeAuth(user, change, f)
-			}}
-		o.start()
-		return o.cancel
+	res, err := askSequencer(ctx, r, change != nil, func(done func(*placementpb.AuthResult, error)) func() {
+		return r.cfg.Sequencer.ChangeAuth(user, change, done)
 	})
 	switch {
-	case err != nil:
-		return nil, err
-	case !res.Refused:
-		r.sawRevision(res.Revision)
+	case err == nil:
+		r.Saw(res.Revision)
 		return res, nil
-	case res.Refusal != 0:
+	case res.GetRefusal() != 0:
 		return nil, &placementpb.AuthError{Refusal: res.Refusal, Message: res.Message}
 	}
-	return nil, fmt.Errorf("router: change of authentication refused: %s", res.Reason)
+	return nil, err
 }
 
 // Errors of HalfKey.
@@ -174,13 +136,4 @@ func (r *Router) HalfKey(ctx context.Context, permit, rangeID uint64) ([]byte, e
 		return nil, fmt.Errorf("%w: %d", ErrTooFewKeys, rangeID)
 	}
 	return half, nil
-}
-
-// LocalCompacted is the cluster's compacted revision as of the newest cut, or -1 if there is none.
-func (r *Router) LocalCompacted() int64 {
-	if r.cfg.Frontier == nil {
-		return -1
-	}
-	_, compacted := r.cfg.Frontier.Revision()
-	return compactedOf(compacted)
 }

@@ -24,11 +24,6 @@ func block[T any](ctx context.Context, r *Router, isWrite bool, request func(*ta
 	}
 }
 
-// wait is block for a request that is a single call.
-func wait[T any](ctx context.Context, r *Router, isWrite bool, call func(done func(T, error)) (withdraw func())) (T, error) {
-	return block(ctx, r, isWrite, func(t *task) (T, error) { return await(t, call) })
-}
-
 // caller is the thread of a request whose caller waits for it, as a gRPC handler does. It is reused,
 // so a late answer may wake a later request, which then parks again.
 type caller struct {

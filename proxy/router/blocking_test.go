@@ -9,13 +9,15 @@ func TestLateAnswerReachesNobody(t *testing.T) {
 	r := newWorld(t, 1).router
 	var late []func(int, error)
 	for i := range 10 {
-		got, err := wait(t.Context(), r, false, func(done func(int, error)) func() {
-			for _, old := range late {
-				old(-1, nil)
-			}
-			late = append(late, done)
-			go done(i, nil)
-			return nil
+		got, err := block(t.Context(), r, false, func(t *task) (int, error) {
+			return await(t, func(done func(int, error)) func() {
+				for _, old := range late {
+					old(-1, nil)
+				}
+				late = append(late, done)
+				go done(i, nil)
+				return nil
+			})
 		})
 		if got != i || err != nil {
 			t.Fatalf("request %d got %d, %v", i, got, err)

@@ -13,10 +13,7 @@ func never(t *task) (struct{}, error) { return struct{}{}, t.wait(func() bool { 
 // The bubble also fails the test if a coroutine outlives the stop.
 func TestCoroutinesKeepFewStacksAndEndWithTheRouter(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		r, err := New(Config{Ranges: fakeRanges{}, Sequencer: fakeSequencer{}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		r := newRouter(Config{Ranges: fakeRanges{}, Sequencer: fakeSequencer{}})
 		for range 2 {
 			var cancels []func()
 			for range 2 * maxIdleStacks {

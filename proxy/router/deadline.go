@@ -17,7 +17,7 @@ var errNoTimeLeft = clientError(&rangepb.Error{Kind: rangepb.Busy, Err: errors.N
 // ends unless its commit has been sent, and no further one begins. Only the first call has an effect.
 func (o *write) startDeadline() {
 	cfg := &o.r.cfg
-	if o.stopDeadline != nil || o.size < int64(cfg.DepositBytes) || cfg.Deposit == nil {
+	if o.stopDeadline != nil || o.size < int64(cfg.DepositBytes) {
 		return
 	}
 	left := cfg.RequestTimeout - min(cfg.ElectionTimeout, cfg.RequestTimeout/2)/2

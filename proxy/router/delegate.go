@@ -1,32 +1,15 @@
 package router
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // A request that needs several exchanges with one other node is delegated: that node's router runs
 // it (delegated.go), for one round trip in all. No rule depends on who coordinates a request.
-
-// Peers says where ranges are, and delegates requests to other nodes. The rules for done and
-// withdraw are those of Ranges.Write.
-type Peers interface {
-	// CommonLeader returns the node that is believed to lead all of the ranges, or 0. here says
-	// that it is this node.
-	CommonLeader(rangeIDs []uint64) (node uint64, here bool)
-	// Reader returns a node that can serve a range, or 0 if this one does.
-	Reader(rangeID uint64) (node uint64)
-	// Overlap calls read for each of n at the same time, and returns their errors. It blocks.
-	Overlap(n int, read func(i int) error) error
-	// Delegate has a node run a request whose first range is rangeID.
-	Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func())
-	// DelegateRevoke has the sequencer's node revoke a lease. If that is this node, or unknown,
-	// the error is of kind Dropped.
-	DelegateRevoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) (withdraw func())
-}
 
 func rangeIDs(pieces []rangepb.Piece) []uint64 {
 	ids := make([]uint64, len(pieces))
@@ -56,12 +39,11 @@ func (d *Directory) rangesOfKeys(spans []mvcc.Access) []uint64 {
 // commonLeader returns the other node that leads all ranges of the write, and the first of those ranges.
 // The node is 0 if there is none, or if the write is not to be delegated.
 func (o *write) commonLeader() (node, rangeID uint64) {
-	peers := o.r.cfg.Peers
-	if peers == nil || o.reach != anyNode || !singleKeys(o.spans) {
+	if o.reach != anyNode || !singleKeys(o.spans) {
 		return 0, 0
 	}
 	ids := o.dir.rangesOfKeys(o.spans)
-	if node, here := peers.CommonLeader(ids); !here {
+	if node, here := o.r.cfg.Peers.CommonLeader(ids); !here {
 		return node, ids[0]
 	}
 	return 0, 0
@@ -99,47 +81,44 @@ func (rv *revoke) delegate() (Revoked, error) {
 // readerOf returns the node to which a get is delegated, and its range. The node is 0 if the request
 // is another kind of read, or if this node has the range.
 func (r *Router) readerOf(req *mvcc.Request) (node, rangeID uint64) {
-	peers, dir := r.cfg.Peers, r.dir.Load()
-	if peers == nil || dir == nil || req.Range == nil || req.Range.Serializable || len(req.Range.RangeEnd) > 0 {
+	dir := r.dir.Load()
+	if dir == nil || req.Range == nil || req.Range.Serializable || len(req.Range.RangeEnd) > 0 {
 		return 0, 0
 	}
 	rangeID = dir.Lookup(req.Range.Key).RangeId
-	return peers.Reader(rangeID), rangeID
+	return r.cfg.Peers.Reader(rangeID), rangeID
 }
 
 // delegateGet has another node run a linearizable read of one key. It falls back to an ordinary read
 // after an error, or if that node is slower than usual (getPatience).
 func (r *Router) delegateGet(t *task, node, id uint64, req *mvcc.Request, fallback func() (*mvcc.Result, error)) (*mvcc.Result, error) {
 	answer := &inbox[written]{t: t}
-	began, limit := r.now(), r.patience.limit(r.cfg.RequestTimeout)
-	stop := r.cfg.After(limit, func() {
-		r.patience.expire(r.cfg.After, r.cfg.RequestTimeout/2-limit, slowGet{
-			unsettled:   func() bool { return !answer.ready() },
-			unavailable: func() bool { return r.outages.affects(id) },
-			fallBack:    func() { answer.put(written{}) },
-		})
-	})
+	began, limit := r.cfg.Now(), r.patience.limit(r.cfg.RequestTimeout)
 	withdraw := r.cfg.Peers.Delegate(node, id, req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
-		stop()
 		if res != nil {
-			r.patience.observe(r.now().Sub(began), limit)
+			r.patience.observe(r.cfg.Now().Sub(began), limit)
 		}
 		answer.put(written{res, a})
 	})
 	defer func() {
 		// Only a caller who has left withdraws it. After a fallback, the late answer still tells its latency.
-		if t.err() != nil {
-			stop()
+		if answer.close(); t.err() != nil {
 			withdraw()
 		}
 	}()
-	w, err := answer.only()
-	switch {
-	case err != nil:
-		return nil, err
-	case w.res == nil:
-		return fallback()
+	for wait, left := limit, r.cfg.RequestTimeout/2; ; wait = nudgeAfter {
+		stop := r.cfg.After(wait, func() { answer.put(written{WriteAnswer: rangepb.WriteAnswer{Err: errSilent}}) })
+		w, err := answer.next()
+		stop()
+		switch left -= wait; {
+		case err != nil:
+			return nil, err
+		case w.res != nil:
+			r.Saw(w.Revision)
+			return w.res, nil
+		// The get of an unavailable range always falls back, because it then waits without holding anything.
+		case !errors.Is(w.Err, errSilent), left <= 0, r.outages.affects(id), r.patience.mayFallBack(r.cfg.After):
+			return fallback()
+		}
 	}
-	r.sawRevision(w.Revision)
-	return w.res, nil
 }

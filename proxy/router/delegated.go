@@ -4,7 +4,7 @@ import (
 	"container/list"
 	"errors"
 	"sync"
-	"sync/atomic"
+	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -14,6 +14,13 @@ import (
 // delegatedBudget bounds the evaluation of a delegated write, and so its response, like that of
 // a write on a range's leader. The sender evaluates what needs more.
 var delegatedBudget = mvcc.Budget{Rows: 2000, Bytes: 1 << 20}
+
+// Admission bounds the requests of clients, but not those of other nodes, each of which keeps a stack while it
+// waits. There may be one for each heldPerDelegated of Config.MaxHeldBytes, which follows the memory limit.
+const (
+	heldPerDelegated = 4 * waitingOverhead
+	minDelegated     = 256
+)
 
 // Delegated runs the requests that other nodes have delegated to this one, and answers like a
 // range's leader. A request that changed nothing is answered with NoEffect, its revision and its
@@ -37,12 +44,12 @@ func (r *Router) Delegated() *Delegated { return &r.delegated }
 // Run runs a transaction whose ranges this node leads, or a get of a range that it serves.
 func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
 	r, dir := d.r, d.r.dir.Load()
-	if dir == nil || r.cfg.Peers == nil || !d.fits(dir, req) {
+	if dir == nil || !d.fits(dir, req) {
 		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.NotLeader}})
 		return
 	}
 	if req.Range == nil && !r.hasRoomForClass(req.Class()) {
-		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Busy, Err: errHeld}})
+		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Busy, Err: ErrWritesHeld}})
 		return
 	}
 	d.start(done, func(t *task, share *Share) (*mvcc.Result, error) {
@@ -65,20 +72,15 @@ func (d *Delegated) transact(o *write) (*mvcc.Result, error) {
 		defer d.mu.Unlock()
 		d.transactions.Remove(place)
 	}()
-	var ended atomic.Bool
-	defer ended.Store(true)
-	var checkLeadership func()
-	checkLeadership = func() {
-		switch {
-		case ended.Load():
-		case d.fits(d.r.dir.Load(), o.req):
-			d.r.cfg.After(nudgeAfter, checkLeadership)
-		default:
-			o.recall()
+	var leadership repeater
+	leadership.set(d.r, nudgeAfter, func() time.Duration {
+		if d.fits(d.r.dir.Load(), o.req) {
+			return nudgeAfter
 		}
-	}
-	stop := d.r.cfg.After(nudgeAfter, checkLeadership)
-	defer stop()
+		o.recall()
+		return 0
+	})
+	defer leadership.stop()
 	return o.repeat(o.attempt)
 }
 
@@ -105,7 +107,7 @@ func (d *Delegated) fits(dir *Directory, req *mvcc.Request) bool {
 // cannot, the answer is a plain NoEffect, and the sender reads for itself.
 func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
 	d.start(func(res *mvcc.Result, a rangepb.WriteAnswer) {
-		if isTooWide(a.Err) || passes(a.Err) {
+		if kindOf(a.Err) == rangepb.TooWide || passes(a.Err) {
 			a = rangepb.WriteAnswer{NoEffect: true}
 		}
 		done(res, a)
@@ -122,7 +124,7 @@ func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, ra
 	})
 }
 
-// Revoke revokes a lease. The answer's revision is that of RevokeAt.
+// Revoke revokes a lease. The answer's revision is that of Leasing.Revoke.
 func (d *Delegated) Revoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) {
 	var revoked Revoked
 	d.start(func(_ *mvcc.Result, a rangepb.WriteAnswer) {
@@ -176,18 +178,21 @@ func (d *Delegated) start(done func(*mvcc.Result, rangepb.WriteAnswer), request 
 		t.leaveWorker()
 		share := cfg.Responses.NewShare()
 		defer share.Release()
-		stop := cfg.After(cfg.RequestTimeout, func() {
-			if slack := cfg.Slack(); slack > 0 {
-				cfg.After(slack, func() { t.end(ErrTimeout) })
-			} else {
-				t.end(ErrTimeout)
+		var timeout repeater
+		extended := false
+		timeout.set(d.r, cfg.RequestTimeout, func() time.Duration {
+			if slack := cfg.Slack(); slack > 0 && !extended {
+				extended = true
+				return slack
 			}
+			t.end(ErrTimeout)
+			return 0
 		})
 		res, err := request(t, share)
-		stop()
+		timeout.stop()
 		t.leaveWorker() // done encodes the answer
 		// Nothing counts a large response on its way to the sender, which can read this one for itself.
-		if res != nil && !res.Changes() && (share.Large() || cfg.Fenced != nil && cfg.Fenced()) {
+		if res != nil && !res.Changes() && (share.Large() || cfg.Fenced()) {
 			res, err = nil, mvcc.ErrTooWide
 		}
 		done(d.answer(res, err))
@@ -198,7 +203,7 @@ func (d *Delegated) start(done func(*mvcc.Result, rangepb.WriteAnswer), request 
 func (d *Delegated) enter() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.draining || d.r.isStopped() || d.running >= d.r.cfg.MaxPending {
+	if d.draining || d.r.isStopped() || d.running >= max(d.r.cfg.MaxHeldBytes/heldPerDelegated, minDelegated) {
 		return false
 	}
 	d.running++
@@ -218,16 +223,6 @@ func (d *Delegated) leave() {
 	}
 }
 
-// delegatedErrors are the router's errors as they cross to the sender, where clientError turns
-// them back.
-var delegatedErrors = []struct {
-	err  error
-	kind rangepb.ErrorKind
-}{
-	{ErrUnknownFate, rangepb.Unknown}, {ErrStalePermit, rangepb.StalePermit}, {ErrNoSpace, rangepb.NoSpace},
-	{ErrTooManyRequests, rangepb.Busy}, {mvcc.ErrTooWide, rangepb.TooWide}, {ErrReadOnly, rangepb.ReadOnly},
-}
-
 func (d *Delegated) answer(res *mvcc.Result, err error) (*mvcc.Result, rangepb.WriteAnswer) {
 	switch {
 	case err == nil && res == nil:
@@ -240,7 +235,7 @@ func (d *Delegated) answer(res *mvcc.Result, err error) (*mvcc.Result, rangepb.W
 	case isEvaluationError(err):
 		return nil, rangepb.WriteAnswer{NoEffect: true, Err: err}
 	}
-	for _, e := range delegatedErrors {
+	for _, e := range rangeErrors {
 		if errors.Is(err, e.err) {
 			return nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: e.kind, Err: err}}
 		}

@@ -2,7 +2,6 @@ package router
 
 import (
 	"errors"
-	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -23,39 +22,17 @@ const maxDepositBytes = 8 << 20
 // through the sequencer instead.
 var errDepositsHeldUp = clientError(&rangepb.Error{Kind: rangepb.Busy, Err: deposit.ErrLinkFull})
 
-// depositCounters are the counters of Stats that concern deposits.
-type depositCounters struct {
-	sent, rejected atomic.Uint64
-	// The fallbacks, by reason.
-	failed, timeout, unavailable, tooLarge, deletes atomic.Uint64
-}
-
-func (c *depositCounters) fill(s *Stats) {
-	s.Deposits = c.sent.Load()
-	s.RejectedDeposits = c.rejected.Load()
-	f := &s.DepositFallbacks
-	f.Failed = c.failed.Load()
-	f.Timeout = c.timeout.Load()
-	f.Unavailable = c.unavailable.Load()
-	f.TooLarge = c.tooLarge.Load()
-	f.Delete = c.deletes.Load()
-}
-
 // depositors returns the indexes of the participants whose effects are to be deposited. It counts
 // the other large effects as fallbacks.
 func (r *Router) depositors(commit *placementpb.TxnCommit) (indexes []int) {
-	cfg := &r.cfg
-	if cfg.Deposit == nil {
-		return nil
-	}
-	counts := &r.counters.deposits
+	counts := &r.counters
 	for i, p := range commit.Participants {
 		switch size := len(p.Effects); {
-		case size < cfg.DepositBytes:
+		case size < r.cfg.DepositBytes:
 		case len(commit.Revokes) > 0 || mvcc.MayHaveSpan(p.Effects):
-			counts.deletes.Add(1)
+			counts.add(&counts.DepositFallbacks.Delete, 1)
 		case size > maxDepositBytes:
-			counts.tooLarge.Add(1)
+			counts.add(&counts.DepositFallbacks.TooLarge, 1)
 		default:
 			indexes = append(indexes, i)
 		}
@@ -79,7 +56,7 @@ func (x *transaction) deposit(commit *placementpb.TxnCommit) error {
 	}
 	err := x.t.unless(tooLate, func() error { return x.r.deposit(x.t, commit, indexes, x.pieces) })
 	if errors.Is(err, errDepositsHeldUp) {
-		x.r.counters.deposits.rejected.Add(uint64(len(indexes)))
+		x.r.counters.add(&x.r.counters.RejectedDeposits, len(indexes))
 		return err
 	}
 	if err = x.t.err(); err != nil {
@@ -93,24 +70,24 @@ func (x *transaction) deposit(commit *placementpb.TxnCommit) error {
 type depositAnswer struct {
 	index  int
 	err    error
-	giveUp *atomic.Uint64
+	giveUp *uint64
 }
 
 // deposit sends the deposits of some participants, and waits for them. pieces are the latched keys of all.
 func (r *Router) deposit(t *task, commit *placementpb.TxnCommit, indexes []int, pieces []rangepb.Piece) error {
-	counts, owner := &r.counters.deposits, deposit.OwnerOf(commit.Owner)
-	counts.sent.Add(uint64(len(indexes)))
+	counts, owner := &r.counters, deposit.OwnerOf(commit.Owner)
+	counts.add(&counts.Deposits, len(indexes))
 	answers := &inbox[depositAnswer]{t: t}
-	stop := r.cfg.After(depositTimeouts*r.cfg.ElectionTimeout, func() { answers.put(depositAnswer{giveUp: &counts.timeout}) })
+	stop := r.cfg.After(depositTimeouts*r.cfg.ElectionTimeout, func() { answers.put(depositAnswer{giveUp: &counts.DepositFallbacks.Timeout}) })
 	defer stop()
 	for _, i := range indexes {
 		p := commit.Participants[i]
-		call := r.outages.begin(p.RangeId, 0, func() { answers.put(depositAnswer{giveUp: &counts.unavailable}) })
+		call := r.outages.begin(p.RangeId, 0, func() { answers.put(depositAnswer{giveUp: &counts.DepositFallbacks.Unavailable}) })
 		request := &depositpb.DepositRequest{
 			RangeId: p.RangeId, Term: p.Term, Session: p.Session, Effects: p.Effects,
 			OwnerNode: owner.Node, OwnerSession: owner.Session, OwnerNumber: owner.Number,
 		}
-		cancel := r.cfg.Deposit(request, func(err error) {
+		cancel := r.cfg.Peers.Deposit(request, func(err error) {
 			if err != nil {
 				err = &rangepb.Error{Kind: rangepb.Dropped, RangeID: p.RangeId, Err: err}
 			}
@@ -119,16 +96,16 @@ func (r *Router) deposit(t *task, commit *placementpb.TxnCommit, indexes []int, 
 		})
 		defer cancel()
 	}
-	var failed uint64
-	for open := uint64(len(indexes)); open > 0; open-- {
+	failed := 0
+	for open := len(indexes); open > 0; open-- {
 		switch a, err := answers.next(); {
 		case err != nil:
 			return err
 		case errors.Is(a.err, deposit.ErrLinkFull):
 			return errDepositsHeldUp
 		case a.giveUp != nil:
-			a.giveUp.Add(open)
-			counts.failed.Add(failed)
+			counts.add(a.giveUp, open)
+			counts.add(&counts.DepositFallbacks.Failed, failed)
 			return nil
 		case a.err != nil:
 			failed++
@@ -136,6 +113,6 @@ func (r *Router) deposit(t *task, commit *placementpb.TxnCommit, indexes []int, 
 			commit.Participants[a.index].Effects = deposit.Reference{Owner: owner, Span: pieces[a.index].Span()}.Encode()
 		}
 	}
-	counts.failed.Add(failed)
+	counts.add(&counts.DepositFallbacks.Failed, failed)
 	return nil
 }

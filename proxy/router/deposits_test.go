@@ -31,13 +31,13 @@ func TestADepositThatDoesNotSucceed(t *testing.T) {
 			w.sendCut()
 			cfg := &w.router.cfg
 			cfg.DepositBytes, cfg.RequestTimeout = 1, time.Second
-			cfg.Deposit = func(_ *depositpb.DepositRequest, done func(error)) func() {
+			cfg.Peers = depositsTo{deposit: func(_ *depositpb.DepositRequest, done func(error)) func() {
 				if c.answer == nil {
 					return func() { done(errors.New("cancelled")) }
 				}
 				w.post("deposit", func() { done(c.answer) })
 				return func() {}
-			}
+			}}
 			o := w.start(putBoth("a", "z"))
 			for w.step() {
 				continue
@@ -75,13 +75,13 @@ func TestFallbacksOfUnansweredDepositsAreCounted(t *testing.T) {
 		"2 sent, 0 rejected, map[]":              func(_ *world, leave func()) { leave() },
 	} {
 		w := depositWorld(t)
-		w.router.cfg.Deposit = func(m *depositpb.DepositRequest, done func(error)) func() {
+		w.router.cfg.Peers = depositsTo{deposit: func(m *depositpb.DepositRequest, done func(error)) func() {
 			if m.RangeId == 1 {
 				done(nil)
 				return func() {}
 			}
 			return func() { done(errors.New("cancelled")) }
-		}
+		}}
 		commit := &placementpb.TxnCommit{Participants: []*placementpb.Participant{{RangeId: 1}, {RangeId: 2}}}
 		ended := false
 		disturb(w, start(w.router, w.exec, func(t *task) (struct{}, error) {
@@ -118,12 +118,15 @@ func TestALargeTransactionIsRejectedBeforeItsWaitForALatchTimesOut(t *testing.T)
 		w.sendCut()
 		cfg := &w.router.cfg
 		cfg.DepositBytes, cfg.RequestTimeout = 1, 7*time.Second
-		cfg.Deposit = func(*depositpb.DepositRequest, func(error)) func() { panic("a deposit without its latch") }
+		cfg.Peers = depositsTo{deposit: func(*depositpb.DepositRequest, func(error)) func() { panic("a deposit without its latch") }}
 		first, second := w.ranges[w.dir[0].RangeId], w.ranges[w.dir[1].RangeId]
 		second.latches[1<<40] = []mvcc.Access{{Start: []byte("z"), Write: true}}
-		req := putBoth("a", "z")
-		req.Stopwatch = age
-		o := w.start(req)
+		var passed time.Duration // since the write began, at the first reading
+		cfg.Now = func() time.Time {
+			defer func() { passed = age }()
+			return time.Time{}.Add(passed)
+		}
+		o := w.start(putBoth("a", "z"))
 		for (!o.done || len(w.events) > 0) && w.now < time.Minute && w.step() {
 			continue
 		}
@@ -142,10 +145,10 @@ func depositWorld(t *testing.T) *world {
 	w.sendCut()
 	cfg := &w.router.cfg
 	cfg.DepositBytes, cfg.RequestTimeout = 1, 7*time.Second
-	cfg.Deposit = func(_ *depositpb.DepositRequest, done func(error)) func() {
+	cfg.Peers = depositsTo{deposit: func(_ *depositpb.DepositRequest, done func(error)) func() {
 		w.post("deposit", func() { done(errors.New("the latch has ended")) })
 		return func() {}
-	}
+	}}
 	return w
 }
 

@@ -25,6 +25,8 @@ import (
 // happens is an event, and the test's seed decides which one is next. The data
 // is in one real mvcc.Store.
 type world struct {
+	// Sequencer is nil. It stands for the requests about leases, which fakeSequencer does not serve.
+	Sequencer
 	t      testing.TB
 	rnd    *rand.Rand
 	store  *mvcc.Store
@@ -57,7 +59,7 @@ type world struct {
 	// Faults, each in percent.
 	dropWrite, refuseLatch, refuseTxn, loseTxn, loseQuery int
 	silent                                                bool // The sequencer (S) answers nothing
-	nudged, woken                                         map[uint64]int
+	nudged                                                map[uint64]int
 	// interrupt, if set, is called inside most calls of the router: what another
 	// goroutine may do meanwhile.
 	interrupt func()
@@ -120,7 +122,7 @@ func newWorld(t testing.TB, seed int64, boundaries ...string) *world {
 	w := &world{
 		t: t, rnd: rand.New(rand.NewSource(seed)), store: store, db: db,
 		next: 2, compacted: -1, last: map[uint64]int64{}, closed: map[uint64]bool{}, aborted: map[uint64]bool{},
-		log: map[int64][]mvcc.Effect{}, ranges: map[uint64]*fakeRange{}, nudged: map[uint64]int{}, woken: map[uint64]int{},
+		log: map[int64][]mvcc.Effect{}, ranges: map[uint64]*fakeRange{}, nudged: map[uint64]int{},
 	}
 	start := ""
 	for _, b := range append(boundaries, "") {
@@ -134,10 +136,7 @@ func newWorld(t testing.TB, seed int64, boundaries ...string) *world {
 	for _, b := range boundaries {
 		w.boundary([]byte(b))
 	}
-	w.router, err = New(Config{Ranges: fakeRanges{w}, Sequencer: fakeSequencer{w}, After: w.after})
-	if err != nil {
-		t.Fatal(err)
-	}
+	w.router = newRouter(Config{Ranges: fakeRanges{w}, Sequencer: fakeSequencer{w}, After: w.after})
 	return w
 }
 
@@ -444,10 +443,7 @@ func (w fakeRanges) Nudge(id uint64) {
 	w.nudged[id]++
 }
 
-func (w fakeRanges) Wake(id uint64) {
-	w.interrupted()
-	w.woken[id]++
-}
+func (fakeRanges) Prefetch(mvcc.OpenView, []mvcc.Access, bool) {}
 
 // fakeSequencer implements Sequencer.
 type fakeSequencer struct{ *world }
@@ -615,7 +611,8 @@ func (w *world) split(key []byte, done func(*placementpb.SplitResult, error)) {
 	w.post("split result", func() { done(&placementpb.SplitResult{Left: left, Right: right}, nil) })
 }
 
-func (w fakeSequencer) Compact(_ uint64, rev int64, done func(*placementpb.CompactResult, error)) func() {
+func (w fakeSequencer) CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) func() {
+	rev := r.Revision
 	w.post("compact", func() {
 		res := &placementpb.CompactResult{Revision: w.next - 1}
 		switch {

@@ -1,15 +1,10 @@
 package router
 
 import (
-	"errors"
-
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
-
-// ErrReadOnly means that the cluster follows another one, or is fenced (R14). Nothing was applied.
-var ErrReadOnly = errors.New("router: the cluster is read-only")
 
 // StartView begins a linearizable read of spans, which ascend. eval runs through exec, and again if
 // the read starts over. Without spans it gets no view.

@@ -28,36 +28,12 @@ func (p *getPatience) observe(latency, limit time.Duration) {
 	p.meanLatency.Add((int64(min(latency, limit)) - p.meanLatency.Load()) / latencyMemory)
 }
 
-// afterFunc is Config.After.
-type afterFunc = func(time.Duration, func()) (stop func())
-
-// slowGet is a delegated get whose limit has passed.
-type slowGet struct {
-	// unsettled reports whether it still waits for the other node, and unavailable whether its range is known to be that.
-	unsettled, unavailable func() bool
-	fallBack               func()
-}
-
-// expire lets a slow get fall back, unless too many have just done that. It then tries again, for at most the time that is
-// left. The get of an unavailable range always falls back, because it then waits without holding anything.
-func (p *getPatience) expire(after afterFunc, left time.Duration, g slowGet) {
-	switch {
-	case !g.unsettled():
-	case left <= 0 || g.unavailable():
-		g.fallBack()
-	case p.impatient.Load() < maxImpatient:
-		p.impatient.Add(1)
-		after(nudgeAfter, func() { p.impatient.Add(-1) })
-		g.fallBack()
-	default:
-		after(nudgeAfter, func() { p.expire(after, left-nudgeAfter, g) })
+// mayFallBack reports whether a slow get may fall back now, which it may unless too many have just done that.
+func (p *getPatience) mayFallBack(after func(time.Duration, func()) (stop func())) bool {
+	if p.impatient.Load() >= maxImpatient {
+		return false
 	}
-}
-
-// now returns Config.Now, or always the same time without it.
-func (r *Router) now() time.Time {
-	if r.cfg.Now == nil {
-		return time.Time{}
-	}
-	return r.cfg.Now()
+	p.impatient.Add(1)
+	after(nudgeAfter, func() { p.impatient.Add(-1) })
+	return true
 }

@@ -3,6 +3,9 @@ package router
 import (
 	"testing"
 	"time"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 func TestDelegatedGetsWaitLongerOnlyWhileMostAreSlow(t *testing.T) {
@@ -32,19 +35,43 @@ func TestOnlyAFewSlowGetsFallBackAtATime(t *testing.T) {
 	var p getPatience
 	var timers []func()
 	after := func(_ time.Duration, f func()) func() { timers = append(timers, f); return func() {} }
-	const gets = 100
-	fallen := 0
-	for range gets {
-		p.expire(after, 2*nudgeAfter, slowGet{unsettled: func() bool { return true }, unavailable: func() bool { return false }, fallBack: func() { fallen++ }})
-	}
-	for _, want := range []int{maxImpatient, 2 * maxImpatient, gets} {
-		if fallen != want {
-			t.Fatalf("%d gets have fallen back, want %d", fallen, want)
+	for range 2 {
+		fallen := 0
+		for range 100 {
+			if p.mayFallBack(after) {
+				fallen++
+			}
 		}
-		due := timers
-		timers = nil
-		for _, f := range due {
+		if fallen != maxImpatient {
+			t.Fatalf("%d gets have fallen back, want %d", fallen, maxImpatient)
+		}
+		for _, f := range timers {
 			f()
+		}
+		timers = nil
+	}
+}
+
+// slowReader is another node that serves every range, and answers nothing.
+type slowReader struct{ alone }
+
+func (slowReader) Reader(uint64) uint64 { return 2 }
+
+func (slowReader) Delegate(_, _ uint64, _ *mvcc.Request, _ func(*mvcc.Result, rangepb.WriteAnswer)) func() {
+	return func() {}
+}
+
+func TestEverySlowGetFallsBackInTime(t *testing.T) {
+	w := newWorld(t, 1)
+	w.sendCut()
+	w.router.cfg.Peers = slowReader{}
+	var gets []*op
+	for range 1000 {
+		gets = append(gets, w.start(get("a", "")))
+	}
+	for _, o := range gets {
+		if w.run(o); o.err != nil || w.now > w.router.cfg.RequestTimeout/2+nudgeAfter {
+			t.Fatalf("%v after %v", o.err, w.now)
 		}
 	}
 }

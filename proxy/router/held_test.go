@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -64,15 +65,9 @@ func TestHeldWritesDoNotKeepALeaseFromExpiring(t *testing.T) {
 	}
 }
 
-// leadsAll are the peers of a node that leads every range.
-type leadsAll struct{ Peers }
-
-func (leadsAll) CommonLeader([]uint64) (node uint64, here bool) { return 1, true }
-
 func TestHeldWritesRejectADelegatedTransaction(t *testing.T) {
 	w := newWorld(t, 1, "m")
 	w.sendCut()
-	w.router.cfg.Peers = leadsAll{}
 	w.router.held.Store(w.router.cfg.MaxHeldBytes)
 	var err error
 	w.router.Delegated().Run(putBoth("a", "z"), func(_ *mvcc.Result, a rangepb.WriteAnswer) { err = clientError(a.Err) })
@@ -93,7 +88,6 @@ func TestHeldWritesLeaveAReserveForADelegatedRelease(t *testing.T) {
 		w := newWorld(t, 1, "m")
 		w.sendCut()
 		w.must(put("z", "1"))
-		w.router.cfg.Peers = leadsAll{}
 		var spawned []func()
 		w.router.cfg.Go = func(f func()) { spawned = append(spawned, f) }
 		w.router.held.Store(w.router.cfg.MaxHeldBytes / 4 * c.heldQuarters)
@@ -109,6 +103,50 @@ func TestHeldWritesLeaveAReserveForADelegatedRelease(t *testing.T) {
 		}
 		if !errors.Is(err, c.want) {
 			t.Errorf("with %d quarters of the limit held, the release ends with %v, want %v", c.heldQuarters, err, c.want)
+		}
+	}
+}
+
+// timersLeft counts the timers that have neither fired nor been stopped.
+func (w *world) timersLeft() (n int) {
+	for _, tm := range w.timers {
+		if !tm.dead {
+			n++
+		}
+	}
+	return n
+}
+
+// A transaction that waits beyond the request timeout has renewed both of its timers.
+func TestADelegatedTransactionLeavesNoTimer(t *testing.T) {
+	w := newWorld(t, 1, "m")
+	w.sendCut()
+	cfg := &w.router.cfg
+	cfg.Go, cfg.Slack, cfg.ElectionTimeout = w.exec, func() time.Duration { return time.Hour }, 4*time.Hour
+	w.ranges[2].latches[1<<40] = []mvcc.Access{{Start: []byte("z"), Write: true}}
+	var answer *rangepb.WriteAnswer
+	w.router.Delegated().Run(putBoth("a", "z"), func(_ *mvcc.Result, a rangepb.WriteAnswer) { answer = &a })
+	for w.now <= cfg.RequestTimeout {
+		w.step()
+	}
+	for w.unlatch(2, 1<<40); answer == nil; {
+		w.step()
+	}
+	if left := w.timersLeft(); answer.Err != nil || left != 1 { // that of the outages
+		t.Errorf("%d timers are left after the answer %+v", left, answer)
+	}
+}
+
+func TestDelegatedRequestsAreBoundedByMemory(t *testing.T) {
+	for held, want := range map[int64]int{1 << 20: minDelegated, 64 << 20: 1024} {
+		w := newWorld(t, 1)
+		w.router.cfg.MaxHeldBytes = held
+		entered := 0
+		for entered <= want && w.router.Delegated().enter() {
+			entered++
+		}
+		if entered != want {
+			t.Errorf("%d requests run with %d bytes, want %d", entered, held, want)
 		}
 	}
 }
@@ -137,7 +175,7 @@ func TestHeldWritesRejectAWriteThatWasNotAdmitted(t *testing.T) {
 	rejected := 0
 	for range 10 {
 		o := w.start(put("a", strings.Repeat("x", 10_000)))
-		if errors.Is(o.err, ErrTooManyRequests) && OverloadOf(o.err) == WritesHeld {
+		if errors.Is(o.err, ErrTooManyRequests) && errors.Is(o.err, ErrWritesHeld) {
 			rejected++
 		}
 		o.cancel()

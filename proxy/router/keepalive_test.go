@@ -12,7 +12,7 @@ import (
 
 // slowRevoke is a sequencer that revokes a lease until a time, and then answers last, if that is not nil.
 type slowRevoke struct {
-	Leases
+	Sequencer
 	until time.Time
 	last  *placementpb.LeaseAnswer
 }
@@ -33,10 +33,7 @@ func TestKeepAliveOutlastsARevokeButNotASilentSequencer(t *testing.T) {
 	} {
 		bubble.Test(t, func(t *testing.T) {
 			revoke := slowRevoke{until: time.Now().Add(time.Minute), last: last}
-			r, err := New(Config{Ranges: fakeRanges{}, Sequencer: fakeSequencer{}, Leases: revoke})
-			if err != nil {
-				t.Fatal(err)
-			}
+			r := newRouter(Config{Ranges: fakeRanges{}, Sequencer: revoke})
 			if _, err := r.Leasing().KeepAlive(t.Context(), 1); !errors.Is(err, want) || time.Now().Before(revoke.until) {
 				t.Errorf("%v, %v before the revoke ends; want %v", err, time.Until(revoke.until), want)
 			}

@@ -1,30 +1,17 @@
 package router
 
 import (
-	"bytes"
-	"errors"
+	"cmp"
 	"slices"
 
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/txn"
-)
-
-const (
-	// orderedAttempts is how often a narrow write begins again before it uses its age, so that wide ones
-	// cannot starve it. Each write with an age may make others begin again, so few must get that far.
-	orderedAttempts = 8
-	// maxRecuts bounds how often in a row a place is refused as stale before the latches that are held
-	// are given back. With doubling pauses, others wait for them for some tenths of a second.
-	maxRecuts = 8
 )
 
 // contention is what a write remembers of its transactions, to choose how the next one latches.
 type contention struct {
-	// attempts counts them, and age is the newest revision that this node had answered at the first, plus one.
-	attempts int
-	age      int64
+	// age is the newest revision that this node had answered at the first, plus one.
+	age int64
 	// hurried: it has tried to latch all ranges without waiting, and waits for them from now on.
 	hurried bool
 	// reshaped: a split or merge has made it start over. deferral is the id of its deferral, or 0.
@@ -46,74 +33,30 @@ type latchAnswer struct {
 	rangepb.LatchAnswer
 }
 
-// latchAll takes the latches of all participants, in one of the three orders of R7.
+// latchAll takes the latches of all participants (R7). Unless this node leads them all, the first attempt
+// asks for all at once, and leaders reject a request that would have to wait. Any other latches by age: it
+// waits for the first latch, and then for all others at once. Transactions over the same keys thus queue at
+// the first, where nobody has to yield.
 func (x *transaction) latchAll() error {
 	c, n := &x.contention, len(x.parts)
-	if c.attempts++; c.attempts == 1 {
-		c.age = x.r.answered.Load() + 1
+	c.age = cmp.Or(c.age, x.r.answered.Load()+1)
+	first := x.requester(false)
+	if n == 1 { // It cannot be part of a deadlock, and with an age it would make others begin again.
+		return x.latch(0, 1, first)
 	}
-	if peers := x.r.cfg.Peers; peers != nil && !c.hurried && n > 1 {
-		// On this node key order costs no round trip, and a conflict no second attempt.
-		if _, here := peers.CommonLeader(rangeIDs(x.pieces)); !here {
-			c.hurried = true
-			return x.latchAtOnce()
+	if !c.hurried {
+		if _, here := x.r.cfg.Peers.CommonLeader(rangeIDs(x.pieces)); !here {
+			c.hurried, first.NoWait = true, true
+			return x.latch(0, n, first)
 		}
 	}
-	if n > 1 && (n > x.r.cfg.WideRanges || c.attempts > orderedAttempts) {
-		return x.latchByAge()
-	}
-	return x.latchInOrder()
-}
-
-// latchAtOnce requests all latches at once. Leaders reject a request that would have to wait.
-func (x *transaction) latchAtOnce() error {
-	owner := x.requester(false)
-	owner.NoWait = true
-	return x.latch(0, len(x.parts), owner)
-}
-
-// latchByAge waits for the first latch, and then for all others at once. Transactions over the
-// same keys thus queue at the first, where nobody has to yield.
-func (x *transaction) latchByAge() error {
 	x.deferReshaping(x.parts)
-	first, others := x.requester(false), x.requester(true)
-	first.Age, others.Age = x.contention.age, x.contention.age
+	others := x.requester(true)
+	first.Age, others.Age = c.age, c.age
 	if err := x.latch(0, 1, first); err != nil {
 		return err
 	}
-	return x.latch(1, len(x.parts), others)
-}
-
-// latchInOrder latches one range after the other in key order, so two such transactions never wait for
-// each other. A range that was split before its latch is replaced, and the latches that are held stay. So
-// splits ahead cannot starve a wide transaction. A split behind makes the sequencer refuse the commit,
-// which is rare because splits wait for latches (split.go).
-func (x *transaction) latchInOrder() error {
-	x.r.wakeAll(x.parts)
-	for i, recuts := 0, 0; i < len(x.parts); {
-		err := x.latch(i, i+1, x.requester(i > 0))
-		switch {
-		case err == nil:
-			i, recuts = i+1, 0
-		case isSentBack(err) && recuts < maxRecuts:
-			recuts++
-			if err := x.recut(i, recuts); err != nil {
-				return err
-			}
-		default:
-			return err
-		}
-	}
-	return nil
-}
-
-// wakeAll wakes the ranges of a transaction side by side (R7): latched one after
-// the other, each that sleeps would wait for its own election and registration.
-// The first is asked for its latch at once.
-func (r *Router) wakeAll(parts []txn.Participant) {
-	for i := 1; i < len(parts); i++ {
-		r.cfg.Ranges.Wake(parts[i].RangeID)
-	}
+	return x.latch(1, n, others)
 }
 
 // requester returns the owner for a latch request, with the fields that only such requests have.
@@ -142,7 +85,7 @@ func (x *transaction) latch(from, to int, owner *placementpb.TxnID) error {
 		}
 		x.note(a)
 		// A latch that was not taken has changed nothing, even if its fate is unknown.
-		if re, ok := errors.AsType[*rangepb.Error](a.Err); ok && (passes(re) || re.Kind == rangepb.Unknown) {
+		if passes(a.Err) || kindOf(a.Err) == rangepb.Unknown {
 			return retry{a.Err}
 		} else if a.Err != nil {
 			return clientError(a.Err)
@@ -206,42 +149,4 @@ func (x *transaction) unlatch() {
 			x.r.cfg.Ranges.Unlatch(x.parts[i].RangeID, x.owner)
 		}
 	}
-}
-
-// recut replaces a stale participant, and those after it, by the ranges that hold their keys now. It
-// waits until the directory has something newer in their place, or for the backoff of the
-// try: the participant may only be late to begin on its node.
-func (x *transaction) recut(index, try int) error {
-	stale := x.parts[index]
-	x.r.counters.transactionRecuts.Add(1)
-	err := x.r.awaitDirectory(x.t, try, func(d *Directory) bool {
-		r := d.Lookup(stale.Start)
-		return r.RangeId != stale.RangeID || r.Epoch > stale.Epoch
-	})
-	if err != nil {
-		return err
-	}
-	x.dir = x.r.dir.Load()
-	parts, pieces := x.dir.participants(from(stale.Start, x.spans))
-	x.r.wakeAll(parts)
-	if err := txn.CheckRecut(x.parts, index, parts); err != nil {
-		return retry{err}
-	}
-	x.parts, x.pieces = append(x.parts[:index], parts...), append(x.pieces[:index], pieces...)
-	x.latches = append(x.latches[:index], make([]latchState, len(parts))...)
-	return nil
-}
-
-// from returns the part of the spans at and above key.
-func from(key []byte, spans []mvcc.Access) (out []mvcc.Access) {
-	for _, s := range spans {
-		if s.End != nil && bytes.Compare(s.End, key) <= 0 {
-			continue
-		}
-		if bytes.Compare(s.Start, key) < 0 {
-			s.Start = key
-		}
-		out = append(out, s)
-	}
-	return out
 }

@@ -40,7 +40,7 @@ func (k *leaseLookup) fetch(ranges Ranges, limit int) error {
 // Lookups in remote ranges overlap, so that they do not cost a round trip each.
 func (l Leasing) eachKeys(leases []int64, pieces []rangepb.Piece, f func(lease int64, keys [][]byte) error) error {
 	cfg := &l.r.cfg
-	remote := cfg.Peers != nil && slices.ContainsFunc(pieces, func(p rangepb.Piece) bool { return cfg.Peers.Reader(p.RangeID) != 0 })
+	remote := slices.ContainsFunc(pieces, func(p rangepb.Piece) bool { return cfg.Peers.Reader(p.RangeID) != 0 })
 	if !remote {
 		if found, ok := l.localKeys(leases, pieces); ok {
 			for i, keys := range found {
@@ -88,7 +88,7 @@ func (l Leasing) eachKeys(leases []int64, pieces []rangepb.Piece, f func(lease i
 // split counts as used in every part, so lookups by range would mostly find nothing. ok is false for
 // a large lease and after any error: those lookups then go on in pages, or blame the right range.
 func (l Leasing) localKeys(leases []int64, pieces []rangepb.Piece) (found [][][]byte, ok bool) {
-	if len(pieces) < 2 || l.r.cfg.ReadLatest == nil {
+	if len(pieces) < 2 {
 		return nil, false
 	}
 	outside := func(key []byte) bool {

@@ -72,7 +72,7 @@ func (s *Share) exceed() error {
 	s.of.mu.Lock()
 	defer s.of.mu.Unlock()
 	if s.released {
-		return errNoRoom
+		return ErrNoRoom
 	}
 	s.of.mu.held += room - s.room
 	s.held, s.room = s.held+room-s.room, room

@@ -2,13 +2,18 @@ package router
 
 import (
 	"errors"
+	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/stages"
 )
 
-// errSilent ends the wait of a serializable read for the sequencer or a range.
-var errSilent = errors.New("router: no answer in time for a serializable read")
+// serializableWait is how long a serializable read waits for S when the
+// node's newest cut is older than what the node has already answered.
+const serializableWait = 100 * time.Millisecond
+
+// errSilent ends a wait for the sequencer or a range that a request can do without.
+var errSilent = errors.New("router: no answer in time")
 
 // readSerializable serves a read from the newest revision that is
 // complete on this node, without the sequencer S (R5).
@@ -33,18 +38,18 @@ func (r *Router) readSerializable(t *task, plan *readPlan) error {
 		if err := t.offload(); err != nil {
 			return err
 		}
-		err := r.readHere(plan, nil)
-		if c := r.ext.confirmer; c != nil && passes(err) {
+		err := r.readHere(plan, false)
+		if passes(err) {
 			// The frontier of a range without a feed includes writes in flight.
 			if ask = true; !asked {
 				continue
 			}
-			err = r.readHere(plan, c)
+			err = r.readHere(plan, true)
 		}
 		if errors.Is(err, errAskAgain) || passes(err) { // a piece on another node is refused only when it is read
 			return r.readLinearizable(t, plan)
 		}
-		if !errors.Is(err, errNoRoom) {
+		if !errors.Is(err, ErrNoRoom) {
 			return err
 		}
 		plan.timing.Enter(stages.Queue)
@@ -59,15 +64,8 @@ func (r *Router) readSerializable(t *task, plan *readPlan) error {
 func (r *Router) readBriefly(t *task, plan readPlan) error {
 	plan.gated = true
 	for {
-		over, stop := r.alarm(t, serializableWait)
-		silent := func() error {
-			if over.Load() {
-				return errSilent
-			}
-			return nil
-		}
 		recovered := false
-		err := t.unless(silent, func() error {
+		err := r.within(t, serializableWait, errSilent, func() error {
 			err := r.readLinearizable(t, &plan)
 			e := outageOf(err)
 			if e == nil {
@@ -77,15 +75,15 @@ func (r *Router) readBriefly(t *task, plan readPlan) error {
 			recovered = !e.current && r.suspend(t, e, nil) == nil
 			return errSilent
 		})
-		if stop(); !recovered {
+		if !recovered {
 			return err
 		}
 	}
 }
 
-// readHere serves the read; errAskAgain when this node cannot. With c it reads an older state if
+// readHere serves the read; errAskAgain when this node cannot. With confirm it reads an older state if
 // remote replicas are behind the frontier. Without it, a newer one if they are ahead.
-func (r *Router) readHere(plan *readPlan, c Confirmer) error {
+func (r *Router) readHere(plan *readPlan, confirm bool) error {
 	plan.timing.Enter(stages.Read)
 	p, ok := r.localPoint(plan.spans)
 	dir := r.dir.Load()
@@ -94,12 +92,12 @@ func (r *Router) readHere(plan *readPlan, c Confirmer) error {
 	}
 	var err error
 	pieces := dir.Pieces(plan.spans)
-	if c != nil {
-		if p.Revision, err = c.Confirm(p.Revision, pieces); err != nil || p.Revision < max(p.Compacted, 1) {
+	if confirm {
+		if p.Revision, err = r.cfg.Frontier.Confirm(p.Revision, pieces); err != nil || p.Revision < max(p.Compacted, 1) {
 			return errAskAgain
 		}
-	} else if a := r.ext.advancer; a != nil && p.Revision < r.answered.Load() {
-		if p.Revision, err = a.Advance(p.Revision, pieces); err != nil {
+	} else if p.Revision < r.answered.Load() {
+		if p.Revision, err = r.cfg.Frontier.Advance(p.Revision, pieces); err != nil {
 			return errAskAgain
 		}
 	}
@@ -111,11 +109,11 @@ func (r *Router) readHere(plan *readPlan, c Confirmer) error {
 		return errAskAgain
 	}
 	defer v.Close()
-	prefetch(v, plan.spans)
+	r.cfg.Ranges.Prefetch(v, plan.spans, false)
 	plan.share.again()
 	err = plan.eval(p, v, pieces)
 	if err == nil {
-		r.sawRevision(p.Revision)
+		r.Saw(p.Revision)
 	}
 	return err
 }

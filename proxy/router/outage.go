@@ -155,14 +155,11 @@ func (t *outages) end(c leaderCall, err error) {
 // range's answer, which clients must get. Stale without a descriptor may mean that no replica exists:
 // the new range of a split has none for as long as the old one lacks a quorum (R11).
 func unserved(err error) bool {
-	if err == nil {
+	re, ok := errors.AsType[*rangepb.Error](err)
+	switch {
+	case !ok:
 		return false
-	}
-	var re *rangepb.Error
-	if !errors.As(err, &re) {
-		return false
-	}
-	if re.Kind == rangepb.Stale {
+	case re.Kind == rangepb.Stale:
 		return len(re.Descriptors) == 0
 	}
 	return passes(err) || re.Kind == rangepb.Unknown || re.Kind == rangepb.Busy

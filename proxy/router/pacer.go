@@ -3,20 +3,26 @@ package router
 import (
 	"context"
 
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/mvcc"
 )
+
+// Pacer is admission's mvcc.Pacer.
+type Pacer interface {
+	mvcc.Pacer
+	// Overloaded reports whether admission is rejecting requests.
+	Overloaded() bool
+}
 
 type pacerKey struct{}
 
 // WithPacer returns a context under which DoShared and RangeStream pace their reading. It is only
 // for requests that change nothing, because a write is evaluated under latches.
-func WithPacer(ctx context.Context, p mvcc.Pacer) context.Context {
+func WithPacer(ctx context.Context, p Pacer) context.Context {
 	return context.WithValue(ctx, pacerKey{}, p)
 }
 
-func pacerFrom(ctx context.Context) mvcc.Pacer {
-	p, _ := ctx.Value(pacerKey{}).(mvcc.Pacer)
+func pacerFrom(ctx context.Context) Pacer {
+	p, _ := ctx.Value(pacerKey{}).(Pacer)
 	return p
 }
 
@@ -36,8 +42,7 @@ func pause(p mvcc.Pacer) {
 
 // overloaded reports whether the admission that paces the response is rejecting requests.
 func (s *Share) overloaded() bool {
-	p, ok := s.pacer.(extension.OverloadPacer)
-	return ok && p.Overloaded()
+	return s.pacer != nil && s.pacer.Overloaded()
 }
 
 var _ mvcc.PacedHolder = (*Share)(nil)

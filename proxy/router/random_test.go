@@ -20,14 +20,13 @@ import (
 // revisions one by one (R4, R5, R7, R11; I3, I5).
 func TestAnswersAreThoseOfOneRange(t *testing.T) {
 	const seeds = 2 * 24 // each with the ranges here, and elsewhere
-	var ran, recuts, retries, tooWide atomic.Uint64
+	var ran, retries, tooWide atomic.Uint64
 	t.Cleanup(func() {
 		if ran.Load() < seeds {
 			return // one seed was asked for again
 		}
-		if recuts.Load() == 0 || retries.Load() == 0 || tooWide.Load() < 20 {
-			t.Errorf("weak runs: %d ranges replaced under latches, %d transactions begun again, %d too wide for a leader",
-				recuts.Load(), retries.Load(), tooWide.Load())
+		if retries.Load() == 0 || tooWide.Load() < 20 {
+			t.Errorf("weak runs: %d transactions begun again, %d too wide for a leader", retries.Load(), tooWide.Load())
 		}
 	})
 	for i := range int64(seeds) {
@@ -47,9 +46,8 @@ func TestAnswersAreThoseOfOneRange(t *testing.T) {
 			if elsewhere {
 				w.putElsewhere()
 			}
-			w.router.setFrontier(fakeFrontier{w})
+			w.router.cfg.Frontier = fakeFrontier{w}
 			runRandom(w, 300)
-			recuts.Add(w.router.Stats().TransactionRecuts)
 			tooWide.Add(uint64(w.tooWide))
 			retries.Add(w.router.Stats().TransactionRetries)
 		})

@@ -5,12 +5,16 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/stages"
 )
+
+// nudgeAfter is how long a read waits for a range before it nudges it, and again.
+const nudgeAfter = 300 * time.Millisecond
 
 // Point is where a read stands: R and the compacted revision as the sequencer (S) says them (or
 // the node's newest satisfied cut), and the revision that is read.
@@ -70,7 +74,7 @@ type readPlan struct {
 
 // read performs a read.
 func (r *Router) read(t *task, plan *readPlan) error {
-	if plan.serializable && r.cfg.Frontier != nil {
+	if plan.serializable {
 		return r.readSerializable(t, plan)
 	}
 	return r.readLinearizable(t, plan)
@@ -113,10 +117,10 @@ func (o *read) pause(cause error, dir *Directory, attempt int) error {
 		return o.r.suspend(o.t, e, o.share)
 	}
 	o.timing.Enter(stages.Queue)
-	if errors.Is(cause, errNoRoom) {
+	if errors.Is(cause, ErrNoRoom) {
 		return o.r.waitForRoom(o.t, o.share)
 	}
-	o.r.counters.readRetries.Add(1)
+	o.r.counters.add(&o.r.counters.ReadRetries, 1)
 	return o.r.backOff(o.t, dir, attempt)
 }
 
@@ -133,9 +137,6 @@ func (o *read) attempt(dir *Directory) error {
 		return err
 	}
 	point := Point{Revision: a.Revision, Compacted: compactedOf(a.Compacted), missing: a.Missing}
-	if o.r.cfg.Leases == nil {
-		point.missing = o.leases
-	}
 	if point.At, err = point.resolve(o.rev); err != nil {
 		return err
 	}
@@ -152,15 +153,15 @@ func (o *read) attempt(dir *Directory) error {
 		pause(o.share.Pacer())
 		return o.failed(err)
 	}
-	o.r.sawRevision(point.Revision)
+	o.r.Saw(point.Revision)
 	return nil
 }
 
 // query asks the sequencer for R, and for the m of each piece.
 func (o *read) query(pieces []rangepb.Piece) (*placementpb.QueryAnswer, error) {
 	a, err := await(o.t, func(done queryDone) func() {
-		if len(o.leases) > 0 && o.r.cfg.Leases != nil {
-			return o.r.cfg.Leases.QueryLeases(o.permit, rangeEpochs(pieces), o.leases, done)
+		if len(o.leases) > 0 {
+			return o.r.cfg.Sequencer.QueryLeases(o.permit, rangeEpochs(pieces), o.leases, done)
 		}
 		return o.r.queries.query(o.permit, rangeEpochs(pieces), done)
 	})
@@ -168,26 +169,19 @@ func (o *read) query(pieces []rangepb.Piece) (*placementpb.QueryAnswer, error) {
 	case err != nil && o.t.err() != nil:
 		return nil, o.t.err()
 	case err != nil: // the session ended; a read may always ask again
-		o.r.counters.failedQueries.Add(1)
+		o.r.counters.add(&o.r.counters.FailedQueries, 1)
 		return nil, retry{}
 	case !a.Refused && len(a.Marks) != len(pieces):
 		panic(fmt.Sprintf("router: query of %d ranges answered with %d marks", len(pieces), len(a.Marks)))
 	case !a.Refused:
 		return a, nil
 	}
-	switch a.Reason {
-	case placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH:
+	err = refusalOf(a)
+	if isSentBack(err) {
 		o.takeTurn()
-		fallthrough
-	case placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_RANGE,
-		placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING,
-		placementpb.RefusalReason_REFUSAL_REASON_BUSY:
-		o.r.learn(a.Descriptors)
-		return nil, retry{}
-	case placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:
-		return nil, ErrStalePermit
 	}
-	return nil, fmt.Errorf("router: query refused: %s", a.Reason)
+	o.r.learn(a.Descriptors)
+	return nil, err
 }
 
 // rangeEpochs names the ranges of pieces. A single one, as of most reads, takes one allocation.
@@ -246,7 +240,7 @@ func (o *read) awaitResolved(pieces []rangepb.Piece) error {
 			if e := r.outages.ofRead(slow, o.spans); e != nil {
 				return retry{e}
 			}
-			r.counters.slowReads.Add(uint64(len(slow)))
+			r.counters.add(&r.counters.SlowReads, len(slow))
 		}
 		nudge, stop := r.alarm(o.t, nudgeAfter)
 		for i := range slow {
@@ -303,7 +297,7 @@ func (o *read) evaluate(point Point, pieces []rangepb.Piece) error {
 	}
 	defer v.Close()
 	o.endTurn()
-	prefetch(v, o.spans)
+	o.r.cfg.Ranges.Prefetch(v, o.spans, false)
 	return o.eval(point, v, pieces)
 }
 
@@ -311,18 +305,14 @@ func (o *read) evaluate(point Point, pieces []rangepb.Piece) error {
 func (o *read) failed(err error) error {
 	// After errAskAgain the revision was forgotten between the query and the read. The sequencer says
 	// compacted now, or gives a newer R (R9).
-	if errors.Is(err, errAskAgain) || errors.Is(err, errNoRoom) {
+	if errors.Is(err, errAskAgain) || errors.Is(err, ErrNoRoom) {
 		return retry{err}
-	}
-	re, ok := errors.AsType[*rangepb.Error](err)
-	if !ok {
-		return err
 	}
 	if isSentBack(err) {
 		o.takeTurn()
 	}
-	o.r.learn(re.Descriptors)
-	if passes(err) || re.Kind == rangepb.Unknown {
+	o.r.learnFrom(err)
+	if passes(err) || kindOf(err) == rangepb.Unknown {
 		return retry{}
 	}
 	return err

@@ -50,9 +50,7 @@ func (r *Router) do(t *task, req *mvcc.Request, share *Share, gated bool) (*mvcc
 	if !req.IsReadOnly() {
 		o := &clientWrite{write: write{r: r, t: t, share: share, origin: origin{gated: gated}}, request: *req}
 		o.req, o.request.Abandoned = &o.request, &o.abandoned
-		if r.cfg.Now != nil {
-			o.began, o.request.Stopwatch = r.cfg.Now(), o
-		}
+		o.began, o.request.Stopwatch = r.cfg.Now(), o
 		return o.run()
 	}
 	if node, id := r.readerOf(req); node != 0 {
@@ -207,27 +205,6 @@ func (r *Router) Confirm(ctx context.Context, permit uint64) (int64, error) {
 	return rev, err
 }
 
-// LocalRevision is the newest revision this node knows of without asking S:
-// whatever says a revision and has none of its own says this one (headers,
-// metrics, what decides on compactions). It never falls, is not below what this
-// node's store has or has compacted (Saw), and not below any revision that a
-// client was told. 1, that of an empty keyspace, before anything is known.
-//
-// It does not wait for the ranges: one that lags, or is damaged, keeps the frontier
-// back, and the revision of the keyspace is what S says.
-func (r *Router) LocalRevision() int64 {
-	rev := max(r.answered.Load(), 1)
-	if f := r.cfg.Frontier; f != nil {
-		newest, compacted := f.Revision()
-		rev = max(rev, newest, compacted)
-	}
-	return rev
-}
-
-// Saw tells of a revision that this node's store has or has compacted, or that S
-// has named to somebody else than the router.
-func (r *Router) Saw(rev int64) { r.sawRevision(rev) }
-
 // Hash is the answer of HashKV.
 type Hash struct {
 	Hash uint32
@@ -253,12 +230,10 @@ func (r *Router) hashKV(ctx context.Context, permit uint64, rev int64, serializa
 	err := r.readAt(ctx, readPlan{
 		spans: []mvcc.Access{{Start: []byte{}}}, rev: rev, permit: permit, serializable: serializable, noView: true,
 		eval: func(p Point, _ mvcc.OpenView, pieces []rangepb.Piece) error {
-			if r.cfg.Floors != nil {
-				if floor := r.cfg.Floors().Highest(nil, nil); 0 < rev && rev < floor {
-					return mvcc.ErrCompacted
-				} else if floor > 0 {
-					p.Compacted = max(p.Compacted, min(floor, p.At))
-				}
+			if floor := r.cfg.Floors().Highest(nil, nil); 0 < rev && rev < floor {
+				return mvcc.ErrCompacted
+			} else if floor > 0 {
+				p.Compacted = max(p.Compacted, min(floor, p.At))
 			}
 			h = Hash{Revision: p.Revision, HashRevision: p.At, Compacted: p.Compacted}
 			if rev < 0 { // etcd hashes what is at or below it: nothing
@@ -267,8 +242,7 @@ func (r *Router) hashKV(ctx context.Context, permit uint64, rev int64, serializa
 				return nil
 			}
 			sum := mvcc.NewHasher(0)
-			if r.cfg.NewHashSorter != nil {
-				sum.Sorter = r.cfg.NewHashSorter()
+			if sum.Sorter = r.cfg.NewHashSorter(); sum.Sorter != nil {
 				defer sum.Sorter.Close()
 			}
 			sum.Pause = func() error {

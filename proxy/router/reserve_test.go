@@ -12,7 +12,7 @@ func TestModestResponsesPassHugeOnes(t *testing.T) {
 	if err := holder.HoldEncoded(limit); err != nil {
 		t.Fatal(err)
 	}
-	if err := waiter.HoldEncoded(limit); !errors.Is(err, errNoRoom) {
+	if err := waiter.HoldEncoded(limit); !errors.Is(err, ErrNoRoom) {
 		t.Fatalf("a second huge response: %v", err)
 	}
 	served := false

@@ -11,7 +11,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/internal/fairshare"
 	"github.com/hawser-kv/hawser/proxy/internal/spill"
 )
@@ -44,11 +43,8 @@ func (e *ResponseTooLargeError) Error() string {
 	return fmt.Sprintf("router: response of more than %d bytes, at most %d are sent", e.Bytes, e.Max)
 }
 
-// errNoRoom: other responses hold what this one would need.
-var errNoRoom = errors.New("router: other responses have the memory")
-
 // errWaitedForRoom ends a request that has waited too long for them.
-var errWaitedForRoom = fmt.Errorf("%w (%w)", ErrTooManyRequests, errNoRoom)
+var errWaitedForRoom = fmt.Errorf("%w (%w)", ErrTooManyRequests, ErrNoRoom)
 
 // Responses bounds the memory that the large responses of a node hold together, from
 // the reading of their rows until the last byte has been given to the network.
@@ -242,7 +238,7 @@ func (r *Responses) Try(ctx context.Context, s *Share, fn func() error) error {
 	s.belongsTo(ctx)
 	for {
 		err := fn()
-		if !errors.Is(err, errNoRoom) {
+		if !errors.Is(err, ErrNoRoom) {
 			return err
 		}
 		if s.scratch.busy {
@@ -310,7 +306,7 @@ type Share struct {
 	// arrival is its place in the roomQueue, also for later tries.
 	arrival uint64
 	// pacer may be nil.
-	pacer mvcc.Pacer
+	pacer Pacer
 	// list: the response is that of a Range call.
 	list bool
 	// mayExceed: it is a list under WithLargeList. page: see mvcc.IsPage.
@@ -392,7 +388,7 @@ func (s *Share) grow(room int64) error {
 	if !s.of.take(s, more) {
 		s.need = min(2*s.used, s.ceiling())
 		pause(s.pacer)
-		return errNoRoom
+		return ErrNoRoom
 	}
 	s.room = room
 	return nil
@@ -467,7 +463,7 @@ func (r *Router) whenRoom(s *Share, f func(error)) {
 			f(err)
 		}
 	}
-	r.counters.roomWaits.Add(1)
+	r.counters.add(&r.counters.RoomWaits, 1)
 	cancel := r.cfg.Responses.whenRoom(s, func() { end(nil) })
 	if ended.Load() {
 		return

@@ -47,14 +47,14 @@ func TestResponsesTakeTurns(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.wantHeld(t, 9*mib, 11*mib)
-	if err := fill(b, 9); !errors.Is(err, errNoRoom) {
+	if err := fill(b, 9); !errors.Is(err, ErrNoRoom) {
 		t.Fatalf("no room: %v", err)
 	}
 	var turns []string
 	turn := func(name string) func() { return func() { turns = append(turns, name) } }
 	r.whenRoom(b, turn("b"))
 	r.wantHeld(t, 9*mib, 11*mib)
-	if err := fill(c, 1); !errors.Is(err, errNoRoom) {
+	if err := fill(c, 1); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("it goes past who waits: %v", err)
 	}
 	r.whenRoom(c, turn("c"))
@@ -72,7 +72,7 @@ func TestResponsesTakeTurns(t *testing.T) {
 	// Each try needs at most twice as much as the one before.
 	tries := 0
 	for err := fill(b, 12); err != nil; err = fill(b, 12) {
-		if tries++; tries > 3 || !errors.Is(err, errNoRoom) {
+		if tries++; tries > 3 || !errors.Is(err, ErrNoRoom) {
 			t.Fatalf("try %d: %v", tries, err)
 		}
 		again := false
@@ -99,7 +99,7 @@ func TestResponsesThatAreLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, s := range []*Share{b, c} {
-		if err := fill(s, 10); !errors.Is(err, errNoRoom) {
+		if err := fill(s, 10); !errors.Is(err, ErrNoRoom) {
 			t.Fatal(err)
 		}
 	}
@@ -129,7 +129,7 @@ func TestNoTimerIsLeftOfAWaitForRoom(t *testing.T) {
 	if err := fill(a, 10); err != nil {
 		t.Fatal(err)
 	}
-	if err := fill(b, 10); !errors.Is(err, errNoRoom) {
+	if err := fill(b, 10); !errors.Is(err, ErrNoRoom) {
 		t.Fatal(err)
 	}
 	before := len(w.timers)
@@ -255,7 +255,7 @@ func TestReleasedSharesForgetTheirStream(t *testing.T) {
 
 // callPacer stands for a pacer that has its call's context, and through it the connection.
 type callPacer struct {
-	mvcc.Pacer
+	Pacer
 	_ [64]byte
 }
 

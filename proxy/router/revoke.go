@@ -11,7 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/txn"
 	"github.com/hawser-kv/hawser/stages"
 )
 
@@ -96,13 +95,7 @@ func (l Leasing) newRevoke(permit uint64, leases ...int64) *revoke {
 // Revoke ends a lease and deletes the keys that are attached to it, in one revision
 // if there are any (etcd/L3). check, if any, is given all its keys, to which none is
 // added any more; its error ends the request, and the lease lives on.
-func (l Leasing) Revoke(ctx context.Context, permit uint64, lease int64, check func(keys [][]byte) error) error {
-	_, err := l.RevokeAt(ctx, permit, lease, check)
-	return err
-}
-
-// RevokeAt is Revoke that also describes its effect.
-func (l Leasing) RevokeAt(ctx context.Context, permit uint64, lease int64, check func(keys [][]byte) error) (Revoked, error) {
+func (l Leasing) Revoke(ctx context.Context, permit uint64, lease int64, check func(keys [][]byte) error) (Revoked, error) {
 	timing := stages.From(ctx)
 	defer timing.Leave()
 	rv := l.newRevoke(permit, lease)
@@ -118,14 +111,14 @@ func (rv *revoke) run(t *task) (revoked Revoked, err error) {
 		revoked, err = rv.attempt()
 		return nil, err
 	})
-	rv.r.sawRevision(revoked.Revision)
+	rv.r.Saw(revoked.Revision)
 	return revoked, err
 }
 
 // attempt closes the leases and ends them. If that fails they are opened again, unless the session
 // that has closed them is over.
 func (rv *revoke) attempt() (Revoked, error) {
-	if rv.r.cfg.Peers != nil && rv.reach == anyNode && !rv.origin.expiry && rv.check == nil {
+	if rv.reach == anyNode && !rv.origin.expiry && rv.check == nil {
 		return rv.delegate()
 	}
 	spans, err := rv.closeLeases()
@@ -153,9 +146,9 @@ func (rv *revoke) closeLeases() ([]*placementpb.LeaseSpan, error) {
 		return leases
 	}
 	answer := &inbox[result[*placementpb.LeaseAnswer]]{t: rv.t}
-	withdraw := rv.r.cfg.Leases.CloseLeases(leases, owner, rv.origin.expiry, func(a *placementpb.LeaseAnswer, err error) {
+	withdraw := rv.r.cfg.Sequencer.CloseLeases(leases, owner, rv.origin.expiry, func(a *placementpb.LeaseAnswer, err error) {
 		if !answer.put(result[*placementpb.LeaseAnswer]{a, err}) && err == nil && len(closedBy(a)) > 0 { // The caller has left.
-			rv.r.cfg.Leases.OpenLeases(closedBy(a), owner)
+			rv.r.cfg.Sequencer.OpenLeases(closedBy(a), owner)
 		}
 	})
 	res, err := answer.only()
@@ -183,7 +176,7 @@ func (rv *revoke) closeLeases() ([]*placementpb.LeaseSpan, error) {
 func (rv *revoke) openLeases() {
 	if owner := rv.owner; owner != nil {
 		rv.owner = nil
-		rv.r.cfg.Leases.OpenLeases(rv.leases, owner)
+		rv.r.cfg.Sequencer.OpenLeases(rv.leases, owner)
 	}
 }
 
@@ -247,7 +240,7 @@ func (rv *revoke) commitWithoutKeys() (Revoked, error) {
 	case res.Refused && res.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:
 		return Revoked{}, ErrStalePermit
 	case res.Refused:
-		return Revoked{}, retry{&txn.RefusedError{Reason: res.Reason}}
+		return Revoked{}, retry{refusal(res.Reason)}
 	}
 	return Revoked{Revision: res.Revision}, nil
 }

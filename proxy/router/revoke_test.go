@@ -15,18 +15,13 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// closingLeases closes every lease, and says that it is used in the whole keyspace.
-type closingLeases struct {
-	Leases
-	w *world
-}
-
-func (l closingLeases) CloseLeases(ids []int64, _ *placementpb.TxnID, _ bool, done func(*placementpb.LeaseAnswer, error)) func() {
-	l.w.post("close", func() { done(&placementpb.LeaseAnswer{Closed: ids, Spans: []*placementpb.LeaseSpan{{}}}, nil) })
+// CloseLeases closes every lease, and says that it is used in the whole keyspace.
+func (w fakeSequencer) CloseLeases(ids []int64, _ *placementpb.TxnID, _ bool, done func(*placementpb.LeaseAnswer, error)) func() {
+	w.post("close", func() { done(&placementpb.LeaseAnswer{Closed: ids, Spans: []*placementpb.LeaseSpan{{}}}, nil) })
 	return func() {}
 }
 
-func (closingLeases) OpenLeases([]int64, *placementpb.TxnID) {}
+func (fakeSequencer) OpenLeases([]int64, *placementpb.TxnID) {}
 
 // checkedSequencer fails the test if a commit has an effect outside its participant's range
 // or latches.
@@ -84,7 +79,7 @@ func leasedWorld(t *testing.T, spanKeys int64, boundaries, prefixes []string, n 
 	w := newWorld(t, 1, boundaries...)
 	s := &checkedSequencer{fakeSequencer: fakeSequencer{w}}
 	cfg := &w.router.cfg
-	cfg.SpanKeys, cfg.Sequencer, cfg.Leases = spanKeys, s, closingLeases{w: w}
+	cfg.SpanKeys, cfg.Sequencer = spanKeys, s
 	for _, prefix := range prefixes {
 		var effects []mvcc.Effect
 		for i := range n {

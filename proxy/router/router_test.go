@@ -228,13 +228,16 @@ func TestLeavingATransactionGivesLatchesBack(t *testing.T) {
 	}
 }
 
-// wakeHook runs onWake instead of waking a range.
-type wakeHook struct {
-	fakeRanges
-	onWake func()
+// ownerHook runs begins whenever a transaction begins.
+type ownerHook struct {
+	fakeSequencer
+	begins func()
 }
 
-func (h wakeHook) Wake(uint64) { h.onWake() }
+func (h ownerHook) NewOwner() *placementpb.TxnID {
+	h.begins()
+	return h.fakeSequencer.NewOwner()
+}
 
 // A caller may leave while another goroutine begins the next attempt: it ends
 // before it began.
@@ -243,7 +246,7 @@ func TestLeavingWhileAnAttemptBegins(t *testing.T) {
 	w.refuseLatch = 100
 	var o *op
 	begun := 0
-	w.router.cfg.Ranges = wakeHook{fakeRanges{w}, func() {
+	w.router.cfg.Sequencer = ownerHook{fakeSequencer{w}, func() {
 		if begun++; begun == 2 {
 			o.cancel()
 		}
@@ -415,7 +418,7 @@ func TestExplicitRevisionsInTransactions(t *testing.T) {
 // even if that is older than what was answered; with S it is not older (R5).
 func TestSerializableReads(t *testing.T) {
 	w := newWorld(t, 1, "m")
-	w.router.setFrontier(lagging{w})
+	w.router.cfg.Frontier = lagging{w}
 	w.sendCut()
 	w.must(put("a", "1"))
 	w.must(put("a", "2"))
@@ -445,7 +448,7 @@ func TestSerializableReads(t *testing.T) {
 func TestSerializableReadThatReplicasRefuseAsksTheSequencer(t *testing.T) {
 	for _, kind := range []rangepb.ErrorKind{rangepb.Unresolved, rangepb.Stale} {
 		w := newWorld(t, 1, "m")
-		w.router.setFrontier(lagging{w})
+		w.router.cfg.Frontier = lagging{w}
 		w.sendCut()
 		w.must(put("a", "1"))
 		ranges := &firstViewRefuses{fakeRanges: fakeRanges{w}, err: &rangepb.Error{Kind: kind}}
@@ -486,7 +489,10 @@ type lagging struct{ *world }
 func (lagging) Complete(_, _ []byte) (int64, int64, bool) { return 2, 0, true }
 
 // silentFrontier is a frontier that has seen what it is set to.
-type silentFrontier struct{ revision, compacted, complete int64 }
+type silentFrontier struct {
+	noFrontier
+	revision, compacted, complete int64
+}
 
 func (f *silentFrontier) Revision() (int64, int64) { return f.revision, f.compacted }
 func (f *silentFrontier) Complete(_, _ []byte) (int64, int64, bool) {
@@ -499,7 +505,7 @@ func (f *silentFrontier) Complete(_, _ []byte) (int64, int64, bool) {
 func TestLocalRevisionIsNotBelowWhatIsKnown(t *testing.T) {
 	f := &silentFrontier{compacted: -1}
 	w := newWorld(t, 1)
-	w.router.setFrontier(f)
+	w.router.cfg.Frontier = f
 	for _, step := range []struct {
 		what string
 		do   func()
@@ -616,9 +622,4 @@ func TestWaitingEnds(t *testing.T) {
 	if _, err := w.router.Range(t.Context(), 0, get("a", "").Range); !errors.Is(err, ErrStopped) {
 		t.Errorf("stopped: %v", err)
 	}
-}
-
-func (r *Router) setFrontier(f Frontier) {
-	r.cfg.Frontier = f
-	r.ext = extensionsOf(&r.cfg)
 }

@@ -1,7 +1,6 @@
 package router
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -88,8 +87,7 @@ func (p *play) open(t *testing.T, d *datadriven.TestData) {
 		}
 	}
 	*p = play{world: newWorld(t, 1, boundaries...), cancel: make(map[string]func())}
-	var err error
-	p.router, err = New(Config{
+	p.router = newRouter(Config{
 		Ranges: toldRanges{fakeRanges{p.world}, p}, Sequencer: toldSequencer{fakeSequencer{p.world}, p},
 		ElectionTimeout: outageTicks * time.Hour, // no scenario lasts until an outage
 		Frontier:        fakeFrontier{p.world}, After: func(d time.Duration, f func()) func() {
@@ -102,9 +100,6 @@ func (p *play) open(t *testing.T, d *datadriven.TestData) {
 			return p.after(d, f)
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	if !silent {
 		p.sendCut()
 	}
@@ -130,7 +125,7 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 		p.request(t, d, arg)
 	case "split":
 		name := arg(0)
-		p.cancel[name] = p.router.StartSplit(0, []byte(arg(1)), func(res *placementpb.SplitResult, err error) {
+		p.cancel[name] = p.router.startSplit(0, []byte(arg(1)), func(res *placementpb.SplitResult, err error) {
 			switch {
 			case err != nil:
 				p.note("%s: %v", name, err)
@@ -146,10 +141,7 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.cancel[name] = p.router.StartCompact(0, rev, func(res *placementpb.CompactResult, err error) {
-			if err == nil && res.Refused {
-				err = errors.New(res.Reason.String())
-			}
+		p.cancel[name] = p.router.StartCompact(&placementpb.CompactRequest{Revision: rev}, func(err error) {
 			p.note("%s: compacted, %v", name, err)
 		})
 	case "leave":
@@ -412,8 +404,9 @@ func (w toldSequencer) Split(permit uint64, key []byte, done func(*placementpb.S
 	return func() {}
 }
 
-func (w toldSequencer) Compact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) func() {
+func (w toldSequencer) CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) func() {
+	rev := r.Revision
 	w.p.note("> compact at %d", rev)
-	w.fakeSequencer.Compact(permit, rev, done)
+	w.fakeSequencer.CompactTenants(r, done)
 	return func() {}
 }

@@ -113,7 +113,7 @@ func (r *Router) whenScratch(s *Share, f func(error)) {
 		f(errWaitedForScratch)
 		return
 	}
-	r.counters.roomWaits.Add(1)
+	r.counters.add(&r.counters.RoomWaits, 1)
 	leave := s.queueForScratch(func() { f(nil) })
 	r.cfg.After(r.cfg.RequestTimeout/2/scratchPauses, func() {
 		if leave() {

@@ -49,7 +49,7 @@ func TestSpillingResponsesWaitTheirTurn(t *testing.T) {
 			switch {
 			case err == nil:
 				served = append(served, s)
-			case errors.Is(err, errNoRoom):
+			case errors.Is(err, ErrNoRoom):
 				r.whenRoom(s, try)
 			default:
 				failures = append(failures, err)

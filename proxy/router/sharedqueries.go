@@ -26,7 +26,8 @@ type sharedQuery struct {
 	// readers has nil for each one that has left, and waiting counts the others.
 	readers []queryDone
 	waiting int
-	call    sequencerCall
+	// withdraw does nothing until the query is made.
+	withdraw func()
 }
 
 // query is Sequencer.Query, except that done need not be called after withdraw. The answer is shared, and must not be changed.
@@ -44,14 +45,14 @@ func (s *sharedQueries) join(key queryKey, window time.Duration, done queryDone)
 	defer s.mu.Unlock()
 	q := s.open[key]
 	if q == nil {
-		q = &sharedQuery{}
+		q = &sharedQuery{withdraw: func() {}}
 		s.open[key] = q
 		s.cfg.After(window, func() { s.send(key, q) })
 	}
 	place := len(q.readers)
 	q.readers = append(q.readers, done)
 	q.waiting++
-	return func() { s.leave(key, q, place) }
+	return func() { s.leave(q, place) }
 }
 
 // send closes a query to further readers, and makes it.
@@ -64,14 +65,19 @@ func (s *sharedQueries) send(key queryKey, q *sharedQuery) {
 		return
 	}
 	ranges := []*placementpb.RangeEpoch{{RangeId: key.rangeID, Epoch: key.epoch}}
-	try := q.call.begin()
-	q.call.made(try, s.cfg.Sequencer.Query(key.permit, ranges, func(a *placementpb.QueryAnswer, err error) {
+	withdraw := s.cfg.Sequencer.Query(key.permit, ranges, func(a *placementpb.QueryAnswer, err error) {
 		for _, done := range s.takeReaders(q) {
 			if done != nil {
 				done(a, err)
 			}
 		}
-	}))
+	})
+	s.mu.Lock()
+	q.withdraw, wanted = withdraw, q.waiting > 0
+	s.mu.Unlock()
+	if !wanted {
+		withdraw()
+	}
 }
 
 func (s *sharedQueries) takeReaders(q *sharedQuery) []queryDone {
@@ -82,17 +88,17 @@ func (s *sharedQueries) takeReaders(q *sharedQuery) []queryDone {
 	return readers
 }
 
-// leave removes a reader. The last one of a closed query withdraws it.
-func (s *sharedQueries) leave(key queryKey, q *sharedQuery, place int) {
+// leave removes a reader. The last one withdraws the query.
+func (s *sharedQueries) leave(q *sharedQuery, place int) {
 	s.mu.Lock()
 	present := place < len(q.readers) && q.readers[place] != nil
 	if present {
 		q.readers[place] = nil
 		q.waiting--
 	}
-	last := present && q.waiting == 0 && s.open[key] != q
+	last, withdraw := present && q.waiting == 0, q.withdraw
 	s.mu.Unlock()
 	if last {
-		q.call.abandon()
+		withdraw()
 	}
 }

@@ -14,7 +14,7 @@ func TestPendingSpansOfOneClientLeaveRoomForAnother(t *testing.T) {
 	w := newWorld(t, 1, "m")
 	w.sendCut()
 	cfg := &w.router.cfg
-	cfg.SpanKeys, cfg.PendingSpans, cfg.MaxPendingSpans = 2, w.store.PendingSpans, 8
+	cfg.SpanKeys, cfg.Frontier, cfg.MaxPendingSpans = 2, pendingSpans{count: w.store.PendingSpans}, 8
 	deleteAs := func(principal string) error {
 		for _, k := range []string{"a", "b", "x", "y"} {
 			w.must(put(k, "1"))

@@ -1,7 +1,6 @@
 package router
 
 import (
-	"errors"
 	"fmt"
 	"time"
 
@@ -10,23 +9,17 @@ import (
 	"github.com/hawser-kv/hawser/stages"
 )
 
-// errManySpans: a request would delete spans, and as many as there may be are not
-// written out yet. Nothing was changed.
-var errManySpans = errors.New("router: too many large deletions are still being written out")
-
 // spansPause is how long a request waits before it looks again whether there are fewer.
 const spansPause = 10 * time.Millisecond
 
 // takeSpans counts the deletions of spans among the effects of steps as under way, and
-// returns their number for giveSpans. errManySpans if there are most or more before them.
+// returns their number for giveSpans. ErrManySpans if there are most or more before them.
 func (r *Router) takeSpans(steps [][]mvcc.Effect, most int) (n int64, err error) {
 	for _, effs := range steps {
 		for i := range effs {
 			if effs[i].IsSpan() {
 				n++
-				if f := r.cfg.DeletingSpan; f != nil {
-					f(rangepb.Span{Start: effs[i].Key, End: effs[i].End})
-				}
+				r.cfg.Frontier.DeletingSpan(rangepb.Span{Start: effs[i].Key, End: effs[i].End})
 			}
 		}
 	}
@@ -35,7 +28,7 @@ func (r *Router) takeSpans(steps [][]mvcc.Effect, most int) (n int64, err error)
 	}
 	if before := r.spansUnderWay.Add(n) - n; !r.roomForSpans(before, most) {
 		r.giveSpans(n)
-		return 0, errManySpans
+		return 0, ErrManySpans
 	}
 	return n, nil
 }
@@ -55,7 +48,7 @@ func deletesSpans(steps [][]mvcc.Effect) bool {
 func (r *Router) giveSpans(n int64) { r.spansUnderWay.Add(-n) }
 
 func (r *Router) roomForSpans(underWay int64, most int) bool {
-	return underWay+int64(r.cfg.PendingSpans()) < int64(most)
+	return underWay+int64(r.cfg.Frontier.PendingSpans()) < int64(most)
 }
 
 // maxPendingSpans returns how many pending deletions make the write wait. An expiry has a higher
@@ -95,5 +88,5 @@ func (o *write) waitForSpans() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w (%w)", ErrTooManyRequests, errManySpans)
+	return fmt.Errorf("%w (%w)", ErrTooManyRequests, ErrManySpans)
 }

@@ -16,7 +16,7 @@ func TestPendingSpansAreBounded(t *testing.T) {
 	w := newWorld(t, 1, "m")
 	w.sendCut()
 	cfg := &w.router.cfg
-	cfg.SpanKeys, cfg.PendingSpans, cfg.MaxPendingSpans = 2, w.store.PendingSpans, 3
+	cfg.SpanKeys, cfg.Frontier, cfg.MaxPendingSpans = 2, pendingSpans{count: w.store.PendingSpans}, 3
 	deletion := func() *op {
 		for _, k := range []string{"a", "b", "x", "y"} {
 			w.must(put(k, "1"))
@@ -102,7 +102,7 @@ func TestPendingSpansAreBounded(t *testing.T) {
 func TestExpiryHasDeletionsThatClientsCannotTake(t *testing.T) {
 	w, _ := leasedWorld(t, 2, []string{"a1500"}, []string{"a"}, 3000, 7)
 	cfg := &w.router.cfg
-	cfg.PendingSpans, cfg.MaxPendingSpans = func() int { return 3 }, 3
+	cfg.Frontier, cfg.MaxPendingSpans = pendingSpans{count: func() int { return 3 }}, 3
 	o := w.start(&mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("b")}})
 	if w.run(o); !errors.Is(o.err, ErrTooManyRequests) {
 		t.Fatalf("a client's deletion: %v, %v", o.res, o.err)

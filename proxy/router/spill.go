@@ -68,7 +68,7 @@ func (s *Share) restart(spills bool) error {
 	s.spills = spills
 	s.restarts = true
 	pause(s.pacer)
-	return errNoRoom
+	return ErrNoRoom
 }
 
 // takeRestart reports whether the last evaluation ended with restart, and then empties the share. A read
@@ -122,7 +122,7 @@ func (s *Share) contended(err error) error {
 	}
 	s.scratch.busy = true
 	pause(s.pacer)
-	return errNoRoom
+	return ErrNoRoom
 }
 
 // File returns the scratch file of the response, or nil if it has none or is released.

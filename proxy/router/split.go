@@ -3,15 +3,12 @@ package router
 import (
 	"bytes"
 	"context"
-	"errors"
-	"fmt"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // A split voids the latches of its range, so it waits for those that are held:
@@ -32,192 +29,96 @@ func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, ri
 	if ctx.Err() == nil {
 		r.cfg.Ranges.PrepareSplit(key)
 	}
-	res, err := waitForSequencer(ctx, r, true, func(done func(*placementpb.SplitResult, error)) func() {
-		return r.startSplit(permit, key, done)
+	timing := stages.From(ctx)
+	timing.Enter(stages.Replication)
+	defer timing.Leave()
+	res, err := block(ctx, r, true, func(t *task) (*placementpb.SplitResult, error) {
+		return r.split(t, key, func(key []byte, done func(*placementpb.SplitResult, error)) func() {
+			return r.cfg.Sequencer.Split(permit, key, done)
+		})
 	})
 	if err != nil {
 		return nil, nil, err
-	}
-	if res.Refused {
-		if res.Reason == placementpb.RefusalReason_REFUSAL_REASON_BOUNDARY_EXISTS {
-			return nil, nil, ErrBoundaryExists
-		}
-		if res.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
-			return nil, nil, ErrStalePermit
-		}
-		return nil, nil, fmt.Errorf("router: split refused: %s", res.Reason)
 	}
 	r.learn([]*rangepb.RangeDescriptor{res.Left, res.Right})
 	return res.Left, res.Right, nil
 }
 
-// StartSplit is Split for callers that do not wait: done is called once, on any
-// goroutine, with S's answer as it is, unless cancel was called before.
-func (r *Router) StartSplit(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
-	return r.StartSplitWith(r.requestedSplit(permit), key, done)
-}
-
 // SplitRequester sends one request for a split to the sequencer, as Sequencer.Split does.
 type SplitRequester func(key []byte, done func(*placementpb.SplitResult, error)) (withdraw func())
 
-// StartSplitWith is StartSplit for a caller that makes its own requests to the sequencer.
-func (r *Router) StartSplitWith(request SplitRequester, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
+// StartSplit is Split for a caller who does not wait, and makes its own requests to the sequencer. done is
+// called once, on any goroutine, unless cancel was called before. With the error of a refusal it also gets the answer.
+func (r *Router) StartSplit(request SplitRequester, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
 	r.cfg.Ranges.PrepareSplit(key)
-	return r.startSplitWith(request, key, done)
+	return start(r, r.cfg.Go, func(t *task) (*placementpb.SplitResult, error) { return r.split(t, key, request) }, done)
 }
 
-// requestedSplit requests a client's split under the permit that allowed it (R9).
-func (r *Router) requestedSplit(permit uint64) SplitRequester {
-	return func(key []byte, done func(*placementpb.SplitResult, error)) func() {
-		return r.cfg.Sequencer.Split(permit, key, done)
-	}
-}
-
-func (r *Router) startSplit(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
-	return r.startSplitWith(r.requestedSplit(permit), key, done)
-}
-
-func (r *Router) startSplitWith(request SplitRequester, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
-	o := &ask[*placementpb.SplitResult]{r: r, done: done}
-	o.send = func(attempt int, f func(*placementpb.SplitResult, error)) func() {
-		s := &latchedSplit{r: r, request: request, key: key, done: f, left: &o.ended}
-		s.start(attempt)
-		return s.call.abandon
-	}
-	o.start()
-	return o.cancel
-}
-
-// latchedSplit is one try of a split. First it waits for the requests that earlier
-// splits have sent back from this range (turns). Then it takes a latch on the whole
-// range, which stands behind the latches that are held and before those to come,
-// and asks S while it has it:
-//
-//	turns ──► latching ──► asking S ──► decided: the split takes the latch away
-//	  │          │            ▲   └───► refused, lost: the latch is given back
-//	  └──────────┴────────────┘
-//	 no leader, no room, or splitPatience is over: without the latch
-//
-// The owner of the latch never commits, so the latch protects nothing but this
-// order: whatever becomes of it, the split is right (R11).
-type latchedSplit struct {
-	r       *Router
-	request SplitRequester
-	key     []byte
-	done    func(*placementpb.SplitResult, error)
-	// left: the caller has left. S is not asked any more.
-	left *atomic.Bool
-	call sequencerCall
-
-	rangeID uint64
-	owner   *placementpb.TxnID
-	mu      struct {
-		sync.Mutex
-		// asking: the latch was waited for enough.
-		asking bool
-	}
-}
-
-func (s *latchedSplit) start(attempt int) {
-	dir := s.r.dir.Load()
-	if dir == nil || attempt > maxLatchedSplits {
-		s.ask()
-		return
-	}
-	d := dir.Lookup(s.key)
-	if bytes.Equal(d.Start, s.key) { // S will say that it is a boundary, unless it was merged away
-		s.ask()
-		return
-	}
-	s.rangeID, s.owner = d.RangeId, s.r.cfg.Sequencer.NewOwner()
-	stop := s.r.cfg.After(splitPatience, func() {
-		if s.enough() {
-			s.release()
-			s.ask()
+// split asks S until it has split the range, or refused for good. In each try it holds a latch on
+// the whole range if it can get one. The owner of that never commits, so the latch only orders the split among
+// transactions: whatever becomes of it, the split is right (R11).
+func (r *Router) split(t *task, key []byte, request SplitRequester) (*placementpb.SplitResult, error) {
+	return ask(r, t, false, func(attempt int) (*placementpb.SplitResult, error) {
+		unlatch := func() {}
+		// S will refuse the start of a range as a boundary, unless it was merged away.
+		if dir := r.dir.Load(); dir != nil && attempt <= maxLatchedSplits && !bytes.Equal(dir.Lookup(key).Start, key) {
+			d, owner := dir.Lookup(key), r.cfg.Sequencer.NewOwner()
+			switch err := r.latchForSplit(t, d, owner); {
+			case err == nil:
+				unlatch = func() { r.cfg.Ranges.Unlatch(d.RangeId, owner) }
+			case kindOf(err) == rangepb.Stale: // The range was split meanwhile.
+				r.learnFrom(err)
+				return nil, retry{err}
+			case kindOf(err) == rangepb.Corrupt, kindOf(err) == rangepb.Shortage:
+				return nil, err // The replica could not apply the split, or not now, and S does not know that.
+			}
+			// After any other error it goes on without the latch, and a transaction that holds one begins again.
 		}
-	})
-	// What the split that made the range has sent back is known once the replica has
-	// applied that split.
-	s.r.cfg.Ranges.Await(d.RangeId, d.Epoch, 0, func(error) {
-		s.r.turns.after(d, func() { s.latch(d, stop) })
+		sent := false
+		res, err := await(t, func(done func(*placementpb.SplitResult, error)) func() {
+			sent = true
+			return request(key, func(res *placementpb.SplitResult, err error) {
+				// When S has decided the split, the entry is on its way to the leader, which ends
+				// the latch when it applies it. Released now, the latch would let another of the
+				// old epoch pass before the split.
+				if err != nil || res.GetRefused() {
+					unlatch()
+				}
+				done(res, err)
+			})
+		})
+		if !sent {
+			unlatch()
+		}
+		return res, err
 	})
 }
 
-func (s *latchedSplit) latch(d *rangepb.RangeDescriptor, stop func()) {
-	s.mu.Lock()
-	late := s.mu.asking
-	s.mu.Unlock()
-	if late {
-		return
-	}
-	whole := d.Span()
-	span := mvcc.Access{Start: whole.Start, End: whole.End, Write: true}
-	s.r.cfg.Ranges.Latch(d.RangeId, d.Epoch, s.owner, []mvcc.Access{span}, func(l rangepb.LatchAnswer) {
-		if s.enough() {
-			stop()
-			s.latched(l.Err)
-			return
+// latchForSplit waits for the requests that earlier splits have sent back from a range (turns.go). Then it takes
+// a latch on the whole range, which stands behind the latches that are held and before those to come. It gives
+// up after splitPatience. After an error it holds no latch.
+func (r *Router) latchForSplit(t *task, d *rangepb.RangeDescriptor, owner *placementpb.TxnID) error {
+	return r.within(t, splitPatience, errSilent, func() error {
+		err := awaitErr(t, func(done func(error)) func() {
+			// What the split that made the range has sent back is known once the replica has applied that split.
+			r.cfg.Ranges.Await(d.RangeId, d.Epoch, 0, func(error) { r.turns.after(d, func() { done(nil) }) })
+			return nil
+		})
+		if err != nil {
+			return err
 		}
-		// The split has given up waiting and has released the latch, perhaps before the
-		// range gave it.
-		if l.Err == nil {
-			s.r.cfg.Ranges.Unlatch(d.RangeId, s.owner)
+		answer := &inbox[error]{t: t}
+		whole := d.Span()
+		r.cfg.Ranges.Latch(d.RangeId, d.Epoch, owner, []mvcc.Access{{Start: whole.Start, End: whole.End, Write: true}}, func(l rangepb.LatchAnswer) {
+			if !answer.put(l.Err) && l.Err == nil { // The split has given up.
+				r.cfg.Ranges.Unlatch(d.RangeId, owner)
+			}
+		})
+		refused, err := answer.only()
+		if err != nil {
+			r.cfg.Ranges.Unlatch(d.RangeId, owner)
+			return err
 		}
+		return refused
 	})
-}
-
-// enough ends the waiting for the latch; true for the first that says so.
-func (s *latchedSplit) enough() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	first := !s.mu.asking
-	s.mu.asking = true
-	return first
-}
-
-func (s *latchedSplit) latched(err error) {
-	var re *rangepb.Error
-	switch {
-	case errors.As(err, &re) && re.Kind == rangepb.Stale:
-		// The range was split meanwhile: the split is asked for again, as if S had
-		// refused it.
-		s.r.learn(re.Descriptors)
-		s.done(&placementpb.SplitResult{Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH}, nil)
-		return
-	case errors.As(err, &re) && (re.Kind == rangepb.Corrupt || re.Kind == rangepb.Shortage):
-		// The replica could not apply the split, or not now, and S does not know that.
-		s.done(nil, err)
-		return
-	case err != nil:
-		// The latch is not asked for again: the latches of a leader that has lost its
-		// place are void (R7). A transaction that holds one all the same, of the next
-		// leader or of one whose queue is full, begins again, as after splitPatience.
-		s.owner = nil
-	}
-	s.ask()
-}
-
-func (s *latchedSplit) ask() {
-	if s.left.Load() {
-		s.release()
-		return
-	}
-	try := s.call.begin()
-	withdraw := s.request(s.key, func(res *placementpb.SplitResult, err error) {
-		// When S has decided the split, the entry is on its way to the leader, which ends
-		// the latch when it applies it. Released now, the latch would let another of the
-		// old epoch pass before the split.
-		if err != nil || res.GetRefused() {
-			s.release()
-		}
-		s.done(res, err)
-	})
-	s.call.made(try, withdraw)
-}
-
-// release gives the latch back, or the request for it.
-func (s *latchedSplit) release() {
-	if s.owner != nil {
-		s.r.cfg.Ranges.Unlatch(s.rangeID, s.owner)
-	}
 }

@@ -3,7 +3,6 @@ package router
 import (
 	"errors"
 	"fmt"
-	"math"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -29,66 +28,13 @@ func wideWorld(t *testing.T, n int) *world {
 
 var deleteAll = &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}}
 
-// A range that is split before its latch is asked for is replaced in place by
-// what it was split into, however often that happens: the latches that are held
-// stay, and one attempt is enough (R7, R11).
-func TestSplitsAheadOfATransactionDoNotRestartIt(t *testing.T) {
-	const ranges = 30
-	for _, order := range []string{"cut first", "cut last"} {
-		t.Run(order, func(t *testing.T) {
-			w := wideWorld(t, ranges)
-			w.router.cfg.WideRanges = math.MaxInt // It latches in key order.
-			o := w.start(deleteAll)
-			for i := range ranges {
-				// The latch of range i is on its way, those before it are held.
-				ask := w.until("latch")
-				w.splitNow(fmt.Sprintf("k%03d-m", i))
-				w.until(fmt.Sprintf("apply r%d", i+1)).f()
-				if order == "cut first" {
-					w.until("cut").f()
-				}
-				ask.f()
-				// The left and then the right part of range i.
-				w.until("latch").f()
-				w.until("latched").f()
-				w.until("latch").f()
-				w.until("latched").f()
-			}
-			w.run(o)
-			if o.err != nil || o.res.DeleteRange.Deleted != ranges {
-				t.Fatalf("%v, %v", o.res, o.err)
-			}
-			if s := w.router.Stats(); s.Transactions != 1 || s.TransactionRetries != 0 {
-				t.Errorf("%d attempts, %d tried again", s.Transactions, s.TransactionRetries)
-			}
-			w.drain()
-		})
-	}
-}
-
-// All ranges of a transaction are woken before the first is latched: one after the
-// other, a thousand that sleep would take a thousand elections' time (R7).
-func TestRangesOfATransactionAreWokenSideBySide(t *testing.T) {
-	const ranges = 10
-	w := wideWorld(t, ranges)
-	o := w.start(deleteAll)
-	if len(w.woken) != ranges-1 || w.woken[1] != 0 {
-		t.Errorf("woken with the first latch: %v", w.woken)
-	}
-	w.run(o)
-	if o.err != nil {
-		t.Error(o.err)
-	}
-}
-
-// Splits wait for the latches of transactions on their range, so a transaction
-// that is over many ranges is done at the first attempt, and every split is made,
-// while one after the other is asked for (R7, R11).
+// Splits wait for the latches of transactions on their range, and for the turns of those
+// that they have sent back. So a transaction over many ranges is done in a few attempts, and every split
+// is made, while one after the other is asked for (R7, R11).
 func TestTransactionsAndSplitsBothGoOn(t *testing.T) {
 	const ranges = 30
 	for seed := range int64(20) {
 		w := wideWorld(t, ranges)
-		w.router.cfg.WideRanges = math.MaxInt // They latch in key order.
 		w.rnd.Seed(seed)
 		splits := 0
 		var split func()
@@ -104,8 +50,8 @@ func TestTransactionsAndSplitsBothGoOn(t *testing.T) {
 			})
 		}
 		split()
-		txns := uint64(0)
-		for ; splits < 100; txns++ {
+		for splits < 100 {
+			before := w.router.Stats().Transactions
 			for i := range ranges {
 				w.must(put(fmt.Sprintf("k%03d-m", i), "2"))
 			}
@@ -113,9 +59,9 @@ func TestTransactionsAndSplitsBothGoOn(t *testing.T) {
 			if res := w.must(deleteAll); res.DeleteRange.Deleted != ranges {
 				t.Fatalf("seed %d: %v", seed, res)
 			}
-		}
-		if s := w.router.Stats(); s.Transactions != txns || s.TransactionRetries != 0 {
-			t.Errorf("seed %d: %d attempts, %d tried again, for %d transactions", seed, s.Transactions, s.TransactionRetries, txns)
+			if attempts := w.router.Stats().Transactions - before; attempts > 6 {
+				t.Errorf("seed %d: %d attempts", seed, attempts)
+			}
 		}
 		w.drain()
 	}

@@ -170,7 +170,7 @@ type stream struct {
 	// left is how many keys may still be sent, count how many were.
 	left, count int64
 	// pacer may be nil.
-	pacer mvcc.Pacer
+	pacer Pacer
 	// reserved holds the memory of the next chunk. A replay, which holds its own, leaves it nil.
 	reserved *Share
 	// plain is kept only in the invariants build.

@@ -85,6 +85,44 @@ func (r *Router) alarm(t *task, d time.Duration) (rung *atomic.Bool, stop func()
 	})
 }
 
+// within runs f, whose waits fail with late once d has passed.
+func (r *Router) within(t *task, d time.Duration, late error, f func() error) error {
+	over, stop := r.alarm(t, d)
+	defer stop()
+	return t.unless(func() error {
+		if over.Load() {
+			return late
+		}
+		return nil
+	}, f)
+}
+
+// repeater calls a function after a while, and again after each positive duration that it returns, until it is stopped.
+type repeater struct {
+	mu      sync.Mutex
+	pending func()
+	stopped bool
+}
+
+func (tm *repeater) set(r *Router, d time.Duration, f func() (again time.Duration)) {
+	tm.mu.Lock()
+	defer tm.mu.Unlock()
+	if !tm.stopped {
+		tm.pending = r.cfg.After(d, func() {
+			if again := f(); again > 0 {
+				tm.set(r, again, f)
+			}
+		})
+	}
+}
+
+func (tm *repeater) stop() {
+	tm.mu.Lock()
+	defer tm.mu.Unlock()
+	tm.stopped = true
+	tm.pending()
+}
+
 // inbox carries answers from any goroutine to a task.
 type inbox[T any] struct {
 	t *task

@@ -73,15 +73,15 @@ func (x *transaction) run(evaluate evaluation) (revision int64, err error) {
 	if err := x.calledOff(); err != nil {
 		return 0, err
 	}
-	x.r.counters.transactions.Add(1)
+	x.r.counters.add(&x.r.counters.Transactions, 1)
 	commit, spans, err := x.prepare(evaluate)
 	if err != nil {
 		x.unlatch()
 	} else {
 		revision, err = x.commit(commit, spans)
 	}
-	if errors.As(err, new(retry)) && !errors.Is(err, errManySpans) {
-		x.r.counters.transactionRetries.Add(1)
+	if errors.As(err, new(retry)) && !errors.Is(err, ErrManySpans) {
+		x.r.counters.add(&x.r.counters.TransactionRetries, 1)
 	}
 	return revision, err
 }
@@ -116,7 +116,7 @@ func (x *transaction) prepare(evaluate evaluation) (_ *placementpb.TxnCommit, sp
 		spans, err = x.takeSpans(steps)
 	}
 	switch {
-	case err != nil && (passes(err) || x.revoke != nil || errors.Is(err, errManySpans) || errors.Is(err, errAskAgain)):
+	case err != nil && (passes(err) || x.revoke != nil || errors.Is(err, ErrManySpans) || errors.Is(err, errAskAgain)):
 		return nil, 0, retry{err}
 	case err != nil || len(steps) == 0:
 		// The latched values may be those of a leader that is deposed and does not know. So an error
@@ -139,7 +139,7 @@ func (x *transaction) effects(evaluate evaluation) (steps [][]mvcc.Effect, err e
 		return nil, err
 	}
 	defer v.Close()
-	prefetchFor(v, x.req, x.spans)
+	x.r.cfg.Ranges.Prefetch(v, x.spans, ignoresValues(x.req))
 	x.share.again()
 	if steps, err = evaluate(v); err != nil {
 		return nil, err
@@ -190,11 +190,7 @@ func (x *transaction) commit(c *placementpb.TxnCommit, spans int64) (revision in
 		x.r.cfg.Sequencer.Abort(x.owner)
 		return 0, fmt.Errorf("%w (%w)", ErrUnknownFate, d.err)
 	case d.value.GetRefused():
-		refusal := &txn.RefusedError{Reason: d.value.GetReason()}
-		if refusal.Passes() {
-			return 0, retry{refusal}
-		}
-		return 0, clientError(refusal)
+		return 0, refusalOf(d.value)
 	case d.value.GetRevision() <= 0:
 		panic(fmt.Sprintf("router: %v decided at revision %d", x.owner, d.value.GetRevision()))
 	default:

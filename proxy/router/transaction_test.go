@@ -22,9 +22,7 @@ import (
 //	begin                     a new attempt over the ranges of the body; at-once: they
 //	                          are on other nodes; cancelled: the caller has left
 //	latched term=2 session=3  the leader gave the last latch, or with r=2 that of a range
-//	latch-failed [retry|stale] the leader gave none; retry: the reason passes;
-//	                          times=n with stale: n times, each recut with the body
-//	recut                     the ranges of the body take the place of the stale ones
+//	latch-failed [retry|stale] the leader gave none; retry: the reason passes
 //	evaluated a=1 d=x@9 e-    effects: put, put with a lease, delete; none: nothing to do
 //	evaluation-failed [retry]
 //	decided rev=7             the sequencer (S) decided it at revision 7
@@ -63,9 +61,9 @@ type script struct {
 	state string
 
 	// The callbacks that the attempt has left. latches is by range, and has the last one under 0 too.
-	latches                   map[uint64]func(rangepb.LatchAnswer)
-	decide                    func(*placementpb.TxnResult, error)
-	cancel, backoff, evaluate func()
+	latches          map[uint64]func(rangepb.LatchAnswer)
+	decide           func(*placementpb.TxnResult, error)
+	cancel, evaluate func()
 	// What the evaluation returns.
 	steps [][]mvcc.Effect
 	err   error
@@ -78,14 +76,11 @@ func (leadsNone) CommonLeader([]uint64) (node uint64, here bool) { return 0, fal
 
 func beginScript(t *testing.T, d *datadriven.TestData, owner uint64) *script {
 	s := &script{latches: map[uint64]func(rangepb.LatchAnswer){}}
-	cfg := Config{Ranges: s, Sequencer: s, After: s.after}
+	cfg := Config{Ranges: s, Sequencer: s, After: func(time.Duration, func()) func() { return func() {} }}
 	if d.HasArg("at-once") {
 		cfg.Peers = leadsNone{}
 	}
-	var err error
-	if s.r, err = New(cfg); err != nil {
-		t.Fatal(err)
-	}
+	s.r = newRouter(cfg)
 	t.Cleanup(s.r.Stop)
 	o := &write{r: s.r, req: &mvcc.Request{}, spans: s.setDirectory(t, d), dir: s.r.Directory()}
 	exec := func(f func()) { s.evaluate = f; s.called("evaluating", "evaluate") }
@@ -117,19 +112,7 @@ func (s *script) do(t *testing.T, d *datadriven.TestData) {
 		case d.HasArg("stale"):
 			a.Err = &rangepb.Error{Kind: rangepb.Stale}
 		}
-		times := 0
-		d.MaybeScanArgs(t, "times", &times)
-		for range times {
-			s.latches[id](a)
-			s.setDirectory(t, d)
-			s.backoff()
-		}
-		if times == 0 {
-			s.latches[id](a)
-		}
-	case "recut":
-		s.setDirectory(t, d)
-		s.backoff()
+		s.latches[id](a)
 	case "evaluated":
 		s.steps = parseSteps(d)
 		s.evaluate()
@@ -187,17 +170,7 @@ func (s *script) called(state, format string, args ...any) {
 	fmt.Fprintf(&s.out, format+"\n", args...)
 }
 
-func (s *script) after(d time.Duration, f func()) (stop func()) {
-	for try := 1; try <= maxRecuts; try++ {
-		if backoff(try) == d {
-			s.backoff = f
-			s.called("recutting", "recut %v (%d)", &s.x.parts[slices.Index(s.x.latches, notLatched)], try)
-		}
-	}
-	return func() {}
-}
-
-func (s *script) Wake(uint64) {}
+func (s *script) Prefetch(mvcc.OpenView, []mvcc.Access, bool) {}
 
 func (s *script) Latch(id, epoch uint64, _ *placementpb.TxnID, _ []mvcc.Access, done func(rangepb.LatchAnswer)) {
 	s.latches[0], s.latches[id] = done, done

@@ -1,13 +1,10 @@
 package router
 
 import (
-	"errors"
 	"sync"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/txn"
 )
 
 // turns keeps splits from starving the requests that they send back.
@@ -133,15 +130,4 @@ func (w *writeTurn) close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.closed = true
-}
-
-// isSentBack reports whether err says that a range is not the one named: a split
-// came before the request.
-func isSentBack(err error) bool {
-	var re *rangepb.Error
-	if errors.As(err, &re) && re.Kind == rangepb.Stale {
-		return true
-	}
-	reason, ok := txn.IsRefusal(err)
-	return ok && reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH
 }

@@ -7,7 +7,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/process/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 )
@@ -25,23 +24,26 @@ func evaluate(p Point, v mvcc.View, req *mvcc.Request, env mvcc.Env) (*mvcc.Resu
 	return res, err
 }
 
-func prefetch(v mvcc.OpenView, spans []mvcc.Access) {
-	if p, ok := v.(extension.Prefetcher); ok {
-		p.Prefetch(spans)
+// ignoresValues reports whether a write replaces values without reading them, as most transactions do.
+// These then need not cross the network.
+func ignoresValues(req *mvcc.Request) bool {
+	ignores := req.Txn != nil && !readsValues(req.Txn)
+	if ignores && invariants.Enabled {
+		verifyIgnoresValues(req.Txn)
 	}
+	return ignores
 }
 
-// prefetchFor is prefetch for a write. Most transactions replace values without reading them, so
-// these need not cross the network.
-func prefetchFor(v mvcc.OpenView, req *mvcc.Request, spans []mvcc.Access) {
-	if p, ok := v.(extension.Prefetcher); ok && req.Txn != nil && !readsValues(req.Txn) {
-		if invariants.Enabled {
-			verifyIgnoresValues(req.Txn)
+// eachOp calls f for the operations of a transaction, in both branches and in nested transactions.
+func eachOp(t *pb.TxnRequest, f func(*pb.RequestOp)) {
+	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
+		for _, op := range ops {
+			f(op)
+			if nested := op.GetRequestTxn(); nested != nil {
+				eachOp(nested, f)
+			}
 		}
-		p.PrefetchHeads(spans)
-		return
 	}
-	prefetch(v, spans)
 }
 
 // readsValues reports whether any branch of a transaction may look at a stored value.

@@ -64,7 +64,7 @@ func (t *outages) wait(e *outage, client fairshare.Client, done func(error)) (ca
 	s := e.state
 	principal := client.Principal
 	w := &waitingRequest{state: s, principal: principal, bytes: waitingOverhead + e.bytes, done: done}
-	t.r.counters.outageWaits.Add(1)
+	t.r.counters.add(&t.r.counters.OutageWaits, 1)
 	t.mu.Lock()
 	free := t.r.cfg.MaxHeldBytes/2 - t.waitingBytes - w.bytes
 	if e.isSmallWrite() {
@@ -179,8 +179,8 @@ func (r *Router) awaitRecovery(ctx context.Context, isWrite bool, e *outage, beg
 	defer timing.Leave()
 	bounded, cancel := context.WithTimeout(ctx, left)
 	defer cancel()
-	_, err := wait(bounded, r, isWrite, func(done func(struct{}, error)) func() {
-		return r.outages.wait(e, r.cfg.Responses.clientOf(ctx), func(err error) { done(struct{}{}, err) })
+	_, err := block(bounded, r, isWrite, func(t *task) (none struct{}, _ error) {
+		return none, awaitErr(t, func(done func(error)) func() { return r.outages.wait(e, r.cfg.Responses.clientOf(ctx), done) })
 	})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return ErrTimeout

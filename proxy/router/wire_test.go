@@ -94,6 +94,8 @@ func (e elsewhere) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error
 // of the world waits for the answer.
 type served struct{ fakeRanges }
 
+func (served) Wake(uint64) {}
+
 func (s served) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
 	s.fakeRanges.Write(id, epoch, req, done)
 }

@@ -23,7 +23,6 @@ func (s *stuckRanges) Write(id, _ uint64, _ *mvcc.Request, _ func(*mvcc.Result, 
 func (*stuckRanges) Latch(uint64, uint64, *placementpb.TxnID, []mvcc.Access, func(rangepb.LatchAnswer)) {
 }
 func (s *stuckRanges) Unlatch(id uint64, _ *placementpb.TxnID) { s.withdrawn = append(s.withdrawn, id) }
-func (*stuckRanges) Wake(uint64)                               {}
 
 type ownerSource struct{ Sequencer }
 
@@ -35,11 +34,9 @@ func TestCallerWhoLeavesWithdrawsItsWriteOrLatch(t *testing.T) {
 		"latch": {DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}},
 	} {
 		ranges := &stuckRanges{}
-		r, err := New(Config{Ranges: ranges, Sequencer: ownerSource{}})
-		if err == nil {
-			err = r.Cut(&placementpb.Cut{First: true, Descriptors: []*rangepb.RangeDescriptor{
-				{RangeId: 1, Epoch: 1, End: []byte("m")}, {RangeId: 2, Epoch: 1, Start: []byte("m")}}})
-		}
+		r := newRouter(Config{Ranges: ranges, Sequencer: ownerSource{}})
+		err := r.Cut(&placementpb.Cut{First: true, Descriptors: []*rangepb.RangeDescriptor{
+			{RangeId: 1, Epoch: 1, End: []byte("m")}, {RangeId: 2, Epoch: 1, Start: []byte("m")}}})
 		if err != nil {
 			t.Fatal(err)
 		}

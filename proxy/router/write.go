@@ -10,9 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/txn"
 	"github.com/hawser-kv/hawser/stages"
 )
 
@@ -74,20 +72,13 @@ const (
 	onlyHere
 )
 
-// retry is the error of an attempt that has provably applied nothing, for a reason that passes. No other
-// attempt of a write is repeated.
-type retry struct{ cause error }
-
-func (e retry) Error() string { return fmt.Sprint("router: try again: ", e.cause) }
-func (e retry) Unwrap() error { return e.cause }
-
 // errChanged is the cause of a retry that needs no pause, because the next attempt takes another way.
 var errChanged = errors.New("router: the write takes another way")
 
 // run performs a write of keys. It bounds the held bytes in place of admission, if the write has not passed that.
 func (o *write) run() (*mvcc.Result, error) {
 	if class := o.req.Class(); class.Client == (mvcc.Client{}) && !o.r.hasRoomForClass(class) {
-		return nil, fmt.Errorf("%w (%w)", ErrTooManyRequests, errHeld)
+		return nil, fmt.Errorf("%w (%w)", ErrTooManyRequests, ErrWritesHeld)
 	}
 	o.spans, o.size = o.req.Spans(), requestBytes(o.req)
 	return o.repeat(o.attempt)
@@ -130,7 +121,7 @@ func (o *write) pause(cause error, attempt int) error {
 	switch e := outageOf(cause); {
 	case errors.Is(cause, errChanged):
 		return nil
-	case errors.Is(cause, errManySpans):
+	case errors.Is(cause, ErrManySpans):
 		return o.waitForSpans()
 	case e != nil:
 		o.endTurn()
@@ -161,7 +152,7 @@ func (o *write) end() {
 
 // attempt chooses the way of a write of keys, and takes it.
 func (o *write) attempt() (*mvcc.Result, error) {
-	revs := explicitRevisions(o.req.Txn, nil)
+	revs := explicitRevisions(o.req.Txn)
 	if len(revs) > 0 && o.point.Revision == 0 {
 		return nil, o.askForBounds()
 	}
@@ -227,7 +218,7 @@ func (o *write) awaitWritten(answer *inbox[written], withdraw func()) (*mvcc.Res
 		withdraw()
 		return nil, err
 	case w.NoEffect && w.res != nil:
-		o.r.sawRevision(w.Revision)
+		o.r.Saw(w.Revision)
 		return w.res, nil
 	case w.NoEffect || isEvaluationError(w.Err):
 		return o.asRead()
@@ -236,11 +227,11 @@ func (o *write) awaitWritten(answer *inbox[written], withdraw func()) (*mvcc.Res
 			panic(fmt.Sprintf("router: write answered with revision %d, result %v", w.Revision, w.res))
 		}
 		return o.finishAt(w.res, w.Revision)
-	case isTooWide(w.Err):
+	case kindOf(w.Err) == rangepb.TooWide:
 		o.reach = onlyHere
 		return nil, retry{errChanged}
 	case passes(w.Err):
-		o.r.counters.writeRetries.Add(1)
+		o.r.counters.add(&o.r.counters.WriteRetries, 1)
 		return nil, retry{w.Err}
 	default:
 		return nil, clientError(w.Err)
@@ -284,16 +275,16 @@ func (o *write) finishAt(res *mvcc.Result, rev int64) (*mvcc.Result, error) {
 		return nil, err
 	}
 	res.Finish(rev)
-	o.r.sawRevision(rev)
+	o.r.Saw(rev)
 	return res, nil
 }
 
 // asRead answers what changed nothing, or was refused, as a read at R of all
 // its ranges (R4). If it would change something there, it is a write again.
 func (o *write) asRead() (res *mvcc.Result, err error) {
-	o.r.counters.rereads.Add(1)
+	o.r.counters.add(&o.r.counters.Rereads, 1)
 	err = o.read(readPlan{
-		spans: o.spans, share: o.share, leases: namedLeases(o.req),
+		spans: o.spans, share: o.share, leases: NamedLeases(o.req),
 		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) (err error) {
 			env := o.env()
 			env.LeaseExists = p.leaseExists
@@ -333,6 +324,10 @@ func (o *write) env() mvcc.Env {
 	return env
 }
 
+func (r *Router) env(share *Share) mvcc.Env {
+	return mvcc.Env{Response: share, Spill: share.spill(), SpanKeys: r.cfg.SpanKeys}
+}
+
 // requestBytes is about what a request takes in memory.
 func requestBytes(req *mvcc.Request) int64 {
 	const overhead = 512
@@ -368,70 +363,12 @@ func (o *write) letGo() {
 	}
 }
 
-var errHeld = errors.New("router: the ranges hold too many writes")
-
-func isTooWide(err error) bool {
-	var re *rangepb.Error
-	return errors.As(err, &re) && re.Kind == rangepb.TooWide
-}
-
-// isEvaluationError reports whether err is what mvcc.Evaluate says of a state.
-func isEvaluationError(err error) bool {
-	for _, e := range []error{mvcc.ErrKeyNotFound, mvcc.ErrLeaseNotFound, mvcc.ErrCompacted, mvcc.ErrFutureRev, mvcc.ErrTooLarge} {
-		if errors.Is(err, e) {
-			return true
+// explicitRevisions returns the revisions that ranges of the transaction ask for, in any branch.
+func explicitRevisions(t *pb.TxnRequest) (revisions []int64) {
+	eachOp(t, func(op *pb.RequestOp) {
+		if rev := op.GetRequestRange().GetRevision(); rev != 0 {
+			revisions = append(revisions, rev)
 		}
-	}
-	return false
-}
-
-// clientError turns an error of a range, or a refusal of the sequencer, that ends a write into the router's.
-func clientError(err error) error {
-	switch reason, _ := txn.IsRefusal(err); reason {
-	case placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY:
-		return ErrReadOnly
-	case placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND:
-		return fmt.Errorf("%w (%w)", mvcc.ErrLeaseNotFound, err)
-	case placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE:
-		return fmt.Errorf("%w (%w)", ErrNoSpace, err)
-	case placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:
-		return fmt.Errorf("%w (%w)", ErrStalePermit, err)
-	}
-	var re *rangepb.Error
-	if !errors.As(err, &re) {
-		return err
-	}
-	switch re.Kind {
-	case rangepb.ReadOnly:
-		return fmt.Errorf("%w (%w)", ErrReadOnly, err)
-	case rangepb.NoSpace:
-		return fmt.Errorf("%w (%w)", ErrNoSpace, err)
-	case rangepb.Busy:
-		return fmt.Errorf("%w (%w)", ErrTooManyRequests, err)
-	case rangepb.Unknown:
-		return fmt.Errorf("%w (%w)", ErrUnknownFate, err)
-	case rangepb.StalePermit:
-		return fmt.Errorf("%w (%w)", ErrStalePermit, err)
-	case rangepb.Stopped:
-		return fmt.Errorf("%w (%w)", ErrStopped, err)
-	}
-	return err
-}
-
-// explicitRevisions appends the revisions that ranges of the transaction ask
-// for, in both branches and in nested transactions.
-func explicitRevisions(t *pb.TxnRequest, dst []int64) []int64 {
-	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
-		for _, op := range ops {
-			switch u := op.GetRequest().(type) {
-			case *pb.RequestOp_RequestRange:
-				if rev := u.RequestRange.GetRevision(); rev != 0 {
-					dst = append(dst, rev)
-				}
-			case *pb.RequestOp_RequestTxn:
-				dst = explicitRevisions(u.RequestTxn, dst)
-			}
-		}
-	}
-	return dst
+	})
+	return revisions
 }

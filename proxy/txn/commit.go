@@ -1,11 +1,10 @@
 // Package txn has the pure parts of a transaction over several ranges (revisions.md R7): its
-// participants, the commit that divides its effects over them, and the sequencer's refusals. The router
-// coordinates the transaction.
+// participants, and the commit that divides its effects over them. The router coordinates
+// the transaction.
 package txn
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -37,12 +36,12 @@ func (p *Participant) String() string { return fmt.Sprintf("r%d@%d", p.RangeID, 
 // Commit divides effects over the participants, which are in key order and do not overlap. Each step
 // has effects, and gets the next revision after the step before.
 func Commit(owner *placementpb.TxnID, parts []Participant, steps [][]mvcc.Effect) *placementpb.TxnCommit {
-	if err := checkOrder(nil, parts); err != nil {
-		panic(err.Error())
-	}
 	msg := &placementpb.TxnCommit{Owner: owner, Frees: true}
 	for i := range parts {
 		p := &parts[i]
+		if i > 0 && parts[i-1].span().Overlaps(rangepb.Span{Start: p.Start}) {
+			panic(fmt.Sprintf("txn: %v does not come after %v", p, &parts[i-1]))
+		}
 		msg.Participants = append(msg.Participants, &placementpb.Participant{RangeId: p.RangeID, Epoch: p.Epoch, Term: p.Term, Session: p.Session})
 	}
 	own := make([][]mvcc.Effect, len(parts))
@@ -91,35 +90,4 @@ func partOf(parts []Participant, key []byte) int {
 		return i
 	}
 	panic(fmt.Sprintf("txn: effect on key %q outside the participants %v", key, parts))
-}
-
-// RefusedError is the sequencer's refusal of a transaction: nothing was applied.
-type RefusedError struct{ Reason placementpb.RefusalReason }
-
-func (e *RefusedError) Error() string {
-	return "transaction refused by the sequencer: " + e.Reason.String()
-}
-
-// Passes reports whether another attempt may succeed. Any other refusal is for the client.
-func (e *RefusedError) Passes() bool {
-	switch e.Reason {
-	case placementpb.RefusalReason_REFUSAL_REASON_NOT_REGISTERED,
-		placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH,
-		placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_RANGE,
-		placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING,
-		placementpb.RefusalReason_REFUSAL_REASON_ABORTED,
-		placementpb.RefusalReason_REFUSAL_REASON_BUSY,
-		placementpb.RefusalReason_REFUSAL_REASON_LEASE_CLOSED:
-		return true
-	}
-	return false
-}
-
-// IsRefusal returns the reason that the sequencer gave when err is its refusal.
-func IsRefusal(err error) (placementpb.RefusalReason, bool) {
-	var r *RefusedError
-	if errors.As(err, &r) {
-		return r.Reason, true
-	}
-	return placementpb.RefusalReason_REFUSAL_REASON_UNSPECIFIED, false
 }

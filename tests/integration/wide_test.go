@@ -104,8 +104,7 @@ func TestWideTransactionsWhileRangesAreSplit(t *testing.T) {
 		})
 	}
 	s := router.Stats()
-	t.Logf("%d splits; %d attempts for %d transactions, at most %d for one; %d ranges replaced under latches",
-		splits.Load(), s.Transactions, 2*rounds, most, s.TransactionRecuts)
+	t.Logf("%d splits; %d attempts for %d transactions, at most %d for one", splits.Load(), s.Transactions, 2*rounds, most)
 }
 
 // backoffsWithin returns how many of the router's backoffs can end within d. They double from 1 ms to 100 ms.

@@ -29,7 +29,7 @@ var waitMutants = []mutant{
 	{
 		name: "wide-write-latches-in-order", rule: "promise 1",
 		change: "After a conflict, a write over a thousand ranges latches them one by one.",
-		edits:  []edit{{"proxy/router/latches.go", "if n > 1 && (n > x.r.cfg.WideRanges || c.attempts > orderedAttempts) {", "if false {"}},
+		edits:  []edit{{"proxy/router/latches.go", "return x.latch(1, n, others)", "for i := 1; i < n; i++ {\nif err := x.latch(i, i+1, others); err != nil {\nreturn err\n}\n}\nreturn nil"}},
 		test:   &unitTest{"./tests/simulation", "TestWideWritesCommitBesideWriters"},
 	},
 	{

@@ -98,7 +98,7 @@ func (b *backups) compact() {
 	}
 	if n, revision := w.pick(), w.clients[0].lastRevision()-1; n != nil && n.up() && revision > 1 {
 		answered := n.asks()
-		n.core.Router.StartCompact(placementpb.Unchecked, revision, func(*placementpb.CompactResult, error) { answered() })
+		n.core.Router.StartCompact(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Revision: revision}, func(error) { answered() })
 	}
 	w.time.after(w.upTo(600*time.Millisecond), b.compact)
 }

@@ -24,7 +24,7 @@ func startCalm(t *testing.T) *calm {
 	must(t, c.until("the start", 10*time.Second, func() bool { return first.Router.Directory() != nil }))
 	for _, key := range []string{"b", "c", "d"} {
 		var split *placementpb.SplitResult
-		first.Router.StartSplit(0, []byte(key), func(r *placementpb.SplitResult, err error) {
+		startSplit(first.Router, first.Client, []byte(key), func(r *placementpb.SplitResult, err error) {
 			must(t, err)
 			split = r
 		})

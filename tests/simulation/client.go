@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -258,11 +259,24 @@ func (c *simClient) splitAt(drawKey func() []byte) {
 			w.sizer.splitAnswered(key, res, err)
 		}
 		if w.opt.Plant == ManualSplitAsAutomatic {
-			n.front().Router.StartSplitWith(n.front().Client.SplitAutomatically, key, done)
+			n.front().Router.StartSplit(n.front().Client.SplitAutomatically, key, done)
 			return
 		}
-		n.front().Router.StartSplit(placementpb.Unchecked, key, done)
+		startSplit(n.front().Router, n.front().Client, key, done)
 	}
+}
+
+// startSplit splits as an operator does. done gets a refusal as an answer without an error.
+func startSplit(r *router.Router, c *client.Client, key []byte, done func(*placementpb.SplitResult, error)) {
+	request := func(key []byte, done func(*placementpb.SplitResult, error)) func() {
+		return c.Split(placementpb.Unchecked, key, done)
+	}
+	r.StartSplit(request, key, func(res *placementpb.SplitResult, err error) {
+		if res.GetRefused() {
+			err = nil
+		}
+		done(res, err)
+	})
 }
 
 // compact forgets what the truth has seen, but for the last few revisions.
@@ -279,8 +293,8 @@ func (c *simClient) compactAt(rev int64) {
 	if n := w.pickServer(); n != nil && rev > 1 {
 		w.stats.Compactions++
 		answered := n.asks()
-		n.front().Router.StartCompact(placementpb.Unchecked, rev, func(_ *placementpb.CompactResult, err error) {
-			if answered(); err == nil {
+		n.front().Router.StartCompact(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Revision: rev}, func(err error) {
+			if answered(); err == nil || errors.Is(err, mvcc.ErrCompacted) {
 				w.sightings.compacted()
 			}
 		})

@@ -116,7 +116,7 @@ func (w *world) split(t *testing.T, keys ...string) {
 	t.Helper()
 	for _, key := range keys {
 		done := false
-		w.nodes[0].core.Router.StartSplit(0, []byte(key), func(_ *placementpb.SplitResult, err error) {
+		startSplit(w.nodes[0].core.Router, w.nodes[0].core.Client, []byte(key), func(_ *placementpb.SplitResult, err error) {
 			if err != nil {
 				t.Fatalf("split at %s: %v", key, err)
 			}

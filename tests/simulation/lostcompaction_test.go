@@ -27,7 +27,7 @@ func TestCompactionBesideALostRange(t *testing.T) {
 	w.put(t, n, "a")
 	revision := w.ask(t, n, putOf("a", 0)).Put.Header.Revision
 	var old error
-	n.core.Router.StartCompact(placementpb.Unchecked, revision, func(*placementpb.CompactResult, error) {
+	n.core.Router.StartCompact(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Revision: revision}, func(error) {
 		n.core.Router.Start(&mvcc.Request{Range: &pb.RangeRequest{Key: []byte("a"), Revision: revision - 1}}, inline, func(_ *mvcc.Result, err error) { old = err })
 	})
 	w.until(t, electionTimeout, "the compaction", func() bool { return errors.Is(old, mvcc.ErrCompacted) })

@@ -22,7 +22,7 @@ func TestPrefixQuotaOutlivesALostRange(t *testing.T) {
 		_, err := y.do(task, n, &mvcc.Request{Put: &pb.PutRequest{Key: e.key(i)}})
 		return err
 	}
-	n.front().Router.StartSplit(placementpb.Unchecked, e.key(500), func(*placementpb.SplitResult, error) { split = true })
+	startSplit(n.front().Router, n.front().Client, e.key(500), func(*placementpb.SplitResult, error) { split = true })
 	must(t, y.until("the split", 10*time.Second, func() bool { return split }))
 	const inLostRange = 10
 	y.await(t, n, "the first puts", func(task *background.Task) {

@@ -85,7 +85,7 @@ func TestQueuedTransactionsSkipASilentRange(t *testing.T) {
 	m := newMeter(t, layout{nodes: 3, replicas: 3, leaders: []int{0, 1}, client: 0})
 	w := m.w
 	m.requests(putTxn(2))
-	m.requests(putTxn(2), putTxn(2)) // after a conflict, transactions latch in key order
+	m.requests(putTxn(2), putTxn(2)) // after a conflict, transactions latch by age
 	w.loseRange(t, 2)
 	w.stream(0, 1).up = false
 	for range 100 {
@@ -105,7 +105,7 @@ func TestSplitOfALostRangeHoldsNothing(t *testing.T) {
 			m.requests(putTxn(2))
 			w.pass(t, 3*roundTrip)
 			heal := w.dropRaft(func(group uint64, _, _ int) bool { return group == 2 })
-			w.nodes[0].core.Router.StartSplit(0, []byte(key), func(*placementpb.SplitResult, error) {})
+			startSplit(w.nodes[0].core.Router, w.nodes[0].core.Client, []byte(key), func(*placementpb.SplitResult, error) {})
 			w.until(t, fewTimeouts, "the new range", func() bool { return m.node.front().Router.Directory().Lookup([]byte(key)).RangeId != 2 })
 			var all []*pendingRequest
 			messagesWith := func(more int) int {

@@ -68,7 +68,7 @@ func TestCompactionsDuringAMove(t *testing.T) {
 		steps := 0
 		to := c.moveLeader(t, func() {
 			if steps++; steps%5 == 0 && c.nodes[3].core.Ranges.Readers.Known(1) == nil {
-				first.core.Router.StartCompact(placementpb.Unchecked, first.core.Router.LocalRevision(), func(*placementpb.CompactResult, error) {})
+				first.core.Router.StartCompact(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Revision: first.core.Router.LocalRevision()}, func(error) {})
 			}
 			compact()
 		})

@@ -172,7 +172,7 @@ func (y *tenancy) disturb(t *testing.T, round int) {
 	switch round % 3 {
 	case 0:
 		for _, e := range y.tenants {
-			y.pick().core.Router.StartSplit(placementpb.Unchecked, e.key(y.rng.IntN(tenantKeys)), func(*placementpb.SplitResult, error) {})
+			startSplit(y.pick().core.Router, y.pick().core.Client, e.key(y.rng.IntN(tenantKeys)), func(*placementpb.SplitResult, error) {})
 		}
 	case 1:
 		for range 4 {

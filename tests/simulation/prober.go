@@ -198,7 +198,7 @@ func (p *prober) watchProgress(key []byte) {
 // compact waits for the answer to a compaction, which may be that it was done before.
 func (p *prober) compact() {
 	answered := false
-	p.client.server.front().Router.StartCompact(placementpb.Unchecked, max(1, p.client.lastRevision()-10), func(*placementpb.CompactResult, error) { answered = true })
+	p.client.server.front().Router.StartCompact(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Revision: max(1, p.client.lastRevision()-10)}, func(error) { answered = true })
 	p.await("compaction", 0, func() bool { return answered })
 }
 

@@ -164,7 +164,7 @@ func (s *quotaScript) reclaim() error {
 		// As the random clients do, it leaves the events that the first watch still needs.
 		if rev := w.clients[0].lastRevision(); rev > 1 {
 			answered := n.asks()
-			n.core.Router.StartCompact(placementpb.Unchecked, rev, func(*placementpb.CompactResult, error) { answered() })
+			n.core.Router.StartCompact(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Revision: rev}, func(error) { answered() })
 		}
 	})
 	lower, upper := mvcc.VersionSpan([]byte(fillStart), []byte(fillEnd))

@@ -143,9 +143,9 @@ func (l *landlord) compact(n *simNode, t *placementpb.Tenant, permit uint64) {
 	revision := l.w.clients[0].lastRevision() - l.w.rng.Int64N(1+l.w.rng.Int64N(40))
 	l.asked[t.Id] = max(l.asked[t.Id], revision)
 	answered, life := n.asks(), n.life
-	n.front().Router.StartCompactTenants(&placementpb.CompactRequest{Tenant: t.Id, Revision: revision, Permit: permit}, func(res *placementpb.CompactResult, err error) {
+	n.front().Router.StartCompact(&placementpb.CompactRequest{Tenant: t.Id, Revision: revision, Permit: permit}, func(err error) {
 		answered()
-		if err != nil || n.life != life || res.Refused && res.Reason != placementpb.RefusalReason_REFUSAL_REASON_COMPACTED {
+		if n.life != life || err != nil && !errors.Is(err, mvcc.ErrCompacted) {
 			return
 		}
 		l.acknowledged[t.Id] = max(l.acknowledged[t.Id], revision)

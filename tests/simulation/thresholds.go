@@ -15,8 +15,6 @@ type thresholds struct {
 	// spanKeys is the most that a delete ends one by one.
 	spanKeys                        int
 	evaluationRows, evaluationBytes int
-	// wideRanges is the most that a write latches in key order.
-	wideRanges int
 	// depositBytes is the size from which a range's part of a transaction bypasses the sequencer.
 	depositBytes int
 	// fullLinks makes the nodes take their links for congested (congestion.go).
@@ -60,7 +58,6 @@ func drawThresholds(c Case) *thresholds {
 		spanKeys:         oneOf(c, "span keys", 1, 1, 1, 2, 8),
 		evaluationRows:   oneOf(c, "evaluation rows", 16, 64, 0),
 		evaluationBytes:  oneOf(c, "evaluation bytes", 256, 0, 0),
-		wideRanges:       oneOf(c, "wide ranges", 1, 1, 2, 4, 0),
 		depositBytes:     oneOf(c, "deposit bytes", 1, 1, 20, 30, 0),
 		fullLinks:        oneOf(c, "full links", false, false, false, true),
 		patches:          oneOf(c, "patches", false, true),
@@ -82,7 +79,7 @@ func (t *thresholds) tune(c *node.CoreConfig) {
 	c.MVCC.Counts, c.MVCC.CompactionWindow = t.counts, t.compactionWindow
 	c.Router.SpanKeys, c.Limits.MaxDeletedKeys = int64(t.spanKeys), t.spanKeys
 	c.Limits.MaxEvaluationRows, c.Limits.MaxEvaluationBytes = t.evaluationRows, t.evaluationBytes
-	c.Watch.Limits, c.Router.WideRanges = t.watch, t.wideRanges
+	c.Watch.Limits = t.watch
 	c.Router.DepositBytes = t.depositBytes
 	c.Sequencer.Leases.MaxTogether = t.batches.expiredLeases
 	c.Store.MaxBatchBytes, c.Store.MaxSyncs = t.batches.roundBytes, t.batches.syncs

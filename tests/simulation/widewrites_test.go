@@ -133,7 +133,7 @@ func (w *wideWorld) reshape() (splits, merges *int) {
 			return
 		}
 		next++
-		n.core.Router.StartSplit(placementpb.Unchecked, []byte(wideKey(w.rng.IntN(w.ranges/2), fmt.Sprint("/", next))), func(res *placementpb.SplitResult, err error) {
+		startSplit(n.core.Router, n.core.Client, []byte(wideKey(w.rng.IntN(w.ranges/2), fmt.Sprint("/", next))), func(res *placementpb.SplitResult, err error) {
 			if err == nil && !res.Refused {
 				*splits++
 			}
@@ -193,7 +193,7 @@ func TestDeferralHoldsBackSplitsAndMergesForAWhile(t *testing.T) {
 	var merges int
 	var split bool
 	w.merge(wideKey(1, ""), wideKey(2, ""), &merges)
-	w.nodes[2].core.Router.StartSplit(placementpb.Unchecked, []byte(wideKey(4, "/")), func(*placementpb.SplitResult, error) { split = true })
+	startSplit(w.nodes[2].core.Router, w.nodes[2].core.Client, []byte(wideKey(4, "/")), func(*placementpb.SplitResult, error) { split = true })
 	w.split(t, wideKey(5, "/"))
 	if w.pass(t, 2*electionTimeout); split || merges > 0 {
 		t.Fatalf("during the deferral: split %t, %d merges", split, merges)

@@ -253,12 +253,9 @@ func (c *Copy) Trim(t *background.Task) error {
 		return nil
 	}
 	_, newest := c.Checkpoint()
-	res, err := background.Await(t, ingest.Timeout, func(done func(*placementpb.CompactResult, error)) func() {
-		return c.node.Router.StartCompactTenants(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Tenant: c.tenant, Revision: state.CopiedAt}, done)
+	err := background.AwaitErr(t, ingest.Timeout, func(done func(error)) func() {
+		return c.node.Router.StartCompact(&placementpb.CompactRequest{Permit: placementpb.Unchecked, Tenant: c.tenant, Revision: state.CopiedAt}, done)
 	})
-	if err == nil {
-		_, err = c.node.Router.CompactOutcome(state.CopiedAt, res)
-	}
 	if err != nil && !errors.Is(err, mvcc.ErrCompacted) {
 		return err
 	}

@@ -1,14 +1,12 @@
-// Package depositrpc takes a deposit from a transaction's coordinator to the leader of its range.
+// Package depositrpc receives the deposits that coordinators send to the leaders of ranges.
 package depositrpc
 
 import (
 	"context"
 	"errors"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/proto/depositpb"
@@ -60,45 +58,4 @@ func (s *Server) Deposit(ctx context.Context, m *depositpb.DepositRequest) (*dep
 	case <-ctx.Done():
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
-}
-
-// Client sends the deposits of one server.
-type Client struct {
-	ClusterID uint64
-	// Leader returns the node that is believed to lead a range, or 0, and whether that is this one.
-	Leader func(rangeID uint64) (node uint64, here bool)
-	// Local is Server.Submit, or nil on a server without replicas.
-	Local func(m *depositpb.DepositRequest, done func(error))
-	// Call is remote.Ranges.Call.
-	Call func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
-	// Timeout ends a call that its sender has not cancelled.
-	Timeout time.Duration
-}
-
-var errNoLeader = errors.New("deposit failed: no leader is known")
-
-// Send asks one node only, since no other leader has the owner's latch. It fills in the cluster's id, and does
-// not block.
-func (c *Client) Send(m *depositpb.DepositRequest, done func(error)) (cancel func()) {
-	node, here := c.Leader(m.RangeId)
-	switch {
-	case here && c.Local != nil:
-		c.Local(m, done)
-		return func() {}
-	case here || node == 0:
-		done(errNoLeader)
-		return func() {}
-	}
-	m.ClusterId = c.ClusterID
-	answer := &depositpb.DepositResponse{}
-	return c.Call(node, depositpb.Deposits_Deposit_FullMethodName, m, answer, c.Timeout, func(err error) {
-		switch {
-		case err != nil:
-		case answer.LinkFull:
-			err = deposit.ErrLinkFull
-		case answer.Failure != "":
-			err = errors.New(answer.Failure)
-		}
-		done(err)
-	})
 }

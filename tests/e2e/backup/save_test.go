@@ -124,7 +124,7 @@ func TestPinnedVersionsSurviveCompactionsAndSplits(t *testing.T) {
 	var pins []mvcc.PinnedVersions
 	for _, n := range cluster.Nodes {
 		core := n.Inside().Core()
-		check(t, core.Router.OpenKeyspace(t.Context(), func(p router.Point, pieces []rangepb.Piece) error {
+		check(t, core.Router.OpenSpan(t.Context(), []byte{}, nil, func(p router.Point, pieces []rangepb.Piece) error {
 			pinned, err := core.Cluster.Ranges.PinVersions(t.Context(), core.Ranges.PinVersions, p.Revision, p.Compacted, pieces)
 			if err == nil {
 				pins = append(pins, pinned)

@@ -14,8 +14,11 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/mvcc"
 	placementclient "github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
@@ -109,16 +112,18 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 	if err != nil {
 		p.tb.Fatal(err)
 	}
-	p.Keyspace, err = proxy.NewKeyspace(proxy.KeyspaceConfig{
+	p.Keyspace = proxy.NewKeyspace(proxy.KeyspaceConfig{
 		Ranges: remote.Config{
 			ClusterID: p.core.ClusterID, NodeID: datalessID, ChunkBytes: opt.ChunkBytes,
 			Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
 		},
-		Router: router.Config{Sequencer: p.client, Leases: p.client, RequestTimeout: farOff, SpanKeys: opt.SpanKeys},
+		Router: router.Config{
+			Sequencer: p.client, RequestTimeout: farOff, SpanKeys: opt.SpanKeys, Now: time.Now,
+			ReadLatest: func([]rangepb.Piece, func(mvcc.View) error) error { return &rangepb.Error{Kind: rangepb.Unresolved} },
+			Fenced:     func() bool { return false }, NewHashSorter: func() mvcc.Sorter { return nil }, Floors: func() gc.Thresholds { return gc.Thresholds{} },
+			QueryWindow: func() time.Duration { return 0 }, Slack: func() time.Duration { return 0 },
+		},
 	})
-	if err != nil {
-		p.tb.Fatal(err)
-	}
 	sc.Settings, sc.Metrics = proxy.Settings{RequestTimeout: farOff}, proxy.NewMetrics()
 	sc.Router, sc.Admission = p.Router, p.Admission
 	sc.Watch = proxy.NewWatchServer(proxy.WatchConfig{

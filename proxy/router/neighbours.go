@@ -1,19 +1,20 @@
 package router
 
 import (
-	"errors"
 	"math"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/depositpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // Newest as the revision of a view means: what the replicas have applied.
 const Newest = math.MaxInt64
 
-// Ranges is what the router needs of the ranges: those of this node today, of
-// any node later. Every method may be called by many goroutines. A done
+// Ranges is what the router needs of the ranges: those of any node. Every
+// method may be called by many goroutines. A done
 // callback is called exactly once, inline or later, on any goroutine; it never
 // blocks and never calls back into Ranges while a lock is held.
 type Ranges interface {
@@ -39,6 +40,9 @@ type Ranges interface {
 	// forgotten (R5). Otherwise *rangepb.Error or mvcc.ErrCompacted. Only keys of
 	// the pieces may be read through it.
 	View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error)
+	// Prefetch asks at once for the single keys among the spans that a view has on other nodes. headsOnly
+	// promises that the reader looks at no value.
+	Prefetch(v mvcc.OpenView, spans []mvcc.Access, headsOnly bool)
 	// HashVersions gives h the versions of the pieces that may count in the hash at
 	// rev, under the same conditions and with the same errors as View, and with
 	// h.Pause's.
@@ -58,27 +62,29 @@ type Ranges interface {
 	// Nudge says that a reader waits too long for the range: a leader with
 	// nothing outstanding registers again, a group without one elects (R5).
 	Nudge(rangeID uint64)
-	// Wake says that the range is about to be written to: a sleeping one elects
-	// and registers (R7). Others do nothing.
-	Wake(rangeID uint64)
 }
 
-// passes reports whether err proves that nothing was applied and may be gone at
-// the next try.
-func passes(err error) bool {
-	var re *rangepb.Error
-	if !errors.As(err, &re) {
-		return false
-	}
-	switch re.Kind {
-	case rangepb.Stale, rangepb.NotLeader, rangepb.Dropped, rangepb.Unresolved, rangepb.Damaged:
-		return true
-	}
-	return false
+// Peers says where ranges are, and delegates requests to other nodes. The rules for done and
+// withdraw are those of Ranges.Write.
+type Peers interface {
+	// CommonLeader returns the node that is believed to lead all of the ranges, or 0. here says
+	// that it is this node.
+	CommonLeader(rangeIDs []uint64) (node uint64, here bool)
+	// Reader returns a node that can serve a range, or 0 if this one does.
+	Reader(rangeID uint64) (node uint64)
+	// Overlap calls read for each of n at the same time, and returns their errors. It blocks.
+	Overlap(n int, read func(i int) error) error
+	// Delegate has a node run a request whose first range is rangeID.
+	Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func())
+	// DelegateRevoke has the sequencer's node revoke a lease. If that is this node, or unknown,
+	// the error is of kind Dropped.
+	DelegateRevoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) (withdraw func())
+	// Deposit sends a transaction's effects to the leader of a range. It does not block.
+	Deposit(m *depositpb.DepositRequest, done func(error)) (cancel func())
 }
 
 // Sequencer is what the router needs of the node's end of the conversation with
-// S; placement/client satisfies it through a small adapter. The rules for done
+// S; placement/client implements it. The rules for done
 // are those of Ranges. An error means that no answer will come: the session
 // ended, or the node is stopping. withdraw keeps a request that has not left the node from
 // ever being sent; it may call done.
@@ -97,17 +103,17 @@ type Sequencer interface {
 	// ChangeAuth asks S to change authentication as the user, nil: for the auth revision
 	// (R9).
 	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
-	// Compact asks S to forget the revisions below rev (R9).
-	Compact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) (withdraw func())
-}
+	// CompactTenants asks S to forget the revisions below one, of a tenant or of the keys outside all
+	// tenants, or to raise floors (R9, R15).
+	CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func())
+	// Send sends a message that has no answer, and may lose it.
+	Send(*placementpb.ToSequencer)
 
-// Leases is the part of the node's end of the conversation with S that is about client
-// leases (R8); placement/client implements it. The rules are those of Sequencer.
-type Leases interface {
-	// QueryLeases is Sequencer.Query that also says which of the leases do not live.
+	// QueryLeases is Query that also says which of the leases do not live (R8).
 	QueryLeases(permit uint64, ranges []*placementpb.RangeEpoch, leases []int64, done func(*placementpb.QueryAnswer, error)) (withdraw func())
-	// GrantLease asks for a lease, with its TTL in seconds.
-	GrantLease(lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
+	// GrantTenantLease asks for a lease, with its TTL in seconds. It counts against the limit of the user,
+	// unless that is empty, and records the tenant, unless that is 0 (R15).
+	GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 	// KeepLeaseAlive renews a lease.
 	KeepLeaseAlive(lease int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 	// QueryLease asks how long a lease lives and where it is used.
@@ -122,13 +128,6 @@ type Leases interface {
 	OpenLeases(leases []int64, owner *placementpb.TxnID)
 }
 
-// Confirmer is a Frontier that may be ahead of the replicas on other nodes.
-type Confirmer interface {
-	// Confirm asks those replicas. It returns the newest revision up to rev at which they can
-	// serve the pieces, and sets what each remote piece must have resolved. It blocks.
-	Confirm(rev int64, pieces []rangepb.Piece) (int64, error)
-}
-
 // Frontier says what this node can serve without asking S (R5, R6).
 type Frontier interface {
 	// Complete returns the newest revision at which this node has every change
@@ -138,4 +137,15 @@ type Frontier interface {
 	// Revision returns the newest revision that S has told this node of, and the
 	// compacted one: 0 and -1 before it has.
 	Revision() (rev, compacted int64)
+	// Confirm asks the replicas on other nodes, which may be behind the frontier. It returns the newest revision
+	// up to rev at which they can serve the pieces, and sets what each remote piece must have resolved. It blocks.
+	Confirm(rev int64, pieces []rangepb.Piece) (int64, error)
+	// Advance is for a frontier that may be far behind those replicas. It returns rev, or a later revision at which
+	// they can serve the pieces, and then sets what each remote piece must have resolved. It may block.
+	Advance(rev int64, pieces []rangepb.Piece) (int64, error)
+	// PendingSpans returns how many deletions of spans are not written out yet.
+	PendingSpans() int
+	// DeletingSpan is told of each span before it is deleted, so that PendingSpans can include it
+	// even if it is on other nodes.
+	DeletingSpan(rangepb.Span)
 }
