@@ -20,12 +20,12 @@ type compactionCall struct {
 }
 
 // Compact forgets old revisions (etcd/C1 to etcd/C3) of the caller's tenant or, for root, of the keys outside all
-// tenants. It passes the gates as a write without keys.
+// tenants.
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb.CompactionResponse, err error) {
 	defer s.Metrics.observe(s.Metrics.requests.compaction, time.Now(), &err)
 	c, _ := s.Guard.who(ctx) // executeCompaction reports a bad token.
 	call := &compactionCall{request: r}
-	out := keyCall{s: s, caller: c, asked: new(mvcc.Request), compaction: call, gates: writeGates}.next(ctx)
+	out := keyCall{s: s, caller: c, asked: new(mvcc.Request), compaction: call, gates: compactionGates}.next(ctx)
 	if out.err != nil {
 		return nil, toGRPC(out.err)
 	}
@@ -33,7 +33,7 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb.
 }
 
 // moveCompaction is passMove for a compaction.
-func (k keyCall) moveCompaction(ctx context.Context) keyOutcome {
+func moveCompaction(ctx context.Context, k keyCall) keyOutcome {
 	call := movingCall{writes: true, reserve: func() (func(), error) { return k.reserve(ctx, k.asked) }}
 	k.compaction.response = &pb.CompactionResponse{}
 	if forwarded, err := k.s.forward.moveUnary(ctx, call, pb.KV_Compact_FullMethodName, k.compaction.request, k.compaction.response); forwarded {
@@ -44,7 +44,10 @@ func (k keyCall) moveCompaction(ctx context.Context) keyOutcome {
 
 // admitCompaction is passAdmission for a compaction. Only a tenant's waits, as a heavy write. A physical one keeps its
 // turn, but not its place in the window, until the history of the caller's keys is removed (R15).
-func (k keyCall) admitCompaction(ctx context.Context) (out keyOutcome) {
+func admitCompaction(ctx context.Context, k keyCall) (out keyOutcome) {
+	if k.source != nil {
+		return k.next(ctx)
+	}
 	stepAside := func() {}
 	if k.caller.space.ID() != 0 {
 		r := admission.ForLease(clientOf(ctx, k.caller.principal()), admission.Write)
@@ -71,15 +74,15 @@ func (k keyCall) admitCompaction(ctx context.Context) (out keyOutcome) {
 }
 
 // executeCompaction compacts this cluster, or the follower's source.
-func (k keyCall) executeCompaction(ctx context.Context) error {
+func executeCompaction(ctx context.Context, k keyCall) keyOutcome {
 	s, call := k.s, k.compaction
 	call.response = &pb.CompactionResponse{}
 	if k.source != nil {
 		// The source must not forget what this cluster has yet to receive.
 		if err := s.Standby.CatchUp(ctx, k.source); err != nil {
-			return err
+			return keyOutcome{err: err}
 		}
-		return s.forward.call(ctx, k.source, pb.KV_Compact_FullMethodName, call.request, call.response)
+		return keyOutcome{err: s.forward.call(ctx, k.source, pb.KV_Compact_FullMethodName, call.request, call.response)}
 	}
 	for {
 		c, err := s.Guard.adminOrTenant(ctx)
@@ -87,7 +90,7 @@ func (k keyCall) executeCompaction(ctx context.Context) error {
 			err = s.Guard.count(c.mayChangeTenant())
 		}
 		if err != nil {
-			return err
+			return keyOutcome{err: err}
 		}
 		revision, err := s.Router.Compact(ctx, s.Guard.permit(&c, true), c.space.ID(), call.request.Revision)
 		if err == nil {
@@ -96,7 +99,7 @@ func (k keyCall) executeCompaction(ctx context.Context) error {
 			s.fillHeader(call.response.Header)
 		}
 		if !s.Guard.again(ctx, &c, err) {
-			return err
+			return keyOutcome{err: err}
 		}
 	}
 }

@@ -14,23 +14,30 @@ import (
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
-// writeGates are the proxy's rows of "The gates of a write" in ARCHITECTURE.md. An interceptor has applied the user
-// limit before, and the router and the range have the remaining rows.
-var writeGates = []keyGate{
-	passFollower,
-	passMove,
-	retryAfterOutage,
-	translate,
-	passPrefixQuota,
-	passAdmission,
-	passQuota,
-	execute,
-}
+// The gates that each kind of call passes, in order. An interceptor has applied the user limit before, and the
+// router and the range have the remaining rows of "The gates of a write" in ARCHITECTURE.md.
+var (
+	// writeGates see every put, delete and transaction that may change a key. To add a rule for these, write a keyGate
+	// in a file of its own and list it here. Behind translate it has the stored keys, and before passAdmission a write
+	// that it rejects has not waited for a turn.
+	writeGates = []keyGate{
+		passFollower,
+		passMove,
+		retryAfterOutage,
+		translate,
+		passPrefixQuota,
+		passAdmission,
+		passQuota,
+		execute,
+	}
+	// The handler of a read asks the follower before and after the gates.
+	readGates       = []keyGate{passMove, retryAfterOutage, translate, passAdmission, execute}
+	streamGates     = []keyGate{passMove, retryAfterOutage, translate, passAdmission, executeStream}
+	compactionGates = []keyGate{passFollower, moveCompaction, retryAfterOutage, admitCompaction, executeCompaction}
+)
 
-// readGates lack the follower's, because the handler of a read asks the follower before and after them.
-var readGates = writeGates[1:]
-
-// A keyGate answers a call itself, or passes it on with next, perhaps repeatedly.
+// A keyGate answers a call itself, or passes it on with next, perhaps repeatedly. The client gets an error that
+// is a gRPC status as it is. Inside a *refusal, it is logged too.
 type keyGate func(context.Context, keyCall) keyOutcome
 
 // keyCall is a request of the KV service on its way through the gates. It is passed by value, so that it needs no
@@ -109,9 +116,6 @@ func passFollower(ctx context.Context, k keyCall) (out keyOutcome) {
 
 // passMove counts a tenant's call, and has the source answer it while the tenant moves in (R19).
 func passMove(ctx context.Context, k keyCall) (out keyOutcome) {
-	if k.compaction != nil {
-		return k.moveCompaction(ctx)
-	}
 	k.s.tenants.count(k.caller.space.ID())
 	k.moving = k.s.Guard.moveOf(&k.caller) != nil
 	if k.moving {
@@ -185,9 +189,6 @@ func passAdmission(ctx context.Context, k keyCall) (out keyOutcome) {
 	if k.source != nil {
 		return k.next(ctx)
 	}
-	if k.compaction != nil {
-		return k.admitCompaction(ctx)
-	}
 	ctx, pass, err := k.s.gate.enterKeys(ctx, &k.caller, k.stored)
 	if err != nil {
 		return keyOutcome{err: err}
@@ -221,12 +222,7 @@ func passQuota(ctx context.Context, k keyCall) keyOutcome {
 
 // execute runs a call here and translates its result, or sends it to the follower's source, which does both.
 func execute(ctx context.Context, k keyCall) keyOutcome {
-	switch {
-	case k.stream != nil:
-		return keyOutcome{err: k.executeStream(ctx)}
-	case k.compaction != nil:
-		return keyOutcome{err: k.executeCompaction(ctx)}
-	case k.source != nil:
+	if k.source != nil {
 		res, share, err := k.s.forward.write(ctx, k.source, k.asked)
 		k.s.sampling(ctx, &k.caller).request(k.stored, res)
 		return keyOutcome{res: res, share: share, err: err, ambiguous: err != nil}

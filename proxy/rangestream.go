@@ -45,7 +45,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServe
 	if err != nil {
 		return toGRPC(err)
 	}
-	out := keyCall{s: s, caller: c, asked: req, stream: &streamCall{client: client, began: began}, gates: readGates}.next(ctx)
+	out := keyCall{s: s, caller: c, asked: req, stream: &streamCall{client: client, began: began}, gates: streamGates}.next(ctx)
 	if out.res == nil {
 		return toGRPC(out.err)
 	}
@@ -57,25 +57,25 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, client pb.KV_RangeStreamServe
 
 // executeStream sends the chunks of a stream, if the caller may read them. Until the first is sent, it starts over
 // when the caller's permissions have changed.
-func (k keyCall) executeStream(ctx context.Context) error {
+func executeStream(ctx context.Context, k keyCall) keyOutcome {
 	r := k.stored.Range
 	if err := k.s.streamAfterCreation(k.space, r); err != nil {
-		return err
+		return keyOutcome{err: err}
 	}
 	for {
 		if !sameSpace(k.caller.space, k.space) {
-			return errTenantChanged
+			return keyOutcome{err: errTenantChanged}
 		}
 		if err := k.s.Guard.allow(&k.caller, k.stored, true); err != nil {
 			if r.Serializable || !k.s.outdated(ctx, &k.caller) {
-				return err
+				return keyOutcome{err: err}
 			}
 		} else if sent, err := k.sendChunks(ctx); sent || !k.s.Guard.again(ctx, &k.caller, err) {
-			return err
+			return keyOutcome{err: err}
 		}
 		var err error
 		if k.caller, err = k.s.Guard.who(ctx); err != nil {
-			return err
+			return keyOutcome{err: err}
 		}
 	}
 }
