@@ -50,10 +50,6 @@ func corrupt(node uint64) change {
 	}
 }
 
-func oldReleaseLags(node uint64) change {
-	return func(s *Survey) { s.Loads[node].LaggingRanges = []uint64{1} }
-}
-
 // promoted has a node know that node 4 votes in range 1.
 func promoted(node uint64) change {
 	return func(s *Survey) {
@@ -93,9 +89,9 @@ func TestDiagnosis(t *testing.T) {
 		"a missed split": {five(), []change{down(1), stall(2, 1, 7), stall(3, 2, 7)}, "replica-behind[1][1 2]", "snapshot", []uint64{3, 4, 5}},
 		"a stalled disk": {five(), []change{down(1), stall(2, 1, 7), stall(3, 1, 7), func(s *Survey) { s.Loads[3].Leaving = true }},
 			"replica-behind[1][1 3]", "its disk", []uint64{2, 4, 5}},
-		"an earlier release lags": {five(), []change{down(1), oldReleaseLags(2)}, "replica-behind[1][1 2]", "", []uint64{3, 4, 5}},
-		"two reasons":             {five(), []change{down(3, 4), corrupt(1)}, "nodes-down[2][3 4] replica-corrupt[1][1 3]", "", []uint64{1, 2, 4, 5}},
-		"no quorum":               {healthy(3), []change{down(1, 2), unserved}, "no-quorum[][1 2]", "hawser recover", nil},
+		"only one replica waits": {five(), []change{down(1), stall(2, 1, 7)}, "replica-behind[1][1 2]", "", []uint64{3, 4, 5}},
+		"two reasons":            {five(), []change{down(3, 4), corrupt(1)}, "nodes-down[2][3 4] replica-corrupt[1][1 3]", "", []uint64{1, 2, 4, 5}},
+		"no quorum":              {healthy(3), []change{down(1, 2), unserved}, "no-quorum[][1 2]", "hawser recover", nil},
 		"nodes without a vote do not make a quorum": {healthy(7), []change{down(1, 2, 3), unserved, func(s *Survey) { s.MetaVoters = []uint64{5, 4, 3, 2, 1} }},
 			"no-quorum[][1 2 3]", "", nil},
 		"a majority without a sequencer": {three(), []change{down(1), unserved}, "no-sequencer[][1]", "2 of the meta group's 3 voters answer", nil},

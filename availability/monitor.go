@@ -23,7 +23,7 @@ type MonitorConfig struct {
 	Sequencer func() (node uint64, serving bool)
 	// HasPeers reports whether there are other nodes that this server may call.
 	HasPeers func() bool
-	// Restraint returns by what factor this server surveys less often without a sequencer. It may be nil.
+	// Restraint returns by what factor this server surveys less often without a sequencer.
 	Restraint func() int
 	// Impaired reports whether some member is unreachable or has a corrupt replica.
 	Impaired func() bool
@@ -34,7 +34,7 @@ type MonitorConfig struct {
 	// Ask calls Monitor.Answer on another node, and calls done once, within the timeout.
 	Ask func(node uint64, timeout time.Duration, done func(*placementpb.OutagesResponse, error)) (cancel func())
 	// Excuse is told, in ascending order, which ranges would have no quorum even if this node were
-	// caught up. It may be nil.
+	// caught up.
 	Excuse func(ranges []uint64)
 	Logger *zap.Logger
 }
@@ -82,7 +82,7 @@ func (m *Monitor) Start(g *background.Group) {
 			case sequencer == m.cfg.NodeID:
 				m.besideSequencer(t)
 			default:
-				if m.cfg.Restraint != nil && m.cfg.Restraint() > 1 {
+				if m.cfg.Restraint() > 1 {
 					m.surveyed = t.Now() // so that a short outage brings no survey at all
 				}
 				m.publish(t, nil, nil, clusterReasons)
@@ -94,10 +94,7 @@ func (m *Monitor) Start(g *background.Group) {
 
 func (m *Monitor) withoutSequencer(t *background.Task) {
 	// Every server is in this state at once, so they survey less often.
-	pause := 2 * m.cfg.ElectionTimeout
-	if m.cfg.Restraint != nil {
-		pause *= time.Duration(m.cfg.Restraint())
-	}
+	pause := 2 * m.cfg.ElectionTimeout * time.Duration(m.cfg.Restraint())
 	if !m.cfg.HasPeers() || t.Now().Sub(m.surveyed) < pause {
 		return
 	}
@@ -168,9 +165,7 @@ func (m *Monitor) learn(t *background.Task, sequencer uint64, serving bool) {
 	} else if now.Sub(m.answered) < grace {
 		return
 	}
-	if m.cfg.Excuse != nil {
-		m.cfg.Excuse(resp.GetExcused())
-	}
+	m.cfg.Excuse(resp.GetExcused())
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, id := range resp.GetUnavailable() {

@@ -46,6 +46,7 @@ func startMonitors(t *testing.T) *monitored {
 		core, logs := observer.New(zap.InfoLevel)
 		c.logs[node], c.monitors[node] = logs, NewMonitor(MonitorConfig{
 			NodeID: node, ElectionTimeout: time.Second, Logger: zap.New(core), HasPeers: func() bool { return true },
+			Restraint: func() int { return 1 },
 			Sequencer: func() (uint64, bool) {
 				sequencer := locked(c, func() uint64 { return c.sequencer })
 				return sequencer, sequencer != 0

@@ -23,8 +23,6 @@ type Survey struct {
 	Ranges []*rangepb.RangeDescriptor
 	// Loads has the nodes that answered.
 	Loads map[uint64]*placementpb.NodeLoad
-	// Corrupt adds to the corrupt replicas in Loads, which earlier releases do not report.
-	Corrupt []*placementpb.ReplicaRef
 	// Serving: the sequencer answers this server.
 	Serving bool
 }
@@ -100,14 +98,10 @@ type replicaID struct{ rangeID, id uint64 }
 // statesOf returns the state of each of the given ranges.
 func (s Survey) statesOf(ranges []*rangepb.RangeDescriptor) iter.Seq[RangeState] {
 	corrupt := make(map[replicaID]bool)
-	note := func(refs []*placementpb.ReplicaRef) {
-		for _, c := range refs {
+	for _, load := range s.Loads {
+		for _, c := range load.CorruptReplicas {
 			corrupt[replicaID{c.RangeId, c.ReplicaId}] = true
 		}
-	}
-	note(s.Corrupt)
-	for _, load := range s.Loads {
-		note(load.CorruptReplicas)
 	}
 	knowsLag := s.knowsLag()
 	return func(yield func(RangeState) bool) {
@@ -156,7 +150,7 @@ func (s Survey) stateOf(recorded *rangepb.RangeDescriptor, corrupt map[replicaID
 		case !load.CatchingUp && !load.DiskStalled:
 			x.CaughtUp++
 		}
-		if at, waits := stalledAt(load, d.RangeId); waits && knowsLag {
+		if at := stalledAt(load, d.RangeId); at != nil && knowsLag {
 			waiting = append(waiting, stalled{voter.NodeId, at, load.Leaving})
 		} else {
 			x.Working++
@@ -173,20 +167,17 @@ func (s Survey) stateOf(recorded *rangepb.RangeDescriptor, corrupt map[replicaID
 	return x
 }
 
-// stalledAt reports whether a node's replica of a range waits, and where. Earlier releases do not
-// say where.
-func stalledAt(load *placementpb.NodeLoad, rangeID uint64) (at *placementpb.StalledReplica, waits bool) {
+// stalledAt returns where a node's replica of a range waits, or nil.
+func stalledAt(load *placementpb.NodeLoad, rangeID uint64) *placementpb.StalledReplica {
 	i, waits := slices.BinarySearchFunc(load.StalledReplicas, rangeID, func(p *placementpb.StalledReplica, id uint64) int {
 		return cmp.Compare(p.RangeId, id)
 	})
-	if waits {
-		return load.StalledReplicas[i], true
+	if !waits {
+		return nil
 	}
-	_, waits = slices.BinarySearch(load.LaggingRanges, rangeID)
-	return nil, waits
+	return load.StalledReplicas[i]
 }
 
-// precedes reports whether both positions are known, and a is before b.
 func precedes(a, b *placementpb.StalledReplica) bool {
-	return a != nil && b != nil && cmp.Or(cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.Resolved, b.Resolved)) < 0
+	return cmp.Or(cmp.Compare(a.Epoch, b.Epoch), cmp.Compare(a.Resolved, b.Resolved)) < 0
 }

@@ -2,19 +2,13 @@ package proxy
 
 import (
 	"context"
-	"net/http"
-	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/audit"
-	"github.com/hawser-kv/hawser/proxy/console"
 	"github.com/hawser-kv/hawser/proxy/gateway"
 )
 
@@ -26,13 +20,11 @@ func (g *Guard) auditCaller(ctx context.Context) audit.Caller {
 	if !view.Enabled() {
 		return c
 	}
-	for _, key := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
-		if values := metadata.ValueFromIncomingContext(ctx, key); len(values) > 0 {
-			if id, ok := g.identify(ctx, strings.TrimPrefix(values[0], "Bearer "), view.Revision()); ok {
-				c = withUser(c, view, id.User)
-			}
-			return c
+	if token, ok := bearerToken(ctx); ok {
+		if id, ok := g.identify(ctx, token, view.Revision()); ok {
+			c = withUser(c, view, id.User)
 		}
+		return c
 	}
 	if name, ok := commonName(ctx); ok && g.certNames {
 		c = withUser(c, view, name)
@@ -85,57 +77,4 @@ func origin(ctx context.Context) audit.Caller {
 		}
 	}
 	return c
-}
-
-// auditConsole adds the audit log to the console's calls, which bypass gRPC.
-func (o *observers) auditConsole(cfg console.Config) console.Config {
-	if o.audit == nil {
-		return cfg
-	}
-	return console.Config{
-		Admin: auditedAdmin{cfg.Admin, o.audit}, Auth: auditedLogin{cfg.Auth, o.audit},
-		Overview: func(ctx context.Context, r *adminpb.RangeMapRequest) (*console.Overview, error) {
-			return audited(ctx, o.audit, audit.ConsoleOverview, r, cfg.Overview)
-		},
-		Events: func(ctx context.Context, r *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error) {
-			return audited(ctx, o.audit, adminpb.Events_ListEvents_FullMethodName, r, cfg.Events)
-		},
-		Caller: func(r *http.Request) (context.Context, error) {
-			return cfg.Caller(r.WithContext(context.WithValue(r.Context(), consoleClientKey{}, gateway.ClientOf(r))))
-		},
-	}
-}
-
-func audited[Req, Resp any](ctx context.Context, log *audit.Log, method string, req Req, call func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
-	_, err = log.Unary(ctx, method, req, func(ctx context.Context, _ any) (_ any, err error) {
-		resp, err = call(ctx, req)
-		return resp, err
-	})
-	return resp, err
-}
-
-type auditedLogin struct {
-	pb.AuthServer
-	log *audit.Log
-}
-
-func (a auditedLogin) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	return audited(ctx, a.log, pb.Auth_Authenticate_FullMethodName, r, a.AuthServer.Authenticate)
-}
-
-type auditedAdmin struct {
-	adminpb.AdminServer
-	log *audit.Log
-}
-
-func (a auditedAdmin) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
-	return audited(ctx, a.log, adminpb.Admin_Top_FullMethodName, r, a.AdminServer.Top)
-}
-
-func (a auditedAdmin) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
-	return audited(ctx, a.log, adminpb.Admin_HeatMap_FullMethodName, r, a.AdminServer.HeatMap)
-}
-
-func (a auditedAdmin) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
-	return audited(ctx, a.log, adminpb.Admin_Usage_FullMethodName, r, a.AdminServer.Usage)
 }

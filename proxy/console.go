@@ -9,13 +9,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/proxy/console"
 	"github.com/hawser-kv/hawser/proxy/gateway"
 )
-
-func (s *Server) addConsole(mux *http.ServeMux) {
-	mux.Handle(console.Prefix, console.New(s.observers.auditConsole(console.Config{Admin: s.admin, Auth: s.auth, Overview: s.admin.Overview, Events: s.admin.ListEvents, Caller: s.consoleCaller})))
-}
 
 // consoleCaller identifies the sender of a request as for gRPC: by its token, or else by its
 // certificate.
@@ -27,7 +22,7 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	if err := (withholding{s.cfg.Standby, s.cfg.Guard}).refusal(); err != nil && gateway.LacksCertificate(r) {
 		return nil, err
 	}
-	ctx := r.Context()
+	ctx := context.WithValue(r.Context(), consoleClientKey{}, gateway.ClientOf(r))
 	if token := r.Header.Get("Authorization"); token != "" {
 		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameGRPC, token))
 		freshTokens{s.cfg.Guard, s.cfg.Router}.await(ctx)

@@ -3,13 +3,11 @@ package proxy
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -64,10 +62,8 @@ func (f forwarder) as(ctx context.Context, c caller, source *standby.Source, cal
 			return errWithheld
 		}
 	}
-	for _, key := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
-		if values := metadata.ValueFromIncomingContext(ctx, key); len(values) > 0 {
-			return call(source.As(strings.TrimPrefix(values[0], "Bearer ")))
-		}
+	if token, ok := bearerToken(ctx); ok {
+		return call(source.As(token))
 	}
 	if c.User == "" || source.OwnLogin {
 		return call(source.As(""))

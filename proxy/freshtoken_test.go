@@ -44,7 +44,7 @@ func TestATokenOfANewUserWorksOnANodeThatLags(t *testing.T) {
 		t.Fatal(err)
 	}
 	tokensOf := func(state Auth) auth.Tokens {
-		tokens, err := auth.NewTokens("simple", time.Hour, zap.NewNop())
+		tokens, err := auth.NewTokens("simple", time.Hour, auth.Clocks{Now: time.Now, Date: time.Time.UTC, Steady: func(time.Time) (int64, time.Duration) { return 0, 0 }}, zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,8 +68,8 @@ func TestATokenOfANewUserWorksOnANodeThatLags(t *testing.T) {
 	}{
 		"fresh":             {token: token, queries: 2},
 		"fresh on a stream": {token: token, stream: true, queries: 2},
-		"forged":            {token: "a.b.1.999.dQ", want: rpctypes.ErrGRPCInvalidAuthToken, queries: 2},
-		"expired":           {token: "a.b.1.3.dQ", want: rpctypes.ErrGRPCInvalidAuthToken},
+		"forged":            {token: "a.b_0_0.1.999.dQ", want: rpctypes.ErrGRPCInvalidAuthToken, queries: 2},
+		"expired":           {token: "a.b_0_0.1.3.dQ", want: rpctypes.ErrGRPCInvalidAuthToken},
 	} {
 		b, state := newBackend(t, router.Config{}), &lateAuth{before: onView{revision: added - 1}, after: onView{revision: added}}
 		b.stale = state.stale

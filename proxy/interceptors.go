@@ -22,7 +22,6 @@ import (
 type calls struct {
 	*Config
 	refusals    *refusalLog
-	ambiguities *ambiguityLog
 	withholding withholding
 	// inner runs between unaryInterceptor and the handler.
 	inner grpc.UnaryServerInterceptor
@@ -138,7 +137,7 @@ func (v *versions) count(version string) {
 // newCalls returns the interceptors' state. The caller binds the methods.
 func newCalls(cfg *Config, refusals *refusalLog, inner grpc.UnaryServerInterceptor) *calls {
 	c := &calls{
-		Config: cfg, refusals: refusals, ambiguities: newAmbiguityLog(cfg.Logger), withholding: withholding{cfg.Standby, cfg.Guard},
+		Config: cfg, refusals: refusals, withholding: withholding{cfg.Standby, cfg.Guard},
 		inner: inner, methods: make(map[string]*methodMetrics),
 	}
 	c.unary = versions{vec: cfg.Metrics.clientRequests, kind: "unary", bound: make(map[string]prometheus.Counter)}
@@ -194,7 +193,6 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 	m.done(start, err)
 	if err != nil {
 		c.refusals.failed(ctx, info.FullMethod, req, err)
-		c.ambiguities.failed(ctx, info.FullMethod, err)
 	}
 	took := time.Since(start)
 	countCall(c.Inspector.Sampler, req, took, err)

@@ -8,8 +8,6 @@ type (
 	Moves = movein.Moves
 	// Move is the gate and the watchers of one such tenant.
 	Move = movein.Move
-	// MoveStream has the relayed watchers of one Watch stream.
-	MoveStream = movein.Stream
 	// MoveState is what a cut says about a move.
 	MoveState = movein.State
 	// MoveSwitch is where a tenant's own history takes over from its source's.

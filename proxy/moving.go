@@ -50,8 +50,9 @@ func (g *Guard) known(ctx context.Context) (caller, error) {
 type movingCall struct {
 	// writes is set for a renewal too.
 	writes, renews, serializable bool
-	reserve                      standby.Reserve
-	attempt                      func(context.Context, standby.Session) error
+	// reserve is not called for a renewal, which needs no admission.
+	reserve standby.Reserve
+	attempt func(context.Context, standby.Session) error
 }
 
 // passMove reports false if the call is for this cluster, and then leaves c current.
@@ -103,7 +104,7 @@ func (f forwarder) admitToMove(ctx context.Context, c *caller, call movingCall) 
 
 // confirmMove waits for the sequencer as long as the call would if it were served here, and counts its memory meanwhile.
 func (f forwarder) confirmMove(ctx context.Context, c *caller, call movingCall) error {
-	if call.reserve != nil {
+	if !call.renews {
 		release, err := call.reserve()
 		if err != nil {
 			return err

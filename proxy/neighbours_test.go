@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -149,3 +150,12 @@ func (off) Tenants() *placementpb.TenantSet          { return nil }
 func (off) TenantOf(string) *placementpb.Tenant      { return nil }
 
 func (off) PermissionsOf(string) ([]*placementpb.AuthPermission, bool) { return nil, false }
+
+// newWatchService is NewService with stand-ins for the neighbours that cfg lacks.
+func newWatchService(f *watch.Frontier, cfg watch.Config) *watch.Service {
+	if cfg.EventsComplete == nil {
+		cfg.EventsComplete = func(_, _ []byte, _ int64) int64 { return math.MaxInt64 }
+	}
+	cfg.Floors, cfg.Opened, cfg.Logger = func() gc.Thresholds { return gc.Thresholds{} }, func() {}, zap.NewNop()
+	return watch.NewService(f, cfg)
+}

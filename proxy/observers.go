@@ -55,6 +55,14 @@ func (o *observers) serverOption() grpc.ServerOption {
 	return o.tracer.ServerOption()
 }
 
+// audited makes a unary call, and records it if there is an audit log.
+func (o *observers) audited(ctx context.Context, method string, req any, call grpc.UnaryHandler) (any, error) {
+	if o.audit == nil {
+		return call(ctx, req)
+	}
+	return o.audit.Unary(ctx, method, req, call)
+}
+
 func (o *observers) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		ctx, record := stages.With(ctx, background.Uptime)
@@ -62,10 +70,7 @@ func (o *observers) unary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInte
 			record.KeepIntervals()
 			defer o.tracer.AddStages(ctx, record)
 		}
-		if o.audit == nil {
-			return next(ctx, req, info, handler)
-		}
-		return o.audit.Unary(ctx, info.FullMethod, req, func(ctx context.Context, req any) (any, error) {
+		return o.audited(ctx, info.FullMethod, req, func(ctx context.Context, req any) (any, error) {
 			return next(ctx, req, info, handler)
 		})
 	}

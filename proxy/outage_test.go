@@ -88,7 +88,7 @@ func TestRequestsForALostRangeLeaveAdmission(t *testing.T) {
 			t.Fatalf("%d of %d requests wait for the range", r.Stats().OutageWaits, requests)
 		}
 	}
-	if lanes, held := gate.Stats(); held != 0 || gate.Active() {
+	if lanes, held := gate.Stats(); held != 0 || lanes[admission.Write].InFlight+lanes[admission.BulkWrite].InFlight != 0 {
 		t.Errorf("admission holds %d bytes: %+v", held, lanes)
 	}
 	if err := put(t.Context(), []byte("a")); err != nil {

@@ -81,7 +81,7 @@ func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, pr
 	p := &packedResponse{frame: frame}
 	if r.ReadsPrevious() {
 		err := s.sendHeld(ctx, p, stream, func(share *router.Share) error { return s.encode(r, previous, p, share.HoldEncoded) })
-		return s.spillIfTooLarge(ctx, err, r, r.Encoded(previous, nil), stream)
+		return s.spillIfTooLarge(ctx, err, r, r.Encoded(previous), stream)
 	}
 	if err := s.encode(r, previous, p, func(int64) error { return nil }); err != nil {
 		return err
@@ -136,7 +136,7 @@ func (s *watchServer) encode(r *watch.Response, previous watch.PreviousReader, p
 }
 
 func (s *watchServer) pieces(r *watch.Response, previous watch.PreviousReader, hold func(n int64) error) (events [][]byte, err error) {
-	for b, err := range r.Encoded(previous, nil) {
+	for b, err := range r.Encoded(previous) {
 		if err != nil {
 			return nil, err
 		}
@@ -164,7 +164,7 @@ func (s *watchServer) sendPackedFragments(ctx context.Context, r *watch.Response
 	piece := &packedResponse{frame: more}
 	n, size := 0, len(more)
 	begun := false
-	for b, err := range r.Encoded(previous, nil) {
+	for b, err := range r.Encoded(previous) {
 		if begun && errors.Is(err, mvcc.ErrCompacted) {
 			return mvcc.ErrCompacted
 		}

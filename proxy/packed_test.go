@@ -24,6 +24,8 @@ import (
 // oneRevision is a history of one large revision, 2.
 type oneRevision []mvcc.Event
 
+func (h oneRevision) Scan(s *watch.Scan) error { return h.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
+
 func (h oneRevision) PickEvents(_, _ int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	for _, e := range h {
 		if want, _ := pick(mvcc.EventRow{Key: e.Kv.Key, Revision: e.Revision, Delete: e.Delete}); !want {
@@ -71,7 +73,7 @@ func TestALargeRevisionIsSentAsItIsEncoded(t *testing.T) {
 		whole.Events = append(whole.Events, &mvccpb.Event{Type: mvccpb.Event_DELETE, Kv: e.Kv})
 	}
 	f := watch.NewFrontier()
-	s := watch.NewService(f, watch.Config{History: history})
+	s := newWatchService(f, watch.Config{History: history})
 	s.Loaded(rangepb.Span{}, 2)
 	s.Start()
 	defer s.Stop()
@@ -137,7 +139,7 @@ func TestPreviousValuesOfALargeRevisionAreBounded(t *testing.T) {
 		history = append(history, mvcc.Event{Revision: 3, Sub: uint32(i), Delete: true, Kv: &mvccpb.KeyValue{Key: fmt.Appendf(nil, "k%04d", i), ModRevision: 3}})
 	}
 	f := watch.NewFrontier()
-	s := watch.NewService(f, watch.Config{History: history})
+	s := newWatchService(f, watch.Config{History: history})
 	s.Loaded(rangepb.Span{}, 3)
 	s.Start()
 	defer s.Stop()

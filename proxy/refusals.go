@@ -101,7 +101,7 @@ type refusal struct {
 func (r *refusal) Unwrap() error              { return r.error }
 func (r *refusal) GRPCStatus() *status.Status { return status.Convert(r.error) }
 
-// refusalLog logs one refusal of each kind in a minute. A nil log does nothing.
+// refusalLog logs one refusal of each kind in a minute.
 type refusalLog struct {
 	logger *zap.Logger
 	lines  loglimit.Limiter
@@ -111,10 +111,12 @@ func newRefusalLog(logger *zap.Logger) *refusalLog {
 	return &refusalLog{logger: logger, lines: loglimit.Limiter{Interval: time.Minute}}
 }
 
-// failed logs the error of a call if a limit caused it. req may be nil.
+// failed logs the error of a call if a limit caused it, or if it leaves the outcome unknown. req may be nil.
 func (l *refusalLog) failed(ctx context.Context, method string, req any, err error) {
 	if r, ok := errors.AsType[*refusal](err); ok {
 		l.log(ctx, r, method, req)
+	} else if a, ok := errors.AsType[*ambiguousError](err); ok {
+		l.ambiguous(ctx, method, a.cause)
 	}
 }
 
@@ -127,9 +129,6 @@ func (l *refusalLog) received(ctx context.Context, method string, err error) {
 
 // log writes the line of a refusal, unless there was one of its kind in the last minute.
 func (l *refusalLog) log(ctx context.Context, r *refusal, method string, req any) {
-	if l == nil {
-		return
-	}
 	suppressed, ok := l.lines.AllowCounted(r.limit.reason, time.Now())
 	if !ok {
 		return
@@ -138,11 +137,13 @@ func (l *refusalLog) log(ctx context.Context, r *refusal, method string, req any
 		zap.String("reason", r.limit.reason), zap.String("setting", r.limit.setting), zap.String("method", method),
 		zap.String("remote", audit.KeyText([]byte(clientAddress(ctx)))), zap.String("error", r.GRPCStatus().Message()), zap.Int("suppressed", suppressed),
 	}
-	if r, ok := req.(interface{ GetKey() []byte }); ok {
-		fields = append(fields, zap.String("key", audit.KeyText(r.GetKey())))
-	}
-	if r, ok := req.(*pb.RangeRequest); ok {
-		fields = append(fields, zap.Int64("limit", r.Limit))
+	switch r := req.(type) {
+	case *pb.RangeRequest:
+		fields = append(fields, zap.String("key", audit.KeyText(r.Key)), zap.Int64("limit", r.Limit))
+	case *pb.PutRequest:
+		fields = append(fields, zap.String("key", audit.KeyText(r.Key)))
+	case *pb.DeleteRangeRequest:
+		fields = append(fields, zap.String("key", audit.KeyText(r.Key)))
 	}
 	l.logger.Warn("refused a request", fields...)
 }

@@ -29,7 +29,7 @@ func TestTransientErrorsLetWatchesResume(t *testing.T) {
 	} {
 		_, addr := startServer(t, newBackend(t, router.Config{}), func(c *Config) {
 			c.Watch = newWatchServer(WatchConfig{
-				Service: watch.NewService(watch.NewFrontier(), watch.Config{}),
+				Service: newWatchService(watch.NewFrontier(), watch.Config{}),
 				Current: func(context.Context, uint64) (int64, int64, error) { return 0, 0, fmt.Errorf("current: %w", cause) },
 			})
 		})

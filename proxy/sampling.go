@@ -287,7 +287,7 @@ func (s sampling) packed(events []byte) {
 			return
 		}
 		events = events[tag+n:]
-		if ticket, ok := s.sampler.Draw(traffic.Watch, len(encoded)); ok {
+		if ticket, ok := s.sampler.DrawCost(traffic.Watch, traffic.Cost{Bytes: len(encoded)}); ok {
 			const eventKv, kvKey = 2, 1
 			s.record(ticket, fields.Find(fields.Find(encoded, eventKv), kvKey), false)
 		}

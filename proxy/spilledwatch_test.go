@@ -21,7 +21,7 @@ import (
 )
 
 func newEmptyWatchServer(responses *router.Responses) *watchServer {
-	service := watch.NewService(watch.NewFrontier(), watch.Config{Limits: watch.Limits{StreamBytes: 1 << 30, BufferBytes: 1 << 30}})
+	service := newWatchService(watch.NewFrontier(), watch.Config{Limits: watch.Limits{StreamBytes: 1 << 30, BufferBytes: 1 << 30}})
 	service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 	service.Step()
 	return newWatchServer(WatchConfig{

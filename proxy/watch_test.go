@@ -51,7 +51,7 @@ func (c *watchCall) Send(r *pb.WatchResponse) error {
 // fixed body, is still sent its events, as by etcd.
 func TestWatchGoesOnWhenTheClientHasNothingMoreToAsk(t *testing.T) {
 	f := watch.NewFrontier()
-	s := watch.NewService(f, watch.Config{})
+	s := newWatchService(f, watch.Config{})
 	s.Start()
 	defer s.Stop()
 	s.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})

@@ -25,7 +25,7 @@ func TestBurstsOfEventsTakeTurns(t *testing.T) {
 		wait     time.Duration
 	}{{"a", burstEvents - 1, 0}, {"a", 2*burstEvents + 1, 250 * time.Millisecond}, {"root", burstEvents, 0}} {
 		bubble.Test(t, func(t *testing.T) {
-			service := watch.NewService(watch.NewFrontier(), watch.Config{})
+			service := newWatchService(watch.NewFrontier(), watch.Config{})
 			service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 			service.Step()
 			key, client := []byte("/a/k"), service.Open()

@@ -50,6 +50,8 @@ func (l eventList) newest() int64 {
 	return l[len(l)-1].Revision
 }
 
+func (l eventList) Scan(s *watch.Scan) error { return l.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
+
 func (l eventList) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	for _, e := range l {
 		if e.Revision <= after || e.Revision > upTo {
@@ -88,7 +90,7 @@ func (c watchCase) run(t *testing.T, open watchOpener) []*pb.WatchResponse {
 	if c.live {
 		current = 1
 	}
-	service := watch.NewService(watch.NewFrontier(), watch.Config{History: c.events})
+	service := newWatchService(watch.NewFrontier(), watch.Config{History: c.events})
 	service.Loaded(rangepb.Span{}, current)
 	service.Start()
 	t.Cleanup(service.Stop)

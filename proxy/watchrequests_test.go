@@ -34,7 +34,7 @@ func openLimitedStream(t *testing.T, requests int, limits watch.Limits) *queried
 		watchCall: &watchCall{ctx: t.Context(), requests: make(chan *pb.WatchRequest, requests), responses: make(chan *pb.WatchResponse, requests)},
 		answers:   make(chan int64),
 	}
-	service := watch.NewService(watch.NewFrontier(), watch.Config{Limits: limits})
+	service := newWatchService(watch.NewFrontier(), watch.Config{Limits: limits})
 	service.Start()
 	t.Cleanup(service.Stop)
 	service.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})

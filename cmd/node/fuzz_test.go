@@ -8,7 +8,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
 	"time"
+
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -20,7 +23,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proxy/auth"
 )
 
 // bytesCodec sends bytes as they are.
@@ -47,7 +49,7 @@ type fuzzNode struct {
 
 func startFuzzNode(f *testing.F) *fuzzNode {
 	cfg := Config{FS: vfs.NewMem()}
-	cfg.DataDir, cfg.BcryptCost = "data", auth.MinCost
+	cfg.DataDir, cfg.BcryptCost = "data", bcrypt.MinCost
 	cfg.ListenClientURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	cfg.EnsureDefaults()
 	started, err := Start(f.Context(), cfg)

@@ -24,6 +24,7 @@ func monitorConfig(f *Frontend) availability.MonitorConfig {
 		NodeID: f.NodeID, ElectionTimeout: f.cfg.electionTimeout(), Logger: f.log,
 		Sequencer: func() (uint64, bool) { return f.Meta.Leader(), hearsSequencer(f) },
 		HasPeers:  func() bool { return true },
+		Excuse:    func([]uint64) {},
 		// Only the meta voters survey a large cluster at the full rate.
 		Restraint: func() int {
 			if _, votes := f.Meta.ReplicaOf(f.NodeID); votes {

@@ -103,7 +103,7 @@ func newProcess(cfg Config) (_ *process, err error) {
 	n.metrics.Registry().MustRegister(&n.expiry)
 	// Its keys first: what is asked for and cannot be had is found before the data is
 	// touched.
-	if n.tokens, err = auth.NewTokensWithClocks(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, tokenClocksOf(n), n.log); err != nil {
+	if n.tokens, err = auth.NewTokens(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, tokenClocksOf(n), n.log); err != nil {
 		return nil, fmt.Errorf("--auth-token=%s: %w", cfg.AuthToken, err)
 	}
 	if n.passwords, err = auth.NewPasswords(cfg.BcryptCost); err != nil {

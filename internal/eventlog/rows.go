@@ -13,7 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
-// rowFormat is that of the row with the events of one kind. Earlier releases never look at these rows.
+// rowFormat is that of the row with the events of one kind.
 const rowFormat = 1
 
 // saveInterval is the least time between two writes, so a wave of events costs few fsyncs.

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -27,13 +28,15 @@ func (s *checkService) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb
 	if err != nil {
 		return err
 	}
-	err = s.Cluster.Checker().Run(ctx, spans, func(result *adminpb.RangeCheck, remaining int) error {
+	report := func(result *adminpb.RangeCheck, remaining int) error {
 		resp := &adminpb.CheckRangesResponse{Result: result, RemainingRanges: uint64(remaining)}
 		if result == nil {
 			resp.Nodes = nodeNames(s.Members.List())
 		}
 		return stream.Send(resp)
-	})
+	}
+	err = context.Canceled // unless the task runs
+	background.Run(ctx, func(t *background.Task) { err = s.Cluster.Checker().Check(t, spans, report) })
 	switch {
 	case err == nil:
 		return nil

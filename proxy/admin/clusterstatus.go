@@ -261,15 +261,6 @@ type replication struct {
 	report availability.Report
 }
 
-// availability returns the part of the view from which outages are diagnosed.
-func (v *clusterView) availability() availability.Survey {
-	s := availability.Survey{Members: v.nodes, MetaVoters: v.metaVoters, Ranges: v.ranges, Loads: v.loads, Serving: v.quorum}
-	for _, store := range v.planner.GetStores() {
-		s.Corrupt = append(s.Corrupt, store.Corrupt...)
-	}
-	return s
-}
-
 // replication counts the voters that answer and are neither corrupt nor behind. If the setting
 // replicas is unknown, each range's own voters are its target.
 func (v *clusterView) replication() replication {
@@ -280,7 +271,7 @@ func (v *clusterView) replication() replication {
 			voting = append(voting, n.NodeId)
 		}
 	}
-	survey := v.availability()
+	survey := availability.Survey{Members: v.nodes, MetaVoters: v.metaVoters, Ranges: v.ranges, Loads: v.loads, Serving: v.quorum}
 	r := replication{target: min(int(settings.GetReplicas()), len(voting)), rangeMargin: len(voting), lostOn: map[uint64]uint64{}, report: survey.Diagnose()}
 	r.tolerance = toleranceOf(v.nodes, settings)
 	var fenced []uint64

@@ -46,6 +46,9 @@ func TestClusterStatusCountsFailuresAndNamesProblems(t *testing.T) {
 		return func(v *clusterView) {
 			for _, node := range nodes {
 				v.loads[node] = &placementpb.NodeLoad{CatchingUp: true, LaggingRanges: ranges}
+				for _, id := range ranges {
+					v.loads[node].StalledReplicas = append(v.loads[node].StalledReplicas, &placementpb.StalledReplica{RangeId: id})
+				}
 			}
 		}
 	}
@@ -67,6 +70,7 @@ func TestClusterStatusCountsFailuresAndNamesProblems(t *testing.T) {
 			"degraded survives=0 ranges-under-replicated[1]"},
 		"a corrupt replica": {three(), func(v *clusterView) {
 			v.planner.Stores[3].Corrupt = []*placementpb.ReplicaRef{{RangeId: 2, ReplicaId: 4}}
+			v.loads[4].CorruptReplicas = v.planner.Stores[3].Corrupt
 		},
 			"degraded survives=0 replicas-corrupt[2] ranges-under-replicated[2]"},
 		"no free byte":   {three(), func(v *clusterView) { v.loads[1].DiskFreeKnown = true }, "degraded survives=1 disk-low"},

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
@@ -63,8 +62,6 @@ const (
 type Controller struct {
 	cfg     Config
 	hasRoom func(bytes int64, urgent bool) bool
-	// active counts the admitted requests that have not ended.
-	active atomic.Int64
 
 	mu     sync.Mutex
 	lanes  [laneCount]lane
@@ -210,7 +207,6 @@ func (c *Controller) start(l *lane, t *Ticket, now time.Duration) {
 	l.cost += t.cost
 	l.unanswered.add(t, 1)
 	l.stats.Admitted++
-	c.active.Add(1)
 	if t.pace == oneAtATime {
 		l.heavy[t.Client.Principal] = t
 		c.endRestAfter(stuckAfter, t)
@@ -272,7 +268,6 @@ func (c *Controller) end(t *Ticket, now time.Duration) {
 		l.queue.remove(t)
 	default:
 		l.stepAside(t)
-		c.active.Add(-1)
 		if l.heavy[t.Client.Principal] == t {
 			c.endRestAfter(min(restFactor*(now-t.since), stuckAfter), t)
 		}
@@ -322,12 +317,6 @@ func (c *Controller) tick() {
 func (c *Controller) Yield(worked time.Duration) time.Duration {
 	return c.cfg.Background.ChargeDeferrable(worked)
 }
-
-// Repairing records that the node is restoring a range's redundancy. A repair does not yield.
-func (c *Controller) Repairing() { c.cfg.Background.Repairing() }
-
-// Active reports whether any admitted request is under way.
-func (c *Controller) Active() bool { return c.active.Load() > 0 }
 
 // LaneStats are the figures of one lane.
 type LaneStats struct {

@@ -310,7 +310,7 @@ func TestRandomUseLeavesNothingBehind(t *testing.T) {
 		l := &c.lanes[BulkWrite]
 		stats, held := c.Stats()
 		busy := slices.ContainsFunc(stats[:], func(s LaneStats) bool { return s.InFlight != 0 || s.Waiting != 0 })
-		if busy || l.unanswered.hostCost != 0 || l.unanswered.requests != 0 || len(l.heavy) > 0 || held != 0 || c.Active() || m.timers.Len() > 0 || c.memory.lanes[BulkWrite].connections.Total() != 0 {
+		if busy || l.unanswered.hostCost != 0 || l.unanswered.requests != 0 || len(l.heavy) > 0 || held != 0 || m.timers.Len() > 0 || c.memory.lanes[BulkWrite].connections.Total() != 0 {
 			t.Fatalf("seed %d: %+v, %d bytes, %d timers", seed, stats, held, m.timers.Len())
 		}
 	}
@@ -390,7 +390,7 @@ func TestBackgroundWorkYieldsButNeverStops(t *testing.T) {
 	want("while nobody waits", 0)
 	second := submit(t, c, put("a", 1, 1<<20))
 	want("while a client waits", 3)
-	c.Repairing()
+	c.cfg.Background.Repairing()
 	want("during a repair too", 7)
 	first.Done(true)
 	second.Done(true)

@@ -107,9 +107,6 @@ func (s *Scanner) Pause() {
 	}
 }
 
-// Principal returns who reads.
-func (s *Scanner) Principal() string { return s.first.Client.Principal }
-
 // Fetch returns the function that runs a read from another node when its turn has come. That function
 // may be called in another goroutine, and read returns how many bytes have arrived. Its error is the
 // context's.

@@ -11,11 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/logfile"
 )
 
-// File is Destination without warnings.
-func File(rotating *lumberjack.Logger) func() (io.WriteCloser, error) {
-	return Destination(rotating, zap.NewNop())
-}
-
 // Destination returns a Config.Open that appends to the file or stream that a rotating writer names.
 func Destination(rotating *lumberjack.Logger, logger *zap.Logger) func() (io.WriteCloser, error) {
 	path, first := rotating.Filename, true

@@ -157,7 +157,7 @@ func TestStartAndStopDoNotWaitForTheDisk(t *testing.T) {
 
 func TestABadPathIsAnError(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := openJournal(File(&lumberjack.Logger{Filename: dir}), "1", zap.NewNop()); err == nil || !strings.Contains(err.Error(), dir) {
+	if _, err := openJournal(Destination(&lumberjack.Logger{Filename: dir}, zap.NewNop()), "1", zap.NewNop()); err == nil || !strings.Contains(err.Error(), dir) {
 		t.Errorf("a directory as the log: %v", err)
 	}
 }
@@ -169,7 +169,7 @@ func TestRotationAndRestartsKeepLinesWhole(t *testing.T) {
 	if err := os.WriteFile(path, []byte(torn), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	j := mustOpen(t, File(&lumberjack.Logger{Filename: path, MaxSize: 1}), zap.NewNop())
+	j := mustOpen(t, Destination(&lumberjack.Logger{Filename: path, MaxSize: 1}, zap.NewNop()), zap.NewNop())
 	addNumbered(j, 1, 50)
 	j.close()
 	select {
@@ -197,7 +197,7 @@ func TestRotationAndRestartsKeepLinesWhole(t *testing.T) {
 
 func TestDeletedOrRenamedFileIsCreatedAgain(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "audit.log")
-	file, err := File(&lumberjack.Logger{Filename: path})()
+	file, err := Destination(&lumberjack.Logger{Filename: path}, zap.NewNop())()
 	if err != nil {
 		t.Fatal(err)
 	}

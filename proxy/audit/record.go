@@ -163,9 +163,17 @@ func revisionOf(resp any) int64 {
 		return int64(p)
 	case interface{ GetHeader() *pb.ResponseHeader }:
 		return p.GetHeader().GetRevision()
-	case interface{ GetHeader() *lockpb.Header }:
+	case *lockpb.LockResponse:
 		return p.GetHeader().GetRevision()
-	case interface{ GetHeader() *electionpb.Header }:
+	case *lockpb.UnlockResponse:
+		return p.GetHeader().GetRevision()
+	case *electionpb.CampaignResponse:
+		return p.GetHeader().GetRevision()
+	case *electionpb.ProclaimResponse:
+		return p.GetHeader().GetRevision()
+	case *electionpb.ResignResponse:
+		return p.GetHeader().GetRevision()
+	case *electionpb.LeaderResponse:
 		return p.GetHeader().GetRevision()
 	case *pb.RangeStreamResponse:
 		return p.GetRangeResponse().GetHeader().GetRevision()

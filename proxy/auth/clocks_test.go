@@ -4,13 +4,38 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+
 	"github.com/hawser-kv/hawser/tests/support/wallclock"
 )
+
+// wallClocks has no steady time, and takes a clock's readings for the date.
+func wallClocks(now func() time.Time) Clocks {
+	return Clocks{Now: now, Steady: func(time.Time) (int64, time.Duration) { return 0, 0 }, Date: func(t time.Time) time.Time { return t }}
+}
+
+func noPasswords(string) ([]byte, uint64) { return nil, 0 }
+
+// simpleAt returns tokens that live for a minute on a clock.
+func simpleAt(now func() time.Time) *simple {
+	s := newSimple(time.Minute, wallClocks(now))
+	s.Share(noPasswords)
+	return s
+}
+
+// jwtAt is newJWT for users without passwords.
+func jwtAt(options map[string]string, now func() time.Time, log *zap.Logger) (*jwtTokens, error) {
+	tokens, err := newJWT(options, now, log)
+	if err == nil {
+		tokens.Share(noPasswords)
+	}
+	return tokens, err
+}
 
 func TestSettingTheClockNeitherEndsNorProlongsASimpleToken(t *testing.T) {
 	for _, step := range []time.Duration{-time.Hour, time.Hour} {
 		c := &clock{wallclock.At(newClock().now, 0)}
-		s := newSimple(time.Minute, c.time)
+		s := simpleAt(c.time)
 		token, err := s.Assign("u", 7)
 		if err != nil {
 			t.Fatal(err)
@@ -32,8 +57,8 @@ func TestSimpleTokensAcrossSteadyTimes(t *testing.T) {
 	// at returns a server whose steady time began when a clock showed origin.
 	at := func(origin, elapsed, date time.Duration) *simple {
 		n := nodeWith(hash, "secret")
-		n.steady = func(time.Time) (int64, time.Duration) { return int64(origin), elapsed }
-		n.date = func(now time.Time) time.Time { return now.Add(date) }
+		n.clocks.Steady = func(time.Time) (int64, time.Duration) { return int64(origin), elapsed }
+		n.clocks.Date = func(now time.Time) time.Time { return now.Add(date) }
 		return n
 	}
 	for name, c := range map[string]struct {

@@ -47,8 +47,7 @@ type jwtTokens struct {
 	ttl          time.Duration
 	now          func() time.Time
 	parser       *jwt.Parser
-	// users may be nil.
-	users Users
+	users        Users
 
 	// known are tokens that were verified: a signature costs more than a request.
 	known struct {
@@ -64,7 +63,7 @@ type jwtClaims struct {
 	Identity
 	// expires is zero if it never does.
 	expires time.Time
-	// login is empty in the tokens of etcd and of releases up to 0.5.0.
+	// login is empty in the tokens of etcd.
 	login string
 }
 
@@ -194,9 +193,6 @@ const (
 
 // loginOf returns a digest of a user's password hash. Without the hash's salt, it cannot confirm a guess.
 func (t *jwtTokens) loginOf(user string) string {
-	if t.users == nil {
-		return ""
-	}
 	hash, _ := t.users(user)
 	sum := sha256.Sum256(hash)
 	return base64.RawURLEncoding.EncodeToString(sum[:12])

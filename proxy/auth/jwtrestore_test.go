@@ -15,7 +15,7 @@ func TestJWTEndsWithItsPasswordAfterARestore(t *testing.T) {
 	if err := os.WriteFile(key, []byte("a secret that is long enough for HS256"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	tokens, err := newJWT(map[string]string{optSignMethod: "HS256", optPrivateKey: key}, time.Now, zap.NewNop())
+	tokens, err := jwtAt(map[string]string{optSignMethod: "HS256", optPrivateKey: key}, time.Now, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,14 +11,6 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// Bounds of --bcrypt-cost, and etcd's default: a hash doubles its time with each step,
-// and takes some 50 ms at 10.
-const (
-	MinCost     = bcrypt.MinCost
-	MaxCost     = bcrypt.MaxCost
-	DefaultCost = bcrypt.DefaultCost
-)
-
 // Passwords hashes and compares passwords. Hashing is meant to be slow, and it is done
 // here alone: on a quarter of the cores, one at least, whoever asks and however often,
 // and by turns for the users that it is for. So others lose no more than these cores to
@@ -49,7 +41,7 @@ const (
 	maxWaitingForUser = 1000
 )
 
-// NewPasswords returns a hasher with bcrypt's cost, from MinCost to MaxCost.
+// NewPasswords returns a hasher with bcrypt's cost. Each step doubles the time of a hash, which is some 50 ms at 10.
 func NewPasswords(cost int) (*Passwords, error) {
 	if cost < bcrypt.MinCost {
 		cost = bcrypt.DefaultCost // as bcrypt does

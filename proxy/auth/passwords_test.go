@@ -8,13 +8,16 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
 	"testing/synctest"
+
+	"golang.org/x/crypto/bcrypt"
 
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
 func TestPasswordsAreHashedAndCompared(t *testing.T) {
-	p, err := NewPasswords(MinCost)
+	p, err := NewPasswords(bcrypt.MinCost)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,8 +53,8 @@ func TestPasswordsAreHashedAndCompared(t *testing.T) {
 	if s := p.Stats(); s.Checked != 10 || s.Wrong != 7 || s.Refused != 0 || s.Waiting != 0 {
 		t.Errorf("%+v", s)
 	}
-	for _, cost := range []int{3 - 100, MaxCost + 1} {
-		if _, err := NewPasswords(cost); cost > MaxCost && err == nil {
+	for _, cost := range []int{3 - 100, bcrypt.MaxCost + 1} {
+		if _, err := NewPasswords(cost); cost > bcrypt.MaxCost && err == nil {
 			t.Errorf("cost %d was taken", cost)
 		}
 	}
@@ -105,7 +108,7 @@ func TestPasswordsTakeAQuarterOfTheCores(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
 	for cores, slots := range map[int]int{1: 1, 2: 1, 4: 1, 8: 2} {
 		runtime.GOMAXPROCS(cores)
-		p, err := NewPasswords(MinCost)
+		p, err := NewPasswords(bcrypt.MinCost)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,14 +4,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/crypto/bcrypt"
 )
 
 func hashOf(t *testing.T, password string) []byte {
 	t.Helper()
-	hash, err := bcrypt.GenerateFromPassword([]byte(password), MinCost)
+	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,7 +18,7 @@ func hashOf(t *testing.T, password string) []byte {
 }
 
 func nodeWith(hash []byte, secret string) *simple {
-	s := newSimple(time.Minute, newClock().time)
+	s := simpleAt(newClock().time)
 	s.Share(func(string) ([]byte, uint64) { return hash, 5 })
 	s.UseSecret([]byte(secret))
 	return s
@@ -84,7 +83,7 @@ func TestHashThatMatchesNoPasswordSignsNothing(t *testing.T) {
 	for _, hash := range []string{"!", "*", "x", "locked", "!" + string(hashOf(t, "pw")),
 		"$2a$10$" + strings.Repeat("!", 53), "$2a$10$" + strings.Repeat("x", 53), "$2a$99$" + strings.Repeat(".", 53)} {
 		s := nodeWith([]byte(hash), "")
-		text := newClaim(claim{s.stamp(s.now()), 5, "u"})
+		text := newClaim(claim{s.stamp(s.clocks.Now()), 5, "u"})
 		if accepts(s, sign([]byte(hash), text)+"."+text) {
 			t.Errorf("the hash %q signs a token", hash)
 		}

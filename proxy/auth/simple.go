@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -24,12 +25,8 @@ import (
 // cluster's secret and the hash of the user's password, within the TTL: clients send each
 // request to another node.
 type simple struct {
-	ttl time.Duration
-	now func() time.Time
-	// steady and date are those of Clocks.
-	steady func(time.Time) (int64, time.Duration)
-	date   func(time.Time) time.Time
-	// users is nil if there are no other nodes' tokens.
+	ttl    time.Duration
+	clocks Clocks
 	users  Users
 	ended  ended
 	secret atomic.Pointer[secret]
@@ -85,8 +82,8 @@ func (t *simpleToken) idle(now time.Time) time.Duration {
 	return now.Sub(t.kept) - time.Duration(t.used.Load())
 }
 
-func newSimple(ttl time.Duration, now func() time.Time) *simple {
-	s := &simple{ttl: ttl, now: now, ended: ended{users: map[string]uint64{}}}
+func newSimple(ttl time.Duration, clocks Clocks) *simple {
+	s := &simple{ttl: ttl, clocks: clocks, ended: ended{users: map[string]uint64{}}}
 	s.secret.Store(&secret{})
 	for i := range s.shards {
 		s.shards[i].tokens = map[string]*simpleToken{}
@@ -100,7 +97,6 @@ const (
 )
 
 // claim is what a token says beside its signature. Its text is RANDOM_ORIGIN_ELAPSED.DATE.REVISION.USER.
-// Releases up to 0.6.0 omit the steady time, and read it as part of RANDOM.
 type claim struct {
 	issued   clusterclock.Stamp
 	revision uint64
@@ -121,12 +117,9 @@ func parseClaim(text string) (c claim, ok bool) {
 	revision, err2 := strconv.ParseUint(parts[2], 10, 64)
 	user, err3 := base64.RawURLEncoding.DecodeString(parts[3])
 	stamp := clusterclock.Stamp{Date: time.Unix(issued, 0)}
-	if _, steady, found := strings.Cut(parts[0], "_"); found {
-		if _, err := fmt.Sscanf(steady, "%d_%d", &stamp.Origin, &stamp.Elapsed); err != nil {
-			return c, false
-		}
-	}
-	return claim{stamp, revision, string(user)}, err1 == nil && err2 == nil && err3 == nil
+	_, steady, _ := strings.Cut(parts[0], "_")
+	_, err4 := fmt.Sscanf(steady, "%d_%d", &stamp.Origin, &stamp.Elapsed)
+	return claim{stamp, revision, string(user)}, errors.Join(err1, err2, err3, err4) == nil
 }
 
 // sign returns letters that only who has the key can know.
@@ -152,20 +145,14 @@ func (s *simple) Share(users Users) { s.users = users }
 
 // key returns what the tokens of a user are signed with, nil if there is nothing.
 func (s *simple) key(user string, secret *secret) []byte {
-	if s.users == nil {
-		return nil
-	}
 	hash, _ := s.users(user)
 	return secret.signingKey(hash)
 }
 
 // stamp converts a reading of the server's own clock to the cluster's times.
 func (s *simple) stamp(now time.Time) clusterclock.Stamp {
-	stamp := clusterclock.Stamp{Date: clusterclock.Convert(s.date, now)}
-	if s.steady != nil {
-		stamp.Origin, stamp.Elapsed = s.steady(now)
-	}
-	return stamp
+	origin, elapsed := s.clocks.Steady(now)
+	return clusterclock.Stamp{Date: s.clocks.Date(now), Origin: origin, Elapsed: elapsed}
 }
 
 // Assign makes a token: a signature, a dot, and a claim.
@@ -175,7 +162,7 @@ func (s *simple) Assign(user string, revision uint64) (string, error) {
 	if len(key) == 0 {
 		key = []byte(rand.Text()) // good on this node alone
 	}
-	now := s.now()
+	now := s.clocks.Now()
 	claim := newClaim(claim{s.stamp(now), revision, user})
 	token := sign(key, claim) + "." + claim
 	s.keep(token, &simpleToken{user: user, secret: secret, issuedHere: true}, now)
@@ -215,7 +202,7 @@ func (s *simple) recognize(token string) (user string, ok bool) {
 	if !ok {
 		return "", false
 	}
-	now := s.now()
+	now := s.clocks.Now()
 	secret := s.secret.Load()
 	key := s.key(c.user, secret)
 	if len(key) == 0 || !c.issued.Within(s.ttl, s.stamp(now)) || s.ended.has(c) || !hmac.Equal([]byte(sign(key, text)), []byte(signature)) {
@@ -252,7 +239,7 @@ func (s *simple) identify(token string, revision uint64, onStream bool) (Identit
 		}
 		return Identity{User: user, Revision: revision}, true
 	}
-	now := s.now()
+	now := s.clocks.Now()
 	if s.over(t, now) || !onStream && s.retired(t) {
 		return Identity{}, false
 	}
@@ -265,10 +252,8 @@ func (s *simple) identify(token string, revision uint64, onStream bool) (Identit
 
 // End voids tokens.
 func (s *simple) End(user string, all bool) {
-	if s.users != nil {
-		_, revision := s.users(user)
-		s.ended.add(user, all, revision)
-	}
+	_, revision := s.users(user)
+	s.ended.add(user, all, revision)
 	for i := range s.shards {
 		shard := &s.shards[i]
 		shard.Lock()

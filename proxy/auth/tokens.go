@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 )
 
 // Identity is who a token says its owner is.
@@ -91,7 +89,7 @@ func ParseSpec(text string) (Spec, error) {
 
 // Clocks are the times by which tokens expire.
 type Clocks struct {
-	// Now is the server's own clock. Only its monotonic reading counts, unless a conversion is nil.
+	// Now is the server's own clock. Only its monotonic reading counts.
 	Now func() time.Time
 	// Steady converts its times to the time since an origin that all servers share, or to zeros.
 	// Simple tokens of the same origin expire by it.
@@ -100,23 +98,15 @@ type Clocks struct {
 	Date func(time.Time) time.Time
 }
 
-// NewTokens is NewTokensWithClocks on the wall clock.
-func NewTokens(spec string, ttl time.Duration, log *zap.Logger) (Tokens, error) {
-	return NewTokensWithClocks(spec, ttl, Clocks{Now: time.Now}, log)
-}
-
-// NewTokensWithClocks returns what --auth-token and --auth-token-ttl ask for. It reads the files
+// NewTokens returns what --auth-token and --auth-token-ttl ask for. It reads the files
 // of keys, and no clock yet.
-func NewTokensWithClocks(spec string, ttl time.Duration, clocks Clocks, log *zap.Logger) (Tokens, error) {
+func NewTokens(spec string, ttl time.Duration, clocks Clocks, log *zap.Logger) (Tokens, error) {
 	s, err := ParseSpec(spec)
 	if err != nil {
 		return nil, err
 	}
 	if s.Kind == kindJWT {
-		return newJWT(s.Options, func() time.Time { return clusterclock.Convert(clocks.Date, clocks.Now()) }, log)
+		return newJWT(s.Options, func() time.Time { return clocks.Date(clocks.Now()) }, log)
 	}
-	tokens := newSimple(ttl, clocks.Now)
-	tokens.steady = clocks.Steady
-	tokens.date = clocks.Date
-	return tokens, nil
+	return newSimple(ttl, clocks), nil
 }

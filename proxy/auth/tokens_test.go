@@ -33,7 +33,7 @@ func newClock() *clock { return &clock{time.Unix(1_700_000_000, 0)} }
 
 func TestSimpleTokensLiveWhileTheyAreUsed(t *testing.T) {
 	c := newClock()
-	s := newSimple(time.Minute, c.time)
+	s := simpleAt(c.time)
 	token, err := s.Assign("u", 7)
 	if err != nil || !regexp.MustCompile(`^[a-zA-Z]{24}(\.[a-zA-Z0-9_-]+){4}$`).MatchString(token) {
 		t.Fatalf("%q, %v", token, err)
@@ -60,7 +60,7 @@ func TestSimpleTokensLiveWhileTheyAreUsed(t *testing.T) {
 }
 
 func TestSimpleTokensEnd(t *testing.T) {
-	s := newSimple(time.Minute, newClock().time)
+	s := simpleAt(newClock().time)
 	give := func(user string) string {
 		token, err := s.Assign(user, 1)
 		if err != nil {
@@ -142,7 +142,7 @@ func TestPEMIsTextAndASharedSecretIsNot(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, method := range []string{"EdDSA", "HS256"} {
-		j, err := newJWT(map[string]string{optSignMethod: method, optPrivateKey: path}, newClock().time, zap.NewNop())
+		j, err := jwtAt(map[string]string{optSignMethod: method, optPrivateKey: path}, newClock().time, zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		} else if method == "HS256" && string(j.sign.([]byte)) != string(marked) {
@@ -174,7 +174,7 @@ func TestJWTOfEveryMethod(t *testing.T) {
 			make := func(options map[string]string) *jwtTokens {
 				t.Helper()
 				options[optSignMethod] = method
-				j, err := newJWT(options, c.time, zap.NewNop())
+				j, err := jwtAt(options, c.time, zap.NewNop())
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -219,7 +219,7 @@ func TestJWTOfEveryMethod(t *testing.T) {
 // taken for a shared secret.
 func TestJWTOfAnotherMethodIsRefused(t *testing.T) {
 	public, private := keyFiles(t, generate(t, "RS256"))
-	j, err := newJWT(map[string]string{optSignMethod: "RS256", optPublicKey: public, optPrivateKey: private}, time.Now, zap.NewNop())
+	j, err := jwtAt(map[string]string{optSignMethod: "RS256", optPublicKey: public, optPrivateKey: private}, time.Now, zap.NewNop())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -270,12 +270,12 @@ func TestTokensThatCannotBeMade(t *testing.T) {
 		"jwt,sign-method=RS256,pub-key=" + ec, "jwt,sign-method=HS256,pub-key=" + public, "jwt,sign-method=EdDSA,pub-key=" + public,
 		"jwt,sign-method=RS256,priv-key=" + private + ",ttl=soon", "jwt,sign-method=RS256,priv-key=" + private + ",sign-method=RS256", "jwt,x",
 	} {
-		if _, err := NewTokens(spec, time.Minute, zap.NewNop()); err == nil {
+		if _, err := NewTokens(spec, time.Minute, wallClocks(time.Now), zap.NewNop()); err == nil {
 			t.Errorf("%q was taken", spec)
 		}
 	}
 	for _, spec := range []string{"simple", "jwt,sign-method=RS256,priv-key=" + private, "jwt,sign-method=PS512,pub-key=" + public, "jwt,sign-method=RS256,what=ever,priv-key=" + private} {
-		if _, err := NewTokens(spec, time.Minute, zap.NewNop()); err != nil {
+		if _, err := NewTokens(spec, time.Minute, wallClocks(time.Now), zap.NewNop()); err != nil {
 			t.Errorf("%q: %v", spec, err)
 		}
 	}
@@ -286,7 +286,7 @@ func TestSimpleTokensAreKnownOnAllNodes(t *testing.T) {
 	hashes, revision := map[string][]byte{"u": hashOf(t, "u"), "v": hashOf(t, "v")}, uint64(5)
 	c := newClock()
 	node := func() *simple {
-		s := newSimple(time.Minute, c.time)
+		s := simpleAt(c.time)
 		s.Share(func(user string) ([]byte, uint64) { return hashes[user], revision })
 		return s
 	}
@@ -356,11 +356,11 @@ func FuzzIdentify(f *testing.F) {
 	if err := os.WriteFile(secret, []byte("secret"), 0o600); err != nil {
 		f.Fatal(err)
 	}
-	j, err := newJWT(map[string]string{optSignMethod: "HS256", optPrivateKey: secret}, time.Now, zap.NewNop())
+	j, err := jwtAt(map[string]string{optSignMethod: "HS256", optPrivateKey: secret}, time.Now, zap.NewNop())
 	if err != nil {
 		f.Fatal(err)
 	}
-	s := newSimple(time.Minute, time.Now)
+	s := simpleAt(time.Now)
 	mine, err := s.Assign("u", 1)
 	if err != nil {
 		f.Fatal(err)
@@ -393,7 +393,7 @@ func FuzzClaims(f *testing.F) {
 	if err := os.WriteFile(secret, []byte("secret"), 0o600); err != nil {
 		f.Fatal(err)
 	}
-	j, err := newJWT(map[string]string{optSignMethod: "HS256", optPrivateKey: secret}, func() time.Time { return now }, zap.NewNop())
+	j, err := jwtAt(map[string]string{optSignMethod: "HS256", optPrivateKey: secret}, func() time.Time { return now }, zap.NewNop())
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -439,14 +439,14 @@ func FuzzClaims(f *testing.F) {
 func BenchmarkIdentify(b *testing.B) {
 	for _, kind := range []string{"simple", "jwt"} {
 		b.Run(kind, func(b *testing.B) {
-			var tokens Tokens = newSimple(time.Minute, time.Now)
+			var tokens Tokens = simpleAt(time.Now)
 			if kind == "jwt" {
 				secret := filepath.Join(b.TempDir(), "secret")
 				if err := os.WriteFile(secret, []byte("secret"), 0o600); err != nil {
 					b.Fatal(err)
 				}
 				var err error
-				if tokens, err = newJWT(map[string]string{optSignMethod: "HS256", optPrivateKey: secret}, time.Now, zap.NewNop()); err != nil {
+				if tokens, err = jwtAt(map[string]string{optSignMethod: "HS256", optPrivateKey: secret}, time.Now, zap.NewNop()); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -35,14 +35,14 @@ type Nodes interface {
 	MarkCorrupt(t *background.Task, nodeID uint64, r *placementpb.MarkCorruptRequest) error
 	// RaiseAlarm raises the CORRUPT alarm without blaming a member.
 	RaiseAlarm(t *background.Task) error
+	// floors returns revisions that no GC threshold is above, apart from the compacted revision.
+	floors() gc.Thresholds
 }
 
 // Checker checks one range at a time, which is all the pacing that it needs: the nodes pace their
 // own scans.
 type Checker struct {
-	// Cluster is used by Run if Nodes is nil.
-	Cluster Cluster
-	Nodes   Nodes
+	Nodes Nodes
 	// RetryPause is the first pause before a range is tried again. It doubles.
 	RetryPause time.Duration
 	Logger     *zap.Logger
@@ -176,19 +176,10 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *sco
 	return result, slices.ContainsFunc(errs, func(err error) bool { return status.Code(err) == codes.Aborted }), t.Context().Err()
 }
 
-// flooredNodes are Nodes that know the floors of tenants.
-type flooredNodes interface{ floors() gc.Thresholds }
-
-var _ flooredNodes = (*Client)(nil)
-
 // floors returns the encoded floors of a span for a comparison at a revision, or nil if the cluster
 // has none. The last attempt leaves out all history, so that no removal can abort it.
 func (c *Checker) floors(span rangepb.Span, revision int64, last bool) []byte {
-	nodes, ok := c.Nodes.(flooredNodes)
-	if !ok {
-		return nil
-	}
-	floors := nodes.floors()
+	floors := c.Nodes.floors()
 	switch {
 	case floors.Highest(nil, nil) == 0:
 		return nil

@@ -1,7 +1,6 @@
 package check
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -46,12 +47,12 @@ func (s *scripted) Lookup(key []byte) *rangepb.RangeDescriptor {
 	return d
 }
 
-func (s *scripted) Query(context.Context, *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error) {
+func (s *scripted) Query(*background.Task, *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error) {
 	s.queries++
 	return &placementpb.QueryAnswer{Revision: 7, Marks: []int64{5}}, nil
 }
 
-func (s *scripted) Hash(_ context.Context, node uint64, _ *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
+func (s *scripted) Hash(_ *background.Task, node uint64, _ *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
 	answer := s.round()[node-1]
 	if code, failed := map[byte]codes.Code{'-': codes.Unavailable, '!': codes.DataLoss, '?': codes.Aborted}[answer]; failed {
 		return nil, status.Error(code, "scripted")
@@ -59,7 +60,7 @@ func (s *scripted) Hash(_ context.Context, node uint64, _ *placementpb.HashRepli
 	return &placementpb.HashReplicaResponse{Hash: []byte{answer}}, nil
 }
 
-func (s *scripted) MarkCorrupt(_ context.Context, node uint64, r *placementpb.MarkCorruptRequest) error {
+func (s *scripted) MarkCorrupt(_ *background.Task, node uint64, r *placementpb.MarkCorruptRequest) error {
 	if s.epoch = s.nextEpoch; r.Epoch != s.epoch {
 		return status.Error(codes.Aborted, "scripted")
 	}
@@ -67,17 +68,21 @@ func (s *scripted) MarkCorrupt(_ context.Context, node uint64, r *placementpb.Ma
 	return nil
 }
 
-func (s *scripted) RaiseAlarm(context.Context) error {
+func (s *scripted) RaiseAlarm(*background.Task) error {
 	s.acts = append(s.acts, "alarm")
 	return nil
 }
 
+func (*scripted) floors() gc.Thresholds { return gc.Thresholds{} }
+
 func run(t *testing.T, s *scripted, spans ...rangepb.Span) (results []*adminpb.RangeCheck) {
 	t.Helper()
-	c := Checker{Cluster: s, Logger: zap.NewNop()}
-	if err := c.Run(t.Context(), spans, func(r *adminpb.RangeCheck, _ int) error { results = append(results, r); return nil }); err != nil {
-		t.Fatal(err)
-	}
+	c := Checker{Nodes: s, Logger: zap.NewNop()}
+	background.Run(t.Context(), func(task *background.Task) {
+		if err := c.Check(task, spans, func(r *adminpb.RangeCheck, _ int) error { results = append(results, r); return nil }); err != nil {
+			t.Error(err)
+		}
+	})
 	return results[1:]
 }
 

@@ -52,7 +52,7 @@ type Client struct {
 	Alarms            Alarms
 	// Local is nil on a standalone proxy.
 	Local Local
-	// Floors returns revisions that no GC threshold is above, apart from the compacted revision. May be nil.
+	// Floors implements the method of Nodes.
 	Floors func() gc.Thresholds
 	// Range returns the range that has a key.
 	Range func(key []byte) *rangepb.RangeDescriptor
@@ -65,12 +65,7 @@ func (c *Client) Checker(log *zap.Logger) *Checker {
 	return &Checker{Nodes: c, RetryPause: retryPause, Logger: log}
 }
 
-func (c *Client) floors() gc.Thresholds {
-	if c.Floors == nil {
-		return gc.Thresholds{}
-	}
-	return c.Floors()
-}
+func (c *Client) floors() gc.Thresholds { return c.Floors() }
 
 // Lookup implements Nodes.
 func (c *Client) Lookup(key []byte) *rangepb.RangeDescriptor { return c.Range(key) }
@@ -128,7 +123,7 @@ func (c *Client) CompactionHash(ctx context.Context, members []*placementpb.Node
 		asked++
 		resp := &placementpb.CompactionHashResponse{}
 		cancel := c.Others.Call(m.NodeId, placementpb.Nodes_CompactionHash_FullMethodName, request, resp, compactionHashTimeout, func(err error) {
-			if err != nil { // It is down, runs an older release or has no hash.
+			if err != nil { // It is down or has no hash.
 				answers <- nil
 				return
 			}

@@ -18,7 +18,7 @@ type Periodic struct {
 	Checker *Checker
 	// Rest is the time between two passes. Zero turns the check off.
 	Rest time.Duration
-	// Leads reports whether this node is the sequencer of a cluster that supports checks.
+	// Leads reports whether this node is the sequencer.
 	Leads func() bool
 }
 

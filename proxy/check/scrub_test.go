@@ -1,7 +1,6 @@
 package check
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -13,19 +12,19 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// recording is scripted with derived state. Node old runs a release that does not check it.
+// recording is scripted with derived state. Node old does not check it.
 type recording struct {
 	scripted
 	old      uint64
 	verdicts []string
 }
 
-func (s *recording) Hash(ctx context.Context, node uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
+func (s *recording) Hash(task *background.Task, node uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
 	if r.Verdict != placementpb.HashReplicaRequest_VERDICT_UNSPECIFIED {
 		s.verdicts = append(s.verdicts, fmt.Sprintf("%d:%t", node, r.Verdict == placementpb.HashReplicaRequest_VERDICT_PASSED))
 		return &placementpb.HashReplicaResponse{}, nil
 	}
-	resp, err := s.scripted.Hash(ctx, node, r)
+	resp, err := s.scripted.Hash(task, node, r)
 	if err == nil {
 		resp.DerivedChecked = node != s.old
 	}
@@ -44,7 +43,7 @@ func TestScrubTellsThoseThatTookPart(t *testing.T) {
 		{round: "aaa", old: 2, want: "1:false 3:false"},
 	} {
 		s := &recording{scripted: scripted{rounds: []string{c.round}, boundaries: []string{"m"}}, old: c.old}
-		checker := Checker{Nodes: blockingNodes{t.Context(), s}, Logger: zap.NewNop()}
+		checker := Checker{Nodes: s, Logger: zap.NewNop()}
 		background.Run(t.Context(), func(task *background.Task) {
 			end, err := checker.Scrub(task, Part{Span: rangepb.Span{Start: []byte("c"), End: []byte("x")}, NodeID: 1})
 			if got := strings.Join(s.verdicts, " "); err != nil || string(end) != "m" || got != c.want {

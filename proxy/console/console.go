@@ -18,12 +18,14 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/audit"
 )
 
 // Prefix is the path of the page. The calls are POST requests to Prefix + "api/" + their name.
@@ -55,14 +57,21 @@ var contentTypes = map[string]string{
 	".svg": "image/svg+xml", "": "text/plain; charset=utf-8",
 }
 
+// Admin is the part of the admin service that the page shows.
+type Admin interface {
+	Overview(context.Context, *adminpb.RangeMapRequest) (*Overview, error)
+	Top(context.Context, *adminpb.TopRequest) (*adminpb.TopResponse, error)
+	HeatMap(context.Context, *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error)
+	Usage(context.Context, *adminpb.UsageRequest) (*adminpb.UsageResponse, error)
+	ListEvents(context.Context, *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error)
+}
+
 // Config is what the console calls.
 type Config struct {
-	Admin adminpb.AdminServer
+	Admin Admin
 	Auth  pb.AuthServer
-	// Overview follows the rules of the admin service.
-	Overview func(context.Context, *adminpb.RangeMapRequest) (*Overview, error)
-	// Events follows them too. Without it, the page shows no events.
-	Events func(context.Context, *adminpb.ListEventsRequest) (*adminpb.ListEventsResponse, error)
+	// Audit makes a call and records it, because the console's calls bypass gRPC.
+	Audit func(ctx context.Context, method string, req any, call grpc.UnaryHandler) (any, error)
 	// Caller returns the context by which the services identify the sender of a request. An error,
 	// which is a gRPC status, rejects the call.
 	Caller func(*http.Request) (context.Context, error)
@@ -101,18 +110,12 @@ func New(cfg Config) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+Prefix, serveFile)
 	// Nothing else is reachable. No call here may change the cluster or return a value.
-	for name, handler := range map[string]http.Handler{
-		"Authenticate": call(cfg, loginTimeout, cfg.Auth.Authenticate, encode),
-		"Overview":     call(cfg, callTimeout, cfg.Overview, (*Overview).encode),
-		"Top":          call(cfg, callTimeout, cfg.Admin.Top, encode),
-		"HeatMap":      call(cfg, callTimeout, cfg.Admin.HeatMap, encode),
-		"Usage":        call(cfg, 2*callTimeout, cfg.Admin.Usage, encode),
-	} {
-		mux.Handle("POST "+Prefix+"api/"+name, handler)
-	}
-	if cfg.Events != nil {
-		mux.Handle("POST "+Prefix+"api/ListEvents", call(cfg, callTimeout, cfg.Events, encode))
-	}
+	handle(mux, cfg, pb.Auth_Authenticate_FullMethodName, loginTimeout, cfg.Auth.Authenticate, encode)
+	handle(mux, cfg, audit.ConsoleOverview, callTimeout, cfg.Admin.Overview, (*Overview).encode)
+	handle(mux, cfg, adminpb.Admin_Top_FullMethodName, callTimeout, cfg.Admin.Top, encode)
+	handle(mux, cfg, adminpb.Admin_HeatMap_FullMethodName, callTimeout, cfg.Admin.HeatMap, encode)
+	handle(mux, cfg, adminpb.Admin_Usage_FullMethodName, 2*callTimeout, cfg.Admin.Usage, encode)
+	handle(mux, cfg, adminpb.Events_ListEvents_FullMethodName, callTimeout, cfg.Admin.ListEvents, encode)
 	// A browser presents its client certificate for any page, so --cors must not apply here.
 	sameOrigin := http.NewCrossOriginProtection().Handler(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -147,11 +150,11 @@ func serveFile(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(content) // fails only if the client has left
 }
 
-// call serves one unary method, with its messages in Protobuf's JSON mapping.
-func call[R any, Req interface {
+// handle serves one unary method under the last part of its name, with its messages in Protobuf's JSON mapping.
+func handle[R any, Req interface {
 	*R
 	proto.Message
-}, Resp any](cfg Config, timeout time.Duration, method func(context.Context, Req) (Resp, error), encode func(Resp) ([]byte, error)) http.Handler {
+}, Resp any](mux *http.ServeMux, cfg Config, method string, timeout time.Duration, call func(context.Context, Req) (Resp, error), encode func(Resp) ([]byte, error)) {
 	answer := func(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 		req := Req(new(R))
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestBytes))
@@ -165,13 +168,13 @@ func call[R any, Req interface {
 		}
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		resp, err := method(ctx, req)
+		resp, err := cfg.Audit(ctx, method, req, func(ctx context.Context, _ any) (any, error) { return call(ctx, req) })
 		if err != nil {
 			return nil, err
 		}
-		return encode(resp)
+		return encode(resp.(Resp))
 	}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+Prefix+"api/"+path.Base(method), func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		body, err := answer(w, r)
 		if err != nil {

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proxy/internal/largejson"
 )
@@ -29,12 +28,8 @@ const freeBodyBytes = 8 << 10
 // exchange is a request and its answer, of which neither may take a client for ever.
 type exchange struct {
 	slot    *largejson.Slot
-	cfg     Config
 	request requestBody
 	answer  answerWriter
-	// release gives back what the answer holds, or the last message of a stream. nil if
-	// nothing is held.
-	release func()
 }
 
 // exchangeKey is the key of the *exchange in the context of its calls.
@@ -45,7 +40,7 @@ var bothWays = []string{Prefix + "watch", Prefix + "lease/keepalive"}
 
 // newExchange gives a request its limits. cancel ends its call.
 func newExchange(cfg Config, w http.ResponseWriter, r *http.Request, cancel func()) *exchange {
-	x := &exchange{slot: largejson.Open(r.Context()), cfg: cfg, answer: newAnswerWriter(w, r, cfg.Patience)}
+	x := &exchange{slot: largejson.Open(r.Context()), answer: newAnswerWriter(w, r, cfg.Patience)}
 	control := x.answer.control
 	x.request.ReadCloser, x.request.mu.control, x.request.cancel = r.Body, control, cancel
 	x.request.limit = jsonFactor * int64(cfg.MaxMessageBytes)
@@ -62,34 +57,11 @@ func newExchange(cfg Config, w http.ResponseWriter, r *http.Request, cancel func
 	return x
 }
 
-// answerFactor is the memory that a small answer takes beside that of its services: the
-// message, and its JSON twice.
-const answerFactor = 4
-
-// hold takes memory for some copies of an answer, in place of what the last one had.
-func (x *exchange) hold(ctx context.Context, m proto.Message, copies int64) error {
-	x.releaseAnswer()
-	if x.cfg.Hold == nil {
-		return nil
-	}
-	release, err := x.cfg.Hold(ctx, copies*int64(proto.Size(m)))
-	x.release = release
-	return err
-}
-
 // end gives back what is held.
 func (x *exchange) end() {
 	x.slot.Close()
 	x.request.end()
 	x.request.release()
-	x.releaseAnswer()
-}
-
-func (x *exchange) releaseAnswer() {
-	if x.release != nil {
-		x.release()
-		x.release = nil
-	}
 }
 
 // requestBody is the body of a request, whose messages are not kept if they are too large.
@@ -152,7 +124,7 @@ func (c handoverConn) Invoke(ctx context.Context, method string, request, answer
 
 // cover reserves memory for what has been read of a message, in steps of at least a quarter.
 func (b *requestBody) cover() error {
-	if b.read <= b.covered || b.reserve == nil {
+	if b.read <= b.covered {
 		return nil
 	}
 	b.mu.Lock()

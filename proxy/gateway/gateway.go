@@ -30,10 +30,7 @@ type Config struct {
 	// nothing of an answer that is there, and how long it has to close a WebSocket whose
 	// call has ended.
 	Patience time.Duration
-	// Hold, unless nil, is called with the memory that an answer takes until it has been written; it may
-	// wait for it, or refuse with an error of gRPC. release gives it back.
-	Hold func(ctx context.Context, bytes int64) (release func(), err error)
-	// Reserve, unless nil, is called with more memory that a request's body takes, beside what it has reserved
+	// Reserve is called with more memory that a request's body takes, beside what it has reserved
 	// before. That lasts until a unary call begins or a stream ends. It must not wait, and may refuse with an error of gRPC.
 	Reserve func(r *http.Request, before, more int64) (release func(), err error)
 }

@@ -20,6 +20,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/hawser-kv/hawser/proxy/internal/largejson"
 )
 
 // services answer any read with a value of some size, and tell when a watch begins and ends.
@@ -54,11 +56,11 @@ func (s *services) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.Wat
 	}
 }
 
-// start serves the services over a gateway. held gets what is held for large answers, and
-// what is given back with a minus.
-func start(t *testing.T, patience time.Duration, valueBytes int) (address string, s *services, held chan int64) {
+// start serves the services over a gateway. served is told when a request for a range has
+// ended, and holds nothing any more.
+func start(t *testing.T, patience time.Duration, valueBytes int) (address string, s *services, served chan struct{}) {
 	t.Helper()
-	s, held = &services{valueBytes: valueBytes, began: make(chan struct{}, 1), ended: make(chan struct{}, 1)}, make(chan int64, 100)
+	s, served = &services{valueBytes: valueBytes, began: make(chan struct{}, 1), ended: make(chan struct{}, 1)}, make(chan struct{}, 100)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -74,19 +76,22 @@ func start(t *testing.T, patience time.Duration, valueBytes int) (address string
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	g, err := New(conn, Config{MaxMessageBytes: 1 << 20, Patience: patience, Hold: func(_ context.Context, bytes int64) (func(), error) {
-		if bytes < 1<<20 { // an error
-			return func() {}, nil
-		}
-		held <- bytes
-		return func() { held <- -bytes }, nil
+	g, err := New(conn, Config{MaxMessageBytes: 1 << 20, Patience: patience, Reserve: func(*http.Request, int64, int64) (func(), error) {
+		return func() {}, nil
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	web := httptest.NewServer(g)
+	web := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == Prefix+"kv/range" {
+			defer func() { served <- struct{}{} }()
+		}
+		g.ServeHTTP(w, r)
+	}))
+	web.Config.ConnContext = largejson.WithConn
+	web.Start()
 	t.Cleanup(web.Close)
-	return web.Listener.Addr().String(), s, held
+	return web.Listener.Addr().String(), s, served
 }
 
 // open sends a request as it is written, and nothing more.
@@ -107,18 +112,14 @@ func open(t *testing.T, address, path, body string, length int) net.Conn {
 // of his answer, holds neither memory nor a connection for long.
 func TestClientsThatStandStillAreLeft(t *testing.T) {
 	const size = 16 << 20 // as JSON more than the system takes for a client
-	address, _, held := start(t, 20*time.Millisecond, size)
+	address, _, served := start(t, 20*time.Millisecond, size)
 	unfinished := open(t, address, "/v3/kv/range", `{"key":`, 100)
 	if _, err := io.ReadAll(unfinished); err != nil { // the server ends it
 		t.Error(err)
 	}
+	<-served
 	deaf := open(t, address, "/v3/kv/range", `{}`, 2)
-	if taken := <-held; taken < size {
-		t.Errorf("%d bytes are held for an answer of %d", taken, size)
-	}
-	if given := <-held; given > -size { // though nothing was read
-		t.Errorf("%d bytes are given back", given)
-	}
+	<-served // though nothing was read
 	if got, _ := io.Copy(io.Discard, deaf); got >= size {
 		t.Errorf("%d bytes came all the same", got)
 	}
@@ -233,7 +234,7 @@ func dialSocket(t *testing.T, address, path string) *websocket.Conn {
 // not kept; an answer that is not taken neither.
 func TestWebSocketHoldsNoMoreThanARequest(t *testing.T) {
 	const size = 16 << 20
-	address, s, held := start(t, 20*time.Millisecond, size)
+	address, s, served := start(t, 20*time.Millisecond, size)
 	leaves := dialSocket(t, address, "/v3/watch")
 	<-s.began
 	leaves.Close()
@@ -253,8 +254,7 @@ func TestWebSocketHoldsNoMoreThanARequest(t *testing.T) {
 	if err := deaf.WriteMessage(websocket.TextMessage, []byte("{}")); err != nil {
 		t.Fatal(err)
 	}
-	<-held
-	<-held // given back, though nothing was read
+	<-served // though nothing was read
 }
 
 // TestWebSocketAnswersOneRequest of a call that has one, whatever its size, and closes.

@@ -22,16 +22,13 @@ func (g *Gateway) Adopt(call context.Context, file io.ReaderAt, release func()) 
 	largejson.Adopt(call, file, release)
 }
 
-// prepareAnswer has the memory of a received message counted, and returns what the marshaler gets. For a large
+// prepareAnswer returns what the marshaler gets. For a large
 // response that is an empty message, whose JSON answerWriter replaces.
 func prepareAnswer(ctx context.Context, m proto.Message) (any, error) {
 	x := exchangeOf(ctx)
 	large := x.slot.Take(m)
 	if large == nil {
-		return m, x.hold(ctx, m, answerFactor)
-	}
-	if err := x.hold(ctx, m, 1); err != nil {
-		return nil, err
+		return m, nil
 	}
 	x.answer.large = large
 	return new(emptypb.Empty), nil

@@ -37,9 +37,9 @@ func (l leases) LeaseLeases(context.Context, *pb.LeaseLeasesRequest) (*pb.LeaseL
 	return resp, nil
 }
 
-func TestLongListsOfLeasesAreWholeAndHoldNoMemory(t *testing.T) {
+func TestLongListsOfLeasesAreWhole(t *testing.T) {
 	for _, items := range []int{3, 50_000} {
-		address, _, held := start(t, time.Hour, items)
+		address, _, _ := start(t, time.Hour, items)
 		keys, _ := leases{items: items}.LeaseTimeToLive(t.Context(), nil)
 		ids, _ := leases{items: items}.LeaseLeases(t.Context(), nil)
 		for path, message := range map[string]proto.Message{"timetolive": keys, "leases": ids} {
@@ -60,9 +60,6 @@ func TestLongListsOfLeasesAreWholeAndHoldNoMemory(t *testing.T) {
 			if json.Unmarshal(body, &got) != nil || json.Unmarshal(plain, &want) != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("%s of %d: %.200s, want %.200s", path, items, body, plain)
 			}
-		}
-		if len(held) > 0 {
-			t.Errorf("%d bytes were held for %d items", <-held, items)
 		}
 	}
 }

@@ -21,7 +21,7 @@ type answerWriter struct {
 	http.ResponseWriter
 	control  *http.ResponseController
 	patience time.Duration
-	// chunked says that a stream is sent in chunks. conn is the client's connection, or nil.
+	// chunked says that a stream is sent in chunks. conn is the client's connection.
 	chunked bool
 	conn    net.Conn
 	// large, unless nil, takes the place of the empty message that is written next.
@@ -64,14 +64,6 @@ func (w *answerWriter) Write(p []byte) (int, error) {
 // writeChunk makes one chunk of all that write writes. net/http makes one of each Write, which would need all of it in
 // memory. So write is called once to measure it, and once more for the connection itself, between two chunks of net/http.
 func (w *answerWriter) writeChunk(write func(io.Writer) error) error {
-	if w.conn == nil {
-		var whole bytes.Buffer
-		err := write(&whole)
-		if err == nil {
-			_, err = w.patient(w.ResponseWriter).Write(whole.Bytes())
-		}
-		return err
-	}
 	var size int64
 	err := write(writerFunc(func(p []byte) (int, error) {
 		size += int64(len(p))

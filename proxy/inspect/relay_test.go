@@ -48,7 +48,7 @@ func TestTopCountsEachServerOnce(t *testing.T) {
 	for _, id := range []uint64{1, 2, 4, 5} {
 		meters := &history.Cluster{Cluster: survey.Cluster{ClusterID: 7, NodeID: id, Call: start}}
 		servers[id] = New(Config{Meters: meters, Standalone: id >= 4, Members: func() []*placementpb.Node { return members }})
-		ticket, _ := servers[id].Sampler.Draw(traffic.Write, 0)
+		ticket, _ := servers[id].Sampler.DrawCost(traffic.Write, traffic.Cost{})
 		servers[id].Sampler.Record(ticket, traffic.Operation{Key: fmt.Append(nil, id)})
 	}
 	stops := map[uint64]func(){}

@@ -18,7 +18,8 @@ func (h *History) Changes(pieces []rangepb.Piece, from mvcc.Place, upTo int64, v
 		s.next = from
 	}
 	return h.pauseIfLater(h.merge(sources, &watch.Scan{
-		UpTo: upTo, Needs: everyDeletion,
+		UpTo: upTo, Needs: func(mvcc.PendingSpan) bool { return true },
+		Previous: func() bool { return false }, Stop: func(int64) bool { return false },
 		Pick: func(mvcc.EventRow) (want, more bool) { return true, true },
 		Take: func(e mvcc.Event) error { return visit(&e) },
 	}))

@@ -234,7 +234,7 @@ func newFeedWorld(t *testing.T, seed int64) *feedWorld {
 	r := New(cfg)
 	w.frontier = watch.NewFrontier()
 	h := &History{}
-	w.service = watch.NewService(w.frontier, watch.Config{
+	w.service = newWatchService(w.frontier, watch.Config{
 		History:        h,
 		EventsComplete: func(start, end []byte, after int64) int64 { return w.feeds.EventsComplete(start, end, after) },
 	})
@@ -449,7 +449,7 @@ func TestFeedsLeaveAStreamThatCannotSend(t *testing.T) {
 		}
 		r := New(cfg)
 		defer r.Close()
-		service := watch.NewService(watch.NewFrontier(), watch.Config{})
+		service := newWatchService(watch.NewFrontier(), watch.Config{})
 		NewFeeds(r, service, nil).Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
 		synctest.Wait()
 		if got := asked.Load(); got != 2 {

@@ -44,11 +44,6 @@ type History struct {
 	lost atomic.Bool
 }
 
-var (
-	_ watch.SpanHistory = (*History)(nil)
-	_ watch.ScanHistory = (*History)(nil)
-)
-
 // Lose says that the history of this node is damaged: that of others is read from now on,
 // where they have any. It reports whether that is news.
 func (h *History) Lose() (first bool) { return !h.lost.Swap(true) }
@@ -63,20 +58,7 @@ const (
 	defaultLaterPause = 50 * time.Millisecond
 )
 
-// PickEvents implements watch.History, over all keys.
-func (h *History) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	return h.PickEventsOf([]rangepb.Span{{}}, after, upTo, everyDeletion, pick, fn)
-}
-
-func everyDeletion(mvcc.PendingSpan) bool { return true }
-
-// PickEventsOf implements watch.SpanHistory.
-func (h *History) PickEventsOf(spans []rangepb.Span, after, upTo int64, needs func(mvcc.PendingSpan) bool,
-	pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	return h.pauseIfLater(h.Scan(&watch.Scan{Spans: spans, After: after, UpTo: upTo, Needs: needs, Pick: pick, Take: fn}))
-}
-
-// Scan implements watch.ScanHistory.
+// Scan implements watch.History.
 func (h *History) Scan(scan *watch.Scan) error {
 	if h.Feeds.r.elsewhere.Load() == 0 && !h.lost.Load() {
 		return h.here(scan.Spans, scan.After, scan.UpTo, scan.Pick, scan.Take)
@@ -106,10 +88,10 @@ func (h *History) merge(sources []*source, scan *watch.Scan) error {
 	for len(sources) > 0 {
 		first := slices.MinFunc(sources, func(a, b *source) int { return comparePlaces(a.head(), b.head()) })
 		if len(first.events) == 0 {
-			if first.next.Revision > scan.UpTo || scan.Stop != nil && scan.Stop(first.next.Revision) {
+			if first.next.Revision > scan.UpTo || scan.Stop(first.next.Revision) {
 				break
 			}
-			page.previous = scan.Previous != nil && scan.Previous()
+			page.previous = scan.Previous()
 			if err := h.refill(sources, page); err != nil {
 				return err
 			}

@@ -73,7 +73,7 @@ func TestHistoryOfSeveralNodes(t *testing.T) {
 				return out
 			}
 			got := read(func(pick func(mvcc.EventRow) (bool, bool), fn func(mvcc.Event) error) error {
-				return h.PickEventsOf(spans, after, upTo, everyDeletion, pick, fn)
+				return h.pickEventsOf(spans, after, upTo, pick, fn)
 			})
 			want := read(func(pick func(mvcc.EventRow) (bool, bool), fn func(mvcc.Event) error) error {
 				return store.PickEvents(after, upTo, pick, fn)
@@ -209,4 +209,16 @@ func TestHistoryWaitsForADeletionThatIsPendingHere(t *testing.T) {
 	}
 	writeOut(t, pending)
 	must(t, read())
+}
+
+// PickEvents reads the history of all keys.
+func (h *History) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
+	return h.pickEventsOf([]rangepb.Span{{}}, after, upTo, pick, fn)
+}
+
+func (h *History) pickEventsOf(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
+	return h.pauseIfLater(h.Scan(&watch.Scan{
+		Spans: spans, After: after, UpTo: upTo, Pick: pick, Take: fn,
+		Needs: func(mvcc.PendingSpan) bool { return true }, Previous: func() bool { return false }, Stop: func(int64) bool { return false },
+	}))
 }

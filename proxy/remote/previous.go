@@ -103,17 +103,6 @@ func (h *History) PreviousVersions(wanted iter.Seq2[[]byte, int64]) map[watch.Ke
 	return versions
 }
 
-// PreviousBatch is PreviousVersions as a watch.BatchReader.
-func (h *History) PreviousBatch(keys iter.Seq[[]byte], rev int64) map[string]*mvccpb.KeyValue {
-	versions := make(map[string]*mvccpb.KeyValue)
-	for at, kv := range h.PreviousVersions(func(yield func([]byte, int64) bool) {
-		keys(func(key []byte) bool { return yield(key, rev) })
-	}) { // in any order
-		versions[at.Key] = kv
-	}
-	return versions
-}
-
 // batchesOf returns the reads for the first versions of remote ranges, or none if the very first
 // is local.
 func (h *History) batchesOf(wanted iter.Seq2[[]byte, int64]) (batches []*pointBatch) {

@@ -3,6 +3,7 @@ package remote
 import (
 	"errors"
 	"fmt"
+	"math"
 	"math/rand"
 	"strings"
 	"testing"
@@ -12,6 +13,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -30,7 +34,7 @@ func must(t *testing.T, err error) {
 func watchOver(t *testing.T, n *node, last int64) (*watch.Service, *Feeds) {
 	cfg := newLayout([]string{"", "m"}, []uint64{2, 3}).config(wire{2: n, 3: n})
 	h := &History{LaterPause: -1}
-	s := watch.NewService(watch.NewFrontier(), watch.Config{
+	s := newWatchService(watch.NewFrontier(), watch.Config{
 		History:        h,
 		EventsComplete: func(start, end []byte, after int64) int64 { return h.Feeds.EventsComplete(start, end, after) },
 	})
@@ -205,7 +209,8 @@ func TestPreviousVersionsAreReadInBatches(t *testing.T) {
 			feeds.r.cfg.ChunkBytes = tt.chunkBytes
 			h, got := &History{Feeds: feeds}, &pb.WatchResponse{}
 			for _, r := range responses {
-				for b, err := range r.Encoded(h.Previous, h.PreviousBatch) {
+				ahead := watch.ReadAhead{One: h.Previous, Many: h.PreviousVersions}
+				for b, err := range r.Encoded(ahead.For(r, nil)) {
 					if _, overtaken := errors.AsType[*watch.OvertakenError](err); overtaken != tt.compacted {
 						t.Fatalf("after %d events: %v", len(got.Events), err)
 					} else if overtaken {
@@ -227,4 +232,13 @@ func TestPreviousVersionsAreReadInBatches(t *testing.T) {
 			}
 		})
 	}
+}
+
+// newWatchService is NewService with stand-ins for the neighbours that cfg lacks.
+func newWatchService(f *watch.Frontier, cfg watch.Config) *watch.Service {
+	if cfg.EventsComplete == nil {
+		cfg.EventsComplete = func(_, _ []byte, _ int64) int64 { return math.MaxInt64 }
+	}
+	cfg.Floors, cfg.Opened, cfg.Logger = func() gc.Thresholds { return gc.Thresholds{} }, func() {}, zap.NewNop()
+	return watch.NewService(f, cfg)
 }

@@ -93,8 +93,3 @@ func (s Space) Lease(stored int64) int64 {
 	}
 	return leaseowner.Mapping(s.t).Seen(stored)
 }
-
-// OwnsLease reports whether a stored id is that of a lease in the tenant's block.
-func (s Space) OwnsLease(stored int64) bool {
-	return s.t != nil && stored > s.t.LeaseBase() && IsLeaseID(stored-s.t.LeaseBase())
-}

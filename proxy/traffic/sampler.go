@@ -123,11 +123,6 @@ type Ticket struct {
 	measures
 }
 
-// Draw is DrawCost for an operation on one key, with so many bytes of keys and values.
-func (s *Sampler) Draw(kind Kind, bytes int) (_ Ticket, sampled bool) {
-	return s.DrawCost(kind, Cost{Bytes: bytes})
-}
-
 // DrawCost decides whether an operation is sampled. If so, the caller passes the ticket to Record.
 func (s *Sampler) DrawCost(kind Kind, cost Cost) (_ Ticket, sampled bool) {
 	t := Ticket{kind, cost.measures(kind)}

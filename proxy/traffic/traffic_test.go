@@ -25,7 +25,7 @@ func newServer() *server {
 }
 
 func (s *server) do(kind Kind, key, address string, bytes int) {
-	if ticket, ok := s.Draw(kind, bytes); ok {
+	if ticket, ok := s.DrawCost(kind, Cost{Bytes: bytes}); ok {
 		s.Record(ticket, Operation{Key: []byte(key), Address: address})
 	}
 }

@@ -146,6 +146,3 @@ func (r *Rate) CountsBytes() bool {
 	_, bytes := r.PerSecond()
 	return bytes > 0
 }
-
-// Charge counts the bytes of a response.
-func (r *Rate) Charge(now time.Time, bytes int) { r.Spend(now, 0, int64(bytes)) }

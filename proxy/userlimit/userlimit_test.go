@@ -37,7 +37,7 @@ func TestRates(t *testing.T) {
 
 	admitted("bytes", 0, 400, 3)
 	admitted("bytes", time.Hour, 3000, 1)
-	l.Rate("bytes").Charge(now, 1000)
+	l.Rate("bytes").Spend(now, 0, 1000)
 	admitted("bytes", 3*time.Second, 1, 0)
 	admitted("bytes", time.Second/2, 100, 5)
 

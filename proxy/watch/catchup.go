@@ -15,18 +15,7 @@ import (
 // all its ranges; mvcc.ErrCompacted if they are not all there any more. See
 // mvcc.Store.PickEvents.
 type History interface {
-	PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error
-}
-
-// SpanHistory is a History that is better read for some spans than for all: what comes
-// from other nodes costs its way. pick may see rows of other keys, too.
-//
-// The replica that is read may be behind the one that Config.EventsComplete speaks for. If it
-// has not written out a deletion for which needs is true, the error is ErrLater.
-type SpanHistory interface {
-	History
-	PickEventsOf(spans []rangepb.Span, after, upTo int64, needs func(mvcc.PendingSpan) bool,
-		pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error
+	Scan(*Scan) error
 }
 
 // ErrLater: the history cannot be read now, and has ended no watcher.
@@ -181,17 +170,10 @@ func (t *Task) Run(history History) TaskResult {
 		wanting = wanting[:0]
 		return nil
 	}
-	switch history := history.(type) {
-	case ScanHistory:
-		res.err = history.Scan(&Scan{
-			Spans: t.spans(), After: t.After, UpTo: t.UpTo, Needs: t.needs, Pick: pick, Take: take,
-			Revisions: t.limits.CatchUpRevisions, Previous: previous, Stop: stop, Floors: t.floors,
-		})
-	case SpanHistory:
-		res.err = history.PickEventsOf(t.spans(), t.After, t.UpTo, t.needs, pick, take)
-	default:
-		res.err = history.PickEvents(t.After, t.UpTo, pick, take)
-	}
+	res.err = history.Scan(&Scan{
+		Spans: t.spans(), After: t.After, UpTo: t.UpTo, Needs: t.needs, Pick: pick, Take: take,
+		Revisions: t.limits.CatchUpRevisions, Previous: previous, Stop: stop, Floors: t.floors,
+	})
 	if res.err != nil {
 		res.done = max(at-1, t.After)
 	}

@@ -65,7 +65,7 @@ func BenchmarkCatchUp(b *testing.B) {
 						if !ok {
 							break
 						}
-						h.TaskDone(task, task.Run(store))
+						h.TaskDone(task, task.Run(storedHistory{store}))
 						for _, s := range open {
 							for _, r := range s.Take() {
 								got += r.NumEvents()
@@ -140,3 +140,7 @@ func cpuTime(b *testing.B) float64 {
 	}
 	return float64(u.Utime.Nano()+u.Stime.Nano()) / 1e6
 }
+
+type storedHistory struct{ *mvcc.Store }
+
+func (h storedHistory) Scan(s *Scan) error { return h.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }

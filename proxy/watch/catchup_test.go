@@ -193,6 +193,8 @@ type brokenHistory struct {
 
 var errBroken = errors.New("broken")
 
+func (h *brokenHistory) Scan(s *Scan) error { return h.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
+
 func (h *brokenHistory) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	return h.fakeHistory.PickEvents(after, upTo, pick, func(e mvcc.Event) error {
 		if string(e.Kv.Key) == h.key {

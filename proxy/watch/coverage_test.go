@@ -82,7 +82,7 @@ func TestCoverageTakesWhatIsNew(t *testing.T) {
 func TestEventsThatAReplicaHasSkippedAreReadFromHistory(t *testing.T) {
 	f := NewFrontier()
 	history := &fakeHistory{}
-	s := NewService(f, Config{History: history})
+	s := newService(f, Config{History: history})
 	s.Cut(&placementpb.Cut{First: true, Revision: 2, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1, Epoch: 1}}, Marks: []*placementpb.Mark{{RangeId: 1, Revision: 2}}})
 	s.Loaded(rangepb.Span{}, 2)
 	s.Step()

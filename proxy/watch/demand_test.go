@@ -11,7 +11,7 @@ import (
 func remoteRanges() (*Frontier, *Service, *[]uint64) {
 	f, changed := NewFrontier(), new([]uint64)
 	f.OnDemand(func(d *rangepb.RangeDescriptor) bool { return d.RangeId != 1 })
-	s := NewService(f, Config{DemandChanged: func(ids []uint64) { *changed = append(*changed, ids...) }})
+	s := newService(f, Config{DemandChanged: func(ids []uint64) { *changed = append(*changed, ids...) }})
 	s.Cut(&placementpb.Cut{First: true, Revision: 1, Descriptors: []*rangepb.RangeDescriptor{
 		{RangeId: 1, End: []byte("b")}, {RangeId: 2, Start: []byte("b"), End: []byte("c")}, {RangeId: 3, Start: []byte("c")},
 	}})

@@ -51,12 +51,14 @@ type rowPages struct {
 }
 
 func (p rowPages) Scan(s *Scan) error {
-	return p.PickEvents(s.After, s.UpTo, func(row mvcc.EventRow) (want, more bool) {
+	paged := *s
+	paged.Pick = func(row mvcc.EventRow) (want, more bool) {
 		if s.Stop(row.Revision) {
 			return false, false
 		}
 		return s.Pick(row)
-	}, s.Take)
+	}
+	return p.History.Scan(&paged)
 }
 
 func TestTheLastHeaderNamesTheCurrentRevision(t *testing.T) {

@@ -32,7 +32,7 @@ func TestMergeWithALaggingRangeTakesNoWatcherBack(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := NewService(NewFrontier(), Config{History: &fakeHistory{events: events}})
+			s := newService(NewFrontier(), Config{History: &fakeHistory{events: events}})
 			settle := func() {
 				for s.Step(); s.ReadHistory(); s.Step() {
 				}

@@ -319,6 +319,8 @@ func (w *world) pendingBelow(start, end []byte, revision int64) *mvcc.Event {
 	return nil
 }
 
+func (w *world) Scan(s *Scan) error { return w.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
+
 // PickEvents makes the model a History.
 func (w *world) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	if after+1 < w.compacted {

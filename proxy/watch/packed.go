@@ -123,15 +123,13 @@ func (r *Response) DropThrough(revision int64) {
 // Encoded gives the events as they stand in an encoded WatchResponse, in order, each
 // piece with whole ones, with previous values where they were asked for. Nobody may
 // change a piece. What was given the response does not hold any more, so it can be
-// called once, but see ReadsPrevious. batch may be nil.
-func (r *Response) Encoded(previous PreviousReader, batch BatchReader) iter.Seq2[[]byte, error] {
+// called once, but see ReadsPrevious.
+func (r *Response) Encoded(previous PreviousReader) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		p := packer{next: firstChunkBytes}
-		ahead := ReadAhead{One: previous, Many: batch.Versions()}
-		read := ahead.For(r, nil)
 		for events := r.events; len(events) > 0; events = events[1:] {
 			m := new(mvccpb.Event)
-			err := r.message(m, events[0], read)
+			err := r.message(m, events[0], previous)
 			if !r.prevKV {
 				r.events = events[1:]
 			}

@@ -21,31 +21,6 @@ type KeyAt struct {
 // with nil. One whose revision is compacted is left out.
 type VersionsReader func(wanted iter.Seq2[[]byte, int64]) map[KeyAt]*mvccpb.KeyValue
 
-// BatchReader is a VersionsReader for the keys of one revision.
-type BatchReader func(keys iter.Seq[[]byte], revision int64) map[string]*mvccpb.KeyValue
-
-// Versions adapts the reader, which may be nil. It is given the first revision only.
-func (batch BatchReader) Versions() VersionsReader {
-	if batch == nil {
-		return nil
-	}
-	return func(wanted iter.Seq2[[]byte, int64]) map[KeyAt]*mvccpb.KeyValue {
-		var keys [][]byte
-		var first int64
-		for key, revision := range wanted {
-			if len(keys) > 0 && revision != first {
-				break
-			}
-			keys, first = append(keys, key), revision
-		}
-		versions := make(map[KeyAt]*mvccpb.KeyValue)
-		for key, kv := range batch(slices.Values(keys), first) {
-			versions[KeyAt{key, first}] = kv
-		}
-		return versions
-	}
-}
-
 // A window of previous versions aims at windowBytes. Their sizes are not known beforehand, so each
 // window is sized by the one before it.
 const (
@@ -59,7 +34,7 @@ const (
 // one stream. It reads a window of them at a time, across revisions and responses, and holds about
 // two such windows at most. It is for one goroutine.
 type ReadAhead struct {
-	// One reads a single version, and Many a window. Many may be nil.
+	// One reads a single version, and Many a window.
 	One  PreviousReader
 	Many VersionsReader
 
@@ -73,7 +48,7 @@ type ReadAhead struct {
 // For returns the reader for the events of a response. later are the responses that will be sent
 // after it.
 func (a *ReadAhead) For(r *Response, later []*Response) PreviousReader {
-	if a.Many == nil || !r.prevKV {
+	if !r.prevKV {
 		return a.One
 	}
 	rest := r.events

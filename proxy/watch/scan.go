@@ -6,28 +6,24 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// ScanHistory is a History that reads pages from other nodes. It is told how much a read needs, so
-// that it fetches no more.
-type ScanHistory interface {
-	History
-	Scan(*Scan) error
-}
-
-// Scan is one read of history. The fields up to Take are the arguments of SpanHistory.PickEventsOf.
+// Scan is one read of history. It says how much it needs, so that no more is fetched from other nodes.
 type Scan struct {
+	// Pick may see rows of other keys than those of Spans too. Take gets the events that it wants.
 	Spans       []rangepb.Span
 	After, UpTo int64
-	Needs       func(mvcc.PendingSpan) bool
 	Pick        func(mvcc.EventRow) (want, more bool)
 	Take        func(mvcc.Event) error
+	// The replica that is read may be behind the one that Config.EventsComplete speaks for. If it
+	// has not written out a deletion for which Needs is true, the error is ErrLater.
+	Needs func(mvcc.PendingSpan) bool
 
 	// Floors has the keys that may lack events above After. The read must not include more of them than Spans do.
 	Floors gc.Thresholds
 	// Revisions is how many revisions with events the read usually takes, or 0.
 	Revisions int
-	// Previous reports whether the next page should carry previous versions. nil: none should.
+	// Previous reports whether the next page should carry previous versions.
 	Previous func() bool
 	// Stop is asked before a page is fetched, and ends the read if it returns true. Pick has seen
-	// every row below the revision. May be nil.
+	// every row below the revision.
 	Stop func(revision int64) bool
 }

@@ -41,14 +41,14 @@ type Config struct {
 	History History
 	// EventsComplete returns the revision up to which History has all events above
 	// after of the keys of [start, end), end empty for the end of the keyspace, that
-	// were applied; see HistoryGrew. Nil: it always has.
+	// were applied; see HistoryGrew.
 	EventsComplete func(start, end []byte, after int64) int64
-	// Floors returns revisions that no GC threshold is above, apart from the compacted revision. May be nil.
+	// Floors returns revisions that no GC threshold is above, apart from the compacted revision.
 	Floors func() gc.Thresholds
 	// DemandChanged is told for which ranges Frontier.Follows has changed, other than by a cut. It
 	// must not block or call the service. Required with Frontier.OnDemand.
 	DemandChanged func(rangeIDs []uint64)
-	// Opened is called when a stream opens, without a lock. May be nil.
+	// Opened is called when a stream opens, without a lock.
 	Opened func()
 	// ProgressInterval is the time between progress notifications of the
 	// watchers that asked for them (etcd/W15). Default 10 minutes.
@@ -68,28 +68,16 @@ func NewService(frontier *Frontier, cfg Config) *Service {
 	if cfg.Readers <= 0 {
 		cfg.Readers = 2
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
 	s := &Service{
 		cfg:      cfg,
 		frontier: frontier,
 		hub:      NewHub(frontier, cfg.Limits),
 		work:     make([]background.Signal, cfg.Readers),
 	}
-	if cfg.EventsComplete != nil {
-		s.hub.eventsComplete = cfg.EventsComplete
-	}
-	if cfg.Floors != nil {
-		s.hub.floors = cfg.Floors
-	}
-	s.hub.demandChanged = cfg.DemandChanged
+	s.hub.eventsComplete, s.hub.floors, s.hub.demandChanged = cfg.EventsComplete, cfg.Floors, cfg.DemandChanged
 	s.mu.streams = make(map[*Stream]struct{})
 	return s
 }
-
-// Frontier returns the frontier that the service emits by.
-func (s *Service) Frontier() *Frontier { return s.frontier }
 
 // Cut takes a cut of the sequencer. It does not block.
 func (s *Service) Cut(c *placementpb.Cut) {
@@ -229,9 +217,7 @@ type Client struct {
 
 // Open opens a stream. The caller closes it.
 func (s *Service) Open() *Client {
-	if s.cfg.Opened != nil {
-		s.cfg.Opened()
-	}
+	s.cfg.Opened()
 	c := &Client{s: s, ready: make(chan struct{}, 1), room: make(chan struct{}, 1), closed: make(chan struct{})}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,10 +1,14 @@
 package watch
 
 import (
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -31,7 +35,7 @@ func TestRequestsWaitForAClientThatDoesNotRead(t *testing.T) {
 				f := NewFrontier()
 				f.Cut(&placementpb.Cut{Revision: 1, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
 				limits := Limits{StreamBytes: 10_000}
-				s := NewService(f, Config{Limits: limits})
+				s := newService(f, Config{Limits: limits})
 				s.Step()
 				c := s.Open()
 				c.Create(CreateRequest{Start: []byte("a"), Current: 1})
@@ -66,6 +70,8 @@ func TestRequestsWaitForAClientThatDoesNotRead(t *testing.T) {
 // slowHistory has nothing, and takes its time to say so.
 type slowHistory struct{ takes time.Duration }
 
+func (h slowHistory) Scan(s *Scan) error { return h.PickEvents(s.After, s.UpTo, s.Pick, s.Take) }
+
 func (h slowHistory) PickEvents(int64, int64, func(mvcc.EventRow) (want, more bool), func(mvcc.Event) error) error {
 	<-time.After(h.takes)
 	return nil
@@ -78,7 +84,7 @@ func TestReadersRestSoThatWatchersGather(t *testing.T) {
 		const watchers, takes = 1000, 10 * time.Millisecond
 		f := NewFrontier()
 		f.Cut(&placementpb.Cut{Revision: 5, First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1}}})
-		s := NewService(f, Config{History: slowHistory{takes}, Readers: 1})
+		s := newService(f, Config{History: slowHistory{takes}, Readers: 1})
 		s.Start()
 		defer s.Stop()
 		s.Step()
@@ -98,4 +104,13 @@ func TestReadersRestSoThatWatchersGather(t *testing.T) {
 			t.Errorf("%d reads for watchers that came in %d ms, want at most %d", st.Reads, watchers, most)
 		}
 	})
+}
+
+// newService is NewService with stand-ins for the neighbours that cfg lacks.
+func newService(f *Frontier, cfg Config) *Service {
+	if cfg.EventsComplete == nil {
+		cfg.EventsComplete = func(_, _ []byte, _ int64) int64 { return math.MaxInt64 }
+	}
+	cfg.Floors, cfg.Opened, cfg.Logger = func() gc.Thresholds { return gc.Thresholds{} }, func() {}, zap.NewNop()
+	return NewService(f, cfg)
 }

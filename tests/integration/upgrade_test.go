@@ -80,7 +80,7 @@ func (c *upgradeCluster) accepts(i int, token string) bool {
 
 // tokenOfHash returns a token for u from an issuer that has the hash and no secret.
 func (c *upgradeCluster) tokenOfHash() string {
-	tokens, err := auth.NewTokens("simple", time.Minute, zap.NewNop())
+	tokens, err := auth.NewTokens("simple", time.Minute, c.Nodes[0].Inside().Core().Clocks(), zap.NewNop())
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ func TestTokensLastTheirTTLWhateverTheWallClocksSay(t *testing.T) {
 		t.Fatal(err)
 	}
 	tokensOf := func(n *simNode) auth.Tokens {
-		tokens, err := auth.NewTokensWithClocks("simple", ttl, n.front().Clocks(), zap.NewNop())
+		tokens, err := auth.NewTokens("simple", ttl, n.front().Clocks(), zap.NewNop())
 		if err != nil {
 			t.Fatal(err)
 		}

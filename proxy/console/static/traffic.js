@@ -1,7 +1,7 @@
 // The heat map, the charts of traffic and latency below it, and the busiest prefixes, keys and clients.
 
 import { $, bar, clear, color, el, explain, label, notice, show, table } from './dom.js';
-import { clock, errorRate, keyText, milliseconds, plural, rate, silent, size, startText } from './text.js';
+import { clock, errorRate, keyText, milliseconds, rate, silent, size, startText } from './text.js';
 
 export const heatRows = 16;
 const heatHeight = 224;
@@ -109,9 +109,7 @@ function showCalls({ reads, writes }) {
 }
 
 export function showTop(top) {
-  const uncounted = top.servers.filter((s) => !s.error && !s.calls).length;
-  notice('#top', [silent(top.servers), uncounted && `Calls and scans leave out ${plural(uncounted, 'server')} with an earlier release.`]
-    .filter(Boolean).join(' '));
+  notice('#top', silent(top.servers));
   showCalls(top.calls);
   const kind = $('#top-kind').value;
   const name = (e) => (kind === 'clients'

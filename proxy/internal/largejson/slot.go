@@ -147,7 +147,7 @@ func (s *Slot) Take(received proto.Message) *Answer {
 // connKey is the key of a request's net.Conn in its context.
 type connKey struct{}
 
-// WithConn is a ConnContext for the gateway's http.Server. Without it, a large message of a stream is held as JSON.
+// WithConn is the ConnContext that the gateway's http.Server must have.
 func WithConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
