@@ -21,12 +21,13 @@ import (
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-// fakeSource is at revision 9.
+// fakeSource is at revision 9, which its first put makes.
 type fakeSource struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedLeaseServer
 	// puts is told of each put, which is answered only then.
-	puts chan struct{}
+	puts    chan struct{}
+	written *atomic.Int64
 }
 
 func (fakeSource) header() *pb.ResponseHeader { return &pb.ResponseHeader{ClusterId: 99, Revision: 9} }
@@ -36,7 +37,9 @@ func (s fakeSource) Put(ctx context.Context, _ *pb.PutRequest) (*pb.PutResponse,
 	case s.puts <- struct{}{}:
 	case <-ctx.Done():
 	}
-	return &pb.PutResponse{Header: s.header()}, nil
+	h := s.header()
+	h.Revision += s.written.Add(1) - 1
+	return &pb.PutResponse{Header: h}, nil
 }
 
 // DeleteRange returns a value of one MiB for each byte of the key.
@@ -60,7 +63,7 @@ func (s fakeSource) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 }
 
 func startSource(t *testing.T) (*standby.Source, <-chan struct{}) {
-	fake, server := fakeSource{puts: make(chan struct{}, 1)}, grpc.NewServer()
+	fake, server := fakeSource{puts: make(chan struct{}, 1), written: new(atomic.Int64)}, grpc.NewServer()
 	pb.RegisterKVServer(server, fake)
 	pb.RegisterLeaseServer(server, fake)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -91,7 +94,7 @@ func (revisions) Confirm(context.Context) error { return nil }
 
 // forwardingGate has all of the source's revisions.
 func forwardingGate(source *standby.Source) *standby.Gate {
-	gate := standby.New(standby.Config{Cluster: revisions(func() int64 { return 9 }), Timeout: time.Minute})
+	gate := standby.New(standby.Config{Cluster: revisions(func() int64 { return 99 }), Timeout: time.Minute})
 	gate.Set(standby.State{Mode: standby.Following, Source: source})
 	return gate
 }
