@@ -32,7 +32,7 @@ func (v *clusterView) snapshotProblem(nodeID uint64) *adminpb.Problem {
 // spaceProblems names what holds the space, given the other problems.
 func (s *statusService) spaceProblems(ctx context.Context, others []*adminpb.Problem) []*adminpb.Problem {
 	found := rangeProblems(others)
-	if s.History == nil || s.History.Tenants().Len() == 0 {
+	if s.History.Tenants().Len() == 0 {
 		return found
 	}
 	tenants := append(s.History.Tenants().All(), nil)

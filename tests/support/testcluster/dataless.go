@@ -23,6 +23,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 // Dataless is a proxy that has no replica of any range: everything it answers comes from
@@ -117,6 +118,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt Data
 			ClusterID: p.core.ClusterID, NodeID: datalessID, ChunkBytes: opt.ChunkBytes,
 			Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
 		},
+		Watch: watch.Config{Floors: func() gc.Thresholds { return gc.Thresholds{} }}, Logger: sc.Logger,
 		Router: router.Config{
 			Sequencer: p.client, RequestTimeout: farOff, SpanKeys: opt.SpanKeys, Now: time.Now,
 			ReadLatest: func([]rangepb.Piece, func(mvcc.View) error) error { return &rangepb.Error{Kind: rangepb.Unresolved} },
