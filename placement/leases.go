@@ -8,10 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// LeaseIDs returns the leases, by ID, as far as this node has applied the meta log.
-func (s *Service) LeaseIDs() []int64 { return s.ListLeases().Leases }
-
-// ListLeases is LeaseIDs with the tenants that the leases record.
+// ListLeases returns the leases by id, with the tenants that they record, as far as this node has applied the meta log.
 func (s *Service) ListLeases() *placementpb.LeaseListed {
 	var records leaseowner.Records
 	s.mu.Lock()
@@ -23,4 +20,13 @@ func (s *Service) ListLeases() *placementpb.LeaseListed {
 	s.mu.Unlock()
 	slices.Sort(ids)
 	return &placementpb.LeaseListed{Leases: ids, Tenants: records.Column(ids)}
+}
+
+// TickLeases advances the lease clock by one tick. Call it only with
+// sequencer.Config.SeparateLeaseTicks.
+func (s *Service) TickLeases() {
+	s.mu.Lock()
+	s.mu.seq.TickLeases()
+	s.readyLocked()
+	s.unlockAndDeliver()
 }

@@ -79,7 +79,7 @@ type Service struct {
 		// wanted: something waits for the worker.
 		wanted     bool
 		handedOver []func()
-		// leaving: from HandOver until Resume this node does not begin to lead,
+		// leaving: after HandOver this node does not begin to lead,
 		// for that raises the bound.
 		leaving   bool
 		departure departure
@@ -239,28 +239,11 @@ func (s *Service) HandOver(done func()) {
 	s.unlockAndDeliver()
 }
 
-// Resume makes S serve again after HandOver.
-func (s *Service) Resume() {
-	s.mu.Lock()
-	s.mu.leaving = false
-	s.mu.seq.Resume()
-	s.readyLocked()
-	s.mu.wanted = true // an election may have been won meanwhile
-	s.unlockAndDeliver()
-}
-
 // Stats says how S stands.
 func (s *Service) Stats() sequencer.Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.seq.Stats()
-}
-
-// UnderHeavyLoad reports whether other servers keep this node's sequencer busy.
-func (s *Service) UnderHeavyLoad() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.seq.UnderHeavyLoad()
 }
 
 // Leases says how the leases stand, as S has them; all 0 where S does not lead.
@@ -289,13 +272,6 @@ func (s *Service) FollowState() *placementpb.FollowState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.state.Follow()
-}
-
-// Nodes are the members of the cluster as far as this node has applied the meta log.
-func (s *Service) Nodes() meta.Nodes {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.mu.state.Nodes()
 }
 
 // readyLocked takes what S wants done: messages into the queues of their links,

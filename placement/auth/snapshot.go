@@ -36,7 +36,6 @@ type Loader struct {
 	// roles by id, for their permissions; users have ids of their own.
 	roles   map[uint64]*Role
 	ids     map[uint64]struct{}
-	rows    int
 	tenants []*placementpb.Tenant
 }
 
@@ -47,7 +46,6 @@ func NewLoader() *Loader {
 
 // Header takes the header.
 func (l *Loader) Header(h *placementpb.AuthHeader) error {
-	l.rows++
 	if h.Revision < FirstRevision || h.RootId > h.Revision {
 		return fmt.Errorf("auth revision %d, root %d", h.Revision, h.RootId)
 	}
@@ -58,7 +56,6 @@ func (l *Loader) Header(h *placementpb.AuthHeader) error {
 
 // Role takes a role.
 func (l *Loader) Role(r *placementpb.AuthRole) error {
-	l.rows++
 	role := &Role{ID: r.Id, Name: r.Name}
 	if _, twice := l.s.roles.ReplaceOrInsert(role); twice || r.Name == "" || l.roles[r.Id] != nil {
 		return fmt.Errorf("role %q, id %d", r.Name, r.Id)
@@ -69,7 +66,6 @@ func (l *Loader) Role(r *placementpb.AuthRole) error {
 
 // Permission takes a permission of a role, after those with lower ids.
 func (l *Loader) Permission(p *placementpb.AuthPermission) error {
-	l.rows++
 	r := l.roles[p.RoleId]
 	if r == nil || p.Interval == nil || !grantable(p.Interval) {
 		return fmt.Errorf("permission %d of role %d on %v", p.Id, p.RoleId, p.Interval)
@@ -80,7 +76,6 @@ func (l *Loader) Permission(p *placementpb.AuthPermission) error {
 
 // User takes a user.
 func (l *Loader) User(row *placementpb.AuthUser) error {
-	l.rows++
 	u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword, Tenant: row.Tenant, since: row.Since, changed: row.Changed}
 	roles := row.Roles
 	if row.ReadOnlyTenant != 0 {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/placement/contact"
-	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -263,7 +262,7 @@ func (u *Tracker) awaitsMetaVote() bool {
 	members, voters := u.local.Members(), u.local.MetaVoters()
 	self := members.Get(u.nodeID)
 	return self != nil && self.Role == placementpb.MemberRole_MEMBER_ROLE_VOTER && !self.Draining &&
-		len(voters) < planner.MaxMetaVoters && !slices.Contains(voters, members.MetaReplica(u.nodeID))
+		len(voters) < placementpb.MaxMetaVoters && !slices.Contains(voters, members.MetaReplica(u.nodeID))
 }
 
 // State returns the verdict.

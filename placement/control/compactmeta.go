@@ -26,7 +26,7 @@ func compactsMeta(list *placementpb.NodeList) bool {
 			voters++
 		}
 	}
-	return len(list.Nodes) > planner.MaxMetaVoters && voters >= planner.MaxMetaVoters
+	return len(list.Nodes) > placementpb.MaxMetaVoters && voters >= placementpb.MaxMetaVoters
 }
 
 // plannedMeta returns the meta group as the planner is to see it. In a compact group, every started
@@ -99,7 +99,7 @@ func (r *reconciler) compactStep(planned *rangepb.ReplicaChange) *rangepb.Replic
 // The learner must have caught up, so that a former voter knows that it has no vote.
 func (r *reconciler) removeSpareLearner() *rangepb.ReplicaChange {
 	g := &r.view.meta
-	if len(g.Desc.Voters()) < planner.MaxMetaVoters {
+	if len(g.Desc.Voters()) < placementpb.MaxMetaVoters {
 		return nil
 	}
 	for _, replica := range g.Desc.Replicas {

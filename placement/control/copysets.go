@@ -36,13 +36,7 @@ func planFor(s *snapshot, c *planner.Cluster) plan {
 func (p *scheduler) adoptCopysets() {
 	v, cluster := p.view, p.tasks.cluster
 	p.next = v.now + minPlanPause
-	if !cluster.Serving() || v.records().Proposed.GetHeader().GetSettings().GetCopysets() {
-		return
+	if cluster.Serving() && !v.records().Proposed.GetHeader().GetSettings().GetCopysets() {
+		cluster.ProposeMembers(withSettings(v, &placementpb.Settings{Copysets: new(true)}))
 	}
-	next := nextMembers(v)
-	if next.Header.Settings == nil {
-		next.Header.Settings = &placementpb.Settings{}
-	}
-	next.Header.Settings.Copysets = new(true)
-	cluster.ProposeMembers(next)
 }

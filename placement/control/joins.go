@@ -38,7 +38,7 @@ func (c *Members) validateReplace(r *placementpb.MemberRequest, m *placementpb.N
 	case !c.view.member(m.NodeId).Down:
 		return refusal(placementpb.RefusalReason_REFUSAL_REASON_MEMBER_ALIVE)
 	case found == nil: // A learner whose promotion had begun has votes, too.
-		return surveyRemoval(m.NodeId)
+		return verdict{survey: true}
 	case found.holdings.lost > 0:
 		return c.refuseLostHolder(m, found.holdings)
 	case found.quorumLost:

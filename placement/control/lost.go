@@ -82,10 +82,10 @@ func (h holdings) describeLost() string {
 }
 
 // surveyRemoval finds what the removal of a member needs to know.
-func surveyRemoval(nodeID uint64) verdict {
-	return verdict{survey: func(s *snapshot) findings {
+func surveyRemoval(nodeID uint64) func(*snapshot) findings {
+	return func(s *snapshot) findings {
 		return findings{quorumLost: !survivesWithout(s, nodeID), holdings: holdingsOf(s, nodeID)}
-	}}
+	}
 }
 
 // refuseLostHolder refuses to remove a member that holds a range without a quorum.

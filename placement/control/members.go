@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -25,8 +26,8 @@ type verdict struct {
 	member *placementpb.Node
 	// pending says that the caller must repeat the request to see the change complete.
 	pending bool
-	// survey, if not nil, finds what the verdict needs to know about all ranges.
-	survey func(*snapshot) findings
+	// survey: the verdict needs to know what the removal of the member means for all ranges.
+	survey bool
 }
 
 func refusal(reason placementpb.RefusalReason) verdict { return verdict{refusal: reason} }
@@ -64,15 +65,15 @@ func (c *Members) decide(r *placementpb.MemberRequest, found *findings, live fun
 	v := c.validate(r, found)
 	listing := v.refusal == 0 && r.Action == placementpb.MemberRequest_ACTION_LIST_JOBS
 	switch {
-	case (listing || v.survey != nil) && c.tasks.full():
+	case (listing || v.survey) && c.tasks.full():
 		retry()
 	case listing:
 		c.tasks.add(work{abandon: retry, run: func(s *snapshot) func() {
 			jobs, members := memberJobs(s), s.records().Proposed
 			return func() { reply(&placementpb.MemberResult{Id: r.Id, Jobs: jobs, Nodes: members}) }
 		}})
-	case v.survey != nil:
-		c.tasks.survey(v.survey, live, func(found *findings) { c.decide(r, found, live, reply) }, retry)
+	case v.survey:
+		c.tasks.survey(surveyRemoval(r.NodeId), live, func(found *findings) { c.decide(r, found, live, reply) }, retry)
 	case v.member == nil:
 		answer(v)
 	case quorumRegistered(c.view.meta.Desc, c.proposed()):
@@ -232,7 +233,7 @@ func (c *Members) validateRemove(r *placementpb.MemberRequest, m *placementpb.No
 		return refusal(placementpb.RefusalReason_REFUSAL_REASON_NOT_ENOUGH_STARTED)
 	case !r.Strict:
 	case found == nil:
-		return surveyRemoval(m.NodeId)
+		return verdict{survey: true}
 	case found.holdings.lost > 0:
 		return c.refuseLostHolder(m, found.holdings)
 	// As in etcd, a member that is down may go however many others are.
@@ -265,6 +266,14 @@ func nextMembers(v *view) *placementpb.NodeList {
 		}
 	}
 	next.Header.Generation++
+	return next
+}
+
+// withSettings is nextMembers with the settings that are present in changed.
+func withSettings(v *view, changed *placementpb.Settings) *placementpb.NodeList {
+	next := nextMembers(v)
+	next.Header.Settings = cmp.Or(next.Header.Settings, &placementpb.Settings{})
+	proto.Merge(next.Header.Settings, changed)
 	return next
 }
 

@@ -19,7 +19,7 @@ type MetaStep struct {
 
 // metaLayout returns the meta group's layout among some members.
 func (v *view) metaLayout(members []planner.Member) planner.Layout {
-	return planner.MetaLayoutOf(members, v.meta.Desc, v.replicas)
+	return planner.MetaLayout(members, v.meta.Desc, v.replicas)
 }
 
 // nextMetaStep plans the meta group like a range, with two exceptions. A member gets its
@@ -82,8 +82,8 @@ func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangep
 }
 
 // quorumRegistered reports whether a majority of the meta group's voters has registered. Once the
-// member list has changed, the others vote only if they and a registered voter run a release that
-// canvasses (package membership). Otherwise they need a sequencer to register.
+// member list has changed, the others can vote only after a canvass that a registered voter answers
+// (package membership).
 func quorumRegistered(metaGroup *rangepb.RangeDescriptor, members *placementpb.NodeList) bool {
 	voters, registered := metaGroup.Voters(), 0
 	for _, r := range voters {

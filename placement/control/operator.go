@@ -1,11 +1,10 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -23,22 +22,21 @@ const (
 
 	reasonRequested = rangepb.MoveReason_MOVE_REASON_REQUESTED
 
-	maxReplicas      = 7
-	maxRangeMaxBytes = 1 << 50
+	maxReplicas = 7
 
 	// pinFor is how long the planner leaves a range where an operator wanted it.
 	pinFor = 10 * planner.Minute
 )
 
-// ruling is what a request comes to. Nothing changes unless apply is set; it is called once
-// the cluster version allows it, and returns the job that it has started, if any.
+// ruling is what a request comes to. Nothing changes unless apply is set; it returns
+// the job that it has started, if any.
 type ruling struct {
 	outcome placementpb.PlacementOutcome
 	message string
 	job     *placementpb.PlacementJob
 	apply   func() *placementpb.PlacementJob
-	// survey, if not nil, finds what the ruling needs to know about all ranges.
-	survey func(*snapshot) findings
+	// survey: the ruling needs the findings of surveyFor.
+	survey bool
 	// report, if not nil, completes the result from a snapshot that is taken after apply.
 	report func(*snapshot, *placementpb.PlacementResult)
 }
@@ -81,12 +79,12 @@ func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live
 		return
 	}
 	v := o.rule(r, found)
-	if found == nil && (v.survey != nil || v.report != nil) && o.tasks.full() {
+	if found == nil && (v.survey || v.report != nil) && o.tasks.full() {
 		retry()
 		return
 	}
-	if v.survey != nil {
-		o.tasks.survey(v.survey, live, func(found *findings) { o.decide(r, found, live, reply) }, retry)
+	if v.survey {
+		o.tasks.survey(surveyFor(r), live, func(found *findings) { o.decide(r, found, live, reply) }, retry)
 		return
 	}
 	if v.apply != nil {
@@ -148,7 +146,7 @@ func (o *Operator) rule(r *placementpb.PlacementRequest, found *findings) ruling
 		return o.ruleOnDrain(r, found)
 	case placementpb.PlacementRequest_ACTION_UNDRAIN:
 		if found == nil { // it must not overtake a drain that waits for its survey
-			return ruling{survey: func(*snapshot) findings { return findings{} }}
+			return ruling{survey: true}
 		}
 		return o.ruleOnUndrain(r.NodeId)
 	case placementpb.PlacementRequest_ACTION_REBALANCE:
@@ -157,6 +155,21 @@ func (o *Operator) rule(r *placementpb.PlacementRequest, found *findings) ruling
 		return o.ruleOnCancel(r.JobId, found)
 	}
 	return rejection(outcomeInvalid, "the sequencer does not know this request; upgrade all members")
+}
+
+// surveyFor finds what the ruling on a request needs to know about all ranges.
+func surveyFor(r *placementpb.PlacementRequest) func(*snapshot) findings {
+	return func(s *snapshot) (found findings) {
+		switch r.Action {
+		case placementpb.PlacementRequest_ACTION_DRAIN:
+			found.obstacle = drainObstacle(s, r.NodeId)
+		case placementpb.PlacementRequest_ACTION_REBALANCE:
+			found.obstacle = rebalanceObstacle(s)
+		case placementpb.PlacementRequest_ACTION_CANCEL:
+			found.jobs = s.jobs()
+		}
+		return found
+	}
 }
 
 func noSuchNode(nodeID uint64) ruling {
@@ -171,21 +184,12 @@ func (o *Operator) ruleOnSettings(r *placementpb.PlacementRequest) ruling {
 	if r.Replicas > maxReplicas {
 		return rejection(outcomeInvalid, "replicas must be between 1 and %d, or auto", maxReplicas)
 	}
-	if size := r.Settings.WithDefaults().GetRangeMaxBytes(); size < o.view.cfg.MinRangeMaxBytes || size > maxRangeMaxBytes {
-		return rejection(outcomeInvalid, "range-max-bytes must be between %d KiB and 1 PiB", o.view.cfg.MinRangeMaxBytes>>10)
-	}
-	if err := r.Settings.BackupPolicy().Check(); err != nil {
+	if err := r.Settings.Check(o.view.cfg.MinRangeMaxBytes); err != nil {
 		return rejection(outcomeInvalid, "%v", err)
 	}
 	return ruling{apply: func() *placementpb.PlacementJob {
-		next := nextMembers(o.view)
-		if r.Replicas > 0 {
-			next.Header.Replicas = r.Replicas
-		}
-		if next.Header.Settings == nil {
-			next.Header.Settings = &placementpb.Settings{}
-		}
-		proto.Merge(next.Header.Settings, r.Settings)
+		next := withSettings(o.view, r.Settings)
+		next.Header.Replicas = cmp.Or(r.Replicas, next.Header.Replicas)
 		o.cluster.ProposeMembers(next)
 		return nil
 	}}
@@ -276,7 +280,7 @@ func (o *Operator) ruleOnDrain(r *placementpb.PlacementRequest, found *findings)
 	case m.Role != roleVoter:
 		return rejection(outcomeImpossible, "node %s is a learner or is being removed", o.view.label(r.NodeId))
 	case found == nil:
-		return ruling{survey: func(s *snapshot) findings { return findings{obstacle: drainObstacle(s, r.NodeId)} }}
+		return ruling{survey: true}
 	case found.obstacle != "":
 		return rejection(outcomeImpossible, "node %s cannot be drained: %s", o.view.label(r.NodeId), found.obstacle)
 	}
@@ -323,7 +327,7 @@ func (o *Operator) ruleOnRebalance(poll bool, found *findings) ruling {
 	case poll:
 		return ruling{outcome: last.outcome}
 	case found == nil:
-		return ruling{survey: func(s *snapshot) findings { return findings{obstacle: rebalanceObstacle(s)} }}
+		return ruling{survey: true}
 	case found.obstacle != "":
 		return ruling{outcome: outcomeImpossible, message: found.obstacle}
 	}
@@ -340,7 +344,7 @@ func cancellation(undo func()) ruling {
 
 func (o *Operator) ruleOnCancel(jobID string, found *findings) ruling {
 	if found == nil {
-		return ruling{survey: func(s *snapshot) findings { return findings{jobs: s.jobs()} }}
+		return ruling{survey: true}
 	}
 	// The job of a range may have ended since the snapshot.
 	job := found.jobs.get(jobID)

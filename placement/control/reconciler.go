@@ -176,7 +176,7 @@ func (r *reconciler) plan(x *rangeEntry) bool {
 	switch {
 	case !x.active || !r.cluster.Serving():
 		return false
-	case !r.view.layout.MayHaveQuorum(&planner.Group{Desc: x.Desc}):
+	case !r.view.hasQuorum(x.Desc):
 		r.stopRange(x)
 		return false
 	case x.Intent != nil:

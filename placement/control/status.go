@@ -139,8 +139,7 @@ func (s *snapshot) shrinkJob() *placementpb.PlacementJob {
 func (s *snapshot) evacuation(name string, kind placementpb.PlacementJob_Kind, reason rangepb.MoveReason, nodeID uint64) *placementpb.PlacementJob {
 	job := &placementpb.PlacementJob{Id: nodeJobID(name, nodeID), Kind: kind, NodeId: nodeID, Reason: reason}
 	for _, x := range s.ranges {
-		// An open intent may be about to add a replica here.
-		if x.Desc.ReplicaOn(nodeID) == nil && x.Intent.GetChange().GetNodeId() != nodeID {
+		if !x.involves(nodeID) {
 			continue
 		}
 		job.RemainingRanges++

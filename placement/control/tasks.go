@@ -9,7 +9,7 @@ type work struct {
 	// run reads nothing but the snapshot. It returns what is left to do under the lock, which
 	// must first check that the result still holds.
 	run func(*snapshot) (finish func())
-	// abandon, if not nil, is called under the lock when finish never will be.
+	// abandon is called under the lock when finish never will be.
 	abandon func()
 }
 
@@ -83,7 +83,7 @@ func (q *Tasks) Finish(t *Task) {
 func (q *Tasks) Abandon() {
 	q.abandonRunning()
 	for _, w := range q.queue {
-		w.giveUp()
+		w.abandon()
 	}
 	q.queue = nil
 }
@@ -91,13 +91,7 @@ func (q *Tasks) Abandon() {
 func (q *Tasks) abandonRunning() {
 	if t := q.running; t != nil {
 		q.running = nil
-		t.work.giveUp()
-	}
-}
-
-func (w work) giveUp() {
-	if w.abandon != nil {
-		w.abandon()
+		t.work.abandon()
 	}
 }
 

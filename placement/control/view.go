@@ -184,13 +184,7 @@ func (v *view) member(nodeID uint64) planner.Member {
 
 // hasQuorum reports whether a majority of a range's voters may be alive.
 func (v *view) hasQuorum(d *rangepb.RangeDescriptor) bool {
-	voters, live := d.Voters(), 0
-	for _, replica := range voters {
-		if i := v.index(replica.NodeId); i >= 0 && !v.members[i].Down {
-			live++
-		}
-	}
-	return live >= quorum(len(voters))
+	return v.layout.MayHaveQuorum(&planner.Group{Desc: d})
 }
 
 func quorum(voters int) int { return voters/2 + 1 }

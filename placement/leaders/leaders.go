@@ -36,16 +36,14 @@ type Config struct {
 	Transfer func(rangeID, to uint64, done func(error)) (cancel func())
 	// Voters returns the voters of a range, or none if it is unknown.
 	Voters func(rangeID uint64) []*rangepb.Replica
-	// Copying is planner.Leaders.Copying. It may be nil.
+	// Copying reports whether a range is being copied for a move.
 	Copying func(rangeID uint64) bool
 	// Sequencer returns the id of the sequencer's node.
 	Sequencer func() uint64
-	// FastOn returns the argument of planner.Leaders.GatherOnlyFast. It may be nil.
+	// FastOn returns the argument of planner.Leaders.GatherOnlyFast.
 	FastOn func() []uint64
 	// TransferSequencer moves the sequencer to any other node, if it is here.
 	TransferSequencer func(done func(error))
-	// Utilization may raise this node's utilization above that in the survey. It may be nil.
-	Utilization func(window time.Duration) (percent int, ok bool)
 	// Unfit reports whether the node should not lead, because it would reject requests that
 	// others can serve or keep them waiting.
 	Unfit  func() bool

@@ -27,12 +27,9 @@ func (b *Balancer) followPlan(t *background.Task) {
 			continue
 		}
 		if plan == nil {
-			plan = planner.NewLeaders(cfg.Plan)
-			plan.Copying = cfg.Copying
+			plan = planner.NewLeaders(cfg.Plan, cfg.Copying)
 		}
-		if cfg.FastOn != nil {
-			plan.GatherOnlyFast(cfg.FastOn())
-		}
+		plan.GatherOnlyFast(cfg.FastOn())
 		loads, ok := cfg.Survey.await(t)
 		if !ok {
 			return
@@ -63,9 +60,6 @@ func (b *Balancer) followPlan(t *background.Task) {
 
 // busiest returns the highest utilization among this node and those that lead.
 func (b *Balancer) busiest(loads Loads) (percent int) {
-	if b.cfg.Utilization != nil {
-		percent, _ = b.cfg.Utilization(0)
-	}
 	for id, n := range loads {
 		if len(n.Leads) > 0 || id == b.cfg.NodeID {
 			percent = max(percent, load.LeaderPeakOf(n.Utilization).Percent)

@@ -13,7 +13,7 @@ import (
 type PulseConfig struct {
 	// Syncs counts the syncs that have finished, whoever asked for them.
 	Syncs func() uint64
-	// Activity, unless nil, returns a number that changes with each write of the node or its cluster, but
+	// Activity returns a number that changes with each write of the node or its cluster, but
 	// not with a probe. It may wait for the disk.
 	Activity func() uint64
 	// Probe syncs the disk and waits for it.
@@ -77,9 +77,6 @@ func (p *Pulse) check(g *background.Group) {
 
 // isDue reports whether anything was written since it last returned true.
 func (p *Pulse) isDue() bool {
-	if p.cfg.Activity == nil {
-		return true
-	}
 	before := p.probed
 	p.probed = p.cfg.Activity()
 	return p.probed != before

@@ -15,13 +15,14 @@ import (
 // A busy disk is not probed. An idle one is probed once until it answers.
 func TestPulseProbesAnIdleDisk(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		var syncs, probes atomic.Uint64
+		var syncs, probes, writes atomic.Uint64
 		var slack atomic.Int64
 		var answer background.Signal
 		p := NewPulse(PulseConfig{
-			Syncs:   syncs.Load,
-			Probe:   func(t *background.Task) { probes.Add(1); t.Wait(&answer, background.Forever) },
-			Timeout: time.Second, Slack: func() time.Duration { return time.Duration(slack.Load()) },
+			Syncs:    syncs.Load,
+			Activity: func() uint64 { return writes.Add(1) },
+			Probe:    func(t *background.Task) { probes.Add(1); t.Wait(&answer, background.Forever) },
+			Timeout:  time.Second, Slack: func() time.Duration { return time.Duration(slack.Load()) },
 			Logger: zap.NewNop(),
 		})
 		g := background.NewGroup(background.System{})

@@ -8,6 +8,7 @@ package lease
 
 import (
 	"cmp"
+	"container/heap"
 	"slices"
 )
 
@@ -181,7 +182,7 @@ func (t *Table) setTimers() {
 	for _, l := range t.timers.heap {
 		l.timer = t.lookAt(l)
 	}
-	t.timers.order()
+	heap.Init(&t.timers)
 }
 
 func (t *Table) spread() {

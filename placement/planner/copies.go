@@ -16,14 +16,14 @@ type copies struct {
 	since map[uint64]time.Time
 }
 
-// advance begins a look, and forgets the copies that have ended. copying may be nil.
-func (c *copies) advance(now time.Time, copying func(rangeID uint64) bool) {
-	c.now, c.copying = now, copying
+// advance begins a look, and forgets the copies that have ended.
+func (c *copies) advance(now time.Time) {
+	c.now = now
 	maps.DeleteFunc(c.since, func(id uint64, _ time.Time) bool { return !c.copying(id) })
 }
 
 func (c *copies) has(rangeID uint64) bool {
-	if c.copying == nil || !c.copying(rangeID) {
+	if !c.copying(rangeID) {
 		return false
 	}
 	if _, known := c.since[rangeID]; !known {

@@ -221,7 +221,7 @@ func TestABusySequencerLeadsNoRange(t *testing.T) {
 	voters := func(id uint64) []*rangepb.Replica {
 		return []*rangepb.Replica{{NodeId: 3*id - 2}, {NodeId: 3*id - 1}, {NodeId: 3 * id}}
 	}
-	l, now := NewLeaders(Config{}), time.Unix(1e9, 0)
+	l, now := NewLeaders(Config{}, noCopies), time.Unix(1e9, 0)
 	l.ObserveSequencer(now, 4, 70)
 	l.Observe(now, loads, voters)
 	if m, ok := l.Observe(now.Add(time.Hour), loads, voters); !ok || m.From != 4 {

@@ -60,10 +60,6 @@ type Move struct{ RangeID, From, To uint64 }
 // goes on until no move brings two nodes closer. Each move goes from a node to one that has
 // at least two leaders fewer, so none is ever taken back while the ranges stay the same.
 type Leaders struct {
-	// Copying reports whether a range is being copied for a move. It then keeps its leader, for ten
-	// minutes at most, because another would begin the copy again. It may be nil, and is set before any call.
-	Copying func(rangeID uint64) bool
-
 	cfg Config
 	// nodes are those that answered last, ascending, and have since then.
 	nodes []uint64
@@ -81,10 +77,11 @@ type Leaders struct {
 	gathering
 }
 
-// NewLeaders returns a plan that has seen nothing yet.
-func NewLeaders(cfg Config) *Leaders {
+// NewLeaders returns a plan that has seen nothing yet. copying reports whether a range is being copied for a
+// move. It then keeps its leader, for ten minutes at most, because another would begin the copy again.
+func NewLeaders(cfg Config, copying func(rangeID uint64) bool) *Leaders {
 	cfg.EnsureDefaults()
-	return &Leaders{cfg: cfg, kept: make(map[uint64]uint64), copies: copies{since: map[uint64]time.Time{}}}
+	return &Leaders{cfg: cfg, kept: make(map[uint64]uint64), copies: copies{copying: copying, since: map[uint64]time.Time{}}}
 }
 
 // stays reports whether a range must keep its leader for now.
@@ -98,7 +95,7 @@ func (l *Leaders) stays(rangeID uint64) bool {
 // still gives load away, since that load may be why it lags.
 func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad, replicas func(rangeID uint64) []*rangepb.Replica) (m Move, ok bool) {
 	l.looks++
-	l.copies.advance(now, l.Copying)
+	l.copies.advance(now)
 	maps.DeleteFunc(l.kept, func(_, until uint64) bool { return until <= l.looks })
 	var nodes, lagging []uint64
 	for _, id := range slices.Sorted(maps.Keys(loads)) {

@@ -22,7 +22,7 @@ type cluster struct {
 
 // newCluster has nodes from 1 on that lead so many ranges each.
 func newCluster(leads ...int) *cluster {
-	c := &cluster{plan: NewLeaders(Config{Calm: time.Minute}), now: time.Unix(1e9, 0), loads: map[uint64]*placementpb.NodeLoad{}, replicas: map[uint64][]uint64{}}
+	c := &cluster{plan: NewLeaders(Config{Calm: time.Minute}, noCopies), now: time.Unix(1e9, 0), loads: map[uint64]*placementpb.NodeLoad{}, replicas: map[uint64][]uint64{}}
 	id := uint64(0)
 	for i, n := range leads {
 		load := &placementpb.NodeLoad{}
@@ -210,3 +210,5 @@ func TestSpreadingEnds(t *testing.T) {
 		}
 	}
 }
+
+func noCopies(uint64) bool { return false }

@@ -37,7 +37,7 @@ type links struct {
 }
 
 func newLinks(t *testing.T, seed uint64, members int) *links {
-	l := &links{model: newModel(t, seed, members, 3, 1), leaders: NewLeaders(Config{}), now: time.Unix(1e9, 0), leader: map[uint64]uint64{1: 1}, noise: map[uint64]float64{}, demand: 1e9}
+	l := &links{model: newModel(t, seed, members, 3, 1), leaders: NewLeaders(Config{}, noCopies), now: time.Unix(1e9, 0), leader: map[uint64]uint64{1: 1}, noise: map[uint64]float64{}, demand: 1e9}
 	l.Copysets, l.Ranges[0].Load, l.Ranges[0].Bytes = true, 1, 16*mib
 	return l
 }
@@ -216,7 +216,7 @@ func TestALaggingNodeGivesLeadersAwayAndTakesNone(t *testing.T) {
 			}
 		}
 		c.loads[1].Leaving, c.loads[1].CatchingUp = true, true
-		leaders, now := NewLeaders(Config{}), time.Unix(1e9, 0)
+		leaders, now := NewLeaders(Config{}, noCopies), time.Unix(1e9, 0)
 		voters := func(uint64) []*rangepb.Replica { return []*rangepb.Replica{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}} }
 		for range 30 {
 			now = now.Add(time.Second)

@@ -12,25 +12,20 @@ import (
 // minMetaVoters is the smallest group that survives a failure.
 const minMetaVoters = 3
 
-// MetaLayout is MetaLayoutOf for a group whose voters are unknown. Lost members then keep their votes
-// unless five others are up.
-func MetaLayout(members []Member) Layout { return MetaLayoutOf(members, nil, MaxMetaVoters) }
-
-// MetaLayoutOf returns the layout of the meta group, of which every member holds a replica. Its
+// MetaLayout returns the layout of the meta group, of which every member holds a replica. Its
 // voters are those that survive the most failures: a lost member keeps its vote only to fill an odd
 // number of seats. A draining member votes only in a seat that no other can take.
 //
 // With three members left there are three seats, unless ranges have more replicas than that. These
 // would not survive a failure anyway, and five seats let any three members restore the quorum.
-func MetaLayoutOf(members []Member, group *rangepb.RangeDescriptor, replicas int) Layout {
-	var up, seated int
+func MetaLayout(members []Member, group *rangepb.RangeDescriptor, replicas int) Layout {
+	seated := 0
 	for _, m := range members {
 		if m.Role == roleVoter && !m.Lost {
-			up += count(!m.Down)
 			seated += count(fillsSeat(m, group))
 		}
 	}
-	vacant := MaxMetaVoters - seated
+	vacant := placementpb.MaxMetaVoters - seated
 	if seated <= minMetaVoters && replicas <= minMetaVoters {
 		vacant = minMetaVoters - seated
 	}
@@ -43,7 +38,7 @@ func MetaLayoutOf(members []Member, group *rangepb.RangeDescriptor, replicas int
 			electable = append(electable, m.NodeID)
 		}
 		switch {
-		case m.Role != roleVoter, m.Lost && group == nil && up < MaxMetaVoters:
+		case m.Role != roleVoter:
 		case m.Lost && vacant > 0 && group.HasVoterOn(m.NodeID):
 			vacant--
 		case m.Lost, m.Draining && !slices.Contains(needed, m.NodeID):
@@ -51,7 +46,7 @@ func MetaLayoutOf(members []Member, group *rangepb.RangeDescriptor, replicas int
 		}
 		m.Lost, m.Draining = false, false
 	}
-	l := newLayout(members, MaxMetaVoters, math.MaxInt)
+	l := newLayout(members, placementpb.MaxMetaVoters, math.MaxInt)
 	l.meta, l.electable = true, electable
 	return l
 }
@@ -65,7 +60,7 @@ func fillsSeat(m Member, group *rangepb.RangeDescriptor) bool {
 // have a vote come first, and then those that are up.
 func drainingVoters(members []Member, group *rangepb.RangeDescriptor) (ids []uint64) {
 	var draining []Member
-	seats := MaxMetaVoters
+	seats := placementpb.MaxMetaVoters
 	for _, m := range members {
 		switch {
 		case m.Role != roleVoter || m.Lost:

@@ -1,6 +1,10 @@
 package planner
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
 
 func TestMetaVotesEndWhereTheySurviveMost(t *testing.T) {
 	for size := 3; size <= 8; size++ {
@@ -23,7 +27,7 @@ func TestMetaVotesEndWhereTheySurviveMost(t *testing.T) {
 					continue
 				}
 				for steps := 0; ; steps++ {
-					change, _ := MetaLayoutOf(members, g.Desc, replicas).Next(g)
+					change, _ := MetaLayout(members, g.Desc, replicas).Next(g)
 					if change == nil {
 						break
 					}
@@ -33,7 +37,7 @@ func TestMetaVotesEndWhereTheySurviveMost(t *testing.T) {
 						t.Fatalf("%d members, lost %b, step %d: %v, %v", size, lost, steps, g.Desc, err)
 					}
 				}
-				want := (min(alive, MaxMetaVoters) - 1) / 2
+				want := (min(alive, placementpb.MaxMetaVoters) - 1) / 2
 				if alive == 3 && size > 3 && replicas == 5 {
 					want = 0 // like the ranges
 				}

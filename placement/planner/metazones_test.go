@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -13,7 +14,7 @@ func metaGroupIn(zones ...string) (members []Member, g Group) {
 	for i, zone := range zones {
 		id := uint64(i + 1)
 		members, g.CaughtUp = append(members, Member{NodeID: id, Zone: zone, Heard: true}), append(g.CaughtUp, id)
-		g.Desc.Replicas = append(g.Desc.Replicas, &rangepb.Replica{NodeId: id, ReplicaId: id, Learner: id > MaxMetaVoters})
+		g.Desc.Replicas = append(g.Desc.Replicas, &rangepb.Replica{NodeId: id, ReplicaId: id, Learner: id > placementpb.MaxMetaVoters})
 	}
 	return members, g
 }
@@ -30,12 +31,12 @@ func TestMetaVotersSpreadOverZonesAndRest(t *testing.T) {
 			for i := range members {
 				members[i].Bytes = rng.Int64N(mib)
 			}
-			change, _ := MetaLayout(members).Next(g)
+			change, _ := MetaLayout(members, g.Desc, placementpb.MaxMetaVoters).Next(g)
 			if change == nil {
 				break
 			}
 			var err error
-			if g.Desc, err = g.Desc.After(change); err != nil || steps >= 8 || len(g.Desc.Voters()) < MaxMetaVoters {
+			if g.Desc, err = g.Desc.After(change); err != nil || steps >= 8 || len(g.Desc.Voters()) < placementpb.MaxMetaVoters {
 				t.Fatalf("zones %q, step %d: %v, %v", zones, steps, g.Desc, err)
 			}
 		}
@@ -47,7 +48,7 @@ func TestMetaVotersSpreadOverZonesAndRest(t *testing.T) {
 			}
 		}
 		for _, r := range g.Desc.Replicas {
-			if zone := zones[r.NodeId-1]; len(g.Desc.Voters()) != MaxMetaVoters || r.Learner && zone != "" && votes[zone]+2 <= most {
+			if zone := zones[r.NodeId-1]; len(g.Desc.Voters()) != placementpb.MaxMetaVoters || r.Learner && zone != "" && votes[zone]+2 <= most {
 				t.Fatalf("zones %q rest with the votes %v", zones, votes)
 			}
 		}
@@ -65,7 +66,7 @@ func TestMetaVotesStayUnlessAMoveIsSafeAndUseful(t *testing.T) {
 	} {
 		members, g := metaGroupIn("a", "a", "a", "b", "b", "c")
 		change(members, &g)
-		if step, _ := MetaLayout(members).Next(g); step != nil {
+		if step, _ := MetaLayout(members, g.Desc, placementpb.MaxMetaVoters).Next(g); step != nil {
 			t.Errorf("%v despite %s", step, name)
 		}
 	}

@@ -365,7 +365,7 @@ func TestMetaVotesLeaveLostAndDrainingMembers(t *testing.T) {
 		g.Desc.Replicas = append(g.Desc.Replicas, &rangepb.Replica{NodeId: id, ReplicaId: id, Learner: id > 5})
 	}
 	m.Members[0].Heard, m.Members[0].Down, m.Members[0].Lost, m.Members[1].Draining = false, true, true, true
-	for change, _ := MetaLayout(m.Members).Next(g); change != nil; change, _ = MetaLayout(m.Members).Next(g) {
+	for change, _ := MetaLayout(m.Members, g.Desc, placementpb.MaxMetaVoters).Next(g); change != nil; change, _ = MetaLayout(m.Members, g.Desc, placementpb.MaxMetaVoters).Next(g) {
 		g.Desc, _ = g.Desc.After(change)
 	}
 	if voters, learners := g.Desc.ReplicaIDs(); !slices.Equal(voters, []uint64{3, 4, 5, 6, 7}) || len(learners) != 2 {

@@ -7,9 +7,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// MaxMetaVoters is placementpb.MaxMetaVoters.
-const MaxMetaVoters = placementpb.MaxMetaVoters
-
 // Member is a node as the replica planner sees it.
 type Member struct {
 	NodeID uint64

@@ -48,9 +48,9 @@ type rangeTruth struct {
 }
 
 func newSlowCopies(t *testing.T, seed uint64, members int) *slowCopies {
-	c := &slowCopies{model: newModel(t, seed, members, 3, 1), leaders: NewLeaders(Config{}), truth: map[uint64]*rangeTruth{1: {share: 1}}}
+	c := &slowCopies{model: newModel(t, seed, members, 3, 1), truth: map[uint64]*rangeTruth{1: {share: 1}}}
 	c.Copysets = true
-	c.leaders.Copying = func(id uint64) bool { return c.Ranges[id-1].Order != nil }
+	c.leaders = NewLeaders(Config{}, func(id uint64) bool { return c.Ranges[id-1].Order != nil })
 	c.Ranges[0].Load, c.Ranges[0].Bytes, c.Ranges[0].Leader = linkPuts/2*putLoad, 20*mib, 1
 	return c
 }
@@ -225,8 +225,8 @@ func TestALeaderStaysWhileItSendsACopy(t *testing.T) {
 }
 
 func TestAStuckCopyDoesNotKeepItsLeaderForGood(t *testing.T) {
-	l, copying, now := NewLeaders(Config{}), true, time.Unix(0, 0)
-	l.Copying = func(uint64) bool { return copying }
+	copying, now := true, time.Unix(0, 0)
+	l := NewLeaders(Config{}, func(uint64) bool { return copying })
 	for i, step := range []struct {
 		after          time.Duration
 		copying, stays bool
@@ -242,8 +242,8 @@ func TestAStuckCopyDoesNotKeepItsLeaderForGood(t *testing.T) {
 // The link is the highest measure of an idle node too.
 func TestCopiesAreABurdenOnlyWhileALinkIsBusy(t *testing.T) {
 	for link, burdened := range map[uint32]bool{10: false, load.Busy: true} {
-		l := NewLeaders(Config{})
-		l.copies.advance(time.Unix(0, 0), func(uint64) bool { return true })
+		l := NewLeaders(Config{}, func(uint64) bool { return true })
+		l.copies.advance(time.Unix(0, 0))
 		loads := map[uint64]*placementpb.NodeLoad{
 			1: {Utilization: &placementpb.Utilization{Cpu: 80}, Leads: []*placementpb.LedRange{{RangeId: 1, WriteLoad: 100}}},
 			2: {Utilization: &placementpb.Utilization{Cpu: 4, Link: link}},

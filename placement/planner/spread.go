@@ -48,11 +48,8 @@ type weighted struct {
 }
 
 // nextByLoad returns the next move that evens out the write load. If there is none, it returns the
-// ranges without writes, which are spread by count. That is all of them while some node reports no load.
+// ranges without writes, which are spread by count.
 func (l *Leaders) nextByLoad(now time.Time, led []share, loads map[uint64]*placementpb.NodeLoad, replicas func(uint64) []*rangepb.Replica) (m Move, idle []share, ok bool) {
-	if slices.ContainsFunc(led, func(s share) bool { return loads[s.node].Utilization == nil }) {
-		return Move{}, led, false
-	}
 	nodes, idle := l.burdens(led, loads, replicas)
 	pending := l.followUp
 	l.followUp = Move{}

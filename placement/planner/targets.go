@@ -18,7 +18,7 @@ type Usage struct {
 	// Peak is the utilization of its busiest resource, in percent.
 	// Saturated is the resource that it has lately run out of, or "".
 	Peak      int
-	Saturated Resource
+	Saturated load.Resource
 	// Room is how many more bytes it may receive. Excess, if positive, is how many it should
 	// give away because its disk or its quota is nearly exhausted.
 	Room, Excess int64
@@ -200,6 +200,3 @@ func (l Layout) spreadingLearner(g *Group, c *census) (best *rangepb.Replica) {
 	}
 	return best
 }
-
-// Resource is something that a node can run out of: "cpu", "worker", "disk" or "link".
-type Resource = load.Resource

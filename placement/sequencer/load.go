@@ -29,6 +29,3 @@ func (l *load) tick(cfg *Config, largeCluster, shortOfCPU bool) {
 		l.heavyTicks--
 	}
 }
-
-// UnderHeavyLoad reports whether the sequencer serves, and the load counts as heavy (Config.HeavyRate).
-func (s *Sequencer) UnderHeavyLoad() bool { return s.phase == serving && s.speech.load.heavy() }

@@ -18,6 +18,8 @@ type Stats struct {
 	// Held messages, proposed entries not applied, decided entries unreported.
 	Held, Proposed, Unreported int
 	Leases                     LeaseStats
+	// HeavyLoad: other servers keep S so busy that it confirms all answers by rounds.
+	HeavyLoad bool
 }
 
 // LeaseStats are figures of the leases, all 0 while S does not lead.
@@ -43,7 +45,7 @@ func (s *Sequencer) Stats() Stats {
 	}
 	st.Revision, st.Bound, st.Compacted = s.bound.revision(), s.bound.committed, s.compaction.committed
 	st.Ranges, st.Held, st.Proposed = s.directory.len(), len(s.held), len(s.proposals.queue)
-	st.Leases = s.LeaseStats()
+	st.Leases, st.HeavyLoad = s.LeaseStats(), s.Serving() && s.speech.load.heavy()
 	s.directory.all(func(x *ledger) {
 		if x.active {
 			st.Active++

@@ -1,10 +1,14 @@
 package placementpb
 
 import (
+	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 )
+
+// A cluster setting is a field of Settings, which the sequencer replicates with the members. A new one needs its
+// default and its limits here, a field of the same name in adminpb.ClusterSettings, and its text form in the command.
 
 // Defaults and limits of the cluster settings.
 const (
@@ -14,6 +18,7 @@ const (
 
 	// MinRangeMaxBytes keeps a mistyped size from cutting a store into millions of ranges.
 	MinRangeMaxBytes = 64 << 10
+	maxRangeMaxBytes = 1 << 50
 	// AutoReplicas is the replica target that `auto` stands for. Five members then survive any
 	// two failures.
 	AutoReplicas = 5
@@ -34,4 +39,13 @@ func (s *Settings) WithDefaults() *Settings {
 		proto.Merge(all, s)
 	}
 	return all
+}
+
+// Check says what is wrong with the settings that an operator gives. s may be nil. minRangeBytes is
+// MinRangeMaxBytes outside of tests.
+func (s *Settings) Check(minRangeBytes uint64) error {
+	if size := s.WithDefaults().GetRangeMaxBytes(); size < minRangeBytes || size > maxRangeMaxBytes {
+		return fmt.Errorf("range-max-bytes must be between %d KiB and 1 PiB", minRangeBytes>>10)
+	}
+	return s.BackupPolicy().Check()
 }

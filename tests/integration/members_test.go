@@ -191,7 +191,7 @@ func TestNodeOutOfReachLeavesAClusterMadeAnew(t *testing.T) {
 	losers, third := &testcluster.Cluster{Nodes: c.Nodes[:2]}, c.Nodes[2].Inside()
 	// It compares its peers with its own replica of the meta group, which may lag behind their start.
 	testcluster.Wait(t, func() string { return "the third node's record of the others" }, func() bool {
-		recorded := third.Core().Placement.Nodes()
+		recorded := third.Core().Placement.Members()
 		return !slices.ContainsFunc(losers.Nodes, func(n *testcluster.Node) bool {
 			return len(recorded.Get(n.Inside().Core().NodeID).GetIncarnation()) == 0
 		})

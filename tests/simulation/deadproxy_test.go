@@ -50,7 +50,7 @@ func TestLeaseOutlivesAProxyThatDiesRevokingIt(t *testing.T) {
 	r.renew()
 	w.until(t, 2*electionTimeout, "a keep-alive", func() bool { return r.renewed })
 	w.succeeds(t, leader, electionTimeout/2, putOf(keyIn(0, "leased"), 1))
-	w.until(t, ttl*time.Second+electionTimeout, "the expiry", func() bool { return len(leader.core.Placement.LeaseIDs()) == 0 })
+	w.until(t, ttl*time.Second+electionTimeout, "the expiry", func() bool { return len(leader.core.Placement.ListLeases().Leases) == 0 })
 }
 
 // A proxy that answers keeps its close while its revoke waits for a latch.

@@ -61,7 +61,7 @@ func (d *deposal) separate() {
 		return
 	}
 	w.stats.Partitions++
-	w.sightings.count(deposedUnderHeavyLoad, d.group == keys.MetaGroupID && !d.old.down && d.old.core.Placement.UnderHeavyLoad())
+	w.sightings.count(deposedUnderHeavyLoad, d.group == keys.MetaGroupID && !d.old.down && d.old.core.Placement.Stats().HeavyLoad)
 	d.apart = []*simNode{d.old}
 	if ally := d.old.otherNode(); len(w.remaining()) >= 5 && w.rng.IntN(2) == 0 {
 		d.apart = append(d.apart, ally)

@@ -25,7 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
-	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/store"
@@ -97,7 +97,7 @@ func (w *world) isMajority(survivors []*simNode) bool {
 			holders++
 		}
 	}
-	outside := max(len(w.nodes)-planner.MaxMetaVoters, 0) // Any nodes may be those outside the meta group.
+	outside := max(len(w.nodes)-placementpb.MaxMetaVoters, 0) // Any nodes may be those outside the meta group.
 	return 2*holders > w.replicas() && 2*(len(survivors)-outside) > len(w.nodes)-outside
 }
 
@@ -190,7 +190,7 @@ func (d *disasters) strikeOn(fs vfs.FS, survivors []*simNode, copied int) (*reco
 		w.stats.Disasters.Refused++
 		return nil, nil
 	case lacksMetaReplica(err) &&
-		(len(w.nodes) > planner.MaxMetaVoters && !r.majority || !slices.ContainsFunc(survivors, func(n *simNode) bool { return n.joined == nil })):
+		(len(w.nodes) > placementpb.MaxMetaVoters && !r.majority || !slices.ContainsFunc(survivors, func(n *simNode) bool { return n.joined == nil })):
 		return nil, nil // they are outside the meta group, or have joined and wait for their first snapshot
 	case err != nil:
 		return nil, fmt.Errorf("recovery from nodes %v: %w", r.survivors, err)
@@ -344,7 +344,7 @@ func (r *recovered) check(w *world) error {
 		present[kv.ModRevision] = true
 	}
 	// Where replicas or votes move, any nodes may be a majority.
-	minority := !r.majority && w.operator == nil && len(w.nodes) <= planner.MaxMetaVoters
+	minority := !r.majority && w.operator == nil && len(w.nodes) <= placementpb.MaxMetaVoters
 	// A voter that has missed several splits and merges may have dropped keys, so even a majority may have to ask.
 	mustKeepAll := r.majority && !(r.acceptedLoss && w.opt.Merges)
 	// atProven has the last event of each key that must be there. matched keys have a later one.

@@ -25,5 +25,5 @@ func TestLeaseExpiresInAFullQueue(t *testing.T) {
 	if !errors.Is(last.err, router.ErrTooManyRequests) {
 		t.Fatalf("the queue is not full: %v", last.err)
 	}
-	w.until(t, ttl*time.Second+electionTimeout/2, "the expiry", func() bool { return len(n.core.Placement.LeaseIDs()) == 0 })
+	w.until(t, ttl*time.Second+electionTimeout/2, "the expiry", func() bool { return len(n.core.Placement.ListLeases().Leases) == 0 })
 }

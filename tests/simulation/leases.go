@@ -119,7 +119,7 @@ func (c *simClient) lease() {
 			case a.Reason == placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND:
 				l.over = true
 				w.time.after(0, func() { // the node is in the middle of a round
-					if s := w.sequencer(); s != nil && s.core.Placement.Stats().Epoch >= w.sightings.epoch && slices.Contains(s.core.Placement.LeaseIDs(), l.id) {
+					if s := w.sequencer(); s != nil && s.core.Placement.Stats().Epoch >= w.sightings.epoch && slices.Contains(s.core.Placement.ListLeases().Leases, l.id) {
 						w.failed(fmt.Errorf("a keep-alive does not find lease %d, whose revoke is not committed (R8)", l.id))
 					}
 				})

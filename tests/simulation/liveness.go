@@ -268,7 +268,7 @@ func (l *liveness) checkLeases() error {
 	if s == nil || l.o.isLost(s) {
 		return nil
 	}
-	alive := s.core.Placement.LeaseIDs()
+	alive := s.core.Placement.ListLeases().Leases
 	for _, lease := range w.leases.known {
 		if lease.revoked || lease.renewals > 0 || !slices.Contains(alive, lease.id) {
 			continue

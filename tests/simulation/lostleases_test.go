@@ -34,7 +34,7 @@ func TestLeasesOfALostRangeDelayNoOthers(t *testing.T) {
 	w.net.deliver = func(from, to int, msg any) {
 		deliver(from, to, &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool { return m.group == 2 })})
 	}
-	exists := func(lease int64) bool { return slices.Contains(n.core.Placement.LeaseIDs(), lease) }
+	exists := func(lease int64) bool { return slices.Contains(n.core.Placement.ListLeases().Leases, lease) }
 	for lease := int64(1000); lease < 1006; lease++ {
 		w.grant(t, n, lease, 2, "b")
 		w.until(t, 2*time.Second+2*electionTimeout, "the expiry of a lease of the healthy range", func() bool { return !exists(lease) })
@@ -46,7 +46,7 @@ func TestLeasesOfALostRangeDelayNoOthers(t *testing.T) {
 		t.Errorf("the keep-alive of a lease that cannot be revoked got %v", answer)
 	}
 	w.net.deliver = deliver
-	w.until(t, time.Minute, "the end of all leases", func() bool { return len(n.core.Placement.LeaseIDs()) == 0 })
+	w.until(t, time.Minute, "the end of all leases", func() bool { return len(n.core.Placement.ListLeases().Leases) == 0 })
 }
 
 // No revoke is left to a member that is down, although its session with the sequencer stays open.
@@ -61,7 +61,7 @@ func TestLeasesExpireOnTimeWithoutAMinority(t *testing.T) {
 	}
 	for lease := range int64(5) {
 		w.grant(t, n, lease+1, 2)
-		w.until(t, 3*time.Second, "the expiry", func() bool { return len(n.core.Placement.LeaseIDs()) == 0 })
+		w.until(t, 3*time.Second, "the expiry", func() bool { return len(n.core.Placement.ListLeases().Leases) == 0 })
 	}
 }
 
@@ -75,7 +75,7 @@ func TestWriteOvertakesLargeExpiredLeases(t *testing.T) {
 		w.grant(t, m.node, lease+1, 10, keyIn(0, fmt.Sprint("a", lease)), keyIn(0, fmt.Sprint("z", lease)))
 	}
 	must(t, m.node.crashFor(time.Hour, deathNoticed)) // The next sequencer gives all the same deadline.
-	left := func() int { return len(n.core.Placement.LeaseIDs()) }
+	left := func() int { return len(n.core.Placement.ListLeases().Leases) }
 	w.until(t, time.Minute, "the first expiries", func() bool { return left() < leases-2 })
 	before := left()
 	w.put(t, n, keyIn(0, "m"))

@@ -332,5 +332,5 @@ func (n *simNode) release() error {
 // leaseEnded reports whether the majority has a sequencer, which does not know a lease.
 func (o *outage) leaseEnded(id int64) bool {
 	s := o.w.sequencer()
-	return s != nil && !o.isLost(s) && !slices.Contains(s.core.Placement.LeaseIDs(), id)
+	return s != nil && !o.isLost(s) && !slices.Contains(s.core.Placement.ListLeases().Leases, id)
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
@@ -17,7 +17,7 @@ func (w *world) checkMetaGroup() error {
 		return errors.New("there is no sequencer")
 	}
 	voters, learners, err := s.configuration(keys.MetaGroupID)
-	if err != nil || len(voters) != min(len(members), planner.MaxMetaVoters) || len(learners) > 0 {
+	if err != nil || len(voters) != min(len(members), placementpb.MaxMetaVoters) || len(learners) > 0 {
 		return fmt.Errorf("%d members have the meta voters %v and the learners %v: %v", len(members), voters, learners, err)
 	}
 	for _, n := range members {

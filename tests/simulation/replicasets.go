@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -38,7 +38,7 @@ func (w *world) checkReplicaSets() error {
 			return fmt.Errorf("node %d has no directory", n.index)
 		}
 		for _, d := range directory.All() {
-			if len(d.Voters()) != min(len(members), cmp.Or(w.opt.Replicas, planner.MaxMetaVoters)) ||
+			if len(d.Voters()) != min(len(members), cmp.Or(w.opt.Replicas, placementpb.MaxMetaVoters)) ||
 				slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool { return w.member(r.NodeId).gone }) {
 				return fmt.Errorf("%d members have %v", len(members), d)
 			}

@@ -32,7 +32,7 @@ func (w *world) remaining() []*simNode {
 func (w *world) wipe(n *simNode) error {
 	nodes := w.remaining()
 	if w.stats.Wiped >= (w.replicas()-1)/2 || slices.ContainsFunc(nodes, func(at *simNode) bool {
-		return at.down || len(at.core.Placement.Nodes().Get(n.id()).GetIncarnation()) == 0
+		return at.down || len(at.core.Placement.Members().Get(n.id()).GetIncarnation()) == 0
 	}) {
 		return nil
 	}
