@@ -1,7 +1,6 @@
 package retention
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/hawser-kv/hawser/internal/timing/revtime"
@@ -47,7 +46,7 @@ func (a *ages) older(now, age time.Duration) int64 {
 		return revision
 	}
 	ageMs, runningMs := age.Milliseconds(), (now - a.datedAt).Milliseconds()
-	return cmp.Or(a.byDates(ageMs, runningMs), a.byTimeline(ageMs, runningMs))
+	return max(a.byDates(ageMs, runningMs), a.byTimeline(ageMs, runningMs))
 }
 
 // observed is older by the node's own observations alone.
