@@ -12,5 +12,6 @@ func (sharedHeap) Allocated() uint64 {
 	return sample[0].Value.Uint64()
 }
 
-func (sharedHeap) SetIdle(bool) {}
-func (sharedHeap) Trim()        {}
+func (sharedHeap) SetIdle(bool)   {}
+func (sharedHeap) SetLoad(uint64) {}
+func (sharedHeap) Trim()          {}

@@ -121,7 +121,7 @@ func (unknownVersion) Current() placementpb.Version { return 0 }
 type noPolicy struct{ Policy }
 
 func (noPolicy) Current() *placementpb.Policy { return nil }
-func (noPolicy) HasHistoryQuotas() bool       { return false }
+func (noPolicy) HasQuotas() bool              { return false }
 
 // off is the state of a server without authentication or tenants.
 type off struct{}

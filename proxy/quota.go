@@ -19,24 +19,19 @@ func QuotaCharge(req *mvcc.Request) (bytes int64, charged bool) {
 // Policy is a server's part in prefix quotas. It is safe for concurrent use.
 type Policy interface {
 	admin.Policy
-	// HasHistoryQuotas reports whether puts need Admit although no prefix has a quota.
-	HasHistoryQuotas() bool
+	// HasQuotas reports whether a prefix has a quota, or a tenant one for its history.
+	HasQuotas() bool
 	// Admit returns router.ErrNoSpace if the puts of a request do not fit into their quotas.
 	// Otherwise the caller calls done, unless it is nil, and says whether the result is ambiguous.
 	// Before it waits, it calls reserve, and gives up on an error.
 	Admit(ctx context.Context, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error)
 }
 
-// hasQuotas reports whether a prefix has a quota, or a tenant one for its history.
-func (s *kvServer) hasQuotas() bool {
-	return s.Policy.HasHistoryQuotas() || len(s.Policy.Current().GetQuotas()) > 0
-}
-
 // enterQuotas admits a write to the quotas of its prefixes. It comes before admission, so that a
 // write that waits here takes no place in a window; only its memory counts. A caller without
 // permission neither spends a quota nor learns of it. Nor does a local write for an unavailable range.
 func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request, local bool) (done func(ambiguous bool), err error) {
-	if !s.hasQuotas() || !putsSomething(req) {
+	if !s.Policy.HasQuotas() || !putsSomething(req) {
 		return nil, nil
 	}
 	for {

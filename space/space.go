@@ -44,7 +44,7 @@ type Usage struct {
 	Quota uint64
 	// FreeKnown says that the node has read Free, so that 0 means a full disk.
 	FreeKnown bool
-	// Reserve is that of the node's volume. Releases up to 0.7.0 report 0, and keep the largest.
+	// Reserve is that of the node's volume. 0 stands for the largest.
 	Reserve uint64
 }
 

@@ -4,8 +4,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
-
-	"github.com/hawser-kv/hawser/internal/extension"
 )
 
 // ballastBytes is memory that is never touched, so the system never provides it, but that
@@ -83,5 +81,3 @@ func (processHeap) Trim() {
 	debug.FreeOSMemory()
 	trimMalloc()
 }
-
-var _ extension.LoadedHeap = processHeap{}

@@ -71,8 +71,8 @@ func (p *policy) Cut(cut *placementpb.Cut) {
 	p.HistoryGate.Cut(cut)
 }
 
-// HasHistoryQuotas reports whether Admit is needed although no prefix has a quota.
-func (p *policy) HasHistoryQuotas() bool { return p.HistoryGate.HasQuotas() }
+// HasQuotas implements proxy.Policy.
+func (p *policy) HasQuotas() bool { return p.Gate.HasQuotas() || p.HistoryGate.HasQuotas() }
 
 // Admit implements proxy.Policy. A request passes the prefix quotas, and then the history quotas.
 func (p *policy) Admit(ctx context.Context, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error) {

@@ -21,11 +21,6 @@ type (
 	VersionPinner interface {
 		PinVersions(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
 	}
-	// LoadedHeap is a Heap whose garbage collector follows the load while the node is not idle.
-	LoadedHeap interface {
-		// SetLoad takes the bytes that are allocated per second.
-		SetLoad(uint64)
-	}
 	// ExciseGuard is an ExciseChecker that also guards the reads of the excise, as *engine.Engine does.
 	ExciseGuard[Span any] interface {
 		GuardExcise(span Span, excise func() error) error

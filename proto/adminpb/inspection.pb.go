@@ -299,9 +299,8 @@ type SampleRequest struct {
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Top       *TopRequest            `protobuf:"bytes,2,opt,name=top,proto3" json:"top,omitempty"`
 	HeatMap   *HeatMapRequest        `protobuf:"bytes,3,opt,name=heat_map,json=heatMap,proto3" json:"heat_map,omitempty"`
-	// unix_ms is the caller's time, to which the periods are shifted. Releases up to 0.6.0 omit it.
-	UnixMs int64 `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
-	// Releases up to 0.7.0 answer events with an empty sample.
+	// unix_ms is the caller's time, to which the periods are shifted.
+	UnixMs        int64              `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	Events        *ListEventsRequest `protobuf:"bytes,5,opt,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

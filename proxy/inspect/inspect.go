@@ -203,8 +203,7 @@ func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
 		s.Top = x.Sampler.Top(top, time.Now())
 	}
 	if heat := r.GetHeatMap(); heat != nil {
-		now := time.Now()
-		s.Periods = x.Sampler.HeatFor(heat, now, time.UnixMilli(cmp.Or(r.UnixMs, now.UnixMilli())))
+		s.Periods = x.Sampler.HeatFor(heat, time.Now(), time.UnixMilli(r.UnixMs))
 	}
 	if events := r.GetEvents(); events != nil && !x.cfg.Standalone {
 		s.Events = x.cfg.Events(events)

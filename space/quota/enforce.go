@@ -17,14 +17,10 @@ type Enforcement struct {
 }
 
 // Start starts the task that raises NOSPACE when writes that entered at other nodes have filled
-// this one. After a disarm it waits for the next write, as etcd does. Another task calls
-// Config.Reclaim, if that is set.
+// this one. After a disarm it waits for the next write, as etcd does.
 func (q *Quota) Start(g *background.Group, e Enforcement) {
 	if q.cfg.Bytes == 0 {
 		return
-	}
-	if q.cfg.Reclaim != nil {
-		g.Go(func(t *background.Task) { q.reclaimer.run(t, q.cfg.Reclaim) })
 	}
 	var alarmedAt int64
 	g.Every(e.Interval, func(t *background.Task) {

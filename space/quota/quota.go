@@ -30,17 +30,15 @@ type Config struct {
 	InUse func() int64
 	// Flush makes InUse as exact as it can be, which takes a flush of the memtables.
 	Flush func(context.Context) error
-	// Collect removes the garbage of compactions that is still there, and then calls done. May be nil.
+	// Collect removes the garbage of compactions that is still there, and then calls done.
 	Collect func(done func(error)) (cancel func())
 	// RequestReclaim has another task free the space of that garbage, part of which InUse counts until
-	// then, and call done. May be nil.
+	// then, and call done.
 	RequestReclaim func(done func())
-	// Hurry suspends the pacing of that work while a put waits for it. May be nil.
-	Hurry func() (done func())
-	// Reclaim is a blocking alternative to RequestReclaim, which a task of Start calls. May be nil.
-	Reclaim func(context.Context)
-	Alarms  Alarms
-	Logger  *zap.Logger
+	// Hurry suspends the pacing of that work while a put waits for it.
+	Hurry  func() (done func())
+	Alarms Alarms
+	Logger *zap.Logger
 }
 
 // Quota bounds the bytes in use on a node. It is safe for concurrent use.
@@ -65,11 +63,7 @@ type Quota struct {
 // New returns a quota that counts nothing as used until the first Poll.
 func New(cfg Config) *Quota {
 	cfg.Bytes = max(cfg.Bytes, 0)
-	q := &Quota{cfg: cfg}
-	if cfg.RequestReclaim == nil && cfg.Reclaim != nil {
-		q.cfg.RequestReclaim = func(func()) { q.reclaimer.wanted.Notify() }
-	}
-	return q
+	return &Quota{cfg: cfg}
 }
 
 // Poll measures what is in use. A node calls it once per tick, as it costs too much for each put.
@@ -174,7 +168,7 @@ const collectPatience = 2 * time.Second
 
 // flushAndAdmit measures after a flush, without the compacted history that can be freed in time.
 func (q *Quota) flushAndAdmit(t *background.Task, left func() time.Duration, bytes int64) (fits, flushed bool) {
-	if wait := min(collectPatience, left()/2); q.cfg.Collect != nil && wait > 0 {
+	if wait := min(collectPatience, left()/2); wait > 0 {
 		_ = background.AwaitErr(t, wait, q.cfg.Collect) // what is left counts against the quota
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -184,10 +178,8 @@ func (q *Quota) flushAndAdmit(t *background.Task, left func() time.Duration, byt
 	}
 	_ = q.cfg.Flush(ctx) // the engine's writers report its failure
 	q.Poll()
-	if fits = q.TryAdmit(bytes); !fits && q.cfg.RequestReclaim != nil && !q.cfg.Alarms.NoSpace() {
-		if q.cfg.Hurry != nil {
-			defer q.cfg.Hurry()()
-		}
+	if fits = q.TryAdmit(bytes); !fits && !q.cfg.Alarms.NoSpace() {
+		defer q.cfg.Hurry()()
 		q.reclaimer.await(t, left()/2, q.cfg.RequestReclaim)
 		q.Poll()
 		fits = q.TryAdmit(bytes)

@@ -29,7 +29,17 @@ func admit(ctx context.Context, q *Quota, timeout time.Duration, bytes int64) (f
 
 // withUse returns a quota of 100 bytes over a counter.
 func withUse(inUse *atomic.Int64, alarms *fakeAlarms) *Quota {
-	return New(Config{Bytes: 100, InUse: inUse.Load, Flush: func(context.Context) error { return nil }, Alarms: alarms, Logger: zap.NewNop()})
+	return newQuota(Config{Bytes: 100, InUse: inUse.Load, Flush: func(context.Context) error { return nil }, Alarms: alarms, Logger: zap.NewNop()})
+}
+
+// newQuota returns the quota of a node that has no garbage to collect, and by default none to reclaim.
+func newQuota(cfg Config) *Quota {
+	cfg.Collect = func(done func(error)) func() { done(nil); return nil }
+	cfg.Hurry = func() func() { return func() {} }
+	if cfg.RequestReclaim == nil {
+		cfg.RequestReclaim = func(done func()) { done() }
+	}
+	return New(cfg)
 }
 
 // TestQuotaIsUsedUpByTables: what a flush gives back is not used.
@@ -37,7 +47,7 @@ func TestQuotaIsUsedUpByTables(t *testing.T) {
 	inTables, inLogs, flushes := int64(60), int64(50), 0
 	flushErr := error(nil)
 	var alarms fakeAlarms
-	q := New(Config{Bytes: 100, InUse: func() int64 { return inTables + inLogs }, Flush: func(context.Context) error {
+	q := newQuota(Config{Bytes: 100, InUse: func() int64 { return inTables + inLogs }, Flush: func(context.Context) error {
 		flushes++
 		if flushErr == nil {
 			inTables, inLogs = inTables+inLogs/2, 0
@@ -140,7 +150,7 @@ func TestAlarmReturnsOnlyWithTheNextWrite(t *testing.T) {
 func TestAdmitDoesNotOutwaitAStuckFlush(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var alarms fakeAlarms
-		q := New(Config{Bytes: 100, InUse: func() int64 { return 200 }, Alarms: &alarms, Logger: zap.NewNop(),
+		q := newQuota(Config{Bytes: 100, InUse: func() int64 { return 200 }, Alarms: &alarms, Logger: zap.NewNop(),
 			Flush: func(ctx context.Context) error {
 				<-ctx.Done()
 				return ctx.Err()
@@ -157,7 +167,7 @@ func TestPutsDoNotOutwaitAStuckOne(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		var alarms fakeAlarms
 		inUse := int64(80)
-		q := New(Config{Bytes: 100, InUse: func() int64 { return inUse }, Alarms: &alarms, Logger: zap.NewNop(), Flush: func(context.Context) error {
+		q := newQuota(Config{Bytes: 100, InUse: func() int64 { return inUse }, Alarms: &alarms, Logger: zap.NewNop(), Flush: func(context.Context) error {
 			inUse = 40
 			return nil
 		}})

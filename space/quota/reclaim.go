@@ -1,7 +1,6 @@
 package quota
 
 import (
-	"context"
 	"sync/atomic"
 	"time"
 
@@ -13,18 +12,10 @@ const reclaimPatience = 2 * time.Second
 
 // reclaimer lets puts share one request to free space, which none of their deadlines interrupts.
 type reclaimer struct {
-	running      atomic.Bool
-	wanted, done background.Signal
+	running atomic.Bool
+	done    background.Signal
 	// deadline ends the waits for the running call. Only the head of Quota.measuring uses it.
 	deadline time.Time
-}
-
-// run calls reclaim whenever wanted is notified, until the task stops.
-func (r *reclaimer) run(t *background.Task, reclaim func(context.Context)) {
-	for t.Wait(&r.wanted, background.Forever) {
-		reclaim(t.Context())
-		r.finish()
-	}
 }
 
 func (r *reclaimer) finish() {

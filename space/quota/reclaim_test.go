@@ -13,29 +13,27 @@ import (
 	"github.com/hawser-kv/hawser/tests/support/bubble"
 )
 
-// reclaiming returns a full quota of 100 bytes. A flush lowers its use to flushed, and Reclaim
+// reclaiming returns a full quota of 100 bytes. A flush lowers its use to flushed, and a reclaim
 // lowers it to reclaimed after the given time.
 func reclaiming(t *testing.T, flushed, reclaimed int64, needs time.Duration) (*Quota, *fakeAlarms) {
 	var alarms fakeAlarms
 	var inUse atomic.Int64
 	inUse.Store(100)
-	q := New(Config{
+	q := newQuota(Config{
 		Bytes: 100, InUse: inUse.Load, Alarms: &alarms, Logger: zap.NewNop(),
 		Flush: func(context.Context) error { inUse.CompareAndSwap(100, flushed); return nil },
-		Reclaim: func(ctx context.Context) {
+		RequestReclaim: func(done func()) {
 			if inUse.Load() == reclaimed {
+				done()
 				return
 			}
-			select {
-			case <-time.After(needs):
+			timer := time.AfterFunc(needs, func() {
 				inUse.Store(reclaimed)
-			case <-ctx.Done():
-			}
+				done()
+			})
+			t.Cleanup(func() { timer.Stop() })
 		},
 	})
-	g := background.NewGroup(background.System{})
-	t.Cleanup(g.Stop)
-	q.Start(g, Enforcement{Interval: time.Hour})
 	q.Poll()
 	return q, &alarms
 }

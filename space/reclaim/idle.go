@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/extension"
 )
 
 // Load is measured in bytes allocated. Every kind of request allocates, and unlike CPU time the
@@ -34,6 +33,8 @@ type Heap interface {
 	Allocated() uint64
 	// SetIdle says whether the garbage collector should save memory instead of CPU.
 	SetIdle(bool)
+	// SetLoad takes the bytes that are allocated per second while the node is not idle.
+	SetLoad(uint64)
 	// Trim returns free memory to the system.
 	Trim()
 }
@@ -62,7 +63,7 @@ func (i Idle) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
 		defer i.setIdle(false)
 		var policy idleness
-		i.setLoad(&policy)
+		i.Heap.SetLoad(0)
 		for last := i.Heap.Allocated(); t.Sleep(interval); {
 			now := i.Heap.Allocated()
 			switch policy.look(now - last) {
@@ -72,16 +73,11 @@ func (i Idle) Start(g *background.Group) {
 				i.release(g, t, interval)
 				now = i.Heap.Allocated() // a release is not load
 			}
-			last = now
-			i.setLoad(&policy)
+			if last = now; !policy.idle {
+				i.Heap.SetLoad(policy.rate)
+			}
 		}
 	})
-}
-
-func (i Idle) setLoad(p *idleness) {
-	if h, ok := i.Heap.(extension.LoadedHeap); ok && !p.idle {
-		h.SetLoad(p.rate)
-	}
 }
 
 func (i Idle) setIdle(idle bool) {

@@ -52,6 +52,7 @@ func TestIdlenessFollowsTheLoad(t *testing.T) {
 type calls chan string
 
 func (c calls) SetIdle(idle bool) { c <- fmt.Sprint("idle ", idle) }
+func (c calls) SetLoad(uint64)    {}
 func (c calls) Trim()             { c <- "trim" }
 
 func (c calls) ReleaseMemTables(ctx context.Context) error {

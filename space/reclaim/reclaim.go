@@ -31,7 +31,7 @@ type Config struct {
 	Engine Engine
 	// QuotaBytes is 0 if there is no quota.
 	QuotaBytes int64
-	// ReserveBytes is the disk's reserve. 0 means the largest.
+	// ReserveBytes is the disk's reserve.
 	ReserveBytes uint64
 	// LogBytes returns the size of the entries that all Raft logs retain.
 	LogBytes func() int64
@@ -61,9 +61,7 @@ func (d *Disk) Urgent() bool { return d.cfg.LowDisk() || d.cfg.OverQuota() || d.
 // Start starts the task that frees disk space.
 func (d *Disk) Start(g *background.Group) {
 	policy := engine.NewReclaimer(d.cfg.QuotaBytes)
-	if d.cfg.ReserveBytes > 0 {
-		policy.FitReserve(d.cfg.ReserveBytes)
-	}
+	policy.FitReserve(d.cfg.ReserveBytes)
 	g.Go(func(t *background.Task) {
 		var failing background.Episode
 		nextStep := t.Now().Add(interval)

@@ -14,6 +14,7 @@ type idleHeap struct{ w *world }
 
 // Allocated stands still while no request begins, so that a long rest is not spent on flushes.
 func (h idleHeap) Allocated() uint64 { return uint64(h.w.lastRequest/idlePeriod) * (100 << 20) }
+func (h idleHeap) SetLoad(uint64)    {}
 func (h idleHeap) SetIdle(bool)      {}
 func (h idleHeap) Trim()             { h.w.stats.Writes[releasedCaches]++ }
 
