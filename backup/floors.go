@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hawser-kv/hawser/proto/rangepb"
+
 	"github.com/cockroachdb/pebble/v2"
 	"google.golang.org/protobuf/proto"
 
@@ -98,9 +100,7 @@ func (o outsideFloors) prefixOf(id uint64) []byte {
 type Keys struct{ Start, End []byte }
 
 // KeysWithPrefix returns the keys that have a prefix.
-func KeysWithPrefix(prefix []byte) Keys {
-	return Keys{prefix, (&placementpb.Tenant{Prefix: prefix}).End()}
-}
+func KeysWithPrefix(prefix []byte) Keys { return Keys(rangepb.PrefixSpan(prefix)) }
 
 // FirstRevision implements archive.Keys. It is the highest of their floors (R17).
 func (k Keys) FirstRevision(full *archive.File) (int64, error) {

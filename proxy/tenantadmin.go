@@ -6,6 +6,8 @@ import (
 	"errors"
 	"math"
 
+	"github.com/hawser-kv/hawser/proto/rangepb"
+
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -42,7 +44,7 @@ func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 			readOnly[id] = append(readOnly[id], name)
 		}
 	}
-	for _, t := range tenants.Overlapping(prefix, adminpb.EntryEnd(prefix, false)) {
+	for _, t := range tenants.Overlapping(prefix, rangepb.PrefixSpan(prefix).End) {
 		d := &adminpb.Tenant{Id: t.Id, Name: t.Name, Prefix: t.Prefix, Users: users[t.Id], RetentionSeconds: t.RetentionSeconds, Removing: t.Removing}
 		d.ReadOnlyUsers, d.Importing = readOnly[t.Id], t.Import != nil
 		if l := t.Limit; l != nil {

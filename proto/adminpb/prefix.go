@@ -1,6 +1,10 @@
 package adminpb
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
 
 // Child returns the entry one level below prefix that holds key, which must begin with prefix. It
 // is a longer prefix that ends in '/', or else key itself. A '/' right after prefix ends no level,
@@ -19,10 +23,5 @@ func EntryEnd(prefix []byte, isKey bool) []byte {
 	if isKey {
 		return append(prefix[:len(prefix):len(prefix)], 0)
 	}
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] < 0xff {
-			return append(prefix[:i:i], prefix[i]+1)
-		}
-	}
-	return nil
+	return rangepb.PrefixSpan(prefix).End
 }

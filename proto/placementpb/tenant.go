@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // Bounds on tenants.
@@ -42,14 +44,7 @@ func LeaseBlock(lease int64) uint64 {
 func (t *Tenant) LeaseBase() int64 { return tenantLeaseMark | int64(t.Id)<<tenantLeaseBits }
 
 // End returns the first key after the tenant's prefix, or nil if there is none.
-func (t *Tenant) End() []byte {
-	for i := len(t.Prefix) - 1; i >= 0; i-- {
-		if t.Prefix[i] < 0xff {
-			return append(t.Prefix[:i:i], t.Prefix[i]+1)
-		}
-	}
-	return nil
-}
+func (t *Tenant) End() []byte { return rangepb.PrefixSpan(t.Prefix).End }
 
 // Covers reports whether an interval, as etcd names it, has no key outside the tenant's prefix.
 func (t *Tenant) Covers(key, rangeEnd []byte) bool {

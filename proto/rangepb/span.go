@@ -10,6 +10,16 @@ import (
 // value is the whole keyspace.
 type Span struct{ Start, End []byte }
 
+// PrefixSpan returns the keys that have a prefix. Its End is nil if no key follows them.
+func PrefixSpan(prefix []byte) Span {
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] < 0xff {
+			return Span{Start: prefix, End: append(prefix[:i:i], prefix[i]+1)}
+		}
+	}
+	return Span{Start: prefix}
+}
+
 // Span returns the keys of the range. Its End is nil for the end of the keyspace, as mvcc
 // has it.
 func (d *RangeDescriptor) Span() Span {

@@ -87,7 +87,7 @@ type measurement struct {
 // plan finds the ranges of the prefix, and what each must have resolved (R5). Without the sequencer, there is no revision.
 func (s *measurement) plan(t *background.Task, prefix []byte) {
 	for left := t.Countdown(queryTimeout); ; {
-		plan, answer := s.x.cfg.Meters.Plan(t, left(), []rangepb.Span{{Start: prefix, End: adminpb.EntryEnd(prefix, false)}})
+		plan, answer := s.x.cfg.Meters.Plan(t, left(), []rangepb.Span{rangepb.PrefixSpan(prefix)})
 		plan.Concentrate()
 		s.parts, s.revision = plan.Parts, answer.GetRevision()
 		if answer != nil || !t.Sleep(10*time.Millisecond) || left() <= 0 { // The pause is for a newer directory.

@@ -167,7 +167,7 @@ func BenchmarkStep(b *testing.B) {
 // machine counts little.
 func BenchmarkMatch(b *testing.B) {
 	type span struct{ start, end []byte }
-	prefix := func(p []byte) span { return span{p, prefixEnd(p)} }
+	prefix := func(p []byte) span { return span{p, rangepb.PrefixSpan(p).End} }
 	namespace := func(i int) []byte { return fmt.Appendf(nil, "/registry/pods/ns-%04d/", i) }
 	kind := func(i int) []byte {
 		return fmt.Appendf(nil, "/registry/%s%02d/", "customresourcedefinitions.apiextensions"[:4+i%36], i)

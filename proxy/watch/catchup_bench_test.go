@@ -57,7 +57,7 @@ func BenchmarkCatchUp(b *testing.B) {
 					}
 					for i := range of.prefix {
 						prefix := fmt.Appendf(nil, "/registry/pods/ns-%03d/", i)
-						open[i%streams].Create(CreateRequest{Start: prefix, End: prefixEnd(prefix), StartRevision: 2, Current: revisions + 1})
+						open[i%streams].Create(CreateRequest{Start: prefix, End: rangepb.PrefixSpan(prefix).End, StartRevision: 2, Current: revisions + 1})
 					}
 					got := 0
 					for {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/proto/rangepb"
+
 	"github.com/hawser-kv/hawser/mvcc/spans"
 )
 
@@ -136,26 +138,13 @@ func (a alike) without(w *watcher) alike {
 	return a[:end]
 }
 
-// prefixEnd is the first key after all keys with the prefix; nil if there is
-// none.
-func prefixEnd(prefix []byte) []byte {
-	end := bytes.Clone(prefix)
-	for i := len(end) - 1; i >= 0; i-- {
-		if end[i] < 0xff {
-			end[i]++
-			return end[:i+1]
-		}
-	}
-	return nil
-}
-
 // isPrefix says whether [start, end) holds the keys with a prefix.
 func isPrefix(start, end []byte) bool {
 	n := len(start)
 	if n == 0 || len(end) == 0 || len(end) > n {
 		return false
 	}
-	last := prefixEnd(start)
+	last := rangepb.PrefixSpan(start).End
 	return last != nil && bytes.Equal(last, end)
 }
 

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // TestMatcherFindsWhatAScanFinds adds watchers, each of any span of its own, with more lengths of
@@ -26,7 +28,7 @@ func TestMatcherFindsWhatAScanFinds(t *testing.T) {
 					w, out = out[n-1], out[:n-1]
 				case rng.IntN(3) == 0:
 					prefix := bytes.Repeat([]byte{'a'}, 1+rng.IntN(2*mostLengths))
-					w = watcherOf(op, prefix, prefixEnd(prefix))
+					w = watcherOf(op, prefix, rangepb.PrefixSpan(prefix).End)
 				default:
 					start, end := anySpan(rng, 4)
 					w = watcherOf(op, start, end)
@@ -140,7 +142,7 @@ func anySpan(rng *rand.Rand, most int) (start, end []byte) {
 			return start, append(bytes.Clone(start), 0)
 		case 1:
 			if len(start) > 0 {
-				return start, prefixEnd(start)
+				return start, rangepb.PrefixSpan(start).End
 			}
 		case 2:
 			return start, nil

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hawser-kv/hawser/proto/adminpb"
-
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/capacity/load"
@@ -60,7 +58,7 @@ type Config struct {
 	// Tenants returns the tenants, at whose prefixes buckets begin and end.
 	Tenants func() *placementpb.TenantSet
 	// Policy returns the quotas, whose prefixes do the same. Its result is immutable, and may be nil.
-	Policy func() *placementpb.Policy
+	Policy  func() *placementpb.Policy
 	Storage *Storage
 	Logger  *zap.Logger
 }
@@ -342,7 +340,7 @@ func (m *Monitor) setReplicas(descriptors []*rangepb.RangeDescriptor) {
 		boundaries = append(boundaries, t.Prefix, t.End())
 	}
 	for _, q := range m.policy.GetQuotas() {
-		boundaries = append(boundaries, q.Prefix, adminpb.EntryEnd(q.Prefix, false))
+		boundaries = append(boundaries, q.Prefix, rangepb.PrefixSpan(q.Prefix).End)
 	}
 	slices.SortFunc(boundaries, bytes.Compare)
 	boundaries = slices.CompactFunc(boundaries, bytes.Equal)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/survey"
-	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -32,7 +31,7 @@ type Use struct {
 func (c *Cluster) Live(t *background.Task, targets []Target) []*Use {
 	results, spans := make([]*Use, len(targets)), make([][]rangepb.Span, len(targets))
 	for i, target := range targets {
-		spans[i] = []rangepb.Span{{Start: target.Prefix, End: adminpb.EntryEnd(target.Prefix, false)}}
+		spans[i] = []rangepb.Span{rangepb.PrefixSpan(target.Prefix)}
 	}
 	if len(targets) == 0 {
 		return results
