@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/hawser-kv/hawser/internal/risk"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
@@ -30,7 +32,7 @@ type Force struct {
 	// Requested is the flag.
 	Requested bool
 	// Consent is the risks that the other flags accept.
-	Consent recovery.Consent
+	Consent risk.Consent
 	// MajorityRuns reports whether a stopped member and those of its peers that answer could form a quorum.
 	MajorityRuns func(ctx context.Context, self engine.Identity, members *placementpb.NodeList) (bool, error)
 	Logger       *zap.Logger

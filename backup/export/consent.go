@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
-	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/internal/risk"
 )
 
@@ -13,7 +12,7 @@ import (
 const consentHeader = "hawser-accept-risk"
 
 // WithConsent returns a context whose Snapshot calls accept risks.
-func WithConsent(ctx context.Context, consent recovery.Consent) context.Context {
+func WithConsent(ctx context.Context, consent risk.Consent) context.Context {
 	for flag, accepted := range consent.ByFlag() {
 		if *accepted {
 			ctx = metadata.AppendToOutgoingContext(ctx, consentHeader, string(flag))
@@ -23,7 +22,7 @@ func WithConsent(ctx context.Context, consent recovery.Consent) context.Context 
 }
 
 // ConsentOf returns the risks that the caller of a Snapshot call accepts.
-func ConsentOf(ctx context.Context) (consent recovery.Consent) {
+func ConsentOf(ctx context.Context) (consent risk.Consent) {
 	fields := consent.ByFlag()
 	for _, flag := range metadata.ValueFromIncomingContext(ctx, consentHeader) {
 		if accepted, known := fields[risk.Flag(flag)]; known {

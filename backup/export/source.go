@@ -117,7 +117,7 @@ func (s *Saver) lacksQuorum(d *rangepb.RangeDescriptor) bool {
 }
 
 // consent returns the risks that the caller or the member's flag accepts.
-func (s *Saver) consent(ctx context.Context) recovery.Consent {
+func (s *Saver) consent(ctx context.Context) risk.Consent {
 	consent := ConsentOf(ctx)
 	consent.AllowExposedKeys = consent.AllowExposedKeys || s.cfg.AllowExposedKeys
 	// Other members may be serving what this one lacks, and only a recovery reads them all.

@@ -28,7 +28,7 @@ const UnknownLeaseTTL = 60
 
 // Options configure a plan.
 type Options struct {
-	Consent
+	risk.Consent
 	// Due, unless 0, is the newest revision that running survivors held when the operation began. Later
 	// changes are concurrent with it, so dropping them loses nothing.
 	Due int64

@@ -11,26 +11,6 @@ import (
 // moreData is the safe alternative to most risks.
 const moreData = "start the missing members, or give 'hawser recover' the directories of more members"
 
-// Consent is the risks that the operator accepts. The flags in package risk describe them.
-type Consent struct {
-	// KeepNewest also changes the plan: it keeps all that the survivors hold, even if that is no prefix of history.
-	KeepNewest         bool
-	AllowLostWrites    bool
-	AllowEmptySpans    bool
-	AllowOldMeta       bool
-	AllowSecondPrimary bool
-	AllowExposedKeys   bool
-}
-
-// ByFlag returns the fields by their flags.
-func (c *Consent) ByFlag() map[risk.Flag]*bool {
-	return map[risk.Flag]*bool{
-		risk.KeepNewest: &c.KeepNewest, risk.AllowLostWrites: &c.AllowLostWrites,
-		risk.AllowEmptySpans: &c.AllowEmptySpans, risk.AllowOldMeta: &c.AllowOldMeta,
-		risk.AllowSecondPrimary: &c.AllowSecondPrimary, risk.AllowExposedKeys: &c.AllowExposedKeys,
-	}
-}
-
 // Check refuses the risks that the options do not accept.
 func (p *Plan) Check() error { return risk.Check(p.Risks()...) }
 

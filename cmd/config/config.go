@@ -15,6 +15,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/risk"
+
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 )
 
@@ -158,7 +160,8 @@ type Config struct {
 	MaxLearners int
 	// ForceNewCluster makes a member whose cluster has no quorum the only member of a new cluster.
 	ForceNewCluster bool
-	Force           ForceConsent
+	// Force is the risks that it accepts. BackupConfig has the option for AllowExposedKeys.
+	Force risk.Consent
 	// AllowCorruptData lets the member import the directory of an etcd that had a CORRUPT alarm.
 	AllowCorruptData bool
 	// Backups has the flags of scheduled backups and of --restore-from.

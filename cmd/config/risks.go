@@ -1,10 +1,5 @@
 package config
 
-// ForceConsent is the risks that --force-new-cluster accepts, besides BackupConfig.AllowExposedKeys.
-type ForceConsent struct {
-	KeepNewest, AllowLostWrites, AllowEmptySpans, AllowOldMeta, AllowSecondPrimary bool
-}
-
 var riskOptions = []option{
 	boolOption("allow-corrupt-data", "import the data directory of an etcd that had a CORRUPT alarm",
 		func(c *Config) *bool { return &c.AllowCorruptData }),

@@ -43,7 +43,7 @@ func (f *recoverFlags) add(cmd *cobra.Command) {
 }
 
 // addRecoveryFlags adds the flags that a recovery shares with a snapshot without a quorum.
-func addRecoveryFlags(cmd *cobra.Command, c *recovery.Consent) {
+func addRecoveryFlags(cmd *cobra.Command, c *risk.Consent) {
 	flags := cmd.Flags()
 	flags.BoolVar(&c.KeepNewest, string(risk.KeepNewest), false, "keep every surviving write, even if transactions are torn")
 	flags.BoolVar(&c.AllowLostWrites, string(risk.AllowLostWrites), false, "accept the loss of writes that clients may have seen succeed")

@@ -7,13 +7,14 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/hawser-kv/hawser/internal/risk"
+
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/online"
-	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
 )
 
@@ -26,7 +27,7 @@ func (a *app) snapshotSaveCommand() *cobra.Command {
 	}
 	conn := &connection{environ: a.environ}
 	conn.addFlags(cmd)
-	var consent recovery.Consent
+	var consent risk.Consent
 	addRecoveryFlags(cmd, &consent)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		server, err := conn.open(cmd.Context())

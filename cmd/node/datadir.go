@@ -9,7 +9,6 @@ import (
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -61,12 +60,11 @@ func importOf(c *Config) *datadir.Import {
 
 func forceOf(n *Node) *datadir.Force {
 	c := &n.cfg
+	consent := c.Force
+	consent.AllowExposedKeys = c.Backups.AllowExposedKeys
 	return &datadir.Force{
 		DataDir: c.DataDir, Requested: c.ForceNewCluster, MajorityRuns: n.majorityRuns, Logger: n.log,
-		Consent: recovery.Consent{
-			KeepNewest: c.Force.KeepNewest, AllowLostWrites: c.Force.AllowLostWrites, AllowEmptySpans: c.Force.AllowEmptySpans,
-			AllowOldMeta: c.Force.AllowOldMeta, AllowSecondPrimary: c.Force.AllowSecondPrimary, AllowExposedKeys: c.Backups.AllowExposedKeys,
-		},
+		Consent: consent,
 	}
 }
 

@@ -35,7 +35,7 @@ func (r *recovered) noteHoldings(survivors []*simNode) {
 
 // answer is the operator's reply to a plan. It accepts exposed keys and lost writes, and torn transactions
 // if no other state is to be had without them. It reports whether it has accepted something new.
-func (r *recovered) answer(plan *recovery.Plan, consent *recovery.Consent) (accepted bool) {
+func (r *recovered) answer(plan *recovery.Plan, consent *risk.Consent) (accepted bool) {
 	r.unacknowledged = plan.Unacknowledged
 	before, err := *consent, plan.Check()
 	if risk.Needs(err, risk.AllowExposedKeys) {

@@ -236,7 +236,7 @@ func (n *simNode) copyDisk(to vfs.FS, dir string) (err error) {
 func (r *recovered) build(fs vfs.FS, dirs []string) error {
 	ctx := context.Background()
 	plan, err := datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{})
-	for consent := new(recovery.Consent); err == nil && r.answer(plan.Plan, consent); {
+	for consent := new(risk.Consent); err == nil && r.answer(plan.Plan, consent); {
 		if err = plan.Close(); err == nil {
 			plan, err = datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{Consent: *consent})
 		}

@@ -131,18 +131,18 @@ func TestRecoveryFromAFormerMetaVoterNeedsConsent(t *testing.T) {
 	fs := vfs.NewMem()
 	must(t, w.nodes[4].copyDisk(fs, "former"))
 	must(t, w.nodes[5].copyDisk(fs, "voter"))
-	check := func(consent recovery.Consent, dirs ...string) error {
+	check := func(consent risk.Consent, dirs ...string) error {
 		consent.AllowEmptySpans = true
 		plan, err := datadir.PlanRecoveryOn(context.Background(), fs, dirs, recovery.Options{Consent: consent})
 		must(t, err)
 		defer func() { must(t, plan.Close()) }()
 		return plan.Check()
 	}
-	if err := check(recovery.Consent{}, "former"); !risk.Needs(err, risk.AllowOldMeta) {
+	if err := check(risk.Consent{}, "former"); !risk.Needs(err, risk.AllowOldMeta) {
 		t.Errorf("without consent: %v", err)
 	}
-	must(t, check(recovery.Consent{AllowOldMeta: true}, "former"))
-	must(t, check(recovery.Consent{}, "former", "voter"))
+	must(t, check(risk.Consent{AllowOldMeta: true}, "former"))
+	must(t, check(risk.Consent{}, "former", "voter"))
 }
 
 func TestRecoveryFromAFormerMetaVoterSeesALaterLoad(t *testing.T) {

@@ -115,7 +115,7 @@ func (r *recovered) rehearse(nodes []*simNode) error {
 	}
 	ctx := context.Background()
 	r.noteHoldings(nodes)
-	consent := recovery.Consent{AllowEmptySpans: !r.majority, AllowOldMeta: true, AllowExposedKeys: true}
+	consent := risk.Consent{AllowEmptySpans: !r.majority, AllowOldMeta: true, AllowExposedKeys: true}
 	plan, err := recovery.NewPlan(ctx, survivors, recovery.Options{Consent: consent})
 	for err == nil && r.answer(plan, &consent) {
 		plan, err = recovery.NewPlan(ctx, survivors, recovery.Options{Consent: consent})

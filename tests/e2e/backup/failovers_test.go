@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/risk"
+
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
@@ -172,7 +174,7 @@ func (l *partialLoss) wantAllKept() {
 		n.Close()
 		dirs = append(dirs, n.Dir())
 	}
-	plan := must(datadir.PlanRecovery(l.t.Context(), dirs, recovery.Options{Consent: recovery.Consent{AllowLostWrites: l.unproven > 0}}))(l.t)
+	plan := must(datadir.PlanRecovery(l.t.Context(), dirs, recovery.Options{Consent: risk.Consent{AllowLostWrites: l.unproven > 0}}))(l.t)
 	defer plan.Close()
 	if err := plan.Check(); err != nil || plan.Keys != l.keys || plan.Proven < l.revision || plan.Dropped < l.unproven {
 		l.t.Errorf("the recovery keeps %d of %d keys, and proves revision %d of %d: %v", plan.Keys, l.keys, plan.Proven, l.revision, err)

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hawser-kv/hawser/internal/risk"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
@@ -271,7 +273,7 @@ func TestRecoveryOfAFollower(t *testing.T) {
 	advance(t, source, 1)
 	f.load(source, false)
 	f.Kill()
-	if _, err := datadir.PlanRecovery(t.Context(), []string{f.Dir()}, recovery.Options{Consent: recovery.Consent{KeepNewest: true}}); !errors.Is(err, recovery.ErrNotLoaded) {
+	if _, err := datadir.PlanRecovery(t.Context(), []string{f.Dir()}, recovery.Options{Consent: risk.Consent{KeepNewest: true}}); !errors.Is(err, recovery.ErrNotLoaded) {
 		t.Fatalf("in the middle of a load: %v", err)
 	}
 	f.Restart()
@@ -281,7 +283,7 @@ func TestRecoveryOfAFollower(t *testing.T) {
 	if _, refusal := recoverText(t, 11, "apply", f.Dir(), "--data-dir", t.TempDir()); !strings.Contains(refusal, "--allow-second-primary") {
 		t.Errorf("without consent: %s", refusal)
 	}
-	r := must(datadir.PlanRecovery(t.Context(), []string{f.Dir()}, recovery.Options{Consent: recovery.Consent{AllowSecondPrimary: true}}))(t)
+	r := must(datadir.PlanRecovery(t.Context(), []string{f.Dir()}, recovery.Options{Consent: risk.Consent{AllowSecondPrimary: true}}))(t)
 	defer r.Close()
 	if r.Proven != revision || r.Dropped != 0 || !strings.Contains(fmt.Sprint(r.Risks()), "is a follower") {
 		t.Errorf("proven up to %d of %d, %d dropped, risks %q", r.Proven, revision, r.Dropped, r.Risks())
@@ -334,7 +336,7 @@ func TestRecoveryOfAFollowerWithALaggingRange(t *testing.T) {
 		copyRows(t, r.engines[phase], core.DB, nil, nil, nil)
 	}
 	lagging := r.assemble(map[uint64]progress{keys.MetaGroupID: {2, 2, false}, 1: {2, 2, true}, 2: {0, 0, true}}, noMarks)
-	r.wantPrefix(t, "a lagging range", r.plan(recovery.Consent{AllowSecondPrimary: true}, lagging), 2)
+	r.wantPrefix(t, "a lagging range", r.plan(risk.Consent{AllowSecondPrimary: true}, lagging), 2)
 }
 
 // The deletion needs a placeholder for each key, and the reload a tombstone for each.

@@ -17,6 +17,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/hawser-kv/hawser/internal/risk"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -234,7 +236,7 @@ func TestRecoverCommands(t *testing.T) {
 	if plan := recoverJSON(t, 0, "plan", partial[0], "--allow-empty-spans"); !plan.Ready || plan.Keys != 1 || len(plan.Spans) != 2 || !plan.Spans[1].Lost {
 		t.Errorf("lost spans with consent: %+v", plan)
 	}
-	r := must(datadir.PlanRecovery(t.Context(), full[:1], recovery.Options{Consent: recovery.Consent{AllowLostWrites: true}}))(t)
+	r := must(datadir.PlanRecovery(t.Context(), full[:1], recovery.Options{Consent: risk.Consent{AllowLostWrites: true}}))(t)
 	cfg, checks := node.RestoreConfig{}, 0
 	cfg.DataDir, cfg.BumpRevision = target, 1
 	cfg.FreeBytes = func() (uint64, error) { checks++; return 1 << 40 >> (40 * min(checks/3, 1)), nil }

@@ -117,7 +117,7 @@ func record(t *testing.T) *recording {
 			pending := core.MVCC.PendingSpans()
 			r.engines[phase] = memoryEngine(t)
 			copyRows(t, r.engines[phase], core.DB, nil, nil, nil)
-			p := r.plan(recovery.Consent{}, r.assemble(at(phase, phase, true), phase))
+			p := r.plan(risk.Consent{}, r.assemble(at(phase, phase, true), phase))
 			return pending == 0 && p.Proven >= r.revisions[phase]
 		})
 		t.Cleanup(func() { check(t, r.engines[phase].Close()) })
@@ -178,12 +178,12 @@ func (r *recording) assemble(groups map[uint64]progress, marksPhase int) recover
 	return recovery.Survivor{Dir: "survivor", ClusterID: 1, NodeID: r.nodeID, DB: db}
 }
 
-func (r *recording) plan(consent recovery.Consent, survivors ...recovery.Survivor) *recovery.Plan {
+func (r *recording) plan(consent risk.Consent, survivors ...recovery.Survivor) *recovery.Plan {
 	r.t.Helper()
 	p := must(recovery.NewPlan(r.t.Context(), survivors, recovery.Options{Consent: consent}))(r.t)
 	if consent.AllowLostWrites && p.Consistent >= p.Compacted && risk.Needs(p.Check(), risk.KeepNewest) {
 		// It drops nothing, so the flag accepts what it has assumed without changing the state.
-		return r.plan(recovery.Consent{KeepNewest: true}, survivors...)
+		return r.plan(risk.Consent{KeepNewest: true}, survivors...)
 	}
 	if len(p.Warnings) > 0 {
 		r.t.Fatal(p.Warnings)
@@ -234,7 +234,7 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	r := record(t)
 	const last = phases - 1
 	// The plans return to a prefix, whatever that drops.
-	drop := recovery.Consent{AllowLostWrites: true}
+	drop := risk.Consent{AllowLostWrites: true}
 
 	// Every state is a prefix. Keeping each range's newest state instead breaks the total.
 	random, torn := rand.New(rand.NewPCG(3, 4)), 0
@@ -259,7 +259,7 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 			}
 			r.wantPrefix(t, fmt.Sprint(groups, " with marks ", marksPhase), p, reached)
 		}
-		if totalOf(recovered(t, r.plan(recovery.Consent{KeepNewest: true}, s))) != 0 {
+		if totalOf(recovered(t, r.plan(risk.Consent{KeepNewest: true}, s))) != 0 {
 			torn++
 		}
 	}
@@ -321,7 +321,7 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	if p := r.plan(drop, stale); p.Dropped == 0 || !slices.ContainsFunc(p.Spans, func(s recovery.Span) bool { return s.Limiting && s.RangeID == splitParent }) {
 		t.Errorf("the plan does not show the stale range: %+v", p)
 	}
-	if err := r.plan(recovery.Consent{}, stale).Check(); !risk.Needs(err, risk.AllowLostWrites) {
+	if err := r.plan(risk.Consent{}, stale).Check(); !risk.Needs(err, risk.AllowLostWrites) {
 		t.Errorf("dropped changes: %v", err)
 	}
 	kept := r.plan(drop, stale).Revision
@@ -343,7 +343,7 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	groups = at(last, last, true)
 	delete(groups, idleRange)
 	lacking := r.assemble(groups, last)
-	p := r.plan(recovery.Consent{AllowEmptySpans: true}, lacking)
+	p := r.plan(risk.Consent{AllowEmptySpans: true}, lacking)
 	if lost := p.Lost(); len(lost) != 1 || lost[0].String() != `["d", end)` || p.Revision != r.revisions[last] {
 		t.Errorf("lost spans %v at revision %d", lost, p.Revision)
 	}
@@ -353,7 +353,7 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	b := lacking.DB.(*pebble.DB).NewBatch()
 	check(t, store.Apply(b, p.Revision+1, []mvcc.Effect{{Key: []byte("a"), Tombstone: true, Count: p.Keys}}))
 	check(t, b.Commit(pebble.NoSync))
-	if left := recovered(t, r.plan(recovery.Consent{AllowEmptySpans: true, KeepNewest: true}, lacking)); len(left) > 0 {
+	if left := recovered(t, r.plan(risk.Consent{AllowEmptySpans: true, KeepNewest: true}, lacking)); len(left) > 0 {
 		t.Errorf("%d keys outlive a pending deletion", len(left))
 	}
 }
