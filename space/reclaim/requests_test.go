@@ -47,7 +47,7 @@ func TestRequestedCompactionsArePacedAndLogged(t *testing.T) {
 			core, logs := observer.New(zap.InfoLevel)
 			no := func() bool { return false }
 			d := NewDisk(Config{
-				Engine: c.engine, LogBytes: func() int64 { return 0 }, Removed: removed.Load,
+				Engine: c.engine, ReserveBytes: 256 << 20, LogBytes: func() int64 { return 0 }, Removed: removed.Load,
 				LowDisk: no, OverQuota: no, Alarmed: no, Fault: func() error { return nil }, Logger: zap.New(core),
 			})
 			g := background.NewGroup(background.System{})
