@@ -125,19 +125,15 @@ func (s *Server) start(ctx context.Context, c config.Config, registerer promethe
 	}
 	lifetime, end := context.WithCancel(context.Background())
 	s.cleanups = append(s.cleanups, end)
-	var metrics prometheus.Collector
 	s.node, err = node.Start(ctx, node.Config{
 		Config: c, Embedded: true, Logger: s.log, FS: disk.From(ctx), Heap: sharedHeap{}, OpenBackups: backupOpener(lifetime),
-		TuneServer: func(p *proxy.Config) { // once for each attempt to join
-			s.endpoint = inprocess.NewEndpoint()
-			p.Embedded, metrics = s.endpoint, p.Metrics.Registry()
-		},
 	})
 	if err != nil {
 		return err
 	}
+	s.endpoint = s.node.Endpoint()
 	if registerer != nil {
-		if s.unregister, err = register(registerer, metrics); err != nil {
+		if s.unregister, err = register(registerer, s.node.Metrics()); err != nil {
 			return err
 		}
 	}

@@ -19,11 +19,6 @@ type alarms struct {
 	quota *quota.Quota
 }
 
-// proxyAlarms returns the alarms of a standalone proxy, which has no quota.
-func proxyAlarms(nodeID uint64, sequencer alarm.Sequencer) *alarms {
-	return &alarms{Set: alarm.NewSet(nodeID, sequencer), quota: quota.New(quota.Config{})}
-}
-
 // OverQuota implements proxy.Alarms.
 func (a *alarms) OverQuota(ctx context.Context, bytes int64) bool {
 	if a.quota.TryAdmit(bytes) {

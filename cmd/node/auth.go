@@ -94,5 +94,5 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 	})
 	c.Version.SignTokens(tokens.UseSecret)
 	c.Auth.Ended = tokens.End
-	return proxy.NewGuard(authCopy{c.Auth, &c.Floors, &c.gates.Moves}, tokens, certNames)
+	return proxy.NewGuard(authCopy{c.Auth, &c.Floors, &c.Gates.Moves}, tokens, certNames)
 }

@@ -49,7 +49,7 @@ func (c *Core) Door(self join.Node, accept bool) *join.Door {
 			return term > raftlog.InitialTerm || term == 0 && c.founding.BootstrapsMeta(c.NodeID)
 		},
 		Change: func(r *placementpb.MemberRequest, done func(*placementpb.MemberResult, error)) func() {
-			if err := c.Members.Prepare(r, c.Members.policy, c.Members.canListen); err != nil {
+			if err := c.Members.Prepare(r, c.cfg.MemberPolicy, c.peers.CanListen); err != nil {
 				done(nil, err)
 				return nil
 			}

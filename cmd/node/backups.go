@@ -46,8 +46,8 @@ func (c *Config) backupOpener() archive.Opener {
 }
 
 // backupAccessOf may be used once the node has its server.
-func backupAccessOf(n *process) *schedule.Access {
-	return &schedule.Access{
+func backupAccessOf(n *process) schedule.Access {
+	return schedule.Access{
 		Allowed: n.cfg.Backups.AllowedURLs,
 		Connect: func(_ *background.Task, use func(online.Cluster, archive.Opener) error) error {
 			return n.server.WithOwnBackups(func(conn grpc.ClientConnInterface) error {
@@ -57,30 +57,15 @@ func backupAccessOf(n *process) *schedule.Access {
 	}
 }
 
-func (f *Frontend) backupPolicy() placementpb.BackupPolicy {
-	return f.Members.List().GetHeader().GetSettings().BackupPolicy()
-}
-
-// wireBackups follows wireCompaction.
-func wireBackups(c *Core) error {
-	c.backupHold = schedule.NewHold(schedule.HoldConfig{
-		Progress: &c.BackupProgress, Policy: c.backupPolicy, Release: c.Compactor.Request, Tick: c.cfg.Store.TickInterval, Logger: c.log,
-		Pressed: func() bool { return c.Compactor.Awaited() || c.reclaimer.Urgent() },
-	})
-	if c.cfg.Registry == nil {
-		return nil
-	}
-	return c.cfg.Registry.Register(&backupCollector{front: c.Frontend})
+func (s *session) backupPolicy() placementpb.BackupPolicy {
+	return s.Members.List().GetHeader().GetSettings().BackupPolicy()
 }
 
 func startBackups(c *Core, g *background.Group) {
-	if c.cfg.Backups == nil {
-		return
-	}
 	schedule.Start(g, schedule.Config{
-		NodeID: c.NodeID, Access: *c.cfg.Backups, Progress: &c.BackupProgress, Policy: c.backupPolicy, Logger: c.log,
+		NodeID: c.NodeID, Access: c.cfg.Backups, Progress: &c.BackupProgress, Policy: c.backupPolicy, Logger: c.log,
 		Holds: c.Holds, HighestFloor: c.highestFloor, SpaceIsShort: c.reclaimer.Urgent, Date: c.clock.Date,
-		Leads: func() bool { return c.Meta.Leader() == c.NodeID && c.Version.Known() },
+		Leads: func() bool { return c.leads() && c.Version.Known() },
 		Report: func(r *placementpb.BackupReport) {
 			c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_BackupReport{BackupReport: r}})
 		},
@@ -92,7 +77,7 @@ func (p placementAdmin) BackupState() *placementpb.BackupState { return p.front.
 
 // rejectBackupSettings tells an operator at once what this member would refuse to use, or returns nil.
 func (p placementAdmin) rejectBackupSettings(s *placementpb.Settings) *placementpb.PlacementResult {
-	if access := p.front.cfg.Backups; access != nil {
+	if access := p.front.local.backups; access != nil {
 		if err := access.CheckNew(s.GetBackupUrl(), s.GetBackupRecipients()); err != nil {
 			return &placementpb.PlacementResult{Outcome: placementpb.PlacementOutcome_PLACEMENT_OUTCOME_INVALID, Message: err.Error()}
 		}

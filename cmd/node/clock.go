@@ -6,16 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
 )
-
-func newClusterClock(f *Frontend) *clusterclock.Clock {
-	return clusterclock.New(clusterclock.Config{
-		NodeID: f.NodeID, Now: f.cfg.Now, Logger: f.log,
-		Members: func() []*placementpb.Node { return f.Members.Known() },
-	})
-}
 
 // Clocks returns this server's own clock, and its conversions to the cluster's times.
 func (f *Frontend) Clocks() auth.Clocks {

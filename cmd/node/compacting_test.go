@@ -14,7 +14,7 @@ import (
 func (d *drivenCore) events(w *watch.Client) (all []*mvccpb.Event) {
 	d.t.Helper()
 	for _, r := range d.take(w) {
-		events, err := r.Events(d.Cluster.history.Previous)
+		events, err := r.Events(d.Keyspace.History.Previous)
 		if err != nil || r.Canceled {
 			d.t.Fatalf("the watch ends: %+v, %v", r, err)
 		}

@@ -12,7 +12,7 @@ import (
 // watchdog wires the detection of stalled watches.
 func (c *Frontend) watchdog() stall.Watchdog {
 	return stall.Watchdog{
-		Tick: c.cfg.Store.TickInterval, ElectionTicks: c.cfg.ElectionTicks, StallTicks: contact.StallTimeouts * c.cfg.ElectionTicks,
+		Tick: c.cfg.Tick, ElectionTicks: c.cfg.ElectionTicks, StallTicks: contact.StallTimeouts * c.cfg.ElectionTicks,
 		Alone:   c.Members.Alone,
 		Contact: c.Meta.contact, Stalled: c.Frontier.Stalled, End: c.Watch.EndStalled, Logger: c.log,
 		Probe: func(done func(answered bool)) {

@@ -1,20 +1,26 @@
 package node
 
 import (
+	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"io"
 	"strconv"
 	"time"
 
-	"github.com/hawser-kv/hawser/background"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/placement/lease"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -25,6 +31,66 @@ import (
 	"github.com/hawser-kv/hawser/space"
 	"github.com/hawser-kv/hawser/space/reclaim"
 )
+
+// FrontendConfig has the settings that members and standalone proxies share. Of the components'
+// configurations it has only the limits: the wiring fills in their neighbours.
+type FrontendConfig struct {
+	*Resources
+	Logger *zap.Logger
+	// Now is the server's own clock, from which the cluster's time is derived.
+	Now func() time.Time
+	// Tick is the heartbeat interval. ElectionTicks is Raft's election timeout, and how long the frontier
+	// waits for a range before it is nudged.
+	Tick          time.Duration
+	ElectionTicks int
+	MemberPolicy  membership.Policy
+	Watch         watch.Config
+	Router        router.Config
+	Requests      admission.Config
+	// Ceiling keeps the process under its memory limit.
+	Ceiling reclaim.Ceiling
+	// Follow lets the cluster follow another. Its scratch space defaults to that of snapshots.
+	Follow     follow.Options
+	Forwarding Forwarding
+	TestOptions
+}
+
+// CoreConfig adds the settings of a member.
+type CoreConfig struct {
+	FrontendConfig
+	Engine    engine.Config
+	MVCC      mvcc.Options
+	Store     store.Config
+	Sequencer sequencer.Config
+	Limits    replica.Limits
+	Compactor compactor.Config
+	// LogCacheBytes is that of host.Config.
+	LogCacheBytes int64
+	// Founding says who the nodes of a new cluster are, the same on each; nil: this one
+	// alone. A data directory with data knows its own.
+	Founding *placementpb.Founding
+	// Replicas is --replicas, 0 for auto. See membership.Founding.ReplicaTarget for when it counts.
+	Replicas int
+	// Connect makes the way to the other nodes. The core has its storage and Placement by then, and has
+	// taken part in nothing.
+	Connect func(*Core) (Peers, error)
+	// Random gives a new data directory its name, and makes token secrets.
+	Random io.Reader
+	// QuotaBytes bounds what is in use of the engine: above it puts are refused, and
+	// NOSPACE is raised. 0: no bound.
+	QuotaBytes int64
+	// Auto-compaction keeps so many revisions, or those of a window. At most one is above 0.
+	AutoCompactionRevisions int64
+	AutoCompactionWindow    time.Duration
+	// CorruptCheckTime separates two checks of all replicas, and ScrubInterval two scrubs of a key. 0: none.
+	CorruptCheckTime, ScrubInterval time.Duration
+	// Backups lets the node write scheduled backups.
+	Backups schedule.Access
+	// Heap lets the node return memory when it is idle. May be nil.
+	Heap reclaim.Heap
+	// allowExposedKeys is the operator's consent for snapshots (R16), and embedded is Config.Embedded.
+	allowExposedKeys, embedded bool
+}
 
 // newIDs draws a cluster and a node id; both fit a positive int64, which some
 // clients parse.
@@ -69,8 +135,13 @@ func foundingOf(cluster config.Cluster, replicas int) *placementpb.Founding {
 }
 
 // electionTimeout is ElectionTicks as a time.
-func (c *CoreConfig) electionTimeout() time.Duration {
-	return time.Duration(c.ElectionTicks) * c.Store.TickInterval
+func (c *FrontendConfig) electionTimeout() time.Duration {
+	return time.Duration(c.ElectionTicks) * c.Tick
+}
+
+// requestTimeout is etcd's, for an election timeout.
+func requestTimeout(electionTimeout time.Duration) time.Duration {
+	return 5*time.Second + 2*electionTimeout
 }
 
 func (n *process) ceiling() reclaim.Ceiling {
@@ -78,27 +149,27 @@ func (n *process) ceiling() reclaim.Ceiling {
 }
 
 // frontendConfig returns the settings that a standalone proxy needs, too.
-func (n *process) frontendConfig() CoreConfig {
+func (n *process) frontendConfig() FrontendConfig {
 	c, memory := &n.cfg, &n.memory
-	requestTimeout := 5*time.Second + 2*c.ElectionTimeout
+	timeout := requestTimeout(c.ElectionTimeout)
 	responses := router.NewResponsesWithReserve(memory.Responses)
 	if c.Memory != nil && c.MaxResponseBytes == 0 { // a size that the operator sets is a bound
 		responses.SetHeadroom(n.ceiling().HasRoomFor)
 	}
-	return CoreConfig{
-		monitor: &n.monitor, cpuTime: cpuTimePerCore, machine: n.machine, cpuQuota: n.cpuQuota,
-		Logger:        n.log,
-		MemberPolicy:  MemberPolicy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
-		Store:         store.Config{TickInterval: c.HeartbeatInterval},
-		ElectionTicks: ticksOf(c.ElectionTimeout, c.HeartbeatInterval),
+	return FrontendConfig{
+		Resources: n.Resources, Logger: n.log, Now: time.Now,
+		Tick: c.HeartbeatInterval, ElectionTicks: ticksOf(c.ElectionTimeout, c.HeartbeatInterval),
+		MemberPolicy: membership.Policy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
+		Forwarding:   Forwarding{context.Background(), n.stopping, proxy.MoveDialer{Members: grpcsource.DialMembers, Source: dialMoveSource}},
 		Watch: watch.Config{ProgressInterval: c.WatchProgressNotifyInterval, Readers: n.machine.HistoryReaders(), Limits: watch.Limits{
 			BufferBytes: int(memory.WatchBuffer), StreamBytes: int(memory.WatchStream), QueuedBytes: int(memory.WatchQueues),
 		}},
 		Follow:   follow.Options{Dial: grpcsource.Open, OpenURL: openURL(&c.Config), MoveBytes: memory.Total / 8},
 		Ceiling:  n.ceiling(),
-		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2, Congested: n.monitor.LinkFull, Background: n.budget},
+		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: timeout / 2, Congested: n.monitor.LinkFull, Background: n.budget},
 		Router: router.Config{
-			RequestTimeout: requestTimeout,
+			RequestTimeout: timeout,
+			QueryWindow:    n.pacer.QueryWindow,
 			MaxHeldBytes:   memory.Requests,
 			SpanKeys:       int64(wideDelete()),
 			Responses:      responses,
@@ -112,27 +183,24 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	ticks := func(d time.Duration) int { return ticksOf(d, c.HeartbeatInterval) }
 	// A wait may begin just before a tick, so it needs one more to last d.
 	atLeast := func(d time.Duration) int { return ticks(d) + 1 }
-	front := n.frontendConfig()
 	return CoreConfig{
-		slack: &n.slack, secured: &n.secured, allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, machine: n.machine, hasMemory: n.hasMemoryForFiles,
-		monitor: front.monitor, cpuTime: front.cpuTime, cpuQuota: front.cpuQuota,
-		Logger: front.Logger, MemberPolicy: front.MemberPolicy, ElectionTicks: front.ElectionTicks, Watch: front.Watch, Router: front.Router,
-		Requests: front.Requests, Ceiling: front.Ceiling, Follow: front.Follow, LogCacheBytes: n.memory.RaftLog,
+		FrontendConfig:   n.frontendConfig(),
+		allowExposedKeys: c.Backups.AllowExposedKeys, embedded: c.Embedded, LogCacheBytes: n.memory.RaftLog,
 		Engine: engine.Config{
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.machine.OpenFiles(), NoSync: c.UnsafeNoFsync,
-			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, Abort: c.Abort, DiskReadBytes: diskReadBytes, Background: n.budget,
+			MemoryLimit: n.memory.Total, Cores: n.machine.Cores, DiskReadBytes: diskReadBytes, Background: n.budget,
 		},
 		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions, Counts: counts.Options{MemoryBytes: n.memory.Counts}},
 		Founding: foundingOf(cluster, c.Replicas),
 		Replicas: c.Replicas,
 		Connect:  n.connect,
-		Clock:    background.Uptime,
+		Random:   rand.Reader,
+		Backups:  backupAccessOf(n.process),
 		Heap:     c.Heap,
 		Store: store.Config{
-			Shards: c.Shards, MetaShard: true,
-			TickInterval: c.HeartbeatInterval, Grid: n.grid,
+			Shards: c.Shards, MetaShard: true, Grid: n.grid,
 			Reserve: func() uint64 {
 				if n.core == nil {
 					return space.Reserve
@@ -162,7 +230,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		},
 		Compactor: compactor.Config{
 			BatchLimit: c.CompactionBatchLimit, Pause: c.CompactionSleepInterval, GraceTicks: atLeast(10 * time.Second),
-			DelayTicks: atLeast(front.Router.RequestTimeout), GatherTicks: ticks(time.Minute), SpareCPU: n.budget.SpareCPU,
+			DelayTicks: atLeast(requestTimeout(c.ElectionTimeout)), GatherTicks: ticks(time.Minute),
 		},
 	}
 }

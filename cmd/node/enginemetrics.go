@@ -102,7 +102,7 @@ func (e engineCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	send(gauge, descSublevels, float64(m.Levels[0].Sublevels))
 	send(gauge, descPressure, float64(e.c.WritePressure()))
-	send(gauge, descArriving, float64(e.c.Cluster.Ranges.Arriving()))
+	send(gauge, descArriving, float64(e.c.Keyspace.Ranges.Arriving()))
 	send(gauge, descBlobBytes, float64(m.BlobFiles.LiveSize))
 	send(gauge, descDebt, float64(m.Compact.EstimatedDebt))
 	send(gauge, descCompacting, float64(m.Compact.NumInProgress))

@@ -21,18 +21,18 @@ func isDamage(err error) bool {
 
 // explain adds to an error of reading a part of the data directory which
 // directory and part it is, and what to do where the user can do something.
-func (c *Core) explain(part string, err error) error {
+func (s *storage) explain(part string, err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case durable.IsNewer(err):
-		return fmt.Errorf("%s: %w: %s: %w", c.engine.Dir(), engine.ErrNewerFormat, part, err)
+		return fmt.Errorf("%s: %w: %s: %w", s.engine.Dir(), engine.ErrNewerFormat, part, err)
 	case errors.Is(err, raftgroup.ErrLostEntries):
-		return olderCopyError(c.engine.Dir(), fmt.Errorf("%s: %w", part, err))
+		return olderCopyError(s.engine.Dir(), fmt.Errorf("%s: %w", part, err))
 	case isDamage(err):
-		return fmt.Errorf("%s: %w: %s: %w", c.engine.Dir(), engine.ErrDamaged, part, err)
+		return fmt.Errorf("%s: %w: %s: %w", s.engine.Dir(), engine.ErrDamaged, part, err)
 	}
-	return fmt.Errorf("%s: %s: %w", c.engine.Dir(), part, err)
+	return fmt.Errorf("%s: %s: %w", s.engine.Dir(), part, err)
 }
 
 var errSessionReused = errors.New("the sequencer has seen a later start of this member")

@@ -11,7 +11,7 @@ import (
 // takeCut takes what the sequencer says of a revision (R6).
 func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.serveCut(cut)
-	c.record.Cut(cut)
+	c.self.record.Cut(cut)
 	if cut.Auth != nil || len(cut.AuthChanges) > 0 {
 		c.events.Tenants(c.Auth.View().Tenants().All())
 	}
@@ -29,25 +29,25 @@ func (c *Core) takeCut(cut *placementpb.Cut) {
 // reads that have waited for more than awaitTicks are given up, ranges that keep the
 // frontier back are nudged, and it is looked how much of the quota is used.
 func (c *Core) Tick(awaitTicks int) {
-	c.Cluster.woke.Store(false)
+	c.history.woke.Store(false)
 	c.Ranges.Readers.Tick(awaitTicks)
 	c.Ranges.Eraser.Tick()
 	c.Quota.Poll()
 	c.Members.Learn(c.Placement.Members())
-	c.Holds.Tick(c.cfg.Store.TickInterval, c.reclaimer.Urgent)
+	c.Holds.Tick(c.cfg.Tick, c.reclaimer.Urgent)
 	c.backupHold.Tick()
 	c.Compactor.Tick()
 	for _, id := range c.catchUp.Tick() {
-		c.Cluster.Ranges.Nudge(id)
+		c.Keyspace.Ranges.Nudge(id)
 	}
-	if nudged := c.Cluster.Tick(c.cfg.ElectionTicks); len(nudged) > 0 {
+	if nudged := c.Keyspace.Tick(c.cfg.ElectionTicks); len(nudged) > 0 {
 		c.log.Info("watches are waiting for lagging ranges; waking them", zap.Int("ranges", len(nudged)), zap.Uint64("first-range", nudged[0]))
 	}
 }
 
 // Applied is the replicas' event sink.
 func (c *Core) Applied(chunk rangepb.FeedChunk, events []mvcc.Event) {
-	if c.measures != nil && len(events) > 0 {
+	if len(events) > 0 {
 		bytes := 0
 		for i := range events {
 			bytes += len(events[i].Kv.Key) + len(events[i].Kv.Value)

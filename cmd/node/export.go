@@ -36,7 +36,7 @@ func newSaver(c *Core) *export.Saver {
 			return nil
 		},
 		Unreachable: func(node uint64) bool {
-			return c.peers != nil && c.peers.Linked != nil && (!c.peers.Linked(node) || c.Cluster.Ranges.Silent(node))
+			return !c.peers.Linked(node) || c.Keyspace.Ranges.Silent(node)
 		},
 	})
 }
@@ -45,7 +45,7 @@ func newSaver(c *Core) *export.Saver {
 func pinSnapshot(ctx context.Context, c *Core, local export.PinFunc) (*backup.Source, error) {
 	var tenants *placementpb.TenantSet
 	var used floors.Set
-	at, pinned, err := c.Cluster.PinAbove(ctx, local, func(p router.Point) gc.Thresholds {
+	at, pinned, err := c.Keyspace.PinAbove(ctx, local, func(p router.Point) gc.Thresholds {
 		tenants, used = c.floorsAt(p)
 		return used.ByKey(tenants)
 	})

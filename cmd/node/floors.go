@@ -20,8 +20,8 @@ func floorsOf(f *Frontend) func() gc.Thresholds {
 func (s compacting) removable() gc.Thresholds {
 	floors := floorsOf(s.c.Frontend)()
 	limit, _ := s.c.Frontier.Revision()
-	if s.c.cfg.KeepHistory != nil {
-		limit = min(limit, s.c.cfg.KeepHistory())
+	if s.c.cfg.Simulation != nil {
+		limit = min(limit, s.c.cfg.Simulation.KeepHistory())
 	}
 	if limit = min(limit, s.c.Holds.Lowest()); floors.Highest(nil, nil) <= limit {
 		return floors

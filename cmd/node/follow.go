@@ -28,7 +28,7 @@ const followStatusTimeout = 2 * time.Second
 func (f *Frontend) followConfig() follow.Config {
 	return follow.Config{
 		Options: f.cfg.Follow, ClusterID: f.ClusterID, NodeID: f.NodeID, Cluster: f.Follow, Date: f.clock.Date, Logger: f.log,
-		Leads:       func() bool { return f.Meta.Leader() == f.NodeID },
+		Leads:       f.leads,
 		Revision:    f.Router.LocalRevision,
 		Changed:     f.changedBetween,
 		RaiseFloors: f.raiseCopiedFloors,

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -20,15 +21,16 @@ func TestDirectoryOfAnotherMemberIsRefused(t *testing.T) {
 		f.Members = append(f.Members, &placementpb.FoundingMember{
 			NodeId: id, Name: fmt.Sprint("n", id), PeerUrls: []string{fmt.Sprintf("http://10.0.0.%d:2380", id)}})
 	}
+	const noFault = "there is no way to the others"
 	start := func(as uint64) string {
-		c, err := OpenCore(CoreConfig{Founding: f, Engine: engine.Config{
-			FS: disk, Dir: "data", NewIDs: func() (clusterID, nodeID uint64) { return 7, as }}})
+		cfg := loneConfig(engine.Config{FS: disk, Dir: "data", NewIDs: func() (clusterID, nodeID uint64) { return 7, as }})
+		cfg.Founding, cfg.Connect = f, func(*Core) (Peers, error) { return nil, errors.New(noFault) }
+		c, err := OpenCore(cfg)
 		if err == nil {
 			t.Fatalf("opened %v, which has no way to the others", c)
 		}
 		return err.Error()
 	}
-	const noFault = "there is no way to the others"
 	for range 2 { // new, and again
 		if err := start(1); !strings.Contains(err, noFault) {
 			t.Fatal(err)

@@ -1,60 +1,31 @@
 package node
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
-	"time"
-
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/availability"
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/schedule"
-	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
-	"github.com/hawser-kv/hawser/internal/capacity/batching"
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
-	"github.com/hawser-kv/hawser/internal/eventlog"
-	"github.com/hawser-kv/hawser/internal/tenancy/hold"
-	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/placement/membership"
-	"github.com/hawser-kv/hawser/placement/retention"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/check"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
+	"github.com/hawser-kv/hawser/space/quota"
 )
 
 // Frontend is the parts that serve clients. It owns no data. A member's Core embeds it, and a
 // standalone proxy has nothing else.
 type Frontend struct {
-	ClusterID, NodeID uint64
-
-	// Client is the session with the sequencer.
-	Client *client.Client
-	// Auth, Alarms, Version, Meta and Members are this node's copies of the cluster's state.
-	Auth    *auth.Copy
-	Alarms  *alarms
-	Version clusterVersion
-	Meta    metaStatus
-	Members *members
+	*session
+	Alarms *alarms
 	// Policy is the quotas and limits.
 	Policy *policy
-	// Floors are the compacted revisions of the tenants.
-	Floors retention.Copy
-	// Holds keep history for backups and standbys.
-	Holds *hold.Copy
-	// BackupProgress is its copy of the progress of scheduled backups.
-	BackupProgress schedule.Progress
 	// Standby decides what a follower or a fenced cluster does with requests.
 	Standby standbyGate
 	// Follow is its copy of the follow state, and the way to change it.
@@ -63,6 +34,8 @@ type Frontend struct {
 	FollowAdmin *follow.Admin
 	// Moves is the same two for the tenants that follow a source.
 	Moves *follow.Tenants
+	// Gates decide what becomes of the requests of those tenants.
+	Gates *moveGates
 	// Keyspace is the ranges of all nodes. Frontier, Watch and Router are its parts.
 	Keyspace *proxy.Keyspace
 	Frontier *watch.Frontier
@@ -71,140 +44,47 @@ type Frontend struct {
 	// Outages finds out what is unavailable.
 	Outages *availability.Monitor
 
-	log   *zap.Logger
-	cfg   CoreConfig
-	peers *Peers // nil: the node is alone and cannot grow
 	local localData
-	gates moveGates
-	clock *clusterclock.Clock
-	// record and events are nil on a standalone proxy.
-	record *membership.Record
-	events *eventlog.Log
 }
 
-// localData is what a member's own data adds to its frontend. The zero value adds nothing.
+// localData is what a member's own data adds to its frontend. A standalone proxy has only the first three.
 type localData struct {
-	// failed is closed when the engine has a fault, which err returns.
-	failed   <-chan struct{}
-	err      func() error
-	load     func(*placementpb.LoadRequest) *placementpb.NodeLoad
+	quota    *quota.Quota
 	lowSpace func() bool
-	hasher   check.Local
-	pin      func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
+	// moved is told whether a tenant follows a source, whenever its move changes.
+	moved func(id uint64, name string, open bool)
+	// failed is closed when the engine has a fault, which err returns.
+	failed  <-chan struct{}
+	err     func() error
+	load    func(*placementpb.LoadRequest) *placementpb.NodeLoad
+	hasher  check.Local
+	pin     func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
+	backups *schedule.Access
 }
 
-// ensureDefaults completes the settings that members and standalone proxies share.
-func (c *CoreConfig) ensureDefaults() {
-	if c.Logger == nil {
-		c.Logger = zap.NewNop()
-	}
-	if c.Now == nil {
-		c.Now = time.Now
-	}
-	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
-	c.Store.TickInterval = cmp.Or(c.Store.TickInterval, config.DefaultHeartbeatInterval)
-	c.Router.ElectionTimeout = cmp.Or(c.Router.ElectionTimeout, c.electionTimeout())
-	if c.monitor == nil {
-		c.monitor, c.cpuTime = new(monitor.Monitor), func() time.Duration { return 0 }
-	}
-	if c.pacer == nil {
-		c.pacer = batching.NewPacer(c.monitor, c.electionTimeout())
-	}
-	if c.Router.QueryWindow == nil {
-		c.Router.QueryWindow = c.pacer.QueryWindow
-	}
-	if c.slack == nil {
-		c.slack = new(writeSlack)
-	}
-	c.Router.Slack = c.slack.left
-	c.Router.EnsureDefaults()
-}
-
-// newFrontend returns a frontend that knowMembers, followMeta, openSession and openKeyspace
-// complete, in that order. The caller sets Alarms before the first cut.
-// A member opens its own parts in between. dir is nil on a proxy.
-func newFrontend(cfg CoreConfig, clusterID, nodeID uint64, dir membership.Directory) *Frontend {
-	f := &Frontend{ClusterID: clusterID, NodeID: nodeID, Auth: auth.NewCopy(), log: cfg.Logger, cfg: cfg}
-	f.Policy = newPolicy(f)
-	f.Holds = newHolds(f)
-	f.Standby = newStandbyGate(f)
-	f.Meta.contact = new(contact.Tracker)
-	f.Version.Version = membership.NewVersion(membership.VersionConfig{
-		Directory: dir, Logger: f.log,
-		Send: func(m *placementpb.ToSequencer) { f.Client.Send(m) },
-	})
-	f.clock = newClusterClock(f)
-	return f
-}
-
-func (f *Frontend) knowMembers(incarnation []byte, initial *placementpb.NodeList) {
-	f.Members = &members{View: membership.NewView(f.NodeID, incarnation, initial), policy: f.cfg.MemberPolicy}
-}
-
-// followMeta needs the peers, if there are any.
-func (f *Frontend) followMeta() {
-	status := membership.MetaStatusConfig{
-		Members: f.Members.View, Record: f.record, ContactLost: func() bool { return f.Meta.contact.WhenLost().Err() != nil },
-	}
-	if f.peers != nil {
-		status.Followed, f.Members.canListen = f.peers.Followed, f.peers.CanListen
-	}
-	f.Meta.MetaStatus, f.Meta.nodeID = membership.NewMetaStatus(status), f.NodeID
-}
-
-// openSession makes the sequencer's client, and fills in the ids, versions and clock of cc.
-func (f *Frontend) openSession(cc client.Config) (err error) {
-	cc.ClusterID, cc.NodeID = f.ClusterID, f.NodeID
-	cc.Clock = f.clock
-	cc.StoredVersion, cc.Unmigrated = f.Version.Stored, f.warnOfUnmigratedSequencer
-	if f.Client, err = client.New(cc); err != nil {
-		return err
-	}
-	f.Members.client, f.Version.client = f.Client, f.Client
-	return nil
-}
-
-// openKeyspace makes the keyspace. kc says only how local replicas are reached.
-func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
-	kc.Ranges.ClusterID, kc.Ranges.NodeID, kc.Ranges.Conn = f.ClusterID, f.NodeID, f.conn
-	kc.Ranges.SilentAfter, kc.Ranges.Home = f.cfg.electionTimeout(), f.Meta.Leader
-	kc.Router, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Router, f.cfg.Watch, f.paceCuts, f.log
+// openFrontend makes all but Outages. kc has the router's limits, and says how local replicas are reached.
+func openFrontend(s *session, local localData, kc proxy.KeyspaceConfig) *Frontend {
+	f := &Frontend{session: s, local: local, Alarms: &alarms{s.alarmSet, local.quota}}
+	f.Policy, f.Standby, f.Gates = newPolicy(f), newStandbyGate(f), newMoveGates(f)
+	kc.Ranges.ClusterID, kc.Ranges.NodeID, kc.Ranges.Conn = f.ClusterID, f.NodeID, f.network.Conn
+	kc.Ranges.SilentAfter, kc.Ranges.Home, kc.Ranges.Congested = f.cfg.electionTimeout(), f.Meta.Leader, f.network.Congested
+	kc.Admission, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Requests, f.cfg.Watch, f.paceCuts, f.log
 	kc.Router.Sequencer = f.Client
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
-	kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.Router.Slack, f.cfg.pacer
+	kc.Router.Slack, kc.Ranges.Slack, kc.Ranges.Pacer = f.cfg.slack.left, f.cfg.slack.left, f.cfg.pacer
 	kc.Router.Floors, kc.Watch.Floors = floorsOf(f), floorsOf(f)
-	kc.Router.Fenced, kc.Router.Now = f.Standby.fenced, f.cfg.Now
-	if f.peers != nil {
-		kc.Ranges.Congested = f.peers.Congested
-	}
+	kc.Router.Fenced, kc.Router.Now, kc.Router.ElectionTimeout = f.Standby.fenced, f.cfg.Now, f.cfg.electionTimeout()
 	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }
-	if f.peers != nil && f.peers.TuneKeyspace != nil {
-		f.peers.TuneKeyspace(&kc)
+	if f.cfg.Simulation != nil {
+		f.cfg.Simulation.TuneKeyspace(&kc)
 	}
 	k := proxy.NewKeyspace(kc)
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
 	f.cfg.pacer.Count(f.Router.Pending)
-	f.Follow = ingest.New(ingest.Config{
-		Sequencer: f.Client, Router: f.Router, BatchChanges: f.cfg.Follow.BatchChanges,
-		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
-	})
+	f.Follow = ingest.New(ingest.Config{Sequencer: f.Client, Router: f.Router, BatchChanges: f.cfg.Follow.BatchChanges, LowSpace: local.lowSpace})
 	f.FollowAdmin = follow.NewAdmin(f.followConfig())
 	f.Moves = newMoves(f)
-	if f.cfg.Forwarding != nil {
-		f.gates.openWith(f, f.cfg.Forwarding(&f.gates.Moves))
-	}
-	return nil
-}
-
-// errNoConn is that of a node that has no way to others.
-var errNoConn = errors.New("node: no connection to other nodes")
-
-// conn returns the connection to another node.
-func (f *Frontend) conn(nodeID uint64) (grpc.ClientConnInterface, error) {
-	if f.peers != nil && f.peers.Conn != nil {
-		return f.peers.Conn(nodeID)
-	}
-	return nil, errNoConn
+	return f
 }
 
 // AwaitSequencer returns when the sequencer has answered. Its first cut, which says whether
@@ -239,10 +119,8 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	}
 	for _, id := range f.Moves.Cut(cut) {
 		state, tenant := f.Moves.State(id), f.Auth.View().Tenants().ByID(id)
-		f.gates.set(id, state, tenant)
-		if f.events != nil {
-			f.events.TenantMove(id, tenant.GetName(), state.ReadOnly())
-		}
+		f.Gates.set(id, state, tenant)
+		f.local.moved(id, tenant.GetName(), state.ReadOnly())
 	}
 	if err := f.Keyspace.Cut(cut); err != nil {
 		// The sequencer (S) would have to be wrong: serving on would break the order of

@@ -40,8 +40,9 @@ func TestDamageOfTheRevisionIndexIsToldFromThatOfARange(t *testing.T) {
 		{"stopped replica", damaged(fmt.Errorf("%w: %w", replica.ErrFailed, damage)), false},
 		{"none", nil, false},
 	} {
-		lost := false
-		got := history{lost: func(error) bool { lost = true; return true }}.elsewhere(tt.err)
+		h, _ := historyOfReplicas(t, 2)
+		got := h.elsewhere(tt.err)
+		lost := !h.all.Lose()
 		if lost != tt.lost || tt.lost && !integrity.IsElsewhere(got) || !tt.lost && got != tt.err {
 			t.Errorf("%s: lost %v, %v", tt.name, lost, got)
 		}
@@ -53,6 +54,20 @@ type wholeNode struct{ remote.Local }
 
 func (wholeNode) Have(rangepb.Span) bool { return true }
 
+// historyOfReplicas returns the history of a node whose range has so many replicas, and its logged errors.
+func historyOfReplicas(t *testing.T, n uint32) (*history, *observer.ObservedLogs) {
+	core, log := observer.New(zap.ErrorLevel)
+	e, err := engine.Open(engine.Config{FS: vfs.NewMem(), Dir: "data", Logger: zap.NewNop(), NewIDs: newIDs})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = e.Close() })
+	ranges := remote.New(remote.Config{NodeID: 1, Local: wholeNode{}})
+	replicas := []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}, {NodeId: 2, ReplicaId: 2}}[:n]
+	ranges.Cut(&placementpb.Cut{First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1, Replicas: replicas}}})
+	return newHistory(&Core{storage: &storage{Integrity: integrity.NewMonitor(e, zap.New(core))}, Frontend: &Frontend{Keyspace: &proxy.Keyspace{Ranges: ranges}}}), log
+}
+
 // The damage is told once, however many watchers are behind; and where no range has a second
 // replica there is nobody to ask, so that watchers end.
 func TestDamagedRevisionIndexIsLeftForOthers(t *testing.T) {
@@ -61,17 +76,9 @@ func TestDamagedRevisionIndexIsLeftForOthers(t *testing.T) {
 		left     bool
 		lines    int
 	}{{1, false, 0}, {2, true, 1}} {
-		core, log := observer.New(zap.ErrorLevel)
-		e, err := engine.Open(engine.Config{FS: vfs.NewMem(), Dir: "data", Logger: zap.NewNop(), NewIDs: newIDs})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer e.Close()
-		x := &Cluster{core: &Core{Integrity: integrity.NewMonitor(e, zap.New(core))}, Keyspace: &proxy.Keyspace{Ranges: remote.New(remote.Config{NodeID: 1, Local: wholeNode{}})}}
-		replicas := []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}, {NodeId: 2, ReplicaId: 2}}[:tt.replicas]
-		x.Ranges.Cut(&placementpb.Cut{First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1, Replicas: replicas}}})
+		h, log := historyOfReplicas(t, tt.replicas)
 		for range 3 {
-			if left := x.loseHistory(pebble.ErrCorruption); left != tt.left {
+			if left := h.lose(pebble.ErrCorruption); left != tt.left {
 				t.Errorf("%d replicas: others are asked: %v", tt.replicas, left)
 			}
 		}

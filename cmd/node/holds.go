@@ -12,19 +12,17 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-func newHolds(f *Frontend) *hold.Copy {
+func newHolds(s *session) *hold.Copy {
 	return hold.NewCopy(hold.Config{
-		Logger: f.log, HighestFloor: f.highestFloor,
-		Possible: func() bool {
-			return f.Auth.View().Tenants().Len() > 0 && f.backupPolicy().Hold > 0
-		},
+		Logger: s.log, HighestFloor: s.highestFloor,
+		Possible: func() bool { return s.tenants().Len() > 0 && s.backupPolicy().Hold > 0 },
 		Send: func(r *placementpb.HoldRequest) {
-			f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Hold{Hold: r}})
+			s.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Hold{Hold: r}})
 		},
 	})
 }
 
-func (f *Frontend) highestFloor() int64 { return f.Floors.Floor(f.Auth.View().Tenants(), nil, nil) }
+func (s *session) highestFloor() int64 { return s.Floors.Floor(s.tenants(), nil, nil) }
 
 // floorsAt implements proxy.BackupSource.Floors.
 func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, floors.Set) {

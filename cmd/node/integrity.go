@@ -18,10 +18,10 @@ import (
 func wireIntegrity(c *Core) {
 	c.Integrity.Connect(integrity.Config{
 		ClusterID: c.ClusterID, ElectionTimeout: c.cfg.electionTimeout(), HasCut: c.Version.Known,
-		Store: c.MVCC, Ranges: c.Ranges, Compactor: c.Compactor, Routes: c.Cluster.Ranges, Frontier: c.Frontier,
+		Store: c.MVCC, Ranges: c.Ranges, Compactor: c.Compactor, Routes: c.Keyspace.Ranges, Frontier: c.Frontier,
 		CompleteFor: c.Frontier.CompleteFor, AwaitRemoval: c.Compactor.Await,
-		FeedLost: c.Cluster.Feeds.Lost, EndWatchers: c.Watch.Damaged, Alarms: c.Alarms,
-		Query: checkClientOf(c.Frontend).Query, CPUQuota: c.cfg.cpuQuota, UseIndex: c.Cluster.useIndex,
+		FeedLost: c.Keyspace.Feeds.Lost, EndWatchers: c.Watch.Damaged, Alarms: c.Alarms,
+		Query: checkClientOf(c.Frontend).Query, CPUQuota: c.cfg.cpuQuota, UseIndex: c.history.useIndex,
 		Yield: c.Keyspace.Admission.Yield,
 		Directory: func() integrity.Directory {
 			if dir := c.Router.Directory(); dir != nil {
@@ -30,14 +30,10 @@ func wireIntegrity(c *Core) {
 			return nil
 		},
 	})
-	if c.cfg.Registry != nil {
-		registerScrubMetrics(c.cfg.Registry, c.Integrity)
-	}
 }
 
 // wireEraser connects the eraser of removed replicas.
 func wireEraser(c *Core) {
-	c.Statistics.Corrupt = c.Ranges.Eraser.Corrupt
 	c.Ranges.Eraser.Connect(host.EraserConfig{
 		Directory: func() host.Directory {
 			if dir := c.Router.Directory(); dir != nil {
@@ -49,13 +45,11 @@ func wireEraser(c *Core) {
 			c.Client.Query(placementpb.Unchecked, nil, func(a *placementpb.QueryAnswer, err error) { done(err == nil && !a.Refused) })
 		},
 		HasData: func(node uint64, d *rangepb.RangeDescriptor, done func(bool)) {
-			c.Cluster.Ranges.HasData(node, d.RangeId, done)
+			c.Keyspace.Ranges.HasData(node, d.RangeId, done)
 		},
-		Nudge: c.Cluster.Ranges.Nudge, Withdraw: c.Cluster.Feeds.Withdraw,
+		Nudge: c.Keyspace.Ranges.Nudge, Withdraw: c.Keyspace.Feeds.Withdraw,
 		Erased: func(id uint64, wasCorrupt bool) {
-			if c.peers.Forget != nil {
-				c.peers.Forget(id)
-			}
+			c.peers.Forget(id)
 			if wasCorrupt {
 				c.Integrity.Erased()
 				// A blocked deletion may have gone with it.
@@ -88,7 +82,7 @@ func checkClientOf(f *Frontend) *check.Client {
 func periodicCheckOf(c *Core) check.Periodic {
 	return check.Periodic{
 		Checker: checkClientOf(c.Frontend).Checker(c.log), Rest: c.cfg.CorruptCheckTime,
-		Leads: func() bool { return c.Meta.Leader() == c.NodeID && c.Version.Known() },
+		Leads: func() bool { return c.leads() && c.Version.Known() },
 	}
 }
 

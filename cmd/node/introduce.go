@@ -111,7 +111,7 @@ func (p *peering) introduceTo(ctx context.Context, node uint64, wait bool) error
 
 // carry sends an introduction to the node that it names.
 func (p *peering) carry(ctx context.Context, r *placementpb.IntroduceRequest, wait bool) (*placementpb.IntroduceResponse, error) {
-	conn, err := p.conn(r.To)
+	conn, err := p.Conn(r.To)
 	if err != nil {
 		return nil, err
 	}

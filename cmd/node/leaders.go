@@ -6,13 +6,13 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// wireLeaders makes the components that move leaders to and from this node.
-func wireLeaders(c *Core) {
-	probe := c.cfg.ProbeDisk
-	if probe == nil {
-		probe = func(*background.Task) { _ = c.engine.ProbeWrite() } // a fault ends the node by itself
+// newPulse returns what detects a stall of the disk.
+func newPulse(c *Core) *leaders.Pulse {
+	probe := func(*background.Task) { _ = c.engine.ProbeWrite() } // a fault ends the node by itself
+	if c.cfg.Simulation != nil {
+		probe = c.cfg.Simulation.ProbeDisk
 	}
-	c.pulse = leaders.NewPulse(leaders.PulseConfig{
+	return leaders.NewPulse(leaders.PulseConfig{
 		Syncs: func() uint64 {
 			s := c.Store.Stats()
 			return s.Syncs - uint64(s.Syncing)
@@ -26,18 +26,22 @@ func wireLeaders(c *Core) {
 		Slack:  c.cfg.slack.left,
 		Logger: c.log,
 	})
-	c.Leaders = leaders.New(leaders.Config{
+}
+
+// newBalancer returns what moves leaders to and from this node.
+func newBalancer(c *Core) *leaders.Balancer {
+	return leaders.New(leaders.Config{
 		NodeID: c.NodeID, Plan: c.cfg.Leaders, ElectionTimeout: c.cfg.electionTimeout(),
 		Survey: surveyOf(c.Frontend), Local: c.Ranges.Leaders,
-		Transfer:          c.Cluster.Ranges.StartTransfer,
-		Voters:            func(rangeID uint64) []*rangepb.Replica { return c.Cluster.Descriptor(rangeID).Voters() },
+		Transfer:          c.Keyspace.Ranges.StartTransfer,
+		Voters:            func(rangeID uint64) []*rangepb.Replica { return c.Keyspace.Descriptor(rangeID).Voters() },
 		Sequencer:         c.Meta.Leader,
 		TransferSequencer: func(done func(error)) { c.Placement.Transfer(0, done) },
 		Copying: func(rangeID uint64) bool {
-			incoming, _ := c.Cluster.Descriptor(rangeID).Move()
+			incoming, _ := c.Keyspace.Descriptor(rangeID).Move()
 			return incoming.GetLearner()
 		},
-		FastOn: func() []uint64 { return c.Meta.VoterNodes() },
+		FastOn: c.Meta.VoterNodes,
 		Unfit:  func() bool { return unfitToLead(c) }, Logger: c.log,
 	})
 }

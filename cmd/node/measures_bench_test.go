@@ -6,15 +6,14 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/prometheus/client_golang/prometheus"
-
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // BenchmarkMeasuresOfAPut is what the metrics add to a put in its range, clocks
 // included; what is measured once for each round of many puts is not in it.
 func BenchmarkMeasuresOfAPut(b *testing.B) {
-	m := newMeasures(prometheus.NewRegistry())
+	m := newMeasures()
 	req := &mvcc.Request{Put: &pb.PutRequest{}}
 	b.ReportAllocs()
 	for b.Loop() {
@@ -26,8 +25,8 @@ func BenchmarkMeasuresOfAPut(b *testing.B) {
 
 // BenchmarkMeasuresOfARound is what they add to a round that syncs.
 func BenchmarkMeasuresOfARound(b *testing.B) {
-	m := newMeasures(prometheus.NewRegistry())
-	timings := m.timings()
+	m := newMeasures()
+	timings := m.timings(new(monitor.Monitor))
 	b.ReportAllocs()
 	for b.Loop() {
 		round := time.Now()

@@ -14,16 +14,12 @@ import (
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
-// MemberPolicy says how this node has changes of members checked.
-type MemberPolicy = membership.Policy
-
 // members implements proxy.Members.
 type members struct {
 	*membership.View
-	client *client.Client
-	policy MemberPolicy
-	// canListen is Peers.CanListen, or nil.
-	canListen func() error
+	client  *client.Client
+	policy  membership.Policy
+	network Network
 }
 
 // Current implements proxy.Members.
@@ -37,7 +33,7 @@ func (m *members) Change(ctx context.Context, r *placementpb.MemberRequest) (*pl
 	if len(r.PeerUrls) > 0 && peernet.CheckURLs(r.PeerUrls) != nil {
 		return &placementpb.MemberResult{Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_INVALID}, nil
 	}
-	if err := m.Prepare(r, m.policy, m.canListen); err != nil {
+	if err := m.Prepare(r, m.policy, m.network.CanListen); err != nil {
 		return nil, err
 	}
 	// A node that is removed gets no further answer from the sequencer.

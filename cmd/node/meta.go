@@ -9,41 +9,89 @@ import (
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/metagroup"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
-// openMeta opens the meta group before the store does: without it nothing can
+// openPlacement opens the placement service, whose members may be newer than the stored ones.
+func (c *Core) openPlacement() (*placement.Service, error) {
+	self, sc := c.self, c.cfg.Sequencer
+	sc.UnixMillis = func() int64 { return self.clock.Now().UnixMilli() }
+	sc.KeepFirstRevision = true
+	sc.NewSecret = membership.SecretsFrom(c.cfg.Random)
+	sc.Replicas = c.founding.ReplicaTarget(c.cfg.Replicas)
+	sc.AskedReplicas = c.cfg.Replicas
+	if c.founding.Joined == nil {
+		sc.Bootstrap = c.founding.FirstRanges(self.clusterID, c.cfg.Boundaries)
+	}
+	service, err := placement.Open(c.DB, placement.Config{
+		Sequencer: sc, ElectionTicks: c.cfg.ElectionTicks, TaskDelay: c.cfg.PlanningDelay, Clock: self.clock, Logger: c.log,
+		Wake:        func() { c.Store.Load(keys.MetaGroupID) },
+		ExpectEntry: func(bytes int) { c.Store.ExpectEntry(bytes) },
+		NodeID:      self.nodeID, Follows: func() uint64 { return c.Client.Follows() },
+	})
+	if err != nil {
+		return nil, c.explain(datadir.MetaPart, err)
+	}
+	if id := service.ClusterID(); id != 0 && id != self.clusterID {
+		return nil, fmt.Errorf("the meta group is of cluster %x, the directory of %x: %w", id, self.clusterID, engine.ErrOtherCluster)
+	}
+	self.members.Set(self.record.Newest(service.Members()))
+	return service, nil
+}
+
+// loadMetaGroup loads the meta group before the store does: without it nothing can
 // be ordered, and the node does not start.
-func (c *Core) openMeta() (*metagroup.Replica, error) {
+func (c *Core) loadMetaGroup() (*raftgroup.Group, error) {
 	load := raftlog.LoadBlank
-	if c.founding.BootstrapsMeta(c.NodeID) {
+	if c.founding.BootstrapsMeta(c.self.nodeID) {
 		load = raftlog.Load
 	}
 	log, err := load(c.DB, keys.MetaGroupID)
 	if err != nil {
 		return nil, err
 	}
-	g, err := raftgroup.New(c.metaConfig(log))
-	if err != nil {
-		return nil, err
+	return raftgroup.New(c.metaConfig(log))
+}
+
+// metaMember is this node as a member of the meta group.
+type metaMember struct {
+	// Admission says whether it may take part yet.
+	Admission *membership.Admission
+	// metaReplica is what the store drives.
+	metaReplica *metagroup.Replica
+}
+
+func (c *Core) newMetaMember(g *raftgroup.Group) *metaMember {
+	unmigrated := c.Placement.ClusterID() != 0 && c.Placement.Version() < placementpb.MinVersion
+	return &metaMember{
+		Admission: membership.NewAdmission(membership.AdmissionConfig{
+			ClusterID: c.ClusterID, Founding: c.founding, Members: c.Members.View,
+			Recorded:   func() meta.Nodes { return c.self.record.Newest(c.Placement.Members()).Nodes },
+			MetaVoters: c.Meta.VoterNodes, ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
+			HasQuorum: func() bool { return hearsSequencer(c.Frontend) }, StoredVersion: c.engine.ClusterVersion(),
+			Unmigrated: func() bool { return unmigrated && !c.Version.Known() },
+		}),
+		metaReplica: metagroup.New(metagroup.Config{
+			Group: g, Service: placement.NewMember(c.Placement, g), Logger: c.log,
+			Changed: func() { c.Meta.Set(g) }, LeaderCommitted: c.Meta.SawCommitted,
+			ReplicaOf:   func(node uint64) uint64 { return c.Members.List().MetaReplica(node) },
+			DiskStalled: func() bool { return c.pulse.Stalled() },
+			Explain:     func(err error) error { return c.explain(datadir.MetaPart, err) },
+		}),
 	}
-	return metagroup.New(metagroup.Config{
-		Group: g, Service: placement.NewMember(c.Placement, g), Logger: c.log,
-		Changed: func() { c.Meta.Set(g) }, LeaderCommitted: c.Meta.SawCommitted,
-		ReplicaOf:   func(node uint64) uint64 { return c.Members.List().MetaReplica(node) },
-		DiskStalled: func() bool { return c.pulse.Stalled() },
-		Explain:     func(err error) error { return c.explain(datadir.MetaPart, err) },
-	}), nil
 }
 
 func (c *Core) metaConfig(log *raftlog.Log) raftgroup.Config {
 	return raftgroup.Config{
-		ID: keys.MetaGroupID, ReplicaID: c.founding.MetaReplica(c.NodeID), Log: log, Machine: c.Placement, Logger: c.log,
-		ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Snapshots: c.peers != nil,
+		ID: keys.MetaGroupID, ReplicaID: c.founding.MetaReplica(c.self.nodeID), Log: log, Machine: c.Placement, Logger: c.log,
+		ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Snapshots: true,
 		KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes,
 		SlackTicks: func() int { return c.Store.SlackTicks() }, // the store opens later
 	}

@@ -48,7 +48,7 @@ func newMeters(f *Frontend) *metering.Cluster {
 	}
 }
 
-func (f *Frontend) tenants() *placementpb.TenantSet { return f.Auth.View().Tenants() }
+func (s *session) tenants() *placementpb.TenantSet { return s.Auth.View().Tenants() }
 
 // newMeter returns the meter of a node's replicas.
 func newMeter(c *Core) *metering.Meter {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/hawser-kv/hawser/internal/capacity/load"
+	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -23,10 +23,8 @@ type measures struct {
 	lastCompaction   prometheus.Gauge
 	loads            loads
 	stalls           stalls
-	// synced takes the time of each commit. It is set before the store starts.
-	synced func(time.Duration)
-	// sampleRead is set before the ranges serve.
-	sampleRead func(rangeID uint64, key []byte, work float64)
+	// all are the counters and histograms above.
+	all []prometheus.Collector
 }
 
 // The kinds of writes, in the order of writeKindNames.
@@ -39,13 +37,14 @@ const (
 
 var writeKindNames = [writeKinds]string{"Put", "DeleteRange", "Txn"}
 
-// newMeasures registers the metrics with reg. Names, labels and buckets are
+// newMeasures makes the metrics. Names, labels and buckets are
 // etcd's; a meaning that differs is in docs/reference/metrics.md.
-func newMeasures(reg prometheus.Registerer) *measures {
+func newMeasures() *measures {
+	var all []prometheus.Collector
 	seconds := prometheus.ExponentialBuckets(0.001, 2, 14)
 	histogram := func(name, help string, buckets []float64) prometheus.Observer {
 		h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets})
-		reg.MustRegister(h)
+		all = append(all, h)
 		return h
 	}
 	m := &measures{
@@ -68,16 +67,24 @@ func newMeasures(reg prometheus.Registerer) *measures {
 	for kind, name := range writeKindNames {
 		m.apply[kind] = [2]prometheus.Observer{apply.WithLabelValues("v3", name, "false"), apply.WithLabelValues("v3", name, "true")}
 	}
-	reg.MustRegister(apply, m.slowRounds, m.lastCompaction, &m.loads)
+	m.all = append(all, apply, m.slowRounds, m.lastCompaction, &m.loads)
 	return m
 }
 
-func (m *measures) timings() store.Timings {
+// registerMetrics exports what a member measures of its data.
+func (c *Core) registerMetrics(reg prometheus.Registerer) {
+	reg.MustRegister(c.measures.all...)
+	reg.MustRegister(engineCollector{c}, loadCollector{c.Statistics.Monitor, c.cfg.pacer}, &backupCollector{front: c.Frontend})
+	registerScrubMetrics(reg, c.Integrity)
+}
+
+// timings takes the store's times, and passes those of its syncs to the monitor of the load.
+func (m *measures) timings(load *monitor.Monitor) store.Timings {
 	return store.Timings{
 		Write: func(d time.Duration) { m.write.Observe(d.Seconds()) },
 		Commit: func(d time.Duration) {
 			m.commit.Observe(d.Seconds())
-			m.synced(d)
+			load.Synced(d)
 		},
 		Round: func(d time.Duration) {
 			if d > slowRound {
@@ -116,8 +123,3 @@ func (m *measures) Read(rangeID uint64, took time.Duration) { m.loads.of(rangeID
 
 // ReadBytes takes bytes that were read of a range.
 func (m *measures) ReadBytes(rangeID uint64, n int) { m.loads.of(rangeID).readBytes.Add(int64(n)) }
-
-// readKey takes a read for the choice of a boundary.
-func (m *measures) readKey(rangeID uint64, key []byte, bytes int) {
-	m.sampleRead(rangeID, key, load.OfReads(1, float64(bytes)))
-}

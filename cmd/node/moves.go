@@ -6,7 +6,6 @@ import (
 	"iter"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
@@ -24,35 +23,29 @@ func newMoves(f *Frontend) *follow.Tenants {
 	return follow.NewTenants(f.followConfig(), &follow.TenantNode{
 		Sequencer: f.Client, Router: f.Router, Admission: f.Keyspace.Admission, Quotas: f.Policy.Gate,
 		Users: f.Auth.View, Policy: f.Policy.Current,
-		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
-		MinTTL:   cmp.Or(f.cfg.Sequencer.Leases.MinTTL, LeaseConfig(time.Second).MinTTL),
+		LowSpace: f.local.lowSpace, MinTTL: LeaseConfig(f.cfg.electionTimeout()).MinTTL,
 	})
+}
+
+// Forwarding is how a server reaches the sources that its cluster or its tenants follow.
+type Forwarding struct {
+	// Context and Stopping are those of proxy.Moves.
+	Context  context.Context
+	Stopping <-chan struct{}
+	Dialer   proxy.MoveDialer
 }
 
 // moveGates keeps a server's gates in the states of the tenants' moves (R19). Only cuts use it, one at a time.
 type moveGates struct {
 	proxy.Moves
-	dialer proxy.MoveDialer
-	// newLink is nil until the gates are open.
-	newLink func(tenant uint64) *sourceLink
-	links   map[uint64]*sourceLink
+	front *Frontend
+	links map[uint64]*sourceLink
 }
 
-// open lets a server forward over gRPC.
-func (g *moveGates) open(n *process, f *Frontend) {
-	g.Context, g.Stopping = context.Background(), n.stopping
-	g.openWith(f, proxy.MoveDialer{Members: grpcsource.DialMembers, Source: dialMoveSource})
-}
-
-func (g *moveGates) openWith(f *Frontend, dialer proxy.MoveDialer) {
-	g.Timeout, g.dialer, g.links = f.standbyTimeout(), dialer, map[uint64]*sourceLink{}
-	g.newLink = func(tenant uint64) *sourceLink {
-		copied := func() int64 { return f.Moves.State(tenant).GetCopied() }
-		return &sourceLink{
-			log: f.log, dialMembers: dialer.Members, timeout: g.Timeout, stopping: g.Stopping, ownLogin: true, copied: copied,
-			authOutdated: func(context.Context, uint64) {}, // A tenant copies no users.
-		}
-	}
+func newMoveGates(f *Frontend) *moveGates {
+	g := &moveGates{front: f, links: map[uint64]*sourceLink{}}
+	g.Context, g.Stopping, g.Timeout = f.cfg.Forwarding.Context, f.cfg.Forwarding.Stopping, requestTimeout(f.cfg.electionTimeout())
+	return g
 }
 
 // set must come after the copy of the auth state has taken the cut with the state, and before the keyspace does.
@@ -60,14 +53,16 @@ func (g *moveGates) openWith(f *Frontend, dialer proxy.MoveDialer) {
 // history or tenants. Nor does that of an open tenant: a standby has ended its import, and this cluster has followed
 // that standby. t is nil after the tenant's removal.
 func (g *moveGates) set(tenant uint64, state *placementpb.FollowState, t *placementpb.Tenant) {
-	if g.newLink == nil {
-		return
-	}
-	record, link := follow.RecordOf(state), cmp.Or(g.links[tenant], g.newLink(tenant))
+	f := g.front
+	record := follow.RecordOf(state)
+	link := cmp.Or(g.links[tenant], &sourceLink{
+		cfg: f.cfg, ownLogin: true, copied: func() int64 { return f.Moves.State(tenant).GetCopied() },
+		authOutdated: func(context.Context, uint64) {}, // A tenant copies no users.
+	})
 	next := proxy.MoveState{ID: record.FenceBase, Held: state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_PROMOTING}
 	if state.ReadOnly() && state.Forward && t.GetImport() != nil && !record.Diverged && !record.Shared {
 		g.links[tenant], next.Source = link, link.to(record.Source, record.SourceIsHawser)
-		next.Dial = func() (upstream.Reader, error) { return g.dialer.Source(record.Source) }
+		next.Dial = func() (upstream.Reader, error) { return f.cfg.Forwarding.Dialer.Source(record.Source) }
 		next.SourceID, next.Copied = record.SourceClusterId, state.Copied
 	} else {
 		link.to(nil, false)

@@ -17,10 +17,9 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/etcddiscovery"
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/space/reclaim"
 )
@@ -31,24 +30,17 @@ type Config struct {
 	Logger *zap.Logger
 	// FS is where the data is.
 	FS vfs.FS
-	// Tune changes what a test wants different. May be nil.
-	Tune func(*CoreConfig)
-	// TuneServer does the same for the server. May be nil.
-	TuneServer func(*proxy.Config)
-	// SRVResolver replaces DNS for --discovery-srv. May be nil.
-	SRVResolver etcddiscovery.Resolver
 	// Heap is CoreConfig.Heap.
 	Heap reclaim.Heap
 	// OpenBackups opens the locations of backups. nil: only directories.
 	OpenBackups archive.Opener
 	// Memory lets a node that has its process to itself enforce the memory limit. May be nil.
 	Memory reclaim.Process
-	// Abort is engine.Config.Abort. May be nil.
-	Abort func(error)
 	// Embedded is set for a node in another program's process. It never runs the garbage collector,
 	// and an empty list of URLs to listen on means no listener instead of the default one.
 	// If its first start fails before it can have voted or joined, it removes its new data.
 	Embedded bool
+	TestHooks
 }
 
 // Node is a running node.
@@ -56,7 +48,8 @@ type Node struct {
 	*process
 	core *Core
 	// peering is the way to the other nodes.
-	peering *peering
+	peering   *peering
+	inspector *inspect.Inspector
 	// force is --force-new-cluster.
 	force *datadir.Force
 }
@@ -110,9 +103,6 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 	if cfg.Embedded && len(cfg.Join) == 0 { // A ticket is a seat in a cluster.
 		cc.Engine.Discard = func() bool { return !started && !n.mayHaveTakenPart() }
 	}
-	cc.Claim = n.claimData
-	cc.Registry = n.metrics.Registry()
-	cc.Backups = backupAccessOf(n.process)
 	if cfg.Tune != nil {
 		cfg.Tune(&cc)
 	}
@@ -120,6 +110,7 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 		return nil, err
 	}
 	_ = n.core.Store.PollSpace() // A snapshot may come before the first tick, which reports a failure.
+	n.core.registerMetrics(n.metrics.Registry())
 	served := n.core.Admission.OnRecord()
 	n.force.Disarm()
 	n.use(n.core.Frontend)

@@ -14,9 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/range/store"
 )
 
 // drivenCore is a core that a test drives from one thread. Grants for which lose
@@ -28,11 +26,8 @@ type drivenCore struct {
 }
 
 func openDriven(t *testing.T, tune ...func(*CoreConfig)) *drivenCore {
-	cfg := CoreConfig{
-		Engine: engine.Config{FS: vfs.NewCrashableMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 1 }},
-		Store:  store.Config{ManualSync: true, FreeBytes: func() (uint64, error) { return 1 << 40, nil }},
-		Logger: zaptest.NewLogger(t),
-	}
+	cfg := loneConfig(engine.Config{FS: vfs.NewCrashableMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 1 }})
+	cfg.Logger = zaptest.NewLogger(t)
 	for _, f := range tune {
 		f(&cfg)
 	}
@@ -49,13 +44,12 @@ func openDriven(t *testing.T, tune ...func(*CoreConfig)) *drivenCore {
 			t.Error(err)
 		}
 	})
-	c.detach = c.Placement.Attach(c.NodeID, func(m *placementpb.FromSequencer) {
+	c.Placement.Attach(c.NodeID, func(m *placementpb.FromSequencer) {
 		if g := m.GetGrant(); g == nil || !d.lose(g) {
 			c.Client.Deliver(m)
 		}
 	})
-	c.Store.Load(keys.MetaGroupID)
-	c.Client.Start()
+	c.Begin()
 	return d
 }
 

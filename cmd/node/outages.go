@@ -53,14 +53,14 @@ func monitorConfig(f *Frontend) availability.MonitorConfig {
 	}
 }
 
-// wireOutages makes a member's monitor, which also looks after its replicas.
-func wireOutages(c *Core) {
-	cfg := monitorConfig(c.Frontend)
+// newMemberOutages makes a member's monitor, which also looks after its replicas.
+func newMemberOutages(c *Core, f *Frontend) *availability.Monitor {
+	cfg := monitorConfig(f)
 	watchesWait := cfg.Waiting
 	cfg.Waiting = func() bool { return c.catchUp.Waiting() || watchesWait() }
 	cfg.HasPeers = func() bool { return !c.Members.Alone() && len(c.Admission.Awaited()) == 0 }
 	cfg.Excuse = c.catchUp.Excuse
-	c.Outages = availability.NewMonitor(cfg)
+	return availability.NewMonitor(cfg)
 }
 
 // hearsSequencer reports whether a sequencer has sent a cut, and still answers.

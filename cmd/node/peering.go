@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"sync"
@@ -11,7 +12,6 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -27,7 +27,7 @@ import (
 // peering is a node's end of the connections between the nodes of a cluster: where the
 // others connect to, and the way to each of them. Raft messages, the conversation with
 // the sequencer, and what this node's proxy asks of ranges elsewhere share a connection for values
-// and one for control traffic.
+// and one for control traffic. It implements Peers.
 type peering struct {
 	n         *Node
 	core      *Core
@@ -56,14 +56,17 @@ var controlMethods = []string{
 	rangepb.Ranges_Await_FullMethodName, rangepb.Ranges_Prod_FullMethodName, rangepb.Ranges_TransferLeader_FullMethodName,
 }
 
-// connect makes the peering of a node (CoreConfig.Connect). Nothing is sent
-// or taken before begin.
-func (n *Node) connect(c *Core) (*Peers, error) {
-	p := &peering{n: n, core: c, others: newLinkedNodes(c.NodeID, c.founding.MetaVoters()), successor: newSuccessorCheck()}
+// connect implements CoreConfig.Connect, unless the data is another member's. Nothing is sent or taken before begin.
+func (n *Node) connect(c *Core) (Peers, error) {
+	self := c.self
+	if err := n.claimData(self.nodeID, self.members.List()); err != nil {
+		return nil, err
+	}
+	p := &peering{n: n, core: c, others: newLinkedNodes(self.nodeID, c.founding.MetaVoters()), successor: newSuccessorCheck()}
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.transport = transport.New(transport.Config{
-		ClusterID: c.ClusterID, NodeID: c.NodeID,
+		ClusterID: self.clusterID, NodeID: self.nodeID,
 		Receive:        p.receive,
 		Unreachable:    func(group, replica uint64) { c.Ranges.Unreachable(group, replica) },
 		Locate:         c.Locate,
@@ -80,19 +83,27 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 		Greet:          p.greet,
 		Logger:         n.log,
 	})
-	return &Peers{
-		Transport: p.transport, SendSnapshot: p.sendSnapshot, Background: p.snapshots.Go, Conn: p.conn, Sequencer: p.sequencer, CanListen: p.canListen,
-		Followed: func() (uint64, uint64) { return p.link.Followed() }, Forget: p.transport.Addresses.Forget, Linked: p.others.has,
-		Congested: n.monitor.LinkFull, reachable: p.reachable,
-		SendDelay: func(node uint64) time.Duration {
-			stats, _ := p.transport.Stats(node)
-			return stats.Delay
-		},
-	}, nil
+	p.link = placementremote.NewLink(placementremote.LinkConfig{
+		ClusterID: self.clusterID, NodeID: self.nodeID, Local: c.Placement, Conn: p.Conn, Pacer: n.pacer, Logger: n.log,
+	})
+	return p, nil
 }
 
-// reachable returns the other members to which there is a route.
-func (p *peering) reachable() (members []uint64) {
+func (p *peering) Sequencer() client.Link                    { return p.link }
+func (p *peering) Followed() (nodeID, epoch uint64)          { return p.link.Followed() }
+func (p *peering) Congested() bool                           { return p.n.monitor.LinkFull() }
+func (p *peering) Send(group uint64, msgs []*raftpb.Message) { p.transport.Send(group, msgs) }
+func (p *peering) Flush()                                    { p.transport.Flush() }
+func (p *peering) Background(f func())                       { p.snapshots.Go(f) }
+func (p *peering) Linked(node uint64) bool                   { return p.others.has(node) }
+func (p *peering) Forget(rangeID uint64)                     { p.transport.Addresses.Forget(rangeID) }
+
+func (p *peering) SendDelay(node uint64) time.Duration {
+	stats, _ := p.transport.Stats(node)
+	return stats.Delay
+}
+
+func (p *peering) Reachable() (members []uint64) {
 	for id, r := range p.transport.Routes() {
 		if r.Kind != route.Unreachable {
 			members = append(members, id)
@@ -106,9 +117,9 @@ func (p *peering) receive(group uint64, m *raftpb.Message) {
 	p.core.Ranges.Receive(group, m.GetTo(), m)
 }
 
-// sendSnapshot carries a snapshot to another node. A repeated one first backs off, but only briefly
+// SendSnapshot carries a snapshot to another node. A repeated one first backs off, but only briefly
 // if a quorum waits for it. One that the host gives up frees its slot at once.
-func (p *peering) sendSnapshot(o *host.OutgoingSnapshot) {
+func (p *peering) SendSnapshot(o *host.OutgoingSnapshot) {
 	p.snapshots.Go(func() {
 		node, to := p.transport.Addresses.Node(o.Group, o.Replica), replicaOf{o.Group, o.Replica}
 		ctx, cancel := context.WithCancel(p.ctx)
@@ -185,15 +196,10 @@ func (p *peering) linked(node uint64, up bool, _ error) {
 	}
 }
 
-// sequencer makes the way to the sequencer, whichever node has it.
-func (p *peering) sequencer(local *placement.Service) client.Link {
-	c := p.core
-	p.link = placementremote.NewLink(placementremote.LinkConfig{ClusterID: c.ClusterID, NodeID: c.NodeID, Local: local, Conn: p.conn, Pacer: c.cfg.pacer, Logger: p.n.log})
-	return p.link
-}
+// errNoConn is the error for a node that is no member.
+var errNoConn = errors.New("node: no connection to other nodes")
 
-// conn returns the connection to another node.
-func (p *peering) conn(node uint64) (grpc.ClientConnInterface, error) {
+func (p *peering) Conn(node uint64) (grpc.ClientConnInterface, error) {
 	if c := p.transport.Conn(node); c != nil {
 		return c, nil
 	}
@@ -210,7 +216,7 @@ func (p *peering) begin(ctx context.Context) error {
 		grpc.MaxRecvMsgSize(max(rangewire.MaxMessageBytes, transport.MaxFrameBytes)), grpc.MaxSendMsgSize(math.MaxInt32))...)
 	p.transport.Register(p.server)
 	c.Remote.Register(p.server)
-	c.Statistics.inspector.Register(p.server)
+	p.n.inspector.Register(p.server)
 	adminpb.RegisterDiagnosticsServer(p.server, diagnosticsServer{n: p.n})
 	placementpb.RegisterNodesServer(p.server, nodesServer{core: c})
 	placementpb.RegisterAvailabilityServer(p.server, availabilityServer{core: c})

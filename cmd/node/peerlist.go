@@ -24,8 +24,8 @@ func (p *peering) listen() error {
 	return nil
 }
 
-// canListen tries the peer port without serving it, so that a refused request leaves it closed.
-func (p *peering) canListen() error {
+// CanListen tries the peer port without serving it, so that a refused request leaves it closed.
+func (p *peering) CanListen() error {
 	p.listening.Lock()
 	defer p.listening.Unlock()
 	if p.listening.done {

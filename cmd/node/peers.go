@@ -5,47 +5,43 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/store"
 )
 
-// Peers are how a node reaches the others of its cluster.
-type Peers struct {
-	// Transport carries Raft messages.
-	Transport store.Transport
-	// Sequencer returns the way to the sequencer, on whichever node it is, given the
-	// placement service of this one; nil if this node does not carry the meta group.
-	// Who gives it attaches the nodes to the placement services.
-	Sequencer func(local *placement.Service) client.Link
+// Network is how a member or a standalone proxy reaches the members. No method blocks.
+type Network interface {
+	// Sequencer returns the way to the sequencer, on whichever node it is. The network also delivers its
+	// answers to the Client.
+	Sequencer() client.Link
 	// Followed returns the node whose sequencer this one listens to, and its epoch, which is
-	// its term in the meta group; 0 while there is none. Required where other nodes carry
-	// the meta group.
-	Followed func() (nodeID, epoch uint64)
-	// CanListen returns why a node that has been alone could not accept peers. May be nil.
-	CanListen func() error
+	// its term in the meta group; 0 while there is none.
+	Followed() (nodeID, epoch uint64)
+	// Conn returns the connection to another node, on which rangepb.Ranges is served.
+	Conn(nodeID uint64) (grpc.ClientConnInterface, error)
+	// CanListen returns why a node that has been alone could not accept peers.
+	CanListen() error
+	// Congested reports whether this node's link has had a queue lately.
+	Congested() bool
+}
+
+// Peers adds what only members send to each other: Raft messages and snapshots.
+type Peers interface {
+	Network
+	store.Transport
 	// SendSnapshot and Background are as in host.SnapshotConfig.
-	SendSnapshot func(*host.OutgoingSnapshot)
-	Background   func(func())
-	// Conn returns the connection to another node, on which rangepb.Ranges is served; it
-	// does not block. nil: there is none to any.
-	Conn func(nodeID uint64) (grpc.ClientConnInterface, error)
-	// Linked reports whether Raft messages reach another node. May be nil.
-	Linked func(nodeID uint64) bool
-	// Congested reports whether this node's link has had a queue lately. SendDelay then returns for how long
-	// the oldest Raft message to a node has waited. Both may be nil together.
-	Congested func() bool
-	SendDelay func(nodeID uint64) time.Duration
-	// reachable returns the other members to which there is a route. May be nil.
-	reachable func() []uint64
-	// Forget is told of a range whose local replica was erased. May be nil.
-	Forget func(rangeID uint64)
-	// TuneKeyspace may change how the proxy reaches the other nodes, as the simulation does in
-	// place of Conn. May be nil.
-	TuneKeyspace func(*proxy.KeyspaceConfig)
+	SendSnapshot(*host.OutgoingSnapshot)
+	Background(func())
+	// Linked reports whether Raft messages reach another node.
+	Linked(nodeID uint64) bool
+	// Reachable returns the other members to which there is a route.
+	Reachable() []uint64
+	// SendDelay returns for how long the oldest Raft message to a node has waited.
+	SendDelay(nodeID uint64) time.Duration
+	// Forget is told of a range whose local replica was erased.
+	Forget(rangeID uint64)
 }
 
 // Locate says where the replicas of a group are.

@@ -11,14 +11,14 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/internal/capacity/machine"
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/internal/capacity/sendlimit"
 	"github.com/hawser-kv/hawser/internal/capacity/workbudget"
+	"github.com/hawser-kv/hawser/internal/process/inprocess"
 	"github.com/hawser-kv/hawser/internal/timing/beat"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
@@ -35,12 +35,14 @@ type process struct {
 	front *Frontend
 	// startDir is the working directory at the start of an embedded server, and otherwise empty.
 	startDir string
-	// machine and memory are set before anything is opened.
-	machine machine.Machine
-	memory  budget.Budget
+	*Resources
+	// memory is set before anything is opened.
+	memory budget.Budget
 
-	server  *proxy.Server
-	metrics *proxy.Metrics
+	server *proxy.Server
+	// endpoint is that of an embedded server, and otherwise nil.
+	endpoint *inprocess.Endpoint
+	metrics  *proxy.Metrics
 	// guard and passwords are of authentication, tokens what users get.
 	guard     *proxy.Guard
 	tokens    auth.Tokens
@@ -52,14 +54,8 @@ type process struct {
 	// peerTLS protects the connections between them, if their URLs are https.
 	peerTLS transport.TLSInfo
 	expiry  certificateExpiry
-	secured securedPorts
-	slack   writeSlack
-	monitor monitor.Monitor
 	// sockets are those of clients and peers.
 	sockets sendlimit.Limiter
-	// budget is that of the background work, and cpuQuota that of the process, in cores.
-	budget   *workbudget.Budget
-	cpuQuota float64
 	// tasks is the background work, and running the goroutines that serve the network.
 	tasks   *background.Group
 	running sync.WaitGroup
@@ -90,14 +86,15 @@ func newProcess(cfg Config) (_ *process, err error) {
 		cfg.FS = vfs.Default
 	}
 	n := &process{
-		cfg: cfg, machine: machineOf(&cfg), log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
+		cfg: cfg, Resources: NewResources(cfg.ElectionTimeout), log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
 		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
 	}
-	n.cpuQuota = cgroup.Cores(os.DirFS("/"))
+	n.machine, n.cpuQuota, n.cpuTime, n.hasMemory = machineOf(&cfg), cgroup.Cores(os.DirFS("/")), cpuTimePerCore, n.hasMemoryForFiles
 	n.budget = workbudget.New(background.Uptime, &n.monitor, min(float64(n.machine.Cores), n.cpuQuota))
 	n.grid = beat.NewGrid(n.tasks.Now()) // The group has begun its own just now.
 	n.monitor.Ticked = n.sockets.Tick
 	if cfg.Embedded {
+		n.endpoint = inprocess.NewEndpoint()
 		n.startDir, _ = os.Getwd() // Without one, a relative path fails when it is used.
 	}
 	n.metrics.Registry().MustRegister(&n.expiry)
@@ -115,8 +112,6 @@ func newProcess(cfg Config) (_ *process, err error) {
 // use makes f the frontend. Call it before the first cut.
 func (n *process) use(f *Frontend) {
 	n.front, n.guard = f, f.guard(n.tokens, n.cfg.ClientTLS.ClientCertAuth)
-	f.Standby.link = n.newSourceLink(f)
-	f.gates.open(n, f)
 }
 
 // background runs fn until the node stops.
@@ -146,6 +141,12 @@ func (n *process) ClientAddr() string {
 	}
 	return addr.String()
 }
+
+// Endpoint is where clients in the process reach an embedded server.
+func (n *process) Endpoint() *inprocess.Endpoint { return n.endpoint }
+
+// Metrics returns the collector of all metrics.
+func (n *process) Metrics() prometheus.Collector { return n.metrics.Registry() }
 
 // Err delivers the fault that ended the node, if one does.
 func (n *process) Err() <-chan error { return n.failed }

@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
@@ -91,7 +90,7 @@ func (p *Proxy) listenForClients() (err error) {
 		p.cfg.DataDir = p.certificateDir
 	}
 	// A proxy has no peer port, so the warning about client certificates on it does not apply.
-	dialer := &process{cfg: p.cfg, log: p.log}
+	dialer := &process{cfg: p.cfg, log: p.log, Resources: NewResources(p.cfg.ElectionTimeout)}
 	dialer.cfg.ClientTLS = config.Config{}.ClientTLS
 	if p.peerTLS, err = dialer.certificates("peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs); err != nil {
 		return err
@@ -102,22 +101,30 @@ func (p *Proxy) listenForClients() (err error) {
 // openFrontend opens the parts that serve clients, under a new id, for the cluster that was found.
 func (p *Proxy) openFrontend(found *placementpb.MemberDescription) error {
 	_, id := newIDs()
-	cc := p.frontendConfig()
+	cc := CoreConfig{FrontendConfig: p.frontendConfig()}
 	if p.cfg.Tune != nil {
 		p.cfg.Tune(&cc)
 	}
-	cc.ensureDefaults()
 	p.link = placementremote.NewLink(placementremote.LinkConfig{
-		ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Pacer: cc.pacer, Logger: p.log,
+		ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Pacer: p.pacer, Logger: p.log,
 	})
-	f, err := OpenProxyFrontend(cc, ProxyIdentity{ClusterID: found.ClusterId, NodeID: id, Members: found.Members}, &Peers{
-		Sequencer: func(*placement.Service) client.Link { return p.link }, Followed: p.link.Followed, Conn: p.conns.Conn,
-	})
+	f, err := OpenProxyFrontend(cc.FrontendConfig, found.ClusterId, id, found.Members, proxyNetwork{p.conns, p.link})
 	if err == nil {
 		p.use(f)
 	}
 	return err
 }
+
+// proxyNetwork is the Network of a standalone proxy, which has no peer port and does not measure its link.
+type proxyNetwork struct {
+	*transport.Direct
+	link *placementremote.Link
+}
+
+func (n proxyNetwork) Sequencer() client.Link           { return n.link }
+func (n proxyNetwork) Followed() (nodeID, epoch uint64) { return n.link.Followed() }
+func (proxyNetwork) CanListen() error                   { return nil }
+func (proxyNetwork) Congested() bool                    { return false }
 
 // followMembers connects to the members of a list, and to no other node.
 func (p *Proxy) followMembers(l *placementpb.NodeList) {

@@ -12,27 +12,15 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/space/quota"
 )
 
-// ProxyIdentity says which cluster a standalone proxy serves.
-type ProxyIdentity struct {
-	// NodeID must be new at each start, and no member's.
-	ClusterID, NodeID uint64
-	Members           *placementpb.NodeList
-}
-
-// OpenProxyFrontend wires the parts of a standalone proxy. Of cfg it uses the settings of those
-// parts, and of peers Sequencer, Followed, Conn and TuneKeyspace. The caller starts Client and the tasks.
-func OpenProxyFrontend(cfg CoreConfig, id ProxyIdentity, peers *Peers) (*Frontend, error) {
-	cfg.ensureDefaults()
-	cfg.Router.NewHashSorter = func() mvcc.Sorter { return nil }
-	cfg.Router.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return &rangepb.Error{Kind: rangepb.Unresolved} }
-	f := newFrontend(cfg, id.ClusterID, id.NodeID, nil)
-	f.peers = peers
-	f.knowMembers(nil, id.Members)
-	f.followMeta()
-	err := f.openSession(client.Config{
-		FirstSession: 1, Link: peers.Sequencer(nil), Cut: f.serveCut,
+// OpenProxyFrontend wires the parts of a standalone proxy. nodeID must be new at each start, and no
+// member's. The caller starts Client and the tasks.
+func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *placementpb.NodeList, network Network) (f *Frontend, _ error) {
+	cfg.Router.EnsureDefaults()
+	s, err := openSession(&cfg, newIdentity(&cfg, clusterID, nodeID, nil, members), network, nil, client.Config{
+		FirstSession: 1, Cut: func(cut *placementpb.Cut) { f.serveCut(cut) },
 		Outdated: func() {
 			f.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: upgrade the proxy", placementpb.MaxVersion))
 		},
@@ -41,10 +29,11 @@ func OpenProxyFrontend(cfg CoreConfig, id ProxyIdentity, peers *Peers) (*Fronten
 	if err != nil {
 		return nil, err
 	}
-	f.Alarms = proxyAlarms(f.NodeID, f.Client)
-	if err := f.openKeyspace(proxy.KeyspaceConfig{Admission: cfg.Requests, History: &remote.History{}}); err != nil {
-		return nil, err
-	}
+	noData := localData{quota: quota.New(quota.Config{}), lowSpace: func() bool { return false }, moved: func(uint64, string, bool) {}}
+	kc := proxy.KeyspaceConfig{Router: cfg.Router, History: &remote.History{}}
+	kc.Router.NewHashSorter = func() mvcc.Sorter { return nil }
+	kc.Router.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return &rangepb.Error{Kind: rangepb.Unresolved} }
+	f = openFrontend(s, noData, kc)
 	f.Outages = availability.NewMonitor(monitorConfig(f))
 	return f, nil
 }
@@ -52,8 +41,8 @@ func OpenProxyFrontend(cfg CoreConfig, id ProxyIdentity, peers *Peers) (*Fronten
 // StartProxyTasks starts all background work of a standalone proxy. The server and the simulation
 // both call it. fail is told of a fault that must end the proxy.
 func StartProxyTasks(g *background.Group, f *Frontend, cluster *discovery.Cluster, fail func(error)) {
-	g.Every(f.cfg.Store.TickInterval, func(*background.Task) { f.Keyspace.Tick(f.cfg.ElectionTicks) })
-	startMonitor(g, &f.cfg, func() (uint64, bool) { return 0, false }, nil)
+	g.Every(f.cfg.Tick, func(*background.Task) { f.Keyspace.Tick(f.cfg.ElectionTicks) })
+	f.cfg.startMonitor(g, func() (uint64, bool) { return 0, false }, nil)
 	f.Watch.StartTasks(g)
 	cluster.Start(g, f.Members.View, f.Meta.Leader, fail)
 	f.Members.Start(g, fail)

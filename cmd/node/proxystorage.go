@@ -29,7 +29,7 @@ func (p *Proxy) services() ownServices {
 	}
 	return ownServices{
 		Meta: proxyMeta{&p.front.Meta, p}, Storage: proxyStorage{p},
-		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(true), Scratch: place.forResponses(p.log),
+		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(nil), Scratch: place.forResponses(p.log),
 	}
 }
 

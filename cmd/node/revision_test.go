@@ -5,10 +5,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/store"
 )
 
 // TestRevisionsOfACoreThatHasJustOpened: before the sequencer (S) has said anything the node names
@@ -35,10 +33,7 @@ func TestRevisionsOfACoreThatHasJustOpened(t *testing.T) {
 	}
 
 	disk := d.cfg.Engine.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
-	c, err := OpenCore(CoreConfig{
-		Engine: engine.Config{FS: disk, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 1 }}, MVCC: mvcc.Options{},
-		Store: store.Config{ManualSync: true, FreeBytes: func() (uint64, error) { return 1 << 40, nil }},
-	})
+	c, err := OpenCore(loneConfig(engine.Config{FS: disk, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 1 }}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,8 +32,7 @@ type scratchPlace struct {
 
 // memberScratch returns a member's place: its data directory, unless that is in memory and a temporary
 // directory is on a disk.
-func memberScratch(c *Core) *scratchPlace {
-	fs, dataDir := c.cfg.Engine.FS, c.engine.Dir()
+func memberScratch(fs vfs.FS, dataDir string, hasMemory func(bytes int64) bool) *scratchPlace {
 	p := &scratchPlace{dir: datadir.ScratchSpace(fs, dataDir, nil).Dir, besideData: true}
 	p.usage = func() (vfs.DiskUsage, error) {
 		if usage, err := fs.GetDiskUsage(dataDir); err == nil && !engine.ReportsNoSize(usage) {
@@ -47,7 +46,7 @@ func memberScratch(c *Core) *scratchPlace {
 	if onDisk := temporaryScratch(); onDisk != nil {
 		return onDisk
 	}
-	p.hasMemory = c.cfg.hasMemory
+	p.hasMemory = hasMemory
 	return p
 }
 

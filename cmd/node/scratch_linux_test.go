@@ -9,7 +9,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
-	"github.com/hawser-kv/hawser/range/engine"
 )
 
 func TestScratchFilesAvoidMemoryOrCountAsIt(t *testing.T) {
@@ -22,22 +21,16 @@ func TestScratchFilesAvoidMemoryOrCountAsIt(t *testing.T) {
 		t.Skip(err)
 	}
 	defer os.RemoveAll(inMemory)
-	c := &Core{Frontend: new(Frontend)}
-	c.cfg.Engine = engine.Config{FS: vfs.Default, Dir: inMemory, NewIDs: newIDs}
-	c.cfg.hasMemory = func(bytes int64) bool { return bytes <= 1<<20 }
-	if c.engine, err = engine.Open(c.cfg.Engine); err != nil {
-		t.Fatal(err)
-	}
-	defer c.engine.Close()
+	hasMemory := func(bytes int64) bool { return bytes <= 1<<20 }
 
 	t.Setenv("TMPDIR", onDisk)
-	place := memberScratch(c)
+	place := memberScratch(vfs.Default, inMemory, hasMemory)
 	if responses, work := place.forResponses(zap.NewNop()), place.forWork(); responses.Dir != onDisk || work.Dir != onDisk || place.besideData {
 		t.Errorf("with a disk, responses use %q and other work %q", responses.Dir, work.Dir)
 	}
 
 	t.Setenv("TMPDIR", inMemory)
-	place = memberScratch(c)
+	place = memberScratch(vfs.Default, inMemory, hasMemory)
 	if dir := place.forResponses(zap.NewNop()).Dir; dir != "" {
 		t.Errorf("without a disk, responses spill to %q", dir)
 	}

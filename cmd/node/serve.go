@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"time"
 
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/version"
@@ -42,9 +41,9 @@ func (s memberStorage) AwaitFloors(ctx context.Context, floors gc.Thresholds) er
 // services returns what a member's data adds to etcd's services.
 func (n *Node) services() ownServices {
 	c := n.core
-	c.Statistics.inspector = n.startInspector(false)
+	n.inspector = n.startInspector(c.events)
 	return ownServices{
-		Meta: &c.Meta, Storage: memberStorage{c, replicasOf(c), readiness{c}}, Inspector: c.Statistics.inspector,
+		Meta: &c.Meta, Storage: memberStorage{c, replicasOf(c), readiness{c}}, Inspector: n.inspector,
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Scratch: c.scratch.forResponses(c.log),
 	}
 }
@@ -79,12 +78,12 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		}),
 		Meta: own.Meta, Storage: own.Storage, Inspector: own.Inspector, Alarms: c.Alarms, Backups: c.BackupSource(),
 		Cluster: placementAdmin{c, n}, Follower: followChecker{followCalls{front: c, stopping: n.draining}, n},
-		Metrics: n.metrics, Logger: n.log, Ready: ready, Debug: debug,
+		Metrics: n.metrics, Logger: n.log, Ready: ready, Debug: debug, Embedded: n.endpoint,
 		Settings: proxy.Settings{
 			QuotaBytes: own.QuotaBytes, Scratch: own.Scratch,
 			MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps, MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,
 			KeepaliveMinTime: n.cfg.GRPCKeepAliveMinTime, KeepaliveInterval: keepaliveInterval, KeepaliveTimeout: keepaliveTimeout,
-			RequestTimeout: 5*time.Second + 2*n.cfg.ElectionTimeout, ElectionTimeout: n.cfg.ElectionTimeout,
+			RequestTimeout: requestTimeout(n.cfg.ElectionTimeout), ElectionTimeout: n.cfg.ElectionTimeout,
 			ExtensiveMetrics: n.cfg.Metrics == "extensive", SlowRequest: n.cfg.WarningUnaryRequestDuration,
 			NoGateway: n.cfg.NoGRPCGateway, NoConsole: n.cfg.NoConsole, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist,
 		},

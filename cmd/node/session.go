@@ -6,10 +6,111 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/internal/process/starts"
+	"github.com/hawser-kv/hawser/internal/tenancy/hold"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/contact"
+	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/placement/retention"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/space/alarm"
 )
+
+// identity is who a server is, before it has heard from the sequencer.
+type identity struct {
+	clusterID, nodeID uint64
+	members           *membership.View
+	clock             *clusterclock.Clock
+	// directory and record are what a member has stored of its cluster. A standalone proxy has neither.
+	directory membership.Directory
+	record    *membership.Record
+}
+
+func newIdentity(cfg *FrontendConfig, clusterID, nodeID uint64, incarnation []byte, initial *placementpb.NodeList) identity {
+	members := membership.NewView(nodeID, incarnation, initial)
+	clock := clusterclock.New(clusterclock.Config{NodeID: nodeID, Now: cfg.Now, Logger: cfg.Logger, Members: members.Known})
+	return identity{clusterID: clusterID, nodeID: nodeID, members: members, clock: clock}
+}
+
+// session is a server's conversation with the sequencer, and its copies of the cluster's state.
+type session struct {
+	ClusterID, NodeID uint64
+	Client            *client.Client
+
+	Auth    *auth.Copy
+	Version clusterVersion
+	Meta    metaStatus
+	Members *members
+	// Floors are the compacted revisions of the tenants.
+	Floors retention.Copy
+	// Holds keep history for backups and standbys.
+	Holds          *hold.Copy
+	BackupProgress schedule.Progress
+	alarmSet       *alarm.Set
+
+	cfg     *FrontendConfig
+	log     *zap.Logger
+	network Network
+	clock   *clusterclock.Clock
+}
+
+// openSession fills in the ids, link, versions and clock of cc. transfer is that of metaStatus.
+func openSession(cfg *FrontendConfig, self identity, network Network, transfer func(uint64, func(error)), cc client.Config) (_ *session, err error) {
+	s := &session{ClusterID: self.clusterID, NodeID: self.nodeID, Auth: auth.NewCopy(), cfg: cfg, log: cfg.Logger, network: network, clock: self.clock}
+	version := membership.NewVersion(membership.VersionConfig{
+		Directory: self.directory, Logger: s.log, Send: func(m *placementpb.ToSequencer) { s.Client.Send(m) },
+	})
+	tracker := new(contact.Tracker)
+	status := membership.NewMetaStatus(membership.MetaStatusConfig{
+		Members: self.members, Record: self.record, Followed: network.Followed, ContactLost: func() bool { return tracker.WhenLost().Err() != nil },
+	})
+	cc.ClusterID, cc.NodeID, cc.Link, cc.Clock = s.ClusterID, s.NodeID, network.Sequencer(), s.clock
+	cc.StoredVersion, cc.Unmigrated, cc.MetaTerm = version.Stored, s.warnOfUnmigratedSequencer, status.Term
+	if s.Client, err = client.New(cc); err != nil {
+		return nil, err
+	}
+	s.Version = clusterVersion{version, s.Client}
+	s.Meta = metaStatus{status, s.NodeID, transfer, tracker}
+	s.Members = &members{self.members, s.Client, cfg.MemberPolicy, network}
+	s.Holds, s.alarmSet = newHolds(s), alarm.NewSet(s.NodeID, s.Client)
+	return s, nil
+}
+
+// openMemberSession takes new session numbers, and passes what the sequencer says to a member's parts.
+func (c *Core) openMemberSession() (*session, error) {
+	first, err := c.nextSession()
+	if err != nil {
+		return nil, c.explain("session row", err)
+	}
+	self := c.self
+	return openSession(&c.cfg.FrontendConfig, self, c.peers, c.Placement.Transfer, client.Config{
+		FirstSession: first, Incarnation: c.incarnation, Refused: self.members.Refused, Removed: self.members.Removed,
+		SessionReused: func() { endOlderCopy(c, first) },
+		Outdated: func() {
+			c.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: "+
+				"upgrade this node, and keep its data directory", placementpb.MaxVersion))
+		},
+		MetaReplica:  c.founding.MetaReplica(self.nodeID),
+		Range:        func(id uint64, m *placementpb.FromSequencer) { c.Ranges.FromSequencer(id, m) },
+		NewSession:   func(_, _ uint64) { c.Ranges.SessionBegan() },
+		Cut:          c.takeCut,
+		SplitOrdered: func(o *placementpb.SplitOrder) { c.Statistics.SplitOrdered(o) },
+		Heartbeat: func(epoch uint64, h *placementpb.Heartbeat) {
+			self.record.Heartbeat(epoch, h)
+			c.Keyspace.Ranges.RollCall(c.Meta.Leader(), h.Absent)
+		},
+		LeasesExpired: func(leases []int64) { c.expirer.Expired(leases) },
+	})
+}
+
+// leads reports whether the sequencer is on this node.
+func (s *session) leads() bool { return s.Meta.Leader() == s.NodeID }
 
 // sessionKey holds the last session number that the node may have used.
 var sessionKey = keys.Node("session")

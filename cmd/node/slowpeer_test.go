@@ -26,7 +26,7 @@ func TestRepeatedQuestionsOutlastASlowHandshake(t *testing.T) {
 	t.Parallel()
 	const answer = "the peer's answer"
 	ca := certificates.NewAuthority(t)
-	n := &process{log: zap.NewNop()}
+	n := &process{Resources: NewResources(time.Second), log: zap.NewNop()}
 	n.cfg.ElectionTimeout, n.peerTLS.TrustedCAFile = time.Second, ca.File
 	network := peernet.New(n.peerNetwork())
 	t.Cleanup(network.Stop)

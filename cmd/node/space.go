@@ -5,15 +5,20 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/space/alarm"
 	"github.com/hawser-kv/hawser/space/quota"
 	"github.com/hawser-kv/hawser/space/reclaim"
 )
 
-// wireSpace makes the components that limit and free the node's disk space.
-func wireSpace(c *Core) {
-	set := alarm.NewSet(c.NodeID, c.Client)
-	c.Quota = quota.New(quota.Config{
+// diskSpace limits and frees the node's disk space.
+type diskSpace struct {
+	// Quota bounds the bytes in use, and reclaimer frees the space of garbage.
+	Quota     *quota.Quota
+	reclaimer *reclaim.Disk
+}
+
+func (c *Core) newDiskSpace() *diskSpace {
+	s := new(diskSpace)
+	s.Quota = quota.New(quota.Config{
 		Bytes: c.cfg.QuotaBytes, InUse: func() int64 { return quotaSize(c).InUse },
 		Flush: func(ctx context.Context) error {
 			defer c.Statistics.Settle(ctx)
@@ -22,23 +27,22 @@ func wireSpace(c *Core) {
 		Collect:        func(done func(error)) func() { return c.Compactor.Flush(done) },
 		RequestReclaim: func(done func()) { c.reclaimer.Request(done) },
 		Hurry:          c.engine.Hurry,
-		Alarms:         set, Logger: c.log,
+		Alarms:         c.alarmSet, Logger: c.log,
 	})
-	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
-	c.Policy.Meters.Meter = newMeter(c)
-	c.reclaimer = reclaim.NewDisk(reclaim.Config{
+	s.reclaimer = reclaim.NewDisk(reclaim.Config{
 		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes, ReserveBytes: c.engine.ReserveBytes(),
-		LogBytes: func() int64 { return c.Ranges.LogBytes() },
-		Removed:  c.collections.Load,
-		LowDisk:  c.LowSpace, OverQuota: c.Quota.Exceeded, Alarmed: set.NoSpace,
+		LogBytes: c.Ranges.LogBytes,
+		Removed:  func() int64 { return c.collections.Load() },
+		LowDisk:  c.LowSpace, OverQuota: s.Quota.Exceeded, Alarmed: c.alarmSet.NoSpace,
 		Fault: c.Err, Logger: c.log,
 	})
+	return s
 }
 
 // enforceQuota starts the task that raises NOSPACE for writes that entered at other nodes.
 func enforceQuota(c *Core, g *background.Group) {
 	c.Quota.Start(g, quota.Enforcement{
-		Interval: c.cfg.Store.TickInterval, Timeout: c.cfg.Router.RequestTimeout,
+		Interval: c.cfg.Tick, Timeout: c.cfg.Router.RequestTimeout,
 		Revision: func() int64 {
 			revision, _ := c.Frontier.Revision()
 			return revision

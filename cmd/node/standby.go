@@ -29,22 +29,27 @@ var standbyModes = map[placementpb.FollowMode]standby.Mode{
 // standbyGate keeps a frontend's gate in the state of its cluster.
 type standbyGate struct {
 	*standby.Gate
-	// link is nil in the simulation, which forwards nothing.
 	link *sourceLink
 }
 
 func newStandbyGate(f *Frontend) standbyGate {
-	return standbyGate{Gate: standby.New(standby.Config{Cluster: ownCluster{f}, Timeout: f.standbyTimeout()})}
+	return standbyGate{
+		Gate: standby.New(standby.Config{Cluster: ownCluster{f}, Timeout: requestTimeout(f.cfg.electionTimeout())}),
+		link: &sourceLink{
+			cfg: f.cfg, open: f.cfg.Follow.OpenURL != "", copied: ownCluster{f}.LocalRevision,
+			authOutdated: func(ctx context.Context, revision uint64) {
+				// The next rejected call reports it again.
+				_ = runTask(ctx, func(t *background.Task) error { return f.FollowAdmin.AuthOutdated(t, revision) })
+			},
+		},
+	}
 }
-
-// standbyTimeout is the servers' request timeout.
-func (f *Frontend) standbyTimeout() time.Duration { return 5*time.Second + 2*f.cfg.electionTimeout() }
 
 // fenced is also true on a follower, which a node that has missed a fence takes for a primary.
 func (g standbyGate) fenced() bool { return g.State().Mode != standby.Primary }
 
-// set must come before the keyspace takes the cut that has the state, which may be nil.
-func (g standbyGate) set(state *placementpb.FollowState) {
+// standbyStateOf returns the state of a gate that forwards nothing. state may be nil.
+func standbyStateOf(state *placementpb.FollowState) standby.State {
 	next := standby.State{Mode: standbyModes[state.GetMode()], Epoch: max(state.PlaceholdersTo(), state.GetBumpedTo()), LoadedTo: state.PlaceholdersTo()}
 	if state.GetIncompleteUntil() != 0 {
 		next.Mode = standby.Loading
@@ -52,13 +57,16 @@ func (g standbyGate) set(state *placementpb.FollowState) {
 	if next.Mode != standby.Primary && next.Mode != standby.Fenced {
 		next.RefuseAnonymous = follow.RecordOf(state).Source.GetRefuseAnonymous()
 	}
-	if g.link != nil {
-		record := new(adminpb.FollowRecord)
-		if state.GetForward() && (next.Mode == standby.Following || next.Mode == standby.Promoting) {
-			record = follow.RecordOf(state)
-		}
-		next.Source = g.link.to(record.Source, record.SourceIsHawser)
+	return next
+}
+
+// set must come before the keyspace takes the cut that has the state.
+func (g standbyGate) set(state *placementpb.FollowState) {
+	next, record := standbyStateOf(state), new(adminpb.FollowRecord)
+	if state.GetForward() && (next.Mode == standby.Following || next.Mode == standby.Promoting) {
+		record = follow.RecordOf(state)
 	}
+	next.Source = g.link.to(record.Source, record.SourceIsHawser)
 	g.Set(next)
 }
 
@@ -76,11 +84,7 @@ func (c ownCluster) Confirm(ctx context.Context) error {
 
 // sourceLink owns a server's connections to the source. Only cuts use it, one at a time.
 type sourceLink struct {
-	dialMembers func(*adminpb.FollowSource) (_ []standby.Member, closeAll func(), _ error)
-
-	log      *zap.Logger
-	timeout  time.Duration
-	stopping <-chan struct{}
+	cfg *FrontendConfig
 	// open is set if this server admits clients without a certificate.
 	open         bool
 	authOutdated func(ctx context.Context, revision uint64)
@@ -93,17 +97,6 @@ type sourceLink struct {
 	source   *standby.Source
 	// retired is closed when source is replaced.
 	retired chan struct{}
-}
-
-func (n *process) newSourceLink(f *Frontend) *sourceLink {
-	return &sourceLink{
-		log: n.log, timeout: f.standbyTimeout(), stopping: n.stopping, open: f.cfg.Follow.OpenURL != "", copied: ownCluster{f}.LocalRevision,
-		dialMembers: grpcsource.DialMembers,
-		authOutdated: func(ctx context.Context, revision uint64) {
-			// The next rejected call reports it again.
-			_ = runTask(ctx, func(t *background.Task) error { return f.FollowAdmin.AuthOutdated(t, revision) })
-		},
-	}
 }
 
 // openURL returns an address at which clients need no certificate, or "". A Unix socket has the
@@ -129,7 +122,7 @@ func (l *sourceLink) to(settings *adminpb.FollowSource, isHawser bool) *standby.
 	l.settings, l.source = settings, nil
 	if settings != nil {
 		if err := l.dial(isHawser); err != nil {
-			l.log.Warn("cannot forward requests to the source", zap.Error(err))
+			l.cfg.Logger.Warn("cannot forward requests to the source", zap.Error(err))
 		}
 	}
 	return l.source
@@ -137,12 +130,13 @@ func (l *sourceLink) to(settings *adminpb.FollowSource, isHawser bool) *standby.
 
 // dial sets source, with two connections to each endpoint.
 func (l *sourceLink) dial(isHawser bool) error {
+	timeout, stopping := requestTimeout(l.cfg.electionTimeout()), l.cfg.Forwarding.Stopping
 	cfg := standby.SourceConfig{
-		Timeout: l.timeout, RefuseAnonymous: l.open && l.settings.RefuseAnonymous, AuthOutdated: l.authOutdated,
+		Timeout: timeout, RefuseAnonymous: l.open && l.settings.RefuseAnonymous, AuthOutdated: l.authOutdated,
 		OwnLogin: l.ownLogin || l.settings.HostClusterId != 0, Copied: l.copied,
 		IsFenced: func(err error) bool { return grpcsource.IsFenced(err, isHawser) },
 	}
-	members, closeAll, err := l.dialMembers(l.settings)
+	members, closeAll, err := l.cfg.Forwarding.Dialer.Members(l.settings)
 	if err != nil {
 		return err
 	}
@@ -154,11 +148,11 @@ func (l *sourceLink) dial(isHawser bool) error {
 		defer closeAll()
 		select {
 		case <-retired:
-		case <-l.stopping:
+		case <-stopping:
 		}
 		select { // forwarded writes may be in flight, or still wait for a quota
-		case <-time.After(2 * l.timeout):
-		case <-l.stopping:
+		case <-time.After(2 * timeout):
+		case <-stopping:
 		}
 	}()
 	return nil

@@ -3,14 +3,12 @@ package node
 import (
 	"math"
 	"sync/atomic"
-	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/range/stats"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -18,38 +16,22 @@ import (
 // statistics connects the node's stats.Monitor to its other parts.
 type statistics struct {
 	*stats.Monitor
-	// Corrupt lists the corrupt local replicas for each report. Set it before ReportStatistics.
-	Corrupt func() []*placementpb.ReplicaRef
-	// inspector is nil until the node serves.
-	inspector *inspect.Inspector
 	// last is the newest report, or nil. It is immutable.
-	last *atomic.Pointer[placementpb.StoreReport]
+	last atomic.Pointer[placementpb.StoreReport]
 	// installs counts the snapshots that are being installed.
-	installs *atomic.Int32
+	installs atomic.Int32
 }
 
-// wireStatistics makes the monitor of the local replicas.
-func (c *Core) wireStatistics() {
-	c.Statistics.last = new(atomic.Pointer[placementpb.StoreReport])
-	c.Statistics.installs = new(atomic.Int32)
-	cfg := stats.Config{
+// newStatistics makes the monitor of the local replicas.
+func newStatistics(c *Core) *statistics {
+	return &statistics{Monitor: stats.New(stats.Config{
 		NodeID: c.NodeID, Storage: sizeStorageOf(c), BucketBytes: c.cfg.BucketBytes,
-		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants, Policy: c.Policy.Current,
-		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
+		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants,
+		After: c.cfg.Router.After, Policy: func() *placementpb.Policy { return c.Policy.Current() },
 		// The quota's count of compressed values is only as new as the sizes.
-		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },
-	}
-	cfg.ReadBytes = func(uint64) int64 { return 0 }
-	if m := c.measures; m != nil {
-		cfg.ReadBytes = func(rangeID uint64) int64 { return m.loads.of(rangeID).readBytes.Load() }
-	}
-	c.Statistics.Monitor = stats.New(cfg)
-	if c.measures != nil {
-		c.measures.sampleRead = c.Statistics.Sampler.Observe
-	}
-	if c.cfg.Registry != nil {
-		c.cfg.Registry.MustRegister(loadCollector{c.Statistics.Monitor, c.cfg.pacer})
-	}
+		Hurry:     func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },
+		ReadBytes: func(rangeID uint64) int64 { return c.measures.loads.of(rangeID).readBytes.Load() },
+	})}
 }
 
 func sizeStorageOf(c *Core) *stats.Storage {
@@ -88,13 +70,6 @@ func (c *Core) installing(rangeID uint64) (done func()) {
 	}
 }
 
-// ReportStatistics starts to measure the replicas, report them and execute split orders, on the
-// core's clock. stop waits for the step in progress.
-func (c *Core) ReportStatistics() (stop func()) {
-	c.Statistics.Start()
-	return c.Statistics.Stop
-}
-
 // monitoredNode implements stats.Node.
 type monitoredNode struct {
 	c *Core
@@ -107,9 +82,6 @@ func (n *monitoredNode) Replicas(dst []*rangepb.RangeDescriptor) []*rangepb.Rang
 }
 
 func (n *monitoredNode) Reads(rangeID uint64) int64 {
-	if n.c.measures == nil {
-		return 0
-	}
 	return n.c.measures.loads.of(rangeID).reads.Load()
 }
 
@@ -118,11 +90,8 @@ func (n *monitoredNode) Leads(rangeID uint64) bool { return n.c.Ranges.Readers.L
 func (n *monitoredNode) WorkerOf(rangeID uint64) int { return n.c.Store.WorkerOf(rangeID) }
 
 func (n *monitoredNode) Usage() stats.Usage {
-	if n.c.cfg.Usage != nil {
-		return n.c.cfg.Usage()
-	}
-	if n.c.measures == nil {
-		return stats.Usage{}
+	if n.c.cfg.Simulation != nil {
+		return n.c.cfg.Simulation.Usage()
 	}
 	saturated := n.c.cfg.monitor.Totals()
 	return stats.Usage{Elapsed: background.Uptime(), CPU: saturated.CPU, Workers: n.c.Store.Busy(), Disk: saturated.Disk, Link: saturated.Link}
@@ -157,9 +126,7 @@ func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 	if report.Quota > 0 { // the quota counts uncompressed bytes
 		report.DiskUsed = uint64(c.Quota.Used())
 	}
-	if c.Statistics.Corrupt != nil {
-		report.Corrupt = c.Statistics.Corrupt()
-	}
+	report.Corrupt = c.Ranges.Eraser.Corrupt()
 	c.Statistics.last.Store(report)
 	c.Client.ReportStore(report)
 }

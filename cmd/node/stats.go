@@ -5,12 +5,7 @@ import (
 )
 
 // BusiestRanges returns the ranges that have metrics of their own.
-func (c *Core) BusiestRanges() []uint64 {
-	if c.measures == nil {
-		return nil
-	}
-	return c.measures.loads.busiestIDs()
-}
+func (c *Core) BusiestRanges() []uint64 { return c.measures.loads.busiestIDs() }
 
 // watchStats returns the figures that need no disk.
 func (c *Frontend) watchStats() proxy.Stats {

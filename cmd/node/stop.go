@@ -132,7 +132,7 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	c.Router.Stop()
 	c.Compactor.Stop()
 	c.Store.Stop()
-	c.Cluster.Ranges.Close()
+	c.Keyspace.Ranges.Close()
 	c.Client.Stop()
 	n.peering.stop()
 	n.running.Wait()

@@ -89,12 +89,12 @@ func TestAStopWaitsForEveryReaderOfTheEngine(t *testing.T) {
 		"lease keys": {handler, handler, func(c longCall) error { return errorOf(c.TimeToLive(c.ctx, c.lease, clientv3.WithAttachedKeys())) }},
 		"revoke":     {"LeaseKeys", "LeaseKeys", func(c longCall) error { return errorOf(c.Revoke(c.ctx, c.lease)) }},
 		"compact":    {"range/compactor.", "", func(c longCall) error { return errorOf(c.Compact(c.ctx, 3, clientv3.WithCompactPhysical())) }},
-		"usage": {"(*Core).measure", handler, func(c longCall) error {
+		"usage": {"(*Meter).MeasureUsage", handler, func(c longCall) error {
 			return errorOf(c.admin.Usage(c.ctx, &adminpb.UsageRequest{Prefix: []byte("k0")}))
 		}},
 		"backup": {handler, handler, func(c longCall) error { return receiveAll(c.admin.Backup(c.ctx, &adminpb.BackupRequest{})) }},
 		"check":  {"(*Hasher)", "(*Hasher)", func(c longCall) error { return receiveAll(c.admin.CheckRanges(c.ctx, &adminpb.CheckRangesRequest{})) }},
-		"console": {"(*Core).measure", "", func(c longCall) error {
+		"console": {"(*Meter).MeasureUsage", "", func(c longCall) error {
 			return discardBody(http.Post("http://"+c.Endpoints()[0]+"/ui/api/Usage", "application/json", strings.NewReader(`{"prefix":"azA="}`)))
 		}},
 		"gateway": {handler, "", func(c longCall) error {
@@ -134,7 +134,7 @@ func TestAStopWaitsForEveryReaderOfTheEngine(t *testing.T) {
 // startCold returns a node that has keys with a lease, none of them in memory.
 func startCold(t *testing.T, fs vfs.FS) (*Node, clientv3.LeaseID) {
 	ctx := deadline.Context(t)
-	cfg := Config{FS: fs, Tune: func(c *CoreConfig) { c.Engine.CacheBytes = 1 }}
+	cfg := Config{FS: fs, TestHooks: TestHooks{Tune: func(c *CoreConfig) { c.Engine.CacheBytes = 1 }}}
 	cfg.DataDir = t.TempDir()
 	cfg.ListenClientURLs = anyPort
 	cfg.ListenPeerURLs = []url.URL{{Scheme: "http", Host: ports.Loopback(t)}}

@@ -23,17 +23,11 @@ const leaseTick = 100 * time.Millisecond
 // server and the simulation both call it, before Begin, and stop the group before Close. fail is
 // told of a fault that must end the node.
 func (c *Core) StartTasks(g *background.Group, fail func(error)) {
-	var reachable func() []uint64
-	if c.peers != nil {
-		reachable = c.peers.reachable
-	}
-	startMonitor(g, &c.cfg, func() (uint64, bool) { return c.Store.Stats().BatchBytes, c.engine.Pressure() > 0 }, reachable)
+	c.cfg.startMonitor(g, func() (uint64, bool) { return c.Store.Stats().BatchBytes, c.engine.Pressure() > 0 }, c.peers.Reachable)
 	c.engine.StartTending(g)
 	c.Ranges.StartPrefetch(g)
-	if c.peers != nil && c.peers.Congested != nil {
-		c.Ranges.StartFlowControl(g, c.peers.Congested, c.peers.SendDelay, c.cfg.electionTimeout())
-	}
-	heartbeat := c.cfg.Store.TickInterval
+	c.Ranges.StartFlowControl(g, c.peers.Congested, c.peers.SendDelay, c.cfg.electionTimeout())
+	heartbeat := c.cfg.Tick
 	awaitTicks := ticksOf(awaitFor, heartbeat)
 	g.Every(heartbeat, func(*background.Task) { c.Tick(awaitTicks) })
 	c.Members.Start(g, fail)
@@ -52,7 +46,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	}
 	g.GoChecked(compacting{c}.run, faulted("compaction, which has stopped"))
 	g.GoChecked(c.Materialiser.Run, faulted("a large deletion, which has stopped"))
-	c.record.Start(g, c.DB, c.engine.Fault.Write, faulted("the cluster record, which is no longer stored"))
+	c.self.record.Start(g, c.DB, c.engine.Fault.Write, faulted("the cluster record, which is no longer stored"))
 	if c.cfg.Sequencer.SeparateLeaseTicks {
 		g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })
 	}
@@ -89,7 +83,8 @@ func (c *Core) StartMemberTasks(g *background.Group) {
 	startFollower(c, g)
 	c.watchdog().Start(g)
 	g.Go(func(t *background.Task) {
-		defer c.ReportStatistics()()
+		c.Statistics.Start()
+		defer c.Statistics.Stop()
 		t.Sleep(background.Forever)
 	})
 	enforceQuota(c, g)

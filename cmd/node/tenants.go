@@ -20,7 +20,7 @@ func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) 
 		ID: id,
 		Pin: func(ctx context.Context, t *placementpb.Tenant) (revision, compacted int64, _ mvcc.PinnedVersions, _ error) {
 			floor := func() int64 { return c.Floors.All().Of(t) }
-			at, pinned, err := c.Cluster.PinSpan(ctx, export.ForScan(c.engine, c.Ranges.PinVersions), t.Prefix, t.End(), floor)
+			at, pinned, err := c.Keyspace.PinSpan(ctx, export.ForScan(c.engine, c.Ranges.PinVersions), t.Prefix, t.End(), floor)
 			if err == nil && at.Revision < t.Created {
 				err = errors.Join(tenant.ErrBehind, pinned.Close())
 			}
@@ -42,7 +42,7 @@ func startRetention(g *background.Group, c *Core) {
 	retention.Task{
 		Floors: &c.Floors, Tenants: c.tenants, Revision: c.Frontier.Revision, LastChanges: history.LastChanges,
 		Window: c.cfg.AutoCompactionWindow, Compact: c.autoCompact, Logger: c.log,
-		Leads: func() bool { return c.Meta.Leader() == c.NodeID },
+		Leads: c.leads,
 		Raise: func(t *background.Task, floors []*placementpb.Floor) error {
 			return unlessReadOnly(history.Compact(t, placementpb.Unchecked, floors))
 		},

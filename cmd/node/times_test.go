@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -28,9 +28,9 @@ func TestTimesKeepTheirLengthWhateverTheTick(t *testing.T) {
 		if err := c.Validate(); err != nil {
 			t.Fatal(err)
 		}
-		cc := (&Node{process: &process{cfg: Config{Config: c}}}).coreConfig(config.Cluster{Members: make([]config.Member, 1)})
-		if cc.Store.TickInterval != tc.heartbeat {
-			t.Errorf("%v: a tick of %s", tc, cc.Store.TickInterval)
+		cc := (&Node{process: &process{Resources: NewResources(time.Second), cfg: Config{Config: c}}}).coreConfig(config.Cluster{Members: make([]config.Member, 1)})
+		if cc.Tick != tc.heartbeat {
+			t.Errorf("%v: a tick of %s", tc, cc.Tick)
 		}
 		for _, x := range []struct {
 			what  string
@@ -59,7 +59,7 @@ func TestTimesKeepTheirLengthWhateverTheTick(t *testing.T) {
 			t.Errorf("%v: a read is given up after %s, and a request lasts %s", tc, awaitFor, longest)
 		}
 
-		cc.Engine.FS, cc.Engine.Dir = vfs.NewMem(), "data"
+		cc.Engine.FS, cc.Engine.Dir, cc.Logger, cc.Connect = vfs.NewMem(), "data", zap.NewNop(), connectAlone
 		core, err := OpenCore(cc)
 		if err != nil {
 			t.Fatal(err)
@@ -98,8 +98,7 @@ func TestExistingClusterNeedsData(t *testing.T) {
 
 // TestElectionTimeoutsFollowFromTheNodesSeed: of the meta group, and of the ranges.
 func TestElectionTimeoutsFollowFromTheNodesSeed(t *testing.T) {
-	c := &Core{Frontend: &Frontend{cfg: CoreConfig{Seed: 29, ElectionTicks: 17}}, founding: membership.Alone(1)}
-	c.cfg.Store.TickInterval = time.Second
+	c := openDriven(t, func(c *CoreConfig) { c.Seed, c.ElectionTicks = 29, 17 })
 	if m, h := c.metaConfig(nil), c.hostConfig(); m.Seed != 29 || h.Seed != 29 || m.ElectionTicks != 17 || h.ElectionTicks != 17 {
 		t.Errorf("the meta group has seed %d and %d ticks, the ranges %d and %d", m.Seed, m.ElectionTicks, h.Seed, h.ElectionTicks)
 	}

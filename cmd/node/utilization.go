@@ -6,21 +6,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/internal/capacity/load"
-	"github.com/hawser-kv/hawser/internal/capacity/monitor"
 	"github.com/hawser-kv/hawser/range/stats"
 )
 
 var processCPU = stats.NewCPUShare(os.DirFS("/"), cpuTime)
 
 func cpuTimePerCore() time.Duration { return processCPU.PerCore(time.Now()) }
-
-// startMonitor starts to measure a server's load. disk and peers are those of monitor.Sources.
-func startMonitor(g *background.Group, cfg *CoreConfig, disk func() (written uint64, behind bool), peers func() []uint64) {
-	cfg.monitor.Start(g, monitor.Sources{Cores: min(float64(cfg.machine.Cores), cfg.cpuQuota), CPUTime: cfg.cpuTime, Disk: disk, Peers: peers})
-}
 
 var descUtilization = prometheus.NewDesc("hawser_node_utilization_ratio",
 	"How busy a resource of this node was in the last ten seconds: cpu, worker, disk or link. From 0.85 it is saturated.", []string{"resource"}, nil)

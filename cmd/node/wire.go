@@ -1,165 +1,81 @@
 package node
 
 import (
-	"fmt"
-	"time"
+	"sync/atomic"
 
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/backup/schedule"
+	"github.com/hawser-kv/hawser/internal/capacity/load"
 	"github.com/hawser-kv/hawser/internal/deposit"
 	"github.com/hawser-kv/hawser/internal/deposit/depositrpc"
-	"github.com/hawser-kv/hawser/placement"
+	"github.com/hawser-kv/hawser/internal/eventlog"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/catchup"
-	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/expiry"
-	"github.com/hawser-kv/hawser/placement/membership"
-	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/compactor"
-	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/materialiser"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/shortage"
+	"github.com/hawser-kv/hawser/range/store"
 	"github.com/hawser-kv/hawser/space"
+	"github.com/hawser-kv/hawser/stages"
 )
 
-// wire makes the parts of the node over its engine, lowest first, and tells each of the
-// others.
-func (c *Core) wire() error {
-	ids, err := replica.List(c.DB)
-	if err != nil {
-		return c.explain("list of the replicas", err)
-	}
-	c.scratch = memberScratch(c)
-	c.wireStatistics()
-	c.catchUp = catchup.New(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c})
-	// The meta group is read first, as the node cannot be without it: if it is damaged,
-	// the node has written nothing yet.
-	if err := c.wirePlacement(); err != nil {
-		return err
-	}
-	wireSpace(c)
-	c.Ranges = host.New(c.hostConfig())
-	c.local = localData{
-		failed: c.engine.Fault.Failed(), err: c.Err, load: c.answerLoad, lowSpace: c.LowSpace,
-		hasher: &c.Integrity.Hasher, pin: export.ForScan(c.engine, c.Ranges.PinVersions),
-	}
-	c.metaMember.UseCarrier(c.Ranges.Snapshots.Carrier())
-	if err := c.Ranges.Snapshots.Recover(ids); err != nil {
-		return c.explain("replicas of this node", err)
-	}
-	c.Deposits = &depositrpc.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, r *deposit.Request) { c.Store.Post(rangeID, r) }}
-	c.Remote = rangeremote.NewServer(rangeremote.Config{
-		ClusterID: c.ClusterID, Ranges: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposits: c.Deposits, Clock: c.cfg.Clock, Pacer: c.cfg.pacer,
-	})
-	if err := c.Ranges.EnsureBoundaries(ids); err != nil {
-		return c.explain("boundaries of the counts", err)
-	}
-	if err := c.wireKeyspace(ids); err != nil {
-		return err
-	}
-	own, forwarded := c.Router.Pending, c.Remote.Pending
-	c.cfg.pacer.Count(func() int64 { return own() + forwarded() })
-	c.Follow.Cut(&placementpb.Cut{Follow: c.Placement.FollowState()}) // for what is served without a quorum
-	c.Follow.Cut(&placementpb.Cut{Follow: c.record.Stored().GetFollow()})
-	c.Standby.set(c.Follow.State())
-	c.Remote.AcceptDelegation(c.Router.Delegated())
-	wireLeaders(c)
-	wireOutages(c)
-	c.events = openEventLog(c)
-	c.wireCompaction()
-	if err := wireBackups(c); err != nil {
-		return err
-	}
-	wireIntegrity(c)
-	if err := c.wireStore(); err != nil {
-		return err
-	}
-	c.wireRouter(ids)
-	wireEraser(c)
-	c.saver = newSaver(c)
-	return nil
+// localRanges are the replicas on this node.
+type localRanges struct {
+	// Ranges hosts them, and Store drives them.
+	Ranges *host.Host
+	Store  *store.Store
+	// Remote serves them to other nodes; who has connections registers it.
+	Remote *rangeremote.Server
+	// Deposits takes the effects of transactions to them. Remote registers it.
+	Deposits *depositrpc.Server
+	// Statistics measures them for the planner, and catchUp tells whether they are behind.
+	Statistics *statistics
+	catchUp    *catchup.Tracker
+	history    *history
 }
 
-// wirePlacement opens the placement service with its meta group, and this node's
-// end of the conversation with the sequencer.
-func (c *Core) wirePlacement() (err error) {
-	sc := c.cfg.Sequencer
-	sc.UnixMillis = func() int64 { return c.clock.Now().UnixMilli() }
-	sc.KeepFirstRevision = true
-	sc.NewSecret = membership.SecretsFrom(c.cfg.Random)
-	sc.Replicas = c.founding.ReplicaTarget(c.cfg.Replicas)
-	sc.AskedReplicas = c.cfg.Replicas
-	if c.founding.Joined == nil {
-		sc.Bootstrap = c.founding.FirstRanges(c.ClusterID, c.cfg.Boundaries)
+// openRanges opens the replicas for reading. The store loads none before Begin.
+func (c *Core) openRanges() (*localRanges, error) {
+	r := &localRanges{
+		Ranges: host.New(c.hostConfig()), Statistics: newStatistics(c),
+		catchUp: catchup.New(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c}),
 	}
-	c.Placement, err = placement.Open(c.DB, placement.Config{
-		Sequencer: sc, ElectionTicks: c.cfg.ElectionTicks, TaskDelay: c.cfg.PlanningDelay, Clock: c.clock, Logger: c.log,
-		Wake:        func() { c.Store.Load(keys.MetaGroupID) },
-		ExpectEntry: func(bytes int) { c.Store.ExpectEntry(bytes) },
-		NodeID:      c.NodeID, Follows: func() uint64 { return c.Client.Follows() },
+	c.metaReplica.UseCarrier(r.Ranges.Snapshots.Carrier())
+	if err := r.Ranges.Snapshots.Recover(c.replicaIDs); err != nil {
+		return nil, c.explain("replicas of this node", err)
+	}
+	if err := r.Ranges.EnsureBoundaries(c.replicaIDs); err != nil {
+		return nil, c.explain("boundaries of the counts", err)
+	}
+	sc := c.cfg.Store
+	sc.Fault, sc.Pacer, sc.Transport = c.engine.Fault, c.cfg.pacer, c.peers
+	var clock stages.Clock
+	if c.cfg.Simulation == nil {
+		sc.Timings, clock = c.measures.timings(&c.cfg.monitor), background.Uptime
+	}
+	if err := r.Ranges.Open(sc); err != nil {
+		return nil, err
+	}
+	r.Store, r.history = r.Ranges.Store, newHistory(c)
+	c.cfg.slack.follow(r.Store, c.cfg.Tick)
+	r.Deposits = &depositrpc.Server{ClusterID: c.ClusterID, Post: func(rangeID uint64, d *deposit.Request) { r.Store.Post(rangeID, d) }}
+	r.Remote = rangeremote.NewServer(rangeremote.Config{
+		ClusterID: c.ClusterID, Ranges: r.Ranges, Transfer: r.Ranges.Leaders.Transfer, Deposits: r.Deposits, Clock: clock, Pacer: c.cfg.pacer,
 	})
-	if err != nil {
-		return c.explain(datadir.MetaPart, err)
-	}
-	if id := c.Placement.ClusterID(); id != 0 && id != c.ClusterID {
-		return fmt.Errorf("the meta group is of cluster %x, the directory of %x: %w", id, c.ClusterID, engine.ErrOtherCluster)
-	}
-	if c.record, err = membership.OpenRecord(c.DB); err != nil {
-		return c.explain("cluster record", err)
-	}
-	recorded := func() *placementpb.NodeList { return c.record.Newest(c.Placement.Members()) }
-	c.Members.Set(recorded())
-	if c.cfg.Claim != nil {
-		if err := c.cfg.Claim(c.NodeID, c.Members.List()); err != nil {
-			return err
-		}
-	}
-	unmigrated := c.Placement.ClusterID() != 0 && c.Placement.Version() < placementpb.MinVersion
-	c.Admission = membership.NewAdmission(membership.AdmissionConfig{
-		ClusterID: c.ClusterID, Founding: c.founding, Members: c.Members.View, Recorded: func() meta.Nodes { return recorded().Nodes },
-		MetaVoters: func() []uint64 { return c.Frontend.Meta.VoterNodes() }, ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
-		HasQuorum: func() bool { return hearsSequencer(c.Frontend) }, StoredVersion: c.engine.ClusterVersion(),
-		Unmigrated: func() bool { return unmigrated && !c.Frontend.Version.Known() },
-	})
-	c.followMeta()
-	c.Frontend.Meta.transfer = c.Placement.Transfer
-	if c.metaMember, err = c.openMeta(); err != nil {
-		return c.explain(datadir.MetaPart, err)
-	}
-	first, err := c.nextSession()
-	if err != nil {
-		return c.explain("session row", err)
-	}
-	link := client.Link(c.Placement)
-	if c.peers != nil {
-		link = c.peers.Sequencer(c.Placement)
-	}
-	return c.openSession(client.Config{
-		FirstSession: first, Link: link, Incarnation: c.incarnation, Refused: c.Members.Refused, Removed: c.Members.Removed,
-		SessionReused: func() { endOlderCopy(c, first) },
-		Outdated: func() {
-			c.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: "+
-				"upgrade this node, and keep its data directory", placementpb.MaxVersion))
-		},
-		MetaReplica: c.founding.MetaReplica(c.NodeID), MetaTerm: c.Meta.Term,
-		Range:      func(id uint64, m *placementpb.FromSequencer) { c.Ranges.FromSequencer(id, m) },
-		NewSession: func(_, _ uint64) { c.Ranges.SessionBegan() },
-		Cut:        c.takeCut, SplitOrdered: c.Statistics.SplitOrdered,
-		Heartbeat: func(epoch uint64, h *placementpb.Heartbeat) {
-			c.record.Heartbeat(epoch, h)
-			c.Keyspace.Ranges.RollCall(c.Meta.Leader(), h.Absent)
-		},
-		// Called for what S says to this node, which it does when the router is there.
-		LeasesExpired: func(leases []int64) { c.expirer.Expired(leases) },
-	})
+	return r, nil
 }
 
 func (c *Core) hostConfig() host.Config {
@@ -167,9 +83,9 @@ func (c *Core) hostConfig() host.Config {
 		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Failed: c.Integrity.Reroute,
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
-	hc.Meta, hc.Pressure, hc.LogCacheBytes = c.metaMember, c.WritePressure, c.cfg.LogCacheBytes
-	hc.Limits.TickMillis = int(c.cfg.Store.TickInterval.Milliseconds())
-	hc.Limits.HoldTicks = ticksOf(c.cfg.Router.RequestTimeout/5*4, c.cfg.Store.TickInterval)
+	hc.Meta, hc.Pressure, hc.LogCacheBytes = c.metaReplica, c.WritePressure, c.cfg.LogCacheBytes
+	hc.Limits.TickMillis = int(c.cfg.Tick.Milliseconds())
+	hc.Limits.HoldTicks = ticksOf(c.cfg.Router.RequestTimeout/5*4, c.cfg.Tick)
 	hc.Prefetchers = c.cfg.machine.Prefetchers()
 	if c.cfg.MaxLogBytes == 0 {
 		hc.NodeLogLimit = func(used uint64) uint64 {
@@ -179,70 +95,107 @@ func (c *Core) hostConfig() host.Config {
 			return space.LogLimit(c.Statistics.Bytes(id))
 		}
 	}
-	if c.measures != nil {
-		hc.Measures, hc.ReadKey = c.measures, c.measures.readKey
+	if c.cfg.Simulation == nil {
+		hc.Measures = c.measures
+		hc.ReadKey = func(id uint64, key []byte, bytes int) {
+			c.Statistics.Sampler.Observe(id, key, load.OfReads(1, float64(bytes)))
+		}
 	}
-	if c.peers != nil {
-		for _, m := range c.Members.Known() {
-			if m.NodeId != c.NodeID {
-				hc.Others = append(hc.Others, m.NodeId)
-			}
+	for _, m := range c.Members.Known() {
+		if m.NodeId != c.NodeID {
+			hc.Others = append(hc.Others, m.NodeId)
 		}
-		hc.Elsewhere = func(id uint64) bool { return c.Cluster != nil && c.Cluster.hasOthers(id) }
-		hc.Home = c.Meta.Leader
-		hc.Silent = func(node uint64) bool { return c.Cluster.Ranges.Silent(node) }
-		hc.SpaceElsewhere = func(id uint64) bool { return c.Leaders != nil && c.Leaders.HasTaker(id) }
-		hc.Snapshots = &host.SnapshotConfig{
-			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
-			CatchingUp: func() bool { return c.catchUp.State().Behind },
-			Installing: c.installing,
-			Patching:   func(span rangepb.Span) func() { return c.Integrity.Compactions.Patching(span) },
-			Installed:  func() { c.Compactor.Kick() },
-		}
+	}
+	// The host asks this already while it opens, if it finds damage.
+	hc.Elsewhere = func(id uint64) bool {
+		return c.Frontend != nil && c.Keyspace.Ranges.HasOthers(c.Keyspace.Descriptor(id))
+	}
+	hc.Home = c.Meta.Leader
+	hc.Silent = func(node uint64) bool { return c.Keyspace.Ranges.Silent(node) }
+	hc.SpaceElsewhere = func(id uint64) bool { return c.Leaders.HasTaker(id) }
+	hc.Snapshots = &host.SnapshotConfig{
+		Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
+		CatchingUp: func() bool { return c.catchUp.State().Behind },
+		Installing: c.installing,
+		Patching:   c.Integrity.Compactions.Patching,
+		Installed:  func() { c.Compactor.Kick() },
 	}
 	return hc
 }
 
-// wireKeyspace makes the proxy, and tells it of the replicas of this node.
-func (c *Core) wireKeyspace(ids []uint64) error {
-	cluster, err := newCluster(c)
-	if err != nil {
-		return err
+// openMemberFrontend makes a frontend that serves from the local replicas where it can.
+func (c *Core) openMemberFrontend() *Frontend {
+	kc := proxy.KeyspaceConfig{
+		Ranges: remote.Config{
+			Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Deposit: c.Deposits.Submit,
+			ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,
+		},
+		Router: c.cfg.Router, History: &c.history.all, Deletions: c.MVCC, Damaged: c.Ranges.Damaged.Has,
 	}
-	c.Cluster = cluster
-	served := 0
-	for _, id := range ids {
-		if resolved, ok := c.Ranges.Readers.Resolved(id); ok {
-			c.Watch.Loaded(c.Ranges.Readers.Descriptor(id).Span(), resolved)
-			served++
-			continue
-		}
-		// Requests to this range are answered with the error. Other ranges go on.
-		_, err := replica.Load(c.DB, id)
-		if shortage.Is(err) {
-			return c.explain("list of the replicas", err)
-		}
-		c.log.Error("failed to load replica", zap.Uint64("range", id), zap.Error(err))
+	kc.Router.NewHashSorter = c.newSorter
+	kc.Router.ReadLatest = func(pieces []rangepb.Piece, read func(mvcc.View) error) error {
+		return c.Ranges.Readers.Steady(pieces, func() error { return read(c.MVCC.Latest()) }, nil)
 	}
-	c.log.Info("loaded local replicas", zap.Int("served", served), zap.Int("not-served", len(ids)-served))
-	return nil
+	f := openFrontend(c.session, localData{
+		quota: c.Quota, lowSpace: c.LowSpace, moved: func(id uint64, name string, open bool) { c.events.TenantMove(id, name, open) },
+		failed: c.engine.Fault.Failed(), err: c.Err, load: c.answerLoad,
+		hasher: &c.Integrity.Hasher, pin: export.ForScan(c.engine, c.Ranges.PinVersions), backups: &c.cfg.Backups,
+	}, kc)
+	f.Policy.Meters.Meter = newMeter(c)
+	f.Outages = newMemberOutages(c, f)
+	c.cfg.pacer.Count(func() int64 { return f.Router.Pending() + c.Remote.Pending() })
+	c.Remote.AcceptDelegation(f.Router.Delegated())
+	return f
 }
 
-// wireCompaction makes what works on the data in the background.
-func (c *Core) wireCompaction() {
+// upkeep is a member's work beside the requests of clients.
+type upkeep struct {
+	// Compactor removes old versions. backupHold passes compactions to it.
+	Compactor  *compactor.Compactor
+	backupHold *schedule.Hold
+	// collections counts its passes that found events.
+	collections atomic.Int64
+	// floorWaits counts the physical compactions of tenants that are waiting.
+	floorWaits atomic.Int64
+	// Materialiser writes out large deletions.
+	Materialiser *materialiser.Materialiser
+	// Leaders moves the leaders of ranges, and pulse detects a disk stall.
+	Leaders *leaders.Balancer
+	pulse   *leaders.Pulse
+	// expirer revokes leases that have expired.
+	expirer *expiry.Revoker
+	events  *eventlog.Log
+	saver   *export.Saver
+}
+
+func (c *Core) newUpkeep() *upkeep {
+	u := &upkeep{
+		Compactor: newCompactor(c), Materialiser: newMaterialiser(c), Leaders: newBalancer(c), pulse: newPulse(c), events: openEventLog(c), saver: newSaver(c),
+		expirer: expiry.New(expiry.Config{
+			Logger: c.log, ManyKeys: router.ErrManyKeys, Busy: router.ErrTooManyRequests,
+			Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
+				return c.Router.Leasing().StartExpired(leases, exec, done)
+			},
+		}),
+	}
+	u.backupHold = schedule.NewHold(schedule.HoldConfig{
+		Progress: &c.BackupProgress, Policy: c.backupPolicy, Release: u.Compactor.Request, Tick: c.cfg.Tick, Logger: c.log,
+		Pressed: func() bool { return c.Compactor.Awaited() || c.reclaimer.Urgent() },
+	})
+	return u
+}
+
+func newCompactor(c *Core) *compactor.Compactor {
 	cc := c.cfg.Compactor
 	cc.Store, cc.Logger = compacting{c}, c.log
 	cc.CompleteByKey, cc.Floors = c.Integrity.Compactions.CompleteByKey, compacting{c}.removable
-	cc.Yield = c.Keyspace.Admission.Yield
-	if cc.SpareCPU == nil { // Only a server measures its CPU.
-		cc.SpareCPU = func() bool { return false }
-	}
+	cc.Yield, cc.SpareCPU = c.Keyspace.Admission.Yield, c.cfg.budget.SpareCPU
 	cc.Hurry, cc.SkipDelay, cc.Hold = c.reclaimer.Urgent, compacting{c}.nearQuota, c.Integrity.Compactions.Hold
-	cc.Stepped, cc.Finished = func(time.Duration) {}, func(time.Duration) {}
-	if c.measures != nil {
-		cc.Stepped, cc.Finished = c.measures.stepped, c.measures.compacted
-	}
-	c.Compactor = compactor.New(cc)
+	cc.Stepped, cc.Finished = c.measures.stepped, c.measures.compacted
+	return compactor.New(cc)
+}
+
+func newMaterialiser(c *Core) *materialiser.Materialiser {
 	mc := c.cfg.Materialiser
 	mc.Store, mc.Logger = compacting{c}, c.log
 	mc.Finished = func() {
@@ -255,40 +208,36 @@ func (c *Core) wireCompaction() {
 		return c.Compactor.Awaited() || c.floorWaits.Load() > 0 || c.Ranges.HashAwaited() >= c.MVCC.PendingFrom() || c.Watch.AwaitsHistory()
 	}
 	mc.Deferrable = compacting{c}.deferrable
-	c.Materialiser = materialiser.New(mc)
+	return materialiser.New(mc)
 }
 
-func (c *Core) wireStore() error {
-	st := c.cfg.Store
-	st.Fault, st.Pacer = c.engine.Fault, c.cfg.pacer
-	if c.peers != nil {
-		st.Transport = c.peers.Transport
-	}
-	if c.measures != nil {
-		st.Timings = c.measures.timings()
-		if err := c.cfg.Registry.Register(engineCollector{c}); err != nil {
-			return err
-		}
-	}
-	if err := c.Ranges.Open(st); err != nil {
-		return err
-	}
-	c.Store = c.Ranges.Store
-	c.cfg.slack.follow(c.Store, c.cfg.Store.TickInterval)
-	c.engine.HurryIf(c.reclaimer.Urgent)
-	return nil
-}
-
-// wireRouter has the router revoke expired leases, and gives it the revisions that the node has stored.
-func (c *Core) wireRouter(ids []uint64) {
-	c.expirer = expiry.New(expiry.Config{Logger: c.log, ManyKeys: router.ErrManyKeys, Busy: router.ErrTooManyRequests, Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
-		return c.Router.Leasing().StartExpired(leases, exec, done)
-	}})
+// resume tells the parts what the node has stored, for what it serves before the first cut. It then connects
+// those that must exist before their neighbours.
+func (c *Core) resume() error {
 	// A revision that is answered before the first cut is not below the forgotten one.
 	c.Router.Saw(c.MVCC.Forgotten())
-	for _, id := range ids {
+	served := 0
+	for _, id := range c.replicaIDs {
 		if resolved, ok := c.Ranges.Readers.Resolved(id); ok {
+			c.Watch.Loaded(c.Ranges.Readers.Descriptor(id).Span(), resolved)
 			c.Router.Saw(resolved)
+			served++
+			continue
 		}
+		// Requests to this range are answered with the error. Other ranges go on.
+		_, err := replica.Load(c.DB, id)
+		if shortage.Is(err) {
+			return c.explain("list of the replicas", err)
+		}
+		c.log.Error("failed to load replica", zap.Uint64("range", id), zap.Error(err))
 	}
+	c.log.Info("loaded local replicas", zap.Int("served", served), zap.Int("not-served", len(c.replicaIDs)-served))
+	c.Follow.Cut(&placementpb.Cut{Follow: c.Placement.FollowState()})
+	c.Follow.Cut(&placementpb.Cut{Follow: c.self.record.Stored().GetFollow()})
+	c.Standby.Set(standbyStateOf(c.Follow.State()))
+	loadMarks(c)
+	wireIntegrity(c)
+	wireEraser(c)
+	c.engine.HurryIf(c.reclaimer.Urgent)
+	return nil
 }

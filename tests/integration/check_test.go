@@ -36,7 +36,7 @@ func (e *elastic) awaitRepair(n *testcluster.Node, key string, oldReplica uint64
 	testcluster.Wait(e.t, func() string { return fmt.Sprint("a repair: ", e.rangeOf(key), e.alarms()) }, func() bool {
 		d := e.rangeOf(key)
 		r := d.ReplicaOn(idOf(n))
-		return r.GetReplicaId() > oldReplica && !r.Learner && n.Inside().Core().Cluster.Ranges.IsHere(d.RangeId) && len(e.alarms()) == 0
+		return r.GetReplicaId() > oldReplica && !r.Learner && n.Inside().Core().Keyspace.Ranges.IsHere(d.RangeId) && len(e.alarms()) == 0
 	})
 	if resp, err := n.Client().Get(e.t.Context(), key, clientv3.WithPrefix(), clientv3.WithSerializable()); err != nil || len(resp.Kvs) != 0 {
 		e.t.Errorf("the repaired node has %v, %v", resp, err)

@@ -37,17 +37,9 @@ func TestPhysicalCompactionDoesNotWaitForFeeds(t *testing.T) {
 	released := make(chan struct{})
 	c := testcluster.StartCluster(t, 4, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 3 }, Tune: func(cfg *node.CoreConfig) {
 		connect := cfg.Connect
-		cfg.Connect = func(core *node.Core) (*node.Peers, error) {
+		cfg.Connect = func(core *node.Core) (node.Peers, error) {
 			peers, err := connect(core)
-			if err != nil {
-				return nil, err
-			}
-			direct := peers.Conn
-			peers.Conn = func(id uint64) (grpc.ClientConnInterface, error) {
-				conn, err := direct(id)
-				return lateFeeds{conn, released}, err
-			}
-			return peers, nil
+			return lateFeedPeers{peers, released}, err
 		}
 	}})
 	n := c.Nodes[slices.IndexFunc(c.Nodes, func(n *testcluster.Node) bool { return n.Inside().Core().Ranges.Readers.Descriptor(1) == nil })]
@@ -63,4 +55,15 @@ func TestPhysicalCompactionDoesNotWaitForFeeds(t *testing.T) {
 	if r := deadline.Receive(t, watch); len(r.Events) != 1 {
 		t.Errorf("the watcher got %v, %v", r.Events, r.Err())
 	}
+}
+
+// lateFeedPeers gives a node connections with lateFeeds.
+type lateFeedPeers struct {
+	node.Peers
+	released chan struct{}
+}
+
+func (p lateFeedPeers) Conn(id uint64) (grpc.ClientConnInterface, error) {
+	conn, err := p.Peers.Conn(id)
+	return lateFeeds{conn, p.released}, err
 }

@@ -35,7 +35,7 @@ func TestLaggingNodeServesFromOtherReplicas(t *testing.T) {
 		}
 		wantEvent(t, w, value)
 	}
-	ranges := slow.Inside().Core().Cluster.Ranges
+	ranges := slow.Inside().Core().Keyspace.Ranges
 	if n := ranges.Arriving(); n != 2 {
 		t.Errorf("%d ranges are served by other nodes, want 2", n)
 	}
@@ -81,7 +81,7 @@ func TestNodeThatMissesASplitServesFromOtherReplicas(t *testing.T) {
 				t.Fatal(err)
 			}
 			wantEvent(t, w, "before")
-			ranges := slow.Inside().Core().Cluster.Ranges
+			ranges := slow.Inside().Core().Keyspace.Ranges
 			testcluster.Wait(t, func() string { return "the local replica to serve" }, func() bool { return ranges.Arriving() == 0 })
 
 			gate.Shut()

@@ -14,7 +14,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/store"
 	"github.com/hawser-kv/hawser/tests/support/deadline"
 	"github.com/hawser-kv/hawser/tests/support/history"
 	"github.com/hawser-kv/hawser/tests/support/testcluster"
@@ -146,12 +145,24 @@ func TestMergeKeepsHistoryAndLeasesOverARestart(t *testing.T) {
 
 // withheld drops the Raft messages of range 1 to one replica.
 type withheld struct {
-	store.Transport
+	node.Peers
 	replica *atomic.Uint64
+	// sent is called for each snapshot of the range that goes out.
+	sent func()
+}
+
+func (w withheld) SendSnapshot(o *host.OutgoingSnapshot) {
+	if o.Group == 1 && o.Replica == w.replica.Load() {
+		go o.Done(errors.New("withheld"))
+		return
+	} else if o.Group == 1 {
+		w.sent()
+	}
+	w.Peers.SendSnapshot(o)
 }
 
 func (w withheld) Send(group uint64, msgs []*raftpb.Message) {
-	w.Transport.Send(group, slices.DeleteFunc(slices.Clone(msgs), func(m *raftpb.Message) bool { return group == 1 && m.GetTo() == w.replica.Load() }))
+	w.Peers.Send(group, slices.DeleteFunc(slices.Clone(msgs), func(m *raftpb.Message) bool { return group == 1 && m.GetTo() == w.replica.Load() }))
 }
 
 // A node answers the polls, but never receives the merge entry, and is then down for a while.
@@ -176,22 +187,9 @@ func TestNodeThatMissedAMergeCatchesUp(t *testing.T) {
 					c.KeepEntries, c.MaxLogBytes = 1, 1
 				}
 				connect := c.Connect
-				c.Connect = func(core *node.Core) (*node.Peers, error) {
+				c.Connect = func(core *node.Core) (node.Peers, error) {
 					p, err := connect(core)
-					if err == nil {
-						send := p.SendSnapshot
-						p.Transport = withheld{p.Transport, &behind}
-						p.SendSnapshot = func(o *host.OutgoingSnapshot) {
-							if o.Group == 1 && o.Replica == behind.Load() {
-								go o.Done(errors.New("withheld"))
-								return
-							} else if o.Group == 1 {
-								snapshots.Add(1)
-							}
-							send(o)
-						}
-					}
-					return p, err
+					return withheld{p, &behind, func() { snapshots.Add(1) }}, err
 				}
 			}})
 			first := cluster.Leader()

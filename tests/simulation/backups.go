@@ -104,11 +104,11 @@ func (b *backups) compact() {
 }
 
 // access returns nil in a world without backups.
-func (b *backups) access(n *simNode) *schedule.Access {
+func (b *backups) access(n *simNode) schedule.Access {
 	if b == nil {
-		return nil
+		return schedule.Access{} // No location is set.
 	}
-	return &schedule.Access{
+	return schedule.Access{
 		Random: rand.NewChaCha8([32]byte{byte(n.index), byte(n.life)}),
 		Connect: func(t *background.Task, use func(online.Cluster, archive.Opener) error) error {
 			// The timeout is on the real clock, so it must not pass.

@@ -22,13 +22,11 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/risk"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/store"
 	"github.com/hawser-kv/hawser/tests/support/history"
 )
 
@@ -251,10 +249,9 @@ func (r *recovered) build(fs vfs.FS, dirs []string) error {
 		return err
 	}
 	r.kept, r.proven, r.dropped, r.revision = plan.Revision, min(plan.Proven, plan.Revision), plan.Dropped, created.Revision
-	core, err := node.OpenCore(node.CoreConfig{
-		Engine: engine.Config{FS: fs, Dir: target.Dir, MustExist: true, CacheBytes: 32 << 20, MemTableBytes: 4 << 20},
-		MVCC:   mvcc.Options{RecentBytes: 256 << 10}, Store: store.Config{ManualSync: true},
-	})
+	cfg := loneConfig(engine.Config{FS: fs, Dir: target.Dir, MustExist: true, CacheBytes: 32 << 20, MemTableBytes: 4 << 20})
+	cfg.MVCC.RecentBytes = 256 << 10
+	core, err := node.OpenCore(cfg)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/timing/waits"
 	"github.com/hawser-kv/hawser/internal/upstream"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -25,23 +26,19 @@ import (
 )
 
 // forwarding gives a server its connections to the guest's source, which has two members.
-func (n *simNode) forwarding() func(*proxy.Moves) proxy.MoveDialer {
+func (n *simNode) forwarding() node.Forwarding {
 	if !n.w.opt.LiveMove {
-		return nil
+		return node.Forwarding{} // No move forwards.
 	}
 	dial := func() *sourceConn { return &sourceConn{source: n.w.guest.arrival.source, n: n} }
-	return func(moves *proxy.Moves) proxy.MoveDialer {
-		n.tasks.handlers = newHandlerRuntime(n.tasks, &n.w.conditions)
-		moves.Context = n.tasks.handlers.lasts
-		moves.Stopping = moves.Context.Done()
-		n.moves = moves
-		return proxy.MoveDialer{
-			Source: func(*adminpb.FollowSource) (upstream.Reader, error) { return relayConn{dial()}, nil },
-			Members: func(*adminpb.FollowSource) ([]standby.Member, func(), error) {
-				return []standby.Member{{Follower: forwardConn{dial()}}, {Follower: forwardConn{dial()}}}, func() {}, nil
-			},
-		}
-	}
+	n.tasks.handlers = newHandlerRuntime(n.tasks, &n.w.conditions)
+	lasts := n.tasks.handlers.lasts
+	return node.Forwarding{Context: lasts, Stopping: lasts.Done(), Dialer: proxy.MoveDialer{
+		Source: func(*adminpb.FollowSource) (upstream.Reader, error) { return relayConn{dial()}, nil },
+		Members: func(*adminpb.FollowSource) ([]standby.Member, func(), error) {
+			return []standby.Member{{Follower: forwardConn{dial()}}, {Follower: forwardConn{dial()}}}, func() {}, nil
+		},
+	}}
 }
 
 // forwardConn implements grpc.ClientConnInterface for a member of the source.

@@ -155,7 +155,7 @@ func (w *world) checkHoldings(last int64) error {
 				return fmt.Errorf("node %d cannot hash %v: %w", n.index, d, err)
 			}
 			if other, ok := hashes[d.RangeId]; ok && !bytes.Equal(other, h.Hash) {
-				n.core.Cluster.Ranges.Nudge(d.RangeId)
+				n.core.Keyspace.Ranges.Nudge(d.RangeId)
 				return fmt.Errorf("replicas differ: %v on node %d", d, n.index)
 			}
 			hashes[d.RangeId] = h.Hash

@@ -145,7 +145,7 @@ func (w *world) livesFor(lease int64, d time.Duration) bool {
 // widenChunk extends the left range's empty chunk up to the merge over the keys of the right
 // range, on a node that follows both by feed (WideMergeChunk).
 func (g *merger) widenChunk(n *simNode, cut *placementpb.Cut, id uint64) {
-	right := n.core.Cluster.Descriptor(id)
+	right := n.core.Keyspace.Descriptor(id)
 	if g.w.opt.Plant != WideMergeChunk || right == nil || right.ReplicaOn(n.id()) != nil {
 		return
 	}
@@ -194,7 +194,7 @@ func (g *merger) checkReplicas() error {
 		dir, readers := n.core.Router.Directory(), n.core.Ranges.Readers
 		for _, d := range dir.All() {
 			if d.ReplicaOn(n.id()) != nil && readers.Known(d.RangeId) == nil {
-				n.core.Cluster.Ranges.Nudge(d.RangeId)
+				n.core.Keyspace.Ranges.Nudge(d.RangeId)
 				return fmt.Errorf("node %d lacks %v", n.index, d)
 			}
 		}

@@ -51,7 +51,7 @@ func (a *arrival) repeatMoved(act func(context.Context, *proxy.Move)) {
 			a.repeatMoved(act)
 			return
 		}
-		moves := n.moves
+		moves := &n.front().Gates.Moves
 		n.tasks.group.Go(func(*background.Task) {
 			if move := moves.Of(a.tenant.Id); move != nil && a.opened == nil {
 				a.moved.busy++

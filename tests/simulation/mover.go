@@ -292,7 +292,7 @@ func (m *mover) whenSettled(then func()) {
 					if n.down || n.core.Ranges.HasReplica(d.RangeId, r.ReplicaId) {
 						return n.down
 					}
-					n.core.Cluster.Ranges.Nudge(d.RangeId)
+					n.core.Keyspace.Ranges.Nudge(d.RangeId)
 					return true
 				})
 		})

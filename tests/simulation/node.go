@@ -13,7 +13,6 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/placement/join"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
@@ -93,8 +92,6 @@ type simNode struct {
 	mistakes   mistakes
 	// tokens are the passwords by which users have proved who they are, since it started.
 	tokens map[string]string
-	// moves is nil in a world without a live move.
-	moves *proxy.Moves
 }
 
 // start starts the node on what its disk holds.
@@ -129,10 +126,10 @@ func (n *simNode) start() error {
 		cfg.BucketBytes = 512 // so that sizes are stored and replayed
 	}
 	if n.cpu = newCPU(&n.w.time, n.w.opt.Shards); n.w.sizer != nil {
-		cfg.Usage, cfg.MinOverloadWrites = n.cpu.usage, overloadWrites
+		cfg.MinOverloadWrites = overloadWrites
 	}
 	if n.peers == nil {
-		cfg.Connect = nil // a world of one node has no network
+		cfg.Connect = connectAlone // a world of one node has no network
 	}
 	core, err := node.OpenCore(cfg)
 	if err != nil {
@@ -148,6 +145,9 @@ func (n *simNode) start() error {
 		n.peers.begin()
 	}
 	core.StartTasks(n.tasks.group, n.ended)
+	if n.peers == nil {
+		core.Placement.Attach(core.NodeID, core.Client.Deliver)
+	}
 	core.Begin()
 	core.StartMemberTasks(n.tasks.group)
 	n.startMembership()

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/placement"
+	"github.com/hawser-kv/hawser/internal/storage/mismatch"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -17,8 +19,10 @@ import (
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/materialiser"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/range/stats"
 	"github.com/hawser-kv/hawser/range/store"
 )
 
@@ -46,42 +50,70 @@ func (n *simNode) founding() *placementpb.Founding {
 	return f
 }
 
-// connect says how the node reaches the others.
-func (n *simNode) connect(*node.Core) (*node.Peers, error) {
-	return &node.Peers{
-		Transport: link{n}, SendSnapshot: n.sendSnapshot, Background: n.background,
-		Congested: n.congested, SendDelay: n.sendDelay,
-		Forget: func(rangeID uint64) {
-			if n.addresses != nil {
-				n.addresses.Forget(rangeID)
-			}
-		},
-		Sequencer: func(*placement.Service) client.Link { return n.peers },
-		Followed:  n.peers.followed,
-		TuneKeyspace: func(c *proxy.KeyspaceConfig) {
-			p := n.peers
-			c.Ranges.Dial, c.Ranges.Sequential, c.History.LaterPause = p.dial, true, -1
-			c.Ranges.ChunkBytes = n.w.opt.thresholds.remoteChunkBytes()
-			c.WrapRanges = func(r router.Ranges) router.Ranges { return plantedRanges{r, p} }
-		},
-	}, nil
+// memberNetwork is how a server reaches the members. TuneKeyspace takes the place of Conn.
+type memberNetwork struct {
+	lone
+	n *simNode
+}
+
+func (m memberNetwork) Sequencer() client.Link                    { return m.n.peers }
+func (m memberNetwork) Followed() (nodeID, epoch uint64)          { return m.n.peers.followed() }
+func (m memberNetwork) Congested() bool                           { return m.n.congested() }
+func (m memberNetwork) Send(group uint64, msgs []*raftpb.Message) { link{m.n}.Send(group, msgs) }
+func (m memberNetwork) Flush()                                    { link{m.n}.Flush() }
+func (m memberNetwork) SendSnapshot(o *host.OutgoingSnapshot)     { m.n.sendSnapshot(o) }
+func (m memberNetwork) Background(f func())                       { m.n.background(f) }
+func (m memberNetwork) SendDelay(to uint64) time.Duration         { return m.n.sendDelay(to) }
+
+func (m memberNetwork) Forget(rangeID uint64) {
+	if m.n.addresses != nil {
+		m.n.addresses.Forget(rangeID)
+	}
+}
+
+// standIn implements node.Simulation for one life of a server.
+type standIn struct{ reports }
+
+func (s standIn) ProbeDisk(t *background.Task) { s.n.probeDisk(t) }
+func (s standIn) KeepHistory() int64           { return s.n.w.keptForTheTruth() }
+func (s standIn) Mismatch(m mismatch.Report)   { s.mismatch(m) }
+
+func (s standIn) Usage() stats.Usage {
+	if s.n.w.sizer == nil {
+		return stats.Usage{}
+	}
+	return s.n.cpu.usage()
+}
+
+func (s standIn) TuneKeyspace(c *proxy.KeyspaceConfig) {
+	if p := s.n.peers; p != nil {
+		c.Ranges.Dial, c.Ranges.Sequential, c.History.LaterPause = p.dial, true, -1
+		c.Ranges.ChunkBytes = s.n.w.opt.thresholds.remoteChunkBytes()
+		c.WrapRanges = func(r router.Ranges) router.Ranges { return plantedRanges{r, p} }
+	}
 }
 
 func (n *simNode) config() node.CoreConfig {
 	w, life := n.w, n.life
 	idleTicks := cmp.Or(w.opt.IdleTicks, 40)
 	cfg := node.CoreConfig{
+		FrontendConfig: node.FrontendConfig{
+			Resources: node.NewResources(electionTicks * tickInterval), Tick: tickInterval, ElectionTicks: electionTicks,
+			Now: n.now, Logger: n.logger(), Follow: w.followOptions(n), Forwarding: n.forwarding(), Requests: n.admissionConfig(),
+			Watch: watch.Config{Limits: watch.Limits{StreamBytes: 4 << 10, CatchUpRevisions: 10, BufferBytes: 16 << 10}},
+			Router: router.Config{SpanKeys: 1, QueryWindow: func() time.Duration { return w.opt.QueryWindow }, After: func(d time.Duration, f func()) func() {
+				return n.afterIn(life, w.timeout(d), f)
+			}, Go: func(f func()) { n.afterIn(life, 0, f) }},
+			TestOptions: node.TestOptions{
+				Simulation: standIn{reports{n, life}}, Seed: w.opt.Seed, Boundaries: w.opt.Boundaries, ScrubPartBytes: w.opt.ScrubPartBytes,
+				KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes, PlanningDelay: w.planningDelay, Leaders: w.leaderPlan(),
+				Materialiser: materialiser.Config{StepKeys: 1, Pause: 50 * time.Millisecond},
+			},
+		},
 		CorruptCheckTime: w.diverger.rest(),
 		ScrubInterval:    w.opt.ScrubInterval,
-		ScrubPartBytes:   w.opt.ScrubPartBytes,
 		Backups:          w.backups.access(n),
-		Follow:           w.followOptions(n),
-		Forwarding:       n.forwarding(),
-
-		Now:    n.now,
-		Seed:   w.opt.Seed,
-		Logger: n.logger(),
-		Random: rand.NewChaCha8([32]byte{byte(w.opt.Seed), byte(n.index), byte(n.life), byte(w.opt.Variant)}),
+		Random:           rand.NewChaCha8([32]byte{byte(w.opt.Seed), byte(n.index), byte(n.life), byte(w.opt.Variant)}),
 		Engine: engine.Config{
 			// The memtables count towards the cache: a smaller one would keep no block.
 			FS: n.disk.fs(), Dir: "data", CacheBytes: 32 << 20,
@@ -99,9 +131,8 @@ func (n *simNode) config() node.CoreConfig {
 			MinBoundStep: w.opt.BoundStep, HeavyRate: w.opt.HeavyRate, MinRangeMaxBytes: smallRangeBytes,
 			SeparateLeaseTicks: true, Leases: node.LeaseConfig(10 * tickInterval),
 		},
-		PlanningDelay: w.planningDelay,
 		Store: store.Config{
-			ManualSync: true, Shards: w.opt.Shards, MetaShard: true, TickInterval: tickInterval,
+			ManualSync: true, Shards: w.opt.Shards, MetaShard: true,
 			BusyBytes: 1, // Ranges move between workers under any load.
 			FreeBytes: func() (uint64, error) {
 				if n.full {
@@ -112,23 +143,12 @@ func (n *simNode) config() node.CoreConfig {
 			BeforeCommit: func(shard int, b *pebble.Batch, _ bool) error { return n.beforeCommit(life, shard, b) },
 		},
 		// Deletes of few keys are large ones here.
-		Limits: replica.Limits{IdleTicks: idleTicks, SilentTicks: min(30, idleTicks-1), RetryTicks: 5, MaxDeletedKeys: 1},
-		Watch:  watch.Config{Limits: watch.Limits{StreamBytes: 4 << 10, CatchUpRevisions: 10, BufferBytes: 16 << 10}},
-		Router: router.Config{SpanKeys: 1, QueryWindow: func() time.Duration { return w.opt.QueryWindow }, After: func(d time.Duration, f func()) func() {
-			return n.afterIn(life, w.timeout(d), f)
-		}, Go: func(f func()) { n.afterIn(life, 0, f) }},
-		Requests:    n.admissionConfig(),
-		KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes,
-		Leaders:              w.leaderPlan(),
-		ProbeDisk:            n.probeDisk,
+		Limits:               replica.Limits{IdleTicks: idleTicks, SilentTicks: min(30, idleTicks-1), RetryTicks: 5, MaxDeletedKeys: 1},
 		QuotaBytes:           w.opt.QuotaBytes,
 		Founding:             n.founding(),
 		Replicas:             w.opt.Replicas,
-		Boundaries:           w.opt.Boundaries,
-		Connect:              n.connect,
+		Connect:              func(*node.Core) (node.Peers, error) { return memberNetwork{n: n}, nil },
 		Compactor:            compactor.Config{BatchLimit: w.compactorBatch(), DelayTicks: w.removalDelayTicks()},
-		KeepHistory:          w.keptForTheTruth,
-		Materialiser:         materialiser.Config{StepKeys: 1, Pause: 50 * time.Millisecond},
 		AutoCompactionWindow: w.opt.AutoCompaction,
 	}
 	w.opt.thresholds.tune(&cfg)
@@ -136,6 +156,5 @@ func (n *simNode) config() node.CoreConfig {
 		cfg.Materialiser.StepKeys = 4 << (w.opt.Seed % 3)
 	}
 	cfg.MVCC.DamagedForTesting = w.opt.DamageDerived || w.opt.Diverge || w.opt.Plant != NoPlant
-	cfg.MVCC.OnMismatch = reports{n, life}.mismatch
 	return cfg
 }

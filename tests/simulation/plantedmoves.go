@@ -40,7 +40,7 @@ func (n *simNode) eraseListed() {
 // replica that is arriving (ForgottenByFeed).
 func (n *simNode) forgetByFeed() (err error) {
 	c := n.core
-	if n.w.opt.Plant != ForgottenByFeed || c.Cluster.Ranges.Arriving() == 0 {
+	if n.w.opt.Plant != ForgottenByFeed || c.Keyspace.Ranges.Arriving() == 0 {
 		return nil
 	}
 	err = c.MVCC.SetForgotten(min(c.Compactor.Wanted(), c.Frontier.Complete(nil, nil), c.MVCC.PendingFrom()-1))

@@ -120,11 +120,8 @@ func (n *simNode) startProxy() {
 
 func (n *simNode) serveAsProxy(t *background.Task, cfg node.CoreConfig, cluster *discovery.Cluster) error {
 	w, p, found := n.w, n.proxy, cluster.Description()
-	peers, err := n.connect(nil)
-	if err != nil {
-		return err
-	}
-	p.front, err = node.OpenProxyFrontend(cfg, node.ProxyIdentity{ClusterID: found.ClusterId, NodeID: p.id, Members: found.Members}, peers)
+	var err error
+	p.front, err = node.OpenProxyFrontend(cfg.FrontendConfig, found.ClusterId, p.id, found.Members, memberNetwork{n: n})
 	if err != nil {
 		return err
 	}

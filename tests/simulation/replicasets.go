@@ -47,7 +47,7 @@ func (w *world) checkReplicaSets() error {
 			}
 			if err := n.checkReplicaSet(d); err != nil {
 				// A replica that was down while its range quiesced catches up when it is needed.
-				n.core.Cluster.Ranges.Nudge(d.RangeId)
+				n.core.Keyspace.Ranges.Nudge(d.RangeId)
 				return err
 			}
 		}

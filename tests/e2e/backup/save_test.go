@@ -125,7 +125,7 @@ func TestPinnedVersionsSurviveCompactionsAndSplits(t *testing.T) {
 	for _, n := range cluster.Nodes {
 		core := n.Inside().Core()
 		check(t, core.Router.OpenSpan(t.Context(), []byte{}, nil, func(p router.Point, pieces []rangepb.Piece) error {
-			pinned, err := core.Cluster.Ranges.PinVersions(t.Context(), core.Ranges.PinVersions, p.Revision, p.Compacted, pieces)
+			pinned, err := core.Keyspace.Ranges.PinVersions(t.Context(), core.Ranges.PinVersions, p.Revision, p.Compacted, pieces)
 			if err == nil {
 				pins = append(pins, pinned)
 				t.Cleanup(func() { check(t, pinned.Close()) })

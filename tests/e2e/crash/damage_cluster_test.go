@@ -120,7 +120,7 @@ func TestDamageOfOneReplica(t *testing.T) {
 		ids, outside := core.Damaged()
 		return len(ids) == 0 && !outside && len(core.Alarms.Raised()) == 0 && !slices.ContainsFunc(core.Router.Directory().All(),
 			func(d *rangepb.RangeDescriptor) bool {
-				return len(d.Voters()) != 3 || !core.Cluster.Ranges.IsHere(d.RangeId)
+				return len(d.Voters()) != 3 || !core.Keyspace.Ranges.IsHere(d.RangeId)
 			})
 	})
 	// The node now reads its own tables again, and finds nothing wrong with them.

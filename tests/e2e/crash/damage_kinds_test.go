@@ -97,7 +97,7 @@ func awaitHealthy(t *testing.T, n *testcluster.Node) {
 		ids, outside := core.Damaged()
 		return len(ids) == 0 && !outside && len(core.Alarms.Raised()) == 0 && !slices.ContainsFunc(core.Router.Directory().All(),
 			func(d *rangepb.RangeDescriptor) bool {
-				return len(d.Voters()) != 3 || !core.Cluster.Ranges.IsHere(d.RangeId)
+				return len(d.Voters()) != 3 || !core.Keyspace.Ranges.IsHere(d.RangeId)
 			})
 	})
 	cl := n.Client()

@@ -52,7 +52,7 @@ const (
 
 // config returns the configuration of a node with its data in dir, which serves clients at address.
 func (o *Options) config(dir, address string) node.Config {
-	cfg := node.Config{FS: o.FS, Logger: o.Logger, TuneServer: o.TuneServer}
+	cfg := node.Config{FS: o.FS, Logger: o.Logger, TestHooks: node.TestHooks{TuneServer: o.TuneServer}}
 	cfg.DataDir = dir
 	cfg.Shards = max(config.DefaultShards(), 2) // Ranges must run in parallel on a small machine too.
 	cfg.ListenClientURLs = []url.URL{{Scheme: "http", Host: address}}

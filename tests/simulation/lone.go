@@ -1,0 +1,48 @@
+package simulation
+
+import (
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/store"
+)
+
+// lone is the node.Peers of a core without a network. Its owner attaches the client to the placement service.
+type lone struct{ link client.Link }
+
+func connectAlone(c *node.Core) (node.Peers, error) { return lone{c.Placement}, nil }
+
+func (l lone) Sequencer() client.Link         { return l.link }
+func (lone) Followed() (nodeID, epoch uint64) { return 0, 0 }
+func (lone) Conn(uint64) (grpc.ClientConnInterface, error) {
+	return nil, errors.New("there is no network")
+}
+func (lone) CanListen() error                    { return nil }
+func (lone) Congested() bool                     { return false }
+func (lone) Send(uint64, []*raftpb.Message)      {}
+func (lone) Flush()                              {}
+func (lone) SendSnapshot(*host.OutgoingSnapshot) { panic("a lone node sends a snapshot") }
+func (lone) Background(f func())                 { f() }
+func (lone) Linked(uint64) bool                  { return true }
+func (lone) Reachable() []uint64                 { return nil }
+func (lone) SendDelay(uint64) time.Duration      { return 0 }
+func (lone) Forget(uint64)                       {}
+
+// loneConfig returns the configuration of a core without a network, whose store the caller drives.
+func loneConfig(e engine.Config) node.CoreConfig {
+	return node.CoreConfig{
+		FrontendConfig: node.FrontendConfig{
+			Resources: node.NewResources(time.Second), Logger: zap.NewNop(), Now: time.Now, Tick: 100 * time.Millisecond, ElectionTicks: 10,
+		},
+		Engine: e, Store: store.Config{ManualSync: true}, Connect: connectAlone, Random: rand.Reader,
+	}
+}
