@@ -17,7 +17,7 @@ type timeQuestion struct {
 }
 
 func (s *Service) noteTimeLocked(m *placementpb.ToSequencer) {
-	if m.Clock == nil || s.cfg.Clock == nil || !s.mu.seq.Leading() {
+	if m.Clock == nil || !s.mu.seq.Leading() {
 		return
 	}
 	if l := s.mu.links[m.NodeId]; l != nil {

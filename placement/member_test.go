@@ -76,7 +76,7 @@ func newMetaGroup(t *testing.T, voters int) *metaGroup {
 		n.must(b.Commit(pebble.NoSync))
 		n.must(b.Close())
 		var err error
-		nd.svc, err = placement.Open(nd.db, placement.Config{
+		nd.svc, err = openService(nd.db, placement.Config{
 			Sequencer: sequencer.Config{NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
 				Bootstrap: meta.NewBootstrap(7, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})},
 			Wake: func() {}, // run drives everybody
@@ -91,14 +91,12 @@ func newMetaGroup(t *testing.T, voters int) *metaGroup {
 		n.nodes = append(n.nodes, nd)
 	}
 	n.s = n.nodes[0]
-	var err error
-	n.c, err = client.New(client.Config{
+	n.c = newClient(client.Config{
 		ClusterID: 7, NodeID: 1, FirstSession: 1, Link: n, MetaReplica: 1, MetaTerm: func() uint64 { return n.nodes[0].group.Term() },
 		Range:      func(uint64, *placementpb.FromSequencer) {},
 		NewSession: func(epoch, _ uint64) { n.epochs = append(n.epochs, epoch) },
 		Cut:        func(*placementpb.Cut) {},
 	})
-	n.must(err)
 	for _, nd := range n.nodes {
 		nd.svc.Attach(1, func(m *placementpb.FromSequencer) {
 			n.s = nd
@@ -123,7 +121,12 @@ func (n *metaGroup) must(err error) {
 	}
 }
 
-func (n *metaGroup) Receive(m *placementpb.ToSequencer) { n.s.svc.Receive(m) }
+func (n *metaGroup) Send(m *placementpb.ToSequencer) (recall func() bool) {
+	n.s.svc.Receive(m)
+	return nil
+}
+
+func (*metaGroup) Probe(uint64, *placementpb.ToSequencer) {}
 
 func (n *metaGroup) Query(node, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (int64, int64, bool) {
 	return n.s.svc.Query(node, session, permit, ranges, marks)

@@ -28,23 +28,22 @@ type Config struct {
 	Sequencer sequencer.Config
 	// Wake asks for a call of Member.Drive soon. It is called from any
 	// goroutine, without the service's lock, at most once until Drive ran, and
-	// must not block. Required.
+	// must not block.
 	Wake func()
 	// ExpectEntry is told the size of each transaction that is about to be proposed, before the
-	// worker gets it. It must not block. May be nil.
+	// worker gets it. It must not block.
 	ExpectEntry func(bytes int)
 	// ElectionTicks is the election timeout of the meta group. 0: 10.
 	ElectionTicks int
 	// Follows returns the epoch that this node vouches for as a voter, or 0: client.Client.Follows.
-	// NodeID names the node in those answers. With nil the node answers no probes.
+	// NodeID names the node in those answers.
 	Follows func() (epoch uint64)
 	NodeID  uint64
 	// TaskDelay, if not nil, says how long each task of Start waits after its snapshot. In the
 	// simulation, where computing takes no time, it stands for the task's duration.
 	TaskDelay func() time.Duration
-	// Clock answers the servers that ask for the time. May be nil.
-	Clock clusterClock
-	// Logger gets transitions. Default: none.
+	// Clock answers the servers that ask for the time.
+	Clock  clusterClock
 	Logger *zap.Logger
 }
 
@@ -103,9 +102,6 @@ type link struct {
 
 // Open loads the meta state from the engine. Errors are those of meta.Load.
 func Open(r pebble.Reader, cfg Config) (*Service, error) {
-	if cfg.Wake == nil {
-		return nil, fmt.Errorf("placement: Wake is nil")
-	}
 	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, 10)
 	cfg.Sequencer.ElectionTicks = cmp.Or(cfg.Sequencer.ElectionTicks, cfg.ElectionTicks)
 	cfg.Sequencer.ProposeAtCut = true // only the worker can propose, and it cuts first
@@ -114,9 +110,6 @@ func Open(r pebble.Reader, cfg Config) (*Service, error) {
 		return nil, fmt.Errorf("placement: %w", err)
 	}
 	s := &Service{cfg: cfg, log: cfg.Logger, rows: r}
-	if s.log == nil {
-		s.log = zap.NewNop()
-	}
 	s.mu.state = st
 	s.mu.seq = sequencer.New(cfg.Sequencer)
 	s.mu.links = map[uint64]*link{}
@@ -166,6 +159,15 @@ func (s *Service) Receive(m *placementpb.ToSequencer) {
 	s.receive([]*placementpb.ToSequencer{m})
 }
 
+// Send makes the service the client.Link of a node without peers.
+func (s *Service) Send(m *placementpb.ToSequencer) (recall func() bool) {
+	s.Receive(m)
+	return nil
+}
+
+// Probe does nothing, because such a node has no other voter to ask.
+func (s *Service) Probe(uint64, *placementpb.ToSequencer) {}
+
 // ReceiveAll is Receive for messages that have arrived together. They share the lock, a confirmation
 // round and a wake-up of the worker. The caller keeps the slice.
 func (s *Service) ReceiveAll(messages []*placementpb.ToSequencer) {
@@ -178,7 +180,7 @@ func (s *Service) receive(batch []*placementpb.ToSequencer) {
 	var follows uint64
 	for _, m := range batch {
 		s.expectEntry(m)
-		if m.GetWitness() != nil && s.cfg.Follows != nil {
+		if m.GetWitness() != nil {
 			follows = s.cfg.Follows()
 		}
 	}
@@ -200,10 +202,10 @@ func (s *Service) receive(batch []*placementpb.ToSequencer) {
 
 // expectEntry announces the entry that a message will cause, if that may be large.
 func (s *Service) expectEntry(m *placementpb.ToSequencer) {
-	if commit := m.GetTxnCommit(); commit != nil && s.cfg.ExpectEntry != nil {
+	if commit := m.GetTxnCommit(); commit != nil {
 		s.cfg.ExpectEntry(proto.Size(commit))
 	}
-	if ingest := m.GetFollow().GetIngest(); ingest != nil && s.cfg.ExpectEntry != nil {
+	if ingest := m.GetFollow().GetIngest(); ingest != nil {
 		s.cfg.ExpectEntry(proto.Size(ingest))
 	}
 }

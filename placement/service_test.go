@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
@@ -105,7 +106,7 @@ func open(t testing.TB, db *pebble.DB, term, session uint64, boundaries ...strin
 	}
 	n := &testNode{t: t, ranges: func(uint64, *placementpb.FromSequencer) {}}
 	var err error
-	n.svc, err = placement.Open(db, placement.Config{
+	n.svc, err = openService(db, placement.Config{
 		Sequencer: sequencer.Config{NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
 			Bootstrap: meta.NewBootstrap(7, keys, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})},
 		Wake: func() { n.woken.Add(1) },
@@ -115,7 +116,7 @@ func open(t testing.TB, db *pebble.DB, term, session uint64, boundaries ...strin
 	}
 	n.group = &soleGroup{db: db, svc: n.svc, term: term, index: term * 1000, serving: true}
 	n.group.member = placement.NewMember(n.svc, n.group)
-	n.c, err = client.New(client.Config{
+	n.c = newClient(client.Config{
 		ClusterID: 7, NodeID: 1, FirstSession: session, Link: n.svc,
 		Range: func(id uint64, m *placementpb.FromSequencer) { n.ranges(id, m) },
 		NewSession: func(_, session uint64) {
@@ -132,9 +133,6 @@ func open(t testing.TB, db *pebble.DB, term, session uint64, boundaries ...strin
 			n.cuts = append(n.cuts, c)
 		},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	n.svc.Attach(1, n.c.Deliver)
 	n.c.Start()
 	return n
@@ -448,7 +446,7 @@ func TestOpenRefusesDamagedRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	var corrupt *meta.CorruptError
-	if _, err := placement.Open(db, placement.Config{Wake: func() {}}); !errors.As(err, &corrupt) {
+	if _, err := openService(db, placement.Config{Wake: func() {}}); !errors.As(err, &corrupt) {
 		t.Fatal(err)
 	}
 }
@@ -646,4 +644,23 @@ func TestShortcutReturnsOnceTheChangeIsDelivered(t *testing.T) {
 	if queued != 1 {
 		t.Errorf("%d reads went through the queue, want only the one during the cut", queued)
 	}
+}
+
+// noClock never asks for the time.
+type noClock struct{}
+
+func (noClock) Ask(bool) *placementpb.ClockReading { return nil }
+func (noClock) Learn(*placementpb.ClockReading)    {}
+
+// newClient returns the client of an up-to-date node that ignores the time and heartbeats.
+func newClient(cfg client.Config) *client.Client {
+	cfg.Clock, cfg.Heartbeat = noClock{}, func(uint64, *placementpb.Heartbeat) {}
+	cfg.StoredVersion = func() uint32 { return uint32(placementpb.MaxVersion) }
+	return client.New(cfg)
+}
+
+// openService opens the service of a node that answers no probes.
+func openService(db *pebble.DB, cfg placement.Config) (*placement.Service, error) {
+	cfg.ExpectEntry, cfg.Follows, cfg.Logger = func(int) {}, func() uint64 { return 0 }, zap.NewNop()
+	return placement.Open(db, cfg)
 }

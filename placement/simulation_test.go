@@ -188,14 +188,10 @@ func newSim(t *testing.T, seed uint64) *sim {
 	for id := range simNodes {
 		n := &simNode{s: s, id: uint64(id + 1)}
 		s.nodes = append(s.nodes, n)
-		var err error
-		n.c, err = client.New(client.Config{
+		n.c = newClient(client.Config{
 			ClusterID: simCluster, NodeID: n.id, FirstSession: 1, Link: n,
 			Range: n.fromSequencer, NewSession: n.newSession, Cut: n.cut,
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		s.connect(n, s.leader)
 	}
 	return s
@@ -577,10 +573,13 @@ func (s *sim) openIs(epoch, id, node, session, term uint64) {
 	}
 }
 
-// Receive makes a simNode the client's way to S.
-func (n *simNode) Receive(m *placementpb.ToSequencer) {
+// Send makes a simNode the client's way to S.
+func (n *simNode) Send(m *placementpb.ToSequencer) (recall func() bool) {
 	n.link.up = append(n.link.up, proto.CloneOf(m))
+	return nil
 }
+
+func (*simNode) Probe(uint64, *placementpb.ToSequencer) {}
 
 // Query never answers at once: S has other voters.
 func (n *simNode) Query(uint64, uint64, uint64, []*placementpb.RangeEpoch, []int64) (int64, int64, bool) {

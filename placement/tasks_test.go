@@ -52,7 +52,7 @@ func TestGrantsAndQueriesAreAnsweredWhileAPlannerStepIsBlocked(t *testing.T) {
 	bootstrap := meta.NewBootstrap(7, nil, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})
 	bootstrap.Nodes = []*placementpb.Node{{NodeId: 1, PeerUrls: []string{"1"}, Incarnation: make([]byte, meta.IncarnationBytes)}}
 	blocked, release := make(chan struct{}), make(chan struct{})
-	svc, err := placement.Open(db, placement.Config{
+	svc, err := openService(db, placement.Config{
 		Sequencer: sequencer.Config{Bootstrap: bootstrap, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) }},
 		Wake:      func() {},
 		TaskDelay: func() time.Duration {

@@ -7,8 +7,6 @@ import (
 	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
 	"github.com/hawser-kv/hawser/placement"
-	"github.com/hawser-kv/hawser/placement/client"
-	placementremote "github.com/hawser-kv/hawser/placement/remote"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -18,10 +16,7 @@ import (
 
 // A released interface cannot gain methods, so components accept values without the later ones. A server needs them all.
 var (
-	_ client.Prober      = (*placementremote.Link)(nil)
-	_ client.Recaller    = (*placementremote.Link)(nil)
 	_ raftgroup.Restorer = (*placement.Service)(nil)
-	_ extension.Spanner  = readiness{}
 
 	_ extension.ExciseGuard[pebble.KeyRange] = (*engine.Engine)(nil)
 	_ extension.VersionPinner                = (*host.Host)(nil)

@@ -225,7 +225,7 @@ func (p *peering) begin(ctx context.Context) error {
 	placementpb.RegisterJoinsServer(p.server, doorServer{door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins)})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c, demandsCertificates: demandsClientCertificates(&p.n.cfg.Config)})
 	placementremote.NewServer(placementremote.ServerConfig{
-		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, ReceiveAll: c.Placement.ReceiveAll, Pacer: c.cfg.pacer, Logger: p.n.log,
+		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Pacer: c.cfg.pacer, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
 		Proxy:  c.Members.AdmitProxy,
 	}).Register(p.server)

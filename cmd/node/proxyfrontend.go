@@ -19,17 +19,18 @@ import (
 // member's. The caller starts Client and the tasks.
 func OpenProxyFrontend(cfg FrontendConfig, clusterID, nodeID uint64, members *placementpb.NodeList, network Network) (f *Frontend, _ error) {
 	cfg.Router.EnsureDefaults()
-	s, err := openSession(&cfg, newIdentity(&cfg, clusterID, nodeID, nil, members), network, nil, client.Config{
+	s := openSession(&cfg, newIdentity(&cfg, clusterID, nodeID, nil, members), network, nil, client.Config{
 		FirstSession: 1, Cut: func(cut *placementpb.Cut) { f.serveCut(cut) },
-		Outdated: func() {
-			f.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: upgrade the proxy", placementpb.MaxVersion))
+		Refused: func(reason placementpb.RefusalReason) {
+			if reason == placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION {
+				f.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: upgrade the proxy", placementpb.MaxVersion))
+			}
 		},
-		Range: func(uint64, *placementpb.FromSequencer) {}, NewSession: func(_, _ uint64) {},
+		// A proxy has no replica, and revokes no expired leases.
+		Range: func(uint64, *placementpb.FromSequencer) {}, NewSession: func(_, _ uint64) {}, SplitOrdered: func(*placementpb.SplitOrder) {},
+		LeasesExpired: func([]int64) {}, Heartbeat: func(uint64, *placementpb.Heartbeat) {},
 	})
-	if err != nil {
-		return nil, err
-	}
-	noData := localData{quota: quota.New(quota.Config{}), lowSpace: func() bool { return false }, moved: func(uint64, string, bool) {}}
+	noData := localData{load: func(*placementpb.LoadRequest) *placementpb.NodeLoad { return nil }, quota: quota.New(quota.Config{}), lowSpace: func() bool { return false }, moved: func(uint64, string, bool) {}}
 	kc := proxy.KeyspaceConfig{Router: cfg.Router, History: &remote.History{}}
 	kc.Router.NewHashSorter = func() mvcc.Sorter { return nil }
 	kc.Router.ReadLatest = func([]rangepb.Piece, func(mvcc.View) error) error { return &rangepb.Error{Kind: rangepb.Unresolved} }

@@ -61,7 +61,7 @@ type session struct {
 }
 
 // openSession fills in the ids, link, versions and clock of cc. transfer is that of metaStatus.
-func openSession(cfg *FrontendConfig, self identity, network Network, transfer func(uint64, func(error)), cc client.Config) (_ *session, err error) {
+func openSession(cfg *FrontendConfig, self identity, network Network, transfer func(uint64, func(error)), cc client.Config) *session {
 	s := &session{ClusterID: self.clusterID, NodeID: self.nodeID, Auth: auth.NewCopy(), cfg: cfg, log: cfg.Logger, network: network, clock: self.clock}
 	version := membership.NewVersion(membership.VersionConfig{
 		Directory: self.directory, Logger: s.log, Send: func(m *placementpb.ToSequencer) { s.Client.Send(m) },
@@ -72,14 +72,12 @@ func openSession(cfg *FrontendConfig, self identity, network Network, transfer f
 	})
 	cc.ClusterID, cc.NodeID, cc.Link, cc.Clock = s.ClusterID, s.NodeID, network.Sequencer(), s.clock
 	cc.StoredVersion, cc.Unmigrated, cc.MetaTerm = version.Stored, s.warnOfUnmigratedSequencer, status.Term
-	if s.Client, err = client.New(cc); err != nil {
-		return nil, err
-	}
+	s.Client = client.New(cc)
 	s.Version = clusterVersion{version, s.Client}
 	s.Meta = metaStatus{status, s.NodeID, transfer, tracker}
 	s.Members = &members{self.members, s.Client, cfg.MemberPolicy, network}
 	s.Holds, s.alarmSet = newHolds(s), alarm.NewSet(s.NodeID, s.Client)
-	return s, nil
+	return s
 }
 
 // openMemberSession takes new session numbers, and passes what the sequencer says to a member's parts.
@@ -90,11 +88,19 @@ func (c *Core) openMemberSession() (*session, error) {
 	}
 	self := c.self
 	return openSession(&c.cfg.FrontendConfig, self, c.peers, c.Placement.Transfer, client.Config{
-		FirstSession: first, Incarnation: c.incarnation, Refused: self.members.Refused, Removed: self.members.Removed,
-		SessionReused: func() { endOlderCopy(c, first) },
-		Outdated: func() {
-			c.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: "+
-				"upgrade this node, and keep its data directory", placementpb.MaxVersion))
+		FirstSession: first, Incarnation: c.incarnation,
+		Refused: func(reason placementpb.RefusalReason) {
+			switch reason {
+			case placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE:
+				self.members.Removed()
+			case placementpb.RefusalReason_REFUSAL_REASON_SESSION_REUSED:
+				endOlderCopy(c, first)
+			case placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION:
+				self.members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: "+
+					"upgrade this node, and keep its data directory", placementpb.MaxVersion))
+			default:
+				self.members.Refused()
+			}
 		},
 		MetaReplica:  c.founding.MetaReplica(self.nodeID),
 		Range:        func(id uint64, m *placementpb.FromSequencer) { c.Ranges.FromSequencer(id, m) },
@@ -106,7 +112,7 @@ func (c *Core) openMemberSession() (*session, error) {
 			c.Keyspace.Ranges.RollCall(c.Meta.Leader(), h.Absent)
 		},
 		LeasesExpired: func(leases []int64) { c.expirer.Expired(leases) },
-	})
+	}), nil
 }
 
 // leads reports whether the sequencer is on this node.

@@ -12,11 +12,6 @@ import (
 
 // Extensions for the components that store data.
 type (
-	// Spanner is a Node that knows the keys of its replicas.
-	Spanner interface {
-		// Span returns the keys of a local replica, if there is one.
-		Span(rangeID uint64) (rangepb.Span, bool)
-	}
 	// VersionPinner is implemented by Ranges that can serve backups.
 	VersionPinner interface {
 		PinVersions(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/hawser-kv/hawser/internal/extension"
 	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -23,8 +22,6 @@ type Tracker struct {
 	nodeID        uint64
 	electionTicks int
 	local         Node
-	// spanner is local, or nil if that does not know the spans of its replicas.
-	spanner extension.Spanner
 
 	// cuts has its own lock, so that a cut never waits for a read of the engine. mu comes first.
 	cuts struct {
@@ -56,6 +53,8 @@ type Tracker struct {
 type Node interface {
 	// Replica returns the epoch and the resolved revision of a local replica, zeros if it has no data.
 	Replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved int64)
+	// Span returns the keys that the local replica of a range holds, if there is one.
+	Span(rangeID uint64) (span rangepb.Span, ok bool)
 	Corrupt(rangeID uint64) bool
 	// MetaIndexes returns the highest index of the meta group that is known to be committed, and
 	// the applied one.
@@ -103,7 +102,6 @@ const maxSplitNudges = 16
 // New returns the tracker of a node. joined says that it was added to a running cluster.
 func New(nodeID uint64, electionTicks int, joined bool, local Node) *Tracker {
 	u := &Tracker{nodeID: nodeID, electionTicks: electionTicks, local: local}
-	u.spanner, _ = local.(extension.Spanner)
 	u.mu.joining, u.mu.skipped = joined, map[uint64]rangeGoal{}
 	return u
 }

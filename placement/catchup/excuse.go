@@ -32,11 +32,8 @@ func (u *Tracker) Excuse(ranges []uint64) {
 // ranges. This node cannot get them before that replica has advanced (R11).
 func (u *Tracker) withMissedSplits(lost []uint64) []uint64 {
 	all := slices.Clone(lost)
-	if u.spanner == nil {
-		return all
-	}
 	for _, id := range lost {
-		held, ok := u.spanner.Span(id)
+		held, ok := u.local.Span(id)
 		if d := u.descriptor(id); !ok || d == nil || d.Span().Covers(held) {
 			continue
 		}

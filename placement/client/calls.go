@@ -2,12 +2,21 @@ package client
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 type owner struct{ session, number uint64 }
+
+func ownerOf(id *placementpb.TxnID) owner { return owner{id.GetSession(), id.GetNumber()} }
+
+// What happens to a request that is unanswered when its session ends.
+const (
+	repeated = true  // it is sent again in the next session
+	once     = false // it fails with ErrSessionOver, and may have had its effect
+)
 
 // call is one request that waits for its answer.
 type call struct {
@@ -31,22 +40,26 @@ type exchange interface {
 	done(*placementpb.FromSequencer, error)
 }
 
-// funcCall is a call whose exchange is two functions.
-type funcCall struct {
+// request is a call whose answer is a T.
+type request[T any] struct {
 	call     call
-	body     func(id uint64) *placementpb.ToSequencer
-	answered func(*placementpb.FromSequencer, error)
+	body     func(id uint64) placementpb.ToSequencerBody
+	result   func(*placementpb.FromSequencer) T
+	answered func(T, error)
 }
 
-func (f *funcCall) message(id uint64) *placementpb.ToSequencer { return f.body(id) }
+func (r *request[T]) message(id uint64) *placementpb.ToSequencer {
+	return &placementpb.ToSequencer{Body: r.body(id)}
+}
 
-func (f *funcCall) done(m *placementpb.FromSequencer, err error) { f.answered(m, err) }
+func (r *request[T]) done(m *placementpb.FromSequencer, err error) { r.answered(r.result(m), err) }
 
-// call makes a request: now, or when a session is established.
-func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer, done func(*placementpb.FromSequencer, error)) (withdraw func()) {
-	f := &funcCall{body: body, answered: done}
-	f.call = call{exchange: f, again: again}
-	return c.begin(&f.call)
+// ask makes a request: now, or when a session is established. body returns it under the call's id, and result
+// takes what done gets out of the answer.
+func ask[T any](c *Client, again bool, result func(*placementpb.FromSequencer) T, done func(T, error), body func(id uint64) placementpb.ToSequencerBody) (withdraw func()) {
+	r := &request[T]{body: body, result: result, answered: done}
+	r.call = call{exchange: r, again: again}
+	return c.begin(&r.call)
 }
 
 // begin numbers a call, and sends it if a session is established.
@@ -66,7 +79,7 @@ func (c *Client) begin(k *call) (withdraw func()) {
 	k.id, c.mu.calls[id] = id, k
 	m := k.message(k.id)
 	if txn := m.GetTxnCommit(); txn != nil {
-		c.mu.txns[owner{txn.Owner.GetSession(), txn.Owner.GetNumber()}] = id
+		c.mu.txns[ownerOf(txn.Owner)] = id
 	}
 	withdraw = func() { c.withdraw(k) }
 	if !c.mu.established {
@@ -79,33 +92,43 @@ func (c *Client) begin(k *call) (withdraw func()) {
 	return withdraw
 }
 
-// sendLocked marks the call sent and returns what to send.
-func (c *Client) sendLocked(k *call) *placementpb.ToSequencer {
-	m := k.message(k.id)
-	c.markSentLocked(k, m)
-	return m
-}
-
 // markSentLocked addresses a call's message to the current session.
 func (c *Client) markSentLocked(k *call, m *placementpb.ToSequencer) {
 	k.sent = true
 	m.ClusterId, m.NodeId, m.Session = c.cfg.ClusterID, c.cfg.NodeID, c.mu.session
 }
 
-// takeCallsLocked removes the calls that match, in the order made.
-func (c *Client) takeCallsLocked(match func(*call) bool) []*call {
-	var taken []*call
-	for id, k := range c.mu.calls {
+// takeAnsweredLocked removes the call that a message answers and returns it, or nil.
+func (c *Client) takeAnsweredLocked(m *placementpb.FromSequencer) *call {
+	id := cmp.Or(m.GetQuery().GetId(), m.GetLease().GetId(), m.GetLeases().GetId(), m.GetSplit().GetId(),
+		m.GetCompact().GetId(), m.GetAuth().GetId(), m.GetUpgrade().GetId(), m.GetAlarm().GetId(), m.GetNode().GetId(),
+		m.GetMember().GetId(), m.GetPlacement().GetId(), m.GetFollow().GetId(), m.GetTimes().GetId())
+	if txn := m.GetTxn(); txn != nil {
+		id = c.mu.txns[ownerOf(txn.Owner)]
+		delete(c.mu.txns, ownerOf(txn.Owner))
+	}
+	k := c.mu.calls[id]
+	delete(c.mu.calls, id)
+	return k
+}
+
+// callsLocked returns the calls that match, in the order made.
+func (c *Client) callsLocked(match func(*call) bool) (calls []*call) {
+	for _, k := range c.mu.calls {
 		if match(k) {
-			taken = append(taken, k)
-			delete(c.mu.calls, id)
+			calls = append(calls, k)
 		}
 	}
-	for o, id := range c.mu.txns {
-		if c.mu.calls[id] == nil {
-			delete(c.mu.txns, o)
-		}
+	slices.SortFunc(calls, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
+	return calls
+}
+
+// takeCallsLocked is callsLocked that removes them.
+func (c *Client) takeCallsLocked(match func(*call) bool) []*call {
+	taken := c.callsLocked(match)
+	for _, k := range taken {
+		delete(c.mu.calls, k.id)
 	}
-	slices.SortFunc(taken, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
+	maps.DeleteFunc(c.mu.txns, func(_ owner, id uint64) bool { return c.mu.calls[id] == nil })
 	return taken
 }

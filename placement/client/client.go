@@ -11,8 +11,6 @@ package client
 import (
 	"cmp"
 	"errors"
-	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -32,84 +30,59 @@ var (
 	ErrStopped = errors.New("placement client: stopped")
 )
 
-// Link is the way to S. *placement.Service is one.
+// Link is the way to S.
 type Link interface {
-	// Receive sends a message. It may be lost, never doubled or overtaken by a
-	// later one of the same caller. It may call Client.Deliver before it
-	// returns.
-	Receive(m *placementpb.ToSequencer)
+	// Send sends a message. It may be lost, never doubled or overtaken by a later one of the same caller.
+	// Send may call Client.Deliver before it returns. recall is nil unless the message waits in a queue.
+	// It then reports whether it kept the message from being sent, and must not block or call the client.
+	Send(m *placementpb.ToSequencer) (recall func() bool)
+	// Probe sends a Probe to another voter of the meta group. It may be lost, or replaced by a later
+	// one before it leaves. It must not block.
+	Probe(nodeID uint64, m *placementpb.ToSequencer)
 	// Query answers at once, or says that it cannot.
 	Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool)
 }
 
-// Config says what a Client is made of; all but Incarnation, Refused, MaxCalls and
-// LeasesExpired is required.
+// Config says what a Client is made of. All functions and interfaces are required.
 type Config struct {
 	ClusterID, NodeID uint64
 	// FirstSession must be above every session that this node ever used, over
 	// restarts too; each client uses a few of those that follow.
 	FirstSession uint64
 	Link         Link
-	// Incarnation is the node's: see placementpb.Node. Empty: S does not check it.
+	// Clock learns the cluster's time through the session.
+	Clock clusterClock
+	// Incarnation is a member's: see placementpb.Node. A standalone proxy has none, and revokes no expired leases.
 	Incarnation []byte
-	// StoredVersion returns the cluster version to which the node's data directory is raised. nil: the highest.
+	// StoredVersion returns the cluster version to which the node's data directory is raised.
 	StoredVersion func() uint32
-	// MetaReplica is this node's replica of the meta group, 0 if it has none. MetaTerm
-	// returns the newest term that the replica has seen, before its vote in that term
-	// leaves the node (R1). nil only without a replica.
+	// MetaReplica is this node's replica of the meta group, 0 if it has none. If it has one, MetaTerm returns the
+	// newest term that the replica has seen, before its vote in that term leaves the node (R1).
 	MetaReplica uint64
 	MetaTerm    func() uint64
-	// Refused says that S knows the node in another incarnation: no session will begin.
-	// May be nil.
-	Refused func()
-	// Removed says that the node was removed from the cluster. May be nil.
-	Removed func()
-	// Outdated says that the cluster version is above placementpb.MaxVersion. If it is nil, Refused is called.
-	Outdated func()
-	// Unmigrated says that an earlier release runs the sequencer below placementpb.MinVersion, as 0.8.0
-	// does at the start of a new cluster. No session begins until that rises. May be nil.
+
+	// Refused says why S gives the node no session: OTHER_INCARNATION, REMOVED_NODE, SESSION_REUSED, or
+	// CLUSTER_VERSION if that is above placementpb.MaxVersion.
+	Refused func(placementpb.RefusalReason)
+	// Unmigrated says that the sequencer runs below placementpb.MinVersion, as that of 0.8.0 does at the start of
+	// a new cluster. No session begins until the version rises.
 	Unmigrated func(placementpb.Version)
-	// SessionReused says that the node has used its current session number before. If it is nil,
-	// Refused is called.
-	SessionReused func()
-	// Range takes what S says of a range of this node: Registered, Grant,
-	// Decided, Unlatch, Deactivated, Wake. Epoch and session are in m.
-	Range func(rangeID uint64, m *placementpb.FromSequencer)
+	// Cut takes the cuts of the session, in order; First begins a new one.
+	Cut func(c *placementpb.Cut)
 	// NewSession says that a session has begun: leaders of ranges register
 	// (R3). The session's first cut was given to Cut before.
 	NewSession func(epoch, session uint64)
-	// Cut takes the cuts of the session, in order; First begins a new one.
-	Cut func(c *placementpb.Cut)
-	// LeasesExpired asks for the revoke of leases that have expired, together; S asks
-	// again. May be nil.
+	// Range takes what S says of a range of this node. Epoch and session are in m.
+	Range func(rangeID uint64, m *placementpb.FromSequencer)
+	// LeasesExpired asks for the revoke of leases that have expired, together; S asks again.
 	LeasesExpired func(leases []int64)
-	// SplitOrdered passes on the planner's order to split a range. May be nil.
+	// SplitOrdered passes on the planner's order to split a range.
 	SplitOrdered func(*placementpb.SplitOrder)
-	// Heartbeat takes the heartbeats of the sequencer of an epoch, which the client answers. May be nil.
+	// Heartbeat takes the heartbeats of the sequencer of an epoch, which the client answers.
 	Heartbeat func(epoch uint64, h *placementpb.Heartbeat)
-	// Clock learns the cluster's time through the session. May be nil.
-	Clock clusterClock
+
 	// MaxCalls bounds the requests that wait for S. Default 100,000.
 	MaxCalls int
-}
-
-// Validate names all problems of the configuration.
-func (c *Config) Validate() error {
-	var errs []error
-	missing := func(name string, is bool) {
-		if is {
-			errs = append(errs, fmt.Errorf("placement client: %s is missing", name))
-		}
-	}
-	missing("ClusterID", c.ClusterID == 0)
-	missing("NodeID", c.NodeID == 0)
-	missing("FirstSession", c.FirstSession == 0)
-	missing("Link", c.Link == nil)
-	missing("Range", c.Range == nil)
-	missing("NewSession", c.NewSession == nil)
-	missing("Cut", c.Cut == nil)
-	missing("MetaTerm", c.MetaReplica != 0 && c.MetaTerm == nil)
-	return errors.Join(errs...)
 }
 
 // Client is a node's end. Its methods are safe for concurrent use, except that
@@ -121,9 +94,6 @@ func (c *Config) Validate() error {
 // it, or the request is sent whenever a sequencer is reached, however late that is.
 type Client struct {
 	cfg Config
-	// prober and recaller are the link, or nil if it lacks their methods.
-	prober   Prober
-	recaller Recaller
 
 	mu struct {
 		sync.Mutex
@@ -148,18 +118,13 @@ type Client struct {
 
 // New returns a client that has not subscribed. Call Start when the link can
 // deliver.
-func New(cfg Config) (*Client, error) {
-	if err := cfg.Validate(); err != nil {
-		return nil, err
-	}
+func New(cfg Config) *Client {
 	cfg.MaxCalls = cmp.Or(cfg.MaxCalls, 100_000)
 	c := &Client{cfg: cfg}
-	c.prober, _ = cfg.Link.(Prober)
-	c.recaller, _ = cfg.Link.(Recaller)
 	c.mu.session = cfg.FirstSession - 1
 	c.mu.calls = map[uint64]*call{}
 	c.mu.txns = map[owner]uint64{}
-	return c, nil
+	return c
 }
 
 // Start subscribes. It is also what to call when the link was broken: it begins
@@ -206,7 +171,7 @@ func (c *Client) Send(m *placementpb.ToSequencer) {
 	c.mu.Unlock()
 	if ok {
 		c.probe(m)
-		c.cfg.Link.Receive(m)
+		c.cfg.Link.Send(m)
 	}
 }
 
@@ -226,183 +191,13 @@ func (c *Client) unlockAndSubscribe() {
 	m := &placementpb.ToSequencer{
 		ClusterId: c.cfg.ClusterID, NodeId: c.cfg.NodeID, Session: c.mu.session,
 		Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{
-			MaxVersion: uint32(placementpb.MaxVersion), StoredVersion: c.cfg.storedVersion(), Epoch: c.mu.epoch,
-			RevokesLeases: c.cfg.LeasesExpired != nil, Incarnation: c.cfg.Incarnation, MetaReplica: c.cfg.MetaReplica}},
+			MaxVersion: uint32(placementpb.MaxVersion), StoredVersion: c.cfg.StoredVersion(), Epoch: c.mu.epoch,
+			RevokesLeases: len(c.cfg.Incarnation) > 0, Incarnation: c.cfg.Incarnation, MetaReplica: c.cfg.MetaReplica}},
 	}
 	c.mu.Unlock()
 	c.askTime(m)
-	c.cfg.Link.Receive(m)
+	c.cfg.Link.Send(m)
 	for _, k := range failed {
 		k.done(nil, ErrSessionOver)
-	}
-}
-
-// handle takes a message of S that needs no more witnesses, in the order in which S sent them.
-func (c *Client) handle(m *placementpb.FromSequencer) {
-	if c.failsTermCheck(m) {
-		// This node has no vote, or may have voted for another S before this one judged. The next session
-		// begins with that one; what waits for an answer is asked again there, or dropped.
-		return
-	}
-	c.mu.Lock()
-	if c.mu.stopped || m.Epoch < c.mu.epoch {
-		c.mu.Unlock()
-		return
-	}
-	newer := m.Epoch > c.mu.epoch
-	c.mu.epoch = m.Epoch
-	current := m.Session == c.mu.session
-	cut := m.GetCut()
-	switch {
-	case m.GetNode() != nil && m.GetNode().Id == 0:
-		c.mu.Unlock()
-		switch {
-		case !current:
-		case m.GetNode().Reason == placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE:
-			if c.cfg.Removed != nil {
-				c.cfg.Removed()
-			}
-		case m.GetNode().Reason == placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION && c.cfg.Outdated != nil:
-			c.cfg.Outdated()
-		case m.GetNode().Reason == placementpb.RefusalReason_REFUSAL_REASON_SESSION_REUSED && c.cfg.SessionReused != nil:
-			c.cfg.SessionReused()
-		case c.cfg.Refused != nil:
-			c.cfg.Refused()
-		}
-		return
-	case cut.GetFirst() && current && cut.ClusterVersion != nil && cut.ClusterVersion.Number() < placementpb.MinVersion:
-		c.mu.Unlock()
-		if c.cfg.Unmigrated != nil {
-			c.cfg.Unmigrated(cut.ClusterVersion.Number())
-		}
-		return
-	case cut.GetFirst() && current:
-		c.mu.established = true
-		c.unlockAndEstablish(m.Epoch, m.Session, cut)
-		return
-	case m.Dismissed && current && !newer:
-		// S has answered all that had an effect.
-		c.mu.dismissed = m.Session
-		for _, k := range c.mu.calls {
-			k.sent = false
-		}
-		c.unlockAndSubscribe()
-		return
-	case newer, m.Body == nil && (current || !c.mu.established):
-		// Another S, or this one does not know the session.
-		c.unlockAndSubscribe()
-		return
-	case current && !c.mu.established && cut.GetClusterVersion().Number() >= placementpb.MinVersion:
-		// The version has risen since the first cut, which was dropped.
-		c.unlockAndSubscribe()
-		return
-	case !current || !c.mu.established && m.GetFencePoll() == nil:
-		c.mu.Unlock()
-		return
-	}
-	var id uint64
-	switch b := m.Body.(type) {
-	case *placementpb.FromSequencer_Query:
-		id = b.Query.Id
-	case *placementpb.FromSequencer_Split:
-		id = b.Split.Id
-	case *placementpb.FromSequencer_Compact:
-		id = b.Compact.Id
-	case *placementpb.FromSequencer_Auth:
-		id = b.Auth.Id
-	case *placementpb.FromSequencer_Upgrade:
-		id = b.Upgrade.Id
-	case *placementpb.FromSequencer_Alarm:
-		id = b.Alarm.Id
-	case *placementpb.FromSequencer_Node:
-		id = b.Node.Id
-	case *placementpb.FromSequencer_Member:
-		id = b.Member.Id
-	case *placementpb.FromSequencer_Placement:
-		id = b.Placement.Id
-	case *placementpb.FromSequencer_Follow:
-		id = b.Follow.Id
-	case *placementpb.FromSequencer_Times:
-		id = b.Times.Id
-	case *placementpb.FromSequencer_Lease:
-		id = b.Lease.Id
-	case *placementpb.FromSequencer_Leases:
-		id = b.Leases.Id
-	case *placementpb.FromSequencer_Txn:
-		o := owner{b.Txn.Owner.GetSession(), b.Txn.Owner.GetNumber()}
-		id = c.mu.txns[o]
-		delete(c.mu.txns, o)
-	}
-	k := c.mu.calls[id]
-	delete(c.mu.calls, id)
-	c.mu.Unlock()
-
-	switch b := m.Body.(type) {
-	case *placementpb.FromSequencer_Cut:
-		c.cfg.Cut(b.Cut)
-	case *placementpb.FromSequencer_Registered:
-		c.cfg.Range(b.Registered.RangeId, m)
-	case *placementpb.FromSequencer_Grant:
-		c.cfg.Range(b.Grant.RangeId, m)
-	case *placementpb.FromSequencer_Decided:
-		c.cfg.Range(b.Decided.RangeId, m)
-	case *placementpb.FromSequencer_Unlatch:
-		c.cfg.Range(b.Unlatch.RangeId, m)
-	case *placementpb.FromSequencer_Deactivated:
-		c.cfg.Range(b.Deactivated.RangeId, m)
-	case *placementpb.FromSequencer_ReplicaPoll:
-		c.cfg.Range(b.ReplicaPoll.RangeId, m)
-	case *placementpb.FromSequencer_MergePoll:
-		c.cfg.Range(b.MergePoll.RangeId, m)
-	case *placementpb.FromSequencer_FencePoll:
-		c.cfg.Range(b.FencePoll.RangeId, m)
-	case *placementpb.FromSequencer_Wake:
-		c.cfg.Range(b.Wake.RangeId, m)
-	case *placementpb.FromSequencer_LeaseExpired:
-		if c.cfg.LeasesExpired != nil {
-			c.cfg.LeasesExpired(b.LeaseExpired.Leases)
-		}
-	case *placementpb.FromSequencer_Heartbeat:
-		if c.cfg.Heartbeat != nil {
-			c.cfg.Heartbeat(m.Epoch, b.Heartbeat)
-		}
-		c.Send(&placementpb.ToSequencer{Session: m.Session, Body: &placementpb.ToSequencer_HeartbeatAck{HeartbeatAck: &placementpb.HeartbeatAck{}}})
-	case *placementpb.FromSequencer_SplitOrder:
-		if c.cfg.SplitOrdered != nil {
-			c.cfg.SplitOrdered(b.SplitOrder)
-		}
-	default:
-		if k != nil {
-			k.done(m, nil)
-		}
-	}
-}
-
-// unlockAndEstablish begins the session: the directory first, then the leaders,
-// then what waited.
-func (c *Client) unlockAndEstablish(epoch, session uint64, first *placementpb.Cut) {
-	c.mu.Unlock()
-	c.cfg.Cut(first)
-	c.cfg.NewSession(epoch, session)
-
-	c.mu.Lock()
-	if !c.mu.established || c.mu.session != session {
-		c.mu.Unlock()
-		return
-	}
-	var waiting []*call
-	for _, k := range c.mu.calls {
-		if !k.sent {
-			waiting = append(waiting, k)
-		}
-	}
-	slices.SortFunc(waiting, func(a, b *call) int { return cmp.Compare(a.id, b.id) })
-	messages := make([]*placementpb.ToSequencer, len(waiting))
-	for i, k := range waiting {
-		messages[i] = c.sendLocked(k)
-	}
-	c.mu.Unlock()
-	for i, m := range messages {
-		c.transmit(waiting[i], m)
 	}
 }

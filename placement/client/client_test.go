@@ -18,7 +18,12 @@ type fakeS struct {
 	c      *Client
 }
 
-func (f *fakeS) Receive(m *placementpb.ToSequencer) { f.sent = append(f.sent, m) }
+func (f *fakeS) Send(m *placementpb.ToSequencer) (recall func() bool) {
+	f.sent = append(f.sent, m)
+	return nil
+}
+
+func (*fakeS) Probe(uint64, *placementpb.ToSequencer) {}
 
 func (f *fakeS) Query(_, _, _ uint64, ranges []*placementpb.RangeEpoch, marks []int64) (int64, int64, bool) {
 	for i, r := range ranges {
@@ -76,15 +81,13 @@ type events []string
 func newTest(t *testing.T) (*fakeS, *Client, *events) {
 	t.Helper()
 	f, ev := &fakeS{}, &events{}
-	c, err := New(Config{
+	c := newClient(Config{
 		ClusterID: 7, NodeID: 1, FirstSession: 10, Link: f, MaxCalls: 4,
+		Unmigrated: func(v placementpb.Version) { *ev = append(*ev, fmt.Sprint("unmigrated ", v)) },
 		Range:      func(id uint64, m *placementpb.FromSequencer) { *ev = append(*ev, fmt.Sprintf("range %d", id)) },
 		NewSession: func(e, s uint64) { *ev = append(*ev, fmt.Sprintf("session %d/%d", e, s)) },
 		Cut:        func(c *placementpb.Cut) { *ev = append(*ev, fmt.Sprintf("cut %d", c.Revision)) },
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	f.c = c
 	return f, c, ev
 }
@@ -101,15 +104,6 @@ func wantSent(t *testing.T, f *fakeS, want string) {
 	t.Helper()
 	if got := f.take(); got != want {
 		t.Fatalf("sent %q, want %q", got, want)
-	}
-}
-
-func TestConfigNamesAllThatIsMissing(t *testing.T) {
-	_, err := New(Config{})
-	for _, name := range []string{"ClusterID", "NodeID", "FirstSession", "Link", "Range", "NewSession", "Cut"} {
-		if err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s is not named in %v", name, err)
-		}
 	}
 }
 
@@ -139,13 +133,13 @@ func TestSessionBeginsWithTheFirstCut(t *testing.T) {
 	}
 	f.say(2, 10, &placementpb.Cut{Revision: 6})
 	for _, body := range []any{
-		&placementpb.Grant{RangeId: 0}, &placementpb.Registered{RangeId: 1}, &placementpb.Decided{RangeId: 2},
+		&placementpb.Grant{RangeId: 6}, &placementpb.Registered{RangeId: 1}, &placementpb.Decided{RangeId: 2},
 		&placementpb.Unlatch{RangeId: 3}, &placementpb.Deactivated{RangeId: 4}, &placementpb.Wake{RangeId: 5},
 	} {
 
 		f.say(2, 10, body)
 	}
-	ev.want(t, "cut 6", "range 0", "range 1", "range 2", "range 3", "range 4", "range 5")
+	ev.want(t, "cut 6", "range 6", "range 1", "range 2", "range 3", "range 4", "range 5")
 }
 
 func TestQueryIsAnsweredAtOnceWhereTheLinkCan(t *testing.T) {
@@ -188,7 +182,7 @@ func TestNoSessionBeginsBelowTheLowestVersion(t *testing.T) {
 	f.take()
 	f.say(5, 10, &placementpb.Cut{First: true, Revision: 1, ClusterVersion: low})
 	f.say(5, 10, &placementpb.Cut{Revision: 2})
-	ev.want(t)
+	ev.want(t, "unmigrated 1")
 	wantSent(t, f, "")
 	f.say(5, 10, &placementpb.Cut{Revision: 2, ClusterVersion: raised})
 	ev.want(t)
@@ -341,7 +335,7 @@ func FuzzDeliver(f *testing.F) {
 	f.Fuzz(func(t *testing.T, script []byte) {
 		s := &fakeS{}
 		established := false
-		c, err := New(Config{
+		c := newClient(Config{
 			ClusterID: 7, NodeID: 1, FirstSession: 10, Link: s,
 			Range: func(uint64, *placementpb.FromSequencer) {
 				if !established {
@@ -355,13 +349,10 @@ func FuzzDeliver(f *testing.F) {
 				}
 			},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 		s.c = c
 		c.Start()
 		bodies := []any{nil, &placementpb.Cut{First: true}, &placementpb.Cut{Descriptors: []*rangepb.RangeDescriptor{{}}},
-			&placementpb.QueryAnswer{}, &placementpb.TxnResult{}, &placementpb.Grant{}, &placementpb.SplitResult{}}
+			&placementpb.QueryAnswer{}, &placementpb.TxnResult{}, &placementpb.Grant{RangeId: 1}, &placementpb.SplitResult{}}
 		var highest uint64
 		for i := 0; i+2 < len(script) && i < 300; i += 3 {
 			s.say(uint64(script[i]), uint64(script[i+1]), bodies[int(script[i+2])%len(bodies)])
@@ -456,4 +447,17 @@ func TestDismissedNodeAsksAgain(t *testing.T) {
 	}
 	f.say(3, 12, &placementpb.Cut{First: true})
 	wantSent(t, f, "Subscribe/12 Compact/12 Compact/12")
+}
+
+// noClock never asks for the time.
+type noClock struct{}
+
+func (noClock) Ask(bool) *placementpb.ClockReading { return nil }
+func (noClock) Learn(*placementpb.ClockReading)    {}
+
+// newClient returns the client of an up-to-date node that ignores the time and heartbeats.
+func newClient(cfg Config) *Client {
+	cfg.Clock, cfg.Heartbeat = noClock{}, func(uint64, *placementpb.Heartbeat) {}
+	cfg.StoredVersion = func() uint32 { return uint32(placementpb.MaxVersion) }
+	return New(cfg)
 }

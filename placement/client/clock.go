@@ -14,14 +14,14 @@ type clusterClock interface {
 // without ranges, by which every server regularly checks its contact with the sequencer.
 func (c *Client) askTime(m *placementpb.ToSequencer) {
 	subscribes, query := m.GetSubscribe() != nil, m.GetQuery()
-	if c.cfg.Clock != nil && (subscribes || query != nil && len(query.Ranges) == 0) {
+	if subscribes || query != nil && len(query.Ranges) == 0 {
 		m.Clock = c.cfg.Clock.Ask(subscribes)
 	}
 }
 
 // learnTime passes on the answer in a message of the current session.
 func (c *Client) learnTime(m *placementpb.FromSequencer) {
-	if m.Clock == nil || c.cfg.Clock == nil {
+	if m.Clock == nil {
 		return
 	}
 	c.mu.Lock()

@@ -5,8 +5,7 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 // Follow sends a request about following (R14), which must not change any more. It is sent again
 // when the session changes before the answer.
 func (c *Client) Follow(r *placementpb.FollowRequest, done func(*placementpb.FollowResult, error)) (withdraw func()) {
-	return c.call(true, func(id uint64) *placementpb.ToSequencer {
-		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Follow{
-			Follow: &placementpb.FollowRequest{Id: id, Change: r.Change, Ingest: r.Ingest, ListLeases: r.ListLeases, Tenant: r.Tenant}}}
-	}, func(m *placementpb.FromSequencer, err error) { done(m.GetFollow(), err) })
+	return ask(c, repeated, (*placementpb.FromSequencer).GetFollow, done, func(id uint64) placementpb.ToSequencerBody {
+		return &placementpb.ToSequencer_Follow{Follow: &placementpb.FollowRequest{Id: id, Change: r.Change, Ingest: r.Ingest, ListLeases: r.ListLeases, Tenant: r.Tenant}}
+	})
 }

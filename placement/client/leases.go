@@ -15,35 +15,31 @@ func (c *Client) GrantUserLease(user string, lease, ttl int64, done func(*placem
 
 // GrantTenantLease is GrantUserLease for a lease that records a tenant, unless that is 0 (R15).
 func (c *Client) GrantTenantLease(user string, tenant uint64, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
-	return c.call(false, func(id uint64) *placementpb.ToSequencer {
-		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseGrant{
-			LeaseGrant: &placementpb.LeaseGrant{Id: id, Lease: lease, Ttl: ttl, User: user, Tenant: tenant}}}
-	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLease(), err) })
+	return ask(c, once, (*placementpb.FromSequencer).GetLease, done, func(id uint64) placementpb.ToSequencerBody {
+		return &placementpb.ToSequencer_LeaseGrant{LeaseGrant: &placementpb.LeaseGrant{Id: id, Lease: lease, Ttl: ttl, User: user, Tenant: tenant}}
+	})
 }
 
 // KeepLeaseAlive asks S to renew a lease. It is asked again when the session changes
 // before the answer, as the other questions about leases are.
 func (c *Client) KeepLeaseAlive(lease int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
-	return c.call(true, func(id uint64) *placementpb.ToSequencer {
-		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseKeepAlive{
-			LeaseKeepAlive: &placementpb.LeaseKeepAlive{Id: id, Lease: lease}}}
-	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLease(), err) })
+	return ask(c, repeated, (*placementpb.FromSequencer).GetLease, done, func(id uint64) placementpb.ToSequencerBody {
+		return &placementpb.ToSequencer_LeaseKeepAlive{LeaseKeepAlive: &placementpb.LeaseKeepAlive{Id: id, Lease: lease}}
+	})
 }
 
 // QueryLease asks how long a lease lives, and in which spans it is used.
 func (c *Client) QueryLease(lease int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
-	return c.call(true, func(id uint64) *placementpb.ToSequencer {
-		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseQuery{
-			LeaseQuery: &placementpb.LeaseQuery{Id: id, Lease: lease}}}
-	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLease(), err) })
+	return ask(c, repeated, (*placementpb.FromSequencer).GetLease, done, func(id uint64) placementpb.ToSequencerBody {
+		return &placementpb.ToSequencer_LeaseQuery{LeaseQuery: &placementpb.LeaseQuery{Id: id, Lease: lease}}
+	})
 }
 
 // ListLeases asks for the ids of all leases.
 func (c *Client) ListLeases(done func(*placementpb.LeaseListed, error)) (withdraw func()) {
-	return c.call(true, func(id uint64) *placementpb.ToSequencer {
-		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseList{
-			LeaseList: &placementpb.LeaseList{Id: id}}}
-	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLeases(), err) })
+	return ask(c, repeated, (*placementpb.FromSequencer).GetLeases, done, func(id uint64) placementpb.ToSequencerBody {
+		return &placementpb.ToSequencer_LeaseList{LeaseList: &placementpb.LeaseList{Id: id}}
+	})
 }
 
 // CloseLeases closes leases for their revoke by the owner, which is of the current session
@@ -51,10 +47,9 @@ func (c *Client) ListLeases(done func(*placementpb.LeaseListed, error)) (withdra
 // in which they are used, and if they are several those that are closed. The owner commits
 // their revoke, or opens them.
 func (c *Client) CloseLeases(leases []int64, owner *placementpb.TxnID, expired bool, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
-	return c.call(false, func(id uint64) *placementpb.ToSequencer {
-		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseClose{
-			LeaseClose: &placementpb.LeaseClose{Id: id, Leases: leases, Owner: owner, Expired: expired}}}
-	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLease(), err) })
+	return ask(c, once, (*placementpb.FromSequencer).GetLease, done, func(id uint64) placementpb.ToSequencerBody {
+		return &placementpb.ToSequencer_LeaseClose{LeaseClose: &placementpb.LeaseClose{Id: id, Leases: leases, Owner: owner, Expired: expired}}
+	})
 }
 
 // OpenLeases opens leases that the owner has closed and does not revoke. Without the
@@ -66,8 +61,7 @@ func (c *Client) OpenLeases(leases []int64, owner *placementpb.TxnID) {
 
 // QueryLeases is Query that also asks which of the leases do not live.
 func (c *Client) QueryLeases(permit uint64, ranges []*placementpb.RangeEpoch, leases []int64, done func(*placementpb.QueryAnswer, error)) (withdraw func()) {
-	return c.call(true, func(id uint64) *placementpb.ToSequencer {
-		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Query{
-			Query: &placementpb.Query{Id: id, Ranges: ranges, Leases: leases, Permit: permit}}}
-	}, func(m *placementpb.FromSequencer, err error) { done(m.GetQuery(), err) })
+	return ask(c, repeated, (*placementpb.FromSequencer).GetQuery, done, func(id uint64) placementpb.ToSequencerBody {
+		return &placementpb.ToSequencer_Query{Query: &placementpb.Query{Id: id, Ranges: ranges, Leases: leases, Permit: permit}}
+	})
 }

@@ -6,13 +6,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// Prober is a Link that reaches the other voters of the meta group.
-type Prober interface {
-	// Probe sends a Probe to a node's placement service. It may be lost, or replaced by a later
-	// one before it leaves. It must not block.
-	Probe(nodeID uint64, m *placementpb.ToSequencer)
-}
-
 // quorum confirms the sequencer's answers on the requester's node (R1). With a request, the node
 // sends a numbered probe to the other voters. It accepts the answer once enough of them have
 // witnessed that probe or a later one. All of it belongs to one session.
@@ -94,7 +87,7 @@ func needsConfirmation(m *placementpb.ToSequencer) bool {
 
 // probe gives a request that is about to leave a new probe, if this node collects its own quorum.
 func (c *Client) probe(m *placementpb.ToSequencer) {
-	if c.prober == nil || !needsConfirmation(m) {
+	if !needsConfirmation(m) {
 		return
 	}
 	c.mu.Lock()
@@ -108,7 +101,7 @@ func (c *Client) probe(m *placementpb.ToSequencer) {
 	c.mu.Unlock()
 	for _, id := range voters {
 		if id != c.cfg.NodeID {
-			c.prober.Probe(id, &placementpb.ToSequencer{ClusterId: m.ClusterId, NodeId: m.NodeId, Session: m.Session, Probe: m.Probe,
+			c.cfg.Link.Probe(id, &placementpb.ToSequencer{ClusterId: m.ClusterId, NodeId: m.NodeId, Session: m.Session, Probe: m.Probe,
 				Body: &placementpb.ToSequencer_Witness{Witness: &placementpb.Probe{}}})
 		}
 	}

@@ -49,13 +49,10 @@ func TestAnswerWaitsForItsWitnesses(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			var got events
 			link := &probingS{}
-			c, err := New(Config{
+			c := newClient(Config{
 				ClusterID: 7, NodeID: 1, FirstSession: 10, Link: link, MetaReplica: 1, MetaTerm: func() uint64 { return tc.metaTerm },
 				Range: func(uint64, *placementpb.FromSequencer) { got = append(got, "range") }, NewSession: func(_, _ uint64) {}, Cut: func(*placementpb.Cut) {},
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
 			link.c = c
 			c.Start()
 			link.say(3, 10, &placementpb.Cut{First: true})

@@ -41,7 +41,7 @@ type play struct {
 
 func (p *play) note(format string, args ...any) { fmt.Fprintf(&p.out, format+"\n", args...) }
 
-func (p *play) Receive(m *placementpb.ToSequencer) {
+func (p *play) Send(m *placementpb.ToSequencer) (recall func() bool) {
 	what := strings.TrimPrefix(fmt.Sprintf("%T", m.Body), "*placementpb.ToSequencer_")
 	if q := m.GetQuery(); q != nil {
 		what += fmt.Sprintf(" id=%d", q.Id)
@@ -59,7 +59,10 @@ func (p *play) Receive(m *placementpb.ToSequencer) {
 		what += fmt.Sprintf(" owner=%d#%d", o.Session, o.Number)
 	}
 	p.note("> %s c%d n%d/%d", what, m.ClusterId, m.NodeId, m.Session)
+	return nil
 }
+
+func (*play) Probe(uint64, *placementpb.ToSequencer) {}
 
 func (p *play) Query(_, session, _ uint64, ranges []*placementpb.RangeEpoch, marks []int64) (int64, int64, bool) {
 	return 50, 3, p.direct
@@ -91,13 +94,12 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 		*p = play{}
 		calls := 0
 		d.MaybeScanArgs(t, "calls", &calls)
-		var err error
-		p.c, err = New(Config{
+		p.c = newClient(Config{
 			ClusterID: 7, NodeID: 1, FirstSession: 10, Link: p, MaxCalls: calls,
 			Range: func(id uint64, m *placementpb.FromSequencer) {
 				p.note("r%d: %s", id, strings.TrimPrefix(fmt.Sprintf("%T", m.Body), "*placementpb.FromSequencer_"))
 			},
-			Refused:    func() { p.note("refused") },
+			Refused:    func(placementpb.RefusalReason) { p.note("refused") },
 			NewSession: func(e, s uint64) { p.note("session %d of epoch %d", s, e) },
 			Cut: func(c *placementpb.Cut) {
 				if c.First {
@@ -107,9 +109,6 @@ func (p *play) run(t *testing.T, d *datadriven.TestData) string {
 				}
 			},
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
 	case "start":
 		p.c.Start()
 	case "stop":

@@ -2,23 +2,12 @@ package client
 
 import "github.com/hawser-kv/hawser/proto/placementpb"
 
-// Recaller is a Link that queues messages and can take one back while it waits.
-type Recaller interface {
-	// ReceiveRecallable is Receive. recall reports whether it kept the message from being
-	// sent; it must not block or call the client. It is nil if the message is not queued.
-	ReceiveRecallable(m *placementpb.ToSequencer) (recall func() bool)
-}
-
 // transmit gives the message of a call to the link.
 func (c *Client) transmit(k *call, m *placementpb.ToSequencer) {
 	c.probe(m)
 	c.askTime(m)
-	if c.recaller == nil {
-		c.cfg.Link.Receive(m)
-		return
-	}
 	session := m.Session // the link owns m afterwards
-	recall := c.recaller.ReceiveRecallable(m)
+	recall := c.cfg.Link.Send(m)
 	if recall == nil {
 		return
 	}
@@ -49,7 +38,7 @@ func (c *Client) withdraw(k *call) {
 	}
 	delete(c.mu.calls, k.id)
 	if txn := k.message(k.id).GetTxnCommit(); txn != nil {
-		delete(c.mu.txns, owner{txn.Owner.GetSession(), txn.Owner.GetNumber()})
+		delete(c.mu.txns, ownerOf(txn.Owner))
 	}
 	c.mu.Unlock()
 	k.done(nil, ErrWithdrawn)

@@ -11,8 +11,8 @@ import (
 // queueingS is a link whose messages wait until the test takes them.
 type queueingS struct{ *fakeS }
 
-func (q queueingS) ReceiveRecallable(m *placementpb.ToSequencer) func() bool {
-	q.Receive(m)
+func (q queueingS) Send(m *placementpb.ToSequencer) func() bool {
+	q.fakeS.Send(m)
 	return func() bool {
 		before := len(q.sent)
 		q.sent = slices.DeleteFunc(q.sent, func(o *placementpb.ToSequencer) bool { return o == m })
@@ -40,7 +40,7 @@ func TestWithdrawnCallsAreNotSentAndFreeTheirPlace(t *testing.T) {
 
 func TestWithdrawalAfterSending(t *testing.T) {
 	f, c, _ := newTest(t)
-	c.recaller = queueingS{f}
+	c.cfg.Link = queueingS{f}
 	c.Start()
 	f.say(1, 10, &placementpb.Cut{First: true})
 	f.take()

@@ -23,7 +23,7 @@ type Survey struct {
 	Members           func() []*placementpb.Node
 	// Call makes a unary call to another node. It calls done once, also after cancel.
 	Call func(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
-	// Local returns the load of this node. It is nil on a standalone proxy.
+	// Local returns the load of this node. A standalone proxy returns nil.
 	Local func(*placementpb.LoadRequest) *placementpb.NodeLoad
 	// CheckCertificates also has each node read its TLS files.
 	CheckCertificates bool
@@ -53,11 +53,8 @@ func (s Survey) Start(timeout time.Duration, done func(Loads)) (cancel func()) {
 		cancels[i] = s.Call(n.NodeId, placementpb.Nodes_Load_FullMethodName, request,
 			load, timeout, func(err error) { answered(n.NodeId, load, err == nil) })
 	}
-	if s.Local == nil {
-		answered(s.NodeID, nil, false)
-	} else {
-		answered(s.NodeID, s.Local(request), true)
-	}
+	own := s.Local(request)
+	answered(s.NodeID, own, own != nil)
 	return func() {
 		for _, cancel := range cancels {
 			cancel()

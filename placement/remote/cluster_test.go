@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
@@ -115,7 +116,7 @@ func newCluster(t testing.TB, nodes, voters, maxQueued int) *cluster {
 	}
 	for _, n := range c.nodes[:c.voters] {
 		n.open()
-		n.server = NewServer(ServerConfig{ClusterID: testCluster, NodeID: n.id, Service: n.svc, MaxQueuedBytes: c.maxQueued})
+		n.server = newOpenServer(ServerConfig{ClusterID: testCluster, NodeID: n.id, Service: n.svc, MaxQueuedBytes: c.maxQueued})
 	}
 	return c
 }
@@ -131,7 +132,7 @@ func (n *clusterNode) open() {
 		}
 	})
 	bootstrap := meta.NewBootstrap(testCluster, [][]byte{[]byte("m")}, []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}})
-	if n.svc, err = placement.Open(n.db, placement.Config{Sequencer: sequencer.Config{NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
+	if n.svc, err = openService(n.db, placement.Config{Sequencer: sequencer.Config{NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
 		Bootstrap: bootstrap}, Wake: n.rouse}); err != nil {
 		n.c.t.Fatal(err)
 	}
@@ -149,7 +150,7 @@ func (n *clusterNode) connect(configure func(*clusterNode, *client.Config)) {
 	t := n.c.t
 	conns := map[uint64]grpc.ClientConnInterface{}
 	cfg := LinkConfig{
-		ClusterID: testCluster, NodeID: n.id, MinBackoff: time.Millisecond, MaxBackoff: 10 * time.Millisecond, MaxQueuedBytes: n.c.maxQueued,
+		Logger: zap.NewNop(), ClusterID: testCluster, NodeID: n.id, MinBackoff: time.Millisecond, MaxBackoff: 10 * time.Millisecond, MaxQueuedBytes: n.c.maxQueued,
 		Conn: func(id uint64) (grpc.ClientConnInterface, error) { return conns[id], nil },
 	}
 	if n.svc != nil {
@@ -167,10 +168,7 @@ func (n *clusterNode) connect(configure func(*clusterNode, *client.Config)) {
 		Range: func(uint64, *placementpb.FromSequencer) {}, NewSession: func(uint64, uint64) {}, Cut: func(*placementpb.Cut) {},
 	}
 	configure(n, &cc)
-	var err error
-	if n.client, err = client.New(cc); err != nil {
-		t.Fatal(err)
-	}
+	n.client = newClient(cc)
 	n.link.Begin(n.client)
 	t.Cleanup(func() {
 		n.client.Stop()
@@ -546,4 +544,32 @@ func (n *clusterNode) query(h *history) {
 			return
 		}
 	}
+}
+
+// noClock never asks for the time.
+type noClock struct{}
+
+func (noClock) Ask(bool) *placementpb.ClockReading { return nil }
+func (noClock) Learn(*placementpb.ClockReading)    {}
+
+// newClient returns the client of an up-to-date node that ignores the time and heartbeats.
+func newClient(cfg client.Config) *client.Client {
+	cfg.Clock, cfg.Heartbeat = noClock{}, func(uint64, *placementpb.Heartbeat) {}
+	cfg.StoredVersion = func() uint32 { return uint32(placementpb.MaxVersion) }
+	return client.New(cfg)
+}
+
+// openService opens the service of a node that answers no probes.
+func openService(db *pebble.DB, cfg placement.Config) (*placement.Service, error) {
+	cfg.ExpectEntry, cfg.Follows, cfg.Logger = func(int) {}, func() uint64 { return 0 }, zap.NewNop()
+	return placement.Open(db, cfg)
+}
+
+// newOpenServer returns a server that admits every node and proxy, unless configure says otherwise.
+func newOpenServer(cfg ServerConfig, configure ...func(*ServerConfig)) *Server {
+	cfg.Member, cfg.Proxy, cfg.Logger = func(uint64) bool { return true }, func(uint64) error { return nil }, zap.NewNop()
+	for _, f := range configure {
+		f(&cfg)
+	}
+	return NewServer(cfg)
 }

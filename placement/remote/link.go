@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,9 +36,8 @@ type LinkConfig struct {
 	// refused, or has ended. That its connection is there is waited for. Defaults 50 ms and
 	// 1 s.
 	MinBackoff, MaxBackoff time.Duration
-	// Pacer gives the senders their turns. May be nil.
-	Pacer *batching.Pacer
-	// Logger may be nil.
+	// Pacer gives the senders their turns.
+	Pacer  *batching.Pacer
 	Logger *zap.Logger
 }
 
@@ -88,18 +88,8 @@ type outgoing struct {
 
 // NewLink returns a link that is not connected.
 func NewLink(cfg LinkConfig) *Link {
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
-	if cfg.MaxQueuedBytes == 0 {
-		cfg.MaxQueuedBytes = defaultMaxQueued
-	}
-	if cfg.MinBackoff == 0 {
-		cfg.MinBackoff = 50 * time.Millisecond
-	}
-	if cfg.MaxBackoff == 0 {
-		cfg.MaxBackoff = time.Second
-	}
+	cfg.MaxQueuedBytes = cmp.Or(cfg.MaxQueuedBytes, defaultMaxQueued)
+	cfg.MinBackoff, cfg.MaxBackoff = cmp.Or(cfg.MinBackoff, 50*time.Millisecond), cmp.Or(cfg.MaxBackoff, time.Second)
 	l := &Link{cfg: cfg}
 	l.inbox = newInbox(cfg.NodeID, l.deliver)
 	l.ctx, l.stop = context.WithCancel(context.Background())
@@ -157,11 +147,8 @@ func (l *Link) Stop() {
 	l.running.Wait()
 }
 
-// Receive implements client.Link.
-func (l *Link) Receive(m *placementpb.ToSequencer) { l.ReceiveRecallable(m) }
-
-// ReceiveRecallable implements client.Recaller.
-func (l *Link) ReceiveRecallable(m *placementpb.ToSequencer) (recall func() bool) {
+// Send implements client.Link.
+func (l *Link) Send(m *placementpb.ToSequencer) (recall func() bool) {
 	l.mu.RLock()
 	followed := l.mu.followed
 	to := l.mu.streams[followed]
@@ -178,7 +165,7 @@ func (l *Link) ReceiveRecallable(m *placementpb.ToSequencer) (recall func() bool
 	return nil
 }
 
-// Probe implements client.Prober.
+// Probe implements client.Link.
 func (l *Link) Probe(nodeID uint64, m *placementpb.ToSequencer) {
 	l.mu.RLock()
 	to := l.mu.streams[nodeID]

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
@@ -69,7 +70,7 @@ func TestASequencerThatDoesNotListenEndsTheSession(t *testing.T) {
 	defer serving.Wait()
 	defer n.grpc.Stop()
 	conn := n.dial(t)
-	l := NewLink(LinkConfig{ClusterID: testCluster, NodeID: 1, Others: []uint64{2}, MaxQueuedBytes: limit,
+	l := NewLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Others: []uint64{2}, MaxQueuedBytes: limit,
 		Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil }})
 	c := newFakeClient()
 	l.Begin(c)
@@ -81,7 +82,7 @@ func TestASequencerThatDoesNotListenEndsTheSession(t *testing.T) {
 		m := said(i + 1)
 		m.Body = &placementpb.ToSequencer_TxnCommit{TxnCommit: &placementpb.TxnCommit{
 			Participants: []*placementpb.Participant{{Effects: make([]byte, size)}}}}
-		l.Receive(m)
+		l.Send(m)
 	}
 	<-c.starts
 	close(s.listen)

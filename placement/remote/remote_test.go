@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
@@ -41,6 +42,12 @@ func (s *fakeService) Receive(m *placementpb.ToSequencer) {
 	s.heard = append(s.heard, m)
 	s.mu.Unlock()
 	s.change()
+}
+
+func (s *fakeService) ReceiveAll(batch []*placementpb.ToSequencer) {
+	for _, m := range batch {
+		s.Receive(m)
+	}
 }
 
 func (s *fakeService) Query(uint64, uint64, uint64, []*placementpb.RangeEpoch, []int64) (int64, int64, bool) {
@@ -104,11 +111,7 @@ const testCluster = 99
 
 func startMetaNode(t *testing.T, id uint64, configure ...func(*ServerConfig)) *metaNode {
 	n := &metaNode{fakeService: newFakeService(), pipe: bufconn.Listen(1 << 16), grpc: grpc.NewServer()}
-	cfg := ServerConfig{ClusterID: testCluster, NodeID: id, Service: n}
-	for _, f := range configure {
-		f(&cfg)
-	}
-	n.server = NewServer(cfg)
+	n.server = newOpenServer(ServerConfig{ClusterID: testCluster, NodeID: id, Service: n}, configure...)
 	n.server.Register(n.grpc)
 	served := make(chan struct{})
 	go func() {
@@ -143,7 +146,7 @@ func said(number uint64) *placementpb.ToSequencer {
 func TestLinkFollowsTheHighestEpoch(t *testing.T) {
 	here, there := newFakeService(), startMetaNode(t, 2)
 	conn := there.dial(t)
-	l := NewLink(LinkConfig{ClusterID: testCluster, NodeID: 1, Local: here, Others: []uint64{2},
+	l := NewLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Local: here, Others: []uint64{2},
 		Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil }})
 	c := newFakeClient()
 	l.Begin(c)
@@ -158,7 +161,7 @@ func TestLinkFollowsTheHighestEpoch(t *testing.T) {
 	<-c.heard
 	const many = 500
 	for i := range uint64(many) {
-		l.Receive(said(i))
+		l.Send(said(i))
 	}
 	there.wait(t, "what was said", func() bool { return len(there.heard) == many })
 	for i, m := range there.heard {
@@ -172,7 +175,7 @@ func TestLinkFollowsTheHighestEpoch(t *testing.T) {
 
 	here.say(1, hello(6))
 	<-c.heard
-	l.Receive(said(1000))
+	l.Send(said(1000))
 	if len(here.heard) != 1 || here.heard[0].Session != 1000 {
 		t.Errorf("the new sequencer heard %v", here.heard)
 	}
@@ -185,7 +188,7 @@ func TestLinkFollowsTheHighestEpoch(t *testing.T) {
 func TestBrokenStreamEndsTheSession(t *testing.T) {
 	there, other := startMetaNode(t, 2), startMetaNode(t, 3)
 	conns := map[uint64]*grpc.ClientConn{2: there.dial(t), 3: other.dial(t)}
-	l := NewLink(LinkConfig{ClusterID: testCluster, NodeID: 1, Others: []uint64{2, 3},
+	l := NewLink(LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: 1, Others: []uint64{2, 3},
 		Conn: func(id uint64) (grpc.ClientConnInterface, error) { return conns[id], nil }})
 	c := newFakeClient()
 	l.Begin(c)
@@ -201,7 +204,7 @@ func TestBrokenStreamEndsTheSession(t *testing.T) {
 	}
 	there.grpc.Stop()
 	<-c.starts
-	l.Receive(said(1)) // lost, and nobody waits
+	l.Send(said(1)) // lost, and nobody waits
 }
 
 // TestStrangersAreRefused: of another cluster, of another release, to another node, and who

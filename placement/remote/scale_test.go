@@ -125,7 +125,7 @@ func startScaleSequencer(b *testing.B) string {
 	var err error
 	n.db, err = pebble.Open("", &pebble.Options{FS: vfs.NewMem(), Logger: quiet{}})
 	check(b, err)
-	n.svc, err = placement.Open(n.db, placement.Config{Wake: n.rouse, Sequencer: sequencer.Config{
+	n.svc, err = openService(n.db, placement.Config{Wake: n.rouse, Sequencer: sequencer.Config{
 		Bootstrap: scaleBootstrap(), Replicas: 3, NewSecret: func() []byte { return make([]byte, placementpb.TokenSecretBytes) },
 	}})
 	check(b, err)
@@ -133,10 +133,9 @@ func startScaleSequencer(b *testing.B) string {
 	tasks := background.NewGroup(background.System{})
 	n.svc.Start(tasks)
 
-	own, err := client.New(scaleClient(0, n.svc))
-	check(b, err)
+	own := newClient(scaleClient(0, n.svc))
 	n.svc.Attach(scaleNodeID(0), own.Deliver)
-	address, stopServer := serveScale(b, ServerConfig{NodeID: scaleNodeID(0), Service: n.svc, ReceiveAll: n.svc.ReceiveAll})
+	address, stopServer := serveScale(b, ServerConfig{NodeID: scaleNodeID(0), Service: n.svc})
 	stop := make(chan struct{})
 	var worker sync.WaitGroup
 	worker.Go(func() {
@@ -181,7 +180,7 @@ func scaleClient(node int, link client.Link) client.Config {
 func serveScale(t testing.TB, cfg ServerConfig) (address string, stop func()) {
 	cfg.ClusterID = testCluster
 	g := grpc.NewServer(grpc.InitialWindowSize(scaleWindow), grpc.InitialConnWindowSize(scaleWindow), grpc.WaitForHandlers(true))
-	NewServer(cfg).Register(g)
+	newOpenServer(cfg).Register(g)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	go func() { _ = g.Serve(l) }() // until it is stopped

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -74,6 +75,12 @@ func (w *scaleWitness) Attach(node uint64, deliver func(*placementpb.FromSequenc
 	return func() {}
 }
 
+func (w *scaleWitness) ReceiveAll(batch []*placementpb.ToSequencer) {
+	for _, m := range batch {
+		w.Receive(m)
+	}
+}
+
 func (w *scaleWitness) Receive(m *placementpb.ToSequencer) {
 	deliver, _ := w.nodes.Load(m.NodeId)
 	deliver.(func(*placementpb.FromSequencer))(&placementpb.FromSequencer{ClusterId: testCluster, Session: m.Session,
@@ -99,7 +106,7 @@ func connectScaleNode(b *testing.B, index int, voters []string) *scaleNode {
 		}
 	}
 	conns := map[uint64]grpc.ClientConnInterface{}
-	lc := LinkConfig{ClusterID: testCluster, NodeID: scaleNodeID(index), Conn: func(id uint64) (grpc.ClientConnInterface, error) { return conns[id], nil }}
+	lc := LinkConfig{Logger: zap.NewNop(), ClusterID: testCluster, NodeID: scaleNodeID(index), Conn: func(id uint64) (grpc.ClientConnInterface, error) { return conns[id], nil }}
 	for i, address := range voters {
 		if i != index {
 			conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -122,9 +129,7 @@ func connectScaleNode(b *testing.B, index int, voters []string) *scaleNode {
 			n.answers[id] <- struct{}{}
 		}
 	}
-	var err error
-	n.client, err = client.New(cfg)
-	check(b, err)
+	n.client = newClient(cfg)
 	link.Begin(n.client)
 	return n
 }

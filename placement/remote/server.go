@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -16,7 +17,6 @@ import (
 
 	"github.com/hawser-kv/hawser/internal/capacity/batching"
 	"github.com/hawser-kv/hawser/loglimit"
-	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -25,7 +25,11 @@ const version = 1
 
 // Service is the placement service of a node: *placement.Service.
 type Service interface {
-	client.Link
+	Receive(*placementpb.ToSequencer)
+	// ReceiveAll takes the messages that have arrived together, and does not keep the slice.
+	ReceiveAll([]*placementpb.ToSequencer)
+	// Query is that of client.Link.
+	Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool)
 	// Attach makes deliver the way to a node.
 	Attach(nodeID uint64, deliver func(*placementpb.FromSequencer)) (detach func())
 }
@@ -34,19 +38,15 @@ type Service interface {
 type ServerConfig struct {
 	ClusterID, NodeID uint64
 	Service           Service
-	// ReceiveAll gives the service the messages that have arrived together, and does not keep the slice.
-	// Default: Service.Receive for each.
-	ReceiveAll func([]*placementpb.ToSequencer)
-	// Member says whether a node belongs to the cluster; others are refused. nil: all do.
+	// Member says whether a node belongs to the cluster; others are refused.
 	// Called by several goroutines.
 	Member func(nodeID uint64) bool
-	// Proxy returns why a standalone proxy is refused, or nil. A nil function leaves it to Member.
+	// Proxy returns why a standalone proxy is refused, or nil.
 	Proxy func(id uint64) error
 	// MaxQueuedBytes bounds what waits for one node. Default 64 MiB.
 	MaxQueuedBytes int
-	// Pacer gives the senders their turns. May be nil.
-	Pacer *batching.Pacer
-	// Logger may be nil.
+	// Pacer gives the senders their turns.
+	Pacer  *batching.Pacer
 	Logger *zap.Logger
 }
 
@@ -81,19 +81,7 @@ type conversation struct {
 
 // NewServer returns a server, which is to be registered.
 func NewServer(cfg ServerConfig) *Server {
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
-	if cfg.MaxQueuedBytes == 0 {
-		cfg.MaxQueuedBytes = defaultMaxQueued
-	}
-	if cfg.ReceiveAll == nil {
-		cfg.ReceiveAll = func(batch []*placementpb.ToSequencer) {
-			for _, m := range batch {
-				cfg.Service.Receive(m)
-			}
-		}
-	}
+	cfg.MaxQueuedBytes = cmp.Or(cfg.MaxQueuedBytes, defaultMaxQueued)
 	s := &Server{cfg: cfg, warnings: loglimit.Limiter{Interval: time.Minute, MaxLines: 64}}
 	s.mu.conversations = map[uint64]*conversation{}
 	return s
@@ -160,11 +148,11 @@ func (s *Server) check(m *placementpb.ConverseRequest) error {
 		return status.Errorf(codes.FailedPrecondition, "conversation with node %x, this is %x", m.To, s.cfg.NodeID)
 	case m.NodeId == 0 || m.NodeId == s.cfg.NodeID:
 		return status.Errorf(codes.InvalidArgument, "conversation of node %x with node %x", m.NodeId, s.cfg.NodeID)
-	case m.Proxy && s.cfg.Proxy != nil:
+	case m.Proxy:
 		if err := s.cfg.Proxy(m.NodeId); err != nil {
 			return status.Errorf(codes.FailedPrecondition, "proxy %x is refused: %v", m.NodeId, err)
 		}
-	case s.cfg.Member != nil && !s.cfg.Member(m.NodeId):
+	case !s.cfg.Member(m.NodeId):
 		return status.Errorf(codes.FailedPrecondition, "conversation of node %x, which is no member", m.NodeId)
 	}
 	return nil
@@ -188,7 +176,7 @@ func (s *Server) receive(g grpc.BidiStreamingServer[placementpb.ConverseRequest,
 			}
 			batch = append(batch, m)
 		}
-		if !c.give(s.cfg.ReceiveAll, batch) {
+		if !c.give(s.cfg.Service, batch) {
 			return errReplaced
 		}
 		clear(batch)
@@ -211,11 +199,11 @@ func (c *conversation) attach(to Service) bool {
 }
 
 // give gives the service a batch, unless the conversation is over.
-func (c *conversation) give(receive func([]*placementpb.ToSequencer), batch []*placementpb.ToSequencer) bool {
+func (c *conversation) give(to Service, batch []*placementpb.ToSequencer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.mu.over {
-		receive(batch)
+		to.ReceiveAll(batch)
 	}
 	return !c.mu.over
 }

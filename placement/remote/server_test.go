@@ -104,13 +104,13 @@ func TestNothingComesLate(t *testing.T) {
 	n.server.mu.Lock()
 	before := n.server.mu.conversations[1]
 	n.server.mu.Unlock()
-	if !before.give(n.server.cfg.ReceiveAll, []*placementpb.ToSequencer{said(1)}) {
+	if !before.give(n.server.cfg.Service, []*placementpb.ToSequencer{said(1)}) {
 		t.Fatal("a message of the node does not pass")
 	}
 	if _, err := converse(t, n.dial(t)).Recv(); err != nil {
 		t.Fatal(err)
 	}
-	if before.give(n.server.cfg.ReceiveAll, []*placementpb.ToSequencer{said(2)}) || len(n.heard) != 1 {
+	if before.give(n.server.cfg.Service, []*placementpb.ToSequencer{said(2)}) || len(n.heard) != 1 {
 		t.Errorf("the service heard %v", n.heard)
 	}
 	if _, err := old.Recv(); status.Code(err) != codes.Aborted {

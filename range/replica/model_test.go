@@ -215,8 +215,13 @@ type processLink struct{ p *process }
 func (l processLink) Session() (uint64, uint64, bool) { return l.p.client.Session() }
 func (l processLink) Send(m *placementpb.ToSequencer) { l.p.client.Send(m) }
 
-// Receive implements client.Link.
-func (p *process) Receive(m *placementpb.ToSequencer) { p.toS = append(p.toS, m) }
+// Send implements client.Link.
+func (p *process) Send(m *placementpb.ToSequencer) (recall func() bool) {
+	p.toS = append(p.toS, m)
+	return nil
+}
+
+func (*process) Probe(uint64, *placementpb.ToSequencer) {}
 
 // Query implements client.Link: never at once, so that rounds and delays count.
 func (p *process) Query(uint64, uint64, uint64, []*placementpb.RangeEpoch, []int64) (int64, int64, bool) {
@@ -226,7 +231,7 @@ func (p *process) Query(uint64, uint64, uint64, []*placementpb.RangeEpoch, []int
 // start begins the node's end of the conversation, as a process does.
 func (p *process) start() {
 	p.number++
-	c, err := client.New(client.Config{
+	c := newClient(client.Config{
 		ClusterID: 77, NodeID: p.id, FirstSession: p.number * 1000, Link: p,
 		Range: func(id uint64, m *placementpb.FromSequencer) { p.store.Post(id, m) },
 		Cut:   p.takeCut,
@@ -236,9 +241,6 @@ func (p *process) start() {
 			}
 		},
 	})
-	if err != nil {
-		p.tb.Fatal(err)
-	}
 	p.client = c
 	p.toS, p.fromS = nil, nil
 	c.Start()
@@ -966,4 +968,17 @@ func dumpModel(states map[string]modelKV, start, end string) string {
 		fmt.Fprintf(&b, "%s=%s create=%d mod=%d version=%d\n", k, v.value, v.create, v.mod, v.version)
 	}
 	return b.String()
+}
+
+// noClock never asks for the time.
+type noClock struct{}
+
+func (noClock) Ask(bool) *placementpb.ClockReading { return nil }
+func (noClock) Learn(*placementpb.ClockReading)    {}
+
+// newClient returns the client of an up-to-date node that ignores the time and heartbeats.
+func newClient(cfg client.Config) *client.Client {
+	cfg.Clock, cfg.Heartbeat = noClock{}, func(uint64, *placementpb.Heartbeat) {}
+	cfg.StoredVersion = func() uint32 { return uint32(placementpb.MaxVersion) }
+	return client.New(cfg)
 }

@@ -135,8 +135,8 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 	}
 }
 
-// Receive implements client.Link.
-func (p *peers) Receive(m *placementpb.ToSequencer) {
+// Send implements client.Link.
+func (p *peers) Send(m *placementpb.ToSequencer) (recall func() bool) {
 	w, from := p.n.w, p.n.index
 	m = w.ignoreDisarm(w.merger.said(p.n, m))
 	w.aimer.said(p.n, m)
@@ -159,9 +159,10 @@ func (p *peers) Receive(m *placementpb.ToSequencer) {
 			}
 		})
 	}
+	return nil
 }
 
-// Probe implements client.Prober.
+// Probe implements client.Link.
 func (p *peers) Probe(nodeID uint64, m *placementpb.ToSequencer) {
 	if to := p.n.w.member(nodeID); p.alive() {
 		p.n.w.net.traffic.message(p.n.index, to.index, m)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/internal/storage/gc"
+	"github.com/hawser-kv/hawser/internal/timing/clusterclock"
 	"github.com/hawser-kv/hawser/mvcc"
 	placementclient "github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -99,20 +100,19 @@ func StartDataless(tb testing.TB, n *Node, opt DatalessOptions) *Dataless {
 
 // wire gives the proxy its own keyspace. It shares the other parts with the node, whose configuration sc is.
 func (p *Dataless) wire(conn grpc.ClientConnInterface, sc proxy.Config, opt DatalessOptions) {
-	var err error
-	p.client, err = placementclient.New(placementclient.Config{
+	p.client = placementclient.New(placementclient.Config{
 		ClusterID: p.core.ClusterID, NodeID: datalessID, FirstSession: 1, Link: p.core.Placement,
 		Range:      func(uint64, *placementpb.FromSequencer) {}, // it has none
-		NewSession: func(_, _ uint64) {},
+		NewSession: func(_, _ uint64) {}, Heartbeat: func(uint64, *placementpb.Heartbeat) {},
+		StoredVersion: func() uint32 { return uint32(placementpb.MaxVersion) },
+		Refused:       func(reason placementpb.RefusalReason) { p.tb.Errorf("the proxy gets no session: %v", reason) },
+		Clock:         clusterclock.New(clusterclock.Config{NodeID: datalessID, Now: time.Now, Members: p.core.Members.Known, Logger: sc.Logger}),
 		Cut: func(c *placementpb.Cut) {
 			if err := p.Cut(c); err != nil {
 				p.tb.Error(err)
 			}
 		},
 	})
-	if err != nil {
-		p.tb.Fatal(err)
-	}
 	p.Keyspace = proxy.NewKeyspace(proxy.KeyspaceConfig{
 		Ranges: remote.Config{
 			ClusterID: p.core.ClusterID, NodeID: datalessID, ChunkBytes: opt.ChunkBytes,
